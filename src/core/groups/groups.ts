@@ -1,8 +1,8 @@
-// `broker.groups`: consumer groups as the edge sees them. Each call goes to the coordinator of its group, which has a machine on the log
-// of one partition of `__groups`; every answer is committed before it is given.
+// Implements `broker.groups`, the consumer group API used by the edge. Each call goes to the group's coordinator, which
+// runs a state machine on one partition of `__groups`. A reply is returned only after its result is committed.
 //
-// A call for a group that another broker coordinates is refused with `not-coordinator`, which names that broker. Passing requests on is
-// the affair of the edge.
+// A call for a group that another broker coordinates fails with `not-coordinator`, which identifies that broker. The
+// edge is responsible for forwarding the request.
 
 import { isName, limits, type TopicId } from '../base/index.ts'
 import { GROUP_BEGUN_LEVEL, GROUPS_TOPIC, TRANSACTIONS_LEVEL } from '../cluster/index.ts'
@@ -46,7 +46,7 @@ import { type HeldPositions, heldPositions } from './positions.ts'
 import { type TransactionEnds, UndecidedOffsets } from './undecided.ts'
 import type { GroupCommandSender, GroupPeerCommand, GroupPeerReplies } from './peer-commands.ts'
 
-/** What groups need of the broker around them. */
+/** The broker services and settings that the group service depends on. */
 export interface GroupsOptions extends CoordinatorsContext, TransactionEnds {
   nodeId: number
   fetchPath: FetchHost
@@ -54,25 +54,25 @@ export interface GroupsOptions extends CoordinatorsContext, TransactionEnds {
   codec: Codec
   events: Events
   timers: Timers
-  /** How long the offsets of a group without members are kept. */
+  /** How long the offsets of a group without members are retained. */
   offsetsRetentionMs: number
-  /** Whether this broker may answer as a leader. */
+  /** Whether this broker holds the lease that allows it to respond as a leader. */
   hasLease: () => boolean
-  /** Groups that have series of their own in the metrics. */
+  /** Maximum number of groups that get their own metric series. */
   trackedGroupsMax: number
-  /** Asks the coordinator that is elsewhere. */
+  /** Sends a command to a coordinator on another broker. */
   askOther: GroupCommandSender
 }
 
-/** How long a heartbeat is held back while nothing changes, and how the wait is ended early. */
+/** The deadline and the cancellation hook of a long-polling heartbeat. */
 export interface Parking {
-  /** Monotonic. */
+  /** Deadline on the monotonic clock. */
   deadlineMs: number
-  /** Called once with a function that ends the wait early, for a client that has gone. */
+  /** Called once with a function that ends the wait early, for use when the client disconnects. */
   onPark: (cancel: () => void) => void
 }
 
-/** The reply of a machine to one kind of command, without its refusals. */
+/** The successful state machine reply of the given kind. */
 type ReplyOf<Kind extends GroupReply['kind']> = Extract<GroupReply, { kind: Kind }>
 
 export class Groups {
@@ -84,7 +84,7 @@ export class Groups {
   readonly coordinators: Coordinators<GroupCoordinator>
   readonly #askOther: GroupCommandSender
   readonly #undecided: UndecidedOffsets
-  /** What members have asked since the start, and how far groups are behind: for metrics. */
+  /** Request counters for the metrics endpoint. */
   readonly traffic = new GroupTraffic()
   readonly lag: GroupLag
 
@@ -131,57 +131,75 @@ export class Groups {
     this.coordinators = new Coordinators(options, GROUPS_TOPIC, (replica) => new GroupCoordinator(replica, context))
   }
 
-  /** Begins to load the groups of all partitions that this broker leads. Calls for a group wait until it is loaded. */
+  /**
+   * Starts loading the groups of all `__groups` partitions that this broker leads. Calls for a group wait until it is
+   * loaded.
+   */
   start(): void {
     this.coordinators.start()
   }
 
-  /** Called when a topic was made, has grown, retires partitions, or has another leader: its subscribers are divided anew. */
+  /**
+   * Called when a topic is created, gains or retires partitions, or changes leaders. Rebalances the subscribing groups
+   * as needed.
+   */
   topicChanged(topic: string): void {
     if (topic === GROUPS_TOPIC) this.coordinators.follow()
     else for (const coordinator of this.coordinators.all()) coordinator.refreshSubscribers(topic)
   }
 
-  /** Called when a topic was deleted: every group drops its offsets of it, also a group that no longer subscribes it. */
+  /**
+   * Called when a topic is deleted. Every group removes its offsets for the topic, even if it no longer subscribes to
+   * it.
+   */
   topicRemoved(): void {
     for (const coordinator of this.coordinators.all()) coordinator.refreshAll()
   }
 
-  /** Takes no more work. Resolves when everything that was appended is committed or lost. */
+  /** Stops accepting commands. Resolves when every appended record is committed or lost. */
   close(): Promise<void> {
     return this.coordinators.close()
   }
 
-  /** Null: this broker is to coordinate the group, or `__groups` is not made yet. */
+  /**
+   * Returns a `not-coordinator` error if another broker coordinates the group. Returns null if this broker does, or if
+   * `__groups` does not exist yet.
+   */
   elsewhere(group: string): NotCoordinator | null {
     return this.coordinators.elsewhere(group)
   }
 
-  /** The other brokers that coordinate groups. */
+  /** Returns the addresses of the other brokers that coordinate groups. */
   others(): { readonly addresses: readonly string[] } | NotCoordinator {
     return this.coordinators.others()
   }
 
-  /** The partitions of `__groups`, each with its coordinator where that is another broker. */
+  /** Lists the partitions of `__groups`, each with its coordinator if that is another broker. */
   coordinated(): ReturnType<Coordinators<GroupCoordinator>['partitions']> {
     return this.coordinators.partitions()
   }
 
-  /** What the groups in one partition of `__groups`, which this broker coordinates, still need of a topic. */
+  /**
+   * Returns the offsets of a topic that are still required by the groups in one locally coordinated partition of
+   * `__groups`.
+   */
   neededHere(ask: NeededAsk): Promise<Needed | CoordinatorRefusal> {
     return neededAt(this.coordinators, this.#routes, ask)
   }
 
-  /** Makes `__groups` where it is not there. Null: it is there now. */
+  /** Creates `__groups` if it does not exist. Resolves to null on success. */
   make(): Promise<GroupsRefusal | null> {
     return this.coordinators.make()
   }
 
   // --- members ---------------------------------------------------------------------------------------------------------
 
-  /** Joins a member, and makes the group where there is none. `from: latest` first asks other leaders where their partitions end. */
+  /**
+   * Adds a member to a group, creating the group if necessary. With `from: latest`, first fetches the end offsets of
+   * remote partitions.
+   */
   async join(ask: Omit<Join, 'kind'>): Promise<Standing> {
-    // No broker coordinates it, so none is named that would.
+    // An invalid name has no coordinator, so reject it here instead of redirecting the request.
     if (!isName(ask.group)) return { kind: 'invalid-name', field: 'group', name: ask.group }
     const coordinator = await this.coordinators.of(ask.group, true)
     if (coordinator !== null && 'kind' in coordinator) return coordinator
@@ -200,14 +218,14 @@ export class Groups {
   }
 
   /**
-   * Keeps a member alive without a poll. With `parking` the answer is held back until the member's standing changes, the deadline passes or
-   * the client goes; the member counts as alive all that time.
+   * Keeps a member alive without polling. With `parking`, the response is delayed until the membership changes, the
+   * deadline passes or the client disconnects. The member counts as alive while it waits.
    */
   async heartbeat(ask: MemberAsk & { owned: Assignment | null }, parking: Parking | null): Promise<Standing> {
     const waitMs = parking === null ? 0 : Math.max(0, Math.ceil(parking.deadlineMs - this.#timers.nowMs()))
     const told = await this.#ask({ kind: 'heartbeat', ...ask, waitMs }, 'alive')
     if (told.kind !== 'alive' || parking === null || waitMs === 0) return told
-    // A generation that the member has not heard of is told at once.
+    // Respond immediately if the member has not seen the current generation.
     if (ask.generation !== null && ask.generation !== told.member.generation) {
       this.touch(told)
       return told
@@ -223,8 +241,8 @@ export class Groups {
   }
 
   /**
-   * In one decision the member is alive, commits what it names and has dropped what it was to drop. Resolves to a session over the
-   * partitions it holds, each at its committed offset. The caller ends the poll.
+   * Renews the member's session, commits its offsets and completes its revocations in one decision. Resolves to a poll
+   * whose fetch session starts at the committed offset of each assigned partition. The caller must end the poll.
    */
   async poll(
     ask: MemberAsk & Pick<Poll, 'commit' | 'owned' | 'transaction' | 'waitMs'>,
@@ -249,7 +267,10 @@ export class Groups {
     return new MemberPoll(this, reply, watcher, session, ask.waitMs > 0)
   }
 
-  /** The positions of a poll. Where a log was cut below a committed offset, the place of the cut is committed first. */
+  /**
+   * Opens the fetch positions of a poll. If a log was truncated below the committed offset, first commits the
+   * truncation offset.
+   */
   async #heldPositions(
     polled: Extract<GroupReply, { kind: 'polled' }>,
     isUncommitted: boolean,
@@ -262,7 +283,7 @@ export class Groups {
     return reply.kind === 'committed' ? held : reply
   }
 
-  /** Removes a member. A static one keeps its place for the session. */
+  /** Removes a member. A static member keeps its assignment until its session expires. */
   leave(
     group: string,
     member: string,
@@ -271,48 +292,54 @@ export class Groups {
     return this.#ask({ kind: 'leave', group, member, ...more }, 'left')
   }
 
-  /** Divides the partitions as the member says that was named leader. */
+  /** Submits the assignment plan that the group leader computed. */
   plan(ask: Omit<PutPlan, 'kind'>): Promise<{ kind: 'planned'; epoch: number } | GroupsRefusal> {
     return this.#ask({ kind: 'put-plan', ...ask }, 'planned')
   }
 
-  /** How a member stands now. */
+  /** Returns the current membership of a member by sending a heartbeat for it. */
   standingOf({ group, member: { member } }: Membership): Promise<Standing> {
     return this.#ask({ kind: 'heartbeat', group, member, generation: null, owned: null, waitMs: 0 }, 'alive')
   }
 
-  /** For polls: whether this broker may still answer for its groups. */
+  /** Whether this broker may still respond as the coordinator. Polls check this after waiting. */
   hasLease(): boolean {
     return this.#hasLease()
   }
 
-  /** Starts the session of a member whose held-back answer goes out now. The result is not waited for. */
+  /** Restarts a member's session timer when its parked response is sent. Does not wait for the result. */
   touch({ group, member: { member } }: Membership): void {
     void this.#ask({ kind: 'touch', group, member }, 'touched')
   }
 
   // --- offsets ---------------------------------------------------------------------------------------------------------
 
-  /** Commits offsets for a member; or, with `member` null, for a group without members, which is made where there is none. */
+  /**
+   * Commits offsets for a member. If `member` is null, commits for a group without members and creates the group if
+   * necessary.
+   */
   commit(ask: CommitAsk): Promise<{ kind: 'committed' } | GroupsRefusal> {
     return this.#ask({ kind: 'commit', ...ask }, 'committed', ask.member === null)
   }
 
   /**
-   * Commits offsets in a transaction: they are checked as in `commit`, and pending until the transaction is settled in the group. To be
-   * registered in the transaction before, so that it is settled whatever becomes of this call.
+   * Adds offsets to a transaction. They are validated as in `commit` and stay pending until the transaction is settled
+   * in the group. The group must be registered in the transaction first, so that it is settled even if this call fails.
    */
   async hold(ask: HoldAsk): Promise<{ kind: 'held' } | GroupsRefusal> {
     if (!isName(ask.group)) return { kind: 'invalid-name', field: 'group', name: ask.group }
     if (!this.#knowsTransactions) return { kind: 'coordinator-loading' }
-    // Who coordinates the group is known only once there is a topic for groups.
+    // The group's coordinator is known only after `__groups` exists.
     const unmade = ask.member === null ? await this.make() : null
     if (unmade !== null) return unmade
     const elsewhere = this.elsewhere(ask.group)
     return elsewhere === null ? this.holdHere(ask) : this.#askOther(elsewhere, { ...ask, kind: 'hold' })
   }
 
-  /** The transaction is decided: what it has pending in the group is committed, or dropped. Repeatable; to be repeated until it is done. */
+  /**
+   * Commits or discards the offsets that an ended transaction has pending in the group. The call is idempotent and must
+   * be retried until it succeeds.
+   */
   async settle(ask: SettleAsk): Promise<{ kind: 'settled' } | GroupsRefusal> {
     if (!this.#knowsTransactions) return { kind: 'coordinator-loading' }
     const elsewhere = this.elsewhere(ask.group)
@@ -324,7 +351,7 @@ export class Groups {
     return command.kind === 'hold' ? this.holdHere(command) : this.settleHere(command)
   }
 
-  /** The same for groups that this broker coordinates: what other brokers ask of it. */
+  /** Like `hold`, but only for locally coordinated groups. Also serves requests from other brokers. */
   async holdHere(ask: HoldAsk): Promise<{ kind: 'held' } | GroupsRefusal> {
     if (!this.#knowsTransactions) return { kind: 'coordinator-loading' }
     return this.#ask({ ...ask, kind: 'commit' }, 'held', ask.member === null)
@@ -334,12 +361,12 @@ export class Groups {
     return this.#ask({ ...ask, kind: 'settle' }, 'settled', true)
   }
 
-  /** Commits what a poll is about to send, for at-most-once delivery. */
+  /** Commits the offsets of the records that a poll is about to send, for at-most-once delivery. */
   claim(command: ClaimOffsets): Promise<{ kind: 'claimed' } | GroupsRefusal> {
     return this.#ask(command, 'claimed')
   }
 
-  /** Sets the offsets of a group without members to a place. A dry run tells what would be set. */
+  /** Resets the offsets of a group without members. A dry run returns the new offsets without committing them. */
   async reset(ask: ResetAsk): Promise<{ places: readonly ResetPlace[] } | GroupsRefusal> {
     const { group } = ask
     const reply = await this.#ask({ kind: 'describe', group }, 'described')
@@ -364,7 +391,10 @@ export class Groups {
     return { places }
   }
 
-  /** Of a topic that no member subscribes; of all its partitions where `partition` is null. Resolves to how many there were. */
+  /**
+   * Deletes the offsets of a topic that no member subscribes to, in all partitions if `partition` is null. Resolves to
+   * the number deleted.
+   */
   async deleteOffsets(
     group: string,
     topicId: TopicId,
@@ -378,14 +408,14 @@ export class Groups {
     }
   }
 
-  /** The groups that this broker coordinates, as they are at present. */
+  /** Yields the current views of the groups that this broker coordinates. */
   *present(): Iterable<GroupView> {
     for (const { groups } of this.coordinators.all()) yield* groups.values()
   }
 
   // --- groups ----------------------------------------------------------------------------------------------------------
 
-  /** Of the groups that this broker coordinates, by name. */
+  /** Lists the groups that this broker coordinates, sorted by name. */
   async list(): Promise<readonly GroupSummary[] | GroupsRefusal> {
     const summaries: GroupSummary[] = []
     for (const read of await Promise.all([...this.coordinators.all()].map((coordinator) => coordinator.view()))) {
@@ -397,7 +427,10 @@ export class Groups {
     return summaries.sort((a, b) => (a.group < b.group ? -1 : 1))
   }
 
-  /** A group, its members, and where it stands in every partition that it subscribes, holds or has committed. */
+  /**
+   * Describes a group, its members, and its position in every partition that it subscribes to, owns or has committed
+   * in.
+   */
   async describe(group: string): Promise<DescribedGroup | GroupsRefusal> {
     const reply = await this.#ask({ kind: 'describe', group }, 'described')
     if (reply.kind !== 'described') return reply
@@ -405,7 +438,7 @@ export class Groups {
     return { group: reply.group, places: this.#routes.spans ? await withEnds(this.#fetchPath, places) : places }
   }
 
-  /** Deletes a group without members and its offsets, in as many decisions as that takes. */
+  /** Deletes an empty group and its offsets, using several decisions if necessary. */
   async delete(group: string): Promise<{ kind: 'deleted' } | GroupsRefusal> {
     for (;;) {
       const reply = await this.#submit({ kind: 'delete-group', group }, false)
@@ -413,12 +446,18 @@ export class Groups {
     }
   }
 
-  /** The name of the topic when another broker leads any of it, and this one cannot read it there. */
+  /**
+   * Returns the topic's name if another broker leads any of its partitions and this broker cannot read remotely.
+   * Otherwise returns null.
+   */
   #topicElsewhere(topicId: TopicId | undefined): string | null {
     return topicId === undefined || this.#routes.spans ? null : this.#routes.ledByOther(topicId)
   }
 
-  /** Whether every broker can read what a transaction leaves in a group. Where there are transactions already, this one is behind. */
+  /**
+   * Whether the feature level allows transactional offsets. If this is false although a transaction exists, the local
+   * metadata is stale.
+   */
   get #knowsTransactions(): boolean {
     return this.#routes.image.featureLevel >= TRANSACTIONS_LEVEL
   }
@@ -429,7 +468,7 @@ export class Groups {
     return count
   }
 
-  /** Submits a command whose reply is of one kind: a machine gives that reply or a refusal. */
+  /** Submits a command and narrows the result to the expected reply kind or an error. */
   async #ask<Kind extends GroupReply['kind']>(
     command: GroupCommand & { group: string },
     _kind: Kind,

@@ -1,6 +1,7 @@
-// One poll of a member, from its call to the answer. The session stands at the committed offsets of the partitions that the member holds,
-// and its `wait` also ends when the member's standing changes, so the caller looks at `isChanged` after each wait. The caller ends the
-// poll once, with `sending` or `end`. Until then the member counts as alive, for as long as it said that it would wait.
+// One poll of a group member, from request to response. Its fetch session starts at the committed offsets of the
+// assigned partitions. The session's `wait` also ends when the membership changes, so the caller must check `isChanged`
+// after each wait. The caller ends the poll exactly once, with `prepareToSend` or `end`. Until then the member counts
+// as alive, up to its requested wait time.
 
 import { limits } from '../base/index.ts'
 import type { ClaimOffsets, Membership, OffsetClaim } from './machine/commands.ts'
@@ -10,7 +11,7 @@ import type { GroupsRefusal, Standing } from './asks.ts'
 import type { Watcher } from './group-coordinator.ts'
 import { epochBefore, type Polled } from './positions.ts'
 
-/** What a poll needs of the groups around it. */
+/** The group operations that a poll depends on. */
 export interface PollHost {
   standingOf(told: Membership): Promise<Standing>
   claim(command: ClaimOffsets): Promise<{ kind: 'claimed' } | GroupsRefusal>
@@ -19,18 +20,21 @@ export interface PollHost {
 }
 
 export class MemberPoll {
-  /** How the member stood at the time of the call. */
+  /** The membership at the start of the poll. */
   readonly membership: Membership
   readonly session: FetchSession
-  /** Why the session leaves out a partition of the member: a transaction decides where the group stands there. Null: it has all. */
+  /**
+   * Set if the session omits an assigned partition because a transaction has an offset pending there. Null if it covers
+   * all of them.
+   */
   readonly undecided: GroupsRefusal | null
-  /** Null: all records. */
+  /** The tags to filter records by, or null to deliver all records. */
   readonly tags: ReadonlySet<string> | null
   readonly #host: PollHost
   readonly #watcher: Watcher
-  /** Whether the call may be held back, so that the session of the member begins with the answer. */
+  /** Whether the request may wait, in which case the session timer restarts when the response is sent. */
   readonly #isParked: boolean
-  /** The offset at which each position of the session began. */
+  /** The initial offset of each position in the session. */
   readonly began: readonly number[]
 
   constructor(host: PollHost, polled: Polled, watcher: Watcher, session: FetchSession, isParked: boolean) {
@@ -45,14 +49,17 @@ export class MemberPoll {
     this.began = session.positions.map(({ offset }) => offset)
   }
 
-  /** Whether the answer may have something of this partition. It tells only of so many that its cursor can be sent back. */
+  /**
+   * Whether the response may include this partition. The number of partitions is limited so that the client can send
+   * the cursor back.
+   */
   mayRead(position: FetchPosition): boolean {
     const { positions } = this.session
     if (positions.length <= limits.POLL_PARTITIONS_MAX) return true
     return this.#hasMoved(position, positions.indexOf(position)) || !this.isFull
   }
 
-  /** The answer can tell of no other partition. */
+  /** Whether the response has reached its partition limit. */
   get isFull(): boolean {
     const { positions } = this.session
     if (positions.length <= limits.POLL_PARTITIONS_MAX) return false
@@ -63,33 +70,36 @@ export class MemberPoll {
     return offset !== this.began[i]
   }
 
-  /** Whether the standing has changed since the call. The answer then has no records, and says what `end` resolves to. */
+  /**
+   * Whether the membership has changed since the poll started. If so, the response has no records and reports the
+   * result of `end`.
+   */
   get isChanged(): boolean {
     return this.#watcher.isChanged
   }
 
   /**
-   * Records up to the positions of the session are about to be sent. Resolves to how the member stands; with at-most-once when
-   * those positions are committed. On a refusal none may be sent.
+   * Ends the poll before the records up to the session's positions are sent, and resolves to the membership. With
+   * at-most-once delivery, it commits those positions first. If it returns an error, no records may be sent.
    */
   async sending(): Promise<Standing> {
     const refusal = this.membership.settings.delivery === 'at-most-once' ? await this.#claimSent() : null
     return refusal ?? this.end()
   }
 
-  /** Resolves to how the member stands now. */
+  /** Ends the poll and resolves to the current membership. */
   async end(): Promise<Standing> {
     this.#watcher.end()
     this.session.close()
-    // After a wait another broker may coordinate: asking anew finds that out.
+    // The coordinator may have moved during the wait, which a new request detects.
     if (this.#watcher.isChanged || !this.#host.hasLease()) return this.#host.standingOf(this.membership)
     if (this.#isParked) this.#host.touch(this.membership)
     return this.membership
   }
 
   /**
-   * Commits the ends of what is sent. Refused when another poll of this member got the same records, because the member repeated its call
-   * before this one was answered.
+   * Commits the offsets after the records about to be sent. Fails if a concurrent retry of this poll has already
+   * claimed the same records.
    */
   async #claimSent(): Promise<GroupsRefusal | null> {
     const claims: OffsetClaim[] = []

@@ -1,5 +1,5 @@
-// Where a group stands in every partition that it subscribes, holds or has committed: what a description of the group shows. And where a
-// reset would put it: the place that is asked for is looked up in each partition, at its leader.
+// Computes a group's position in every partition that it subscribes to, owns or has committed in. Also resolves the
+// target of an offset reset at the leader of each partition.
 
 import type { TopicId } from '../base/index.ts'
 import type { Assignment, MemberView } from './machine/view.ts'
@@ -11,12 +11,12 @@ import type { GroupPlace, GroupsRefusal, ResetAsk, ResetPlace } from './asks.ts'
 import { AT_END, endOf } from './ends.ts'
 import { epochBefore, keptOffset } from './positions.ts'
 
-/** Leaders are asked for so many partitions at once. */
+/** Maximum number of concurrent end offset lookups. */
 const ENDS_AT_ONCE = 64
 
 type Described = Extract<GroupReply, { kind: 'described' }>
 
-/** The places of a group as far as this broker knows them, by topic name, then partition. */
+/** Lists a group's positions using only local information, sorted by topic name and partition. */
 export function placesOf(
   routes: TopicRoutes,
   topics: GroupTopics,
@@ -56,7 +56,7 @@ export function placesOf(
     const topic = routes.image.topicById(topicId)
     const route = routes.route(topicId)
     for (const partition of partitions) {
-      // Of a topic or a partition that was removed the offsets go too.
+      // Skip removed topics and partitions, whose offsets are deleted with them.
       if (topic === null || !topics.hasPartition(topicId, partition)) continue
       const key = `${topicId}/${partition}`
       const place = {
@@ -91,21 +91,23 @@ function placeIn(
   }
 }
 
-/** Records between the place where the group reads on and the last that there is to be read. */
+/** Returns the number of consumable records after the group's position. */
 export function lagOf(replica: Replica, at: CommittedOffset): number {
-  // The group goes on below its place when the log was cut since, and above it when the log was trimmed.
+  // The group resumes below its committed offset if the log was truncated, and above it if the log was trimmed.
   const reads = Math.max(keptOffset(replica, at), replica.startOffset)
   return Math.max(0, replica.visibleEnd - reads)
 }
 
-/** Every partition that a member holds, also those that it is asked to drop. */
+/** Yields every partition that a member owns, including those being revoked. */
 function* heldBy({ assignment, revoke }: MemberView): Iterable<[TopicId, number]> {
   for (const list of [assignment, revoke] satisfies Assignment[]) {
     for (const { topicId, partitions } of list) for (const partition of partitions) yield [topicId, partition]
   }
 }
 
-/** Where a reset puts each partition. An offset beyond either end of a log is brought inside. Every partition is found, or none is. */
+/**
+ * Resolves the new offset of each partition for a reset, clamping it to the log. Returns an error if any lookup fails.
+ */
 export async function resetPlaces(
   host: FetchHost,
   places: readonly GroupPlace[],
@@ -124,7 +126,7 @@ export async function resetPlaces(
       resets.push({ topic, topicId, partition, before, nextOffset, leaderEpoch })
       continue
     }
-    // The topic or the partition was removed meanwhile, and its offsets go with it.
+    // Skip a topic or partition that was removed in the meantime, because its offsets are deleted with it.
     if (position.kind !== 'unknown-topic' && position.kind !== 'unknown-partition') {
       return { kind: 'unreadable', refusal: position }
     }
@@ -132,7 +134,10 @@ export async function resetPlaces(
   return resets
 }
 
-/** The same places with what other brokers know of their logs. A leader that does not answer leaves them unknown. */
+/**
+ * Completes the positions with the log offsets and lag of remote partitions. The values stay null if a leader does not
+ * respond.
+ */
 export async function withEnds(host: FetchHost, places: readonly GroupPlace[]): Promise<GroupPlace[]> {
   const known: GroupPlace[] = []
   for (let at = 0; at < places.length; at += ENDS_AT_ONCE) {
@@ -141,7 +146,7 @@ export async function withEnds(host: FetchHost, places: readonly GroupPlace[]): 
   return known
 }
 
-/** The place as its leader knows it. */
+/** Completes one position with the offsets reported by the partition leader. */
 async function withEnd(host: FetchHost, place: GroupPlace): Promise<GroupPlace> {
   if (place.highWatermark !== null) return place
   const end = await endOf(host, place.topicId, place.partition)
@@ -152,7 +157,10 @@ async function withEnd(host: FetchHost, place: GroupPlace): Promise<GroupPlace> 
   return { ...place, logStartOffset, highWatermark, lag }
 }
 
-/** The partitions that a reset is about: those it names, also where the group has never read, or all places of the group. */
+/**
+ * Selects the partitions to reset: those in `only`, even if the group has never read them, or otherwise all of the
+ * group's partitions.
+ */
 function chosen(
   host: FetchHost,
   places: readonly GroupPlace[],

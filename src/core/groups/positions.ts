@@ -1,7 +1,7 @@
-// Where a member reads each partition that it holds: from the offset that the group has committed there, or from the first record where it
-// never committed. An offset that the log does not have any more is brought inside the log and reported as a jump, unless the group has
-// `from: none`, which is refused. The leader epoch of a commit is checked as that of a cursor is: when the committed records were cut off
-// the log since, the group goes on where the log was cut.
+// Opens a fetch position in each of a member's partitions, at the committed offset or at the first record if there is
+// none. An out-of-range offset is clamped to the log and reported as a jump, or rejected if the group uses `from:
+// none`. The commit's leader epoch is validated like a cursor's: if the committed records were truncated, the group
+// resumes at the truncation offset.
 
 import type { GroupReply, HeldPosition, OffsetCommit } from './machine/commands.ts'
 import type { FetchPosition, FetchRequest, FetchStart, Place, FetchRefusal } from '../contracts/index.ts'
@@ -13,11 +13,14 @@ export type Polled = Extract<GroupReply, { kind: 'polled' }>
 
 export interface HeldPositions {
   readonly positions: FetchPosition[]
-  /** What the poll has to commit before it answers: places in records that were cut off, brought back to where the log was cut. */
+  /** Offsets that were moved back because of a log truncation. The poll must commit them before it responds. */
   readonly cut: readonly OffsetCommit[]
 }
 
-/** All leaders are asked at once; one that is away holds nobody back, and is looked for as long as the poll lasts. */
+/**
+ * Opens all positions concurrently. An unavailable leader does not delay other partitions and is retried for the
+ * duration of the poll.
+ */
 export async function heldPositions(
   host: FetchHost,
   polled: Polled,
@@ -34,7 +37,7 @@ export async function heldPositions(
   const cut: OffsetCommit[] = []
   let refusal: FetchRefusal | null = null
   for (const [i, position] of opened.entries()) {
-    // The partition is gone or not open yet, and the member is told of another assignment soon.
+    // The partition was removed or is not open yet. The member will soon receive a new assignment.
     if (position === null) continue
     if (!('place' in position)) {
       refusal ??= position
@@ -51,7 +54,7 @@ export async function heldPositions(
   return { kind: 'unreadable', refusal }
 }
 
-/** Null: the topic or the partition is gone, or not open on this broker. */
+/** Opens one position. Returns null if the topic or partition was removed or is not open on this broker. */
 async function openedAt(
   host: FetchHost,
   { topicId, partition, nextOffset, leaderEpoch }: HeldPosition,
@@ -67,7 +70,7 @@ async function openedAt(
   return isGone ? null : position
 }
 
-/** The committed offset, or the lower one at which the log was cut since. */
+/** Returns the committed offset, or the truncation offset if the log has since been truncated below it. */
 export function keptOffset(
   replica: Replica,
   { nextOffset, leaderEpoch }: { nextOffset: number; leaderEpoch: number | null },
@@ -77,7 +80,10 @@ export function keptOffset(
   return end === null ? nextOffset : Math.min(nextOffset, end.endOffset)
 }
 
-/** The leader epoch of the record before `nextOffset`; null where the log begins at or behind that offset, or another broker has it. */
+/**
+ * Returns the leader epoch of the record before `nextOffset`. Returns null if the log starts at or after that offset or
+ * the epoch is not known locally.
+ */
 export function epochBefore(place: Pick<Place, 'startOffset' | 'epochAt'>, nextOffset: number): number | null {
   const epoch = nextOffset > place.startOffset ? place.epochAt(nextOffset - 1) : -1
   return epoch < 0 ? null : epoch

@@ -1,18 +1,18 @@
-// Offsets that are pending in a transaction, while somebody waits for them. The group does not decide what becomes of them; it sees to it
-// that somebody does. `Groups` is the only user.
+// Unblocks consumers that wait for pending transactional offsets. The group does not decide the outcome itself, but
+// makes sure that the transaction ends. Used only by the group service.
 
 import type { GroupTransaction } from './machine/commands.ts'
 
 export interface TransactionEnds {
-  /** Does nothing where it is decided already. */
+  /** Aborts a transaction. Does nothing if its outcome is already decided. */
   abortTransaction: (transaction: GroupTransaction) => void
-  /** Whether everybody who has to do with it knows how it has ended. */
+  /** Checks whether the transaction has ended and all participants have received its outcome. */
   isTransactionOver: (transaction: GroupTransaction) => Promise<boolean>
 }
 
 export class UndecidedOffsets {
   readonly #ends: TransactionEnds
-  /** Drops what the transaction has pending in the group. */
+  /** Discards the offsets that the transaction has pending in the group. */
   readonly #drop: (group: string, transaction: GroupTransaction) => Promise<unknown>
   readonly #pressed = new Set<string>()
 
@@ -22,8 +22,9 @@ export class UndecidedOffsets {
   }
 
   /**
-   * Unless the transaction is of who waits it is aborted: whoever had the partition before will not end it, or not soon. If it is over,
-   * the offsets came after its end, to a group that was made or deleted meanwhile and did not know of it: nobody else would settle them.
+   * Aborts the transaction unless it belongs to the waiting member, because the partition's previous owner is unlikely
+   * to end it soon. If the transaction has already completed, discards its offsets: they arrived late at a group that
+   * was created or deleted in the meantime, and nothing else would settle them.
    */
   async press(group: string, transaction: GroupTransaction, isOwn: boolean): Promise<void> {
     const name = `${group}/${transaction.producerId}/${transaction.producerEpoch}/${isOwn}`

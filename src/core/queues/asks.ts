@@ -1,5 +1,5 @@
-// What the edge can ask of queues, and what it is told. How a queue treats its records is defined in core/queue. A broker adds the records
-// themselves, and the refusals of a coordinator that cannot be asked.
+// Request and response types of the queue service. The queue state machine defines the record lifecycle. This file adds
+// the record data and the errors of an unavailable coordinator.
 
 import type { Held } from './machine/records.ts'
 import type { HeldState, QueuePlace, QueueRefusal, QueueView, Receipt, Settlement } from './machine/commands.ts'
@@ -7,29 +7,29 @@ import type { QueueSettings } from './machine/settings.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
 import type { FetchStart, FetchRefusal } from '../contracts/index.ts'
 
-/** Every reason for which a call about a queue is refused. The edge turns each into a problem, in one table. */
+/** All errors that a queue request can return. The edge maps each to a problem response in one table. */
 export type QueuesRefusal =
   | QueueRefusal
   | CoordinatorRefusal
-  /** The topic is not there, or cannot be read at present. */
+  /** The topic does not exist or is currently unreadable. */
   | { readonly kind: 'unreadable'; readonly refusal: FetchRefusal }
-  /** Not all brokers of the cluster know queues, or what is asked of one. */
+  /** The cluster's feature level is too low for queues or for the requested queue feature. */
   | { readonly kind: 'queues-need-upgrade'; readonly featureLevel: number; readonly needed: number }
 
 export function needs(featureLevel: number, needed: number): QueuesRefusal {
   return { kind: 'queues-need-upgrade', featureLevel, needed }
 }
 
-/** A queue as its callers name it. */
+/** Identifies a queue by topic name and queue name. */
 export interface QueueAddress {
   readonly topic: string
   readonly queue: string
 }
 
-/** A place in every partition of the topic; an offset is that of each. */
+/** A position that is resolved in every partition of the topic. An explicit offset applies to each partition. */
 export type QueueStart = Exclude<FetchStart, { kind: 'cursor' }>
 
-/** Records that were appended from one place on and before another, where these are given. */
+/** Selects the records appended from `from` up to but excluding `until`. Both bounds are optional. */
 export interface AppendedRange {
   readonly from?: QueueStart
   readonly until?: QueueStart
@@ -37,45 +37,50 @@ export interface AppendedRange {
 
 export interface PutAsk extends QueueAddress {
   readonly settings: Partial<QueueSettings>
-  /** The dead-letter topic of a new queue, where the settings name none. */
+  /** The dead-letter topic to use if the queue is new and the settings do not specify one. */
   readonly deadLetterIfNew: string | null
-  /** Where a new queue begins. */
+  /** The start position to use if the queue is new. */
   readonly from: QueueStart
 }
 
 export interface ReceiveAsk {
   readonly recordsMax: number
   readonly bytesMax: number
-  /** As the queue has it, where it is absent. */
+  /** Lease duration. Defaults to the queue's setting. */
   readonly leaseMs?: number
-  /** At most once: what is handed out is done. */
+  /** Acknowledges records as they are delivered, for at-most-once delivery. */
   readonly isDone: boolean
-  /** How long to wait for a record. Monotonic. */
+  /** Monotonic time until which to wait for a record. */
   readonly deadlineMs: number
-  /** Called once with a function that ends the wait early, for a client that has gone. What it would have got is given back. */
+  /**
+   * Called once with a function that ends the wait early if the client disconnects. Records taken for that client are
+   * released.
+   */
   readonly onPark: (cancel: () => void) => void
 }
 
-/** Records of one partition under one lease. */
+/** Records of one partition that are delivered under one lease. */
 export interface DeliveredPart {
   readonly partition: number
   readonly lease: string
-  /** When the lease runs out, by the clock of the coordinator. */
+  /** Expiry time of the lease, by the coordinator's clock. */
   readonly leasedUntil: number
-  /** By offset. */
+  /** The attempt number of each delivered record, by offset. */
   readonly attempts: ReadonlyMap<number, number>
-  /** With records beyond those in `attempts`, which are not delivered. */
+  /** The batches that contain the records. Records that are not listed in `attempts` must not be delivered. */
   readonly batches: readonly Uint8Array[]
 }
 
 export interface Delivery {
   readonly kind: 'delivery'
   readonly parts: readonly DeliveredPart[]
-  /** Partitions that hand out nothing new, since as many of their records are in hand, waiting or dead as may be. */
+  /** Partitions that deliver no new records because they have reached the limit of leased, waiting and dead records. */
   readonly full: readonly number[]
-  /** What others could get now, counted in offsets where it was never handed out. */
+  /**
+   * Number of records currently available to other receivers. Records that were never delivered are counted by offset.
+   */
   readonly ready: number
-  /** Records that wait for their next attempt. */
+  /** Number of records that are waiting for their next attempt. */
   readonly waiting: number
 }
 
@@ -85,16 +90,16 @@ export interface LookAsk extends QueueAddress {
   readonly bytesMax: number
 }
 
-/** What is known of a record, and when its lease or its wait ends, by the wall clock. */
+/** The state of an unacknowledged record, with the wall-clock time at which its lease or backoff ends. */
 export interface HeldUntil extends Held {
   readonly until: number | null
 }
 
-/** Records that were handed out and are not done, as they are. */
+/** The delivered but unacknowledged records of one partition, with their current state. */
 export interface HeldPart {
   readonly partition: number
   readonly held: ReadonlyMap<number, HeldUntil>
-  /** With records beyond those in `held`. */
+  /** The batches that contain the records. They may include records that are not listed in `held`. */
   readonly batches: readonly Uint8Array[]
 }
 
@@ -103,14 +108,20 @@ export interface SettleAsk extends QueueAddress {
   readonly settlement: Settlement
 }
 
-/** A queue in one partition, and how many records have yet to come. */
+/** A queue's position and backlog in one partition. */
 export interface DescribedPlace extends QueuePlace {
-  /** Offsets between the place and the end; null: the leader of the partition does not say at present. */
+  /**
+   * Number of offsets between the queue's position and the end of the log, or null if the partition leader is
+   * unavailable.
+   */
   readonly backlog: number | null
 }
 
 export interface DescribedQueue extends QueueView {
   readonly places: readonly DescribedPlace[]
-  /** When the oldest record was appended that is neither done nor dead; null: there is none, or no leader says. */
+  /**
+   * Append time of the oldest record that is neither acknowledged nor dead. Null if there is none or no leader
+   * responds.
+   */
   readonly oldestAt: number | null
 }

@@ -1,6 +1,6 @@
-// Copies dead records to the dead-letter topic of their queue, each death exactly once: under a key that is made of the queue, the place of
-// the record and the lease under which it died. Records that died together are copied together. Then the queue keeps that the copies are
-// there.
+// Copies dead records to their queue's dead-letter topic exactly once. The idempotency key consists of the queue, the
+// record's position and the lease under which it failed. Records that failed together are copied together, and the
+// queue then stores that they were copied.
 
 import { isPlanted } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
@@ -16,9 +16,12 @@ export interface DeadLettersContext extends RecordCopierContext {
   readonly events: Events
 }
 
-/** Copied at the same time. */
+/** Maximum number of groups of dead records that are copied concurrently. */
 const AT_ONCE = 16
-/** What could not be copied is tried again after this, and then ever more rarely: at first it may only lack its topic. */
+/**
+ * Initial backoff after a failed copy. It starts low because the dead-letter topic may merely not exist yet, and then
+ * doubles.
+ */
 const AGAIN_MS_MIN = 10
 const AGAIN_MS_MAX = 1_000
 
@@ -26,7 +29,7 @@ export class DeadLetters {
   readonly #coordinator: FeedCoordinator
   readonly #context: DeadLettersContext
   readonly #copier: RecordCopier
-  /** Queues whose dead are being copied; true: others have died since. */
+  /** Queues with a copy in progress. The value is true if more records have died since it started. */
   readonly #copying = new Map<string, boolean>()
 
   constructor(coordinator: FeedCoordinator, context: DeadLettersContext) {
@@ -35,7 +38,7 @@ export class DeadLetters {
     this.#copier = new RecordCopier(context)
   }
 
-  /** Records of the queue have died. */
+  /** Starts copying a queue's dead records. Called when records of the queue have died. */
   copy(key: string, name: QueueName): void {
     const isCopying = this.#copying.has(key)
     this.#copying.set(key, isCopying)
@@ -66,11 +69,11 @@ export class DeadLetters {
     }
   }
 
-  /** Resolves to false where some of them have to wait. */
+  /** Copies the given dead records. Resolves to false if some must be retried later. */
   async #copySome(queue: Queue, topic: string, deaths: readonly Death[]): Promise<boolean> {
     const { name } = queue
-    // Its answer waits until all that is known is committed: a death that is not may never have been. A broker that has been cut off for a
-    // moment refuses it, and coordinates on.
+    // Use `describe` as a read barrier, because an uncommitted death may be rolled back. A briefly disconnected broker
+    // rejects the command but may remain the coordinator.
     const sure = await this.#coordinator.submit({ kind: 'describe', ...name })
     if (sure.kind !== 'described') return false
     const copied = await Promise.all(deaths.map((death) => this.#copyOne(queue, topic, death)))
@@ -81,7 +84,7 @@ export class DeadLetters {
       if (receipts.length === 0) continue
       const areThere = kind === 'copied'
       const noted = await this.#coordinator.submit({ kind: 'dead-copied', ...name, receipts, areThere })
-      // A full disk refuses at once: to try again without a pause would hold the event loop for good.
+      // A full disk fails immediately, so retrying without a backoff would block the event loop.
       if (noted.kind !== 'copies-kept') return false
     }
     return !copied.includes(LATER)
@@ -121,7 +124,7 @@ export class DeadLetters {
   }
 }
 
-/** Offsets. `refused`: the dead-letter topic will never take them. */
+/** The offsets that were copied, and those that the dead-letter topic rejected permanently. */
 interface Settled {
   readonly copied: readonly number[]
   readonly refused: readonly number[]

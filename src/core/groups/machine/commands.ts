@@ -1,8 +1,8 @@
-// The commands of the group machine, and every reply there is. Refusals are values of the same closed union. They carry the numbers that a
-// client needs to go on, and mean that nothing was changed; a bad plan is the one exception.
+// Commands and replies of the group state machine. Errors are members of the reply union and carry the values that a
+// client needs to recover. An error means that nothing changed, except for `invalid-plan`.
 //
-// Topics are named where people name them (in a subscription or a plan) and identified by their id everywhere else, because a topic that
-// is deleted and made again is another topic.
+// Subscriptions and plans refer to topics by name. Everything else uses topic ids, because a topic that is deleted and
+// recreated is a different topic.
 
 import type { TopicId } from '../../base/index.ts'
 import type { Assignment, GroupSettings, GroupView, MemberView } from './view.ts'
@@ -10,19 +10,19 @@ import type { Assignment, GroupSettings, GroupView, MemberView } from './view.ts
 export interface OffsetCommit {
   readonly topicId: TopicId
   readonly partition: number
-  /** The offset of the record to go on with. */
+  /** The offset of the next record to consume. */
   readonly nextOffset: number
-  /** The leader epoch of the record before it, where the consumer knows it. */
+  /** The leader epoch of the record before `nextOffset`, if the consumer knows it. */
   readonly leaderEpoch?: number | null
   readonly metadata?: string | null
   /**
-   * In a transaction: the first offset that was read. It is refused where somebody has committed more since; without it where that goes
-   * beyond `nextOffset`.
+   * For transactional commits, the first offset that was read. The commit is rejected if the group's offset is already
+   * higher. Defaults to `nextOffset`.
    */
   readonly from?: number | null
 }
 
-/** An offset as the group keeps it. */
+/** A committed offset as stored by the group. */
 export interface CommittedOffset {
   readonly topicId: TopicId
   readonly partition: number
@@ -32,15 +32,18 @@ export interface CommittedOffset {
   readonly committedAt: number
 }
 
-/** Each transaction has a producer id and epoch of its own, for good. */
+/** Identifies a transaction. Its pair of producer id and epoch is never reused. */
 export interface GroupTransaction {
   readonly producerId: number
   readonly producerEpoch: number
-  /** The partition of `__transactions` that coordinates it. */
+  /** The partition of `__transactions` that coordinates the transaction. */
   readonly coordinator: number
 }
 
-/** An offset that is committed if its transaction is. Until then nobody knows where the group goes on in the partition. */
+/**
+ * An offset that takes effect if its transaction commits. Until the transaction ends, the group's position in the
+ * partition is undecided.
+ */
 export interface PendingOffset {
   readonly topicId: TopicId
   readonly partition: number
@@ -48,133 +51,164 @@ export interface PendingOffset {
   readonly leaderEpoch: number | null
   readonly metadata: string | null
   readonly heldAt: number
-  /** The generation since which the member that read the records has the partition. Null: it was no member. */
+  /**
+   * The generation at which the committing member acquired the partition, or null if the commit did not come from a
+   * member.
+   */
   readonly since: number | null
   readonly transaction: GroupTransaction
 }
 
-/** A partition of a member that cannot be read yet, because a transaction has offsets pending there. */
+/** An assigned partition that cannot be read yet, because a transaction has a pending offset in it. */
 export interface UndecidedPlace {
   readonly topicId: TopicId
   readonly partition: number
   readonly transaction: GroupTransaction
-  /** The member itself held them, and is to end the transaction. Otherwise it was somebody who had the partition before. */
+  /**
+   * True if this member added the pending offset and is expected to end the transaction. False if a previous owner of
+   * the partition added it.
+   */
   readonly isOwn: boolean
 }
 
 /**
- * Where a held partition is read from. `nextOffset` is null where the group never committed: `from: none` refuses to read there, and the
- * other two start at the first record, because `latest` commits the ends of a topic when the topic is first subscribed.
+ * The position from which an assigned partition is read. `nextOffset` is null if the group has never committed there.
+ * In that case `from: none` rejects the read, while `earliest` and `latest` start at the first record, because `latest`
+ * already commits a topic's end offsets on first subscription.
  */
 export interface HeldPosition {
   readonly topicId: TopicId
   readonly partition: number
   readonly nextOffset: number | null
-  /** The leader epoch of the record before `nextOffset`; null where the commit did not say. */
+  /** The leader epoch of the record before `nextOffset`, or null if the commit did not record one. */
   readonly leaderEpoch: number | null
 }
 
-/** Who asks for a member, where principals are told apart: a member belongs to the one that joined it. Absent: not checked. */
+/**
+ * Identifies the principal that sends a member's request. Only the principal that joined a member may act for it. If
+ * `by` is absent, ownership is not checked.
+ */
 export interface Asker {
   readonly by?: string
 }
 
 // --- commands ----------------------------------------------------------------------------------------------------------
 
-/** A member joins. The same command again changes nothing; one that asks for something else takes the place of the first. */
+/**
+ * Adds a member to a group. Repeating the same join changes nothing, and a join with different parameters replaces the
+ * earlier ones.
+ */
 export interface Join extends Partial<GroupSettings>, Asker {
   kind: 'join'
   group: string
-  /** Chosen by the client. */
+  /** The member id, chosen by the client. */
   member: string
-  /** By name. A topic that does not exist is taken up when it is created. */
+  /** Names of the subscribed topics. A topic that does not exist yet is assigned once it is created. */
   topics: readonly string[]
-  /** The member is removed when it gives no sign of life for this long. */
+  /** Session timeout. The member is removed if it sends no heartbeat, poll or commit for this long. */
   sessionMs?: number
-  /** It is also removed when it neither polls nor commits for this long, while it has records that it has not committed. */
+  /** Poll timeout. The member is removed if it has uncommitted records and neither polls nor commits for this long. */
   pollMs?: number
-  /** It is also removed when it has not dropped what it was asked to drop after this long. */
+  /** Rebalance timeout. The member is removed if it does not release its revoked partitions within this time. */
   rebalanceMs?: number
   /**
-   * The name of a place that outlives the member. A member that joins with it later, under any member id, takes over the assignment, and
-   * the earlier one is no member any more. Leaving keeps the place for the session.
+   * The static membership id. A later member that joins with the same static id inherits the assignment and replaces
+   * this member, whatever its member id. After a leave, the assignment is reserved until the session expires.
    */
   static?: string
-  /** Asked by another process than the member was until now: that one is fenced. A repeat gives another generation. */
+  /**
+   * Set by a new process that reuses a member id, to fence the previous process. Each such join creates a new
+   * generation.
+   */
   takeOver?: boolean
-  /** For `from: latest`: the ends of partitions that other brokers lead, by `<topic id>/<partition>`. */
+  /** For `from: latest`, the end offsets of remotely led partitions, keyed by `<topic id>/<partition>`. */
   ends?: ReadonlyMap<string, PartitionEnd>
 }
 
-/** Where a partition ends for consumers. */
+/** The end offset of a partition as consumers see it. */
 export interface PartitionEnd {
   readonly nextOffset: number
   readonly leaderEpoch: number | null
 }
 
-/** A sign of life without a poll. */
+/** Renews a member's session without polling. */
 export interface Heartbeat extends Asker {
   kind: 'heartbeat'
   group: string
   member: string
-  /** Null: not checked. */
+  /** The member's generation, or null to skip the check. */
   generation: number | null
   /**
-   * The part of its assignment at that generation that it has not dropped, whether it has begun to read there or not. What it was asked to
-   * drop and does not name has been dropped. Null: it does not say.
+   * The partitions of that generation's assignment that the member still owns, whether or not it has started reading
+   * them. Revoked partitions that are not listed count as released. Null if the member does not report ownership.
    */
   owned: Assignment | null
-  /** The answer may be held back for this long, and the session begins with the answer. `touch` says that it has gone out earlier. */
+  /**
+   * Maximum time for which the response may be parked. The session is extended by this time, and `touch` restarts it if
+   * the response is sent earlier.
+   */
   waitMs: number
 }
 
-/** A member asks for records: it is alive, commits what it is done with, has dropped what it was to drop, and is told its positions. */
+/** Renews a member's session, commits its offsets, completes its revocations and returns its fetch positions. */
 export interface Poll extends Asker {
   kind: 'poll'
   group: string
   member: string
-  /** Null: not checked. */
+  /** The member's generation, or null to skip the check. */
   generation: number | null
-  /** Only these offsets are committed. One below what is committed already is a late repeat and changes nothing. */
+  /** The offsets to commit. An offset below the committed one is treated as a late retry and ignored. */
   commit: readonly OffsetCommit[]
-  /** As in a heartbeat. Left out, it is nothing: a member that polls one call after another works on nothing during a poll. */
+  /**
+   * The partitions that the member still owns, as in a heartbeat. Defaults to none, because a member that polls
+   * sequentially has finished its previous batch.
+   */
   owned?: Assignment
-  /** What is read will belong to this transaction, so the member goes on behind the offsets that are pending in it. */
+  /**
+   * The transaction in which the records will be processed. The member resumes after the offsets pending in that
+   * transaction.
+   */
   transaction?: GroupTransaction
   waitMs: number
 }
 
-/** An answer that was held back has gone out, or its client has gone. The session begins now. */
+/** Restarts a member's session timer after its parked response was sent or its client disconnected. */
 export interface Touch {
   kind: 'touch'
   group: string
   member: string
 }
 
-/** A member leaves, or gives its static place up for the session. */
+/** Removes a member. A static member's assignment stays reserved until its session expires. */
 export interface Leave extends Asker {
   kind: 'leave'
   group: string
   member: string
-  /** Absent: not checked. Another process may have joined under the name since. */
+  /** If given, prevents an old process from removing a replacement that joined under the same member id. */
   generation?: number
 }
 
 /**
- * Commits offsets, forward or back: for a member in partitions that it holds, or for an operator (null) while the group has no members.
+ * Commits offsets, which may move forward or backward. A member commits in the partitions that it owns. An operator
+ * (`member` is null) commits while the group is empty.
  */
 export interface Commit extends Asker {
   kind: 'commit'
   group: string
   member: string | null
-  /** Null: not checked. */
+  /** The member's generation, or null to skip the check. */
   generation: number | null
   offsets: readonly OffsetCommit[]
-  /** The offsets are pending until this transaction is settled, which may replace them by higher ones. Absent: they are committed now. */
+  /**
+   * If given, the offsets stay pending until this transaction is settled, and it may replace them with higher ones.
+   * Otherwise they are committed immediately.
+   */
   transaction?: GroupTransaction
 }
 
-/** The transaction is decided: what it has pending in the group is committed, or dropped. It may have nothing pending, or no more. */
+/**
+ * Commits or discards the offsets that an ended transaction has pending in the group. Also succeeds if there are none.
+ */
 export interface Settle {
   kind: 'settle'
   group: string
@@ -183,31 +217,32 @@ export interface Settle {
   isCommitted: boolean
 }
 
-/** What one partition contributes to an answer. */
+/** The range of offsets that one partition contributes to a poll response. */
 export interface OffsetClaim extends OffsetCommit {
   /** The offset of the first record to be sent. */
   readonly from: number
 }
 
 /**
- * Commits what is about to be sent, for at-most-once delivery. Of two polls that read the same records one gets them, the other is fenced.
+ * Commits records before they are sent, for at-most-once delivery. If two polls read the same records, one gets them
+ * and the other is fenced.
  */
 export interface ClaimOffsets {
   kind: 'claim-offsets'
   group: string
   member: string
-  /** Null: not checked. */
+  /** The member's generation, or null to skip the check. */
   generation: number | null
   claims: readonly OffsetClaim[]
 }
 
-/** The part of one member in a plan. */
+/** The partitions that a plan assigns to one member. */
 export interface PlannedMember {
   readonly member: string
   readonly partitions: readonly { readonly topic: string; readonly partitions: readonly number[] }[]
 }
 
-/** The division that the member named leader has made of a `PlanRequest`. */
+/** Submits the assignment that the group leader computed for a `PlanRequest`. */
 export interface PutPlan extends Asker {
   kind: 'put-plan'
   group: string
@@ -216,36 +251,40 @@ export interface PutPlan extends Asker {
   plan: readonly PlannedMember[]
 }
 
-/** Deletes a group and its offsets. After the reply `deleting` it has to be submitted again. */
+/** Deletes a group and its offsets. Must be resubmitted while the reply is `deleting`. */
 export interface DeleteGroup {
   kind: 'delete-group'
   group: string
 }
 
-/** Deletes the offsets of a topic that no member subscribes. The topic is then read as if the group had never committed there. */
+/**
+ * Deletes the offsets of a topic that no member subscribes to. The topic is then read as if the group had never
+ * committed in it.
+ */
 export interface DeleteOffsets {
   kind: 'delete-offsets'
   group: string
   topicId: TopicId
-  /** Null: all partitions. */
+  /** The partition whose offset is deleted, or null for all partitions. */
   partition: number | null
 }
 
 /**
- * Brings a group in line with the topics there are: submitted for each group after a load, and for subscribers of a topic that changed.
+ * Reconciles a group with the topic metadata. Submitted for every group after a load, and for the subscribers of a
+ * changed topic.
  */
 export interface Refresh {
   kind: 'refresh'
   group: string
 }
 
-/** Reads a group with its offsets. */
+/** Reads a group together with its committed and pending offsets. */
 export interface Describe {
   kind: 'describe'
   group: string
 }
 
-/** The commands of timers. Each checks whether its reason still holds. */
+/** Commands that timers submit. Each checks that its timeout still applies before it acts. */
 export type GroupTimer =
   | { kind: 'session-expired'; group: string; member: string }
   | { kind: 'poll-expired'; group: string; member: string }
@@ -271,29 +310,29 @@ export type GroupCommand =
 
 // --- replies -----------------------------------------------------------------------------------------------------------
 
-/** What the member named leader is asked to divide: all partitions of all subscribed topics. */
+/** Asks the group leader to assign all partitions of all subscribed topics. */
 export interface PlanRequest {
   readonly epoch: number
   readonly members: readonly { readonly member: string; readonly topics: readonly string[] }[]
   readonly partitions: readonly { readonly topic: string; readonly partitions: readonly number[] }[]
 }
 
-/** How a member stands after its command. */
+/** The status of a member and its group after a command. */
 export interface Membership {
   readonly group: string
   readonly settings: GroupSettings
-  /** Its generation and state, what it holds, and what it has to drop. */
+  /** The member's generation, state, assignment and pending revocations. */
   readonly member: MemberView
-  /** The member that makes the plan; null unless the assignor is `leader`. */
+  /** The member that computes the assignment. Null unless the assignor is `leader`. */
   readonly leader: string | null
-  /** What to divide; only for the leader, and only while its plan is awaited. */
+  /** The members and partitions to assign. Set only for the group leader, and only while its plan is awaited. */
   readonly plan: PlanRequest | null
 }
 
 export type GroupReply =
   | ({ kind: 'joined' } & Membership)
   | ({ kind: 'alive' } & Membership)
-  /** Each assigned partition is in one of the lists: in `positions` with the offset that is committed. */
+  /** Each assigned partition appears either in `positions`, with its committed offset, or in `undecided`. */
   | ({
       kind: 'polled'
       positions: readonly HeldPosition[]
@@ -306,12 +345,18 @@ export type GroupReply =
   | { kind: 'held' }
   | { kind: 'settled' }
   | { kind: 'claimed' }
-  /** The ends of some topics are committed now. The same join has to be submitted again for the rest, which do not fit one decision. */
+  /**
+   * The end offsets of some topics were committed, but the rest did not fit in one decision. The join must be
+   * resubmitted.
+   */
   | { kind: 'pinning' }
   | { kind: 'planned'; epoch: number }
   | { kind: 'deleted' }
   | { kind: 'deleting'; offsetsLeft: number }
-  /** `count` are deleted. While some are left, because one decision takes a limited number, it has to be submitted again. */
+  /**
+   * `count` offsets were deleted. One decision deletes a limited number, so the command must be resubmitted until
+   * `offsetsLeft` is 0.
+   */
   | { kind: 'offsets-deleted'; count: number; offsetsLeft: number }
   | { kind: 'refreshed' }
   | {
@@ -347,30 +392,42 @@ export interface FencedMember {
 
 export type GroupRefusal =
   | { kind: 'unknown-group'; group: string }
-  /** It never joined, has left, was silent for too long, or its static place was taken. It has to join. */
+  /** The member never joined, has left, timed out, or was replaced under its static id. It must join again. */
   | { kind: 'unknown-member'; group: string; member: string }
-  /** Another principal joined it. */
+  /** The member belongs to a different principal. */
   | { kind: 'foreign-member'; group: string; member: string }
   /**
-   * It is a member, but the command is of an earlier generation. It has to join again and go on with what that reply says. `isReplaced`:
-   * the generation is of an earlier membership, and somebody has joined under its name since.
+   * The member exists, but the command carries a stale generation. The member must rejoin and use the assignment in
+   * that reply. `isReplaced` means that another process has since joined under the same member id.
    */
   | FencedMember
   | { kind: 'not-held'; group: string; member: string; topicId: TopicId; partition: number }
   | { kind: 'foreign-topic'; group: string; topicId: TopicId }
-  /** `from: latest` cannot commit the ends of a topic, because some partitions are not open yet. The join has to be repeated later. */
+  /**
+   * `from: latest` cannot commit the topic's end offsets, because some partitions are not open yet. The join must be
+   * retried later.
+   */
   | { kind: 'topic-opening'; group: string; topic: string }
-  /** The offset is no whole number from 0 on, or the leader epoch is none. */
+  /** The offset or the leader epoch is not a non-negative integer. */
   | { kind: 'invalid-offset'; topicId: TopicId; partition: number; nextOffset: number; leaderEpoch: number | null }
   | { kind: 'unknown-partition'; topicId: TopicId; partition: number }
   | { kind: 'beyond-end'; topicId: TopicId; partition: number; nextOffset: number; endOffset: number }
   | { kind: 'metadata-too-large'; bytes: number; bytesMax: number }
   | { kind: 'too-many-offsets'; given: number; offsetsMax: number }
-  /** The offsets come late: their transaction, or a later one of its producer id, has been settled in the group. */
+  /**
+   * The offsets arrived too late. Their transaction, or a later one with the same producer id, is already settled in
+   * the group.
+   */
   | { kind: 'offsets-settled'; group: string; producerId: number; producerEpoch: number }
-  /** Others have committed what was read, too: `nextOffset` is where the group stands. */
+  /**
+   * Another consumer has already committed records that the transaction read. `nextOffset` is the group's current
+   * offset.
+   */
   | { kind: 'offsets-moved'; group: string; topicId: TopicId; partition: number; nextOffset: number }
-  /** Another transaction is not decided that has an offset pending there. Where the group goes on is known when it is. */
+  /**
+   * Another unsettled transaction has a pending offset in the partition, so the group's position is undecided until it
+   * ends.
+   */
   | { kind: 'offsets-pending'; group: string; topicId: TopicId; partition: number; transaction: GroupTransaction }
   | { kind: 'group-differs'; group: string; differences: readonly SettingDifference[] }
   | { kind: 'too-many-members'; group: string; membersMax: number }
@@ -379,11 +436,14 @@ export type GroupRefusal =
   | { kind: 'out-of-bounds'; field: GroupBound; given: number; min: number; max: number }
   | { kind: 'not-leader-member'; group: string; member: string; leader: string | null }
   | { kind: 'stale-plan'; group: string; epoch: number; currentEpoch: number }
-  /** The one refusal that changes something: the sticky assignor has divided the partitions of this epoch instead. */
+  /**
+   * The leader's plan was invalid, so the sticky assignor was used for this epoch. This is the only error that changes
+   * state.
+   */
   | { kind: 'invalid-plan'; group: string; epoch: number; fault: PlanFault }
   | { kind: 'group-not-empty'; group: string; members: number }
-  /** Members subscribe the topic whose offsets were to be deleted. */
+  /** The offsets cannot be deleted, because members still subscribe to the topic. */
   | { kind: 'topic-subscribed'; group: string; topicId: TopicId; members: number }
 
-/** The bounded fields of a join. `topics` and `tags` are bounded in number. */
+/** The join fields that have limits. For `topics` and `tags`, the limit applies to the number of entries. */
 export type GroupBound = 'topics' | 'tags' | 'sessionMs' | 'pollMs' | 'rebalanceMs'

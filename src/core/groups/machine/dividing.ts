@@ -1,5 +1,5 @@
-// Dividing the partitions anew: when topics have changed, to go on with a decision that was cut, and by the plan of a leader or, when that
-// does not come in time, without it.
+// Decides rebalances that follow a topic change, continue a partially applied decision, apply the group leader's plan,
+// or replace a plan that timed out.
 
 import type { GroupCommand, GroupReply, PutPlan } from './commands.ts'
 import { offsetsOfDeletedTopics } from './commands/committing.ts'
@@ -17,12 +17,12 @@ import { leaderOf } from './state/present.ts'
 import { isSameAssignment, PartitionSet } from './partition-set.ts'
 import { checkedPlan } from './assign/plan.ts'
 
-/** Brings the group in line with the topics there are, and goes on with what was cut. */
+/** Reconciles the group with the topic metadata and applies any changes that an earlier decision deferred. */
 export function decideRefresh(group: Group, context: GroupContext): GroupDecision {
   const removed = offsetsOfDeletedTopics(group, context)
   const reply = { kind: 'refreshed' } as const
   if (removed.length > 0) {
-    // The offsets alone may fill a batch, so the division follows in the next decision.
+    // The tombstones alone may fill a batch, so the rebalance follows in the next decision.
     return { records: removed, reply, timers: [refreshSoon(group.name)] }
   }
   const draft = draftOf(group, context)
@@ -36,7 +36,9 @@ export function decideRefresh(group: Group, context: GroupContext): GroupDecisio
   return { records: draft.records(), reply }
 }
 
-/** Takes the plan of the leader. A bad one is refused, and the sticky assignor divides this epoch instead. */
+/**
+ * Applies the group leader's plan. An invalid plan is rejected, and the sticky assignor is used for this epoch instead.
+ */
 export function decidePlan(group: Group, command: PutPlan, context: GroupContext): GroupDecision {
   const { member: name, epoch } = command
   const member = presentMember(group, name)
@@ -50,7 +52,7 @@ export function decidePlan(group: Group, command: PutPlan, context: GroupContext
   const draft = draftOf(group, context)
   const plan = checkedPlan(command.plan, [...draft.members.values()], context.topics)
   if (record.plannedEpoch === record.epoch) {
-    // A repeat of the plan that was taken is answered as before. Another plan for the same epoch comes too late.
+    // A retry of the accepted plan succeeds again. A different plan for the same epoch is stale.
     const isRepeat =
       plan instanceof Map && [...plan].every(([of, part]) => isSameAssignment(part, draft.members.get(of)!.target))
     return isRepeat ? { records: [], reply: { kind: 'planned', epoch }, timers } : refused(stale)
@@ -62,7 +64,7 @@ export function decidePlan(group: Group, command: PutPlan, context: GroupContext
   return { records: draft.records(), reply, timers }
 }
 
-/** The leader has not put its plan in time: the sticky assignor divides this epoch. */
+/** Falls back to the sticky assignor for this epoch, because the group leader did not submit its plan in time. */
 export function decidePlanExpiry(
   group: Group,
   { epoch }: Extract<GroupCommand, { kind: 'plan-expired' }>,
@@ -76,7 +78,7 @@ export function decidePlanExpiry(
   return { records: draft.records(), reply: { kind: 'timed' } }
 }
 
-/** Whether the targets of all members together are exactly the partitions of the subscribed topics. */
+/** Whether the members' targets together cover exactly the partitions of the subscribed topics. */
 function coversTopics(group: Group, { topics }: GroupContext): boolean {
   const targets = PartitionSet.of(...[...group.members.values()].map(({ record }) => record.target))
   const names = new Set([...group.members.values()].flatMap(({ record }) => record.topics))

@@ -1,6 +1,6 @@
-// All groups of one partition of `__groups`, as a machine on core/machine. Commands are decided in `commands/` and `assign/`, and the
-// records of a decision are applied here. Each record is the whole state of its key and applying it depends on nothing else, so a
-// compacted log makes the same groups.
+// The state machine for all groups in one partition of `__groups`. Commands are decided in `commands/` and `assign/`,
+// and the resulting records are applied here. Each record holds the full state of its key and applies independently, so
+// replaying a compacted log produces the same groups.
 
 import { isName, limits, unreachable } from '../../base/index.ts'
 import { type Machine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
@@ -26,16 +26,16 @@ import type { GroupRecord } from './state/records.ts'
 import type { GroupTopics } from './state/topics.ts'
 import type { GroupsView, GroupView } from './view.ts'
 
-/** What a machine is made with. */
+/** Dependencies and settings of a group state machine. */
 export interface GroupMachineOptions {
   topics: GroupTopics
-  /** The number of groups on this broker, in all its machines. */
+  /** Returns the number of groups across all state machines of this broker. */
   groupCount: () => number
-  /** How long offsets outlive the last member and the last commit. */
+  /** How long offsets are retained after the last member left and the last commit was made. */
   offsetsRetentionMs: number
   /** Whether all brokers can read `begunAt` of a group. */
   knowsBegun: () => boolean
-  /** For the simulator: a mistake to make, and how soon a decision is cut. */
+  /** Simulator only: a bug to inject and a lower size limit for drafts. */
   planted?: { mistake?: PlantedFault; draftBytesMax?: number }
 }
 
@@ -43,7 +43,7 @@ export class GroupMachine implements Machine<GroupCommand, GroupRecord, GroupRep
   readonly #context: GroupContext
   readonly #groups = new Map<string, Group>()
   #view: GroupsView = { groups: new Map() }
-  /** Groups that have changed since the view was made. */
+  /** Groups that have changed since the view was last built. */
   readonly #outdated = new Set<string>()
 
   constructor({ planted = {}, ...options }: GroupMachineOptions) {
@@ -51,30 +51,33 @@ export class GroupMachine implements Machine<GroupCommand, GroupRecord, GroupRep
     this.#context = { ...options, mistake, draftBytesMax }
   }
 
-  /** Groups of this machine: see `groupCount`. */
+  /** Number of groups in this state machine. It contributes to `groupCount`. */
   get count(): number {
     return this.#groups.size
   }
 
-  /** The offsets of every group as they are applied: what is told of them is a measure, and need not be committed. */
+  /** Yields the applied offsets of every group. They may not be replicated yet, which is acceptable for metrics. */
   *committed(): Iterable<{ readonly group: string; readonly offsets: Iterable<CommittedOffset> }> {
     for (const { name, offsets } of this.#groups.values()) {
       if (offsets.count > 0) yield { group: name, offsets: offsets.all() }
     }
   }
 
-  /** Whether the place is as undecided as a member was told. */
+  /** Whether the same transaction still has a pending offset in the partition. */
   isUndecided(group: string, { topicId, partition, transaction }: UndecidedPlace): boolean {
     const pending = this.#groups.get(group)?.pending.get(topicId, partition) ?? null
     return pending !== null && isIn(pending, transaction)
   }
 
-  /** Only a join and a commit of an operator make a group; all other commands need one that exists. */
+  /**
+   * Decides a command. Only a join or an operator's commit creates a group, and all other commands need an existing
+   * one.
+   */
   decide(command: GroupCommand, now: number): GroupDecision {
     const group = this.#groups.get(command.group)
     if (group !== undefined && group.record !== null) return decideKnown(group, command, now, this.#context)
     const isMaking = command.kind === 'join' || (command.kind === 'commit' && command.member === null)
-    // What was pending in a group went with it.
+    // A group that does not exist has no pending offsets to settle.
     if (command.kind === 'settle') return { records: [], reply: { kind: 'settled' } }
     if (!isMaking) return refused({ kind: 'unknown-group', group: command.group })
     if (!isName(command.group)) return refused({ kind: 'invalid-name', field: 'group', name: command.group })
@@ -102,7 +105,7 @@ export class GroupMachine implements Machine<GroupCommand, GroupRecord, GroupRep
         this.#dropIfNothing(group)
         return NO_TIMERS
       case 'settled':
-        // At the end: the oldest come first.
+        // Reinsert the entry, so that the map stays ordered from oldest to newest.
         group.settled.delete(record.producerId)
         group.settled.set(record.producerId, record)
         return NO_TIMERS
@@ -139,7 +142,7 @@ export class GroupMachine implements Machine<GroupCommand, GroupRecord, GroupRep
     }
   }
 
-  /** The view as applied, which shares every group that has not changed with the view before. */
+  /** Returns the view of the applied state. Unchanged groups are shared with the previous view. */
   view(): GroupsView {
     if (this.#outdated.size === 0) return this.#view
     const groups = new Map<string, GroupView>(this.#view.groups)
@@ -177,13 +180,13 @@ export class GroupMachine implements Machine<GroupCommand, GroupRecord, GroupRep
     this.#outdated.add(group.name)
   }
 
-  /** Drops a group of which nothing is left. */
+  /** Removes a group from memory once it has no state left. */
   #dropIfNothing(group: Group): void {
     if (group.isNothing) this.#groups.delete(group.name)
   }
 }
 
-/** Decides a command of a group, which is empty where the command makes it. */
+/** Dispatches a command for a group. `group` is an empty placeholder if the command creates it. */
 function decideKnown(group: Group, command: GroupCommand, now: number, context: GroupContext): GroupDecision {
   if ('by' in command && command.member !== null) {
     const { member } = command

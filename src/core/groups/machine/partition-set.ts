@@ -1,4 +1,4 @@
-// A set of partitions of several topics, and back to the sorted lists that records and views hold.
+// A set of partitions across topics, convertible to the sorted lists used in records and views.
 
 import type { TopicId } from '../../base/index.ts'
 import type { Assignment, TopicPartitions } from './view.ts'
@@ -23,7 +23,7 @@ export class PartitionSet {
     return this.#topics.get(topicId)?.has(partition) ?? false
   }
 
-  /** Returns false where it was in the set already. */
+  /** Adds a partition. Returns false if it was already in the set. */
   add(topicId: TopicId, partition: number): boolean {
     let partitions = this.#topics.get(topicId)
     if (partitions === undefined) {
@@ -36,7 +36,7 @@ export class PartitionSet {
     return true
   }
 
-  /** Returns false where it was not in the set. */
+  /** Removes a partition. Returns false if it was not in the set. */
   delete(topicId: TopicId, partition: number): boolean {
     if (!(this.#topics.get(topicId)?.delete(partition) ?? false)) return false
     this.#size--
@@ -52,7 +52,7 @@ export class PartitionSet {
   }
 }
 
-/** Assignments are always in the same order, so equal ones are equal entry by entry. */
+/** Compares two assignments entry by entry, which works because assignments are always sorted. */
 export function isSameAssignment(a: Assignment, b: Assignment): boolean {
   return (
     a.length === b.length &&

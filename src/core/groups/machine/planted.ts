@@ -1,14 +1,14 @@
-// Mistakes that other systems have shipped, to be made on purpose. Only tests of the simulator set one. They prove that its invariants
-// work: each mistake has to be found within a stated number of seeds.
+// Bugs known from other systems that the simulator's tests inject on purpose. Each must be detected within a fixed
+// number of seeds, which shows that the invariant checks work.
 
 export type PlantedFault =
-  /** Takes a commit of anything from any member of the past. */
+  /** Accepts a commit for any partition from a member with any old generation. */
   | 'commit-without-fencing'
-  /** Gives a partition to the next member before the one that holds it has dropped it. */
+  /** Assigns a partition to its next owner before the current owner has released it. */
   | 'assign-before-revoked'
-  /** Lets a refused commit of an old generation count as a sign of life. */
+  /** Renews the session on a commit that is rejected for its stale generation. */
   | 'session-reset-by-stale-commit'
-  /** Commits what an aborted transaction had pending. */
+  /** Commits the pending offsets of an aborted transaction. */
   | 'offsets-applied-on-abort'
-  /** Lets a member read on from what is committed while a transaction has an offset pending there. */
+  /** Lets a member read from the committed offset while a transaction has an offset pending in the partition. */
   | 'older-position-while-pending'

@@ -1,63 +1,68 @@
-// The view of groups and their members, which is never changed after it is made. A group or a member that did not change is the same
-// object in the next view. Committed offsets are not part of it, so that a commit makes no new view; `describe` and `poll` reply with
-// them.
+// Immutable views of groups and their members. An unchanged group or member is the same object in the next view. Views
+// exclude committed offsets, so that a commit does not create a new view. The `describe` and `poll` replies return the
+// offsets.
 
 import type { TopicId } from '../../base/index.ts'
 
-/** Where a partition begins that the group never committed. */
+/** Where a group starts reading a partition in which it has no committed offset. */
 export type StartFrom = 'earliest' | 'latest' | 'none'
-/** Whether a position is committed when the consumer says so, or before the records are sent. */
+/** Whether offsets are committed on the consumer's request or before the records are sent. */
 export type Delivery = 'at-least-once' | 'at-most-once'
 export type Assignor = 'sticky' | 'range' | 'leader'
 
-/** What all members of a group agree on. */
+/** The settings that all members of a group must share. */
 export interface GroupSettings {
   readonly from: StartFrom
   readonly delivery: Delivery
-  /** Only records with one of them; none given means all records. Sorted, each once. */
+  /**
+   * Only records with one of these tags are delivered, or all records if the list is empty. Sorted and without
+   * duplicates.
+   */
   readonly tags: readonly string[]
   readonly assignor: Assignor
 }
 
-/** Partitions of one topic, ascending, each once. */
+/** Partitions of one topic, in ascending order and without duplicates. */
 export interface TopicPartitions {
   readonly topicId: TopicId
   readonly partitions: readonly number[]
 }
 
-/** By topic id, each once, none of them empty. */
+/** A list of partitions per topic, sorted by topic id. Each topic appears once and has at least one partition. */
 export type Assignment = readonly TopicPartitions[]
 
 export type GroupStateWord =
-  /** No members. */
+  /** The group has no members. */
   | 'empty'
-  /** The leader's plan is awaited. */
+  /**
+   * The target assignments of the current epoch are not complete yet, for example while the leader's plan is awaited.
+   */
   | 'assigning'
-  /** Some members have yet to drop or to get partitions. */
+  /** Some members still have to release or receive partitions. */
   | 'reconciling'
   | 'stable'
 
 export type MemberStateWord =
-  /** It has to drop partitions before anything else changes for it. */
+  /** The member must release revoked partitions before it receives new ones. */
   | 'revoking'
-  /** It gets partitions when others have dropped them. */
+  /** The member is waiting for other members to release partitions of its target. */
   | 'waiting'
   | 'stable'
-  /** A static member that left: its partitions wait for its return. */
+  /** A static member has left, and its partitions are reserved for its return. */
   | 'away'
 
 export interface MemberView {
   readonly member: string
-  /** Changes with the assignment, and when another process takes over; never used twice in a group. */
+  /** Changes with the assignment and when another process takes over. A generation is never reused within a group. */
   readonly generation: number
-  /** The first one of this membership: another says that somebody has joined under its name since. */
+  /** The first generation of this membership. It changes when another process joins under the same member id. */
   readonly joinedGeneration: number
   readonly state: MemberStateWord
-  /** What it holds and keeps. */
+  /** The partitions that the member owns and that are not being revoked. */
   readonly assignment: Assignment
-  /** What it holds (and may commit) until it has dropped it. */
+  /** The partitions that the member must release. It may commit in them until it has done so. */
   readonly revoke: Assignment
-  /** What it will hold in the end. */
+  /** The partitions that the member will own when the rebalance completes. */
   readonly target: Assignment
   readonly topics: readonly string[]
   readonly static: string | null
@@ -70,16 +75,16 @@ export interface MemberView {
 export interface GroupView {
   readonly name: string
   readonly state: GroupStateWord
-  /** Counts changes of members, subscriptions and topics. */
+  /** Incremented when members, subscriptions or topics change. */
   readonly epoch: number
   readonly settings: GroupSettings
   readonly leader: string | null
   readonly members: ReadonlyMap<string, MemberView>
-  /** Null while it has members. */
+  /** The time at which the group became empty, or null while it has members. */
   readonly emptySince: number | null
   /**
-   * When the group was made, or an operator last said where it reads. What it reads from then on it may have read before: a record that
-   * fails again is given up anew. Absent: that is not known.
+   * The time at which the group was created or an operator last set its offsets. The group may reread records after
+   * that, and a record that fails again counts as a new failure. Absent if unknown.
    */
   readonly begunAt?: number
 }

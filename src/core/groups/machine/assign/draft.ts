@@ -1,11 +1,11 @@
-// A group while one decision changes it: copies of its records. `divide` gives every member a target, and `reconcile` brings each member
-// nearer to its target. The records that differ in the end become the decision.
+// A working copy of a group's records during one decision. `computeTargets` gives every member a target assignment, and
+// `reconcile` moves each member toward it. The changed records become the result of the decision.
 //
-// No member gets a partition that another one holds. A member is asked to drop what it is to lose, and only when it has dropped it, or is
-// no member any more, the next one gets it. While a member has something to drop, nothing else changes for it.
+// A partition is never assigned to two members at once. The next owner receives it only after the previous owner has
+// released it or left the group. A member with a pending revocation receives no new partitions.
 //
-// A decision fits one batch. What does not fit is left out; the record of the group then says `isCut`, and a refresh goes on with the
-// rest.
+// A decision must fit in one batch. If changes do not fit, the group record sets `isCut` and a later refresh applies
+// the rest.
 
 import { limits } from '../../../base/index.ts'
 import type { Assignment } from '../view.ts'
@@ -18,30 +18,32 @@ import { isSameAssignment, PartitionSet } from '../partition-set.ts'
 import { rangeAssignment } from './range.ts'
 import { type AssignorMember, stickyAssignment } from './sticky.ts'
 
-/** A draft of this size takes some ten milliseconds. A single member may be larger. */
+/**
+ * Size limit of a draft, at which it takes about 10 ms to compute. A draft that changes a single member may exceed it.
+ */
 export const DRAFT_BYTES_MAX = limits.BATCH_BYTES_MAX / 16
 
-/** What drafts of a machine share. */
+/** Options shared by all drafts of a state machine. */
 export interface DraftOptions {
   topics: GroupTopics
-  /** A draft that would grow beyond this is cut. */
+  /** Changes that would grow the draft beyond this size are deferred to a refresh. */
   draftBytesMax: number
   mistake: PlantedFault | null
 }
 
-/** Made for one decision, and thrown away after it. */
+/** Collects the changes of one decision to a group and is discarded afterwards. */
 export class GroupDraft {
   group: GroupChanged
-  /** Every member as it is to be. */
+  /** The record of every member, with the draft's changes applied. */
   readonly members = new Map<string, MemberChanged>()
   readonly #before: Group
   readonly #options: DraftOptions
-  /** The members that differ, each with an upper bound of the bytes of its record. */
+  /** The changed members, each with an upper bound on the size of its record. */
   readonly #changed = new Map<string, number>()
   readonly #removed = new Set<string>()
-  /** Members that got a new generation in this decision. A generation changes at most once in a decision. */
+  /** Members that received a new generation in this decision. A generation changes at most once per decision. */
   readonly #fresh = new Set<string>()
-  /** An upper bound of the bytes of all members that differ. */
+  /** Upper bound on the total size of the changed member records. */
   #bytes = 0
   #isDivisionCut = false
 
@@ -52,7 +54,7 @@ export class GroupDraft {
     for (const [name, { record: member }] of before.members) this.members.set(name, member)
   }
 
-  /** Changes a member, however large the draft becomes. */
+  /** Stores a member record, ignoring the size limit. */
   put(member: MemberChanged): void {
     this.members.set(member.member, member)
     this.#removed.delete(member.member)
@@ -61,13 +63,13 @@ export class GroupDraft {
     this.#changed.set(member.member, bytes)
   }
 
-  /** Removes a member. What it held is free, and the work has to be divided anew. */
+  /** Removes a member, which frees its partitions and starts a new epoch. */
   remove(name: string, now: number): void {
     this.replace(name)
     this.group = { ...this.group, epoch: this.group.epoch + 1, emptySince: this.members.size === 0 ? now : null }
   }
 
-  /** Removes a member whose static place another one takes over. */
+  /** Removes a member without starting a new epoch, because another member takes over its static id. */
   replace(name: string): void {
     this.members.delete(name)
     this.#bytes -= this.#changed.get(name) ?? 0
@@ -75,12 +77,12 @@ export class GroupDraft {
     if (this.#before.members.has(name)) this.#removed.add(name)
   }
 
-  /** Called for a change after which the work has to be divided anew. */
+  /** Starts a new epoch after a change that requires a rebalance. */
   nextEpoch(): void {
     this.group = { ...this.group, epoch: this.group.epoch + 1 }
   }
 
-  /** The member with a new generation, unless it got one in this decision already. */
+  /** Returns the member with a new generation, unless it already received one in this decision. */
   renewed(member: MemberChanged): MemberChanged {
     if (this.#fresh.has(member.member)) return member
     this.#fresh.add(member.member)
@@ -89,23 +91,26 @@ export class GroupDraft {
     return { ...member, generation }
   }
 
-  /** The member has dropped everything that it was asked to drop. */
+  /** Records that the member has released all of its revoked partitions. */
   drop(member: MemberChanged): void {
     this.put(this.renewed({ ...member, revoking: [] }))
   }
 
-  /** Gives every member a target by the assignor of the group. With `leader` they keep what they may until the plan is there. */
+  /**
+   * Computes a target for every member with the group's assignor. With the `leader` assignor, members keep their still
+   * valid partitions until the plan arrives.
+   */
   divide(): void {
     if (this.group.settings.assignor === 'leader') this.#prune()
     else this.target(this.group.settings.assignor === 'range' ? rangeAssignment(this.#input()) : this.sticky())
   }
 
-  /** The targets that the sticky assignor gives. */
+  /** Returns the target assignments that the sticky assignor computes. */
   sticky(): Map<string, Assignment> {
     return stickyAssignment(this.#input())
   }
 
-  /** Sets the targets of this epoch, as many as fit the draft. */
+  /** Sets the target assignments of this epoch for as many members as fit in the draft. */
   target(targets: ReadonlyMap<string, Assignment>): void {
     const { epoch } = this.group
     let isWhole = true
@@ -118,7 +123,7 @@ export class GroupDraft {
     else this.#isDivisionCut = true
   }
 
-  /** Asks members to drop what is not in their target, and gives them what is in it and free. */
+  /** Revokes partitions that are outside a member's target, and assigns target partitions that have no owner. */
   reconcile(): void {
     this.#setCut(this.#isDivisionCut)
     const held = new PartitionSet()
@@ -135,21 +140,21 @@ export class GroupDraft {
     for (const name of wanting) this.#gain(this.members.get(name)!, held)
   }
 
-  /** The records of the decision: those that differ from what the group has. */
+  /** Returns the records that differ from the group's current state. */
   records(): GroupRecord[] {
     this.#appointLeader()
     const { name: group, record } = this.#before
     const records: GroupRecord[] = []
     for (const member of this.#removed) records.push({ kind: 'member-removed', group, member })
     for (const name of this.#changed.keys()) records.push(this.members.get(name)!)
-    // While the draft is cut the record is written again each time, because applying it sets the timer of the next refresh.
+    // While changes are deferred, always write the group record, because applying it schedules the next refresh.
     if (record === null || this.group.isCut || !isSameRecord(record, this.group)) records.push(this.group)
     return records
   }
 
   // --- dividing --------------------------------------------------------------------------------------------------------
 
-  /** Members as an assignor takes them. */
+  /** Converts the members to assignor input. */
   #input(): AssignorMember[] {
     const known = new Map<string, GroupTopic | null>()
     const topicNamed = (name: string): GroupTopic | null => {
@@ -157,7 +162,8 @@ export class GroupDraft {
       if (topic === undefined) known.set(name, (topic = this.#options.topics.topicNamed(name)))
       return topic
     }
-    // While a division was cut, two members may have the same partition in their targets. The one with the later target has it.
+    // After a partially applied assignment, two targets may contain the same partition. The target with the later epoch
+    // wins.
     const members = [...this.members.values()].sort(
       (a, b) => b.targetEpoch - a.targetEpoch || (a.member < b.member ? -1 : 1),
     )
@@ -169,7 +175,8 @@ export class GroupDraft {
   }
 
   /**
-   * Until the plan of the leader is there, every member keeps the partitions of its target that still exist and that it still subscribes.
+   * Reduces each target to the partitions that still exist and are still subscribed. Used until the leader's plan
+   * arrives.
    */
   #prune(): void {
     if (this.members.size === 0) this.group = { ...this.group, plannedEpoch: this.group.epoch }
@@ -189,13 +196,16 @@ export class GroupDraft {
 
   // --- reconciling -----------------------------------------------------------------------------------------------------
 
-  /** Takes from a member what is not in its target. Returns true when it has to drop something before it gets more. */
+  /**
+   * Revokes a member's partitions that are not in its target. Returns true if the member must not receive more
+   * partitions yet.
+   */
   #revoke(member: MemberChanged, held: PartitionSet): boolean {
     const target = PartitionSet.of(member.target)
     const [kept, lost] = parted(member.holding, target)
     if (lost.length === 0) return member.revoking.length > 0
     if (member.isAway) {
-      // The static member is away and works on nothing, so it does not have to be asked.
+      // An absent static member is not processing anything, so its partitions are released immediately.
       if (!this.#putIfItFits(this.renewed({ ...member, holding: kept }))) this.#setCut(true)
       else
         for (const { topicId, partitions } of lost) for (const partition of partitions) held.delete(topicId, partition)
@@ -206,7 +216,7 @@ export class GroupDraft {
     return true
   }
 
-  /** Gives a member what is in its target and no other member holds. */
+  /** Assigns to a member the partitions of its target that no other member owns. */
   #gain(member: MemberChanged, held: PartitionSet): void {
     if (member.isAway) return
     const own = Holding.of(member.holding)
@@ -226,7 +236,7 @@ export class GroupDraft {
     for (const { topicId, partition } of gained) held.delete(topicId, partition)
   }
 
-  /** The leader is the member that joined first, for as long as it is a member. */
+  /** Keeps the current leader while it is present. Otherwise appoints the present member that joined first. */
   #appointLeader(): void {
     const { leader } = this.group
     if (leader !== null && this.members.get(leader)?.isAway === false) return
@@ -247,7 +257,7 @@ export class GroupDraft {
     if (this.group.isCut !== isCut) this.group = { ...this.group, isCut }
   }
 
-  /** False: the draft has no room for the change, which is left to a refresh. */
+  /** Stores a member record if it fits in the draft. Returns false if the change must be deferred to a refresh. */
   #putIfItFits(member: MemberChanged): boolean {
     const before = this.#changed.get(member.member) ?? 0
     const isAlone = this.#bytes === before
@@ -257,14 +267,14 @@ export class GroupDraft {
   }
 }
 
-/** Whether a member holds exactly its target. */
+/** Whether a member owns exactly its target assignment. */
 function hasItsPart({ holding, target }: MemberChanged): boolean {
   const topics = new Set(holding.map(({ topicId }) => topicId))
   const lists = topics.size === holding.length ? holding : PartitionSet.of(holding).toAssignment()
   return isSameAssignment(lists, target)
 }
 
-/** Held partitions that are in the set, and those that are not. */
+/** Splits owned partitions into those that are in `set` and those that are not. */
 function parted(held: readonly HeldPartitions[], set: PartitionSet): [HeldPartitions[], HeldPartitions[]] {
   const inside: HeldPartitions[] = []
   const outside: HeldPartitions[] = []
@@ -277,7 +287,7 @@ function parted(held: readonly HeldPartitions[], set: PartitionSet): [HeldPartit
   return [inside, outside]
 }
 
-/** Whether writing the second record would change nothing. */
+/** Whether writing record `b` over record `a` would change nothing. */
 function isSameRecord(a: GroupChanged, b: GroupChanged): boolean {
   return (
     a.epoch === b.epoch &&
@@ -291,7 +301,7 @@ function isSameRecord(a: GroupChanged, b: GroupChanged): boolean {
   )
 }
 
-/** An upper bound of the bytes of a member's record. */
+/** Returns an upper bound on the encoded size of a member record. */
 function bytesBound({ group, member, topics, holding, revoking, target }: MemberChanged): number {
   let bytes = 600 + 2 * (group.length + member.length)
   for (const topic of topics) bytes += topic.length + 3

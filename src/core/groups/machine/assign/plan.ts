@@ -1,4 +1,4 @@
-// The plan of the member named leader: what it is given to divide, and the check of what it puts back.
+// Supports the `leader` assignor by building the request for the group leader and validating the plan that it returns.
 
 import type { PlanFault, PlannedMember, PlanRequest } from '../commands.ts'
 import type { Assignment } from '../view.ts'
@@ -24,7 +24,8 @@ export function planRequest(epoch: number, members: readonly Subscription[], top
 }
 
 /**
- * The target of every member, or what is wrong with the plan. Each partition has to go to exactly one member that subscribes its topic.
+ * Returns each member's target assignment, or the first error in the plan. Every partition must go to exactly one
+ * member that subscribes to its topic.
  */
 export function checkedPlan(
   plan: readonly PlannedMember[],

@@ -1,6 +1,6 @@
-// The range assignor: the partitions of each topic, in order, are cut into equal runs for its subscribers in the order of their names; the
-// first subscribers get one more where it does not come out even. Topics with the same number of partitions are cut alike, so partition 3
-// of both goes to the same member, which can join them.
+// The range assignor. It splits each topic's partitions into consecutive ranges for the subscribers, sorted by name. If
+// the split is uneven, the first subscribers get one extra partition. Topics with equal partition counts are split
+// identically, so one member can join their matching partitions.
 
 import type { Assignment } from '../view.ts'
 import type { GroupTopic } from '../state/topics.ts'

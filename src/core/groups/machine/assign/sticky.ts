@@ -1,8 +1,10 @@
-// The default assignor: as even as subscriptions allow, and as few partitions as possible change hands.
+// The default, sticky assignor. It balances partitions as evenly as the subscriptions allow while moving as few as
+// possible.
 //
-// Every member keeps what it had. Partitions that are free go to the members with the fewest. Then, as long as a member has two more than
-// another to which it could pass partitions, directly or along a chain of members that share topics, one partition is passed on. When no
-// such chain is left, there is no fairer division. Where all members subscribe the same topics, no division that is as fair moves fewer.
+// Members first keep their previous partitions, and unowned partitions go to the least loaded members. Then partitions
+// are moved while any member has at least two more than another member that it can reach, directly or through a chain
+// of members with shared topics. The result is optimally balanced. If all members subscribe to the same topics, the
+// number of moves is minimal too.
 
 import type { TopicId } from '../../../base/index.ts'
 import type { Assignment } from '../view.ts'
@@ -10,9 +12,9 @@ import type { GroupTopic } from '../state/topics.ts'
 
 export interface AssignorMember {
   readonly member: string
-  /** The subscribed topics that exist, each once. */
+  /** The subscribed topics that exist, without duplicates. */
   readonly topics: readonly GroupTopic[]
-  /** Its target until now. Where two members claim one partition, the earlier one in the list has it. */
+  /** The member's previous target. If two members claim one partition, the earlier member in the list keeps it. */
   readonly previous: Assignment
 }
 
@@ -22,7 +24,7 @@ interface SharedTopic {
   readonly id: TopicId
   readonly partitions: readonly number[]
   readonly subscribers: number[]
-  /** The member of each partition, by its index in `partitions`. */
+  /** The index of the owning member for each entry of `partitions`. */
   readonly owners: Int32Array
   readonly previous: Int32Array
 }
@@ -39,7 +41,7 @@ class Division {
   readonly #members: readonly AssignorMember[]
   readonly #topics: SharedTopic[] = []
   readonly #loads: number[]
-  /** How many partitions of each topic each member has. */
+  /** Partition counts per member and topic, indexed by `member * topicCount + topic`. */
   readonly #counts: Int32Array
 
   constructor(members: readonly AssignorMember[]) {
@@ -56,7 +58,7 @@ class Division {
         topic.subscribers.push(member)
       }
     })
-    // Partitions that few members can take are given first, while those members still have room.
+    // Assign topics with few subscribers first, while those subscribers are still lightly loaded.
     this.#topics = [...byId.values()].sort(
       (a, b) => a.subscribers.length - b.subscribers.length || (a.id < b.id ? -1 : 1),
     )
@@ -87,7 +89,7 @@ class Division {
   share(): void {
     this.#topics.forEach(({ owners, subscribers }, t) => {
       const order = [...subscribers].sort((a, b) => this.#loads[a] - this.#loads[b])
-      // Level by level: members with at most `level` partitions are at the front of the order.
+      // Fill members level by level. Those with at most `level` partitions are at the front of `order`.
       let next = 0
       let level = this.#loads[order[0]]
       for (let place = 0; place < owners.length; place++) {
@@ -106,7 +108,8 @@ class Division {
       const byLoad = this.#members.map((_, member) => member).sort((a, b) => this.#loads[b] - this.#loads[a])
       const least = this.#loads[byLoad.at(-1)!] ?? 0
       const visited = new Uint8Array(this.#members.length)
-      // A member that can be reached from a settled one is settled too: it has no more than that one, and reaches no further.
+      // Skip members reachable from one that cannot be relieved. They have no higher load and reach no additional
+      // members.
       if (!byLoad.some((member) => visited[member] === 0 && this.#relieve(member, least, visited))) return
     }
   }
@@ -138,7 +141,8 @@ class Division {
   }
 
   /**
-   * Passes what `from` has too much along the shortest chain to the member with the fewest. Returns false when there is nothing to pass.
+   * Moves surplus partitions from `from` along the shortest chain to the least loaded reachable member. Returns false
+   * if no move improves the balance.
    */
   #relieve(from: number, least: number, visited: Uint8Array): boolean {
     const topicCount = this.#topics.length
@@ -164,7 +168,7 @@ class Division {
     const surplus = this.#loads[from] - this.#loads[best]
     if (surplus < 2) return false
     const isDirect = parents.get(best)!.member === from
-    // As many as can go without either of the two crossing the mean.
+    // Move as many partitions as possible without either member crossing the mean load.
     const count = isDirect ? Math.max(1, Math.floor(surplus / (2 * this.#members.length))) : 1
     for (let to = best; to !== from;) {
       const { member, t } = parents.get(to)!
@@ -174,7 +178,10 @@ class Division {
     return true
   }
 
-  /** Prefers what `to` had before, then what `from` did not have before, from the end of the topic. */
+  /**
+   * Moves up to `count` partitions, highest first. Prefers those that `to` owned previously, then those that `from` did
+   * not own previously.
+   */
   #pass(t: number, from: number, to: number, count: number): void {
     const { owners, previous } = this.#topics[t]
     let left = count

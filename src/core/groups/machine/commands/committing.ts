@@ -1,5 +1,5 @@
-// Committed offsets: who may commit what, the ends that `from: latest` commits, and how offsets end with their group, with their topic or
-// after a time.
+// Decides offset commands: commit validation, the initial offsets of `from: latest`, and the removal of offsets when
+// their group or topic is deleted or their retention expires.
 
 import { limits } from '../../../base/index.ts'
 import { offsetsClock, signOfLife } from '../state/clocks.ts'
@@ -28,17 +28,18 @@ import {
 } from './decision.ts'
 import { heldFor, isIn, offsetsPending, settledFault } from './pending.ts'
 
-/** An empty group that never committed is kept for this long, so that its generations are not used again at once. */
+/** How long an empty group without offsets is retained, so that its generations are not reused immediately. */
 const BARE_GROUP_KEPT_MS = 60 * 60_000
 
-/** A group that only a transaction keeps is looked at again after this long. */
+/** Recheck interval for an expired group that cannot be deleted because of a pending transaction. */
 const PENDING_AGAIN_MS = 60_000
 
 const encoder = new TextEncoder()
 
 /**
- * The records of a commit, or why it is refused as a whole. `member` is null for an operator, while the group has no members. Where an
- * offset is pending in another transaction, or in any where none is given, whoever commits cannot know where the group stands.
+ * Validates a commit and returns its records, or an error that rejects the entire commit. `member` is null for an
+ * operator's commit to an empty group. A partition with an offset pending in any transaction other than `transaction`
+ * is rejected, because its position is undecided.
  */
 export function checkedCommit(
   group: Group,
@@ -57,7 +58,7 @@ export function checkedCommit(
   for (const { topicId, partition, nextOffset, leaderEpoch = null, metadata = null, from = null } of offsets) {
     const refusal = member === null ? null : holdingFault(group, member, topicId, partition, generation, context)
     if (refusal !== null && !(NARU_PLANTS && context.mistake === 'commit-without-fencing')) return refusal
-    // A record with any other number would be refused as unreadable at the next load.
+    // A record with any other number would be unreadable at the next load.
     if (!isOffset(nextOffset) || (leaderEpoch !== null && !isOffset(leaderEpoch))) {
       return { kind: 'invalid-offset', topicId, partition, nextOffset, leaderEpoch }
     }
@@ -65,12 +66,12 @@ export function checkedCommit(
     const pending = group.pending.get(topicId, partition)
     if (pending !== null && !isIn(pending, transaction)) return offsetsPending(pending)
     const stands = (pending ?? group.offsets.get(topicId, partition))?.nextOffset ?? 0
-    // What the transaction itself has pending up to there is this very commit, or a later one, and this is a repeat.
+    // If this transaction already has an equal or higher offset pending, the commit is a retry.
     const isRepeat = pending !== null && stands >= nextOffset
     if (transaction !== undefined && stands > (from ?? nextOffset) && !isRepeat) {
       return { kind: 'offsets-moved', group: group.name, topicId, partition, nextOffset: stands }
     }
-    // Where the end is not known the commit is taken as it is: a poll brings a place beyond the end back inside the log.
+    // If the end offset is unknown, accept the commit. A later poll clamps an out-of-range offset to the log.
     const endOffset = context.topics.highWatermark(topicId, partition)
     if (endOffset !== null && nextOffset > endOffset)
       return { kind: 'beyond-end', topicId, partition, nextOffset, endOffset }
@@ -79,7 +80,7 @@ export function checkedCommit(
       if (bytes > limits.COMMIT_METADATA_BYTES_MAX) {
         return { kind: 'metadata-too-large', bytes, bytesMax: limits.COMMIT_METADATA_BYTES_MAX }
       }
-      // The size as it is stored, with everything escaped.
+      // Count the stored size, including JSON escapes.
       metadataBytes += encoder.encode(JSON.stringify(metadata)).length
     }
     records.push({
@@ -88,7 +89,8 @@ export function checkedCommit(
       topicId,
       partition,
       nextOffset,
-      // A commit by offset alone means the log as it is now. With the epoch a later load tells whether the log was cut since.
+      // A commit without an epoch refers to the current log. Storing the epoch allows a later truncation to be
+      // detected.
       leaderEpoch: leaderEpoch ?? context.topics.leaderEpochBefore(topicId, partition, nextOffset),
       metadata,
       committedAt: now,
@@ -104,7 +106,7 @@ function isOffset(value: number): boolean {
   return Number.isSafeInteger(value) && value >= 0
 }
 
-/** Why a member may not commit in a partition; null: it may. */
+/** Returns an error if the member may not commit in the partition, or null if it may. */
 function holdingFault(
   group: Group,
   member: Member,
@@ -122,11 +124,12 @@ function holdingFault(
     }
     return { kind: 'foreign-topic', group: group.name, topicId }
   }
-  // The member held it at that generation, lost it, and holds it again. Another member may have read it in between.
+  // A generation below `since` means that the member lost and regained the partition, so another member may have read
+  // it in between.
   return generation !== null && generation < since ? fenced(member.record, generation) : null
 }
 
-/** `group` is an empty one where an operator commits for a group that does not exist yet. */
+/** Decides a commit. `group` is an empty placeholder if an operator commits for a group that does not exist yet. */
 export function decideCommit(group: Group, command: Commit, now: number, context: GroupContext): GroupDecision {
   if (command.member === null) return decideOutsideCommit(group, command, now, context)
   const member = presentMember(group, command.member)
@@ -141,7 +144,7 @@ export function decideCommit(group: Group, command: Commit, now: number, context
   return 'kind' in decision ? refused(decision) : { ...decision, timers }
 }
 
-/** The offsets of a commit, committed now or held for its transaction. */
+/** Commits the offsets immediately, or makes them pending if the command has a transaction. */
 function decideOffsets(
   group: Group,
   member: Member | null,
@@ -158,7 +161,7 @@ function decideOffsets(
   return Array.isArray(records) ? { records, reply: { kind: 'held' } } : records
 }
 
-/** A commit by an operator. It makes the group where there is none. */
+/** Decides an operator's commit, which creates the group if it does not exist. */
 function decideOutsideCommit(group: Group, command: Commit, now: number, context: GroupContext): GroupDecision {
   if (group.members.size > 0) {
     return refused({ kind: 'group-not-empty', group: group.name, members: group.members.size })
@@ -170,7 +173,10 @@ function decideOutsideCommit(group: Group, command: Commit, now: number, context
   return isSame ? decision : { ...decision, records: [made, ...decision.records] }
 }
 
-/** For at-most-once delivery: a partition whose committed offset has moved beyond the claim was sent by another poll. */
+/**
+ * Decides an at-most-once claim. If a committed offset is already past the start of the claim, another poll has sent
+ * those records.
+ */
 export function decideClaim(group: Group, command: ClaimOffsets, now: number, context: GroupContext): GroupDecision {
   const { member: name, generation, claims } = command
   const member = presentMember(group, name)
@@ -187,17 +193,17 @@ export function decideClaim(group: Group, command: ClaimOffsets, now: number, co
   return { records, reply: { kind: 'claimed' }, timers: signOfLife(member.record, 0, true) }
 }
 
-/** The ends that `from: latest` commits in one decision: of whole topics, as many as fit one commit. */
+/** The end offsets that `from: latest` commits in one decision, for as many complete topics as fit in one commit. */
 export interface Pins {
   readonly records: readonly OffsetCommitted[]
-  /** Whether topics are left for another decision. */
+  /** Whether further topics remain for another decision. */
   readonly isCut: boolean
 }
 
 /**
- * Gives `from: latest` one meaning for good: the end of each partition at the time when the group first subscribed the topic.
- * Only topics that are new to the group are committed here. A partition or a topic that is made later, and one that the group
- * had committed in before, has no offset here and is read from its first record, so that growth loses nothing.
+ * Pins `from: latest` to the end offset of each partition at the time when the group first subscribes to its topic.
+ * Only topics that are new to the group are pinned. Other partitions without an offset, such as those created later,
+ * are read from their first record, so that no records are skipped.
  */
 export function pinsOf(
   group: Group,
@@ -210,7 +216,7 @@ export function pinsOf(
   const records: OffsetCommitted[] = []
   for (const name of subscribed) {
     const topic = topics.topicNamed(name)
-    // A topic in which the group has committed is not new to it.
+    // A topic with committed offsets is not new to the group.
     if (topic === null || group.offsets.has(topic.id)) continue
     if (isLatestAlready && [...group.members.values()].some(({ record }) => record.topics.includes(name))) continue
     const { id: topicId, partitions, isOpening = false } = topic
@@ -232,7 +238,7 @@ export function pinsOf(
 
 // --- the end of offsets ------------------------------------------------------------------------------------------------
 
-/** The records that remove offsets, as many as one decision takes. */
+/** Returns tombstones for as many of the offsets as fit in one decision. */
 function removals(group: Group, offsets: Iterable<OffsetCommitted | OffsetPending>): GroupRecord[] {
   const records: GroupRecord[] = []
   for (const { kind, topicId, partition } of offsets) {
@@ -242,7 +248,10 @@ function removals(group: Group, offsets: Iterable<OffsetCommitted | OffsetPendin
   return records
 }
 
-/** Deletes offsets first, in as many decisions as it takes; the last one deletes the group. A transaction keeps it until it is settled. */
+/**
+ * Deletes a group's offsets over as many decisions as necessary, and the group itself in the last one. Fails while a
+ * transaction has offsets pending.
+ */
 export function decideDelete(group: Group): GroupDecision {
   if (group.members.size > 0) {
     return refused({ kind: 'group-not-empty', group: group.name, members: group.members.size })
@@ -258,7 +267,7 @@ export function decideDelete(group: Group): GroupDecision {
   return { records: [...records, { kind: 'group-removed', group: group.name }], reply: { kind: 'deleted' } }
 }
 
-/** Members would go on committing in a topic that they subscribe, so its offsets cannot be deleted. */
+/** Deletes a topic's offsets. Fails if members subscribe to the topic, because they would keep committing in it. */
 export function decideDeleteOffsets(group: Group, command: DeleteOffsets, { topics }: GroupContext): GroupDecision {
   const { topicId, partition } = command
   let members = 0
@@ -276,7 +285,10 @@ export function decideDeleteOffsets(group: Group, command: DeleteOffsets, { topi
   return { records, reply: { kind: 'offsets-deleted', count, offsetsLeft: offsets.length - count } }
 }
 
-/** The timer of a group without members: it is deleted when neither a member nor a commit has been there for the retention time. */
+/**
+ * Handles the retention timer of an empty group. Deletes the group if it has had no members and no commits for the
+ * retention time.
+ */
 export function decideOffsetsExpiry(group: Group, now: number, context: GroupContext): GroupDecision {
   const { emptySince } = recordOf(group)
   const timed = { kind: 'timed' } as const
@@ -292,7 +304,7 @@ export function decideOffsetsExpiry(group: Group, now: number, context: GroupCon
   return { records, reply: timed, timers }
 }
 
-/** Offsets of deleted topics, committed and pending, as many as one decision removes. */
+/** Returns tombstones for the committed and pending offsets of deleted topics, as many as fit in one decision. */
 export function offsetsOfDeletedTopics(group: Group, { topics }: GroupContext): GroupDecision['records'] {
   const gone: (OffsetCommitted | OffsetPending)[] = []
   for (const offsets of [group.offsets, group.pending]) {

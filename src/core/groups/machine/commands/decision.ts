@@ -1,5 +1,5 @@
-// What all commands share: the context in which they are decided, the checks of a member and its generation, and the reply that tells a
-// member how it stands. Deciding only reads; the records of a decision are applied once they are appended.
+// Helpers shared by all group commands: the decision context, member and generation checks, and membership replies.
+// Deciding never changes state. A decision's records are applied after they are appended.
 
 import { limits } from '../../../base/index.ts'
 import type { Decision } from '../../../machine/index.ts'
@@ -14,35 +14,35 @@ import { DEFAULT_SETTINGS } from './settings.ts'
 
 export type GroupDecision = Decision<GroupRecord, GroupReply, GroupCommand>
 
-/** What a decision may look at besides the group. */
+/** The inputs to a decision other than the group itself. */
 export interface GroupContext extends DraftOptions {
-  /** The number of groups on this broker, in all its machines: it is bounded. */
+  /** Returns the number of groups across all state machines of this broker, which is subject to a limit. */
   groupCount: () => number
-  /** How long the offsets of a group without members are kept. */
+  /** How long the offsets of a group without members are retained. */
   offsetsRetentionMs: number
   /** Whether all brokers can read `begunAt`. */
   knowsBegun: () => boolean
 }
 
-/** How many offsets one decision removes. */
+/** Maximum number of offsets that one decision removes. */
 export const REMOVED_PER_DECISION = limits.COMMIT_OFFSETS_MAX
 
-/** Whether the member belongs to another principal than the one that asks. */
+/** Whether the member belongs to a different principal than the caller. */
 export function isForeign({ owner }: MemberChanged, { by }: Asker): boolean {
   return owner !== undefined && by !== undefined && owner !== by
 }
 
-/** A decision that changes nothing. */
+/** Builds a decision that returns an error and changes nothing. */
 export function refused(refusal: GroupRefusal): GroupDecision {
   return { records: [], reply: refusal }
 }
 
-/** For the record of a group that begins now. */
+/** Returns the `begunAt` field for a group that starts now, or no field if the feature level does not support it. */
 export function begun(now: number, { knowsBegun }: GroupContext): Pick<GroupChanged, 'begunAt'> {
   return knowsBegun() ? { begunAt: now } : {}
 }
 
-/** The first record of a group: it has no members yet. */
+/** Builds the initial record of a group without members. */
 export function newGroup(group: string, now: number): GroupChanged {
   return {
     kind: 'group',
@@ -58,23 +58,23 @@ export function newGroup(group: string, now: number): GroupChanged {
   }
 }
 
-/** A draft of the group, in which a command makes its changes. */
+/** Creates a draft in which a command can change the group. */
 export function draftOf(group: Group, context: GroupContext): GroupDraft {
   return new GroupDraft(group, recordOf(group), context)
 }
 
-/** The record of a group. One that does not exist yet is decided like a new one. */
+/** Returns the group's record, or an initial record if the group does not exist yet. */
 export function recordOf(group: Group): GroupChanged {
   return group.record ?? newGroup(group.name, 0)
 }
 
-/** Null where it is no member, or has left its static place. */
+/** Returns the member, or null if it is unknown or is a static member that has left. */
 export function presentMember(group: Group, name: string): Member | null {
   const member = group.members.get(name)
   return member === undefined || member.record.isAway ? null : member
 }
 
-/** Refuses a generation that is not of the present membership. Null: the member may go on. */
+/** Returns a `fenced` error if the generation does not belong to the current membership, or null if it does. */
 export function fencing({ record }: Member, generation: number | null): GroupRefusal | null {
   if (generation === null) return null
   if (generation >= record.joinedGeneration && generation <= record.generation) return null
@@ -82,7 +82,7 @@ export function fencing({ record }: Member, generation: number | null): GroupRef
   return generation < record.joinedGeneration ? { ...refusal, isReplaced: true } : refusal
 }
 
-/** The refusal that makes a member join again. */
+/** Builds the `fenced` error, which makes a member rejoin. */
 export function fenced(
   { group, member, generation: currentGeneration }: MemberChanged,
   generation: number,
@@ -91,8 +91,8 @@ export function fenced(
 }
 
 /**
- * Whether a member has dropped what it was asked to drop: it speaks of its present generation, or of none, and none of those partitions is
- * among what it owns.
+ * Whether a member has released its revoked partitions. This requires that `generation` is current or null, and that
+ * `owned` contains none of them.
  */
 export function mayDrop({ record }: Member, generation: number | null, owned: Assignment): boolean {
   const { revoking } = record
@@ -104,12 +104,12 @@ export function mayDrop({ record }: Member, generation: number | null, owned: As
 
 type TopicId = Assignment[number]['topicId']
 
-/** Whether any of these partitions is such. */
+/** Whether any partition in `owned` satisfies the predicate. */
 export function owns(owned: Assignment, isSuch: (topicId: TopicId, partition: number) => boolean): boolean {
   return owned.some(({ topicId, partitions }) => partitions.some((partition) => isSuch(topicId, partition)))
 }
 
-/** How a member stands, with nothing changed. */
+/** Builds the membership reply from the group's current state. */
 export function membership(group: Group, member: Member, context: GroupContext): Membership {
   const record = recordOf(group)
   return {
@@ -121,7 +121,7 @@ export function membership(group: Group, member: Member, context: GroupContext):
   }
 }
 
-/** How a member stands once the draft is applied. */
+/** Builds the membership reply as it will be after the draft is applied. */
 export function draftedMembership(draft: GroupDraft, name: string, context: GroupContext): Membership {
   const record = draft.members.get(name)!
   return {
@@ -133,7 +133,7 @@ export function draftedMembership(draft: GroupDraft, name: string, context: Grou
   }
 }
 
-/** What a member is asked to divide: null unless it is the leader and its plan is awaited. */
+/** Returns the plan request if the member is the group leader and its plan is awaited. Otherwise returns null. */
 function planFor(
   group: GroupChanged,
   { member }: MemberChanged,

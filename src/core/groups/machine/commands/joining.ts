@@ -1,4 +1,5 @@
-// Joining: by a new member, by one that asks for something else, by one that repeats its call, or by one that takes a static place.
+// Decides joins by new members, members that change their parameters, retries, and static members that take over an
+// assignment.
 
 import { limits } from '../../../base/index.ts'
 import type { GroupDraft } from '../assign/draft.ts'
@@ -25,7 +26,7 @@ import { differences, joinFault, type MemberAsk, memberAsk, mergedSettings } fro
 
 const NO_PINS = { records: [], isCut: false }
 
-/** `group` is an empty one where it does not exist yet. */
+/** Decides a join. `group` is an empty placeholder if the group does not exist yet. */
 export function decideJoin(group: Group, join: Join, now: number, context: GroupContext): GroupDecision {
   const fault = joinFault(join)
   if (fault !== null) return refused(fault)
@@ -36,7 +37,7 @@ export function decideJoin(group: Group, join: Join, now: number, context: Group
   if (holder !== null && isForeign(holder, join)) {
     return refused({ kind: 'foreign-member', group: group.name, member: holder.member })
   }
-  // Members that stay: neither the member itself nor the earlier holder of its place counts.
+  // Count the other members, excluding the joining member and the previous holder of its static id.
   const others = group.members.size - (own === null ? 0 : 1) - (holder === null || holder === own ? 0 : 1)
   const settings = mergedSettings(record.settings, join)
   if (others > 0 && settings !== record.settings) {
@@ -73,7 +74,9 @@ export function decideJoin(group: Group, join: Join, now: number, context: Group
   return { records, reply: { kind: 'joined', ...draftedMembership(draft, join.member, context) }, timers }
 }
 
-/** Adds the member to the draft. Returns true when the members or their subscriptions have changed, so that the work is divided anew. */
+/**
+ * Adds the member to the draft. Returns true if the members or their subscriptions changed, which requires a rebalance.
+ */
 function enter(
   draft: GroupDraft,
   { member, takeOver = false }: Join,
@@ -91,7 +94,8 @@ function enter(
     draft.put({ ...own, ...ask })
     return !isSameList(own.topics, ask.topics)
   }
-  // The member takes over what an earlier membership held, under a new generation, so that commits of the earlier one are fenced.
+  // The member inherits the previous assignment under a new generation, which fences commits from the previous
+  // membership.
   if (place !== own) draft.replace(place.member)
   const taken = draft.renewed({ ...place, ...ask, member, isAway: false, revoking: [] })
   const { generation } = taken
@@ -101,7 +105,7 @@ function enter(
   return hasLeftOwn || !isSameList(place.topics, ask.topics)
 }
 
-/** A member that holds nothing yet. */
+/** Builds the record of a new member without any partitions. */
 function newMember(draft: GroupDraft, member: string, ask: MemberAsk, now: number): MemberChanged {
   const empty: MemberChanged = {
     kind: 'member',
@@ -121,13 +125,13 @@ function newMember(draft: GroupDraft, member: string, ask: MemberAsk, now: numbe
   return { ...renewed, joinedGeneration: renewed.generation }
 }
 
-/** The member that has the static place of this name. */
+/** Returns the member with the given static id, or null if there is none. */
 function holderOf(place: string, group: Group): MemberChanged | null {
   for (const { record } of group.members.values()) if (record.static === place) return record
   return null
 }
 
-/** Whether a join only repeats what the member has asked for before. */
+/** Whether a join repeats the member's current parameters. */
 function isSameAsk(record: MemberChanged, ask: MemberAsk): boolean {
   return (
     isSameList(record.topics, ask.topics) &&

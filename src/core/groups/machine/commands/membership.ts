@@ -1,4 +1,4 @@
-// Being a member: signs of life, dropping, leaving, and the removal of one that is silent, makes no progress, or does not drop.
+// Decides heartbeats and leaves, and removes members whose session, poll or rebalance timeout has expired.
 
 import { signOfLife } from '../state/clocks.ts'
 import type { Group, Member } from '../state/group.ts'
@@ -18,14 +18,17 @@ import {
   refused,
 } from './decision.ts'
 
-/** A sign of life. It counts as progress only where the member has nothing left to commit. */
+/**
+ * Renews the member's session. A heartbeat also resets the poll timeout, but only if the member has no uncommitted
+ * records.
+ */
 export function decideHeartbeat(group: Group, command: Heartbeat, context: GroupContext): GroupDecision {
   const { member: name, generation, owned, waitMs } = command
   const member = presentMember(group, name)
   if (member === null) return refused({ kind: 'unknown-member', group: group.name, member: name })
   const fence = fencing(member, generation)
   if (fence !== null) return refused(fence)
-  // The member works on partitions that are no longer its own, so it has missed changes.
+  // The member reports partitions that it no longer owns, so it has missed an assignment change.
   if (owned !== null && owns(owned, (topicId, partition) => member.held.since(topicId, partition) === null)) {
     return refused(fenced(member.record, generation ?? member.record.generation))
   }
@@ -41,7 +44,7 @@ export function decideHeartbeat(group: Group, command: Heartbeat, context: Group
   return { records, reply, timers }
 }
 
-/** The session begins now. Nothing is written. */
+/** Restarts the member's session timer without writing a record. */
 export function decideTouch(group: Group, { member: name }: Touch): GroupDecision {
   const member = presentMember(group, name)
   if (member === null) return refused({ kind: 'unknown-member', group: group.name, member: name })
@@ -65,14 +68,12 @@ export function decideLeave(group: Group, command: Leave, now: number, context: 
     draft.divide()
   }
   draft.reconcile()
-  // The place of a static member is kept for the session, which begins now.
+  // A static member's assignment stays reserved for one session timeout from now.
   const session = member.static === null ? [] : signOfLife(member, 0, false)
   return { records: draft.records(), reply: { kind: 'left' }, timers: session }
 }
 
-/**
- * Whether a partition that the member holds has records that it has not committed. Without any, a heartbeat is all that can be expected.
- */
+/** Whether any of the member's partitions has uncommitted records. If none does, heartbeats alone count as progress. */
 function hasWork(group: Group, { record }: Member, { topics }: GroupContext): boolean {
   return record.holding.some(({ topicId, partitions }) =>
     partitions.some((partition) => {
@@ -85,8 +86,8 @@ function hasWork(group: Group, { record }: Member, { topics }: GroupContext): bo
 type Expiry = Extract<GroupCommand, { kind: 'session-expired' | 'poll-expired' | 'rebalance-expired' }>
 
 /**
- * Removes a member whose time has run out. Many may expire at once, so the work is divided once behind all of them: the record of an epoch
- * that has no division yet sets a timer for it.
+ * Removes a member whose timeout has expired. Many members may expire together, so the rebalance is deferred and runs
+ * once: a group record whose epoch has no targets schedules a refresh.
  */
 export function decideExpiry(group: Group, command: Expiry, now: number, context: GroupContext): GroupDecision {
   const member = group.members.get(command.member)?.record

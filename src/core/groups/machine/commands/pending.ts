@@ -1,5 +1,6 @@
-// Offsets that are pending in a transaction: held for it, and settled when it is decided. A partition has one of them at most, so the order
-// in which transactions are settled does not matter, and while it has one nobody is told another place to read on from.
+// Transactional offsets, which stay pending until their transaction is settled. A partition has at most one pending
+// offset, so the order in which transactions settle does not matter. While an offset is pending, no consumer outside
+// the transaction receives a position for the partition.
 
 import { limits } from '../../../base/index.ts'
 import type { Group, Member } from '../state/group.ts'
@@ -9,22 +10,28 @@ import type { GroupContext, GroupDecision } from './decision.ts'
 
 type TransactionName = Pick<GroupTransaction, 'producerId' | 'producerEpoch'>
 
-/** How late offsets may come after their transaction was settled: the link that carries them breaks long before. */
+/**
+ * How long a settled transaction is remembered in order to reject late offsets. A peer connection times out much
+ * sooner.
+ */
 const SETTLED_KEPT_MS = 15 * 60_000
 
 const encoder = new TextEncoder()
 
-/** Whether the offset is pending in this very transaction. */
+/** Whether the pending offset belongs to the given transaction. */
 export function isIn({ transaction }: OffsetPending, name: TransactionName | undefined): boolean {
   return transaction.producerId === name?.producerId && transaction.producerEpoch === name.producerEpoch
 }
 
-/** What is refused while an offset is pending. */
+/** Builds the error for an operation that is blocked by a pending offset. */
 export function offsetsPending({ group, topicId, partition, transaction }: OffsetPending): GroupRefusal {
   return { kind: 'offsets-pending', group, topicId, partition, transaction }
 }
 
-/** Why a transaction may have nothing more pending in the group: it is settled, or a later one of its producer id is. Null: it may. */
+/**
+ * Returns an error if the transaction, or a later one with the same producer id, is already settled in the group.
+ * Otherwise returns null.
+ */
 export function settledFault(
   { name: group, settled }: Group,
   { producerId, producerEpoch }: GroupTransaction,
@@ -33,7 +40,7 @@ export function settledFault(
   return isSettled ? { kind: 'offsets-settled', group, producerId, producerEpoch } : null
 }
 
-/** The records that hold checked offsets for a transaction instead of committing them. */
+/** Converts validated commits to pending offsets of a transaction. Returns an error if a limit would be exceeded. */
 export function heldFor(
   transaction: GroupTransaction,
   group: Group,
@@ -42,7 +49,7 @@ export function heldFor(
 ): OffsetPending[] | GroupRefusal {
   const records: OffsetPending[] = []
   for (const { committedAt: heldAt, ...offset } of commits) {
-    // A late repeat names what was held before. A transaction goes forward, or is aborted.
+    // Ignore late retries. Pending offsets only move forward within a transaction.
     if ((group.pending.get(offset.topicId, offset.partition)?.nextOffset ?? -1) >= offset.nextOffset) continue
     const since = member?.held.since(offset.topicId, offset.partition) ?? null
     records.push({ ...offset, kind: 'pending', heldAt, since, transaction })
@@ -60,7 +67,7 @@ export function heldFor(
   return { kind: 'too-many-offsets', given: others + all.length, offsetsMax: limits.PENDING_OFFSETS_MAX }
 }
 
-/** Why a transaction may not have all of these pending: settling them is one decision. Null: it may. */
+/** Returns an error if the offsets are too many or too large to settle in one decision. Otherwise returns null. */
 function excessOf(offsets: readonly OffsetPending[]): GroupRefusal | null {
   if (offsets.length > limits.TRANSACTION_OFFSETS_MAX) {
     return { kind: 'too-many-offsets', given: offsets.length, offsetsMax: limits.TRANSACTION_OFFSETS_MAX }
@@ -72,8 +79,8 @@ function excessOf(offsets: readonly OffsetPending[]): GroupRefusal | null {
 }
 
 /**
- * Who has the partitions by now does not matter: the transaction has decided for the group. That it is settled is remembered, also where it
- * has nothing pending, because offsets that are still on their way would otherwise be pending for good.
+ * Commits or discards a transaction's pending offsets, regardless of who now owns the partitions. The transaction is
+ * recorded as settled even if it has none, because offsets still in flight would otherwise stay pending forever.
  */
 export function decideSettle(group: Group, command: Settle, now: number, { mistake }: GroupContext): GroupDecision {
   const { producerId, producerEpoch } = command
@@ -95,7 +102,10 @@ export function decideSettle(group: Group, command: Settle, now: number, { mista
   return { records, reply: { kind: 'settled' } }
 }
 
-/** Two of the oldest at most: each decision adds one, so that keeps them in bounds. */
+/**
+ * Returns tombstones for at most two of the oldest settled transactions. Each decision adds only one, so their number
+ * stays bounded.
+ */
 function forgotten({ name: group, settled }: Group, but: number, now: number): GroupRecord[] {
   const records: GroupRecord[] = []
   for (const { producerId, settledAt } of settled.values()) {
@@ -106,7 +116,7 @@ function forgotten({ name: group, settled }: Group, but: number, now: number): G
   return records
 }
 
-/** A partition whose place is not known to a member that polls outside of the transaction. */
+/** Describes a partition whose position is undecided for a member that polls outside the pending transaction. */
 export function undecidedPlace(pending: OffsetPending, { held }: Member): UndecidedPlace {
   const { topicId, partition, transaction, since } = pending
   return { topicId, partition, transaction, isOwn: since !== null && held.since(topicId, partition) === since }

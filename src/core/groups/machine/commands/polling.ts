@@ -1,5 +1,5 @@
-// A poll. In one decision the member is alive, commits what it names, has dropped what it was asked to drop, and is told where each of its
-// partitions is read on. Its calls come one after another, so during a poll it works on nothing.
+// Decides a poll. One decision renews the session, commits offsets, completes revocations and returns the position of
+// each assigned partition. A member polls sequentially, so it is not processing any records during a poll.
 
 import type { TopicId } from '../../../base/index.ts'
 import { signOfLife } from '../state/clocks.ts'
@@ -20,7 +20,10 @@ import {
 } from './decision.ts'
 import { isIn, undecidedPlace } from './pending.ts'
 
-/** With more commits than this, a drop may not fit the same decision. A cursor has fewer places. */
+/**
+ * With more commits than this, completing a revocation may not fit in the same decision. A cursor has fewer entries
+ * than this.
+ */
 const COMMITS_BESIDE_DROP_MAX = 500
 
 export function decidePoll(group: Group, command: Poll, now: number, context: GroupContext): GroupDecision {
@@ -29,7 +32,8 @@ export function decidePoll(group: Group, command: Poll, now: number, context: Gr
   if (member === null) return refused({ kind: 'unknown-member', group: group.name, member: name })
   const fence = fencing(member, generation)
   if (fence !== null) return refused(fence)
-  // A late repeat of a poll names what is committed already, perhaps in partitions that another member holds by now.
+  // A late retry carries offsets that are already committed, possibly in partitions that another member now owns.
+  // Ignore them.
   const further = command.commit.filter((offset) => {
     const committed = group.offsets.get(offset.topicId, offset.partition)
     return committed === null || offset.nextOffset > committed.nextOffset
@@ -50,7 +54,7 @@ export function decidePoll(group: Group, command: Poll, now: number, context: Gr
   return { records, reply: polled(draftedMembership(draft, name, context)), timers }
 }
 
-/** Where the member reads on in each of its partitions, and where that is not known. */
+/** Returns the fetch position of each assigned partition, and the partitions whose position is undecided. */
 function placesOf(
   group: Group,
   member: Member,

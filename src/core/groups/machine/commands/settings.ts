@@ -1,12 +1,12 @@
-// What a join asks for: its bounds, the part that concerns the member alone, and whether the rest agrees with the settings that the
-// members of the group share.
+// Validates the parameters of a join, extracts the per-member settings, and compares the rest with the group's shared
+// settings.
 
 import { isName, limits } from '../../../base/index.ts'
 import { isSameList } from '../partition-set.ts'
 import type { GroupBound, GroupRefusal, Join, SettingDifference } from '../commands.ts'
 import type { GroupSettings } from '../view.ts'
 
-/** The part of a join that concerns the member alone. */
+/** The parameters of a join that apply only to the joining member. */
 export interface MemberAsk {
   readonly topics: readonly string[]
   readonly static: string | null
@@ -23,7 +23,7 @@ export const DEFAULT_SETTINGS: GroupSettings = {
   assignor: 'sticky',
 }
 
-/** The least and the most of each bounded field. */
+/** The minimum and maximum of each limited field. */
 const BOUNDS: readonly (readonly [field: GroupBound, min: number, max: number])[] = [
   ['topics', 1, limits.GROUP_TOPICS_MAX],
   ['tags', 0, limits.BATCH_TAGS_MAX],
@@ -32,7 +32,7 @@ const BOUNDS: readonly (readonly [field: GroupBound, min: number, max: number])[
   ['rebalanceMs', limits.GROUP_REBALANCE_MS_MIN, limits.GROUP_REBALANCE_MS_MAX],
 ]
 
-/** The part of a join that concerns the member, with defaults for what is left out. */
+/** Extracts the per-member parameters of a join and fills in defaults. */
 export function memberAsk(join: Join): MemberAsk {
   return {
     topics: sorted(join.topics),
@@ -44,7 +44,7 @@ export function memberAsk(join: Join): MemberAsk {
   }
 }
 
-/** Names and bounds that are wrong; null: none. */
+/** Validates the names and limits of a join. Returns null if they are valid. */
 export function joinFault(join: Join): GroupRefusal | null {
   const names = [
     ['member', join.member],
@@ -61,7 +61,7 @@ export function joinFault(join: Join): GroupRefusal | null {
   return null
 }
 
-/** The settings of the group with those of the join in their place; the same object where nothing differs. */
+/** Overlays the settings of a join on the group's settings. Returns `existing` itself if nothing differs. */
 export function mergedSettings(existing: GroupSettings, join: Join): GroupSettings {
   const merged = {
     from: join.from ?? existing.from,
@@ -72,7 +72,7 @@ export function mergedSettings(existing: GroupSettings, join: Join): GroupSettin
   return differences(existing, merged).length === 0 ? existing : merged
 }
 
-/** Every setting in which a join differs from what the members have agreed on. */
+/** Lists the settings in which a join differs from the group's current settings. */
 export function differences(existing: GroupSettings, given: GroupSettings): SettingDifference[] {
   const found: SettingDifference[] = []
   for (const field of ['from', 'delivery', 'tags', 'assignor'] as const) {

@@ -1,5 +1,5 @@
-// The timers of a group: sessions, polls, drops, plans, offsets. Applying a record sets those that it starts, so after a load they all run
-// their full time again. Signs of life set timers without a record.
+// The session, poll, rebalance, plan and offset retention timers of a group. Applying a record starts its timers, so
+// they all restart in full after a load. Heartbeats and polls reset timers without writing a record.
 
 import type { TimerChange } from '../../../machine/index.ts'
 import type { GroupCommand } from '../commands.ts'
@@ -7,14 +7,20 @@ import type { GroupChanged, MemberChanged } from './records.ts'
 
 type Change = TimerChange<GroupCommand>
 
-/** The session begins anew, after `waitMs`. `isProgress`: the member polls or commits, which is more than a sign of life. */
+/**
+ * Restarts the session timer, extended by `waitMs`. Also restarts the poll timer if `isProgress` is set, as it is for
+ * polls and commits.
+ */
 export function signOfLife(record: MemberChanged, waitMs: number, isProgress: boolean): Change[] {
   const changes = [sessionClock(record, waitMs)]
   if (isProgress) changes.push(pollClock(record, waitMs))
   return changes
 }
 
-/** The timers that the record of a member sets. A change that other members brought about does not prolong its session. */
+/**
+ * Returns the timer changes for a new member record. A change caused by other members does not extend this member's
+ * session.
+ */
 export function memberClocks(before: MemberChanged | null, now: MemberChanged): Change[] {
   const changes: Change[] = []
   if (before?.sessionMs !== now.sessionMs) changes.push(sessionClock(now, 0))
@@ -30,12 +36,12 @@ export function memberClocks(before: MemberChanged | null, now: MemberChanged): 
   return changes
 }
 
-/** The timers of a member that is removed. */
+/** Cancels all timers of a removed member. */
 export function memberClocksCleared(record: MemberChanged): Change[] {
   return [sessionTimer(record), pollTimer(record), rebalanceTimer(record)].map((timer) => ({ timer, afterMs: null }))
 }
 
-/** The timers that the record of a group sets: the next refresh, the plan of a leader, the end of its offsets. */
+/** Returns the changes to the refresh, plan and offset retention timers for a new group record. */
 export function groupClocks(before: GroupChanged | null, now: GroupChanged): Change[] {
   const { group, epoch, planMs, emptySince } = now
   const changes: Change[] = []
@@ -55,17 +61,17 @@ export function groupClocks(before: GroupChanged | null, now: GroupChanged): Cha
   return changes
 }
 
-/** The timers of a group that is removed. */
+/** Cancels all timers of a removed group. */
 export function groupClocksCleared(group: string): Change[] {
   return [planTimer(group), refreshTimer(group), offsetsTimer(group)].map((timer) => ({ timer, afterMs: null }))
 }
 
-/** A refresh at once: the decision before it was cut, because it did not fit one batch. */
+/** Schedules an immediate refresh to continue work that did not fit in the previous decision. */
 export function refreshSoon(group: string): Change {
   return { timer: refreshTimer(group), afterMs: 0, command: { kind: 'refresh', group } }
 }
 
-/** Looks whether the offsets of a group without members have reached their retention time. */
+/** Schedules a check of whether the offsets of an empty group have expired. */
 export function offsetsClock(group: string, afterMs: number): Change {
   return { timer: offsetsTimer(group), afterMs, command: { kind: 'offsets-expired', group } }
 }

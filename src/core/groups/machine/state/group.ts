@@ -1,5 +1,5 @@
-// One group as the machine holds it: the latest record of each of its keys. A record is never changed, only replaced, so views and drafts
-// may share it.
+// The in-memory state of one group, which is the latest record for each of its keys. Records are immutable, so views
+// and drafts can share them.
 
 import type { TopicId } from '../../../base/index.ts'
 import { Holding } from './holding.ts'
@@ -7,7 +7,7 @@ import { groupView, memberView } from './present.ts'
 import type { GroupChanged, MemberChanged, OffsetCommitted, OffsetPending, TransactionSettled } from './records.ts'
 import type { GroupView, MemberView } from '../view.ts'
 
-/** A member's record, with what is computed from it when it is first asked for. */
+/** A member's record with lazily computed derived values. */
 export class Member {
   readonly record: MemberChanged
   #held: Holding | null = null
@@ -17,7 +17,7 @@ export class Member {
     this.record = record
   }
 
-  /** The partitions in which the member may commit: those it holds, also those it is asked to drop. */
+  /** The partitions in which the member may commit: all that it owns, including those being revoked. */
   get held(): Holding {
     this.#held ??= Holding.of(this.record.holding, this.record.revoking)
     return this.#held
@@ -31,13 +31,16 @@ export class Member {
 
 export class Group {
   readonly name: string
-  /** Null only while a compacted log is read whose record of the group comes later, or while the rest of a deleted group is removed. */
+  /**
+   * Null only during replay of a compacted log before the group record is reached, or while the remains of a deleted
+   * group are removed.
+   */
   record: GroupChanged | null = null
   readonly members = new Map<string, Member>()
   readonly offsets = new Offsets<OffsetCommitted>()
-  /** Of transactions that are not settled. */
+  /** The offsets of transactions that are not settled yet. */
   readonly pending = new Offsets<OffsetPending>()
-  /** The latest transaction that was settled, by producer id, the oldest first. */
+  /** The latest settled transaction of each producer id, oldest first. */
   readonly settled = new Map<number, TransactionSettled>()
   #view: GroupView | null = null
 
@@ -45,7 +48,7 @@ export class Group {
     this.name = name
   }
 
-  /** Whether nothing is left, so that the machine drops the group. */
+  /** Whether the group has no state left and can be removed from the state machine. */
   get isNothing(): boolean {
     const { record, members, offsets, pending, settled } = this
     return record === null && members.size + offsets.count + pending.count + settled.size === 0
@@ -56,13 +59,13 @@ export class Group {
     return this.#view
   }
 
-  /** Called when the record of the group or of a member has changed: the next view is made anew. */
+  /** Invalidates the cached view after the group record or a member record has changed. */
   outdate(): void {
     this.#view = null
   }
 }
 
-/** Offsets by topic and partition. */
+/** Stores offset records by topic and partition. */
 class Offsets<Rec extends OffsetCommitted | OffsetPending> {
   readonly #topics = new Map<TopicId, Map<number, Rec>>()
   #count = 0
@@ -101,7 +104,7 @@ class Offsets<Rec extends OffsetCommitted | OffsetPending> {
     return this.#topics.keys()
   }
 
-  /** Of one topic, or of all. */
+  /** Yields the offsets of one topic, or of all topics if `topicId` is omitted. */
   *all(topicId?: TopicId): Iterable<Rec> {
     const topics =
       topicId === undefined ? this.#topics.values() : [this.#topics.get(topicId) ?? new Map<number, never>()]

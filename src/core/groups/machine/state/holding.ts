@@ -1,5 +1,5 @@
-// The partitions that a member holds, each with the generation since which it holds it without a break. That tells a commit of the present
-// from a late one of an earlier time at which the member held the same partition.
+// The partitions that a member owns, each with the generation since which it has owned it continuously. The generation
+// distinguishes a current commit from a late one sent during an earlier period of ownership.
 
 import type { TopicId } from '../../../base/index.ts'
 import type { HeldPartitions } from './records.ts'
@@ -22,7 +22,7 @@ export class Holding {
     return this.#size
   }
 
-  /** The generation since which the partition is held; null: it is not held. */
+  /** Returns the generation at which the member acquired the partition, or null if it does not own it. */
   since(topicId: TopicId, partition: number): number | null {
     return this.#since.get(topicId)?.get(partition) ?? null
   }
@@ -37,7 +37,10 @@ export class Holding {
     topic.set(partition, since)
   }
 
-  /** As the record of a member lists them: by topic id and generation, partitions ascending. */
+  /**
+   * Converts to the format of the member record: grouped by topic id and generation, with partitions in ascending
+   * order.
+   */
   toRecord(): readonly HeldPartitions[] {
     const lists: HeldPartitions[] = []
     for (const [topicId, topic] of this.#since) {

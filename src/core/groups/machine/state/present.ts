@@ -1,4 +1,4 @@
-// Views of groups and members, computed from their records.
+// Builds the views of groups and members from their records.
 
 import { isSameAssignment, PartitionSet } from '../partition-set.ts'
 import type { Assignment, GroupStateWord, GroupView, MemberStateWord, MemberView } from '../view.ts'
@@ -43,7 +43,7 @@ export function groupView(
   }
 }
 
-/** The member that is asked for plans; null unless the assignor is `leader`. */
+/** Returns the member that computes assignment plans. Returns null unless the assignor is `leader`. */
 export function leaderOf({ settings, leader }: GroupChanged): string | null {
   return settings.assignor === 'leader' ? leader : null
 }
@@ -54,7 +54,7 @@ function stateOfMember(record: MemberChanged, assignment: Assignment): MemberSta
   return isSameAssignment(assignment, record.target) ? 'stable' : 'waiting'
 }
 
-/** The group is stable when every member holds its target and has nothing to drop. */
+/** Derives the group's state. It is stable if every member owns its target and has no pending revocation. */
 function stateOfGroup(record: GroupChanged, members: ReadonlyMap<string, MemberView>): GroupStateWord {
   if (members.size === 0) return 'empty'
   if (record.plannedEpoch < record.epoch) return 'assigning'
@@ -62,7 +62,7 @@ function stateOfGroup(record: GroupChanged, members: ReadonlyMap<string, MemberV
   return 'stable'
 }
 
-/** Held partitions as an assignment, without their generations. */
+/** Converts owned partitions to an assignment by dropping their generations. */
 function assignmentOf(held: readonly HeldPartitions[]): Assignment {
   const topics = new Set(held.map(({ topicId }) => topicId))
   if (topics.size < held.length) return PartitionSet.of(held).toAssignment()

@@ -1,83 +1,86 @@
-// The records of `__groups`: JSON under a readable key. Each holds the whole state of its key, and none depends on the order between keys,
-// so compaction may keep only the latest of each. The members of the JSON are persisted and never change their meaning. A record with a
-// member that is not known here was written by a newer version, and is refused.
+// The records of `__groups`, stored as JSON under readable keys. Each record holds the full state of its key and is
+// independent of the order of other keys, so the topic can be compacted. The meaning of a stored field never changes.
+// An unknown field was written by a newer version and makes the record unreadable.
 //
-//   group/<group>                          epoch, settings, leader
-//   member/<group>/<member>                subscription, and what it holds, drops and is to hold
+//   group/<group>                          epoch, settings and leader
+//   member/<group>/<member>                subscription, and owned, revoked and target partitions
 //   offset/<group>/<topic id>/<partition>  a committed offset
-//   pending/<group>/<topic id>/<partition> an offset that is committed if its transaction is
-//   settled/<group>/<producer id>          the latest transaction of this producer id that was settled in the group
+//   pending/<group>/<topic id>/<partition> an offset that takes effect if its transaction commits
+//   settled/<group>/<producer id>          the producer's latest transaction that was settled in the group
 //
-// Names have no slash. A record without a value removes what its key names.
+// Names never contain a slash. A record without a value is a tombstone.
 
 import { isName, isTopicId } from '../../../base/index.ts'
 import { type Checks, type StoredRecord, storedChecks, storedValue, UnreadableRecord } from '../../../machine/index.ts'
 import type { CommittedOffset, PendingOffset } from '../commands.ts'
 import type { Assignment, GroupSettings, TopicPartitions } from '../view.ts'
 
-/** Partitions that a member has held without a break since one of its generations. */
+/** Partitions that a member has owned continuously since generation `since`. */
 export interface HeldPartitions extends TopicPartitions {
   readonly since: number
 }
 
-/** The state of a group apart from its members and offsets. */
+/** The stored state of a group, excluding its members and offsets. */
 export interface GroupChanged {
   readonly kind: 'group'
   readonly group: string
-  /** Counts changes of members, subscriptions and topics. */
+  /** Incremented when members, subscriptions or topics change. */
   readonly epoch: number
-  /** The epoch for which the targets of the members were made. It is behind `epoch` while they are being made. */
+  /** The epoch for which the members' targets were computed. It is lower than `epoch` while new targets are pending. */
   readonly plannedEpoch: number
-  /** The decision did not fit one batch. A refresh goes on with the rest. */
+  /** Whether the last decision did not fit in one batch, so that a refresh must apply the remaining changes. */
   readonly isCut: boolean
-  /** The highest generation that was given to any member. */
+  /** The highest generation assigned to any member. */
   readonly lastGeneration: number
   readonly settings: GroupSettings
   readonly leader: string | null
-  /** How long the leader has for a plan. */
+  /** How long the group leader may take to submit a plan. */
   readonly planMs: number
   readonly emptySince: number | null
-  /** See `GroupView`. From feature level 5 on. */
+  /** See `GroupView.begunAt`. Stored from feature level 5. */
   readonly begunAt?: number
 }
 
-/** The state of a member. */
+/** The stored state of a group member. */
 export interface MemberChanged {
   readonly kind: 'member'
   readonly group: string
   readonly member: string
   readonly topics: readonly string[]
   readonly static: string | null
-  /** The principal that joined it, from feature level 4 on. Absent: principals are not told apart. */
+  /** The principal that joined the member, stored from feature level 4. Absent if principals are not distinguished. */
   readonly owner?: string
   readonly sessionMs: number
   readonly pollMs: number
   readonly rebalanceMs: number
   readonly joinedAt: number
-  /** The first generation of this membership. A command that names an earlier one belongs to an earlier membership of the same name. */
+  /**
+   * The first generation of this membership. A command with a lower generation belongs to an earlier member with the
+   * same id.
+   */
   readonly joinedGeneration: number
   readonly generation: number
   readonly isAway: boolean
-  /** A member holds `holding` and `revoking` together; no partition is in both. */
+  /** The member owns the union of `holding` and `revoking`, which are disjoint. */
   readonly holding: readonly HeldPartitions[]
   readonly revoking: readonly HeldPartitions[]
   readonly target: Assignment
   readonly targetEpoch: number
 }
 
-/** A committed offset. */
+/** The stored record of a committed offset. */
 export interface OffsetCommitted extends CommittedOffset {
   readonly kind: 'offset'
   readonly group: string
 }
 
-/** An offset in a transaction that is not settled. */
+/** The stored record of an offset whose transaction is not settled yet. */
 export interface OffsetPending extends PendingOffset {
   readonly kind: 'pending'
   readonly group: string
 }
 
-/** Offsets of this transaction, and of earlier ones of the same producer id, come too late. */
+/** Marks a transaction as settled. Further offsets from it, or from earlier epochs of its producer id, are rejected. */
 export interface TransactionSettled {
   readonly kind: 'settled'
   readonly group: string
@@ -162,7 +165,7 @@ export const groupRecords = {
     return { key: encoder.encode(keyOf(record)), value: valueOf(record) }
   },
 
-  /** Throws `UnreadableRecord`. */
+  /** Decodes a stored record. Throws `UnreadableRecord` if its key or value is invalid. */
   decode({ key, value }: StoredRecord): GroupRecord {
     const names = key === null ? [] : decoder.decode(key).split('/')
     const [kind, group, third, fourth] = names
@@ -179,7 +182,7 @@ export const groupRecords = {
       const topicId = third
       const partition = Number(fourth)
       if (value === null) return { kind: 'offset-removed', group, topicId, partition }
-      // Written out by member, because most records that a start reads are offsets.
+      // Copy the fields explicitly for speed, because most records read at startup are offsets.
       const { nextOffset, leaderEpoch, metadata, committedAt } = parsed<OffsetCommitted>(kind, value)
       return { kind, group, topicId, partition, nextOffset, leaderEpoch, metadata, committedAt }
     }

@@ -1,27 +1,36 @@
-// What group machines know of topics. It is asked only while a command is decided, never while a record is applied, so that every replay
-// of the log makes the same groups.
+// The topic information available to group state machines. It is read only while a command is decided and never while a
+// record is applied, so that replaying the log is deterministic.
 
 import type { TopicId } from '../../../base/index.ts'
 
-/** A topic that can be consumed. */
+/** A topic that groups can consume. */
 export interface GroupTopic {
   readonly id: TopicId
-  /** Those to be consumed, ascending: active ones, and retiring ones while they can be read. */
+  /** The consumable partitions in ascending order: active ones, and retiring ones that are still readable. */
   readonly partitions: readonly number[]
-  /** Whether the topic has partitions beyond these that this broker leads and has not opened yet. */
+  /** Whether the topic has additional partitions that this broker leads but has not opened yet. */
   readonly isOpening?: boolean
 }
 
-/** Topics as the broker of a machine knows them. */
+/** The local broker's view of topics and their end offsets. */
 export interface GroupTopics {
   topicNamed(name: string): GroupTopic | null
-  /** Whether the deletion of the topic is committed. A topic that this broker has not heard of yet is not deleted. */
+  /**
+   * Whether the deletion of the topic is committed. A topic that is not yet in this broker's metadata does not count as
+   * deleted.
+   */
   isDeleted(topicId: TopicId): boolean
   hasPartition(topicId: TopicId, partition: number): boolean
-  /** Behind the last record that consumers can read; null where this broker does not know it, because the partition is not open here. */
+  /** Returns the offset after the last consumable record, or null if it is not known locally. */
   endOffset(topicId: TopicId, partition: number): number | null
-  /** No position is above: a reader may stand behind records that it does not see. Null as `endOffset`. */
+  /**
+   * Returns the highest valid position, which can exceed `endOffset` because consumers skip invisible records. Returns
+   * null if it is not known locally.
+   */
   highWatermark(topicId: TopicId, partition: number): number | null
-  /** The leader epoch of the record before `nextOffset`; null where there is none, or the partition is not open here. */
+  /**
+   * Returns the leader epoch of the record before `nextOffset`, or null if there is no such record or the partition is
+   * not open locally.
+   */
   leaderEpochBefore(topicId: TopicId, partition: number, nextOffset: number): number | null
 }
