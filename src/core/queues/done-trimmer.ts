@@ -1,6 +1,6 @@
-// Lets topics go of what is done: queues with `deleteDone` are a topic's retention. A while after something was done, every coordinator
-// of queues and of groups is asked for the lowest offset that it still needs, and each partition is trimmed below the lowest of all.
-// Nothing is trimmed while one of them does not answer, or while a queue of the topic keeps what is done.
+// Deletes acknowledged records from topics whose queues use `deleteDone`. Shortly after a queue makes progress, it
+// queries every queue and group coordinator for the lowest offset still required, and trims each partition below the
+// minimum. Nothing is trimmed if a coordinator does not respond or if any queue of the topic has `deleteDone` disabled.
 
 import type { TopicId } from '../base/index.ts'
 import type { Timed, TimerHandle, Timers } from '../timers/index.ts'
@@ -14,7 +14,7 @@ import {
 } from '../coordinator/index.ts'
 import type { QueueCommandSender } from './peer-commands.ts'
 
-/** The coordinators of one internal topic. */
+/** The coordinators of one internal topic, which report the offsets that their consumers still require. */
 export interface AskedCoordinators {
   coordinated(): Iterable<{ readonly partition: number; readonly elsewhere: NotCoordinator | null }>
   neededHere(ask: NeededAsk): Promise<Needed | CoordinatorRefusal>
@@ -25,18 +25,18 @@ export interface DoneTrimmerContext {
   readonly queues: AskedCoordinators
   readonly askOther: QueueCommandSender
   readonly timers: Timers
-  /** False: it could not be done now. */
+  /** Trims a partition below `beforeOffset`. Resolves to false if that is currently not possible. */
   readonly trim: (topicId: TopicId, partition: number, beforeOffset: number) => Promise<boolean>
 }
 
 const TRIM_AFTER_MS = 5_000
-/** When it is looked again for a topic that a group holds up, or whose coordinators do not all answer. */
+/** Recheck interval for a topic that is blocked by a consumer group or an unresponsive coordinator. */
 const AGAIN_MS = 30_000
 
 export class DoneTrimmer implements Timed {
   readonly #context: DoneTrimmerContext
   readonly #topics = new Set<TopicId>()
-  /** Those that are to be looked at again, although nothing is done there. */
+  /** Topics that must be rechecked even if their queues make no progress. */
   readonly #heldUp = new Set<TopicId>()
   #timer: TimerHandle | null = null
   #isTrimming = false
@@ -46,9 +46,9 @@ export class DoneTrimmer implements Timed {
     this.#context = context
   }
 
-  /** Records of the topic are done. */
+  /** Schedules a trim. Called when records of the topic have been acknowledged. */
   progressed(topicId: TopicId): void {
-    // What was only to be looked at again waits for longer.
+    // Cancel a pending recheck, because its delay is longer.
     if (this.#topics.size === 0) this.#cancel()
     this.#topics.add(topicId)
     this.#wakeIn(TRIM_AFTER_MS)
@@ -64,13 +64,17 @@ export class DoneTrimmer implements Timed {
     this.#cancel()
   }
 
-  /** Why the queue cannot have this `deleteDone`: another one of its topic differs. Null: it can. */
+  /**
+   * Returns an error if another queue of the topic has a different `deleteDone` setting, or null if there is no
+   * conflict.
+   */
   async differing(
     { topicId, queue }: QueueName,
     deleteDone: boolean,
   ): Promise<QueueRefusal | CoordinatorRefusal | null> {
     const all = await this.#ask(topicId, 'queues')
-    // Nothing is trimmed that any queue needs, so a queue that keeps what is done can be made without having heard of all others.
+    // Records that any queue requires are never trimmed, so a queue without `deleteDone` is safe to create even if some
+    // coordinators did not respond.
     if (all.kind !== 'needed') return deleteDone ? all : null
     const other = all.queues.find((one) => one.queue !== queue && one.deletesDone !== deleteDone)
     return other === undefined ? null : { kind: 'queue-differs', queue: other.queue, setting: 'deleteDone' }
@@ -97,7 +101,7 @@ export class DoneTrimmer implements Timed {
     else if (this.#heldUp.size > 0) this.#wakeIn(AGAIN_MS)
   }
 
-  /** False: there may be more to trim, although nothing more is done. */
+  /** Trims one topic. Returns false if it must be rechecked even without further acknowledgements. */
   async #trimTopic(topicId: TopicId): Promise<boolean> {
     const queues = await this.#ask(topicId, 'queues')
     const groups = await this.#ask(topicId, 'groups')

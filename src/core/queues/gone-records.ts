@@ -1,6 +1,6 @@
-// A queue remembers records that it has handed out and that are not done: some wait for another attempt, and dead ones can be redriven.
-// Once their topic has trimmed them neither can be. They are forgotten soon after, so that they hold up neither the next record of their
-// key nor, where as many are held as may be, new ones.
+// Periodically removes the queue state of unacknowledged records that were trimmed from the topic. Such records can no
+// longer be retried or redriven, and would otherwise block later records with the same key and count toward the limit
+// of unacknowledged records.
 
 import type { Timed, TimerHandle, Timers } from '../timers/index.ts'
 import type { QueuePlace, QueueView } from './machine/commands.ts'
@@ -14,7 +14,7 @@ export interface GoneRecordsContext {
 }
 
 const LOOK_MS = 10_000
-/** What is in hand is left to its receiver. */
+/** The states to sweep. Leased records are left for their receiver to settle. */
 const STATES = ['ready', 'waiting', 'dead'] as const
 
 export class GoneRecords implements Timed {
@@ -24,14 +24,14 @@ export class GoneRecords implements Timed {
   #timer: TimerHandle | null = null
   #isClosed = false
 
-  /** `views`: of the queues of the coordinator. */
+  /** `views` returns the views of the coordinator's queues. */
   constructor(coordinator: FeedCoordinator, context: GoneRecordsContext, views: () => readonly QueueView[]) {
     this.#coordinator = coordinator
     this.#context = context
     this.#views = views
   }
 
-  /** Records may be held. */
+  /** Schedules a sweep. Called whenever a queue may have unacknowledged records. */
   watch(): void {
     const { timers } = this.#context
     if (!this.#isClosed) this.#timer ??= timers.at(timers.nowMs() + LOOK_MS, this)
@@ -67,7 +67,7 @@ export class GoneRecords implements Timed {
       if (offsets.length > 0) gone.set(partition, new Set(offsets))
     }
     if (gone.size === 0) return
-    // It redrives none, and drops what is gone.
+    // With a limit of 0, this command redrives nothing and only removes the trimmed records.
     await this.#coordinator.submit({ kind: 'redrive', topicId, queue, limit: 0, from: new Map(), until: null, gone })
   }
 }

@@ -1,9 +1,10 @@
-// Names of leases, and of the timers that end them. A receipt is checked by the name of its lease, so nobody may guess one.
+// Generates random names for leases and their timers. The names must be unguessable, because a receipt is validated by
+// its lease name.
 
 import { letters } from '../base/index.ts'
 import type { Random } from '../ports/index.ts'
 
-/** Of 5 random bits each. */
+/** Length of a name. Each character carries 5 random bits. */
 const CHARS = 16
 
 export function newLeaseName(random: Random): string {

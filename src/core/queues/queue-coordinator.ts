@@ -1,5 +1,6 @@
-// The coordinator of the queues in one partition of `__queues`: a generic coordinator with the queue machine, and around it the feeds that
-// hand records to receivers. What the machine knows of topics and partitions that are gone is removed after a load and when topics change.
+// Coordinates the queues in one partition of `__queues`. It runs the queue state machine and the feeds that deliver
+// records to receivers. The state of deleted topics and removed partitions is cleaned up after a load and after topic
+// changes.
 
 import { limits } from '../base/index.ts'
 import { QUEUES_TOPIC, type TopicImage } from '../cluster/index.ts'
@@ -25,7 +26,7 @@ import { GoneRecords } from './gone-records.ts'
 import { cutOffsets } from '../redelivery/index.ts'
 import { type FeedCoordinator, QueueFeed, type QueueFeedContext } from './queue-feed.ts'
 
-/** What all coordinators of queues share. */
+/** Dependencies shared by all queue coordinators of a broker. */
 export interface QueueCoordinatorContext extends QueueFeedContext, DeadLettersContext, QueueMachineOptions {
   readonly events: Events
   readonly pen: JournalPen
@@ -37,20 +38,20 @@ export interface QueueCoordinatorContext extends QueueFeedContext, DeadLettersCo
 export type DeadRange = Pick<SettleDead, 'limit' | 'from' | 'until'>
 
 const REFRESH_RETRY_MS = 1_000
-/** A feed that nobody has received from for this long lets go of its partitions. */
+/** Interval at which feeds without receivers are closed to release their partition readers. */
 const FEED_REST_MS = 30_000
 
 export class QueueCoordinator implements FeedCoordinator, Timed {
   readonly #context: QueueCoordinatorContext
   readonly #coordinator: Coordinator<QueueCommand, QueueRecord, QueueReply, null>
-  /** The machine of the latest load. */
+  /** The most recently loaded state machine. */
   #machine: QueueMachine | null = null
   readonly #feeds = new Map<string, QueueFeed>()
   readonly #deadLetters: DeadLetters
   readonly #goneRecords: GoneRecords
   #resting: TimerHandle | null = null
   #isRefreshing = false
-  /** Topics have changed since the refresh under way began. */
+  /** Whether topics have changed since the current refresh started. */
   #isStale = false
 
   constructor(replica: Replica, context: QueueCoordinatorContext) {
@@ -79,22 +80,25 @@ export class QueueCoordinator implements FeedCoordinator, Timed {
     })
   }
 
-  /** Queues of the machine, committed or not. */
+  /** Number of queues in the state machine, including uncommitted ones. */
   get queueCount(): number {
     return this.#machine?.count ?? 0
   }
 
-  /** Resolves when the answer is committed. */
+  /** Submits a command and resolves to its reply once the result is committed. */
   submit(command: QueueCommand): Promise<QueueReply | CoordinatorRefusal> {
     return this.#coordinator.submit(command)
   }
 
-  /** The queues as they are applied: what is told of them is a measure, and need not be committed. */
+  /** Returns the applied state of all queues. It may be uncommitted, which is acceptable for metrics. */
   views(): readonly QueueView[] {
     return this.#machine?.views(null) ?? []
   }
 
-  /** The lowest offsets of a topic that its queues have not done, dead records among them: they can be redriven. */
+  /**
+   * Returns the lowest unacknowledged offset in each partition of a topic across its queues. Dead records count,
+   * because they can be redriven.
+   */
   async needed({ id, partitions }: TopicImage): Promise<Needed | CoordinatorRefusal> {
     const listed = await this.submit({ kind: 'list', topicId: id })
     if (listed.kind !== 'listed') return listed as CoordinatorRefusal
@@ -111,7 +115,7 @@ export class QueueCoordinator implements FeedCoordinator, Timed {
     return this.#coordinator.hasEnded ? null : (this.#machine?.queue(name) ?? null)
   }
 
-  /** Resolves when there are records and their leases are committed, or the receiver has waited for as long as it said. */
+  /** Resolves when records are available and their leases are committed, or when the receiver's deadline passes. */
   receive(name: QueueName, ask: ReceiveAsk): Promise<Delivery | QueuesRefusal> {
     const key = queueKey(name)
     let feed = this.#feeds.get(key)
@@ -121,12 +125,12 @@ export class QueueCoordinator implements FeedCoordinator, Timed {
     return feed.receive(ask)
   }
 
-  /** Shows records that were handed out and are not done, the lowest of each partition first, and changes nothing. */
+  /** Reads unacknowledged records without changing their state, lowest offsets first within each partition. */
   async look(route: TopicRoute, name: QueueName, ask: Omit<LookAsk, keyof QueueAddress>): Promise<HeldPart[]> {
     const { fetchPath } = this.#context
     const parts: HeldPart[] = []
     let { recordsMax } = ask
-    // One record always comes.
+    // Always allow at least one record.
     let bytesMax = Math.max(1, ask.bytesMax)
     const endOf = await this.#ends(name)
     for (const at of [...(this.queue(name)?.partitions.values() ?? [])]) {
@@ -151,7 +155,10 @@ export class QueueCoordinator implements FeedCoordinator, Timed {
     return parts
   }
 
-  /** When the first lease or wait of a record in these partitions ends, by the wall clock. Null: there is none. */
+  /**
+   * Returns the wall-clock time at which the earliest lease or backoff in these partitions ends, or null if there is
+   * none.
+   */
   async firstEnd(name: QueueName, partitions: readonly number[]): Promise<number | null> {
     const endOf = await this.#ends(name)
     let first = Infinity
@@ -169,7 +176,10 @@ export class QueueCoordinator implements FeedCoordinator, Timed {
     return (timer) => (timer === null || queue === null ? null : times(queue.timerName(timer)))
   }
 
-  /** Dead records that nobody can be handed: the topic does not have them any more, or their time is over. The rest is as many as asked. */
+  /**
+   * Finds dead records that can no longer be delivered because they were deleted or have expired. Stops after it has
+   * seen `limit` deliverable ones.
+   */
   async gone(route: TopicRoute, name: QueueName, { limit, from, until }: DeadRange): Promise<SettleDead['gone']> {
     const gone = new Map<number, ReadonlySet<number>>()
     let left = limit
@@ -192,7 +202,7 @@ export class QueueCoordinator implements FeedCoordinator, Timed {
     return gone
   }
 
-  /** The timer of feeds that are to rest. */
+  /** Timer callback that closes idle feeds. */
   expire(): void {
     this.#resting = null
     for (const [key, feed] of this.#feeds) {
@@ -204,7 +214,7 @@ export class QueueCoordinator implements FeedCoordinator, Timed {
     if (this.#feeds.size > 0) this.#resting = timers.at(timers.nowMs() + FEED_REST_MS, this)
   }
 
-  /** Removes what is known of topics and partitions that are gone. */
+  /** Removes the state of deleted topics and removed partitions. */
   refresh(): void {
     this.#isStale = true
     if (!this.#isRefreshing) void this.#refresh()
@@ -218,7 +228,7 @@ export class QueueCoordinator implements FeedCoordinator, Timed {
       const reply = await this.submit({ kind: 'refresh' })
       if (reply.kind === 'refreshed') this.#isStale ||= reply.isMore
       else {
-        // For the moment: the disk has no room, or this broker is cut off.
+        // The failure is temporary, such as a full disk or a disconnected broker, so retry.
         this.#isStale = true
         await new Promise<void>((resolve) => timers.at(timers.nowMs() + REFRESH_RETRY_MS, { expire: resolve }))
       }
@@ -240,7 +250,7 @@ export class QueueCoordinator implements FeedCoordinator, Timed {
     for (const feed of this.#feeds.values()) feed.wake()
   }
 
-  /** Takes no more work; resolves when all that was appended is committed or lost. */
+  /** Stops accepting commands. Resolves when every appended record is committed or lost. */
   async close(): Promise<void> {
     if (this.#resting !== null) this.#context.timers.cancel(this.#resting)
     this.#goneRecords.close()

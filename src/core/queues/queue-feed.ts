@@ -1,6 +1,6 @@
-// Hands the records of one queue to its receivers, in the order in which they came. It goes in rounds: what there is for those who stand in
-// line is read and proposed to the machine, and once all leases of the round are committed each receiver gets its own. Receivers that come
-// meanwhile are served in the next round, so that any number of them shares a commit. While there is nothing the feed is parked.
+// Delivers the records of one queue to its receivers in arrival order. In each round, it reads records for the waiting
+// receivers, proposes the leases to the state machine, and responds once they are committed. Receivers that arrive
+// during a round share the commit of the next one. The feed parks while no records are available.
 
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Random } from '../ports/index.ts'
@@ -20,23 +20,23 @@ export interface QueueFeedContext extends QueueSourceContext {
   readonly random: Random
 }
 
-/** What a feed needs of the coordinator of its queue. */
+/** The coordinator operations that a queue feed depends on. */
 export interface FeedCoordinator {
-  /** As applied. Null: there is none of that name. */
+  /** Returns the applied state of a queue, or null if it does not exist. */
   queue(name: QueueName): Queue | null
   submit(command: QueueCommand): Promise<QueueReply | CoordinatorRefusal>
 }
 
 const RECEIVERS_PER_ROUND = 64
-/** When it is looked again for records that are ready and could not be read. */
+/** Retry interval for ready records that could not be read. */
 const AGAIN_MS = 1_000
 const NO_PARTS: readonly DeliveredPart[] = []
 
-/** One who stands in line, and then waits for its leases. */
+/** A receive request that waits first for records and then for its leases to commit. */
 interface Receiver {
   readonly ask: ReceiveAsk
   readonly answer: (answer: Delivery | QueuesRefusal) => void
-  /** It has its answer, or its client has gone. */
+  /** Whether the request has been completed or its client has disconnected. */
   isOver: boolean
 }
 
@@ -55,7 +55,7 @@ export class QueueFeed {
     this.#context = context
   }
 
-  /** Whether nobody receives. */
+  /** Whether the feed has no receivers. */
   get isIdle(): boolean {
     return !this.#isRunning
   }
@@ -73,12 +73,12 @@ export class QueueFeed {
     })
   }
 
-  /** Records may have become ready, or the queue is gone. */
+  /** Wakes the feed because records may have become ready or the queue was deleted. */
   wake(): void {
     this.#context.fetchPath.waiting.wake(this.#room)
   }
 
-  /** Lets go of the partitions until the next round. */
+  /** Releases the partition readers. The next round reopens them. */
   close(): void {
     this.#source?.close()
     this.#source = null
@@ -92,7 +92,7 @@ export class QueueFeed {
         if (this.#line.length === 0) break
         const refusal = await this.#round()
         if (refusal !== null) this.#refuseAll(refusal)
-        // A round may have read much, and found that none of it can be handed out.
+        // Yield, because a round may read many records without finding any to deliver.
         if (this.#line.length > 0) await this.#context.fetchPath.waiting.nextTurn()
       }
     } catch (error) {
@@ -113,16 +113,17 @@ export class QueueFeed {
 
   // --- a round ---------------------------------------------------------------------------------------------------------
 
-  /** Resolves to why nobody can be served. */
+  /** Runs one round. Resolves to an error if no receiver can be served, or otherwise to null. */
   async #round(): Promise<QueuesRefusal | null> {
     const queue = this.#coordinator.queue(this.#name)
     if (queue === null) {
-      // The answer comes once the coordinator is loaded: there is no such queue, or it is there by now, or another broker has it.
+      // `describe` waits for the coordinator to load. It then finds the queue, or reports that it is unknown or
+      // coordinated by another broker.
       const known = await this.#coordinator.submit({ kind: 'describe', ...this.#name })
       return known.kind === 'described' ? null : (known as QueuesRefusal)
     }
     const { settings } = queue.record!
-    // Another one of the same name begins elsewhere, and so may one that was loaded again.
+    // A recreated or reloaded queue may have different positions, so reopen the source.
     if (this.#source?.queue !== queue) this.close()
     const source = this.#source ?? (await QueueSource.open(queue, this.#context, this.#room))
     if (!(source instanceof QueueSource)) return { kind: 'unreadable', refusal: source }
@@ -135,7 +136,7 @@ export class QueueFeed {
     for (const [i, receiver] of receivers.entries()) {
       const found = await this.#findFor(receiver, queue, source)
       if (found.length === 0) {
-        // Nor is there anything for those behind it.
+        // No records are available for the later receivers either.
         this.#line.unshift(...receivers.slice(i))
         break
       }
@@ -149,13 +150,13 @@ export class QueueFeed {
   async #findFor({ ask }: Receiver, queue: Queue, source: QueueSource): Promise<readonly Found[]> {
     const all: Found[] = []
     let { recordsMax } = ask
-    // One record always comes.
+    // Always allow at least one record.
     let bytesMax = Math.max(1, ask.bytesMax)
     while (recordsMax > 0 && bytesMax > 0) {
       const found = await source.find(queue, recordsMax, bytesMax)
       if (found === null) break
       all.push(found)
-      // What has only expired is decided before more is read: there may be any amount of it.
+      // Submit expired records before reading more, because their number is unbounded.
       if (found.count === 0 && found.expired.length > 0) break
       recordsMax -= found.count
       bytesMax -= found.bytes
@@ -163,7 +164,7 @@ export class QueueFeed {
     return all
   }
 
-  /** Resolves when the leases are committed and the receiver has its records. It stands in line again where there were none for it. */
+  /** Commits the leases and sends the records to the receiver. Requeues the receiver if nothing was leased. */
   async #lease(
     receiver: Receiver,
     queue: Queue,
@@ -178,7 +179,7 @@ export class QueueFeed {
       const leasedUntil = this.#context.clock.now() + leaseMs
       const taking = { partition, lease, leaseMs, isDone, recordsMax, again, gone, expired, next }
       const reply = await this.#coordinator.submit({ kind: 'take', ...this.#name, ...taking })
-      // What is next differs from what the source holds for it.
+      // The source's position no longer matches the state machine, so it must be reopened.
       if (reply.kind !== 'taken' || (next !== null && reply.nextOffset !== next.nextOffset)) this.close()
       if (reply.kind !== 'taken') {
         if (reply.kind !== 'moved') refusal ??= reply as QueuesRefusal
@@ -204,7 +205,7 @@ export class QueueFeed {
     }
   }
 
-  /** Waits until there may be something, and answers those who have waited for as long as they said. */
+  /** Sends empty responses to receivers whose deadline has passed, then waits until records may be available. */
   async #park(source: QueueSource): Promise<QueuesRefusal | null> {
     const { problem } = source
     if (problem !== null) {

@@ -1,8 +1,8 @@
-// Finds the records that a queue may hand out next, in the partitions of its topic: those that are ready again, then those that were never
-// handed out. What is found is proposed to the machine, which has the last word; where it takes less, the source is opened anew at the
-// places of the machine.
+// Finds the records that a queue can deliver next: first those ready for redelivery, then unread ones. The state
+// machine makes the final decision. If it leases fewer than proposed, the source is reopened at the state machine's
+// positions.
 //
-// What was read of a partition and not handed out yet stays here for the next receivers, within a budget that all queues share.
+// Records that were read but not delivered stay buffered for later receivers, within a budget that all queues share.
 
 import type { Budget } from '../base/index.ts'
 import type { NextRecords } from './machine/commands.ts'
@@ -12,56 +12,56 @@ import type { FetchPosition, WaitingRoom, FetchRefusal } from '../contracts/inde
 import { type FetchHost, FetchSession } from '../fetch/index.ts'
 import { type CutPart, type RecordCut, type Wanted, cutAt, cutOffsets, requestAt } from '../redelivery/index.ts'
 
-/** Records of one partition. */
+/** Candidate records of one partition to propose for a lease. */
 export interface Found {
   readonly partition: number
-  /** How many of them are wanted. */
+  /** Maximum number of these records to lease. */
   readonly recordsMax: number
   readonly batches: readonly Uint8Array[]
   readonly count: number
   readonly bytes: number
   readonly again: readonly number[]
-  /** Ready again, and not in the topic any more. */
+  /** Offsets that are ready for redelivery but no longer exist in the topic. */
   readonly gone: readonly number[]
-  /** Of all of them: those whose time is over, where the queue keeps these as dead. */
+  /** Offsets whose TTL has expired, if the queue treats expired records as dead. */
   readonly expired: readonly number[]
   readonly next: NextRecords | null
 }
 
-/** Offsets without a record for this queue, beyond which their being passed over is kept. */
+/** Number of skipped offsets after which the queue's position is stored even though no record was found. */
 const PASSED_MAX = 10_000
-/** What was read is read again after so long. */
+/** Maximum age of buffered records before they are read again. */
 const AHEAD_MS_MAX = 1_000
-/** Reads without a record for this queue, before others have their turn. */
+/** Number of reads without a matching record between yields to the event loop. */
 const READS_PER_TURN = 4
-/** Where the order of keys is kept, the next records may all have to wait for others of their keys: then more are looked at together. */
+/** Factor by which the scan grows if key order blocked all records of the previous scan. */
 const WIDER = 8
 const WIDTH_MAX = 1_000
 
 export interface QueueSourceContext {
   readonly fetchPath: FetchHost
-  /** Bytes that were read and not handed out yet, of all queues of this broker. */
+  /** Budget for bytes that were read but not delivered, shared by all queues of this broker. */
   readonly readAhead: Budget
 }
 
 export class QueueSource {
-  /** Whose places it began at. */
+  /** The queue state from whose positions this source was opened. */
   readonly queue: Queue
-  /** Partitions that hand out nothing new: as many of their records are in hand, waiting or dead as may be. */
+  /** Partitions that deliver no new records because they have reached the limit of unacknowledged records. */
   readonly full = new Set<number>()
   readonly #host: FetchHost
   readonly #session: FetchSession
-  /** By partition: where the machine stands once it has decided all that was found. */
+  /** For each partition, the queue's position once all proposed records are accepted. */
   readonly #stands: Map<number, number>
-  /** What is left of the latest read at each position. */
+  /** The unconsumed remainder of the last read at each position. */
   readonly #cuts = new Map<FetchPosition, RecordCut>()
   readonly #readAhead: Budget
-  /** By partition: offsets that are ready again and have not been found yet. */
+  /** For each partition, the offsets that are ready for redelivery and have not been proposed yet. */
   readonly #ready = new Map<number, number[]>()
   #tags: ReadonlySet<string> | null = null
   #isOrdered = false
   #takesExpired = false
-  /** Records that are looked at together, at least. */
+  /** Minimum number of records per scan in a key-ordered queue. */
   #width = 1
 
   private constructor(
@@ -77,7 +77,7 @@ export class QueueSource {
     this.#stands = stands
   }
 
-  /** `room` is woken when there may be something else than new records. */
+  /** Opens a source at the queue's positions. The caller wakes `waitList` for events other than new records. */
   static async open(queue: Queue, context: QueueSourceContext, room: WaitingRoom): Promise<QueueSource | FetchRefusal> {
     const { fetchPath: host } = context
     const { topicId } = queue.name
@@ -100,7 +100,10 @@ export class QueueSource {
     return new QueueSource(queue, context, session, stands)
   }
 
-  /** Takes up what has become of the queue since: to be called when the machine has decided all that was found. */
+  /**
+   * Synchronizes with the queue's current state. Must be called only after the state machine has decided all earlier
+   * proposals.
+   */
   look(queue: Queue, { tags, order, deadLetterExpired }: QueueSettings, recordsMax: number): void {
     this.#isOrdered = order === 'key'
     this.#takesExpired = deadLetterExpired
@@ -118,7 +121,10 @@ export class QueueSource {
     }
   }
 
-  /** Null: there is nothing now. Found without a record: only that others were passed over. */
+  /**
+   * Returns the next candidate records, or null if there are none. A result without records only reports skipped
+   * offsets.
+   */
   async find(queue: Queue, recordsMax: number, bytesMax: number): Promise<Found | null> {
     const takesExpired = this.#takesExpired
     const bounds = { recordsMax, bytesMax, takesExpired }
@@ -132,7 +138,7 @@ export class QueueSource {
     return this.#findNext(wanted, recordsMax)
   }
 
-  /** Offsets that the queue has not come to, in partitions that hand out something new. */
+  /** Counts the unread offsets in the partitions that are not full. */
   backlogOf(queue: Queue): number {
     let count = 0
     for (const { place, isUncommitted } of this.#session.positions) {
@@ -143,23 +149,23 @@ export class QueueSource {
     return count
   }
 
-  /** Whether a receiver got something of what was found for it. */
+  /** Reports whether a receiver got any of the proposed records. If not, the next scan is wider. */
   found(isAny: boolean): void {
     this.#width = isAny ? 1 : Math.min(this.#width * WIDER, WIDTH_MAX)
   }
 
-  /** Whether records are ready again that could not be read. */
+  /** Whether any records that are ready for redelivery could not be read. */
   get hasUnread(): boolean {
     for (const offsets of this.#ready.values()) if (offsets.length > 0) return true
     return false
   }
 
-  /** Parks until there may be more. */
+  /** Waits until more records may be available or the deadline passes. */
   wait(deadlineMs: number): ReturnType<FetchSession['wait']> {
     return this.#session.wait(deadlineMs)
   }
 
-  /** Why nothing can be read any more; null while some partition can be. */
+  /** The first read error if every partition has failed, or null if some partition is readable. */
   get problem(): FetchRefusal | null {
     let first: FetchRefusal | null = null
     for (const { problem } of this.#session.positions) {
@@ -201,11 +207,12 @@ export class QueueSource {
     return null
   }
 
-  /** What is left of the latest read, or the next one. */
+  /** Returns the buffered remainder of the last read, or performs a new read. */
   async #cutOf(position: FetchPosition): Promise<RecordCut | null> {
     const { place, offset } = position
     const left = this.#cuts.get(position)
-    // Records that were trimmed meanwhile are not handed out, nor for long those that compaction has removed.
+    // Discard the buffer if its records were trimmed. The age limit bounds how long records removed by compaction are
+    // still delivered.
     const isFresh = left !== undefined && this.#host.monotonicMs() - left.readAtMs < AHEAD_MS_MAX
     if (isFresh && left.nextOffset === offset && offset >= place.startOffset) {
       this.#session.passTurn()
@@ -228,7 +235,10 @@ export class QueueSource {
 
   // --- what is ready again ---------------------------------------------------------------------------------------------
 
-  /** The lowest ones that lie together. Null: there is none, or they cannot be read now. */
+  /**
+   * Reads the lowest run of records that are ready for redelivery. Returns null if there are none or they are currently
+   * unreadable.
+   */
   async #findAgain(
     queue: Queue,
     partition: number,

@@ -1,4 +1,5 @@
-// Topics as the metadata of this broker has them, for machines that keep something of each: which are gone for good.
+// Looks up in this broker's metadata which topics and partitions are permanently removed. Used by state machines with
+// per-topic state.
 
 import type { QueueTopics } from './machine/queue-machine.ts'
 import type { TopicRoutes } from '../replicas/index.ts'

@@ -1,8 +1,9 @@
-// `broker.queues`: queues as the edge sees them. A queue is of one topic, and is coordinated by the leader of the partition of `__queues`
-// that its name hashes to. That broker reads the topic, wherever it is led, and hands its records out.
+// Implements `broker.queues`, the queue API used by the edge. A queue belongs to one topic and is coordinated by the
+// leader of the `__queues` partition that its name hashes to. That broker reads the topic, locally or remotely, and
+// delivers its records.
 //
-// A call for a queue that another broker coordinates is refused with `not-coordinator`, which names that broker. Passing requests on is the
-// affair of the edge.
+// A call for a queue that another broker coordinates fails with `not-coordinator`, which identifies that broker. The
+// edge is responsible for forwarding the request.
 
 import { Budget, isInternalName, isName, limits } from '../base/index.ts'
 import { QUEUE_ORDER_LEVEL, QUEUES_LEVEL, QUEUES_TOPIC, TTL_LEVEL } from '../cluster/index.ts'
@@ -47,7 +48,7 @@ import { type DeadRange, QueueCoordinator } from './queue-coordinator.ts'
 import { topicsOf } from './queue-topics.ts'
 import type { QueueCommandSender } from './peer-commands.ts'
 
-/** What queues need of the broker around them. */
+/** The broker services that the queue service depends on. */
 export interface QueuesOptions extends CoordinatorsContext {
   readonly producePath: ProducePath
   readonly transactions: Transactions
@@ -61,7 +62,7 @@ export interface QueuesOptions extends CoordinatorsContext {
   readonly events: Events
   readonly timers: Timers
   readonly random: Random
-  /** Whether this broker may answer as a leader. */
+  /** Whether this broker holds the lease that allows it to respond as a leader. */
   readonly hasLease: () => boolean
 }
 
@@ -74,7 +75,7 @@ export class Queues {
   readonly #timers: Timers
   readonly #coordinators: Coordinators<QueueCoordinator>
   readonly #trimmer: DoneTrimmer
-  /** For metrics, which ask for the same again and again. */
+  /** Caches append times for metrics, which request the same offsets repeatedly. */
   readonly #times: UnreadTimes
 
   constructor(options: QueuesOptions) {
@@ -106,12 +107,15 @@ export class Queues {
     this.#coordinators = new Coordinators(options, QUEUES_TOPIC, (replica) => new QueueCoordinator(replica, context))
   }
 
-  /** Begins to load the queues of all partitions that this broker leads. Calls for a queue wait until it is loaded. */
+  /**
+   * Starts loading the queues of all `__queues` partitions that this broker leads. Calls for a queue wait until it is
+   * loaded.
+   */
   start(): void {
     this.#coordinators.start()
   }
 
-  /** Called when a topic was made, has grown, retires partitions, or has another leader. */
+  /** Called when a topic is created, gains or retires partitions, or changes leaders. */
   topicChanged(topic: string): void {
     if (topic === QUEUES_TOPIC) this.#coordinators.follow()
     else this.topicRemoved()
@@ -121,34 +125,40 @@ export class Queues {
     for (const coordinator of this.#coordinators.all()) coordinator.refresh()
   }
 
-  /** Takes no more work. Resolves when everything that was appended is committed or lost. */
+  /** Stops accepting commands. Resolves when every appended record is committed or lost. */
   close(): Promise<void> {
     this.#trimmer.close()
     return this.#coordinators.close()
   }
 
-  /** Null: this broker is to coordinate the queue, or there is no such topic, or `__queues` is not made yet. */
+  /**
+   * Returns a `not-coordinator` error if another broker coordinates the queue. Returns null if this broker does, or if
+   * the topic or `__queues` does not exist.
+   */
   elsewhere(address: QueueAddress): NotCoordinator | null {
     const name = this.#nameOf(address)
     return 'kind' in name ? null : this.#coordinators.elsewhere(queueKey(name))
   }
 
-  /** The other brokers that coordinate queues. */
+  /** Returns the addresses of the other brokers that coordinate queues. */
   others(): { readonly addresses: readonly string[] } | NotCoordinator {
     return this.#coordinators.others()
   }
 
-  /** The partitions of `__queues`, each with its coordinator where that is another broker. */
+  /** Lists the partitions of `__queues`, each with its coordinator if that is another broker. */
   coordinated(): ReturnType<Coordinators<QueueCoordinator>['partitions']> {
     return this.#coordinators.partitions()
   }
 
-  /** What the queues in one partition of `__queues`, which this broker coordinates, still need of a topic. */
+  /**
+   * Returns the offsets of a topic that are still required by the queues in one locally coordinated partition of
+   * `__queues`.
+   */
   neededHere(ask: NeededAsk): Promise<Needed | CoordinatorRefusal> {
     return neededAt(this.#coordinators, this.#routes, ask)
   }
 
-  /** Makes `__queues` where it is not there. Null: it is there now. */
+  /** Creates `__queues` if it does not exist. Resolves to null on success. */
   async make(): Promise<QueuesRefusal | null> {
     const { featureLevel } = this.#routes.image
     return featureLevel < QUEUES_LEVEL ? needs(featureLevel, QUEUES_LEVEL) : this.#coordinators.make()
@@ -156,12 +166,13 @@ export class Queues {
 
   // --- queues ----------------------------------------------------------------------------------------------------------
 
-  /** Makes a queue, or changes what is given of its settings. */
+  /** Creates a queue, or updates the given settings of an existing one. */
   async put(ask: PutAsk): Promise<{ readonly isNew: boolean; readonly queue: DescribedQueue } | QueuesRefusal> {
     const name = this.#nameOf(ask)
     if ('kind' in name) return name
     if (!isName(name.queue)) return { kind: 'invalid-name', field: 'queue', name: name.queue }
-    // Workers make their queue at each start: what it is already needs no other broker.
+    // Workers declare their queue on every start. Reading the current settings avoids contacting other brokers if
+    // nothing changes.
     const known = await this.#submit(name, { kind: 'describe', ...name })
     const was = known.kind === 'described' ? known.view.settings.deleteDone : null
     const unfit = await this.#unfit(name, ask.settings, was)
@@ -181,7 +192,8 @@ export class Queues {
         const isOther = isChecked && (isNew || (was !== null && was !== deleteDone))
         const differing = isOther ? await this.#trimmer.differing(name, deleteDone) : null
         if (differing?.kind !== 'queue-differs') return { isNew, queue: await this.#described(view) }
-        // Both were made at once, by two coordinators. Each looks for others once its own is there, so one of them at least sees both.
+        // Two coordinators made conflicting changes concurrently. Each checks again after its own write, so at least
+        // one sees the conflict and rolls back.
         if (isNew) await this.delete(ask)
         else if (was !== null) await this.#submit(name, { ...put, settings: { deleteDone: was } })
         return differing
@@ -190,7 +202,7 @@ export class Queues {
     }
   }
 
-  /** Why the queue cannot be as it is asked for; null: it can. */
+  /** Checks the settings against the feature level and the topic's other queues. Returns null if they are valid. */
   async #unfit(
     name: QueueName,
     { order, deleteDone, deadLetterExpired }: PutAsk['settings'],
@@ -210,7 +222,7 @@ export class Queues {
     return reply.kind === 'described' ? this.#described(reply.view) : reply
   }
 
-  /** Those of a topic that this broker coordinates, by name. */
+  /** Lists the queues of a topic that this broker coordinates, sorted by name. */
   async list(topic: string): Promise<readonly DescribedQueue[] | QueuesRefusal> {
     const name = this.#nameOf({ topic, queue: '' })
     if ('kind' in name) return name
@@ -223,22 +235,25 @@ export class Queues {
     return queues.sort((a, b) => (a.queue < b.queue ? -1 : 1))
   }
 
-  /** Queues that this broker coordinates. */
+  /** Number of queues that this broker coordinates. */
   get count(): number {
     return this.#queueCount()
   }
 
-  /** The queues that this broker coordinates, as they are at present. */
+  /** Yields the current views of the queues that this broker coordinates. */
   *present(): Iterable<QueueView> {
     for (const coordinator of this.#coordinators.all()) yield* coordinator.views()
   }
 
-  /** When the first lease or wait of a record in these partitions ends, of a queue that this broker coordinates. */
+  /**
+   * Returns the time at which the earliest lease or backoff in these partitions ends. Returns null if there is none or
+   * the queue is not coordinated locally.
+   */
   async firstEnd(name: QueueName, partitions: readonly number[]): Promise<number | null> {
     return (await this.#coordinators.led(queueKey(name))?.firstEnd(name, partitions)) ?? null
   }
 
-  /** Some of them, for metrics: as many as have `partitionsMax` partitions together. */
+  /** Describes local queues for metrics, stopping before their total partition count exceeds `partitionsMax`. */
   async measure(partitionsMax: number): Promise<readonly (DescribedQueue & { readonly topic: string })[]> {
     const measured: (CountedQueue & { readonly topic: string })[] = []
     let partitions = 0
@@ -252,7 +267,7 @@ export class Queues {
     return this.#aged(measured, this.#times)
   }
 
-  /** Waits until the dead-letter topic has what is dead. */
+  /** Deletes a queue, after waiting for its dead records to be copied to the dead-letter topic. */
   async delete(address: QueueAddress): Promise<{ kind: 'deleted' } | QueuesRefusal> {
     const deadlineMs = this.#timers.nowMs() + COPIED_MS
     for (;;) {
@@ -264,7 +279,7 @@ export class Queues {
 
   // --- records ---------------------------------------------------------------------------------------------------------
 
-  /** Hands out records. Resolves when their leases are committed, or the wait is over. */
+  /** Leases records to a receiver. Resolves when the leases are committed or the wait times out. */
   async receive(address: QueueAddress, ask: ReceiveAsk): Promise<Delivery | QueuesRefusal> {
     const name = this.#nameOf(address)
     if ('kind' in name) return name
@@ -273,7 +288,7 @@ export class Queues {
     return coordinator instanceof QueueCoordinator ? coordinator.receive(name, ask) : coordinator
   }
 
-  /** Shows records that were handed out and are not done, without taking any. */
+  /** Reads unacknowledged records without leasing them. */
   async look(ask: LookAsk): Promise<{ readonly parts: readonly HeldPart[] } | QueuesRefusal> {
     const described = await this.#ask(ask, (name) => ({ kind: 'describe', ...name }), 'described')
     if (described.kind !== 'described') return described
@@ -285,7 +300,9 @@ export class Queues {
     return { parts: await coordinator.look(route, view, ask) }
   }
 
-  /** Resolves to the places in `receipts` whose records are not in hand under their lease; all others are settled. */
+  /**
+   * Settles receipts. Resolves to the indexes of those whose lease no longer holds the record. All others were settled.
+   */
   async settle(ask: SettleAsk): Promise<{ readonly lost: readonly number[] } | QueuesRefusal> {
     const { receipts, settlement } = ask
     const lost: number[] = []
@@ -300,8 +317,8 @@ export class Queues {
   }
 
   /**
-   * Dead records are ready again as if they were new, or done for good, once the dead-letter topic has them. Resolves to how many, and
-   * whether there are more.
+   * Redrives dead records with their attempts reset, or discards them, once they are in the dead-letter topic. Resolves
+   * to the number settled and whether more remain.
    */
   async settleDead(
     address: QueueAddress,
@@ -323,14 +340,14 @@ export class Queues {
       if (reply.kind !== 'dead-settled') return reply
       count += reply.count
       const { isMore, uncopied } = reply
-      // What dies from now on is left to the next request.
+      // Records that die from now on are left to the next request.
       if (!isMore) countMax = Math.min(countMax, count + uncopied)
       if (count >= countMax) return { count, isMore }
       if (!isMore && !(await this.#wait(deadlineMs))) return { kind: 'uncopied', queue: address.queue, uncopied, count }
     }
   }
 
-  /** For copies that are being made. False: the time is over. */
+  /** Pauses while dead-letter copies are in progress. Returns false if the deadline has passed. */
   async #wait(deadlineMs: number): Promise<boolean> {
     const timers = this.#timers
     if (timers.nowMs() >= deadlineMs) return false
@@ -338,7 +355,7 @@ export class Queues {
     return true
   }
 
-  /** Of the dead records that would be redriven. */
+  /** Finds the dead records in a redrive range that can no longer be delivered. */
   async #goneOf(address: QueueAddress, range: DeadRange): Promise<SettleDead['gone']> {
     const name = this.#nameOf(address)
     if ('kind' in name) return NONE_GONE
@@ -362,7 +379,7 @@ export class Queues {
     return { kind: 'unreadable', refusal: { kind: 'unknown-topic', topic, recentlyDeleted: false } }
   }
 
-  /** Submits a command whose reply is of one of these kinds: a machine gives such a reply or a refusal. */
+  /** Submits a command and narrows the result to the expected reply kinds or an error. */
   async #ask<Kind extends QueueReply['kind']>(
     address: QueueAddress,
     commandFor: (name: QueueName) => QueueCommand,
@@ -380,14 +397,14 @@ export class Queues {
 
   // --- places ----------------------------------------------------------------------------------------------------------
 
-  /** Where a new queue begins. Nothing is said of a partition that is read from its first record. */
+  /** Resolves the start offsets of a new queue. Returns an empty list if it starts at the first record. */
   async #startsOf(ask: PutAsk): Promise<{ partition: number; nextOffset: number }[] | QueuesRefusal> {
     if (ask.from.kind === 'earliest') return []
     const offsets = await this.#offsetsAt(ask, ask.from)
     return 'kind' in offsets ? offsets : Array.from(offsets, ([partition, nextOffset]) => ({ partition, nextOffset }))
   }
 
-  /** Where that place is in each partition. */
+  /** Resolves a start position to an offset in each partition. */
   async #offsetsAt({ topic }: QueueAddress, start: QueueStart): Promise<Map<number, number> | QueuesRefusal> {
     const route = this.#routes.dataRouteOf(topic)
     if (!(route instanceof TopicRoute)) return { kind: 'unreadable', refusal: route }
@@ -406,7 +423,7 @@ export class Queues {
     return (await this.#aged([await this.#counted(view)], new UnreadTimes(this.#fetchPath)))[0]
   }
 
-  /** With the partitions of the topic that the queue has not touched, and how much there is to come in each. */
+  /** Adds the backlog of each partition to a view, including partitions that the queue has not read yet. */
   async #counted(view: QueueView): Promise<CountedQueue> {
     const topic = this.#routes.image.topicById(view.topicId)
     const known = new Map(view.places.map((place) => [place.partition, place]))
@@ -419,7 +436,7 @@ export class Queues {
     return { ...view, places: await Promise.all(places) }
   }
 
-  /** With the age of the oldest record of each that is neither done nor dead. */
+  /** Adds to each queue the append time of its oldest record that is neither acknowledged nor dead. */
   async #aged<Counted extends CountedQueue>(
     queues: readonly Counted[],
     times: UnreadTimes,
@@ -437,7 +454,7 @@ export class Queues {
   }
 }
 
-/** How long a request waits for copies in the dead-letter topic, and how often it looks. A broker that passes it on waits for 15 s. */
+/** How long a request waits for dead-letter copies. It must stay below the 15 s for which a forwarding broker waits. */
 const COPIED_MS = 10_000
 const COPIED_AGAIN_MS = 20
 

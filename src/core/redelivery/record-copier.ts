@@ -1,5 +1,6 @@
-// Copies records to other topics, each exactly once: in a transaction under a key that its caller chooses. Whatever is lost on the way is
-// tried again under the same key, which is known for a day. A copy that is to be delivered later is scheduled in that transaction's place.
+// Copies records to another topic exactly once, using a transaction with an idempotency key that the caller chooses. A
+// failed copy is retried under the same key, which is retained for a day. A delayed copy is stored as a scheduled
+// record instead of being produced in the transaction.
 
 import { limits, readVarint, varintBytes, varintEnd, writeVarint, type TopicId } from '../base/index.ts'
 import type { Codec } from '../ports/index.ts'
@@ -17,7 +18,7 @@ export interface RecordCopierContext {
   readonly transactions: Transactions
   readonly codec: Codec
   readonly schedules: Pick<Schedules, 'keep'>
-  /** Makes the topic of the copies at its first use. */
+  /** Creates the destination topic on first use. */
   readonly createTopic: (name: string) => Promise<unknown>
 }
 
@@ -26,24 +27,30 @@ export type Headers = readonly (readonly [name: string, value: string])[]
 export interface CopyAsk {
   readonly topicId: TopicId
   readonly partition: number
-  /** Of records that are copied all at once, ascending. Those that the topic does not have any more are left out. */
+  /** Ascending offsets of the records to copy atomically. Records that the topic no longer contains are omitted. */
   readonly offsets: readonly number[]
-  /** What is copied under the same key again has no second effect, however it is asked for. */
+  /** The idempotency key. Repeating a copy with the same key has no effect, even with different parameters. */
   readonly key: string
-  /** Whether a record is copied whose time is over. Its copy stays for good; that of another lives as long as the record. */
+  /**
+   * If true, expired records are copied too and the copies have no TTL. Otherwise a copy expires together with its
+   * original.
+   */
   readonly isKept: boolean
-  /** Where the copy goes, which is the same topic for all, and the headers that it has beside those of the record. */
+  /** Returns the destination topic, which must be the same for all records, and the headers to add to the copy. */
   readonly copyOf: (record: RecordSpans) => {
     readonly topic: string
     readonly headers: Headers
-    /** The copy is delivered after so long, as a scheduled record; 0 or absent: at once. Of a record that is copied alone. */
+    /**
+     * Delivers the copy as a scheduled record after this delay. Defaults to 0. Only valid when a single record is
+     * copied.
+     */
     readonly delayMs?: number
   }
-  /** What is told of the copy, now and whenever it is asked for again. */
+  /** Returns a result that is stored with the copy and returned again for every retry. */
   readonly resultOf?: () => string
 }
 
-/** The other topic will never take the record. */
+/** A record that the destination topic rejected permanently. */
 export interface RefusedCopy {
   readonly offset: number
   readonly topic: string
@@ -51,19 +58,21 @@ export interface RefusedCopy {
 }
 
 export type Copied =
-  /** `refused`: all others are copied, except `gone`, which is how many the topic does not have any more. */
+  /**
+   * All records were copied except those in `refused` and the `gone` records that the source topic no longer contains.
+   */
   | {
       readonly kind: 'copied'
       readonly result: string
       readonly refused: readonly RefusedCopy[]
       readonly gone: number
     }
-  /** The topic has none of the records any more. */
+  /** The source topic no longer contains any of the records. */
   | { readonly kind: 'gone' }
   | { readonly kind: 'later' }
 
 const TIMEOUT_MS = 15_000
-/** The body of a repeat need not be compared: the key says all. */
+/** A constant digest, because the key alone identifies a retry and the bodies need no comparison. */
 const DIGEST = '0'
 const COPY_ID = '~copy-'
 const LATER = { kind: 'later' } as const
@@ -101,7 +110,7 @@ export class RecordCopier {
       putHeaders(record, ask.copyOf(record).headers)
       const refusal = session.refusalOf(record)
       if (refusal !== null) refused.push({ offset: record.offset, topic, refusal })
-      // No client can name such an id, so that nobody else calls the copy back or takes its place.
+      // Clients cannot use an id with this prefix, so they cannot cancel or replace the copy.
       else if (delayMs > 0) later.add(record, `${COPY_ID}${keyHash}`, nowMs + delayMs, delayMs)
       else session.add(record, record.value, record.valueStart, record.valueEnd)
     }
@@ -121,7 +130,7 @@ export class RecordCopier {
     return outcome.kind === 'committed' ? { kind: 'copied', result: outcome.result, refused, gone } : LATER
   }
 
-  /** Stored batches with the records alone. Null: they cannot be read now. */
+  /** Reads batches that contain only the requested records. Returns null if they are currently unreadable. */
   async #read({ topicId, partition, offsets, isKept }: CopyAsk): Promise<Uint8Array[] | null> {
     const { fetchPath } = this.#context
     const batches: Uint8Array[] = []
@@ -136,7 +145,7 @@ export class RecordCopier {
     return batches
   }
 
-  /** Null: not now. */
+  /** Opens a produce session. Returns an error if the topic name is unusable, or null if the caller should retry. */
   async #open(topic: string, transaction: LateTransaction): Promise<ProduceSession | ProduceRefusal | null> {
     const { producePath, createTopic } = this.#context
     const session = await producePath.open({
@@ -158,7 +167,10 @@ export class RecordCopier {
     return null
   }
 
-  /** Null: it waits, or an attempt whose end was lost has scheduled it, and it is delivered. */
+  /**
+   * Schedules the delayed copies. Returns null if they are scheduled, or if an earlier attempt scheduled them and they
+   * were already delivered.
+   */
   async #schedule(topicId: TopicId, delayed: NewScheduled): Promise<SchedulesRefusal | null> {
     if (delayed.count === 0) return null
     const kept = await this.#context.schedules.keep(topicId, delayed)
@@ -166,7 +178,10 @@ export class RecordCopier {
   }
 }
 
-/** The same object each time. Null: they are copied for good, else readers get a copy as long as they get its record. */
+/**
+ * Yields the records of the batches, reusing one object. Each gets the TTL that remains at `copiedAtMs`, or no TTL if
+ * that is null.
+ */
 function* recordsIn(
   batches: readonly Uint8Array[],
   codec: Codec,
@@ -184,13 +199,13 @@ function* recordsIn(
   }
 }
 
-/** How long readers still get the records of a batch at that time; 0: as long as they are there. */
+/** Returns the remaining TTL of a batch at `atMs`, or 0 if it has no TTL. */
 function leftMs(batch: Uint8Array, atMs: number): number {
   const ttlMs = ttlMsOf(batch, 0)
   return ttlMs === 0 ? 0 : Math.max(1, appendedAtOf(batch, 0) + ttlMs - atMs)
 }
 
-/** The value of a header; null: there is none of that name. */
+/** Returns the value of a record header, or null if the record has no such header. */
 export function headerOf(record: RecordSpans, name: string): string | null {
   for (const header of headersIn(record)) if (header.name === name) return decoder.decode(header.value)
   return null
@@ -199,7 +214,7 @@ export function headerOf(record: RecordSpans, name: string): string | null {
 interface StoredHeader {
   readonly name: string
   readonly value: Uint8Array
-  /** Name and value as they are stored. */
+  /** The encoded name and value. */
   readonly bytes: Uint8Array
 }
 
@@ -221,8 +236,9 @@ function* headersIn({ headers, headersStart, headersEnd, headerCount }: RecordSp
 }
 
 /**
- * In place of those of the same names: a copy of a copy tells of the latest. The bounds on headers are for clients. A copy may be beyond
- * them by what the broker adds, and by no more when it is copied again.
+ * Sets headers on a record, replacing any with the same names, so that a copy of a copy has the latest values. Header
+ * limits apply only to clients. A copy may exceed them by the broker's headers, but does not grow further when it is
+ * copied again.
  */
 function putHeaders(record: RecordSpans, headers: Headers): void {
   const names = new Set(headers.map(([name]) => name))

@@ -1,6 +1,6 @@
-// Takes wanted records out of stored batches, part by part: a batch is read through once, however many receivers share its records. Each
-// part has batches with the wanted records alone, at their offsets and with their times and tags, so what a receiver gets is written as any
-// other answer is.
+// Extracts selected records from stored batches in successive slices. Each batch is scanned only once, even if several
+// receivers share its records. A slice consists of batches with only the selected records and their original offsets,
+// timestamps and tags, so it is encoded like any other fetch response.
 
 import type { Codec } from '../ports/index.ts'
 import {
@@ -20,51 +20,51 @@ import {
 } from '../record/index.ts'
 
 export interface Wanted {
-  /** Not counting those whose time is over. */
+  /** Maximum number of records, not counting expired ones. */
   readonly recordsMax: number
-  /** Of keys, values and headers; one record always goes. */
+  /** Maximum total size of keys, values and headers. The first record is always included. */
   readonly bytesMax: number
-  /** Records with one of these; null: all. */
+  /** Selects records with any of these tags, or all records if null. */
   readonly tags: ReadonlySet<string> | null
-  /** Only these offsets; null: all. */
+  /** Selects only these offsets, or all records if null. */
   readonly offsets: ReadonlySet<number> | null
-  /** Whether keys matter. */
+  /** Whether to compute key hashes. */
   readonly isKeyed: boolean
-  /** Whether records are taken whose time is over; otherwise they are passed over. */
+  /** Whether expired records are included instead of skipped. */
   readonly takesExpired: boolean
 }
 
-/** Whether readers do not get the batch at `at` any more. */
+/** Checks whether the TTL of the batch at byte position `at` has expired. */
 export type IsExpired = (batches: Uint8Array, at: number) => boolean
 
-/** Records that were taken together. */
+/** The records extracted by one call to `take`. */
 export interface CutPart {
   readonly offsets: number[]
-  /** Of the key of each, null where it has none; empty where keys do not matter. */
+  /** The key hash of each record, or null for a record without a key. Empty unless `isKeyed` was set. */
   readonly keyHashes: (number | null)[]
   readonly batches: Uint8Array[]
-  /** Those of `offsets` whose time is over. */
+  /** The subset of `offsets` whose TTL has expired. */
   readonly expired: number[]
-  /** Of the records. */
+  /** Total payload size of the records. */
   bytes: number
 }
 
 export class RecordCut {
-  /** Behind what was taken or passed over. */
+  /** The offset after the last record that was taken or skipped. */
   nextOffset: number
-  /** The batch at `nextOffset` cannot be read, and ends before this offset; -1: all is well. */
+  /** If the batch at `nextOffset` is corrupt, the offset after that batch. Otherwise -1. */
   damagedUntil = -1
-  /** When the batches were read; monotonic, and set by who reads them. */
+  /** Monotonic time at which the batches were read. Set by the caller. */
   readAtMs = 0
   readonly #codec: Codec
   readonly #isExpired: IsExpired
   readonly #batches: Uint8Array
-  /** The present batch, and whether the sieve is in the midst of it. */
+  /** Byte position of the current batch. `#isOpen` is true while the sieve is partway through it. */
   #at = 0
   #isOpen = false
   readonly #sieve = new BatchSieve()
 
-  /** `batches`: whole ones in order, as a read of a partition gives them. They are the cut's from now on. */
+  /** Takes ownership of `batches`, which must be complete and in order, as a partition read returns them. */
   constructor(batches: Uint8Array, fromOffset: number, codec: Codec, isExpired: IsExpired) {
     this.#isExpired = isExpired
     this.#batches = batches
@@ -76,12 +76,12 @@ export class RecordCut {
     return this.#batches.length
   }
 
-  /** Whether nothing is left. */
+  /** Whether all batches are consumed or corruption prevents further progress. */
   get isThrough(): boolean {
     return this.#at >= this.#batches.length || this.damagedUntil >= 0
   }
 
-  /** At once, unless a batch is too large to be inflated on the event loop. */
+  /** Extracts the next slice. Returns a promise only if a batch is too large to decompress on the event loop. */
   take(wanted: Wanted): CutPart | Promise<CutPart> {
     const part: CutPart = { offsets: [], keyHashes: [], batches: [], expired: [], bytes: 0 }
     return this.#takeInto(part, wanted) === 'large' ? this.#takeLater(part, wanted) : part
@@ -133,7 +133,7 @@ export class RecordCut {
     this.#isOpen = false
   }
 
-  /** False: the part is full. */
+  /** Extracts records from the current batch. Returns false if the slice is full. */
   #takeBatch(part: CutPart, wanted: Wanted, countMax: number, tagged: Tagged | null): boolean {
     const { bytesMax, offsets, isKeyed } = wanted
     const sieve = this.#sieve
@@ -183,7 +183,7 @@ interface Tagged {
   readonly mask: TagMask
 }
 
-/** Null: no record of the batch has any of them. */
+/** Returns the tag reader and mask for a batch, or null if none of its records has a wanted tag. */
 function tagsOf(batches: Uint8Array, at: number, wanted: ReadonlySet<string>): Tagged | null {
   const metaStart = at + BATCH_HEADER_BYTES
   const tags = findMeta(batches, metaStart, metaStart + metaBytesOf(batches, at), MetaType.tags)

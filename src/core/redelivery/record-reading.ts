@@ -1,4 +1,5 @@
-// Reads records of one partition, wherever it is led: once at a position, or at offsets that may lie apart.
+// Reads records from a local or remote partition, either once at a fetch position or at a list of possibly scattered
+// offsets.
 
 import { isExpired, type FetchHost, FetchSession } from '../fetch/index.ts'
 import type { FetchPosition, FetchRequest } from '../contracts/index.ts'
@@ -6,16 +7,16 @@ import type { TopicRoute } from '../replicas/index.ts'
 import { type CutPart, type IsExpired, RecordCut, type Wanted } from './record-cut.ts'
 
 const READ_BYTES = 256 * 1024
-/** How long another broker may take to send records. */
+/** How long to wait for records from another broker. */
 const ARRIVAL_MS = 1_000
 const AT: Omit<FetchRequest, 'start'> = { topics: [], partition: null, until: null, clamp: true, isStanding: true }
 
-/** Where a queue reads on in a partition; where the log begins behind that, at its first record. */
+/** Builds a fetch request that starts at `offset`, or at the first record if the log starts after it. */
 export function requestAt({ topic: { id: topicId } }: TopicRoute, partition: number, offset: number): FetchRequest {
   return { ...AT, start: { kind: 'cursor', entries: [{ topicId, partition, offset, epoch: null }] } }
 }
 
-/** Reads once at a position that is ready. Null: there is nothing, or the position has a problem now. */
+/** Reads once at a ready position. Returns null if there are no records or the position has an error. */
 export async function cutAt(
   host: FetchHost,
   session: FetchSession,
@@ -34,7 +35,10 @@ export async function cutAt(
 
 const nothing = (): CutPart => ({ offsets: [], keyHashes: [], batches: [], expired: [], bytes: 0 })
 
-/** The lowest of these ascending offsets and those that lie with it, and behind what was read. Null: they cannot be read now. */
+/**
+ * Reads as many of the ascending `offsets` as one read covers, starting with the lowest. The result includes the offset
+ * at which the read ended. Returns null if they are currently unreadable.
+ */
 export async function cutOffsets(
   host: FetchHost,
   route: TopicRoute,
@@ -50,7 +54,7 @@ export async function cutOffsets(
     for (;;) {
       if (session.ready() === null) {
         if (session.stepOver()) continue
-        // All of the log that had them is trimmed.
+        // The part of the log that contained these offsets has been trimmed.
         if (position.offset > offsets[0]) return { ...nothing(), nextOffset: position.offset }
         if (!session.isPending || !(await session.arrival(host.monotonicMs() + ARRIVAL_MS))) return null
         continue
@@ -60,7 +64,7 @@ export async function cutOffsets(
       if (cut === null) continue
       const part = await cut.take({ ...bounds, tags: null, offsets: new Set(offsets), isKeyed: false })
       const { damagedUntil, nextOffset } = cut
-      // What is damaged stays, in case another broker leads with it whole.
+      // Do not skip corrupt records, because another leader may have an intact copy.
       return damagedUntil >= 0 && part.offsets.length === 0 ? null : { ...part, nextOffset }
     }
   } finally {

@@ -1,6 +1,6 @@
-// Records that a member of a group could not handle: copied to the retry topic of the group, which the group reads like any other of its
-// topics, or to its dead-letter topic after so many failures. The copy is made exactly once for each record, however often it is asked for,
-// so a member first asks for the copy and then commits behind the record.
+// Handles records that a group member failed to process. They are copied to the group's retry topic, which the group
+// consumes like any other, or to its dead-letter topic after too many failures. Each record is copied exactly once even
+// if the request is repeated, so a member requests the copy first and then commits past the record.
 
 import type { TopicId } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
@@ -14,14 +14,16 @@ export interface RetryAsk extends Pick<MemberAsk, 'by'> {
   readonly group: string
   readonly member: string
   readonly records: readonly { readonly topic: string; readonly partition: number; readonly offset: number }[]
-  /** A record that has failed so many times goes to the dead-letter topic. */
+  /** Number of failures after which a record goes to the dead-letter topic. */
   readonly attemptsMax: number
-  /** How long the copy waits before the group gets it. */
+  /** Delay before the copy is delivered to the retry topic. */
   readonly delayMs: number
   readonly reason: string | null
 }
 
-/** Where each record went, in the order of the request; null: its topic does not have it any more. */
+/**
+ * The destination of each record, in request order. An entry is null if the source topic no longer contains the record.
+ */
 export interface Retried {
   readonly kind: 'retried'
   readonly records: readonly ({ readonly topic: string; readonly attempts: number } | null)[]
@@ -30,9 +32,12 @@ export interface Retried {
 export type RetryRefusal =
   | GroupsRefusal
   | { readonly kind: 'unknown-topic'; readonly topic: string }
-  /** Nobody in the group subscribes its retry topic: what went there would be read by nobody. */
+  /** No member of the group subscribes to its retry topic, so the copies would never be consumed. */
   | { readonly kind: 'retry-unread'; readonly group: string; readonly topic: string }
-  /** Others of the request may have been copied; it can be repeated. `refusal`: why this one never is; null: it may still come. */
+  /**
+   * A record was not copied, although others may have been. The request is safe to repeat. `refusal` is a permanent
+   * error, or null if the copy may still complete.
+   */
   | {
       readonly kind: 'not-copied'
       readonly topic: string
@@ -81,10 +86,10 @@ export class GroupRetries {
     return { kind: 'retried', records }
   }
 
-  /** The records, if the member has their partitions. */
+  /** Validates that the member owns the partitions of the records, and returns their locations. */
   async #placesOf({ group, member, by, records }: RetryAsk): Promise<readonly Place[] | RetryRefusal> {
     const { groups, routes } = this.#context
-    // It is alive, and answers to nobody but the principal that joined it.
+    // The heartbeat verifies that the member is alive and belongs to the calling principal.
     const asker = { group, member, generation: null, owned: null, ...(by === undefined ? null : { by }) }
     const standing = await groups.heartbeat(asker, null)
     if (!('settings' in standing)) return standing
@@ -133,7 +138,7 @@ export class GroupRetries {
         const [refused] = copied.refused
         if (refused !== undefined)
           return { kind: 'not-copied', topic: refused.topic, refusal: refused.refusal, hasOthers }
-        // Where it went when it was first asked for, which an earlier version has not kept.
+        // Return the destination stored by the first request. Earlier versions did not store it.
         return copied.result === '' ? to : (JSON.parse(copied.result) as typeof to)
       }
       if (timers.nowMs() >= deadlineMs) return { kind: 'not-copied', topic: to.topic, refusal: null, hasOthers }
@@ -147,11 +152,14 @@ interface Place {
   readonly topicId: TopicId
   readonly partition: number
   readonly offset: number
-  /** Of the group: what it reads again after a reset is given up anew. */
+  /**
+   * The group's `begunAt`. It is part of the idempotency key, so a record that is reread after a reset can be retried
+   * again.
+   */
   readonly begunAt: number | null
 }
 
-/** How often it has failed is told by the record itself: a copy from the retry topic has the count in a header. */
+/** Chooses the retry or dead-letter topic. A record from the retry topic carries its failure count in a header. */
 function targetOf({ group, attemptsMax }: RetryAsk, record: RecordSpans): { topic: string; attempts: number } {
   const before = headerOf(record, ATTEMPTS) ?? '0'
   const attempts = (/^\d{1,6}$/.test(before) ? Number(before) : 0) + 1
@@ -159,7 +167,7 @@ function targetOf({ group, attemptsMax }: RetryAsk, record: RecordSpans): { topi
   return { topic: attemptsMax > 0 && attempts >= attemptsMax ? dead : retry, attempts }
 }
 
-/** Where the record was first stays, however often it is copied. */
+/** Builds the headers of a copy. The origin headers always refer to the first record, however often it is copied. */
 function headersOf({ reason }: RetryAsk, place: Place, record: RecordSpans, attempts: number): Headers {
   const origin: Headers = [
     [ORIGIN, place.topic],

@@ -1,4 +1,4 @@
-// What the edge can ask of scheduled records, and what it is told.
+// Request and response types of the service for scheduled records.
 
 import type { TopicId } from '../base/index.ts'
 import type { ScheduledFields } from './machine/scheduled-record.ts'
@@ -8,36 +8,39 @@ import type { CoordinatorRefusal } from '../coordinator/index.ts'
 export type SchedulesRefusal =
   | ScheduleRefusal
   | CoordinatorRefusal
-  /** Of a schedule. */
+  /** The topic of a recurring schedule does not exist. */
   | { readonly kind: 'cron-without-topic'; readonly topic: string }
-  /** Of one request, which is kept wholly or not at all. */
+  /** The request has too many records or bytes to be stored atomically. */
   | { readonly kind: 'too-many-at-once'; readonly recordsMax: number; readonly bytesMax: number }
-  /** Not all brokers of the cluster know scheduled records. */
+  /** The cluster's feature level is too low for scheduled records. */
   | { readonly kind: 'schedules-need-upgrade'; readonly featureLevel: number; readonly needed: number }
 
-/** Asks the coordinator of a topic on another broker to keep records, all or none. */
+/** A request to a topic's schedule coordinator on another broker to store records atomically. */
 export interface KeepAsk {
   readonly topicId: TopicId
   readonly records: readonly SentScheduled[]
 }
 
 export interface SentScheduled {
-  /** In the form in which it is kept, as Base64. */
+  /** The record in its stored format, encoded as Base64. */
   readonly record: string
-  /** It is due so long after this broker has it; null: at the time that it holds. Clocks of brokers differ. */
+  /**
+   * Delay from the time of receipt, which tolerates clock differences between brokers. If null, the delivery time in
+   * the record applies.
+   */
   readonly delayMs: number | null
 }
 
-/** In the order in which they were given. */
+/** Confirms that records were scheduled, and lists their positions in request order. */
 export interface KeptScheduled {
   readonly kind: 'kept-scheduled'
   readonly places: readonly number[]
 }
 
-/** A scheduled record by the name that its sender gave, or by its place where it has none. */
+/** Identifies a scheduled record by its client-assigned id, or by its position if it has no id. */
 export type ScheduledName = { readonly id: string } | { readonly place: number }
 
-/** When a record that waits is due, and its place: lists are in this order. */
+/** The due time and position of a pending record, which together are the sort key of listings. */
 export interface DuePlace {
   readonly dueMs: number
   readonly place: number
@@ -45,12 +48,12 @@ export interface DuePlace {
 
 export interface ScheduledPage {
   readonly scheduled: readonly FoundScheduled[]
-  /** The last one that was looked at; null: nothing lies behind it. */
+  /** The last record examined, from which the next page continues. Null if there are no more records. */
   readonly after: DuePlace | null
 }
 
 export interface FoundScheduled extends ScheduledFields {
   readonly place: number
-  /** One stored batch with the record alone. */
+  /** A stored batch that contains only this record. */
   readonly batch: Uint8Array
 }

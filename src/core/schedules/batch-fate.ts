@@ -1,17 +1,17 @@
-// What became of a numbered batch of scheduled records, from what its partition has said.
+// Derives the outcome of a sequenced batch of scheduled records from the response of its target partition.
 
 import type { Offered } from '../contracts/index.ts'
 
 export type BatchFate =
-  /** It is committed in the partition, and from which offset on; null: it was there long ago, and nobody knows any more where. */
+  /** The batch is committed at `baseOffset`. The offset is null if it was appended too long ago to be remembered. */
   | { readonly kind: 'kept'; readonly baseOffset: number | null }
-  /** The partition does not know the producer any more, and has not taken the batch. */
+  /** The partition has expired the producer's state and did not append the batch. */
   | { readonly kind: 'forgotten' }
-  /** The partition takes nothing new any more, and has not taken the batch. */
+  /** The partition no longer accepts records and did not append the batch. */
   | { readonly kind: 'retired' }
-  /** The topic is deleted. */
+  /** The topic has been deleted. */
   | { readonly kind: 'gone' }
-  /** It may be there or not, or may be there soon: the same batch is to be sent again. */
+  /** The batch may have been appended, or may still be. The same batch must be resent. */
   | { readonly kind: 'unknown' }
 
 const SEQUENCES = 0x1_0000_0000
@@ -21,7 +21,8 @@ export function fateOf(offered: Offered, sequence: number): BatchFate {
   const told = offered.kind === 'refused' ? offered.refusal : offered
   switch (told.kind) {
     case 'sequence-gap': {
-      // Behind what comes next there, it has been there for long; before it, the partition has lost what was committed.
+      // If the partition expects a later sequence, it appended the batch long ago. If it expects an earlier one, it has
+      // lost committed records.
       const isBehind = (told.expectedSequence - sequence + SEQUENCES) % SEQUENCES < SEQUENCES / 2
       return isBehind ? { kind: 'kept', baseOffset: null } : { kind: 'forgotten' }
     }

@@ -1,5 +1,5 @@
-// Fires the schedules of one machine when their times come. Whatever is lost on the way, a time stays the next one of its schedule until
-// its record is scheduled, and then it is not any more: see `FireCron`.
+// Fires the recurring schedules of one state machine when they are due. An occurrence remains the schedule's next one
+// until its record is stored, so a failure neither skips nor repeats it. See `FireCronCommand`.
 
 import type { TopicId } from '../base/index.ts'
 import type { TimerHandle } from '../timers/index.ts'
@@ -15,7 +15,7 @@ import { dueTimes, isBeyondNext } from './cron-rules.ts'
 import type { DeliveryHost } from './delivery-host.ts'
 
 const AGAIN_MS = 1_000
-/** The wall clock may jump: it is looked at so often. */
+/** Maximum interval between checks of the wall clock, which may jump. */
 const LOOK_MS = 10_000
 
 export class CronClock {
@@ -26,7 +26,7 @@ export class CronClock {
     this.#host = host
   }
 
-  /** Schedules have changed. */
+  /** Rearms the timers of the schedules that have changed. */
   wake(): void {
     for (const name of this.#host.machine.crons.takeChanged()) this.#arm(name)
   }
@@ -36,7 +36,10 @@ export class CronClock {
     this.#timers.clear()
   }
 
-  /** `rightAt`: when its next time was last known to be right, by the wall clock. Whoever worked it out may have had another. */
+  /**
+   * Sets the timer of a schedule. `verifiedAt` is the wall-clock time at which its next occurrence was last verified,
+   * because the broker that computed it may have had a different clock.
+   */
   #arm(name: string, atLeastMs = 0, rightAt = Infinity): void {
     const { timers, clock, machine } = this.#host
     const before = this.#timers.get(name)
@@ -65,8 +68,8 @@ export class CronClock {
 }
 
 /**
- * Schedules the records of all times that have come since `dueAt`, and works out the next. Null: that is done; otherwise it is to be tried
- * again.
+ * Schedules a record for the occurrences due since `dueAt` and computes the next one. Returns null on success, or an
+ * error after which the call must be retried.
  */
 export async function fireCron(
   host: Pick<DeliveryHost, 'clock' | 'codec' | 'cronTimes' | 'routes' | 'events' | 'submit'>,
@@ -91,14 +94,20 @@ export async function fireCron(
   return reply.kind === 'done' || reply.kind === 'nothing' ? null : (reply as SchedulesRefusal)
 }
 
-/** Why the topic does not take the record of a schedule: it may be made anew, and otherwise, since the schedule was put. */
+/**
+ * Validates a schedule's record against its topic, which may have been recreated with other settings. Returns null if
+ * the record is accepted.
+ */
 export function cronRefusal(route: TopicRoute, stored: Uint8Array, featureLevel: number): ProduceRefusal | null {
   const record = new RecordSpans()
   readScheduled(stored, record)
   return recordRefusal(route, record, 0, featureLevel)
 }
 
-/** The records of a schedule for some of its times. Its topic may be another of the same name by now. */
+/**
+ * Builds one scheduled record for each of `times`. It uses `topicId`, because the topic may have been recreated under
+ * the same name.
+ */
 export function recordsOf(
   stored: Uint8Array,
   topicId: TopicId,

@@ -1,15 +1,15 @@
-// The times of a schedule that repeats, from its rule.
+// Computes the occurrences of a recurring schedule from its rule.
 
 import { limits } from '../base/index.ts'
 import type { CronTimes } from '../ports/index.ts'
 import type { CronChanged, CronRule, MissedTimes } from './machine/records.ts'
 
-/** A time that nobody has dealt with for longer has been missed. */
+/** An occurrence counts as missed if it has not fired within this time. */
 const LATE_MS = 60_000
-/** Of the stretches in which the latest time is looked for. */
+/** Factor by which the search window for the latest occurrence grows. */
 const WIDER = 8
 
-/** The first time behind `afterMs`; null: never. */
+/** Returns the first occurrence after `afterMs`, or null if there is none. */
 export function nextTime(times: CronTimes, rule: CronRule, afterMs: number): number | null {
   const { cron, everyMs, timeZone, from, until } = rule
   const after = from === null ? afterMs : Math.max(afterMs, from - 1)
@@ -26,8 +26,8 @@ export function nextTimes(times: CronTimes, rule: CronRule, afterMs: number, cou
 }
 
 /**
- * Whether the next time of a schedule was worked out by a clock that was ahead, so that it leaves out times that are still to come. Less
- * than a minute does not count: a time that has given its record would give another after each small correction of the clock.
+ * Whether the stored next occurrence was computed with a clock that ran ahead and therefore skips future occurrences.
+ * Differences below a minute are ignored, because each small clock correction would otherwise fire an occurrence twice.
  */
 export function isBeyondNext(times: CronTimes, { rule, nextAt }: CronChanged, nowMs: number): boolean {
   const next = nextTime(times, rule, nowMs + LATE_MS)
@@ -35,8 +35,8 @@ export function isBeyondNext(times: CronTimes, { rule, nextAt }: CronChanged, no
 }
 
 /**
- * Which times from `dueAt` to `nowMs` give a record, and what comes next. The latest of them does, unless it is long past and missed times
- * are skipped; those before it only where all are wanted.
+ * Returns the occurrences between `dueAt` and `nowMs` that produce a record, and the next occurrence. With `missed:
+ * all`, each one does. Otherwise only the latest does, unless it is missed and `missed` is `skip`.
  */
 export function dueTimes(
   times: CronTimes,
@@ -60,7 +60,7 @@ export function dueTimes(
   return { due: isMissed ? [] : [latest], nextAt: nextTime(times, rule, nowMs) }
 }
 
-/** There may be millions since `dueAt`: it is looked for from the end. */
+/** Finds the latest occurrence up to `nowMs`. Searches backwards, because there may be millions since `dueAt`. */
 function latestTime(times: CronTimes, rule: CronRule, dueAt: number, nowMs: number): number {
   for (let span = LATE_MS; ; span *= WIDER) {
     const from = Math.max(dueAt - 1, nowMs - span)

@@ -1,5 +1,5 @@
-// `broker.schedules.crons`: schedules that repeat, as the edge sees them. Each is kept by the leader of the partition of `__schedules` that
-// its name hashes to, which also delivers its records.
+// Implements `broker.schedules.crons`, the API for recurring schedules. Each schedule is coordinated by the leader of
+// the `__schedules` partition that its name hashes to, which also delivers its records.
 
 import type { TopicId } from '../base/index.ts'
 import type { Clock, Codec, CronTimes, Events } from '../ports/index.ts'
@@ -30,22 +30,22 @@ export interface PutCron {
   readonly rule: CronRule
   readonly missed: MissedTimes
   readonly topic: string
-  /** In the form that others are made of: see `ScheduledWriter`. */
+  /** The template record, in the format that `ScheduledWriter` produces. */
   readonly record: Uint8Array
 }
 
 export type CronsRefusal =
   SchedulesRefusal | ProduceRefusal | Exclude<CronReply, { kind: 'cron-put' | 'cron-changed' | 'cron-deleted' }>
 
-/** A schedule, with what is told of it. */
+/** A recurring schedule with the derived fields that the API returns. */
 export interface ShownCron extends Omit<CronChanged, 'record'> {
-  /** Otherwise its times give no record. */
+  /** Whether the topic exists. If not, occurrences produce no record. */
   readonly hasTopic: boolean
-  /** The topic does not take the record as it is set now. */
+  /** Whether the topic's current settings reject the record. */
   readonly isRefused: boolean
-  /** None while it is paused. */
+  /** The next few occurrences. Empty while the schedule is paused. */
   readonly nextTimes: readonly number[]
-  /** One stored batch with its record alone. */
+  /** A stored batch that contains only the template record. */
   readonly batch: Uint8Array
 }
 
@@ -59,22 +59,25 @@ export class CronSchedules {
     this.#context = context
   }
 
-  /** Null: this broker keeps the schedule, or `__schedules` is not made yet. */
+  /**
+   * Returns a `not-coordinator` error if another broker coordinates the schedule. Returns null if this broker does, or
+   * if `__schedules` does not exist yet.
+   */
   elsewhere(name: string): NotCoordinator | null {
     return this.#context.coordinators.elsewhere(keyOf(name))
   }
 
-  /** The other brokers that keep schedules. */
+  /** Returns the addresses of the other brokers that coordinate schedules. */
   others(): ReturnType<Coordinators<ScheduleCoordinator>['others']> {
     return this.#context.coordinators.others()
   }
 
-  /** What is wrong with a rule; null: nothing. */
+  /** Validates the cron expression and time zone of a rule. Returns null if they are valid. */
   faultOf({ cron, timeZone }: CronRule): ReturnType<CronTimes['faultOf']> {
     return this.#context.cronTimes.faultOf(cron ?? '* * * * *', timeZone)
   }
 
-  /** A record in the form that those of its times are made of. */
+  /** Encodes a record as the template for a schedule's occurrences. */
   recordOf(topicId: TopicId, record: RecordSpans): Uint8Array {
     const writer = new ScheduledWriter(this.#context.codec, { scheduledAt: 0, topicId, partition: null })
     writer.add(record, null, 0)
@@ -92,7 +95,7 @@ export class CronSchedules {
     return { ...cron, hasTopic: topic !== null, isRefused, nextTimes, batch: scheduledBatch(stored, codec) }
   }
 
-  /** Makes a schedule, or puts another in its place, which is paused if that was. One that means the same changes nothing. */
+  /** Creates or replaces a schedule. A paused schedule stays paused, and an identical definition changes nothing. */
   async put({ name, record, rule, ...rest }: PutCron): Promise<{ isNew: boolean; cron: ShownCron } | CronsRefusal> {
     const { clock, cronTimes } = this.#context
     const refusal = await this.#context.make()
@@ -131,7 +134,9 @@ export class CronSchedules {
     return cron === undefined ? { kind: 'unknown-cron', name } : { cron }
   }
 
-  /** Once the times that have come have given their records: they belong to the schedule as it was, whatever becomes of it now. */
+  /**
+   * Fires all due occurrences and then returns the schedule. They must use the old definition, whatever change follows.
+   */
   async #caughtUp(name: string): Promise<{ cron: CronChanged } | CronsRefusal> {
     for (;;) {
       const found = await this.#found(name)
@@ -145,7 +150,7 @@ export class CronSchedules {
     }
   }
 
-  /** Those that this broker keeps. */
+  /** Lists the schedules that this broker coordinates. */
   async list(): Promise<readonly ShownCron[] | CronsRefusal> {
     const crons: ShownCron[] = []
     for (const coordinator of this.#context.coordinators.all()) {
@@ -160,7 +165,7 @@ export class CronSchedules {
     return (await this.#submit(name, { kind: 'delete-cron', name })) as { kind: 'cron-deleted' } | CronsRefusal
   }
 
-  /** While it is paused its times pass without a record, and are not missed. */
+  /** Pauses or resumes a schedule. Occurrences during a pause produce no record and do not count as missed. */
   async pause(name: string, isPaused: boolean): Promise<{ cron: ShownCron } | CronsRefusal> {
     const found = await this.#caughtUp(name)
     if (!('cron' in found)) return found
@@ -170,7 +175,7 @@ export class CronSchedules {
     return reply.kind === 'cron-put' ? { cron: this.#shown(reply.cron) } : (reply as CronsRefusal)
   }
 
-  /** Delivers its record now, besides what is due. */
+  /** Delivers the schedule's record immediately, in addition to its regular occurrences. */
   async run(name: string): Promise<{ cron: ShownCron } | CronsRefusal> {
     const found = await this.#found(name)
     if (!('cron' in found)) return found
@@ -195,7 +200,7 @@ export class CronSchedules {
   }
 }
 
-/** No topic has an id like it. */
+/** Returns the coordinator key of a schedule. The prefix prevents collisions with topic ids. */
 function keyOf(name: string): string {
   return `cron/${name}`
 }

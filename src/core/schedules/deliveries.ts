@@ -1,4 +1,4 @@
-// All deliveries of one machine, from when it is loaded until a loss or the end of the lead.
+// Runs all deliveries of one schedule state machine, from its load until it is reloaded or leadership ends.
 
 import type { TopicId } from '../base/index.ts'
 import type { ScheduleMachine } from './machine/schedule-machine.ts'
@@ -44,14 +44,14 @@ export class Deliveries {
     this.#crons = new CronClock(this.#host)
   }
 
-  /** Called with every change that is committed. */
+  /** Wakes the affected deliveries. Called after every committed change. */
   wake(): void {
     if (!this.#hasBegun) return void this.#begin()
     for (const { topicId } of this.machine.takeWoken()) this.#deliveryOf(topicId)?.wake()
     this.#crons.wake()
   }
 
-  /** Records that are due and not delivered. */
+  /** Number of records that are due but not delivered yet. */
   get dueCount(): number {
     let count = this.machine.boundCount
     for (const delivery of this.#topics.values()) count += delivery.dueCount
@@ -69,8 +69,8 @@ export class Deliveries {
   }
 
   /**
-   * Only a machine that is loaded replies, under a lease. It is asked until it does: where nobody schedules anything, no change would wake
-   * this again. Each topic is looked at once, for what an earlier coordinator has not finished.
+   * Waits until the state machine is loaded and this broker holds the lease, then checks every topic for work that a
+   * previous coordinator left unfinished. It polls, because on an idle cluster no change would wake it again.
    */
   async #begin(): Promise<void> {
     if (this.#isBeginning) return

@@ -1,4 +1,4 @@
-// What deliveries need of the broker around them, and of the coordinator whose records they deliver.
+// The broker services and coordinator state that the delivery of scheduled records depends on.
 
 import type { ProducerIds } from '../control/index.ts'
 import type { Timers } from '../timers/index.ts'
@@ -21,18 +21,18 @@ export interface DeliveryContext {
   readonly producerIds: ProducerIds
   readonly cronTimes: CronTimes
   readonly producePath: Pick<ProducePath, 'appendRefusal' | 'builders'>
-  /** For partitions that other brokers lead. */
+  /** Used to append to partitions that other brokers lead. */
   readonly pipes: AppendPipeContext
   readonly traffic: ScheduleTraffic
 }
 
 export interface DeliveryHost extends DeliveryContext {
-  /** As it was loaded last. After a loss another takes its place, and deliveries begin anew. */
+  /** The most recently loaded state machine. If an append is lost, it is replaced and deliveries restart. */
   readonly machine: ScheduleMachine
   readonly stored: StoredRecords
   readonly isOver: boolean
-  /** Resolves when the answer is committed. */
+  /** Submits a command and resolves to its reply once the result is committed. */
   submit(command: ScheduleCommand): Promise<ScheduleReply | CoordinatorRefusal>
-  /** Resolves after so long. */
+  /** Resolves after `ms` milliseconds. */
   wait(ms: number): Promise<void>
 }

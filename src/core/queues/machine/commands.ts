@@ -1,5 +1,4 @@
-// What a queue machine can be told, and what it replies. A command names its queue by the id of the topic and a name that is the queue's
-// own.
+// Commands and replies of the queue state machine. A command identifies its queue by topic id and queue name.
 
 import type { TopicId } from '../../base/index.ts'
 import type { QueueSettings } from './settings.ts'
@@ -9,88 +8,100 @@ export interface QueueName {
   readonly queue: string
 }
 
-/** A record of the topic, and the lease under which it was handed out. */
+/** Identifies a delivered record and the lease under which it was delivered. */
 export interface Receipt {
   readonly partition: number
   readonly offset: number
   readonly lease: string
 }
 
-/** Creates a queue, or changes what is given. */
+/** Creates a queue, or updates the given settings of an existing one. */
 export interface PutQueue extends QueueName {
   readonly kind: 'put-queue'
   readonly settings: Partial<QueueSettings>
-  /** The dead-letter topic of a new queue, where the settings name none. */
+  /** The dead-letter topic to use if the queue is new and the settings do not specify one. */
   readonly deadLetterIfNew: string | null
-  /** Where a new queue begins in each partition that is not read from its first record. Ignored for one that is there. */
+  /** Start offsets of a new queue. Unlisted partitions start at their first record. Ignored if the queue exists. */
   readonly starts: readonly { readonly partition: number; readonly nextOffset: number }[]
 }
 
-/** Hands out records of one partition, under one lease. */
+/** Leases records of one partition to a receiver under a single lease. */
 export interface Take extends QueueName {
   readonly kind: 'take'
   readonly partition: number
-  /** Of the lease: new, and not to be guessed, because it is what a receipt is checked by. */
+  /** The lease name. It must be unique and unguessable, because receipts are validated against it. */
   readonly lease: string
   readonly leaseMs: number
-  /** They count as done at once: each is handed out at most once. */
+  /** Acknowledges the records immediately, for at-most-once delivery. */
   readonly isDone: boolean
-  /** How many are handed out at most. Those of `next` beyond are ready for others: more are read where the order of keys holds some up. */
+  /**
+   * Maximum number of records to lease. Further records in `next`, which were read in case key order blocks some,
+   * become ready for other receivers.
+   */
   readonly recordsMax: number
-  /** Records that were handed out before and are ready again. */
+  /** Offsets of previously read records that are ready for redelivery. */
   readonly again: readonly number[]
-  /** Records of that kind that the topic does not have any more. */
+  /** Offsets of ready records that the topic no longer contains. */
   readonly gone: readonly number[]
-  /** Those of `again` and `next` whose time is over: they die, and are not handed out. */
+  /** The offsets in `again` and `next` whose TTL has expired. These records become dead instead of being delivered. */
   readonly expired: readonly number[]
-  /** Records that come next in the partition; null: none of them. */
+  /** The next unread records of the partition, or null if there are none. */
   readonly next: NextRecords | null
 }
 
 export interface NextRecords {
-  /** Where the queue stood when they were read. */
+  /** The queue's position at the time the records were read. */
   readonly from: number
-  /** Everything below it that is not among `offsets` is passed over: it is no record, or has none of the wanted tags. */
+  /**
+   * The position after the read. Lower offsets that are not in `offsets` are skipped, because they hold no record or
+   * match none of the queue's tags.
+   */
   readonly nextOffset: number
   readonly offsets: readonly number[]
-  /** Of the key of each, null where it has none. Empty unless the queue keeps the order of keys. */
+  /** The key hash of each record, or null for a record without a key. Empty unless the queue preserves key order. */
   readonly keyHashes: readonly (number | null)[]
 }
 
-/** What becomes of records that are in hand. */
+/** The action that a receiver takes on leased records. */
 export type Settlement =
   | { readonly kind: 'ack' }
-  /** Not done: to be tried again after `delayMs`, by the queue's back-off where it is null; or dead at once. */
+  /**
+   * Fails the delivery. The record is retried after `delayMs`, or after the queue's backoff if that is null. With
+   * `isDead`, it becomes dead immediately.
+   */
   | { readonly kind: 'nack'; readonly delayMs: number | null; readonly isDead: boolean; readonly reason: string | null }
-  /** Given back untouched: ready at once, and the delivery does not count. */
+  /** Makes the record ready again immediately, without counting the delivery as an attempt. */
   | { readonly kind: 'release' }
-  /** The lease begins anew, with `leaseMs`. */
+  /** Restarts the lease with a duration of `leaseMs`. */
   | { readonly kind: 'extend'; readonly leaseMs: number }
 
 export interface Settle extends QueueName {
   readonly kind: 'settle'
-  /** Names the timer that this may set: new. */
+  /** A unique name for the timer that this command may start. */
   readonly timer: string
   readonly receipts: readonly Receipt[]
   readonly settlement: Settlement
 }
 
-/** Dead records, the lowest first: ready again, as if they had never been handed out; or done for good. */
+/** Redrives dead records with their attempts reset, or discards them permanently, starting with the lowest offsets. */
 export interface SettleDead extends QueueName {
   readonly kind: 'redrive' | 'discard-dead'
   readonly limit: number
-  /** Offsets by partition: only records from there on, and before the others. Null: up to the last. */
+  /** Inclusive lower bound per partition. `until` is the exclusive upper bound, or null for no bound. */
   readonly from: ReadonlyMap<number, number>
   readonly until: ReadonlyMap<number, number> | null
-  /** Offsets by partition of those that nobody can be handed any more: they are done, and do not count. */
+  /** Offsets per partition of records that can no longer be delivered. They are removed and not counted. */
   readonly gone: ReadonlyMap<number, ReadonlySet<number>>
 }
 
-/** Nothing more is to be done for the copies of these deaths. */
+/** Records that dead-letter copying has finished for these records. */
 export interface DeadCopied extends QueueName {
   readonly kind: 'dead-copied'
   readonly receipts: readonly Receipt[]
-  /** They are in the dead-letter topic; false: it refuses them, and the queue alone tells of them. */
+  /**
+   * True if the records are in the dead-letter topic. False if it rejected them, so that only the queue still tracks
+   * them.
+   */
   readonly areThere: boolean
 }
 
@@ -101,24 +112,24 @@ export type QueueCommand =
   | Settle
   | SettleDead
   | (QueueName & { readonly kind: 'delete-queue' | 'describe' })
-  /** Leases and waits of this timer are over. */
+  /** Expires the leases and backoffs that belong to this timer. */
   | (QueueName & { readonly kind: 'time-up'; readonly timer: string })
-  /** Topics have changed: queues of topics and partitions that are gone go too. */
+  /** Removes the queue state of deleted topics and removed partitions. */
   | { readonly kind: 'refresh' }
   | { readonly kind: 'list'; readonly topicId: TopicId | null }
 
 export type HeldState = 'ready' | 'leased' | 'waiting' | 'dead'
 
-/** Where a queue stands in one partition. */
+/** The position and record counts of a queue in one partition. */
 export interface QueuePlace {
   readonly partition: number
-  /** The first record that was never handed out. */
+  /** The first offset that has never been delivered. */
   readonly nextOffset: number
-  /** The lowest record that was handed out and is not done; null: there is none. */
+  /** The lowest offset of an unacknowledged record, or null if there is none. */
   readonly firstHeld: number | null
-  /** The lowest of those that are not dead; null: there is none. */
+  /** The lowest offset of an unacknowledged record that is not dead, or null if there is none. */
   readonly firstLive: number | null
-  /** Records that were handed out and are not done. */
+  /** Number of unacknowledged records in each state. */
   readonly held: Readonly<Record<HeldState, number>>
 }
 
@@ -130,37 +141,44 @@ export interface QueueView extends QueueName {
 
 export interface TakenRecord {
   readonly offset: number
-  /** 1 for the first delivery. */
+  /** The delivery attempt, starting at 1. */
   readonly attempt: number
 }
 
 export type QueueRefusal =
   | { readonly kind: 'unknown-queue'; readonly topicId: TopicId; readonly queue: string }
   | { readonly kind: 'invalid-name'; readonly field: 'queue'; readonly name: string }
-  /** What cannot be changed of a queue that is there. */
+  /** The request conflicts with a setting of an existing queue that cannot be changed. */
   | { readonly kind: 'queue-differs'; readonly queue: string; readonly setting: 'order' | 'deleteDone' }
   | { readonly kind: 'too-many-queues'; readonly queuesMax: number }
-  /** Dead records have to be copied to the dead-letter topic first. `count`: of others it is done. */
+  /**
+   * `uncopied` dead records must first be copied to the dead-letter topic. The operation succeeded for `count` other
+   * records.
+   */
   | { readonly kind: 'uncopied'; readonly queue: string; readonly uncopied: number; readonly count: number }
 
 export type QueueReply =
   | QueueRefusal
   | { readonly kind: 'put'; readonly isNew: boolean; readonly view: QueueView }
-  /** `nextOffset`: where the queue stands after it. */
+  /** The records were leased. `nextOffset` is the queue's new position. */
   | { readonly kind: 'taken'; readonly records: readonly TakenRecord[]; readonly nextOffset: number }
-  /** The queue has moved on since the records were read: nothing was taken. */
+  /** Nothing was leased, because the queue's position changed after the records were read. */
   | { readonly kind: 'moved' }
   /**
-   * `lost`: places in `receipts` whose record is not in hand under that lease. The first `count` are settled, the rest is to be sent again.
+   * The first `count` receipts were processed, and the rest must be resubmitted. `lost` lists the indexes of receipts
+   * whose lease no longer holds the record.
    */
   | { readonly kind: 'settled'; readonly count: number; readonly lost: readonly number[] }
-  /** `uncopied`: these have to be copied to the dead-letter topic first. `isMore`: there are more dead records. */
+  /**
+   * `count` dead records were settled, and `uncopied` must first be copied to the dead-letter topic. `isMore` is set if
+   * further dead records remain.
+   */
   | { readonly kind: 'dead-settled'; readonly count: number; readonly uncopied: number; readonly isMore: boolean }
   | { readonly kind: 'deleted' }
-  /** A part of the queue is removed: the command is to be repeated. */
+  /** Only part of the queue was removed, so the command must be resubmitted. */
   | { readonly kind: 'deleting' }
   | { readonly kind: 'described'; readonly view: QueueView }
   | { readonly kind: 'listed'; readonly views: readonly QueueView[] }
-  /** `isMore`: the command is to be repeated. */
+  /** If `isMore` is set, the command must be resubmitted. */
   | { readonly kind: 'refreshed'; readonly isMore: boolean }
   | { readonly kind: 'time-taken' | 'copies-kept' }

@@ -4,7 +4,7 @@ import type { QueueRecord } from './records.ts'
 
 export type QueueDecision = Decision<QueueRecord, QueueReply, QueueCommand>
 
-/** A decision that changes nothing. */
+/** Builds a decision that returns an error and changes nothing. */
 export function refused(refusal: QueueRefusal): QueueDecision {
   return { records: [], reply: refusal }
 }

@@ -1,14 +1,18 @@
-// Changes to what a queue holds, made offset by offset in copies of its blocks, and read out as the records of one decision. A decision
-// fits one batch, so the maker asks `isFull` before it goes to another record, and leaves the rest to the next decision.
+// Collects per-offset changes to a queue's unacknowledged records in copies of its blocks, and turns them into the
+// records of one decision. A decision must fit in one batch, so the caller checks `isFull` before each change and
+// leaves the rest to the next decision.
 
 import type { Queue } from './queue.ts'
 import { BLOCK_OFFSETS, type Held, type HeldRun, type QueueRecord } from './records.ts'
 
-/** Of the records of one decision, as JSON; the runtime takes twice as much, and the last block may go beyond. */
+/**
+ * Size limit for the JSON records of one decision. The runtime accepts twice as much, which allows the last block to
+ * exceed it.
+ */
 const DRAFT_BYTES_MAX = 512 * 1024
-/** Of a run, without its reason. */
+/** Estimated JSON size of a run, excluding its failure reason. */
 const RUN_BYTES = 220
-/** A character of a reason takes as much at most. */
+/** Maximum JSON size of one character of a failure reason. */
 const CHAR_BYTES = 6
 
 interface DraftBlock {
@@ -22,9 +26,9 @@ export class HeldDraft {
   readonly #queue: Queue
   readonly #blocks = new Map<string, DraftBlock>()
   #bytes = 0
-  /** Of the latest record that was asked for or set: the next is likely its neighbour. */
+  /** The most recently accessed block, cached because the next offset is probably adjacent. */
   #latest: DraftBlock | null = null
-  /** What was set last: neighbours that share it become one run. */
+  /** The most recently set state. Adjacent offsets that share it form one run. */
   #last: Held | null = null
 
   constructor(queue: Queue) {
@@ -35,12 +39,12 @@ export class HeldDraft {
     return this.#bytes >= DRAFT_BYTES_MAX
   }
 
-  /** Null: it is done, or was never handed out. */
+  /** Returns the state of a record, or null if it is acknowledged or was never delivered. */
   get(partition: number, offset: number): Held | null {
     return this.#blockOf(partition, offset).slots[offset % BLOCK_OFFSETS]
   }
 
-  /** Null: it is done. */
+  /** Sets the state of a record. Null marks it as acknowledged. */
   set(partition: number, offset: number, held: Held | null): void {
     const block = this.#blockOf(partition, offset)
     if (!block.isChanged) this.#bytes += RUN_BYTES

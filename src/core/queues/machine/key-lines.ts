@@ -1,11 +1,12 @@
-// For a queue that keeps the order of keys: the records of each key that were read and are neither done nor dead, and how many of them
-// are in hand. Order is that of offsets, within a partition. A topic that grows may have a key in two partitions: even then one is in hand.
+// Enforces key order in a queue. For each key, it tracks the records that were read but are neither acknowledged nor
+// dead, and how many of them are leased. Records are ordered by offset within a partition. If added partitions spread a
+// key over two partitions, still only one of its records is leased at a time.
 
 import type { HeldRun } from './records.ts'
 
 interface Line {
   inHand: number
-  /** By partition, ascending. */
+  /** The key's offsets in each partition, in ascending order. */
   readonly offsets: Map<number, number[]>
 }
 
@@ -20,7 +21,7 @@ export class KeyLines {
       if (state === 'leased') line.inHand += count
       let offsets = line.offsets.get(partition)
       if (offsets === undefined) line.offsets.set(partition, (offsets = []))
-      // Nearly always they come last.
+      // Search from the end, because new offsets are nearly always the highest.
       let at = offsets.length
       while (at > 0 && offsets[at - 1] > offset) at--
       offsets.splice(at, 0, ...Array.from({ length: count }, (_, i) => offset + i))
@@ -39,13 +40,13 @@ export class KeyLines {
     }
   }
 
-  /** Whether a record that is in its line may be handed out. */
+  /** Whether a tracked record is the next of its key and may be delivered. */
   isNext(keyHash: number, partition: number, offset: number): boolean {
     const line = this.#lines.get(keyHash)
     return line === undefined || (line.inHand === 0 && line.offsets.get(partition)?.[0] === offset)
   }
 
-  /** Whether a record that comes behind all others of its partition has to wait. */
+  /** Whether a newly read record with this key must wait for other records of the key. */
   isBusy(keyHash: number, partition: number): boolean {
     const line = this.#lines.get(keyHash)
     return line !== undefined && (line.inHand > 0 || line.offsets.has(partition))

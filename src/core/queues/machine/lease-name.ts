@@ -1,11 +1,11 @@
-// Names of leases: letters that nobody can guess, and a mark of the queue and partition. By the mark a receipt of another queue is told
-// apart where nothing is known of the record any more, since it is done.
+// A lease name consists of a random secret and a hash of the queue, the partition and that secret. The hash identifies
+// a receipt from another queue even after the record was acknowledged and its state removed.
 
 import { letters } from '../../base/index.ts'
 import { hashOfKey } from '../../record/index.ts'
 import type { Queue } from './queue.ts'
 
-/** Of 5 bits each. */
+/** Length of the hash suffix. Each character carries 5 bits. */
 const MARK_CHARS = 6
 const encoder = new TextEncoder()
 

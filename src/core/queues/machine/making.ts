@@ -1,4 +1,4 @@
-// A queue is made, changed and removed.
+// Decides the creation, update and deletion of a queue.
 
 import { isName, limits } from '../../base/index.ts'
 import type { PutQueue, QueueView } from './commands.ts'
@@ -7,14 +7,14 @@ import type { Queue } from './queue.ts'
 import type { QueueChanged, QueueRecord } from './records.ts'
 import { DEFAULT_SETTINGS } from './settings.ts'
 
-/** Of the blocks that one decision removes. */
+/** Maximum number of blocks that one decision removes. */
 const REMOVED_PER_DECISION = 4_000
 
 export function decidePut(queue: Queue, put: PutQueue, now: number, queueCount: () => number): QueueDecision {
   const { topicId, queue: name, settings, starts, deadLetterIfNew: deadLetter } = put
   const { record } = queue
   if (record !== null) {
-    // Of what was read before, the keys are not known.
+    // The order cannot change, because the keys of records that were already read are not stored.
     const { order } = record.settings
     if ((settings.order ?? order) !== order) return refused({ kind: 'queue-differs', queue: name, setting: 'order' })
     const changed = { ...record, settings: { ...record.settings, ...settings } }
@@ -26,7 +26,7 @@ export function decidePut(queue: Queue, put: PutQueue, now: number, queueCount: 
   }
   if (!isName(name)) return refused({ kind: 'invalid-name', field: 'queue', name })
   if (queueCount() >= limits.QUEUES_MAX) return refused({ kind: 'too-many-queues', queuesMax: limits.QUEUES_MAX })
-  // A queue of this name was removed, and not all of it is gone.
+  // An earlier queue with this name is only partly deleted, so finish that first.
   if (queue.partitions.size > 0) return decideRemoval(queue)
   const made: QueueChanged = {
     kind: 'queue',
@@ -48,14 +48,17 @@ export function decidePut(queue: Queue, put: PutQueue, now: number, queueCount: 
   return { records: [made, ...places], reply: { kind: 'put', isNew: true, view } }
 }
 
-/** The settings go first, so that nobody is handed anything by a queue that is half gone. */
+/** Deletes a queue. The settings are removed first, so that a partly deleted queue delivers nothing. */
 export function decideRemoval(queue: Queue): QueueDecision {
   const records = removalOf(queue, () => true, REMOVED_PER_DECISION)
   if (queue.record !== null) records.unshift({ kind: 'queue-removed', ...queue.name })
   return { records, reply: { kind: records.length > REMOVED_PER_DECISION ? 'deleting' : 'deleted' } }
 }
 
-/** Removes what the queue knows of these partitions. More than `recordsMax` records: there is more to remove. */
+/**
+ * Returns tombstones for the queue's state in the matching partitions. If it returns more than `recordsMax` records,
+ * more may remain.
+ */
 export function removalOf(queue: Queue, isGone: (partition: number) => boolean, recordsMax: number): QueueRecord[] {
   const records: QueueRecord[] = []
   for (const { partition, nextOffset, blocks } of queue.partitions.values()) {

@@ -1,5 +1,5 @@
-// All queues of one partition of `__queues`, as a machine on core/machine. Each record is the whole state of its key and applying it
-// depends on nothing else, so a compacted log makes the same queues.
+// The state machine for all queues in one partition of `__queues`. Each record holds the full state of its key and
+// applies independently, so replaying a compacted log produces the same queues.
 
 import { type TopicId, unreachable } from '../../base/index.ts'
 import { type Machine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
@@ -13,49 +13,55 @@ import { decideTake } from './taking.ts'
 
 export interface QueueMachineOptions {
   readonly topics: QueueTopics
-  /** The number of queues on this broker, in all its machines. */
+  /** Returns the number of queues across all state machines of this broker. */
   readonly queueCount: () => number
 }
 
-/** Topics as the broker of a machine knows them. Asked only while a command is decided. */
+/** The local broker's view of topics. The state machine consults it only while it decides a command. */
 export interface QueueTopics {
-  /** Whether the deletion of the topic is committed. A topic that this broker has not heard of yet is not deleted. */
+  /**
+   * Whether the deletion of the topic is committed. A topic that is not yet in this broker's metadata does not count as
+   * deleted.
+   */
   isDeleted(topicId: TopicId): boolean
-  /** Whether the partition was there and is removed. */
+  /** Whether the partition existed and has been removed. */
   isRemoved(topicId: TopicId, partition: number): boolean
 }
 
 const NONE: readonly string[] = []
-/** What is removed by one refresh. */
+/** Maximum number of tombstones that one refresh writes. */
 const REFRESHED_PER_DECISION = 4_000
 
 export class QueueMachine implements Machine<QueueCommand, QueueRecord, QueueReply, null> {
   readonly #options: QueueMachineOptions
   readonly #queues = new Map<string, Queue>()
-  /** Queues in which records have become ready again since `takeWoken`. */
+  /** Queues in which records became ready since the last call to `takeWoken`. */
   readonly #woken = new Set<string>()
-  /** Queues in which records have died since `takeDied`. */
+  /** Queues in which records died since the last call to `takeDied`. */
   readonly #died = new Map<string, QueueName>()
 
-  /** By key: see `takeProgressed`. */
+  /** The queues that `takeProgressed` returns next, by queue key. */
   readonly #progressed = new Map<string, QueueName>()
 
   constructor(options: QueueMachineOptions) {
     this.#options = options
   }
 
-  /** Queues of this machine: see `queueCount`. */
+  /** Number of queues in this state machine. It contributes to `queueCount`. */
   get count(): number {
     return this.#queues.size
   }
 
-  /** The queue as it is applied, and maybe not committed: what a receiver is handed is decided by a `take`. Null: there is none. */
+  /**
+   * Returns the applied state of a queue, or null if it does not exist. The state may be uncommitted, so only a `take`
+   * command decides what is delivered.
+   */
   queue(name: QueueName): Queue | null {
     const queue = this.#queues.get(queueKey(name))
     return queue === undefined || queue.record === null ? null : queue
   }
 
-  /** The keys of queues that have records for those who wait, since the last call. */
+  /** Returns the keys of the queues whose waiting receivers should be woken, and clears the set. */
   takeWoken(): readonly string[] {
     if (this.#woken.size === 0) return NONE
     const woken = [...this.#woken]
@@ -63,7 +69,7 @@ export class QueueMachine implements Machine<QueueCommand, QueueRecord, QueueRep
     return woken
   }
 
-  /** Queues in which records have died since the last call, by key. */
+  /** Returns the queues in which records have died since the last call, with their keys. */
   takeDied(): readonly (readonly [string, QueueName])[] {
     if (this.#died.size === 0) return []
     const died = [...this.#died]
@@ -71,7 +77,7 @@ export class QueueMachine implements Machine<QueueCommand, QueueRecord, QueueRep
     return died
   }
 
-  /** Queues whose topic lets go of what is done, and where something was done since the last call. */
+  /** Returns the `deleteDone` queues that have changed since the last call. */
   takeProgressed(): readonly QueueName[] {
     if (this.#progressed.size === 0) return []
     const progressed = [...this.#progressed.values()]
@@ -151,7 +157,10 @@ export class QueueMachine implements Machine<QueueCommand, QueueRecord, QueueRep
     }
   }
 
-  /** What is done makes way for the next record of its key, which may lie in any block, and for new ones where there was no room. */
+  /**
+   * Replaces a block. Wakes receivers if the change may have unblocked the next record of a key or freed capacity in a
+   * full partition.
+   */
   #putBlock(queue: Queue, block: Parameters<Queue['putBlock']>[0]): readonly TimerChange<QueueCommand>[] {
     const partition = queue.partition(block.partition)
     const wasFull = partition.isFull
@@ -161,7 +170,7 @@ export class QueueMachine implements Machine<QueueCommand, QueueRecord, QueueRep
     return changes
   }
 
-  /** Nothing: whoever needs a queue asks for it. */
+  /** Returns null, because callers query queues directly instead of through a view. */
   view(): null {
     return null
   }
@@ -178,7 +187,7 @@ export class QueueMachine implements Machine<QueueCommand, QueueRecord, QueueRep
     return records
   }
 
-  /** Of one topic; null: of all. */
+  /** Returns the views of one topic's queues, or of all queues if `topicId` is null. */
   views(topicId: TopicId | null): QueueView[] {
     const views: QueueView[] = []
     for (const queue of this.#queues.values()) {
@@ -187,7 +196,9 @@ export class QueueMachine implements Machine<QueueCommand, QueueRecord, QueueRep
     return views
   }
 
-  /** Queues of deleted topics go, what is known of removed partitions, and what a deletion that was broken off has left. */
+  /**
+   * Removes the queues of deleted topics, the state of removed partitions, and the remains of interrupted deletions.
+   */
   #decideRefresh(): QueueDecision {
     const { topics } = this.#options
     const records: QueueRecord[] = []
@@ -203,7 +214,7 @@ export class QueueMachine implements Machine<QueueCommand, QueueRecord, QueueRep
   }
 }
 
-/** What a queue is known by in one text, also to the hash that finds its coordinator. */
+/** Returns the queue's string key, which is also hashed to select its coordinator. */
 export function queueKey({ topicId, queue }: QueueName): string {
   return `${topicId}/${queue}`
 }

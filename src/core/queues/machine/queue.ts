@@ -1,6 +1,6 @@
-// One queue as records have made it: its settings, how far each partition has been handed out, and what is known of the records that were
-// handed out and are not done. A record below `nextOffset` of which nothing is known is done, so what a queue takes of memory goes by what
-// is in hand, waiting or dead, however far the lowest of these lies behind.
+// The in-memory state of one queue: its settings, its position in each partition, and its unacknowledged records. A
+// record below `nextOffset` without state is acknowledged. Memory use therefore depends on the number of unacknowledged
+// records, not on how old the oldest one is.
 
 import { isPlanted, limits } from '../../base/index.ts'
 import type { TimerChange } from '../../machine/index.ts'
@@ -18,9 +18,9 @@ export class Queue {
   readonly name: QueueName
   record: QueueChanged | null = null
   readonly partitions = new Map<number, QueuePartition>()
-  /** Null: no record with a key whose order is kept has been handed out. */
+  /** Null until the queue has read a keyed record with key order enabled. */
   keyLines: KeyLines | null = null
-  /** By timer: the blocks in which it ends something. */
+  /** For each timer, the blocks that contain a lease or backoff that it ends. */
   readonly timers = new Map<string, Set<Block>>()
 
   constructor({ topicId, queue }: QueueName) {
@@ -43,7 +43,7 @@ export class Queue {
     if (partition.isNothing) this.partitions.delete(number)
   }
 
-  /** Takes the place of what the block held. Returns the timers that begin or end with that. */
+  /** Replaces the contents of a block and returns the timers to start or cancel as a result. */
   putBlock({ partition: number, block: at, runs }: Pick<BlockChanged, 'partition' | 'block' | 'runs'>): Change[] {
     const partition = this.partition(number)
     const before = partition.blocks.get(at)
@@ -67,7 +67,9 @@ export class Queue {
     return changes
   }
 
-  /** A timer begins with the first block that names it, so it is not set anew when such a block is written again. */
+  /**
+   * Registers a block with a timer. Only the first block starts the timer, so rewriting a block does not restart it.
+   */
   #hold(timer: string, afterMs: number, block: Block, changes: Change[]): void {
     const blocks = this.timers.get(timer)
     if (blocks !== undefined) return void blocks.add(block)
@@ -82,17 +84,17 @@ export class Queue {
     changes.push({ timer: this.timerName(timer), afterMs: null })
   }
 
-  /** A timer of the machine, which has those of many queues. */
+  /** Qualifies a timer name with the queue, because all queues of a state machine share one namespace. */
   timerName(timer: string): string {
     return `${this.name.topicId}/${this.name.queue}/${timer}`
   }
 
-  /** For a decision that leaves some of what is due to the next one. */
+  /** Fires a timer again immediately, for a decision that could not process everything that was due. */
   again(timer: string): Change {
     return { timer: this.timerName(timer), afterMs: 0, command: { kind: 'time-up', ...this.name, timer } }
   }
 
-  /** Records that are ready again and may be handed out, the lowest first. */
+  /** Returns the lowest offsets that are ready for redelivery and not blocked by key order. */
   readyIn(partition: QueuePartition, limit: number): number[] {
     const lines = this.keyLines
     if (lines === null) return partition.offsetsIn('ready', limit)
@@ -101,13 +103,16 @@ export class Queue {
     return partition.offsetsIn('ready', limit, isNext)
   }
 
-  /** Whether records are ready that were handed out or held up before. */
+  /** Whether any record that was already read is ready for delivery. */
   get hasReady(): boolean {
     for (const { held } of this.partitions.values()) if (held.ready > 0) return true
     return false
   }
 
-  /** Dead records that are not copied to the dead-letter topic yet, the lowest of each partition first. */
+  /**
+   * Returns up to `limit` groups of dead records that are not yet in the dead-letter topic, lowest offsets first within
+   * each partition.
+   */
   deaths(limit: number): Death[] {
     const deaths: Death[] = []
     for (const at of this.partitions.values()) {
@@ -132,7 +137,7 @@ export class Queue {
     return deaths
   }
 
-  /** Dead records that the dead-letter topic does not have yet. */
+  /** Number of dead records that still have to be copied to the dead-letter topic. */
   get uncopied(): number {
     const { settings } = this.record!
     let count = 0
@@ -151,24 +156,30 @@ export class Queue {
   }
 }
 
-/** Of one record, or of all that have died together: later ones never have the same name. */
+/** One dead record, or several that died together. `name` is never reused for a later group. */
 export interface Death {
   readonly partition: number
   readonly lease: string
   readonly name: string
-  /** By offset. */
+  /** The state of each dead record, by offset. */
   readonly records: Map<number, Held>
 }
 
-/** As it is stored since only records that expired were known to die together. */
+/**
+ * Lease suffix of records that died together. The value is part of the stored format and was originally used only for
+ * expired records.
+ */
 const TOGETHER = '.expired'
 
-/** Kept as the lease of records that died by one decision. `name`: no later decision has it. They are copied together, so they are few. */
+/**
+ * Returns the lease name stored for records that died in one decision. `name` must be unique to that decision. The
+ * records are copied together, so there must be few of them.
+ */
 export function leaseOfDeath(name: string): string {
   return name + TOGETHER
 }
 
-/** Whether a dead record has to stay until the dead-letter topic has its copy. */
+/** Whether a dead record must be retained until it has been copied to the dead-letter topic. */
 export function isUncopied({ state, lease }: Held, { deadLetter }: QueueSettings): boolean {
   return state === 'dead' && lease !== null && deadLetter !== null
 }
@@ -189,7 +200,7 @@ export interface Block {
 
 export class QueuePartition {
   readonly partition: number
-  /** Null: nothing has been handed out, and the queue begins at the first record. */
+  /** The first unread offset, or null if the queue has read nothing and starts at the first record. */
   nextOffset: number | null = null
   readonly blocks = new Map<number, Block>()
   readonly held: Counts = { ready: 0, leased: 0, waiting: 0, dead: 0 }
@@ -207,7 +218,7 @@ export class QueuePartition {
     return ready + leased + waiting + dead
   }
 
-  /** Hands out nothing new: as many records are in hand, waiting or dead as may be. */
+  /** Whether the partition has reached the limit of unacknowledged records and delivers no new ones. */
   get isFull(): boolean {
     return this.heldCount >= limits.QUEUE_HELD_MAX
   }
@@ -216,14 +227,14 @@ export class QueuePartition {
     return this.blocks.get(block)?.runs ?? NO_RUNS
   }
 
-  /** Undefined: it is done, or was never handed out. */
+  /** Returns the state of a record, or undefined if it is acknowledged or was never delivered. */
   at(offset: number): Held | undefined {
     return this.runsOf(Math.floor(offset / BLOCK_OFFSETS)).find((run) => {
       return offset >= run.offset && offset < run.offset + run.count
     })
   }
 
-  /** The lowest offsets in a state, ascending; of those, only what `isWanted` says where it is given. */
+  /** Returns the lowest offsets in `state` in ascending order, filtered by `isWanted` if it is given. */
   offsetsIn(state: HeldState, limit: number, isWanted?: (offset: number, held: Held) => boolean): number[] {
     const offsets: number[] = []
     if (this.held[state] === 0) return offsets
@@ -256,7 +267,7 @@ export class QueuePartition {
     return { partition, nextOffset: nextOffset ?? 0, ...places, held: { ...held } }
   }
 
-  /** Blocks come in the order in which they were written last, and that differs after a load. */
+  /** Returns the blocks in offset order. The order of the map depends on the writes and differs after a load. */
   ascending(): Block[] {
     return [...this.blocks.values()].sort((a, b) => a.block - b.block)
   }

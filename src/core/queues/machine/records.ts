@@ -1,38 +1,40 @@
-// The records of `__queues`: JSON under a readable key. Each holds the whole state of its key, and none depends on the order between keys,
-// so compaction may keep only the latest of each.
+// The records of `__queues`, stored as JSON under readable keys. Each record holds the full state of its key and is
+// independent of the order of other keys, so the topic can be compacted.
 //
-//   queue/<topic id>/<queue>                     settings
-//   place/<topic id>/<queue>/<partition>         how far the queue has handed out the partition
-//   block/<topic id>/<queue>/<partition>/<n>     of the offsets from n × 64 on, those that were handed out and are not done
+//   queue/<topic id>/<queue>                     the settings
+//   place/<topic id>/<queue>/<partition>         the queue's position in the partition
+//   block/<topic id>/<queue>/<partition>/<n>     the unacknowledged records among the 64 offsets from n × 64
 //
-// Names have no slash. A record without a value removes what its key names. A member that is not known here was written by a newer version,
-// and is refused.
+// Names never contain a slash. A record without a value is a tombstone. An unknown field was written by a newer version
+// and makes the record unreadable.
 
 import { isName, isTopicId } from '../../base/index.ts'
 import { type Checks, type StoredRecord, storedChecks, storedValue, UnreadableRecord } from '../../machine/index.ts'
 import type { HeldState, QueueName } from './commands.ts'
 import type { QueueSettings } from './settings.ts'
 
-/** Offsets of one block: few enough that an acknowledgement writes little. */
+/** Number of offsets per block. It is small, because an acknowledgement rewrites the entire block. */
 export const BLOCK_OFFSETS = 64
 
-/** What is known of a record that was handed out and is not done. */
+/** The state of a record that the queue has read but that is not acknowledged yet. */
 export interface Held {
   readonly state: HeldState
-  /** Deliveries that count, also the one under way. */
+  /** Number of counted delivery attempts, including the current one. */
   readonly attempts: number
-  /** Of the delivery under way; of a dead record the one it died under, until it is copied to the dead-letter topic. */
+  /**
+   * The lease of the current delivery. A dead record keeps a lease name until it is copied to the dead-letter topic.
+   */
   readonly lease: string | null
-  /** What ends the lease or the wait, so long after it was set. */
+  /** The timer that ends the lease or the backoff, `timerMs` after it was started. */
   readonly timer: string | null
   readonly timerMs: number
-  /** Why the latest delivery failed, where its receiver has said so. */
+  /** The reason for the last failed delivery, if one was given. */
   readonly reason: string | null
-  /** Of the record's key, where the queue keeps the order of keys. Two keys that share a hash are taken for one. */
+  /** The hash of the record's key, if the queue preserves key order. Keys with the same hash are treated as one key. */
   readonly keyHash?: number
 }
 
-/** Neighbours of which the same is known. */
+/** A range of consecutive offsets with the same state. */
 export interface HeldRun extends Held {
   readonly offset: number
   readonly count: number
@@ -54,7 +56,7 @@ export interface BlockChanged extends QueueName {
   readonly kind: 'block'
   readonly partition: number
   readonly block: number
-  /** Ascending. */
+  /** The runs of the block in ascending offset order. */
   readonly runs: readonly HeldRun[]
 }
 
@@ -109,7 +111,7 @@ export const queueRecords = {
     return { key: encoder.encode(keyOf(record)), value: valueOf(record) }
   },
 
-  /** Throws `UnreadableRecord`. */
+  /** Decodes a stored record. Throws `UnreadableRecord` if its key or value is invalid. */
   decode({ key, value }: StoredRecord): QueueRecord {
     const names = key === null ? [] : decoder.decode(key).split('/')
     const [kind, topicId, queue, ...numbers] = names
@@ -170,7 +172,9 @@ function valueOf(record: QueueRecord): Uint8Array | null {
 
 const LATER_SETTINGS = { order: 'none', deleteDone: false, deadLetterExpired: false } as const
 
-/** Members that came later are written where they are used: brokers of the feature level before read the others. */
+/**
+ * Omits newer settings that have their default values, so that brokers at an earlier feature level can read the record.
+ */
 function storedSettings({ order, deleteDone, deadLetterExpired, ...settings }: QueueSettings): object {
   return {
     ...settings,

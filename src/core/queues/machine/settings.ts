@@ -1,25 +1,33 @@
-// How a queue treats its records. Settings can be changed at any time, and hold for what happens from then on.
+// The settings of a queue. Changes apply to subsequent deliveries and failures.
 
 import { limits } from '../../base/index.ts'
 
 export type QueueOrder = 'none' | 'key'
 
 export interface QueueSettings {
-  /** Only records that have one of these are handed out; none: all records. */
+  /** Only records with one of these tags are delivered, or all records if the list is empty. */
   readonly tags: readonly string[]
-  /** How long a receiver has for a record, where it does not say. */
+  /** Default lease duration, used if the receiver does not specify one. */
   readonly leaseMs: number
-  /** A record whose delivery fails for this many times is dead; 0: never. */
+  /** Number of failed deliveries after which a record becomes dead. A value of 0 means unlimited. */
   readonly attemptsMax: number
-  /** How long a record waits after its first failed delivery, its second, and so on. The last one holds for all further ones. */
+  /**
+   * The delay after the first failed delivery, the second, and so on. The last entry applies to all further failures.
+   */
   readonly backoffMs: readonly number[]
-  /** `key`: of the records of one key one is in hand at a time, and the next is handed out when it is done or dead. Never changed. */
+  /**
+   * With `key`, only one record per key is leased at a time, and the next is delivered once it is acknowledged or dead.
+   * Cannot be changed.
+   */
   readonly order: QueueOrder
-  /** The topic lets go of what all its queues have done. All of them have it, or none has. */
+  /**
+   * Whether records are deleted from the topic once all its queues have acknowledged them. All queues of a topic must
+   * use the same value.
+   */
   readonly deleteDone: boolean
-  /** The topic that gets a copy of each dead record; null: none does. */
+  /** The topic that receives a copy of each dead record, or null for none. */
   readonly deadLetter: string | null
-  /** A record whose time is over before it is done is dead. Otherwise the queue passes over it. */
+  /** Whether a record whose TTL expires before it is acknowledged becomes dead. Otherwise it is skipped. */
   readonly deadLetterExpired: boolean
 }
 
@@ -34,10 +42,13 @@ export const DEFAULT_SETTINGS: QueueSettings = {
   deadLetterExpired: false,
 }
 
-/** A queue keeps so many dead records of a partition to be redriven. Those beyond are in the dead-letter topic only. */
+/**
+ * Maximum number of dead records per partition retained for redrive. Any further ones exist only in the dead-letter
+ * topic.
+ */
 export const DEAD_KEPT_MAX = limits.QUEUE_HELD_MAX / 2
 
-/** After that many failed deliveries. */
+/** Returns the retry delay after the given number of failed deliveries. */
 export function backoffOf({ backoffMs }: QueueSettings, attempts: number): number {
   return backoffMs[Math.min(attempts, backoffMs.length) - 1] ?? 0
 }

@@ -1,6 +1,5 @@
-// What becomes of records that were handed out: done, tried again, dead, given back, or kept for longer. A receipt counts as long as its
-// record is in hand under the lease it names. A delivery that fails counts as an attempt, whether its receiver says so or the lease runs
-// out.
+// Decides the outcome of delivered records: acknowledged, retried, dead, released or extended. A receipt is valid while
+// its record is held by the lease that it names. Both a `nack` and an expired lease count as a failed attempt.
 
 import { isPlanted } from '../../base/index.ts'
 import type { DeadCopied, Receipt, Settle, SettleDead, Settlement } from './commands.ts'
@@ -31,12 +30,15 @@ export function decideSettle(queue: Queue, { receipts, settlement, timer }: Sett
   return { records: draft.records(), reply: { kind: 'settled', count, lost }, isLazy: settlement.kind === 'extend' }
 }
 
-/** Acknowledging what is done is no mistake: the answer to the first acknowledgement may have been lost. */
+/**
+ * Whether the receipt refers to a record that this queue delivered. Acknowledging it again is allowed, because the
+ * first response may have been lost.
+ */
 function wasHandedOut(queue: Queue, { partition, offset, lease }: Receipt): boolean {
   return offset < (queue.partitions.get(partition)?.nextOffset ?? 0) && isLeaseOf(queue, partition, lease)
 }
 
-/** Null: it is done. */
+/** Returns the state of a record after a settlement, or null if it is acknowledged. */
 function settled(held: Held, settlement: Settlement, settings: QueueSettings, timer: string): Held | null {
   switch (settlement.kind) {
     case 'ack':
@@ -53,12 +55,12 @@ function settled(held: Held, settlement: Settlement, settings: QueueSettings, ti
 }
 
 interface Failure {
-  /** Null: by the back-off of the queue. */
+  /** The retry delay, or null to use the queue's backoff. */
   readonly delayMs: number | null
   readonly reason: string | null
-  /** New; together with the delay it names the timer of the wait. */
+  /** A unique name that, together with the delay, forms the name of the backoff timer. */
   readonly timer: string
-  /** Of this decision alone: what dies by it dies together. */
+  /** A name unique to this decision, which groups the records that die in it. */
   readonly death: string
 }
 
@@ -71,12 +73,12 @@ function failed(held: Held, settings: QueueSettings, { delayMs, reason, timer, d
   return { ...held, state: 'waiting', attempts, lease: null, timer: `${timer}.${timerMs}`, timerMs, reason }
 }
 
-/** What was handed out together and dies by one decision is copied together. */
+/** Marks a record as dead. Records that share a lease and die in one decision are copied together. */
 function died(held: Held, reason: string | null, death: string): Held {
   return { ...dead(held, reason), lease: leaseOfDeath(`${held.lease}.${death}`) }
 }
 
-/** Its lease names this death until it is copied. */
+/** Sets the dead state. The lease name is retained to identify the record until it is copied. */
 function dead(held: Held, reason: string | null): Held {
   return { ...held, state: 'dead', timer: null, timerMs: 0, reason }
 }
@@ -85,14 +87,14 @@ function ready(held: Held, attempts: number, reason: string | null): Held {
   return { ...held, state: 'ready', attempts, lease: null, timer: null, timerMs: 0, reason }
 }
 
-/** A timer has run out: leases under it have failed, and waits under it are over. */
+/** Handles an expired timer. Its leases count as failed deliveries, and its waiting records become ready. */
 export function decideTimeUp(queue: Queue, timer: string): QueueDecision {
   const { settings } = queue.record!
   const draft = new HeldDraft(queue)
   const reply = { kind: 'time-taken' } as const
   for (const { partition, block, runs } of queue.timers.get(timer) ?? []) {
     if (draft.isFull) return { records: draft.records(), reply, timers: [queue.again(timer)] }
-    // Other blocks may be left to the next decision for the same timer.
+    // Include the block in the name, because other blocks of this timer may be left to the next decision.
     const failure = { delayMs: null, reason: LEASE_EXPIRED, timer, death: `${timer}.${block}` }
     for (const run of runs) {
       if (run.timer !== timer) continue
@@ -105,7 +107,7 @@ export function decideTimeUp(queue: Queue, timer: string): QueueDecision {
 
 export function decideCopied(queue: Queue, { receipts, areThere }: DeadCopied): QueueDecision {
   const draft = new HeldDraft(queue)
-  /** By partition: what is left of its dead records. */
+  /** Number of dead records that remain in each partition. */
   const dead = new Map<number, number>()
   for (const { partition, offset, lease } of receipts) {
     const held = draft.get(partition, offset)
@@ -118,7 +120,10 @@ export function decideCopied(queue: Queue, { receipts, areThere }: DeadCopied): 
   return { records: draft.records(), reply: { kind: 'copies-kept' } }
 }
 
-/** Attempts of redriven records begin at 1 again. What has to be copied first stays dead. */
+/**
+ * Redrives or discards dead records. Redriven records restart at attempt 1. Records that are not yet copied to the
+ * dead-letter topic stay dead.
+ */
 export function decideDead(queue: Queue, { kind, limit, from, until, gone }: SettleDead): QueueDecision {
   const draft = new HeldDraft(queue)
   const { settings } = queue.record!

@@ -1,7 +1,7 @@
-// Records are handed out: those that are ready again, and those that come next in a partition. In a cluster the lease is replicated before
-// the records are with their receiver, so that after a failover no other receiver gets them before it has run out. A lone broker has nobody
-// to fail over to: there the lease is written a moment later, and often never, since the acknowledgement comes first. A crash forgets the
-// leases of that moment, and their records are ready as if they had not been handed out.
+// Leases records to a receiver, first redeliveries and then the next records of a partition. In a cluster, the lease is
+// replicated before delivery, so that after a failover no other receiver gets the records until it expires. A
+// standalone broker writes the lease slightly later, and often not at all because the acknowledgement arrives first. A
+// crash loses these recent leases, and their records become ready as if they had not been delivered.
 
 import { isPlanted, limits } from '../../base/index.ts'
 import type { NextRecords, Take, TakenRecord } from './commands.ts'
@@ -24,7 +24,7 @@ export function decideTake(queue: Queue, take: Take): QueueDecision {
     const { topicId, queue: name, partition } = take
     records.push({ kind: 'place', topicId, queue: name, partition, nextOffset })
   }
-  // What is handed out at most once has to be done before.
+  // With at-most-once delivery, the acknowledgement must be durable before the records are sent.
   return { records, reply: { kind: 'taken', records: taking.taken, nextOffset }, isLazy: !take.isDone }
 }
 
@@ -40,12 +40,15 @@ class Taking {
   readonly taken: TakenRecord[] = []
   readonly #queue: Queue
   readonly #take: Take
-  /** Leases by attempt: neighbours in the same attempt are kept as one. Not for records with a key whose order is kept. */
+  /**
+   * Shared lease states by attempt number, so that adjacent records form one run. Records with an ordered key get a
+   * copy.
+   */
   readonly #leased: Held[] = []
-  /** Keys of which this decision leaves a record that is not done: the next one waits for it. */
+  /** Keys for which this decision leaves an unacknowledged record, which blocks the key's next record. */
   readonly #keys = new Set<number>()
   readonly #expired: ReadonlySet<number> | null
-  /** How many of them are kept as dead: only so many where no other topic gets them. */
+  /** How many more expired records may be retained as dead. Limited only if the queue has no dead-letter topic. */
   #expiredMax = Infinity
 
   constructor(queue: Queue, take: Take) {
@@ -80,7 +83,10 @@ class Taking {
     }
   }
 
-  /** Where the queue stands after it. `room`: how many more it may hold of the partition. */
+  /**
+   * Processes unread records and returns the queue's new position. `capacity` is the number of additional
+   * unacknowledged records that the partition may hold.
+   */
   next({ offsets, keyHashes, nextOffset }: NextRecords, room: number): number {
     const { partition, recordsMax } = this.#take
     for (const [i, offset] of offsets.entries()) {
@@ -100,7 +106,7 @@ class Taking {
     return nextOffset
   }
 
-  /** It is ready for whoever comes when its turn has come. */
+  /** Marks a record as ready without leasing it, so that a later receiver can take it. */
   #leave(offset: number, keyHash: number | undefined): void {
     this.draft.set(this.#take.partition, offset, heldReady(keyHash))
     if (keyHash !== undefined) this.#keys.add(keyHash)

@@ -1,20 +1,23 @@
-// What a schedule machine can be told, and what it replies. A scheduled record is known by its place: the number that its record has in
-// the log of the machine, which no other ever has.
+// Commands and replies of the schedule state machine. A scheduled record is identified by its position (`place`), which
+// is its unique sequence number in the state machine's log.
 
 import type { TopicId } from '../../base/index.ts'
 import type { ScheduledPart } from './new-scheduled.ts'
 import type { CronChanged, Ended, TargetChanged, TargetName } from './records.ts'
 
-/** All of them or none. One whose id waits already takes the place of that one. */
+/** Stores records atomically. A record replaces any pending record with the same id. */
 export interface Schedule {
   readonly kind: 'schedule'
   readonly topicId: TopicId
   readonly parts: readonly ScheduledPart[]
-  /** Of all records of the request, where others come in commands of their own: none is kept where one of these ids has ended. */
+  /**
+   * All ids of a request that is split over several commands. Nothing is stored if any of them was already delivered or
+   * cancelled.
+   */
   readonly requestIds?: readonly string[]
 }
 
-/** By the id that the sender has given, or by the place where it has none. Repeatable. */
+/** Cancels a scheduled record by its id, or by its position if it has no id. The command is idempotent. */
 export interface Cancel {
   readonly kind: 'cancel'
   readonly topicId: TopicId
@@ -22,29 +25,35 @@ export interface Cancel {
   readonly place: number
 }
 
-/** Binds these records to a partition: from here on they are delivered there, and nothing calls them back. */
+/** Binds records to a target partition. After this they can no longer be cancelled or replaced. */
 export interface HandOver extends TargetName {
   readonly kind: 'hand-over'
-  /** In order. Those that were cancelled meanwhile are left out. */
+  /** The positions of the records in delivery order. Records that were cancelled in the meantime are skipped. */
   readonly places: readonly number[]
-  /** Used where the machine has no producer id yet; null: `needs-producer-id` is answered then. */
+  /**
+   * The producer id to use if the state machine has none yet. If it is needed but null, the reply is
+   * `needs-producer-id`.
+   */
   readonly freshProducerId: number | null
 }
 
-/** The records that were handed over last are in the partition. */
+/** Confirms that the most recently bound records are committed in the target partition. */
 export interface HandedOver extends TargetName, Pick<TargetChanged, 'producerEpoch' | 'sequence'> {
   readonly kind: 'handed-over'
-  /** In their order. */
+  /** The ids of the records in delivery order. */
   readonly ids: readonly (string | null)[]
-  /** Of the first; null: they are there, and nobody knows any more where. */
+  /** The offset of the first record, or null if the records were appended but the offset is no longer known. */
   readonly baseOffset: number | null
 }
 
-/** A time of a schedule has come, or several have passed. */
+/** Fires one or more due occurrences of a recurring schedule. */
 export interface FireCron {
   readonly kind: 'fire-cron'
   readonly name: string
-  /** The time that the schedule was to come to next, null: none. Another has been dealt with already. */
+  /**
+   * The expected next occurrence, or null for none. If the schedule has a different one, this occurrence was already
+   * handled.
+   */
   readonly dueAt: number | null
   readonly topicId: TopicId
   readonly parts: readonly ScheduledPart[]
@@ -57,7 +66,10 @@ export type CronCommand =
       readonly kind: 'put-cron'
       readonly name: string
       readonly cron: CronChanged
-      /** What was there when `cron` was made: where it is not any more, `nextAt` may be a time that has given its record. */
+      /**
+       * The schedule that `cron` was derived from. If it has changed since, `nextAt` may be an occurrence that has
+       * already fired.
+       */
       readonly before: CronChanged | null
     }
   | { readonly kind: 'pause-cron'; readonly name: string; readonly isPaused: boolean; readonly nextAt: number | null }
@@ -65,7 +77,7 @@ export type CronCommand =
 
 export type CronReply =
   | { readonly kind: 'cron-put'; readonly isNew: boolean; readonly cron: CronChanged }
-  /** By somebody else, or because its time has come: look again. */
+  /** The schedule was changed concurrently or has fired. The caller must reread it and retry. */
   | { readonly kind: 'cron-changed' }
   | { readonly kind: 'cron-deleted' }
   | { readonly kind: 'unknown-cron'; readonly name: string }
@@ -76,32 +88,41 @@ export type ScheduleCommand =
   | Cancel
   | HandOver
   | HandedOver
-  /** The partition has forgotten the machine as a producer, and does not have the records: they are numbered anew. */
+  /**
+   * Assigns new sequence numbers to the bound records, because the partition has expired the producer's state and does
+   * not contain them.
+   */
   | ({ readonly kind: 'renumber' } & TargetName)
-  /** The partition takes nothing new any more, and does not have the records: they are to be delivered elsewhere. */
+  /**
+   * Unbinds the records so that they go to another partition, because the target no longer accepts records and does not
+   * contain them.
+   */
   | ({ readonly kind: 'take-back' } & TargetName)
-  /** Of a deleted topic. */
+  /** Discards the scheduled records of a deleted topic. */
   | { readonly kind: 'drop'; readonly topicId: TopicId; readonly places: readonly number[] }
   | { readonly kind: 'drop-targets'; readonly topicId: TopicId }
   | FireCron
   | CronCommand
-  /** Replied to once all that is applied is committed. */
+  /** Read barrier that replies once all applied records are committed. */
   | { readonly kind: 'settle' }
-  /** What ended long ago is not known any more. */
+  /** Removes the outcomes whose retention has expired. */
   | { readonly kind: 'forget' }
 
 export type ScheduleRefusal =
-  /** It was delivered, or is being delivered, or was cancelled. */
+  /** The record was already delivered or cancelled, or is being delivered. */
   | { readonly kind: 'scheduled-ended'; readonly id: string | null; readonly ended: Ended | null }
   | { readonly kind: 'unknown-scheduled' }
   | { readonly kind: 'too-many-scheduled'; readonly scheduledMax: number }
 
 export type ScheduleReply =
-  /** They have the places from `firstPlace` on, in order. `hasReplaced`: others that waited have made way for them. */
+  /**
+   * The records were stored at consecutive positions from `firstPlace`. `hasReplaced` is set if they replaced pending
+   * records.
+   */
   | { readonly kind: 'scheduled'; readonly firstPlace: number; readonly hasReplaced: boolean }
   | { readonly kind: 'cancelled' }
   | { readonly kind: 'handing-over'; readonly target: TargetChanged }
-  /** Nothing of it waits any more. */
+  /** None of the affected records is pending any more. */
   | { readonly kind: 'nothing' }
   | { readonly kind: 'needs-producer-id' }
   | { readonly kind: 'done' }
