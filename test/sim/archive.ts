@@ -1,5 +1,6 @@
-// The storage of an archive, outside of any process: what was asked of it takes its course whatever becomes of who asked. Calls are counted
-// and shown to `onCall`, before anything happens; a hook may end the program there, or throw what the storage answers.
+// Simulated object storage for the archive. A call completes even if the calling process crashes. Each call is counted
+// and passed to `onCall` before it takes effect. The hook may crash the process, or throw an error to make the call
+// fail.
 
 import { type Archive, ArchiveError, type ListedObject } from '../../src/core/ports/index.ts'
 import type { SimClock } from './clock.ts'
@@ -17,13 +18,15 @@ export class SimArchive implements Archive {
   readonly objects: Map<string, Uint8Array>
   calls = 0
   onCall: ((call: ArchiveCall, number: number) => void) | null = null
-  /** How long after it was asked for an object is there; who asks is told then, if it is there to hear it. */
+  /**
+   * Latency of a put. After this time the object exists and the caller, if it is still running, receives the result.
+   */
   putMs = PUT_MS
   readMs = CALL_MS
-  /** Of the process that asks now. */
+  /** Returns the clock of the current process. */
   readonly #clock: () => SimClock
 
-  /** `objects`: what other brokers have put there too. */
+  /** Pass the same `objects` map to several instances to share the storage between brokers. */
   constructor(clock: () => SimClock, objects = new Map<string, Uint8Array>()) {
     this.#clock = clock
     this.objects = objects
@@ -55,7 +58,7 @@ export class SimArchive implements Archive {
     )
   }
 
-  /** Names of the objects that hold records, in order. */
+  /** The sorted names of the objects that contain records. */
   get recordObjects(): string[] {
     return [...this.objects.keys()].filter((name) => name.startsWith('topics/')).sort()
   }

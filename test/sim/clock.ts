@@ -1,5 +1,5 @@
-// The clock port on virtual time, and the way to run promises on it: `run` does what is due, event by event, and lets every
-// promise that became ready go on before the next. No real time passes and nothing real is waited for.
+// Implements the clock port on virtual time and runs promises against it. `run` executes due events one at a time and
+// drains the microtask queue after each. No real time passes.
 
 import { drainMicrotasks } from 'bun:jsc'
 import type { Clock } from '../../src/core/ports/index.ts'
@@ -7,19 +7,19 @@ import { World } from './world.ts'
 
 const WALL_START_MS = Date.UTC(2026, 0, 1)
 
-/** Nothing is due and the promise has not settled: it waits for something that will never come. */
+/** Thrown if a promise is still pending and no events remain, so that it can never settle. */
 export class Stuck extends Error {}
 
 export class SimClock implements Clock {
   readonly world: World
-  /** What the wall clock is ahead of the world by. */
+  /** Offset of the wall clock from the monotonic clock. */
   wallOffsetMs = WALL_START_MS
-  /** How fast it runs: 1.01 gains one percent on the world. Set before the process starts. */
+  /** Speed relative to simulated time: 1.01 runs one percent fast. Set it before the process starts. */
   rate = 1
-  /** How often something ran in the process. */
+  /** Number of callbacks that have run in this process. */
   turns = 0
   #isStopped = false
-  /** What has come due while the process was stalled; null: it is not. */
+  /** Callbacks that became due during a stall, or null if the process is not stalled. */
   #stalled: (() => void)[] | null = null
 
   constructor(world: World = new World()) {
@@ -37,7 +37,7 @@ export class SimClock implements Clock {
   wakeAt(monotonicMs: number, wake: () => void): () => void {
     let isCancelled = false
     const delayMs = Math.max(monotonicMs / this.rate - this.world.now, 0)
-    // A hair later where the rate is not 1, so that rounding wakes nobody before the time.
+    // If the rate is not 1, add a tiny delay so that rounding cannot fire the timer early.
     this.after(this.rate === 1 ? delayMs : delayMs + 1e-6, () => {
       if (!isCancelled) wake()
     })
@@ -50,12 +50,18 @@ export class SimClock implements Clock {
     this.after(0, run)
   }
 
-  /** As `world.after`, unless the process has ended by then; one that is stalled does it when it goes on. */
+  /**
+   * Schedules a callback like `world.after`. The callback is dropped if the process has ended, and deferred if it is
+   * stalled.
+   */
   after(delayMs: number, run: () => void): void {
     this.world.after(delayMs, () => this.turn(run))
   }
 
-  /** Runs it in the process now, as something that came from outside. */
+  /**
+   * Runs a callback in the process now, as an external event. Drops it if the process has ended and defers it during a
+   * stall.
+   */
   turn(run: () => void): void {
     if (this.#isStopped) return
     if (this.#stalled !== null) {
@@ -70,24 +76,24 @@ export class SimClock implements Clock {
     return this.#stalled !== null
   }
 
-  /** The process does nothing until `goOn`, and its time passes. */
+  /** Suspends the process until it is resumed. Its clock keeps advancing. */
   stall(): void {
     this.#stalled ??= []
   }
 
-  /** In the order in which it came due, and before anything that comes later. */
+  /** Resumes a stalled process. Deferred callbacks run in their original order, before any later event. */
   goOn(): void {
     const stalled = this.#stalled ?? []
     this.#stalled = null
     for (const run of stalled) this.after(0, run)
   }
 
-  /** The process ends: nothing it waits for comes any more. */
+  /** Ends the process. Its pending callbacks never run. */
   stop(): void {
     this.#isStopped = true
   }
 
-  /** For the process after this one. */
+  /** Creates the clock for the restarted process, with the same offset and rate. */
   successor(): SimClock {
     const next = new SimClock(this.world)
     next.wallOffsetMs = this.wallOffsetMs
@@ -95,7 +101,10 @@ export class SimClock implements Clock {
     return next
   }
 
-  /** The value of `promise`, or throws what it rejects with; `Stuck` when it never settles. */
+  /**
+   * Runs the simulation until `promise` settles, and returns its value or throws its error. Throws `Stuck` if it can
+   * never settle.
+   */
   run<T>(promise: Promise<T>): T {
     const end: { settled?: { value: T } | { error: unknown } } = {}
     promise.then(
@@ -111,13 +120,13 @@ export class SimClock implements Clock {
     return end.settled.value
   }
 
-  /** Runs everything that is due, and what that makes due, until nothing is. */
+  /** Runs events, including newly scheduled ones, until none remain. */
   runAll(): void {
     do drainMicrotasks()
     while (this.world.step())
   }
 
-  /** Runs everything due within the next `ms`. */
+  /** Advances virtual time by `ms` and runs all events that become due. */
   pass(ms: number): void {
     const end = this.world.now + ms
     drainMicrotasks()

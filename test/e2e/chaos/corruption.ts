@@ -49,7 +49,7 @@ export const corruptEveryReplica: Fault = {
   },
 }
 
-/** The batches of all segments but the last, by base offset. */
+/** Returns the location of each batch at or above offset `from` in the sealed segments, keyed by base offset. */
 function sealedBatches(folder: string, from: number): Map<number, { path: string; position: number; bytes: number }> {
   const batches = new Map<number, { path: string; position: number; bytes: number }>()
   const names = readdirSync(folder).filter((name) => name.endsWith('.log'))

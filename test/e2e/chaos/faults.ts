@@ -1,5 +1,6 @@
-// What befalls brokers. Each fault happens to one of them, lasts a while, and is over when it resolves; two may run at a time, on
-// different brokers. None takes the last good copy of anything, so after each the cluster has to become whole by itself.
+// Faults that the chaos test injects into brokers. A fault targets one broker and has ended when its promise resolves.
+// Two faults may run concurrently on different brokers. No fault destroys the last intact copy of any data, so the
+// cluster must recover from each one without intervention.
 
 import { cpSync, renameSync, rmSync } from 'node:fs'
 import type { SeededRandom } from '../soak/seeded-random.ts'
@@ -10,26 +11,31 @@ import type { Stage } from './stage.ts'
 
 export interface Fault {
   readonly kind: string
-  /** How often it is chosen, beside the others. */
+  /** Relative probability that this fault is chosen. */
   readonly weight: number
-  /** Only where brokers have volumes of their own. */
+  /** If true, the fault can run only if each broker has its own volume. */
   readonly needsVolumes?: boolean
-  /** Befalls all brokers, so that nothing else may run meanwhile. */
+  /** If true, the fault affects all brokers, so no other fault may run concurrently. */
   readonly isGeneral?: boolean
-  /** The data of the broker is gone for good. Two such may take the majority, or every copy of a record, so only one runs at a time. */
+  /**
+   * If true, the broker permanently loses its data. Two such faults could destroy the quorum or every copy of a record,
+   * so only one runs at a time.
+   */
   readonly isLasting?: boolean
-  /** Gives replicas to other brokers. */
+  /** If true, the fault reassigns replicas to other brokers. */
   readonly isMoving?: boolean
-  /** Resolves to the circumstances. `beside`: the other faults of the round. */
+  /**
+   * Injects the fault and resolves to a description for the report. `beside` lists the other faults in the same round.
+   */
   strike(stage: Stage, id: number, random: SeededRandom, beside: readonly Fault[]): Promise<string>
 }
 
 const AWAY_MS_MAX = 2_500
-/** Beyond a broker's session of three seconds, and every election. */
+/** Longest pause of a broker. It exceeds the broker session timeout (3 s) and every election timeout. */
 const PAUSE_MS_MAX = 9_000
 const SILENT_SHARE = 0.3
 const FULL_MS_MAX = 5_000
-/** Below what a broker keeps free, and down to nothing. */
+/** Free space that a full-disk fault leaves. All values are below the broker's free-space reserve. */
 const LEFT_BYTES = [0, 1 << 20, 64 << 20]
 
 const kill: Fault = {
@@ -69,7 +75,10 @@ const pause: Fault = {
   },
 }
 
-/** The brokers stand still while their devices are copied, and start from the copies. */
+/**
+ * Simulates a power loss: pauses the brokers, snapshots their block devices, and restarts the brokers from the
+ * snapshots.
+ */
 async function losePower(stage: Stage, ids: readonly number[], awayMs: number): Promise<void> {
   for (const id of ids) stage.pause(id)
   const pictures = await Promise.all(ids.map((id) => stage.stand(id).volume!.picture()))
@@ -101,7 +110,10 @@ const blackout: Fault = {
   },
 }
 
-/** The folder of one broker is copied, stopped or live, and put back later, in half of the cases while all brokers are down. */
+/**
+ * Copies the data folder of a stopped or paused broker and restores the copy later. In half of the runs, all brokers
+ * are down during the restore.
+ */
 const rollback: Fault = {
   kind: 'rollback',
   weight: 5,

@@ -1,5 +1,6 @@
-// Everybody who uses the cluster while it is in trouble: producers of every kind and promise, readers of every transport, members of a
-// group, and somebody who makes and deletes topics. Each writes down what it was told.
+// The client workload of a chaos run: producers for each API and acknowledgement level, readers for each transport,
+// consumer group members, and a client that creates and deletes topics. Each client records the responses that it
+// receives.
 
 import { GroupMember, HandledLedger } from '../soak/group-member.ts'
 import { LiveConsumer } from '../soak/consumer.ts'
@@ -24,7 +25,9 @@ import { TopicChurn } from './topic-churn.ts'
 export const GROUP = 'g'
 const MEMBERS = 3
 const REQUEST_RECORDS_MAX = 30
-/** Producers ask for an answer within the first, and take one that has not come after the second for a fault. */
+/**
+ * Timeout that producers send with each request. A response that takes longer than `RESPONSE_MS_MAX` fails the test.
+ */
 const TIMEOUT_MS = 3_000
 const ANSWER_MS_MAX = 12_000
 const SESSION_MS = 6_000
@@ -47,7 +50,7 @@ interface Reader {
   stop(): Promise<void>
 }
 
-/** Any broker that runs, also one that is held up just now: its clients do not know. */
+/** Picks a random running broker. Paused brokers are included, because clients cannot detect a pause. */
 class AnyBroker implements Brokers {
   readonly #stage: Stage
   readonly #random: SeededRandom
@@ -139,12 +142,12 @@ export class Load {
     this.topics.start()
   }
 
-  /** Of one of those who have read all from the beginning. */
+  /** The log as seen by the long-polling reader, which has read every partition from the beginning. */
   get firstView(): LogView {
     return this.views.get('long polls')!
   }
 
-  /** What somebody was told and may not be. */
+  /** A violation that one of the clients has observed, or null if there is none. */
   get failure(): Error | null {
     const member = this.#members.find(({ failure }) => failure !== null)
     if (member !== undefined) return new Error(`member ${member.name}: ${String(member.failure)}`)

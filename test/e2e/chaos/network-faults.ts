@@ -1,4 +1,4 @@
-// Bad weather between one broker and another, or all others.
+// Network faults between one broker and either one peer or all of its peers.
 
 import type { SeededRandom } from '../soak/seeded-random.ts'
 import type { Fault } from './faults.ts'
@@ -7,17 +7,20 @@ import { CLEAR } from './wires.ts'
 
 type Strike = (stage: Stage, one: number, other: number, random: SeededRandom) => string
 
-/** Half of them are over before anybody is taken for dead. */
+/**
+ * Upper bounds for the duration of a fault. With the shorter bound, the fault ends before any broker is considered
+ * dead.
+ */
 const FOR_MS_MAX = [1_500, 6_000]
 const HELD = { ...CLEAR, isHeld: true }
 
 const KINDS: Readonly<Record<string, Strike>> = {
-  /** Connections break, and new ones too. */
+  /** Closes existing connections and rejects new ones. */
   cut: ({ wires }, one, other) => {
     wires.cut(one, other)
     return ''
   },
-  /** Nothing arrives, and nobody is told. */
+  /** Blocks traffic in both directions without closing the connections. */
   silent: ({ wires }, one, other) => {
     wires.set(one, other, HELD)
     wires.set(other, one, HELD)

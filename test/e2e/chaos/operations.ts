@@ -1,4 +1,4 @@
-// What an operator does to a cluster in use.
+// Operator actions that the chaos test performs on a cluster under load.
 
 import { until } from '../../support/broker-process.ts'
 import type { SeededRandom } from '../soak/seeded-random.ts'
@@ -8,7 +8,7 @@ import { type Stage, TOPIC } from './stage.ts'
 const DONE_MS = 90_000
 const REPLICAS = 3
 
-/** The broker and its disk are lost for good, and another takes its place. */
+/** Permanently removes a broker and its disk, and replaces it with a broker that has a new id. */
 const wipe: Fault = {
   kind: 'wipe',
   weight: 4,
@@ -25,7 +25,10 @@ const wipe: Fault = {
   },
 }
 
-/** The oldest broker loses its disk and restarts with the same command line. It must wait until an operator replaces it. */
+/**
+ * Wipes the disk of the oldest broker and restarts it with the same command line. The broker must wait until an
+ * operator replaces it.
+ */
 const founderWiped: Fault = {
   kind: 'founder-wiped',
   weight: 3,
@@ -82,7 +85,7 @@ const lead: Fault = {
   async strike(stage, _, random) {
     const { partition, isr } = random.pick((await stage.topic()).partitions)
     const broker = random.pick(isr)
-    // Whoever is asked may have gone out of sync meanwhile.
+    // The response is ignored, because the chosen broker may have left the ISR in the meantime.
     await stage.ask(random.pick(stage.ids), 'POST', `/v1/topics/${TOPIC}/partitions/${partition}/leader`, { broker })
     await Bun.sleep(random.between(0, 1_000))
     await stage.call('POST', '/v1/cluster/balance', {})
@@ -90,7 +93,10 @@ const lead: Fault = {
   },
 }
 
-/** What everybody has read goes: replicas that are made later begin above offset 0, with what their leader knows of producers there. */
+/**
+ * Trims records that every consumer has read. Replicas created afterwards start above offset 0, with the leader's
+ * producer state at that offset.
+ */
 const trim: Fault = {
   kind: 'trim',
   weight: 4,
@@ -104,7 +110,10 @@ const trim: Fault = {
 
 export const operations: readonly Fault[] = [wipe, founderWiped, drain, reassign, lead, trim]
 
-/** Resolves to the brokers that were asked for. `isContested`: another fault may take one of them away, or put others in their place. */
+/**
+ * Reassigns a partition to `count` random brokers and resolves to their ids. If `isContested` is true, a concurrent
+ * fault may remove or replace them, so the final replica set is not checked.
+ */
 async function move(
   stage: Stage,
   partition: number,

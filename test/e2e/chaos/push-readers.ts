@@ -1,5 +1,5 @@
-// Readers that are pushed to, over a WebSocket or as server-sent events. When a connection ends, or says nothing for too long, they go on
-// from their cursor at another broker.
+// Readers that receive records over a WebSocket or as server-sent events. If a connection closes or is idle for too
+// long, the reader reconnects to a random broker and resumes from its cursor.
 
 import type { LogView } from '../soak/ledger.ts'
 import { nameIn } from '../soak/record-value.ts'
@@ -13,7 +13,7 @@ interface Pushed {
   problem?: { retryable: boolean }
 }
 
-/** Beyond the sign of life that a subscription gives. */
+/** Idle time after which a reader reconnects. It exceeds the heartbeat interval of a subscription. */
 const SILENT_MS_MAX = 20_000
 const RETRY_MS = 50
 
@@ -44,7 +44,7 @@ abstract class PushReader {
     if (this.failure !== null) throw this.failure
   }
 
-  /** Until the connection ends, or the signal does. */
+  /** Passes each received message to `onPushed` until the connection closes or `signal` is aborted. */
   protected abstract follow(url: string, signal: AbortSignal, onPushed: (pushed: Pushed) => void): Promise<void>
 
   async #run(): Promise<void> {

@@ -1,12 +1,12 @@
-// Replicas at rest: once all brokers have stopped in order, the segments of a partition, joined, are the same bytes from
-// its start on wherever it is held.
+// Compares replicas on disk. After a clean shutdown of all brokers, the concatenated segments of a partition must be
+// byte-identical on every replica, from the log start offset onwards.
 
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { batchBytesOf, lastOffsetOf } from '../../../src/core/record/index.ts'
 import type { Stage } from './stage.ts'
 
-/** Stops the brokers. */
+/** Stops all brokers and returns a message for each replica that differs from the first replica of its partition. */
 export async function replicaDifferences(stage: Stage): Promise<string[]> {
   const { topicId, partitions } = await stage.topic()
   await Promise.all(stage.ids.map((id) => stage.stop(id)))
@@ -27,7 +27,10 @@ export async function replicaDifferences(stage: Stage): Promise<string[]> {
   return differences
 }
 
-/** A partition that was damaged, or has gone and come back, is in the folder `<partition>.<n>` with the highest number. */
+/**
+ * Returns the current folder of a replica. A replica that was corrupted, or removed and added again, uses the folder
+ * `<partition>.<n>` with the highest `n`.
+ */
 export function replicaFolder(topic: string, partition: number): string {
   const numberOf = (folder: string): number => Number(folder.split('.')[1] ?? 0)
   const folders = readdirSync(topic).filter((folder) => folder.split('.')[0] === String(partition))
@@ -40,7 +43,10 @@ function logOf(topic: string, partition: number): Buffer {
   return Buffer.concat(names.toSorted().map((name) => readFileSync(join(folder, name))))
 }
 
-/** Segments go as wholes, so a log may still have what lies before its start. */
+/**
+ * Returns the byte position of the first batch that ends at or after `offset`. A log may still contain batches below
+ * its start offset, because only complete segments are deleted.
+ */
 function positionOf(offset: number, log: Buffer): number {
   let at = 0
   while (at < log.length && lastOffsetOf(log, at) < offset) at += batchBytesOf(log, at)

@@ -1,6 +1,7 @@
-// Compiled brokers with replicated partitions in trouble of every kind, one or two faults at a time, under everybody who uses them. After
-// each round the cluster has to be whole by itself. At the end all that anybody was told is held against what is there: on every broker
-// the same, once, in order, where it was acknowledged; and the replicas at rest are the same bytes.
+// Runs the chaos test: injects one or two faults per round into a cluster of compiled brokers under load. The cluster
+// must recover without intervention after each round. At the end, the responses that clients received are checked
+// against the stored log. Every broker must return each record once, in order and at its acknowledged offset, and the
+// replicas on disk must be byte-identical.
 
 import { scratchFolder, until } from '../../support/broker-process.ts'
 import { readAll } from '../soak/consumer.ts'
@@ -12,24 +13,26 @@ import { replicaDifferences } from './replica-bytes.ts'
 import { Stage, TOPIC } from './stage.ts'
 
 export interface ChaosOptions {
-  /** It ends after so many rounds, or after the first round that ends later than this. */
+  /**
+   * Maximum number of rounds. The run also stops after the first round that ends more than `seconds` after the start.
+   */
   readonly rounds?: number
   readonly seconds?: number
   readonly seed: number
   readonly brokers: number
-  /** Only these faults; all where there are none. */
+  /** The fault kinds to inject. If the list is empty or omitted, all kinds are used. */
   readonly kinds?: readonly string[]
-  /** Longest rest of a producer between two requests. */
+  /** Maximum delay between two requests of a producer. */
   readonly pauseMsMax?: number
   readonly report?: (line: string) => void
 }
 
 export interface ChaosFigures {
   readonly rounds: number
-  /** How often each kind struck. */
+  /** Number of injected faults by kind. */
   readonly faults: Readonly<Record<string, number>>
   readonly acknowledged: number
-  /** In the log in the end; each reader has read as many. */
+  /** Number of records in the log at the end of the run. Every reader has read this many. */
   readonly records: number
   readonly handled: number
   readonly topicLives: number
@@ -41,10 +44,10 @@ const TWO_AT_ONCE_SHARE = 0.5
 const PAUSE_MS_MAX = 60
 const CALM_MS_MAX = 600
 const CAUGHT_UP_MS_MAX = 60_000
-/** The exit code of a shell's command that Ctrl-C has ended. */
+/** Conventional exit code of a process that was terminated by SIGINT. */
 const INTERRUPTED = 130
 
-/** Throws at the first violation, and leaves the folder for a look. */
+/** Runs the chaos test. Throws on the first violation and keeps the data folder for inspection. */
 export async function runChaos(options: ChaosOptions): Promise<ChaosFigures> {
   const { rounds: roundsMax = Infinity, seconds = Infinity, seed, brokers } = options
   const { kinds = [], pauseMsMax = PAUSE_MS_MAX, report = () => {} } = options
@@ -86,7 +89,8 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosFigures> {
     const acknowledged = load.ledgers.reduce((sum, { ackedCount }) => sum + ackedCount, 0)
     return { rounds, faults, acknowledged, records, handled: load.handled.count, topicLives: load.topics.count }
   } catch (error) {
-    // What was under way fails then.
+    // An interrupt makes in-flight operations fail. Ignore the error and wait for the signal handler to exit the
+    // process.
     if (isInterrupted) await new Promise<never>(() => {})
     report(
       `seed ${seed}, ${JSON.stringify(faults)}: failed; data and output of the brokers are kept in ${scratch.folder}`,
@@ -118,7 +122,7 @@ async function strike(
   return (await Promise.all(told)).join(' and ')
 }
 
-/** Resolves to how many records there are. */
+/** Stops the workload and checks its history against the stored log. Resolves to the number of stored records. */
 async function judge(stage: Stage, load: Load): Promise<number> {
   await load.stopProducing()
   await stage.whole()
@@ -145,7 +149,9 @@ async function judge(stage: Stage, load: Load): Promise<number> {
   return stored.recordCount
 }
 
-/** All was handled, and no position is behind what members were told is committed. */
+/**
+ * Checks that the group processed every record and committed the end offset of every partition. Returns the violations.
+ */
 async function groupFaults(stage: Stage, load: Load, stored: LogView): Promise<string[]> {
   let places: { partition: number; nextOffset: number | null }[] = []
   const isAtEnd = async (): Promise<boolean> => {

@@ -1,5 +1,5 @@
-// The brokers of a cluster as the faults find them: each a process with a port for clients, one for the other brokers (`wires.ts`), and
-// where the machine allows it a volume of its own. A broker that comes back as a new one stands where the old one did, under another id.
+// The cluster under chaos test. Each broker is a process with a client port, a proxied port for its peers, and its own
+// volume if the host can mount one. A replacement broker reuses the volume and rack of the old broker under a new id.
 
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -36,7 +36,7 @@ export interface Stand {
   readonly rack: string
   process: BrokerProcess | null
   isPaused: boolean
-  /** It has run since, and was not held up. */
+  /** Time at which the broker was last started or resumed. */
   runsSinceMs: number
 }
 
@@ -51,13 +51,13 @@ export class Stage {
   readonly wires = new Wires()
   /** Log lines that a fault is meant to cause. */
   readonly expectedErrors: RegExp[] = []
-  /** Nobody needs the records of a partition below. */
+  /** Returns the offset below which every consumer has read the partition, so that those records may be trimmed. */
   readUpTo: (partition: number) => number = () => 0
   readonly #stands = new Map<number, Stand>()
   readonly #secretFile: string
   readonly #wiped = new Set<number>()
   #idMax = 0
-  /** Of the volume that is being made. */
+  /** The most recent volume creation. Shutdown waits for it, so that the volume is unmounted too. */
   #making: Promise<Volume | null> = Promise.resolve(null)
   #ending: Promise<void> | null = null
 
@@ -67,7 +67,7 @@ export class Stage {
     writeFileSync(this.#secretFile, 'a secret of this cluster only\n', { mode: 0o600 })
   }
 
-  /** Resolves when all vote. */
+  /** Starts `count` brokers and resolves when all of them are voters. */
   async begin(count: number): Promise<void> {
     for (let id = 1; id <= count; id++) {
       const place = join(this.folder, `volume-${id}`)
@@ -110,7 +110,7 @@ export class Stage {
     return this.#stands.get(id)!
   }
 
-  /** Those that can answer. */
+  /** Ids of the brokers that are running and not paused. */
   get up(): number[] {
     return this.ids.filter((id) => this.stand(id).process !== null && !this.stand(id).isPaused)
   }
@@ -148,7 +148,9 @@ export class Stage {
     stand.runsSinceMs = Date.now()
   }
 
-  /** `isSilent`: its address does not refuse, as when the machine is gone with it. */
+  /**
+   * Kills a broker. If `isSilent` is true, its peer address does not refuse connections, as if the host had failed too.
+   */
   async kill(id: number, isSilent = false): Promise<void> {
     const stand = this.stand(id)
     const { process } = stand
@@ -177,7 +179,9 @@ export class Stage {
     this.stand(id).runsSinceMs = Date.now()
   }
 
-  /** Whether the broker of that address has run all the time since then, so that it owed an answer. */
+  /**
+   * Returns true if the broker at `url` has run without interruption since `ms`, and therefore should have responded.
+   */
   hasRunSince(url: string, ms: number): boolean {
     return this.up.some((id) => this.urlOf(id) === url && this.stand(id).runsSinceMs < ms)
   }
@@ -188,7 +192,7 @@ export class Stage {
     this.#wiped.add(id)
   }
 
-  /** The broker is dead. Its folder is set aside, and a new one takes its place; returns that one's id. */
+  /** Runs `rejoin --as-new` on the folder of a dead broker and registers a replacement broker. Returns the new id. */
   async replace(id: number): Promise<number> {
     const stand = this.stand(id)
     const child = Bun.spawn([binaryPath(), 'rejoin', '--as-new', '--data', stand.folder], {
@@ -200,7 +204,7 @@ export class Stage {
     return this.#add({ ...stand, port: freePort() })
   }
 
-  /** Asked of whoever answers with success first; the last refusal is thrown when nobody has in time. */
+  /** Sends a request to the running brokers in turn until one succeeds. Throws with the last error after `withinMs`. */
   async call<Answer>(method: string, path: string, body?: object, withinMs = WHOLE_MS): Promise<Answer> {
     let refused = 'nobody is up'
     let mayBeDone = false
@@ -210,7 +214,7 @@ export class Stage {
       if (id !== undefined) {
         const asked = await this.ask(id, method, path, body)
         if (asked.status >= 200 && asked.status < 300) return asked.body as Answer
-        // What was deleted by a request whose answer did not say so is not found by the next.
+        // If an earlier DELETE with an unknown outcome succeeded, the retry returns 404.
         if (method === 'DELETE' && asked.status === 404 && mayBeDone) return null as Answer
         mayBeDone ||= asked.status === 0 || (asked.body as { outcome?: string } | null)?.outcome === 'unknown'
         refused = `broker ${id}: ${asked.status} ${JSON.stringify(asked.body)}`
@@ -220,7 +224,7 @@ export class Stage {
     throw new Error(`${method} ${path}: ${refused}`)
   }
 
-  /** Once. Status 0: no answer. */
+  /** Sends one request without retrying. Returns status 0 if no response arrives. */
   async ask(
     id: number,
     method: string,
@@ -246,7 +250,7 @@ export class Stage {
     return this.call<TopicView>('GET', `/v1/topics/${TOPIC}`)
   }
 
-  /** Every broker is up and votes, and every partition has a leader and all its replicas in sync. */
+  /** Waits until every broker is a live voter and every partition has a leader and a full ISR. */
   async whole(): Promise<void> {
     let seen: unknown = null
     const isWhole = async (): Promise<boolean> => {
@@ -273,7 +277,7 @@ export class Stage {
     }
   }
 
-  /** Whatever brokers have reported as an error: none of the faults here is one that they have to put up with. */
+  /** The unexpected error lines in the logs of all brokers. The injected faults must not cause any. */
   get errors(): string[] {
     const errors: string[] = []
     for (let id = 1; id <= this.#idMax; id++) {
@@ -292,7 +296,7 @@ export class Stage {
     return join(this.folder, `broker-${id}.log`)
   }
 
-  /** No broker is left running and no volume mounted, also in the midst of faults: these start nothing any more. */
+  /** Kills all brokers and unmounts all volumes. Faults that are still in progress can no longer start a broker. */
   end(): Promise<void> {
     return (this.#ending ??= this.#end())
   }

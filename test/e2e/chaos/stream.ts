@@ -1,5 +1,5 @@
-// One direction of a connection that passes through here: what comes in goes out in order, as late and as slowly as the weather has it,
-// and not at all while it is held. As on a real network, held bytes arrive when the weather clears.
+// One direction of a proxied connection. Forwards bytes in order, with the delay and bandwidth limit of the link. If
+// the link is blocked, bytes are buffered and delivered after it is unblocked, as with TCP.
 
 import type { Socket } from 'node:net'
 
@@ -9,7 +9,7 @@ export interface Weather {
   readonly bytesPerMs: number
 }
 
-/** The sender is held back beyond. */
+/** If more than this many bytes are buffered, the stream stops reading from the sender. */
 const WAITING_BYTES_MAX = 1 << 20
 
 export class Stream {
@@ -18,7 +18,7 @@ export class Stream {
   readonly #weather: () => Weather
   readonly #waiting: { chunk: Buffer; atMs: number }[] = []
   #waitingBytes = 0
-  /** When the last byte that was taken in will have gone out. */
+  /** Time at which the last buffered byte will have been transmitted. */
   #busyUntilMs = 0
   #timer: ReturnType<typeof setTimeout> | null = null
 
@@ -42,7 +42,7 @@ export class Stream {
     this.#send()
   }
 
-  /** The weather has. */
+  /** Reschedules the buffered chunks after the link conditions have changed. */
   changed(): void {
     this.#busyUntilMs = 0
     const { delayMs } = this.#weather()

@@ -1,5 +1,6 @@
-// Makes topics, writes to them, reads them back and deletes them. A name is used again, so that a topic which comes back with anything of
-// its predecessor is seen; but not after a change that was not answered, as that one may still be carried out much later.
+// Repeatedly creates a topic, writes to it, reads it back and deletes it. Names are reused to detect data that survives
+// from a deleted topic. A name is not reused after a request with an unknown outcome, because that request may still
+// take effect much later.
 
 import type { SeededRandom } from '../soak/seeded-random.ts'
 import type { Stage } from './stage.ts'
@@ -7,12 +8,12 @@ import type { Stage } from './stage.ts'
 const NAMES = ['brief-a', 'brief-b']
 const RECORDS_MAX = 20
 const REST_MS_MAX = 1_500
-/** Until a new leader knows again what was committed. */
+/** Maximum time for acknowledged records to become readable. A new leader must first recover the high watermark. */
 const COMMITTED_MS_MAX = 60_000
 
 export class TopicChurn {
   failure: Error | null = null
-  /** Lives that ended well. */
+  /** Number of completed create, write and delete cycles. */
   count = 0
   readonly #stage: Stage
   readonly #random: SeededRandom
@@ -66,7 +67,7 @@ export class TopicChurn {
     await this.#say('DELETE', path)
   }
 
-  /** Whoever is asked has it from the moment on at which it was acknowledged. */
+  /** Writes a record and checks that a random broker returns it as soon as it is acknowledged. */
   async #write(path: string, value: string, key: string): Promise<void> {
     const answer = await this.#say('POST', `${path}/records`, { key: value, value }, { 'idempotency-key': key })
     const [{ partition, baseOffset }] = (answer as { partitions: { partition: number; baseOffset: number }[] })
@@ -76,7 +77,10 @@ export class TopicChurn {
       throw new Error(`${path}: ${partition}/${baseOffset} is ${String(there)}, and was to be ${value}`)
   }
 
-  /** Until it is answered by a success; a topic that was deleted before the answer was lost is as good. */
+  /**
+   * Retries a request until it succeeds. A 404 for a retried DELETE counts as success, because the first response may
+   * have been lost.
+   */
   async #say(
     method: string,
     path: string,

@@ -1,5 +1,6 @@
-// A file system of its own for a broker's data, so that it can be filled, and can lose power: what had not reached its device is gone
-// then, as on a machine that goes out, while `kill -9` leaves it to the page cache. Takes root, and loop devices.
+// A dedicated file system for the data of one broker, used to simulate a full disk and a power loss. A power loss
+// discards writes that have not reached the device, whereas `kill -9` leaves them in the page cache. Requires root and
+// loop devices.
 
 import { mkdirSync, rmSync, statfsSync, truncateSync, writeFileSync } from 'node:fs'
 
@@ -12,7 +13,10 @@ export class Volume {
   #mounting: Promise<boolean> = Promise.resolve(false)
   #isOver = false
 
-  /** `folder` is made, the device is a file beside it. Null: it cannot be mounted here. */
+  /**
+   * Creates `folder` and mounts a new image file on it. The image is stored next to the folder. Returns null if the
+   * host cannot mount it.
+   */
   static async make(folder: string, bytes: number): Promise<Volume | null> {
     const volume = new Volume(folder)
     mkdirSync(folder)
@@ -29,7 +33,7 @@ export class Volume {
     this.#image = `${folder}.0.img`
   }
 
-  /** Takes all that is left but so much. */
+  /** Fills the volume until only `leaveBytes` are free. */
   async fill(leaveBytes: number): Promise<void> {
     const { bavail, bsize } = statfsSync(this.folder)
     await run('fallocate', '-l', String(Math.max(bsize, bavail * bsize - leaveBytes)), this.#ballast)
@@ -39,14 +43,17 @@ export class Volume {
     rmSync(this.#ballast, { force: true })
   }
 
-  /** What is on the device at this moment. Whoever writes to the volume is to stand still. */
+  /** Copies the current contents of the device and returns the path of the copy. All writers must be paused. */
   async picture(): Promise<string> {
     const path = `${this.folder}.${++this.#images}.img`
     if (!(await run('cp', '--sparse=always', this.#image, path))) throw new Error(`${this.#image} cannot be copied`)
     return path
   }
 
-  /** Goes on with that picture, and all that came later never was. Nobody has a file open here. */
+  /**
+   * Remounts the volume from a snapshot, which discards all later writes. No process may have a file open on the
+   * volume.
+   */
   async restore(picture: string): Promise<void> {
     await run('umount', this.folder)
     rmSync(this.#image)
@@ -54,11 +61,11 @@ export class Volume {
     if (!(await this.#mount())) throw new Error(`${picture} cannot be mounted`)
   }
 
-  /** What is on it stays on the device, a file beside the folder. It is not mounted again, whoever is about to. */
+  /** Unmounts the volume and prevents further mounts. The data remains in the image file. */
   async end(): Promise<void> {
     this.#isOver = true
     if (!(await this.#mounting)) return
-    // A fault that was under way may still have a file open.
+    // A fault that is still in progress may have a file open, so fall back to a lazy unmount.
     if (!(await run('umount', this.folder))) await run('umount', '--lazy', this.folder)
   }
 

@@ -1,4 +1,4 @@
-// The weather between brokers does to a connection what its name says, and only to the pair it is for.
+// Tests that each fault of the chaos network proxy has the intended effect, and only on the selected pair of brokers.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { until } from '../../support/broker-process.ts'
@@ -38,7 +38,7 @@ interface Line {
   readonly socket: WebSocket
 }
 
-/** What a broker does first: it says who it is. */
+/** Connects through the proxy and sends a hello message with `nodeId`, as a broker does. */
 async function dial(nodeId: number): Promise<Line> {
   const socket = new WebSocket(wires.urlOf(TO).replace('http', 'ws'))
   const told: string[] = []
@@ -52,7 +52,7 @@ async function dial(nodeId: number): Promise<Line> {
   return { told, socket }
 }
 
-test('what is held arrives when the weather clears, in order; another pair hears nothing of it', async () => {
+test('a blocked link delivers buffered messages in order when it is cleared and does not affect other links', async () => {
   const [one, two] = [await dial(1), await dial(2)]
   wires.set(1, TO, { ...CLEAR, isHeld: true })
   for (const n of [1, 2, 3]) one.socket.send(`one ${n}`)
@@ -64,7 +64,7 @@ test('what is held arrives when the weather clears, in order; another pair hears
   expect(heard).toEqual(['two', 'one 1', 'one 2', 'one 3'])
 })
 
-test('one way: what is sent is heard, and its answer is not', async () => {
+test('a link that is blocked in one direction delivers the request and withholds the response until it is cleared', async () => {
   const { told, socket } = await dial(1)
   wires.set(TO, 1, { ...CLEAR, isHeld: true })
   socket.send('x')
@@ -74,7 +74,7 @@ test('one way: what is sent is heard, and its answer is not', async () => {
   await until(Date.now() + WITHIN_MS, async () => told.length === 1)
 })
 
-test('late and slow', async () => {
+test('a link with a delay and a bandwidth limit adds both latencies to a message', async () => {
   const { told, socket } = await dial(1)
   wires.set(1, TO, { isHeld: false, delayMs: 100, bytesPerMs: 10 })
   const fromMs = performance.now()
@@ -83,7 +83,7 @@ test('late and slow', async () => {
   expect(performance.now() - fromMs).toBeGreaterThan(195)
 })
 
-test('cut: connections end, and new ones too as soon as it is known who dials', async () => {
+test('cutting a link closes its existing connections and closes new ones after the hello message', async () => {
   const [one, two] = [await dial(1), await dial(2)]
   wires.cut(1, TO)
   await until(Date.now() + WITHIN_MS, async () => one.socket.readyState === WebSocket.CLOSED)
@@ -93,7 +93,7 @@ test('cut: connections end, and new ones too as soon as it is known who dials', 
   expect((await dial(1)).socket.readyState).toBe(WebSocket.OPEN)
 })
 
-test('half open: the one that dialled is told when the weather clears', async () => {
+test('a half-open connection appears open to the dialing broker until the faults are cleared', async () => {
   const { told, socket } = await dial(1)
   wires.halve(1, TO)
   socket.send('x')
@@ -103,7 +103,7 @@ test('half open: the one that dialled is told when the weather clears', async ()
   await until(Date.now() + WITHIN_MS, async () => socket.readyState === WebSocket.CLOSED)
 })
 
-test('a port that is shut refuses, and is the same when it is open again', async () => {
+test('a closed proxy port refuses connections and reopens at the same address', async () => {
   const url = wires.urlOf(TO)
   wires.shut(TO)
   expect(

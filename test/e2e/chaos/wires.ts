@@ -1,6 +1,6 @@
-// The network between the brokers of a cluster: each broker is reached by the others through a port of its own here, which goes on to
-// wherever that broker listens now. Who dials is read from the first message of a lane, so that each pair of brokers has weather of its
-// own, one for each direction. Clients do not come this way.
+// A TCP proxy that injects network faults between brokers. Each broker has a proxy port that forwards to its current
+// port. The proxy identifies the dialing broker from the first message on a channel, so that conditions can be set per
+// pair of brokers and per direction. Client traffic bypasses the proxy.
 
 import { createServer, type Server, type Socket } from 'node:net'
 import { connect } from 'node:net'
@@ -8,17 +8,20 @@ import { Stream, type Weather } from './stream.ts'
 
 export const CLEAR: Weather = { isHeld: false, delayMs: 0, bytesPerMs: Infinity }
 
-/** The bytes that a client's socket begins with: a request, then a message that names the broker. */
+/**
+ * Maximum number of initial bytes to search for the dialer's id. They contain the upgrade request and the hello
+ * message.
+ */
 const OPENING_BYTES_MAX = 16_384
 
 export class Wires {
   readonly #doors = new Map<number, Door>()
-  /** By direction, `from>to`. */
+  /** Link conditions, keyed by `from>to`. */
   readonly #weather = new Map<string, Weather>()
   readonly #cut = new Set<string>()
   readonly #connections = new Set<Connection>()
 
-  /** A port for the broker, which leads to whatever port `target` says. */
+  /** Opens a proxy port for broker `id` that forwards to the port returned by `target`. */
   async add(id: number, target: () => number): Promise<void> {
     const door = new Door((dialer) => {
       this.#join(dialer, id, target())
@@ -31,7 +34,7 @@ export class Wires {
     return `http://127.0.0.1:${this.#doors.get(id)!.port}`
   }
 
-  /** The machine says that nobody listens there any more, as it does when a process is gone. */
+  /** Closes the broker's proxy port, so that connections are refused as they are after a process exits. */
   shut(id: number): void {
     this.#doors.get(id)!.shut()
   }
@@ -40,24 +43,27 @@ export class Wires {
     await this.#doors.get(id)!.open()
   }
 
-  /** What is sent from one to the other fares like this from now on; what is on its way too. */
+  /** Sets the conditions of the link from `from` to `to`. They also apply to bytes that are in flight. */
   set(from: number, to: number, weather: Weather): void {
     this.#weather.set(`${from}>${to}`, weather)
     for (const connection of this.#connections) connection.changed()
   }
 
-  /** Connections of the two break, and no other stands until `clear`. */
+  /** Closes all connections between the two brokers and rejects new ones until `clear` is called. */
   cut(one: number, other: number): void {
     this.#cut.add(pairOf(one, other))
     for (const connection of this.#between(one, other)) connection.end()
   }
 
-  /** The side that was dialled is told that the connections are over, and the one that dialled is not. */
+  /**
+   * Makes the connections between the two brokers half-open: the accepting side sees a close, and the dialing side does
+   * not.
+   */
   halve(one: number, other: number): void {
     for (const connection of this.#between(one, other)) connection.halve()
   }
 
-  /** Fair weather everywhere. Connections that are half open are found broken. */
+  /** Removes all network faults and closes half-open connections. */
   clear(): void {
     this.#cut.clear()
     this.#weather.clear()
@@ -95,7 +101,10 @@ function pairOf(one: number, other: number): string {
   return one < other ? `${one}-${other}` : `${other}-${one}`
 }
 
-/** One connection between two brokers, as two streams. Until the dialer is known its bytes pass as in fair weather. */
+/**
+ * A proxied connection between two brokers, with one stream per direction. No faults apply until the dialer is
+ * identified.
+ */
 class Connection {
   readonly #wires: Wires
   readonly #dialer: Socket
@@ -166,7 +175,9 @@ class Connection {
   }
 }
 
-/** The node id in the first message over a WebSocket, which a client masks; 0 where it has not all come. */
+/**
+ * Parses the node id from the first WebSocket message, which the client masks. Returns 0 if the id has not arrived yet.
+ */
 function dialerIn(opening: Buffer): number {
   const head = opening.indexOf('\r\n\r\n')
   if (head < 0 || opening.length < head + 8) return 0
@@ -180,7 +191,7 @@ function dialerIn(opening: Buffer): number {
   return Number(/"nodeId":(\d+)[,}]/.exec(text.toString())?.[1] ?? 0)
 }
 
-/** A port that is kept while nobody listens on it. */
+/** A TCP listener that keeps its port number when it is closed and reopened. */
 class Door {
   port = 0
   readonly #onDialer: (socket: Socket) => void

@@ -1,6 +1,7 @@
-// Clients of one broker, each with its own way to be sure: no way at all, an Idempotency-Key, numbered batches, an expected
-// offset. They remember over the broker's lives what they have not had an answer to, and send it again where that is safe.
-// Besides them somebody reads, and somebody creates, changes, trims and deletes topics.
+// Simulated clients of a standalone broker. Each producer uses a different protection against duplicates: none, an
+// Idempotency-Key, sequence numbers or an expected offset. Producers keep unacknowledged requests across broker
+// restarts and retry them if that is safe. One further client reads, and another creates, alters, trims and deletes
+// topics.
 
 import type { TopicId } from '../../../src/core/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
@@ -13,25 +14,28 @@ import type { SimRandom } from '../random.ts'
 import { CursorCheck } from './cursor-check.ts'
 import { type Chain, demand, type Entry, type Ledger } from './ledger.ts'
 
-/** The broker of one life, and the time to wait in. */
+/** The environment of a client step: the current broker process, the ledger and a virtual timer. */
 export interface Site {
   readonly broker: Broker
   readonly ledger: Ledger
-  /** The process has ended: nobody hears its answers. */
+  /** True if the broker process has ended. Clients must then ignore its responses. */
   readonly isDead: boolean
-  /** The disk has been full: what was trimmed then may have been forgotten of producers and keys too. */
+  /**
+   * True if the disk has been full. A trim during that time may also have discarded producer state and idempotency
+   * keys.
+   */
   readonly hasBeenFull: boolean
   sleep(ms: number): Promise<void>
   note(line: string): void
 }
 
 export interface Client {
-  /** One thing done, or tried. */
+  /** Attempts one operation. */
   step(site: Site): Promise<void>
 }
 
 const NAMES = ['t', 'u', 'v']
-/** Large enough for segments to roll at 64 KiB. */
+/** Maximum size of a large value, chosen so that segments of 64 KiB roll. */
 const LARGE = 9_000
 
 abstract class Sender implements Client {
@@ -56,7 +60,7 @@ abstract class Sender implements Client {
     })
   }
 
-  /** The outcome, or in a word why there is none. */
+  /** Produces the records. Returns the outcome, or the error kind if the session could not be opened. */
   protected async send(
     site: Site,
     topic: string,
@@ -83,7 +87,7 @@ abstract class Sender implements Client {
   }
 }
 
-/** Records that were kept by an outcome: all, or those before the first that was not. */
+/** Returns the acknowledged records: all of them on success, otherwise those before the first rejected record. */
 function keptOf<T>(outcome: ProduceOutcome, records: readonly T[]): readonly T[] {
   return outcome.refusal === null ? records : records.slice(0, outcome.firstUnaccepted!)
 }
@@ -94,7 +98,7 @@ function mayForget({ hasBeenFull, ledger }: Site, topic: TopicImage): boolean {
   return trimAsked.some((offset) => offset > 0) || topic.config.retentionBytes !== undefined
 }
 
-/** Sends once, and never knows what became of an answer that was lost. */
+/** A producer that sends each request once and does not retry if the response is lost. */
 class Plain extends Sender {
   async step(site: Site): Promise<void> {
     const { random } = this
@@ -123,7 +127,10 @@ interface KeyedRequest {
   first: ProduceOutcome | null
 }
 
-/** Repeats a request under its key until it is kept, and sometimes after. */
+/**
+ * A producer that retries a request with the same Idempotency-Key until it is acknowledged, and sometimes afterwards
+ * too.
+ */
 class Keyed extends Sender {
   #request: KeyedRequest | null = null
   #keys = 0
@@ -153,7 +160,9 @@ class Keyed extends Sender {
     }
   }
 
-  /** A stream whose client goes away in the midst has sent less; the repeat completes it. */
+  /**
+   * Decides whether to send only a prefix of a stream, as a client that disconnects would. The retry sends all records.
+   */
   #isCutShort(request: KeyedRequest): boolean {
     return request.attempts++ === 0 && request.isStreaming && this.random.chance(0.5)
   }
@@ -173,7 +182,10 @@ interface NumberedBatch {
   entries: Entry[]
 }
 
-/** Numbers its batches for one partition, some in flight at once, each sent until it is kept. */
+/**
+ * An idempotent producer for one partition. It keeps several batches in flight and retries each until it is
+ * acknowledged.
+ */
 class Numbered extends Sender {
   #topic = ''
   #topicId: TopicId | null = null
@@ -218,7 +230,8 @@ class Numbered extends Sender {
   async #try(site: Site, batch: NumberedBatch): Promise<void> {
     const { id, epoch } = this.#producer!
     const producer = { id, epoch, sequence: batch.sequence }
-    // Several are under way at once, and the second may arrive first: before any is kept, nobody has to know the producer.
+    // Batches in flight may be reordered, so `producer-unknown` is a valid error until the first batch has been
+    // acknowledged.
     const keptIn = this.#topicId
     const outcome = await this.send(site, this.#topic, batch.records, { partition: 0, producer })
     if (site.isDead || this.#producer?.id !== id) return
@@ -249,14 +262,14 @@ class Numbered extends Sender {
     }
   }
 
-  /** With a partition in its address a produce creates nothing. */
+  /** Creates the topic explicitly, because a produce request for a specific partition does not create it. */
   async #createTopic({ broker, ledger }: Site): Promise<void> {
     ledger.ask(this.#topic)
     await broker.submit({ kind: 'create-topic', name: this.#topic })
   }
 }
 
-/** Appends where it says, or is told where that would be. */
+/** A producer that appends with an expected offset and adopts the broker's next offset after a mismatch. */
 class Expecting extends Sender {
   #topic = 't'
   #next = 0
@@ -279,7 +292,7 @@ class Expecting extends Sender {
   }
 }
 
-/** Reads what there is, and stays for what comes. */
+/** A consumer that reads the available records and then waits for new ones. */
 class Reader implements Client {
   readonly #random: SimRandom
 
@@ -310,7 +323,7 @@ class Reader implements Client {
   }
 }
 
-/** Creates, changes, grows, trims and deletes. */
+/** An admin client that creates, alters, trims and deletes topics and adds partitions. */
 class Operator implements Client {
   readonly #random: SimRandom
 
@@ -394,7 +407,7 @@ class Operator implements Client {
   }
 }
 
-/** `count` who produce, one who reads, one who operates. */
+/** Creates `count` producers, one consumer and one admin client. */
 export function clientsOf(random: SimRandom, count: number): Client[] {
   const senders = [Plain, Keyed, Numbered, Expecting] as const
   const others = Array.from({ length: count }, (_, i) => new senders[i % senders.length](`${i}`, random))

@@ -1,5 +1,5 @@
-// A cursor names the leader epoch of the last record that was read. Were it another one, the broker would take the log to have parted from
-// what the reader has, and refuse the cursor.
+// Checks that a cursor contains the leader epoch of the last record read. With any other epoch, the broker would
+// conclude that the log has diverged and reject the cursor.
 
 import { epochBehind, type FetchPosition } from '../../../src/core/contracts/index.ts'
 import type { FetchSession, FetchSlice } from '../../../src/core/fetch/index.ts'
@@ -9,7 +9,7 @@ import { demand } from './ledger.ts'
 export class CursorCheck {
   readonly #read = new Map<FetchPosition, { readonly offset: number; readonly epoch: number }>()
 
-  /** Moves the position behind what was read. */
+  /** Advances the position past the slice and records the leader epoch of its last batch. */
   advance({ position, bytes, nextOffset }: FetchSlice): void {
     let epoch = -1
     for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) epoch = leaderEpochOf(bytes, at)
@@ -17,7 +17,10 @@ export class CursorCheck {
     this.#read.set(position, { offset: nextOffset, epoch })
   }
 
-  /** Whatever has become of the leaders since. */
+  /**
+   * Asserts that each position of the session still reports the recorded epoch, even if the leader has changed since
+   * the read.
+   */
   look(session: FetchSession): void {
     for (const position of session.positions) {
       const read = this.#read.get(position)

@@ -1,9 +1,14 @@
-// A bit flips in any file that a whole broker keeps, after the process was killed or the power went. The next start either refuses, and says
-// what to do, or serves: then no record reads as another, one that is gone is damage that is reported, no acknowledged offset is given
-// again, and topics, groups and what is remembered of producers are as they were, unless their partition says that it is damaged. The same
-// holds where the start that finds it is cut off, and where the device refuses to read a sector of a file, or all from there on.
+// Flips a bit in each kind of broker file after a clean stop, a kill or a power loss. The next start must either fail
+// with recovery advice, or serve correct data:
 //
-//   NARU_FLIPS=2000 bun test test/sim/broker/flipped-bits.test.ts     so many flips a kind of file
+// - No record is returned with different contents.
+// - Every lost record is reported as corruption.
+// - No acknowledged offset is assigned again.
+// - Topics, groups and producer state are unchanged, unless their partition reports corruption.
+//
+// The same must hold if the broker crashes during that start, or if the device cannot read a sector or a file's tail.
+//
+//   NARU_FLIPS=2000 bun test test/sim/broker/flipped-bits.test.ts     sets the number of flips per kind of file
 
 import { describe, expect, test } from 'bun:test'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
@@ -43,7 +48,7 @@ const KINDS = [
   'topics/*/compacted',
 ] as const
 type Kind = (typeof KINDS)[number]
-/** Derived, and never synced: a power loss takes them. */
+/** Derived files that are never synced, and are therefore lost in a power loss. */
 const UNSYNCED: ReadonlySet<Kind> = new Set(['metadata/*.index', 'topics/*.index', 'topics/*/compacted'])
 type Ending = 'stopped' | 'killed' | 'power-lost'
 
@@ -59,11 +64,11 @@ interface Repeatable {
   baseOffset: number
 }
 
-/** What clients have been told. */
+/** The state that the broker has acknowledged to clients. */
 interface Facts {
-  /** Name and id. */
+  /** Topic ids by topic name. */
   topics: ReadonlyMap<string, string>
-  /** 'topic/partition': where it starts, and the value at each offset. */
+  /** The offset range and the value at each offset, keyed by `topic/partition`. */
   partitions: ReadonlyMap<string, { startOffset: number; values: ReadonlyMap<number, string>; endOffset: number }>
   places: readonly string[]
   repeatables: readonly Repeatable[]
@@ -72,7 +77,9 @@ interface Facts {
 class Life {
   readonly rig = new GroupRig(OPTIONS)
   readonly #repeatables: Repeatable[] = []
-  /** When the second process began: all of this was durable in the files themselves. */
+  /**
+   * The state when the second process started. All of it was durable in the data files, independently of the journal.
+   */
   readonly before: Facts
   readonly after: Facts
 
@@ -106,7 +113,7 @@ class Life {
     rig.joined('g', 'm', ['plain', 'trimmed'])
     rig.poll('g', 'm', rig.poll('g', 'm').behind)
     rig.pass(50_000)
-    // Who sent what is gone from the log is known from a snapshot alone.
+    // After the trim, the idempotency key of this record survives only in the producer snapshot.
     this.#repeatable('trimmed', { partition: 0, idempotency: requestKey(`${life} trimmed`) })
     rig.run(rig.broker.trim('trimmed', 0, replicasOf(rig, 'trimmed')[0].status.endOffset))
   }
@@ -140,7 +147,7 @@ function replicasOf(rig: GroupRig, topic: string): TopicRoute['replicas'] {
   return route.replicas
 }
 
-/** All that can be read, and the ranges that are told to be damaged. */
+/** Reads a partition and returns its readable values and the offset ranges that are reported as corrupt. */
 function readPartition(rig: GroupRig, topic: string, partition: number) {
   const values = new Map<number, string>()
   const damaged: [number, number][] = []
@@ -156,7 +163,7 @@ function readPartition(rig: GroupRig, topic: string, partition: number) {
       const [position] = session.positions
       const { problem } = position
       if (problem?.kind !== 'damaged') throw error
-      // What came before the damage was thrown away with the error: it is read again up to there.
+      // The error discarded the records before the corrupt range, so read them again.
       const until = {
         kind: 'cursor',
         entries: [{ topicId: position.topic.id, partition, offset: problem.offset, epoch: null }],
@@ -173,7 +180,7 @@ function readPartition(rig: GroupRig, topic: string, partition: number) {
   }
 }
 
-/** `sure` must be there or told to be damaged; more of `all` may be, and nothing else. */
+/** Checks that all state in `sure` is present or reported as corrupt. Any additional state must be part of `all`. */
 function check(rig: GroupRig, sure: Facts, all: Facts): void {
   const { image } = rig.broker
   for (const [name, id] of sure.topics)
@@ -181,7 +188,7 @@ function check(rig: GroupRig, sure: Facts, all: Facts): void {
   for (const [name, { startOffset, endOffset, values }] of sure.partitions) {
     const [topic, number] = name.split('/')
     const partition = Number(number)
-    // The newest records of the metadata were lost with the tail of its log: no epoch is given twice, and the broker says so.
+    // If the tail of the metadata log was lost, the broker reports a stale epoch instead of reusing a leader epoch.
     const isLed = rig.broker.routeOf(topic) instanceof TopicRoute
     if (!isLed && rig.complaints.includes('partition-stale-epoch')) continue
     const known = all.partitions.get(name)!.values
@@ -231,7 +238,7 @@ function checkGroup(rig: GroupRig, sure: Facts, all: Facts): void {
 
 const lives = new Map<Ending, Life>()
 
-/** The same life each time: it is lived once, and copied. */
+/** Returns the broker history for an ending. It is built once and cached, and each test works on a copy of its disk. */
 function lifeOf(ending: Ending): Life {
   const life = lives.get(ending) ?? new Life(ending)
   lives.set(ending, life)
@@ -244,13 +251,13 @@ function writtenIn(content: Uint8Array): number[] {
   return places
 }
 
-/** The advice that a refused start must hold. */
+/** Matches the recovery advice that the error of a refused start must contain. */
 const ADVICE = /restore|rejoin|remove|empty data directory|newer/
 
-/** Does something to a file, or to all of the disk, and tells what. */
+/** Corrupts a file or the disk, and returns a description of the corruption. */
 type Harm = (rig: GroupRig, path: string, random: SimRandom) => string
 
-/** Harms a file of that kind and starts the broker, so many times. */
+/** Corrupts a file of the given kind, starts the broker and checks its state. Repeats this `FLIPS` times. */
 function harmEach(kind: Kind, ending: Ending, harm: Harm, mayRefuse: boolean): void {
   const life = lifeOf(ending)
   const random = new SimRandom(seedsOfTurn(1)[0], `${kind} ${ending}`)
@@ -261,7 +268,8 @@ function harmEach(kind: Kind, ending: Ending, harm: Harm, mayRefuse: boolean): v
     const rig = new GroupRig(OPTIONS)
     rig.disk = life.rig.disk.kill()
     const harmed = harm(rig, path, random)
-    // The newest entry of the journal looks like one that was never finished, and after a power loss the end of a file is only in the journal.
+    // A corrupt last journal entry is indistinguishable from a torn write, and after a power loss the tail of a log
+    // exists only in the journal. In both cases only the earlier state is guaranteed.
     const isPowerLost = ending === 'power-lost' || harmed.includes('power lost')
     const sure = kind === 'journal' || (kind.endsWith('.log') && isPowerLost) ? life.before : life.after
     try {
@@ -283,7 +291,7 @@ const flipped: Harm = ({ disk }, path, random) => {
   return `byte ${at}, bit ${bit}`
 }
 
-/** The start that finds the flipped bit ends at some call of the disk, and the power may go with it. */
+/** Flips a bit, then interrupts the next start with a kill or a power loss at a random disk call. */
 const flippedAndCutOff: Harm = (rig, path, random) => {
   const flip = flipped(rig, path, random)
   const { disk } = rig
@@ -318,16 +326,16 @@ function isServed(rig: GroupRig, mayRefuse: boolean): boolean {
   }
 }
 
-/** There is no other copy of these: the broker may not start without them, and says which it is. */
+/** Files that have no second copy. The broker may refuse to start if one of them is unreadable. */
 const NEEDED: ReadonlySet<Kind> = new Set(['journal', 'metadata/vote', 'metadata/durable', 'metadata/*.log'])
 
-describe.each(['stopped', 'killed', 'power-lost'] as const)('%s', (ending) => {
+describe.each(['stopped', 'killed', 'power-lost'] as const)('broker restart with a corrupt file (previous shutdown: %s)', (ending) => {
   const kinds = KINDS.filter((kind) => ending !== 'power-lost' || !UNSYNCED.has(kind))
-  test.each(kinds)('a flipped bit in %s', (kind) => harmEach(kind, ending, flipped, true), TIMEOUT_MS)
+  test.each(kinds)('a flipped bit in %s causes no silent data loss or wrong data', (kind) => harmEach(kind, ending, flipped, true), TIMEOUT_MS)
   test.each(kinds)(
-    'in %s, and a start that is cut off',
+    'a flipped bit in %s causes no silent data loss if the broker also crashes during recovery',
     (kind) => harmEach(kind, ending, flippedAndCutOff, true),
     TIMEOUT_MS,
   )
-  test.each(kinds)('unreadable: %s', (kind) => harmEach(kind, ending, refused, NEEDED.has(kind)), TIMEOUT_MS)
+  test.each(kinds)('an unreadable sector in %s causes no silent data loss or wrong data', (kind) => harmEach(kind, ending, refused, NEEDED.has(kind)), TIMEOUT_MS)
 })

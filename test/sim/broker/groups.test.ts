@@ -1,5 +1,5 @@
-// Groups on a broker whose life ends at every disk call: no commit and no membership that was acknowledged is lost, nothing
-// comes to be that nobody asked for, and the next life goes on from there.
+// Crashes a broker at each disk call while consumer groups join and commit. No acknowledged commit or membership may be
+// lost, no offset may be committed that was not requested, and the groups must continue after the restart.
 
 import { describe, expect, test } from 'bun:test'
 import { MemberPoll } from '../../../src/core/groups/index.ts'
@@ -10,15 +10,15 @@ import { allKept, allLost, type Outcome, randomOutcome } from '../disk.ts'
 import { SimRandom } from '../random.ts'
 import { callsOfTurn } from '../turn.ts'
 
-/** In three partitions of `__groups`. */
+/** Group names that map to three different partitions of `__groups`. */
 const GROUPS = ['a', 'b', 'c']
 const STEPS = 5
 const RECORDS = 2 * STEPS
-/** None of them is to be heard of. */
+/** Corruption events that the broker must not log, because this test corrupts nothing. */
 const FALSE_ALARMS = ['log-damaged', 'journal-damaged', 'stray-topic-folder', 'groups-unreadable']
 const TIMEOUT_MS = 60_000
 
-/** What one group was promised, and what it may have. */
+/** The acknowledged state of one group, and the highest offset that it has tried to commit. */
 interface Promised {
   isJoined: boolean
   committed: number
@@ -32,7 +32,7 @@ class Life {
     GROUPS.map((group) => [group, { isJoined: false, committed: 0, asked: 0 }]),
   )
 
-  /** With `lies` syncs do nothing, once the groups' first records are kept. */
+  /** If `lies` is true, syncs become no-ops after the test records have been produced. */
   constructor(isJournaled: boolean, lies = false) {
     this.rig = new GroupRig({ isJournaled })
     this.#lies = lies
@@ -51,7 +51,7 @@ class Life {
     await rig.stopping()
   }
 
-  /** Joins, and commits one record a time, now by polls and now by commits. */
+  /** Joins the group and commits one record at a time, alternating between poll and commit requests. */
   async work(group: string): Promise<void> {
     const { groups } = this.rig.broker
     const promised = this.promises.get(group)!
@@ -73,7 +73,7 @@ class Life {
     }
   }
 
-  /** The process ends at that call. */
+  /** Runs the workload and crashes the broker at disk call number `at`. */
   end(at: number, outcome: Outcome | null): void {
     const { rig } = this
     rig.disk.onCall = (_, number) => {
@@ -87,7 +87,7 @@ class Life {
     rig.crash(outcome)
   }
 
-  /** The first broken promise, or null. */
+  /** Returns the first violated guarantee, or null if there is none. */
   check(): string | null {
     const { rig } = this
     for (const [group, { isJoined, committed, asked }] of this.promises) {
@@ -105,7 +105,7 @@ class Life {
   }
 }
 
-test('the groups are in different partitions', () => {
+test('the test groups are stored in different partitions of __groups and commit every step', () => {
   const life = new Life(false)
   life.rig.run(life.live())
   life.rig.crash()
@@ -117,9 +117,9 @@ test('the groups are in different partitions', () => {
 describe.each([
   ['as it is', false],
   ['behind the shared journal', true],
-])('on the disk %s', (_, isJournaled) => {
+])('consumer group durability (disk: %s)', (_, isJournaled) => {
   test(
-    'a life that ends at every disk call, and another after it',
+    'a crash at any disk call loses no acknowledged commit or member, and the groups continue after the restart',
     () => {
       const whole = new Life(isJournaled)
       whole.rig.run(whole.live())
@@ -142,7 +142,7 @@ describe.each([
   )
 })
 
-test('commits acknowledged before a sync that does nothing are found', () => {
+test('the checker detects lost commits if fsync is a no-op', () => {
   const whole = new Life(false)
   whole.rig.run(whole.live())
   let found = 0

@@ -1,10 +1,14 @@
-// What was promised to clients of one broker over all its lives, and whether what a start finds keeps it:
+// Records the guarantees that a broker gave its clients across restarts, and checks them against the recovered state.
 //
-//   records  an acknowledged one is there, once, in its place, unless it was trimmed or its topic deleted; what was not
-//            acknowledged is there once or not at all; nothing is there that nobody sent; who waited for one acknowledgement
-//            before the next request finds them in that order; what a reader has seen stays what it was
-//   topics   an acknowledged creation, change, growth or trim holds, an acknowledged deletion too; what was not acknowledged
-//            was done or not, and whichever a start finds is so from then on
+// Records:
+// - An acknowledged record exists once, at its acknowledged offset, unless it was trimmed or its topic was deleted.
+// - An unacknowledged record exists at most once, and no record exists that was never sent.
+// - A record that was sent after the acknowledgement of another record is stored after it.
+// - A record that a consumer has read never changes.
+//
+// Topics:
+// - An acknowledged create, alter, add-partitions, trim or delete is durable.
+// - An unacknowledged change may or may not take effect, but the state that a restart recovers is final.
 
 import { isInternalName, type TopicId } from '../../../src/core/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
@@ -22,7 +26,7 @@ export function demand(isKept: boolean, what: string): asserts isKept {
   if (!isKept) throw new PromiseBroken(what)
 }
 
-/** One record of one request, however often it was sent. */
+/** One record of a produce request. Retries share the same entry. */
 export interface Entry {
   readonly id: string
   readonly topic: string
@@ -32,7 +36,7 @@ export interface Entry {
   readonly sentAt: number
   ackedAt: number
   topicId: TopicId | null
-  /** In one of these it lies. */
+  /** The acknowledged offset ranges of the request. The record is in one of them. */
   places: readonly PartitionResult[]
 }
 
@@ -46,7 +50,7 @@ export interface TopicFacts {
   partitions: number
   partitionsAsked: number
   config: TopicConfigPatch
-  /** By partition. */
+  /** The highest acknowledged trim offset of each partition. */
   trimmedTo: number[]
   trimAsked: number[]
   isDeleteAsked: boolean
@@ -56,20 +60,20 @@ export interface TopicFacts {
 const idOf = (value: string): string => value.slice(0, value.indexOf('|'))
 
 export class Ledger {
-  /** Topics whose records are checked by who knows better what is in them. */
+  /** Topics that the ledger skips because a workload-specific checker verifies them. */
   readonly checkedElsewhere = new Set<string>()
   readonly entries = new Map<string, Entry>()
   readonly #topics = new Map<TopicId, TopicFacts>()
   readonly #namesAsked = new Set<string>()
-  /** By name of the topic, how many requests to delete it have had no answer. */
+  /** Number of unacknowledged delete requests, by topic name. */
   readonly #deletesAsked = new Map<string, number>()
-  /** By name of the topic, changes of its settings that have had no answer. */
+  /** Unacknowledged configuration changes, by topic name. */
   readonly #configsAsked = new Map<string, Set<TopicConfigPatch>>()
-  /** By name of the topic, the most partitions that were ever asked for. */
+  /** The highest partition count ever requested, by topic name. */
   readonly #countsAsked = new Map<string, number>()
-  /** By `topic id/partition/offset`, what a reader saw there. */
+  /** Ids of the records that consumers have read, keyed by `topic id/partition/offset`. */
   readonly #seen = new Map<string, string>()
-  /** By `topic id/partition`, where a check last found its first record. */
+  /** The log start offset at the last check, keyed by `topic id/partition`. */
   readonly #starts = new Map<string, number>()
   #moment = 0
   #requests = 0
@@ -80,14 +84,14 @@ export class Ledger {
     return count
   }
 
-  // --- records ---------------------------------------------------------------------------------------------------------
+  // --- records ---
 
-  /** Requests whose records must stand in the order of the requests. */
+  /** Starts a sequence of requests whose records must be stored in request order. */
   chain(): Chain {
     return { request: this.#requests++, count: 0 }
   }
 
-  /** New records, about to be sent for the first time. */
+  /** Registers new records before they are sent for the first time. */
   request(topic: string, records: readonly Given[], chain = this.chain()): Entry[] {
     const sentAt = this.#moment++
     this.#namesAsked.add(topic)
@@ -108,7 +112,7 @@ export class Ledger {
     })
   }
 
-  /** Whether a request that asks for this is promised anything when it is answered. */
+  /** Returns true if a successful response at this `acks` level guarantees durability. */
   isPromised(acks: ProduceRequest['acks']): boolean {
     return acks !== '0'
   }
@@ -126,7 +130,7 @@ export class Ledger {
     }
   }
 
-  /** A reader of committed records was shown these. */
+  /** Records that a consumer has read these committed records, and checks them against earlier reads. */
   saw(topicId: TopicId, partition: number, records: readonly Read[]): void {
     for (const { offset, value } of records) {
       const place = `${topicId}/${partition}/${offset}`
@@ -136,13 +140,16 @@ export class Ledger {
     }
   }
 
-  // --- topics ----------------------------------------------------------------------------------------------------------
+  // --- topics ---
 
   ask(name: string): void {
     this.#namesAsked.add(name)
   }
 
-  /** By name: a broker that has not heard of it yet may so change a later topic than it knows. */
+  /**
+   * Registers a configuration change by topic name, because a broker with stale metadata may apply it to a newer topic
+   * of that name.
+   */
   askConfig(name: string, asked: TopicConfigPatch): void {
     this.#configsAsked.getOrInsertComputed(name, () => new Set()).add(asked)
   }
@@ -152,7 +159,7 @@ export class Ledger {
     this.#configsAsked.get(topic.name)?.delete(asked)
   }
 
-  /** By name, as with the others: until it is answered, any topic of that name may go. */
+  /** Registers a delete request by topic name. Until it is acknowledged, any topic with that name may disappear. */
   askDelete(topic: TopicImage): void {
     this.know(topic).isDeleteAsked = true
     this.#deletesAsked.set(topic.name, (this.#deletesAsked.get(topic.name) ?? 0) + 1)
@@ -163,7 +170,7 @@ export class Ledger {
     this.#deletesAsked.set(topic.name, this.#deletesAsked.get(topic.name)! - 1)
   }
 
-  /** By name, too. */
+  /** Registers a request to add partitions. It may apply to any topic with the same name. */
   askPartitions(topic: TopicImage, count: number): void {
     const facts = this.know(topic)
     facts.partitionsAsked = Math.max(facts.partitionsAsked, count)
@@ -189,12 +196,12 @@ export class Ledger {
     return facts
   }
 
-  /** Those that clients made. */
+  /** Returns the client-created topics that this ledger checks. */
   #topicsOf(broker: Broker): TopicImage[] {
     return [...broker.image.topics()].filter(({ name }) => !isInternalName(name) && !this.checkedElsewhere.has(name))
   }
 
-  // --- what a start finds ----------------------------------------------------------------------------------------------
+  // --- checks of the recovered state ---
 
   async check(broker: Broker): Promise<void> {
     this.#checkTopics(broker)
@@ -218,7 +225,7 @@ export class Ledger {
         `${topic.name} has ${count} partitions, not ${facts.partitions} to ${most}`,
       )
       this.#checkConfig(topic, facts)
-      // What a start finds is committed.
+      // The recovered state is committed, so it becomes the new baseline.
       Object.assign(facts, { partitions: count, partitionsAsked: count, config: topic.config })
       this.#configsAsked.delete(topic.name)
       facts.isDeleteAsked = false
@@ -231,7 +238,7 @@ export class Ledger {
     }
   }
 
-  /** Each setting is as it was acknowledged last, or as somebody has asked since. */
+  /** Checks that each setting has its last acknowledged value or the value of an unacknowledged change. */
   #checkConfig({ name, config }: TopicImage, facts: TopicFacts): void {
     const candidates = [facts.config, ...(this.#configsAsked.get(name) ?? [])]
     for (const key of Object.keys({ ...config, ...facts.config }) as (keyof TopicConfigPatch)[]) {
@@ -242,12 +249,12 @@ export class Ledger {
 
   async #checkRecords(broker: Broker, topic: TopicImage, found: Set<string>): Promise<void> {
     const session = await broker.openFetch(fetchRequest(topic.name))
-    // A full disk may have no room to open what was created last: nothing can be in it.
+    // On a full disk the broker may be unable to open the newest topic. That topic cannot contain records.
     if ('kind' in session && session.kind === 'loading') return
     demand(session instanceof FetchSession, `${topic.name} cannot be read`)
     const starts = session.positions.map(({ offset }) => offset)
     const read = await readOn(session).catch((error: unknown) => {
-      // Retention goes on while a topic is checked, and may take what is about to be read.
+      // Retention continues during the check and may delete records before they are read. Retry in that case.
       const isOvertaken = session.positions.some(({ problem }) => problem?.kind === 'below-start')
       if (isOvertaken && topic.config.retentionBytes !== undefined) return null
       throw error
@@ -294,13 +301,16 @@ export class Ledger {
     }
   }
 
-  /** Nothing stands before what had been acknowledged when it was first sent; a request stands in its own order. */
+  /**
+   * Checks that no record precedes one that was acknowledged before it was first sent, and that the records of a
+   * request keep their order.
+   */
   #checkOrder(topic: TopicImage, records: readonly Read[]): void {
     let latest: Entry | null = null
     const lastIndex = new Map<number, number>()
     for (const { value } of records) {
       const entry = this.entries.get(idOf(value))!
-      // Acknowledged here, and not in a topic of this name before.
+      // Ignore an acknowledgement from an earlier topic with the same name.
       const ackedAt = entry.topicId === topic.id ? entry.ackedAt : Infinity
       const isLater = latest !== null && latest.sentAt > ackedAt && latest.request !== entry.request
       demand(!isLater, `${latest?.id} stands before ${entry.id} in ${topic.name}`)

@@ -1,7 +1,7 @@
-// Whole brokers under power loss: no promise to a client is broken, whatever the disk call at which a life ends.
+// Tests that a broker keeps its guarantees to clients if it crashes or loses power at any disk call.
 //
-//   NARU_BROKER_LIVES=1..5000 bun test test/sim/broker     so many seeds, in place of a few
-//   NARU_BROKER_LIVES=17 …                                 one, with its trace
+//   NARU_BROKER_LIVES=1..5000 bun test test/sim/broker     runs this range of seeds instead of the default sample
+//   NARU_BROKER_LIVES=17 …                                 runs one seed and prints its trace
 
 import { describe, expect, test } from 'bun:test'
 import { allKept, allLost, randomOutcome } from '../disk.ts'
@@ -21,7 +21,7 @@ function seedsOf(text: string): number[] {
 }
 
 test(
-  'lives that end anywhere',
+  'a broker that crashes repeatedly at random disk calls keeps all acknowledged records and topic changes',
   () => {
     const print = SEEDS.length === 1 ? { print: (line: string) => console.log(line) } : {}
     const failures: string[] = []
@@ -40,8 +40,8 @@ test(
 describe.each([
   ['as it is', false],
   ['behind the shared journal', true],
-])('on the disk %s, a short life that ends at every disk call', (_, isJournaled) => {
-  /** In which every client has its turns, and topics are created, changed, grown, trimmed and deleted. */
+])('broker crash at each disk call of a short workload (disk: %s)', (_, isJournaled) => {
+  /** With this seed every client runs, and topics are created, altered, expanded, trimmed and deleted. */
   const seed = 31
   const short = { lives: 1, senders: 4, steps: 5, isJournaled }
   const { calls } = runLives(seed, { ...short, dieAt: Infinity })
@@ -53,7 +53,7 @@ describe.each([
       (dieAt: number) => [allKept, randomOutcome(new SimRandom(dieAt, 'power')), 'killed' as const][dieAt % 3],
     ],
   ])(
-    '%s',
+    'recovers all acknowledged state for the crash outcome: %s',
     (_name, ending) => {
       expect(calls).toBeGreaterThan(200)
       for (const dieAt of callsOfTurn(calls)) {
@@ -65,14 +65,14 @@ describe.each([
   )
 })
 
-describe('a planted fault is found', () => {
+describe('crash-recovery checker with an injected disk bug', () => {
   test.each([
     ['sync', false],
     ['sync', true],
     ['sync-folder', false],
     ['sync-folder', true],
   ] as const)(
-    'acknowledgements before a %s that does nothing; behind the journal: %p',
+    'detects lost acknowledged data if %s is a no-op (journal enabled: %p)',
     (lies, isJournaled) => {
       const seeds = [1, 2, 3, 4, 5, 6, 7, 8]
       const found = seeds.filter((seed) => runLives(seed, { ...SHORT, lies, isJournaled }).failure !== null)
@@ -82,7 +82,7 @@ describe('a planted fault is found', () => {
   )
 })
 
-test('one seed is one history', () => {
+test('the broker simulation produces the same trace for the same seed and different traces for different seeds', () => {
   const seeds = [1, 2, 3, 4]
   const prints = seeds.map((seed) => runLives(seed, SHORT).fingerprint)
   expect(seeds.map((seed) => runLives(seed, SHORT).fingerprint)).toEqual(prints)

@@ -1,6 +1,6 @@
-// One seed: a broker that lives several times on one disk. In each life clients work at once; the disk may run full, or fail a
-// sync; then the process ends, orderly, or at some disk call, with the process killed or the power gone. The next life begins
-// with what is left, and first of all finds whether every promise was kept.
+// Simulates one seed of a broker that restarts several times on the same disk. In each run, clients work concurrently,
+// and the disk may fill up or fail a sync. The process then stops cleanly, or is killed or loses power at a random disk
+// call. After each restart, the ledger checks that every guarantee still holds.
 
 import { DiskError } from '../../../src/core/ports/index.ts'
 import { StartRefused } from '../../../src/core/quorum/index.ts'
@@ -13,30 +13,33 @@ import { demand, Ledger } from './ledger.ts'
 
 export interface LivesOptions {
   lives?: number
-  /** Disk calls of the first life, and what the power loss behind it leaves; later lives end as the seed says. */
+  /**
+   * The disk call at which the first process crashes. `ending` selects the data that survives. Later crashes depend on
+   * the seed.
+   */
   dieAt?: number
   ending?: Outcome | 'killed'
   senders?: number
   steps?: number
   isJournaled?: boolean
-  /** To see that it would be noticed: syncs that do nothing, once the first life has started. */
+  /** Turns file or folder syncs into no-ops after the first start, to verify that the checker detects the data loss. */
   lies?: 'sync' | 'sync-folder'
   print?: (line: string) => void
 }
 
 export interface Report {
   readonly seed: number
-  /** What went wrong, or null. */
+  /** The failure message, or null if the run passed. */
   readonly failure: string | null
   readonly acknowledged: number
   readonly records: number
-  /** Disk calls of the first life. */
+  /** Number of disk calls that the first process made. */
   readonly calls: number
   readonly fingerprint: number
   readonly endings: readonly string[]
 }
 
-/** None of them is to be heard of: nothing flips bits here, and no folder comes from elsewhere. */
+/** Events that the broker must not log, because this simulation corrupts no data and adds no foreign folders. */
 const FALSE_ALARMS = ['log-damaged', 'journal-damaged', 'snapshot-damaged', 'stray-topic-folder']
 const CALLS_OF_A_LIFE = 600
 
@@ -115,7 +118,7 @@ class Lives {
     this.note('stopped')
   }
 
-  /** On a full disk there may be no room to begin: then somebody makes some. */
+  /** Starts the broker. If the start fails because the disk is full, frees space and retries. */
   async #start(): Promise<void> {
     try {
       await this.rig.starting()
@@ -170,7 +173,9 @@ class Lives {
     }
   }
 
-  /** What a program does in its last moment, and never gets to await, is nobody's concern. */
+  /**
+   * Runs `program` until it finishes or the process crashes. Ignores promises that never settle because of the crash.
+   */
   #untilDeath(program: () => Promise<void>): void {
     const { rig } = this
     try {

@@ -1,5 +1,6 @@
-// Three brokers with one archive, of which one dies at a call to the storage: each call there is while records are copied, trimmed and deleted.
-// Another broker goes on where it stopped, also with a restore. Nothing is lost, and in the end the archive holds each record once, and nothing else.
+// Three brokers share an archive, and one of them crashes at an object storage call while records are uploaded,
+// trimmed, deleted or restored. Another broker must continue the work. No record may be lost, and the archive must end
+// up with exactly one copy of each record and no orphaned objects.
 
 import { expect, test } from 'bun:test'
 import type { Broker } from '../../../src/core/broker/index.ts'
@@ -14,7 +15,7 @@ import { drawSwarm } from './swarm.ts'
 
 const DAY_MS = 25 * 60 * 60_000
 const COPY = { archive: 'copy', segmentBytes: 64 * 1024, retentionBytes: 0 } as const
-/** So many fill a segment. */
+/** Number of test records that fill one segment. */
 const PER_SEGMENT = 8
 const TRIMMED = PER_SEGMENT + 3
 
@@ -22,7 +23,7 @@ class ArchivedCluster {
   readonly objects: Map<string, Uint8Array>
   readonly cluster: Cluster
   calls = 0
-  /** The broker that makes this call does not live to see the answer. */
+  /** Number of the archive call at which the calling broker crashes, before it receives the response. */
   dieAt = Infinity
   died: { readonly nodeId: number; readonly call: ArchiveCall } | null = null
 
@@ -51,7 +52,7 @@ class ArchivedCluster {
     this.cluster.world.after(0, () => this.cluster.brokerOf(nodeId)!.end(null))
   }
 
-  /** Asks a broker that is there, and another one where that dies meanwhile. */
+  /** Runs a request on a ready broker, and retries on another broker if the first one crashes. */
   #ask<T>(run: (broker: Broker) => T | Promise<T>): T {
     for (;;) {
       const life = this.cluster.ready()[0].life!
@@ -61,7 +62,7 @@ class ArchivedCluster {
     }
   }
 
-  /** Repeats what is refused for the moment. */
+  /** Retries a request until `isDone` accepts the response. */
   #insist<T>(run: (broker: Broker) => T | Promise<T>, isDone: (answer: T) => boolean): void {
     while (!isDone(this.#ask(run))) this.cluster.pass(500)
   }
@@ -90,7 +91,7 @@ class ArchivedCluster {
     return values
   }
 
-  /** Takes over what a lost cluster has archived; where its broker dies, the next one is asked. */
+  /** Restores the archive of a lost cluster. Retries on another broker if the restoring broker crashes. */
   restore(): void {
     this.#insist(
       (broker) => broker.archives.restore({ takeOver: true, acceptDataLoss: false }),
@@ -111,7 +112,10 @@ class ArchivedCluster {
   }
 }
 
-/** Resolves to how many calls there are while one topic is archived, one trimmed, and one deleted. */
+/**
+ * Archives one topic, trims one and deletes one, with a crash at archive call `dieAt`. Returns the number of archive
+ * calls.
+ */
 function oneLife(dieAt: number): number {
   const world = new ArchivedCluster()
   const { cluster, objects } = world
@@ -131,7 +135,7 @@ function oneLife(dieAt: number): number {
     cluster.brokerOf(died!.nodeId)!.start()
   }
   cluster.pass(5_000)
-  // An upload that was given up is looked for once more a day later.
+  // The cleanup of an abandoned upload is repeated one day later.
   for (const { disk } of cluster.brokers) disk.clock.wallOffsetMs += DAY_MS
   cluster.pass(25_000)
   const why = `${JSON.stringify(died)} at call ${dieAt}`
@@ -145,7 +149,9 @@ function oneLife(dieAt: number): number {
   return calls
 }
 
-/** Resolves to how many calls there are while three brokers take over what another cluster has archived. */
+/**
+ * Restores the archive of another cluster, with a crash at archive call `dieAt`. Returns the number of archive calls.
+ */
 function restoredLife(lost: ReadonlyMap<string, Uint8Array>, values: readonly string[], dieAt: number): number {
   const world = new ArchivedCluster(new Map(lost))
   const { cluster } = world
@@ -163,16 +169,16 @@ function restoredLife(lost: ReadonlyMap<string, Uint8Array>, values: readonly st
   return calls
 }
 
-/** Every so many calls. */
+/** Distance between the archive calls at which a crash is tested. */
 const STRIDE = Number(process.env['NARU_CALL_STRIDE'] ?? 5)
 
-test('the broker that makes a call to the archive dies, at each call: another goes on, nothing is lost or left over', () => {
+test('if a broker crashes at an archive call, another broker continues without losing records or leaving orphaned objects', () => {
   const calls = oneLife(Infinity)
   expect(calls).toBeGreaterThan(12)
   for (let dieAt = 1 + (calls % STRIDE); dieAt <= calls; dieAt += STRIDE) oneLife(dieAt)
 }, 600_000)
 
-test('a broker dies at each call while it restores a lost cluster: another one ends it, with every archived record', () => {
+test('if a broker crashes during an archive restore, another broker completes the restore with every archived record', () => {
   const lost = new ArchiveRig().start().create('t', 1, COPY)
   const values = lost.fillSegments('t', 4)
   lost.pass(3 * 60_000)

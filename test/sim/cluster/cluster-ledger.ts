@@ -1,4 +1,4 @@
-// What clients of a whole cluster were promised: as a ledger of one broker has it, but for what a single broker's word is worth.
+// The guarantee ledger for a cluster. Unlike the standalone ledger, it treats only `acks=all` responses as durable.
 
 import type { TopicId } from '../../../src/core/base/index.ts'
 import type { ProduceRequest } from '../../../src/core/produce/index.ts'
@@ -16,7 +16,7 @@ export class ClusterLedger extends Ledger {
     this.#watch = watch
   }
 
-  /** What only the leader has synced may be lost with it. */
+  /** Returns true only for `acks=all`, because records that only the leader has synced may be lost with the leader. */
   override isPromised(acks: ProduceRequest['acks']): boolean {
     return acks === 'all'
   }

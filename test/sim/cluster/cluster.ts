@@ -1,5 +1,6 @@
-// One seed: a cluster of whole brokers, grown from one as an operator would, under faults and under clients; then all is healed, and
-// everything must come together. Every replica must be the same, and every promise to a client kept.
+// Simulates one seed of a cluster of complete brokers. The cluster grows from one broker and then runs under client
+// load and injected faults. After all faults are healed it must converge: all replicas must be identical and every
+// guarantee to clients must hold.
 
 import { drainMicrotasks } from 'bun:jsc'
 import { type Plant, plant } from '../../../src/core/base/index.ts'
@@ -24,7 +25,7 @@ import { Broken, Watch } from './watch.ts'
 
 export interface Outcome {
   readonly seed: number
-  /** What went wrong, or null. */
+  /** The failure message, or null if the run passed. */
   readonly failure: string | null
   readonly events: number
   readonly faults: ReadonlyMap<Fault, number>
@@ -34,17 +35,17 @@ export interface Outcome {
 }
 
 export interface ClusterOptions extends SwarmNeeds {
-  /** Every broker makes it. */
+  /** A bug to inject into every broker. */
   readonly mistake?: Plant
   readonly archive?: BrokerWorld['archive']
   readonly print?: (line: string) => void
 }
 
-/** How often every key is shown to every broker. */
+/** Interval at which every API key is tested against every broker. */
 const KEYS_SHOWN_MS = 100
 const FORMING_MS = 20_000
 const PATIENCE_MS = 90_000
-/** What no broker may ever tell: each is a lost record, or data that is not what was written. */
+/** Events that fail the run, because each indicates a lost record or corrupt data. */
 const ALARMS = [
   'leader-lacks-committed-records',
   'replica-answer-refused',
@@ -84,7 +85,7 @@ export class Cluster {
   #nodes = 0
   #clusterId: string | null = null
   #nemesis: Nemesis | null = null
-  /** The brokers, links and disks are left alone from now on. */
+  /** True once fault injection has ended. */
   isCalm = false
   #working = 0
   #failure: string | null = null
@@ -146,7 +147,7 @@ export class Cluster {
     return broker
   }
 
-  /** Null: its disk was lost. */
+  /** Returns the broker with this id, or null if it was removed after losing its disk. */
   brokerOf(nodeId: number): SimBroker | null {
     return this.brokers.find((broker) => broker.nodeId === nodeId) ?? null
   }
@@ -178,7 +179,7 @@ export class Cluster {
         () => this.#working === 0 && rest.isReached,
         () => rest.why,
       )
-      // While brokers are asked, a queue may begin to copy its dead.
+      // Check convergence again, because a queue may start copying dead letters while the brokers are queried.
     } while (rest.findsDamage() || this.#isScheduled() || !rest.isReached)
     rest.check()
     if (this.#transactions !== null) this.#checkTransactions(this.#transactions, rest)
@@ -198,7 +199,10 @@ export class Cluster {
     while (!this.finish(transactions.check(this.brokers.map(({ life }) => life!.broker!)))) this.pass(500)
   }
 
-  /** Records are due soon, and would be delivered while all are compared. */
+  /**
+   * Returns true, after advancing time, if scheduled records are due soon. Their delivery would disturb the replica
+   * comparison.
+   */
   #isScheduled(): boolean {
     const schedules = this.#schedules
     if (schedules === null) return false
@@ -213,7 +217,7 @@ export class Cluster {
     while (!this.finish(schedules.check(this.brokers.map(({ life }) => life!.broker!)))) this.pass(500)
   }
 
-  /** At the broker that coordinates the queue. */
+  /** Drains and checks a queue on the broker that coordinates it. */
   #workOff(queue: Pick<QueueClients, 'finish'>): void {
     while (!this.brokers.some(({ life }) => this.finish(queue.finish(life!.broker!)))) this.pass(500)
   }
@@ -239,7 +243,7 @@ export class Cluster {
     this.#options.print?.(`${this.world.now.toFixed(3).padStart(11)} ${event}`)
   }
 
-  /** The picture that most has been committed to, of those that run. */
+  /** The most recent metadata image among the running brokers. */
   get image(): ClusterImage | null {
     let latest: ClusterImage | null = null
     for (const { life } of this.brokers) {
@@ -253,7 +257,7 @@ export class Cluster {
     return this.#nemesis?.counts.has(fault) ?? false
   }
 
-  /** Brokers that take requests. */
+  /** Returns the brokers that accept requests. */
   ready(): SimBroker[] {
     return this.brokers.filter(({ isReady }) => isReady)
   }
@@ -264,7 +268,7 @@ export class Cluster {
     if (ALARMS.includes(event)) this.fail(`broker ${nodeId}: ${event} ${JSON.stringify(fields)}`)
   }
 
-  // --- time ------------------------------------------------------------------------------------------------------------
+  // --- virtual time ---
 
   #step(endMs: number): boolean {
     const hasStepped = this.world.runUntil(endMs, () => true)
@@ -309,9 +313,9 @@ export class Cluster {
     }
   }
 
-  // --- clients ---------------------------------------------------------------------------------------------------------
+  // --- clients ---
 
-  /** One thing after another, each at some broker. */
+  /** Runs the steps of a client sequentially, each on a random ready broker, until fault injection ends. */
   async #work(client: Client): Promise<void> {
     this.#working++
     while (!this.isCalm) {
@@ -335,7 +339,7 @@ export class Cluster {
     }
   }
 
-  /** Resolves when it is done, or the process has ended, and with it the connection. */
+  /** Runs one client step on a broker. Resolves when the step finishes or the broker process ends. */
   #stepAt(life: Life, client: Client): Promise<void> {
     const site: Site = {
       broker: life.broker!,

@@ -1,7 +1,7 @@
-// A queue of a cluster whose records have expired before anybody asks for them, and what it promises:
+// Queue workload whose records expire before they can be received. It checks these invariants:
 //
-//   E1  each of them is in the dead-letter topic, unless a receiver got it in time
-//   E2  none is there twice, nor after somebody got it
+//   E1  Every acknowledged record is in the dead-letter topic, unless it was received before it expired.
+//   E2  No record is dead-lettered twice, or both received and dead-lettered.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
@@ -18,8 +18,8 @@ const QUEUE = { topic: TOPIC, queue: 'q' }
 const SETTINGS = { deadLetterExpired: true, deadLetter: DEAD, attemptsMax: 0, backoffMs: [0] }
 const TTL_MS = 1
 /**
- * In which nothing comes of it, a tenth of a second each. Copies are made in transactions, of which one that was cut off takes its whole
- * time-out, maybe twice.
+ * Maximum number of 100 ms polls without progress. Dead letters are copied in transactions, and an interrupted
+ * transaction blocks progress for its full timeout, possibly twice.
  */
 const LOOKS = 600
 const NOBODY_GOES = (): void => {}
@@ -27,10 +27,10 @@ const NOBODY_GOES = (): void => {}
 export class Expirers {
   readonly clients: readonly Client[]
   readonly #random: SimRandom
-  /** Their values. */
+  /** Values of the acknowledged records. */
   readonly #kept = new Set<string>()
   readonly #received = new Set<string>()
-  /** Calls that may have taken a record each, of which nobody was told. */
+  /** Number of receive calls with an unknown outcome. Each may have consumed one record. */
   #unheard = 0
   #count = 0
   #isMade = false
@@ -65,7 +65,7 @@ export class Expirers {
     if (isHeard && !site.isDead) this.#unheard--
   }
 
-  /** One record at most, which is done with that. */
+  /** Receives at most one record and acknowledges it on delivery. Returns false if the request fails. */
   async #take(broker: Broker): Promise<boolean> {
     const deadlineMs = broker.monotonicMs() + 100
     const ask = { recordsMax: 1, bytesMax: 10_000, isDone: true, deadlineMs, onPark: NOBODY_GOES }
@@ -75,7 +75,7 @@ export class Expirers {
     return true
   }
 
-  /** Resolves to false where the broker does not coordinate the queue. */
+  /** Drains the queue and checks the invariants. Resolves to false if the broker does not coordinate the queue. */
   async finish(broker: Broker): Promise<boolean> {
     if (this.#kept.size === 0) return true
     let least = Infinity
@@ -90,7 +90,8 @@ export class Expirers {
       demand(this.#received.isDisjointFrom(there), 'E2: a record that somebody got is dead')
       const missing = [...this.#kept].filter((value) => !there.has(value) && !this.#received.has(value))
       if (missing.length <= this.#unheard) return true
-      // By a clock that was ahead there may be very many that are good yet, and are handed out one by one.
+      // If a clock was ahead, many records may not have expired yet and are delivered one by one. Progress resets the
+      // poll limit.
       if (missing.length < least) looks = LOOKS
       least = Math.min(least, missing.length)
       demand(looks > 0, `E1: ${missing.length} are neither dead nor received, ${missing[0]} is the first`)

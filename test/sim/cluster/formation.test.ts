@@ -1,4 +1,5 @@
-// Brokers with empty disks and the same seed list start in any order and crash at any moment. They must end up in one cluster.
+// Brokers with empty disks and the same seed list start in any order and crash at any moment. They must form exactly
+// one cluster.
 
 import { expect, test } from 'bun:test'
 import { FORMATION_LISTEN_MS } from '../../../src/core/control/index.ts'
@@ -19,7 +20,7 @@ function isComplete({ brokers }: Cluster): boolean {
   return brokers.every(({ life }) => [...(life?.broker?.image.liveBrokers() ?? [])].length === brokers.length)
 }
 
-test('crashes and power losses during formation never give two clusters', () => {
+test('brokers with the same seed list form exactly one cluster despite crashes and power losses during formation', () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
     const cluster = emptyCluster(seed)
     const random = new SimRandom(seed, 'formation')

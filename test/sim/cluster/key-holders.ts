@@ -1,6 +1,6 @@
-// Keys that are made, narrowed and revoked while brokers fail, and whoever holds them shows them everywhere. From the answer on that told of it, whoever has
-// lost a right has it nowhere for longer than the lease of a broker that does not hear of it. And whatever operators take from each other,
-// somebody can always change access.
+// Access-control workload that creates, restricts and revokes API keys while brokers fail, and tests the keys on every
+// broker. After a revocation is acknowledged, no broker may accept the key for longer than one lease. At least one key
+// must always be able to change access, whichever keys the operators revoke.
 
 import { type Grant, mayOnCluster } from '../../../src/core/access/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
@@ -13,15 +13,15 @@ import type { SimRandom } from '../random.ts'
 
 const READS: readonly Grant[] = [{ actions: ['read'], topics: ['t'] }]
 const ADMINISTERS: readonly Grant[] = [{ actions: ['access'], cluster: true }]
-/** A lease ends a second before the session. The clocks of brokers drift by some percent. */
+/** Maximum lease duration. A lease ends one second before the broker session, plus a 5% allowance for clock drift. */
 const LEASE_MS_MAX = (SESSION_MS - 1_000) * 1.05
 const OPERATORS = 2
 
 interface Holder {
   readonly id: string
-  /** Since when it is known that the right is gone. */
+  /** Time at which the revocation was acknowledged, or Infinity if it has not been. */
   deniedAtMs: number
-  /** Somebody has tried to take it. */
+  /** True if a revocation was attempted, whatever its outcome. */
   isDoubtful: boolean
 }
 
@@ -38,7 +38,7 @@ export class KeyHolders {
     this.clients = Array.from({ length: OPERATORS }, () => ({ step: (site: Site) => this.#operate(site) }))
   }
 
-  /** Asks every request for a key from now on. */
+  /** Creates an admin key and enables authentication. Resolves to false if either step fails. */
   async close({ member }: Broker): Promise<boolean> {
     const made = await member.changeAccess(this.#newKey(ANONYMOUS, ADMINISTERS))
     if (made.kind !== 'key') return false
@@ -46,7 +46,7 @@ export class KeyHolders {
     return closed.kind === 'access' && closed.mode === 'required'
   }
 
-  /** When all is healed: every broker says the same of every key. */
+  /** Checks, after all faults are healed, that the broker rejects every revoked key and accepts every unchanged key. */
   check(broker: Broker): void {
     const { access } = broker.image
     this.#checkOpenable(access)
@@ -69,7 +69,7 @@ export class KeyHolders {
       case 0:
         await member.changeAccess(this.#newKey(by, ADMINISTERS))
         return
-      // Two may take the last two keys of administrators at the same time.
+      // Two operators may try to remove the last two admin keys concurrently.
       case 1:
         await member.changeAccess({ kind: 'remove-key', by, id: random.pick(admins).id })
         return
@@ -103,7 +103,7 @@ export class KeyHolders {
     site.note(`key ${holder.id} has lost its right`)
   }
 
-  /** Whoever holds a key shows it to this broker. */
+  /** Checks that this broker rejects every key that was revoked more than one lease ago. */
   visit(broker: Broker): void {
     this.#checkOpenable(broker.image.access)
     for (const { id, deniedAtMs } of this.#holders) {
@@ -122,7 +122,7 @@ export class KeyHolders {
   #mayRead(broker: Broker, id: string): boolean {
     let gate = this.#gates.get(broker)
     if (gate === undefined) {
-      // Nothing that lasts is watched here, which is all that a gate needs a clock for.
+      // A stub clock is enough, because the gate needs timers only to watch long-lived requests.
       gate = new Gate(broker, { monotonic: () => broker.monotonicMs() } as Clock, null)
       this.#gates.set(broker, gate)
     }

@@ -1,5 +1,5 @@
-// A leader is held up after it has decided on the in-sync set. When it asks the controller at last, a follower has left the set and lacks what
-// was committed since: the controller must not take it back for that.
+// A leader stalls after it has decided on an ISR change. By the time its request reaches the controller, a follower has
+// left the ISR and lacks committed records. The controller must not add that follower back.
 
 import { afterEach, expect, test } from 'bun:test'
 import { plant } from '../../../src/core/base/index.ts'
@@ -13,7 +13,7 @@ const TIMEOUT_MS = 60_000
 
 afterEach(() => plant(null))
 
-/** Resolves to what the controller says to each. */
+/** Submits the stale ISR proposals and returns the kind of each controller response. */
 function askLate(): string[] {
   const drawn = drawSwarm(1)
   const shape = { ...drawn.shape, isLazy: false, lagMsMax: 1_000 }
@@ -22,7 +22,7 @@ function askLate(): string[] {
   const { broker, parts } = cluster.brokers[0].life!
   const created = cluster.finish(broker!.submit({ kind: 'create-topic', name: 't', partitions: 3 }))
   expect(created.kind).toBe('created')
-  // Until every broker has opened its replicas.
+  // Wait until every broker has opened its replicas.
   cluster.pass(1_000)
   const then = cluster.image!
   const { controller } = parts!.metadata
@@ -51,13 +51,13 @@ function askLate(): string[] {
 }
 
 test(
-  'what a leader decided on an earlier state of the partition is refused',
+  'the controller rejects an ISR proposal with a stale partition epoch',
   () => expect(new Set(askLate())).toEqual(new Set(['stale-partition'])),
   TIMEOUT_MS,
 )
 
 test(
-  'a controller that takes it is found',
+  'the checker reports P3 if the controller accepts an ISR proposal with a stale partition epoch',
   () => {
     plant('accept-old-partition-epoch')
     expect(askLate).toThrow('P3')

@@ -1,9 +1,11 @@
-// What leaders ask of the controller when they were held up after they had decided: the in-sync set has changed since, and who has left it
-// lacks what was committed without them.
+// Builds the stale ISR proposals that a stalled leader could send. The ISR has changed since the leader's decision, and
+// the replicas that left it lack the records committed since then.
 
 import type { AlterPartition, ClusterImage } from '../../../src/core/cluster/index.ts'
 
-/** Of sets that there were `then`, those that would bring back a broker which has left and not started anew. */
+/**
+ * Yields a proposal for each ISR in `then` that would re-add a broker that has since left the ISR without restarting.
+ */
 export function* lateProposals(then: ClusterImage, now: ClusterImage): Generator<AlterPartition, undefined> {
   for (const { id: topicId, partitions } of then.topics()) {
     for (const { partition, leader: nodeId, leaderEpoch, partitionEpoch, isr } of partitions) {

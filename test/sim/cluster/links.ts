@@ -1,7 +1,9 @@
-// The connections between simulated brokers, as TCP makes them: a lane delivers in order, or the connection breaks and what was under way
-// is lost. Where the way is cut in one direction or both, messages wait; a connection on which nothing is heard for long is given up.
+// Simulates TCP connections between brokers. Each channel delivers messages in order, or the connection breaks and its
+// in-flight messages are lost. Messages are buffered while a link is partitioned in one or both directions, and a
+// connection that stays silent for too long is closed.
 //
-// A process that ends resets its connections, unless the machine went with it: then there is silence, and nobody is refused either.
+// A process that exits resets its connections. If its host fails too, peers see only silence, and new connections are
+// not refused.
 
 import { concatBytes } from '../../../src/core/base/index.ts'
 import { decodeReplicaMessage, encodeReplicaMessage } from '../../../src/core/replication/fetch-codec.ts'
@@ -17,7 +19,7 @@ import type { SimClock } from '../clock.ts'
 import type { SimRandom } from '../random.ts'
 import type { World } from '../world.ts'
 
-/** What links need of a broker. A new process is another one. */
+/** The parts of a broker process that the network uses. Each restart creates a new object. */
 export interface Process {
   readonly peer: Peer
   readonly clock: SimClock
@@ -26,7 +28,7 @@ export interface Process {
 }
 
 export interface LinkTimes {
-  /** One way, on top of an exponential with this mean. */
+  /** Minimum one-way delay. An exponentially distributed delay with mean `delayMsMean` is added to it. */
   readonly delayMsMin: number
   readonly delayMsMean: number
   readonly connectMsMean: number
@@ -37,14 +39,14 @@ interface Message {
   readonly bytes: Uint8Array
 }
 
-/** As edge/peer has them. */
+/** The idle timeout and the probe timeout match those in `edge/peer`. */
 const SILENT_MS = 8_000
 const PROBE_MS = 500
 
 /** One end of a connection. */
 class End {
   isUp = true
-  /** By lane: when the last message arrives, and what waits for the way to be open again. */
+  /** Arrival time of the last message on each channel, which keeps delivery in order. */
   readonly lastAt = { control: 0, bulk: 0 }
   readonly held: { lane: Lane; message: Message }[] = []
   readonly process: Process
@@ -57,16 +59,16 @@ class End {
 
 export class Links {
   times: LinkTimes
-  /** In so many answers to followers one bit of a batch is to change on the way, unnoticed by TCP. */
+  /** Number of upcoming replication responses in which one bit of a batch is flipped in transit, undetected by TCP. */
   flips = 0
   readonly #world: World
   readonly #random: SimRandom
   readonly #running = new Map<number, Process>()
-  /** Machines without power: nobody answers there. */
+  /** Node ids of hosts without power, which neither accept nor refuse connections. */
   readonly #dark = new Set<number>()
-  /** By process, then node: its end of the connection to there. */
+  /** The connection endpoints of each process, keyed by the remote node id. */
   readonly #ends = new Map<Process, Map<number, End>>()
-  /** By `from to`, how often the way is cut at present. */
+  /** Number of active partitions of each link, keyed by `from to`. */
   readonly #cuts = new Map<string, number>()
 
   constructor(world: World, random: SimRandom, times: LinkTimes) {
@@ -75,7 +77,7 @@ export class Links {
     this.times = times
   }
 
-  /** The process listens, and connects to all others. */
+  /** Adds a process to the network and connects it to all other processes. */
   attach(process: Process): void {
     const { nodeId } = process.peer
     this.#dark.delete(nodeId)
@@ -84,7 +86,7 @@ export class Links {
     for (const other of this.#running.values()) if (other !== process) this.#connectLater(process, other)
   }
 
-  /** The process has ended. With `isDark` nobody is told. */
+  /** Removes a process that has ended. If `isDark` is true, peers notice only after the idle timeout. */
   detach(process: Process, isDark: boolean): void {
     const { nodeId } = process.peer
     if (this.#running.get(nodeId) !== process) return
@@ -99,7 +101,7 @@ export class Links {
     }
   }
 
-  /** The connection is reset, and made again. */
+  /** Resets the connection between two brokers and schedules a reconnect. */
   break(a: number, b: number): void {
     const end = this.#endOf(a, b)
     if (end !== null) this.#breakBoth(end)
@@ -141,7 +143,7 @@ export class Links {
       .map(({ other }) => other.process.peer)
   }
 
-  /** Asks the address whether somebody listens there. */
+  /** Probes node `to`. Resolves to true if its host is reachable and refuses the connection. */
   isRefused(from: Process, to: number): Promise<boolean> {
     const isWayOpen = (): boolean => !this.isCut(from.peer.nodeId, to) && !this.isCut(to, from.peer.nodeId)
     return new Promise((resolve) => {
@@ -244,7 +246,10 @@ export class SimPeers implements Peers {
     return this.#links.isRefused(this.#process(), nodeId)
   }
 
-  /** Every message here is of a correct broker: none may be refused. */
+  /**
+   * Delivers a message to its listener. A rejected message fails the process, because all simulated senders are
+   * correct.
+   */
   receive(from: Peer, subject: PeerSubject, bytes: Uint8Array): void {
     const process = this.#process()
     try {

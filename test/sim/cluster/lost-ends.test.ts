@@ -1,5 +1,6 @@
-// Two of three replicas lose the end of their logs at once: the power goes everywhere, and in two logs a bit has flipped behind the durable
-// mark, so that their starts cut synced records away. The third comes back last, with the only copy.
+// Two of three replicas lose their log tails at the same time. All brokers lose power, and two logs have a flipped bit
+// after the recovery checkpoint, so recovery truncates synced records. The third broker restarts last and has the only
+// complete copy.
 
 import { expect, test } from 'bun:test'
 import type { FetchSession } from '../../../src/core/fetch/index.ts'
@@ -10,12 +11,15 @@ import { Cluster } from './cluster.ts'
 import { drawSwarm } from './swarm.ts'
 
 const VALUES = Array.from({ length: 20 }, (_, i) => `value ${i}`)
-/** Longer than a leader waits for those that say nothing. */
+/** Restart delay of the third broker. It exceeds the time that a leader waits for unresponsive replicas. */
 const LATE_MS = 20_000
 
 const TIMEOUT_MS = 60_000
 
-/** `shares`: where in its log a bit of each of the first two flips. */
+/**
+ * Corrupts the logs of brokers `first` and `second`, restarts `late` last and checks that no record is lost. `shares`
+ * gives the position of each flipped bit as a fraction of the log size.
+ */
 function loseEnds(first: number, second: number, late: number, shares = [0.4, 0.7]): void {
   const drawn = drawSwarm(first)
   const shape = { ...drawn.shape, isJournaled: false, isLazy: false }
@@ -52,13 +56,13 @@ test.each([
   [3, 1, 2],
   [3, 2, 1],
 ])(
-  'brokers %d and %d have lost their ends, and %d comes late',
+  'no record is lost if brokers %d and %d lose their log tails and broker %d restarts late with the only copy',
   (first, second, late) => loseEnds(first, second, late),
   TIMEOUT_MS,
 )
 
 test(
-  'the same where only the last batch of both is bad, which looks like a write that the loss of power broke off',
+  'no record is lost if the last batch of two replicas is corrupt and looks like a torn write',
   () => loseEnds(1, 2, 3, [0.99, 0.99]),
   TIMEOUT_MS,
 )

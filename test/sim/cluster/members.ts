@@ -1,10 +1,10 @@
-// Who uses consumer groups of a cluster, through any broker, and what they were promised:
+// Consumer group workload that sends requests through any broker. It checks these invariants:
 //
-//   G1  two members of a group never hold one partition, and a generation names one member's assignment
-//   G2  a commit is not taken from a member once another has been told that it holds the partition
-//   G3  a commit that was acknowledged is what every broker tells of the group from then on, or a later one
-//   G4  the generation of a member never falls
-//   T   offsets of a transaction are the group's once it is settled, and never if it was aborted
+//   G1  Two members never own the same partition, and a generation identifies the assignment of one member.
+//   G2  A member's commit is rejected once another member has received the assignment of that partition.
+//   G3  After a commit is acknowledged, every broker returns that commit or a later one.
+//   G4  The generation of a member never decreases.
+//   T   Transactional offsets become visible when the transaction commits, and never if it aborts.
 
 import type { TopicId } from '../../../src/core/base/index.ts'
 import { MemberPoll, type Membership, type MemberView } from '../../../src/core/groups/index.ts'
@@ -12,22 +12,22 @@ import type { Client, Site } from '../broker/clients.ts'
 import { demand } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'
 
-/** Nobody deletes it: a commit there stays. */
+/** A topic that is never deleted, so that its committed offsets persist. */
 const TOPIC = 'kept'
 
-/** A number that is held in a transaction. */
+/** A commit that is pending in a transaction. */
 interface Held {
   readonly number: number
-  /** The group has said so. */
+  /** True if the group coordinator has acknowledged the pending commit. */
   readonly isKnown: boolean
 }
 
-/** Commits the first offset with ever higher numbers for a group without members. */
+/** Commits offset 0 for a group without members, with an increasing sequence number as commit metadata. */
 class Committer implements Client {
   readonly #group: string
   #asked = 0
   #acknowledged = 0
-  /** Null once its transaction is settled. */
+  /** The pending transactional commit, or null if no transaction is open. */
   #held: Held | null = null
   readonly #aborted = new Set<number>()
 
@@ -45,7 +45,7 @@ class Committer implements Client {
     else await this.#commit(site, topic.id)
   }
 
-  /** Every third number is held in a transaction first. */
+  /** Commits the next number. Every third number is committed in a transaction. */
   async #commit(site: Site, topicId: TopicId): Promise<void> {
     const { groups } = site.broker
     const number = ++this.#asked
@@ -53,7 +53,7 @@ class Committer implements Client {
     const ask = { group: this.#group, member: null, generation: null, offsets }
     if (number % 3 === 0) {
       this.#held = { number, isKnown: false }
-      // Nobody coordinates it, so that the group hears of its end from here alone.
+      // The coordinator id does not exist, so that only this client can end the transaction for the group.
       const transaction = { producerId: 1, producerEpoch: number, coordinator: 99 }
       const { kind } = await groups.hold({ ...ask, transaction })
       site.note(`${this.#group} hold ${number} ${kind}`)
@@ -65,7 +65,7 @@ class Committer implements Client {
     if (!site.isDead && reply.kind === 'committed') this.#acknowledged = number
   }
 
-  /** Every other transaction is aborted. */
+  /** Ends the open transaction. Transactions with an odd number are aborted. */
   async #settle(site: Site, { number, isKnown }: Held): Promise<void> {
     const isCommitted = number % 2 === 0
     if (!isCommitted) this.#aborted.add(number)
@@ -81,7 +81,7 @@ class Committer implements Client {
     if (isCommitted && isKnown) this.#acknowledged = number
   }
 
-  /** Any broker may be asked, also one that does not know yet that another coordinates the group. */
+  /** Checks G3 through any broker, including one that has not yet learned of a coordinator change. */
   async look(site: Site): Promise<void> {
     const least = this.#acknowledged
     const described = await site.broker.groups.describe(this.#group)
@@ -92,7 +92,7 @@ class Committer implements Client {
   }
 }
 
-/** Looks at what was committed, and does not wait for who commits. */
+/** Checks the committed offset concurrently with the committing client. */
 class Onlooker implements Client {
   readonly #committer: Committer
 
@@ -105,16 +105,16 @@ class Onlooker implements Client {
   }
 }
 
-/** What a member holds, what it is to drop too. */
+/** Returns the partitions that a member owns, including those that are being revoked. */
 function placesOf({ assignment, revoke }: MemberView): string[] {
   return [...assignment, ...revoke].flatMap(({ topicId, partitions }) => partitions.map((one) => `${topicId}/${one}`))
 }
 
-/** What all members of one group have been told. */
+/** The assignments that the members of one group have received. */
 class Told {
-  /** By generation: who has it, and what is held in it. */
+  /** The member name and its partitions, by generation. */
   readonly assigned = new Map<number, string>()
-  /** By partition, who was told last that it holds it. */
+  /** The most recent owner of each partition. */
   readonly holders = new Map<string, { readonly member: string; readonly generation: number }>()
 
   note({ member }: Membership): void {
@@ -134,7 +134,7 @@ class Member implements Client {
   readonly #told: Told
   readonly #random: SimRandom
   #generation = 0
-  /** Every place that it was ever told to hold, and under which generation. */
+  /** Every partition that was ever assigned to this member, with the generation of the assignment. */
   readonly #held: { readonly place: string; readonly generation: number }[] = []
 
   constructor(name: string, told: Told, random: SimRandom) {
@@ -173,7 +173,7 @@ class Member implements Client {
     this.#told.note(told)
   }
 
-  /** Of any time: commits may be late. */
+  /** Commits under a random current or past assignment, to simulate delayed commits, and checks G2. */
   async #commit(site: Site): Promise<void> {
     const member = this.#name
     const { place, generation } = this.#random.pick(this.#held)

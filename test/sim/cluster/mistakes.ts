@@ -1,5 +1,5 @@
-// The mistakes that clusters of whole brokers must find. `scripts/sim --world cluster --seeds 1..1000 --search` says how soon each is found
-// from the first seed on.
+// The injected bugs that the cluster simulation must detect. `scripts/sim --world cluster --seeds 1..1000 --search`
+// reports how many seeds it takes to detect each one.
 
 import type { Plant } from '../../../src/core/base/index.ts'
 

@@ -1,4 +1,4 @@
-// Does harm, as the seed's swarm says, and counts it. What it breaks it mends after a while.
+// Injects and counts the faults that the seed's swarm configuration enables. Each fault is healed after a random delay.
 
 import type { TopicId } from '../../../src/core/base/index.ts'
 import type { ClusterImage, OperatorCommand } from '../../../src/core/cluster/index.ts'
@@ -15,8 +15,7 @@ import type { Fault } from './swarm.ts'
 /** Matches no node id. */
 const EVERY_BROKER = -1
 const LATE_LOOK_MS = 50
-/** Long enough for a follower to leave the in-sync set. */
-/** Of a disk that has room again: refusals tell such figures to other brokers. */
+/** Capacity of a disk after a disk-full fault. It is finite because errors send disk sizes to other brokers. */
 const LARGE_BYTES = 2 ** 50
 const LATE_CUT_MS_MEAN = 3_000
 
@@ -25,11 +24,11 @@ export class Nemesis {
   readonly #cluster: Cluster
   readonly #random: SimRandom
   readonly #rollbacks: Rollbacks
-  /** What takes back the harm that is done at present. */
+  /** Callbacks that heal the active faults. */
   readonly #mends = new Set<() => void>()
-  /** Its metadata has a flipped bit. No other broker is lost after that. */
+  /** The broker whose metadata has a flipped bit. Once it is set, no other broker may lose its disk. */
   #spoilt: SimBroker | null = null
-  /** By folder of a partition, the one broker where bits of it were flipped. */
+  /** The only broker on which each partition has been corrupted, keyed by partition folder. */
   readonly #harmed = new Map<string, number>()
 
   constructor(cluster: Cluster) {
@@ -39,13 +38,13 @@ export class Nemesis {
     this.#next()
   }
 
-  /** Everything is mended at once. */
+  /** Heals all active faults immediately. */
   heal(): void {
     for (const mend of [...this.#mends]) mend()
     this.#undrain()
   }
 
-  /** From then on: what was asked for earlier may still come to be. */
+  /** Cancels all drains, and repeats every second because an earlier drain request may still take effect. */
   #undrain(): void {
     const { image, world } = this.#cluster
     for (const { nodeId, drains } of image?.brokers() ?? [])
@@ -72,7 +71,7 @@ export class Nemesis {
     return [...faults.keys()].at(-1)!
   }
 
-  /** False: nothing was done. */
+  /** Injects a fault into a random broker. Returns false if the fault was not injected. */
   #commit(fault: Fault): boolean {
     const { brokers, world, links, swarm } = this.#cluster
     const random = this.#random
@@ -138,7 +137,7 @@ export class Nemesis {
           this.#reviveFrom(victim)
         })
       case 'clock-jump':
-        // Together less than the day for which producers and keys are remembered.
+        // The jumps add up to less than one day, the retention time of producer state and idempotency keys.
         clock.wallOffsetMs += random.between(-1, 1) * random.pick([500, 60_000, 3_600_000])
         return true
       case 'flip-on-the-way':
@@ -167,8 +166,8 @@ export class Nemesis {
   }
 
   /**
-   * Leaders have decided on the in-sync sets that there were `then`, and are held up before they ask the controller for them: until one of a
-   * set has left it, and lacks what was committed since.
+   * Simulates leaders that chose the ISRs in image `then` and stalled. Their proposals are submitted once a replica has
+   * left an ISR and may lack committed records.
    */
   #proposeLate(then: ClusterImage): true {
     const { image, isCalm, world } = this.#cluster
@@ -212,7 +211,7 @@ export class Nemesis {
     }, meanMs)
   }
 
-  /** After a while, or when all is healed. */
+  /** Schedules `mend` to run once, after a random delay or when all faults are healed. */
   #later(mend: () => void, meanMs = this.#cluster.swarm.healMsMean): true {
     const once = (): void => {
       if (this.#mends.delete(once)) mend()
@@ -222,9 +221,9 @@ export class Nemesis {
     return true
   }
 
-  // --- what takes a copy away ------------------------------------------------------------------------------------------
+  // --- faults that destroy a replica ---
 
-  /** Every broker is there, and every replica in sync: one copy may go. */
+  /** True if all brokers are ready and all partitions are replicated and in sync, so that one replica may be lost. */
   get #isWell(): boolean {
     const { image, brokers } = this.#cluster
     if (image === null || !brokers.every(({ isReady }) => isReady)) return false
@@ -234,7 +233,7 @@ export class Nemesis {
     )
   }
 
-  /** One bit of a segment of some partition, of which no other copy was ever harmed. */
+  /** Flips one bit in a random segment, unless another replica of that partition has been corrupted before. */
   #flip({ nodeId, disk }: SimBroker): boolean {
     const segments = disk.paths().filter((path) => /^topics\/.*\.log$/.test(path) && disk.contentOf(path).length > 0)
     if (segments.length === 0) return false
@@ -251,7 +250,7 @@ export class Nemesis {
     return true
   }
 
-  /** Once per partition, and only if no replica of it was corrupted before. */
+  /** Corrupts every replica of a partition that has not been corrupted before. */
   #flipEverywhere(): boolean {
     const topics = [...(this.#cluster.image?.topics() ?? [])]
     const partitions = topics.flatMap((topic) => topic.partitions.map((image) => ({ topic, image })))
@@ -264,18 +263,20 @@ export class Nemesis {
     return false
   }
 
-  /** A majority of voters is left, and a copy of everything. */
+  /** True if losing one broker would leave a majority of voters and a replica of every partition. */
   get #mayLoseOne(): boolean {
     const voters = this.#cluster.brokers.map(({ life }) => {
       const raft = life?.parts?.metadata.quorum.raft
-      // A leader that is cut off may have asked for another voter, which none of the others knows of.
+      // A partitioned leader may have appended a voter change that no other broker has seen.
       return raft === undefined || raft === null || raft.votersIndex > raft.commitIndex ? 0 : raft.voters.length
     })
     const isDrained = [...(this.#cluster.image?.brokers() ?? [])].some(({ drains }) => drains !== undefined)
     return Math.max(...voters) >= 3 && this.#isWell && this.#spoilt === null && !isDrained
   }
 
-  /** The broker may notice, at once or when it next starts, and then goes no further; or mend itself. */
+  /**
+   * Flips one bit in a metadata file. The broker may repair it, or halt when it detects it, immediately or on restart.
+   */
   #flipMetadata(victim: SimBroker): boolean {
     const { disk } = victim
     const files = disk.paths().filter((path) => path.startsWith('metadata/') && disk.contentOf(path).length > 0)
@@ -288,12 +289,12 @@ export class Nemesis {
     return true
   }
 
-  /** Whether that is why the broker has ended by itself. Another one takes its place. */
+  /** Returns true if corrupt metadata explains why the broker halted, and in that case replaces the broker. */
   hasSpoilt(broker: SimBroker): boolean {
     return this.#spoilt === broker && this.#replace(broker)
   }
 
-  /** The broker never comes back. An operator forgets it, and another one joins. */
+  /** Permanently removes a broker. An operator unregisters it, and a new broker joins. */
   #replace(victim: SimBroker): boolean {
     const { brokers } = this.#cluster
     if (victim.life !== null) victim.end(null)
@@ -307,7 +308,10 @@ export class Nemesis {
     return this.#later(() => this.#cluster.add(true).start())
   }
 
-  /** The first seed loses its disk and restarts with the same settings. An operator replaces it, before or after that restart. */
+  /**
+   * Wipes the disk of the first seed and restarts it with the same settings. An operator replaces it before or after
+   * that restart.
+   */
   #wipeFounder(): boolean {
     const { brokers, image } = this.#cluster
     const [founder] = brokers
@@ -335,7 +339,7 @@ export class Nemesis {
     world.after(1_000, () => this.#insistOnReplacement(nodeId, lostDirectoryId))
   }
 
-  // --- what an operator asks for ---------------------------------------------------------------------------------------
+  // --- operator commands ---
 
   #operate(fault: 'move-leader' | 'reassign' | 'drain', _nowMs: number): boolean {
     const { image } = this.#cluster
@@ -352,7 +356,8 @@ export class Nemesis {
       const nodeId = random.pick(nodeIds)
       this.#later(() => this.#ask({ kind: 'drain-broker', nodeId, drains: 'none' }))
       const drains = random.pick(['leaders', 'replicas'] as const)
-      // A topic that is made meanwhile may have its only copy on the broker that is about to be lost.
+      // A topic created during the drain could have its only replica on the broker with corrupt metadata, which may be
+      // lost.
       return this.#spoilt === null ? { kind: 'drain-broker', nodeId, drains } : null
     }
     const topics = [...image.topics()]
@@ -360,7 +365,7 @@ export class Nemesis {
     const { name, partitions } = random.pick(topics)
     const { partition } = random.pick(partitions)
     if (fault === 'move-leader') return { kind: 'move-leader', name, partition, nodeId: random.pick(nodeIds) }
-    // A single copy may be the one that is lost.
+    // Keep at least two replicas if an enabled fault can destroy one.
     const { shape, faults } = this.#cluster.swarm
     const isCopyLost =
       shape.isLazy ||
@@ -372,7 +377,7 @@ export class Nemesis {
     return { kind: 'reassign-partition', name, partition, replicas: random.chance(0.2) ? null : replicas }
   }
 
-  /** Every second, until it is so. */
+  /** Submits the command every second until `isDone` returns true. */
   #insist(command: OperatorCommand, isDone: (image: ClusterImage) => boolean): void {
     const { image, world } = this.#cluster
     if (image !== null && isDone(image)) return

@@ -1,13 +1,13 @@
-// Who shares a queue of a cluster, through any broker, and what they were promised:
+// Queue workload that sends requests through any broker. It checks these invariants:
 //
-//   Q1  a record is with one receiver at a time: nobody else gets it before the lease has run out or it was settled
-//   Q2  nobody gets a record after its acknowledgement was answered
-//   Q3  the attempts of a record rise with each delivery, but for one that was given back, count no more than there were, and end at
-//       `attemptsMax`. A coordinator without other replicas may forget the latest ones when it is killed
-//   Q4  in the end each record that is there was acknowledged or is dead, and none is left
-//   Q5  the dead-letter topic has a copy of each dead record, and no other
-//   Q6  a receipt settles nothing once its record was handed out again
-//   Q7  of a queue that keeps the order of keys nobody gets a record while one before it in its key is neither done nor dead
+//   Q1  A record is not redelivered before its lease expires or is settled.
+//   Q2  A record is never delivered after its acknowledgement has succeeded.
+//   Q3  The attempt number rises with each delivery, except after a release. It never exceeds the number of
+//       deliveries or `attemptsMax`. An unreplicated coordinator may lose the latest attempts if it is killed.
+//   Q4  At the end, every record is acknowledged or dead.
+//   Q5  The dead-letter topic contains exactly one copy of each dead record, and no other records.
+//   Q6  A receipt cannot settle a record that has since been redelivered.
+//   Q7  In a key-ordered queue, a record is delivered only if all earlier ones with its key are acknowledged or dead.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { QUEUES_TOPIC } from '../../../src/core/cluster/index.ts'
@@ -26,41 +26,41 @@ const JOBS = { topic: TOPIC, queue: 'q' }
 const PARTITIONS = 2
 const ATTEMPTS_MAX = 4
 const LEASE_MS = 3_000
-/** Clocks run as much too fast at most. */
+/** Maximum fraction by which a broker clock runs fast. */
 const CLOCK_FAULT = 0.03
 const NOBODY_GOES = (): void => {}
 const KEYS = 3
-/** By then a coordinator without other replicas has a lease on its disk, however slow that is. */
+/** Maximum time that an unreplicated coordinator needs to persist a lease, even on a slow disk. */
 const WRITTEN_MS = 1_000
 
-/** Every job has one, and few have the same value. */
+/** Derives the key of a job from its value. Jobs share a small number of keys. */
 function keyOf(value: string): string {
   return `k${Number.parseInt(value.slice('job.'.length), 10) % KEYS}`
 }
 
-/** What is known of one record. */
+/** The delivery state of one record, as observed by the receivers. */
 interface Told {
   attempt: number
-  /** Nobody else may have it before. */
+  /** The record must not be redelivered before this time. */
   leasedUntil: number
-  /** The next start of its coordinator may know nothing of the last delivery. */
+  /** True if the coordinator may lose the last delivery when it restarts. */
   isForgettable: boolean
-  /** A receiver may have given it back, so that its last attempt did not count. */
+  /** True if a receiver may have released the record, in which case the last attempt does not count. */
   isReleased: boolean
   ackedAt: number
-  /** Deliveries that were heard of. */
+  /** Number of deliveries that receivers have observed. */
   count: number
-  /** Somebody has acknowledged it, or given it up; whatever the answer was. */
+  /** True if a receiver has tried to acknowledge or dead-letter the record, whatever the response. */
   mayBeDone: boolean
-  /** Null: the order of keys is not kept. */
+  /** The record key, or null if the queue is not ordered by key. */
   readonly key: string | null
 }
 
-/** What all receivers have been told. */
+/** Tracks the deliveries to all receivers and checks them against the invariants. */
 class Deliveries {
   readonly nowMs: () => number
   readonly isOrdered: boolean
-  /** Calls that may have been handed records, of which nobody was told. */
+  /** Number of receive calls with an unknown outcome. Each may have leased records. */
   unheard = 0
   readonly #told = new Map<string, Told>()
 
@@ -73,7 +73,10 @@ class Deliveries {
     return this.#told.get(`${partition}/${offset}`)?.mayBeDone === true
   }
 
-  /** `written` resolves if the coordinator lives long enough. */
+  /**
+   * Allows the delivery to be lost until `written` resolves, which happens only if the coordinator survives long
+   * enough.
+   */
   mayBeForgotten({ partition, offset }: Received, written: Promise<void>): void {
     const told = this.#told.get(`${partition}/${offset}`)!
     told.isForgettable = true
@@ -126,13 +129,16 @@ class Deliveries {
     this.#told.set(place, { ...told, attempt, leasedUntil, isForgettable: false, isReleased: false, count })
   }
 
-  /** Whether it was handed out again since, so that nothing is settled by this receipt; an acknowledgement of what is done does no harm. */
+  /**
+   * Returns true if the record has been redelivered, so that this receipt must be rejected. Records that may already be
+   * finished are exempt, because acknowledging them again is harmless.
+   */
   isLapsed({ partition, offset, attempt }: Received): boolean {
     const told = this.#told.get(`${partition}/${offset}`)!
     return told.attempt > attempt && !told.mayBeDone
   }
 
-  /** It may be done from now on, whatever the answer will be. */
+  /** Registers a settle request before it is sent, because it may take effect even if the response is lost. */
   settling({ partition, offset }: Received, settlement: Settlement): void {
     const { kind } = settlement
     const told = this.#told.get(`${partition}/${offset}`)!
@@ -149,7 +155,7 @@ class Deliveries {
   }
 }
 
-/** Makes topic and queue, and then jobs. */
+/** Creates the topic and the queue, and then produces jobs. */
 class Giver implements Client {
   readonly #random: SimRandom
   readonly #isOrdered: boolean
@@ -200,7 +206,7 @@ class Receiver implements Client {
   }
 
   async step(site: Site): Promise<void> {
-    // Some take longer than they have, and settle all the same.
+    // Some receivers exceed their lease and still try to settle.
     if (this.#inHand.length > 0 && this.#random.chance(0.1)) await site.sleep(LEASE_MS * 1.5)
     for (let acts = 4; acts > 0 && !site.isDead; acts--) {
       if (this.#inHand.length === 0 || this.#random.chance(0.3)) await this.#receive(site)
@@ -216,7 +222,7 @@ class Receiver implements Client {
     this.#deliveries.unheard++
     const delivery = await broker.queues.receive(JOBS, ask)
     if (site.isDead) return
-    // Who is refused at once was not handed anything.
+    // A request that was rejected immediately cannot have leased any record.
     if (delivery.kind === 'delivery' || this.#deliveries.nowMs() === askedAt) this.#deliveries.unheard--
     if (delivery.kind !== 'delivery') return site.note(`receives nothing: ${delivery.kind}`)
     const isAlone = broker.image.topicNamed(QUEUES_TOPIC)?.partitions.some(({ replicas }) => replicas.length === 1)
@@ -258,7 +264,7 @@ class Receiver implements Client {
   }
 }
 
-/** Resolves when a lease that was given now is on the disk of a broker that is alone. Where that is full it may never be written. */
+/** Resolves when an unreplicated coordinator has persisted a lease granted now. Never resolves if its disk is full. */
 async function written(site: Site): Promise<void> {
   const wasFull = site.broker.status.disk.isLow
   await site.sleep(WRITTEN_MS)
@@ -275,7 +281,7 @@ export class QueueClients {
     this.clients = [new Giver(random, isOrdered), ...receivers]
   }
 
-  /** Works off what is left. Resolves to false where the broker does not coordinate the queue. */
+  /** Drains the queue and checks the final state. Resolves to false if the broker does not coordinate the queue. */
   async finish(broker: Broker): Promise<boolean> {
     for (;;) {
       const described = await broker.queues.describe(JOBS)
@@ -318,7 +324,7 @@ export class QueueClients {
     }
   }
 
-  /** They may still be on their way. */
+  /** Checks Q5. Polls the dead-letter topic, because copies may still be in flight. */
   async #checkLetters(broker: Broker, expected: readonly string[]): Promise<void> {
     for (let looks = 30; expected.length > 0; looks--) {
       const session = await broker.openFetch(fetchRequest(DEAD))

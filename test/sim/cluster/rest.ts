@@ -1,5 +1,5 @@
-// How a cluster stands when all is healed: whether it has come together, and whether all replicas of each partition are the same to the byte,
-// with the same state of producers and keys.
+// Checks the cluster after all faults are healed: it must converge, and the replicas of each partition must be
+// byte-identical and have the same producer state and idempotency keys.
 
 import type { PartitionImage, TopicImage } from '../../../src/core/cluster/index.ts'
 import type { Partition } from '../../../src/core/partition/index.ts'
@@ -15,8 +15,8 @@ export class Rest {
   }
 
   /**
-   * Every broker is there, has its lease and knows the same, every partition has all its replicas, in sync and at the same end, and no
-   * transaction is open or holds readers back.
+   * True if the cluster has converged: every broker is ready and has a lease and current metadata, every partition has
+   * all its replicas in sync at the same end offset, and no transaction is open or holds back the last stable offset.
    */
   get isReached(): boolean {
     const image = this.#cluster.image
@@ -31,7 +31,7 @@ export class Rest {
     return this.#openTransactions().length === 0 && this.#misplacedVoters().length === 0
   }
 
-  /** In a cluster with racks, the voters must come to survive the loss of any one rack. */
+  /** Returns a violation if the cluster has at least three racks and its voters are not spread over three of them. */
   #misplacedVoters(): string[] {
     const { brokers } = this.#cluster
     if (new Set(brokers.map(({ rack }) => rack)).size < 3) return []
@@ -79,7 +79,7 @@ export class Rest {
     })
   }
 
-  /** What is in the way. */
+  /** Describes the conditions that prevent convergence. */
   get why(): string {
     const { brokers, image } = this.#cluster
     const down = brokers.filter(({ isReady }) => !isReady).map(({ nodeId }) => `broker ${nodeId} is not ready`)
@@ -116,7 +116,7 @@ export class Rest {
     return isFound
   }
 
-  /** All that there is of some topics, as their first replicas have it. */
+  /** Yields the full contents of each partition of the named topics, read from its first replica. */
   *logsOf(names: readonly string[]): Iterable<{ topic: TopicImage; partition: number; content: Uint8Array[] }> {
     for (const topic of this.#cluster.image!.topics()) {
       if (!names.includes(topic.name)) continue
@@ -131,12 +131,12 @@ export class Rest {
     for (const topic of this.#cluster.image!.topics()) {
       for (const one of topic.partitions) {
         const lives = this.#livesOf(topic, one) as Partition[]
-        // A replica may have been trimmed further than the others, until they hear of it.
+        // Compare from the highest start offset, because a trim may not have reached all replicas yet.
         const start = Math.max(...lives.map(({ startOffset }) => startOffset))
-        // What is known of records that are gone is in a snapshot. A full disk has no room for it, and one that lost what was not synced may
-        // find it ahead of the log.
+        // The producer state of trimmed records exists only in a snapshot. A full disk may have no space for the
+        // snapshot, and after the loss of unsynced data it may be ahead of the log.
         const mayForget = start > 0 && (this.#cluster.swarm.shape.isLazy || this.#cluster.hasSeen('disk-full'))
-        // Each replica compacts for itself: the latest record of each key is the same.
+        // Replicas compact independently, so compare only the latest record of each key.
         const told = topic.config.cleanup === 'compact' ? latestIn : hexOf
         const contents = lives.map((live) => told(contentOf(this.#cluster, live, start)))
         for (const [i, live] of lives.entries()) {
@@ -166,7 +166,7 @@ function latestIn(content: readonly Uint8Array[]): string {
     .join('\n')
 }
 
-/** All that a replica has from `start` on, up to what cannot be read. */
+/** Reads the batches of a replica from `start` to the log end or the first corrupt batch. */
 function contentOf(cluster: Cluster, live: Partition, start: number): Uint8Array[] {
   const content: Uint8Array[] = []
   for (let offset = start; offset < live.endOffset;) {

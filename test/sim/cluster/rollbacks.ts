@@ -1,5 +1,6 @@
-// The fault "rollback": the data folder of one broker is copied and later put back. It is the same broker throughout a
-// run, because the guarantee covers one folder. The copy is restored file by file, so its files get new ids.
+// The `rollback` fault: copies the data folder of one broker and restores it later. A run always uses the same broker,
+// because the guarantee covers only one rolled-back folder. The copy is restored file by file, so its files get new
+// ids.
 
 import type { SimDisk } from '../disk.ts'
 import { SimRandom } from '../random.ts'
@@ -50,8 +51,8 @@ export class Rollbacks {
       this.#takeCopy()
       return false
     }
-    // The guarantee needs a majority of intact voters, which a new cluster lacks until it has three. A copy from that time is still
-    // restored later.
+    // The guarantee requires a majority of intact voters, which a new cluster lacks until it has three voters. A copy
+    // taken before then is still restored later.
     if (!this.#hasThreeVoters) return false
     // The same copy may be restored again.
     if (random.chance(0.7)) this.#copy = null

@@ -1,5 +1,5 @@
-// The fault `flip-everywhere`: corrupts a different committed batch on every replica of one partition. No replica is
-// intact afterwards, but every batch is intact somewhere.
+// The `flip-everywhere` fault: corrupts a different committed batch on every replica of one partition. Afterwards no
+// replica is intact, but every batch has an intact copy.
 
 import type { PartitionImage, TopicImage } from '../../../src/core/cluster/index.ts'
 import { isSegmentPath } from '../../../src/core/log/index.ts'
@@ -14,7 +14,10 @@ interface StoredBatch {
   readonly bytes: number
 }
 
-/** Returns false if the partition is not fully replicated or has too few committed batches. */
+/**
+ * Corrupts one batch on each replica. Returns false if the partition is not fully replicated or has too few committed
+ * batches.
+ */
 export function corruptEveryReplica(
   cluster: Cluster,
   random: SimRandom,
@@ -38,8 +41,8 @@ export function corruptEveryReplica(
   const offsets = random.shuffled(shared)
   for (const [i, { nodeId, disk, folder, batches }] of copies.entries()) {
     const { path, position, bytes } = batches.get(offsets[i])!
-    // The operating system writes the recovery checkpoint back within seconds, and the simulated disk never does. Above
-    // the checkpoint, recovery cannot distinguish corruption from a torn write.
+    // Persist the recovery checkpoint, as a real operating system does within seconds and the simulated disk never
+    // does. Above the checkpoint, recovery cannot distinguish corruption from a torn write.
     disk.replace(`${folder}/durable`, disk.contentOf(`${folder}/durable`))
     const byte = position + random.int(0, bytes - 1)
     cluster.say(`flip ${nodeId} ${path} at ${byte}, offset ${offsets[i]}`)
@@ -48,7 +51,7 @@ export function corruptEveryReplica(
   return true
 }
 
-/** The batches between two offsets, by base offset. */
+/** Returns the locations of the batches in the offset range [`from`, `upTo`), keyed by base offset. */
 function batchesIn(disk: SimDisk, folder: string, from: number, upTo: number): Map<number, StoredBatch> {
   const batches = new Map<number, StoredBatch>()
   for (const path of disk.paths().filter((one) => one.startsWith(`${folder}/`) && isSegmentPath(one))) {

@@ -1,9 +1,9 @@
-// Who has records delivered later, through any broker, and what they were promised:
+// Workload that schedules delayed records through any broker. It checks these invariants:
 //
-//   S1  no record is there before its time, as far as the clocks of the brokers agree
-//   S2  a record whose scheduling was answered is delivered once
-//   S3  one that was refused, cancelled or replaced is never delivered
-//   S4  whatever the answers were, none is there twice
+//   S1  No record is delivered before its due time, within the clock drift of the brokers.
+//   S2  A record whose scheduling was acknowledged is delivered once.
+//   S3  A rejected, cancelled or replaced record is never delivered.
+//   S4  No record is delivered twice, whatever the responses were.
 
 import type { TopicId } from '../../../src/core/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
@@ -17,20 +17,20 @@ import type { SimRandom } from '../random.ts'
 
 const TOPIC = 'later'
 const PARTITIONS = 2
-/** Of some records, each its own: two of these are more than one batch takes. */
+/** Number of unique tags on every third record. Two such records exceed the tag limit of one batch. */
 const TAGS = 40
 const DELAY_MS_MAX = 6_000
-/** Not due before the end: it has to be there still. */
+/** Minimum delay of records that are not due during the run and must still be scheduled at its end. */
 const FAR_MS_MIN = 3_600_000
 const FAR_MS_MAX = 300 * 24 * 3_600_000
-/** Comparing all replicas takes less. */
+/** A record that is due within this time postpones the replica comparison, which takes less time than this. */
 const SOON_MS = 10_000
-/** Clocks run as much too fast at most. */
+/** Maximum fraction by which a broker clock runs fast. */
 const CLOCK_FAULT = 0.03
-/** These refusals leave it open what was done. */
+/** Error kinds that leave the outcome of a request unknown. */
 const OPEN = ['unknown-outcome', 'leader-lost', 'commit-unknown', 'ack-timeout']
 
-/** Whether a record is delivered: `maybe` where an answer was lost. */
+/** The expected delivery of a record. It is `maybe` if the outcome of a request is unknown. */
 type Fate = 'once' | 'maybe' | 'never'
 
 interface Wanted {
@@ -48,7 +48,7 @@ class Scheduler implements Client {
   readonly #random: SimRandom
   readonly #all: Map<string, Wanted>
   readonly #nowMs: () => number
-  /** The latest record of each id that may still wait. */
+  /** The latest record that may still be scheduled under each id. */
   readonly #named = new Map<string, Wanted>()
   #count = 0
 
@@ -92,7 +92,7 @@ class Scheduler implements Client {
       wanted.push({ value, id, topicId: session.topic.id, dueMs: this.#nowMs() + delayMs, fate: 'maybe' })
     }
     for (const one of wanted) this.#all.set(one.value, one)
-    // Until the answer is there they may have been replaced.
+    // Until the response arrives, earlier records with the same ids may or may not have been replaced.
     const fates = earlier.map((one) => one.fate)
     for (const one of earlier) if (one.fate === 'once') one.fate = 'maybe'
     const reply = await session.finish()
@@ -138,13 +138,16 @@ export class ScheduleClients {
     if (values !== null && !site.isDead) this.#check(values)
   }
 
-  /** Or are on their way. Where clocks have jumped, some records are due in hours. */
+  /**
+   * Resolves to true if records are due soon or are being delivered. After a clock jump, some records are due only in
+   * hours.
+   */
   async areDueSoon(broker: Broker): Promise<boolean> {
     const waiting = await this.#waiting(broker, broker.nowMs() + SOON_MS)
     return waiting === null || waiting.length > 0 || broker.schedules.dueCount > 0
   }
 
-  /** Values. Null: their coordinator does not tell at present. */
+  /** Resolves to the values of the records that are due by `untilMs`, or null if the coordinator is unavailable. */
   async #waiting({ image, schedules }: Broker, untilMs: number): Promise<string[] | null> {
     const topic = image.topicNamed(TOPIC)
     if (topic === null) return []
@@ -153,7 +156,7 @@ export class ScheduleClients {
     return waiting.scheduled.flatMap(({ batch }) => recordsIn(batch).map(({ value }) => value))
   }
 
-  /** Resolves to false where something cannot be read. */
+  /** Checks the invariants at the end of the run. Resolves to false if the topic or the schedule cannot be read yet. */
   async check(brokers: readonly Broker[]): Promise<boolean> {
     const values = await this.#values(brokers[0])
     if (values === null) return brokers[0].image.topicNamed(TOPIC) === null
@@ -192,7 +195,7 @@ export class ScheduleClients {
     try {
       return [...(await readOn(session)).values()].flatMap((records) => records.map(({ value }) => value))
     } catch {
-      // A partition has no leader at present.
+      // A partition currently has no leader.
       return null
     }
   }

@@ -1,5 +1,5 @@
-// The probes that a simulated broker with an empty disk sends to its seeds. They stand in for the introductions of edge/peer; the
-// decision is that of `findCluster`.
+// Simulates the probes that a broker with an empty disk sends to its seeds. They replace the introduction messages of
+// `edge/peer`. The real `findCluster` decides whether to join or form a cluster.
 
 import { isVacant } from '../../../src/core/cluster/index.ts'
 import { findCluster, type Formation, type SeedStatus } from '../../../src/core/control/index.ts'
@@ -9,7 +9,7 @@ import type { BrokerWorld, Life, SimBroker } from './sim-broker.ts'
 const PROBE_TIMEOUT_MS = 5_000
 const UNAVAILABLE: SeedStatus = { kind: 'unavailable' }
 
-/** Runs the formation of `broker`, which reports itself as empty until the decision. */
+/** Runs cluster discovery for `broker`. Until it has decided, the broker responds to probes as an empty broker. */
 export async function searchSeeds(
   broker: SimBroker,
   life: Life,
@@ -45,7 +45,10 @@ export async function searchSeeds(
   return formation
 }
 
-/** A ready broker rejects a node id that is registered with another folder. A broker that is still starting cannot check that. */
+/**
+ * Returns the response of `target` to a probe. A ready broker rejects a node id that is registered with another folder.
+ * A broker that is still starting cannot check that.
+ */
 function statusOf(target: Life, nodeId: number): SeedStatus {
   const registered = target.broker?.image.broker(nodeId) ?? null
   return registered === null || isVacant(registered) ? target.seedStatus : UNAVAILABLE

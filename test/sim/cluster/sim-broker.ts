@@ -1,5 +1,6 @@
-// One broker of a simulated cluster: a data folder on a simulated disk, and the processes that run on it one after the other. Each is the
-// whole broker as `core/broker` composes it. Nothing is left out but the edge: clients call it directly, and links are simulated.
+// One broker of a simulated cluster: a data folder on a simulated disk and the successive processes that run on it.
+// Each process is a complete `core/broker`. Only the edge layer is omitted: clients call the broker directly, and peer
+// links are simulated.
 
 import { Broker } from '../../../src/core/broker/index.ts'
 import { type BrokerOptions, type BrokerParts, startParts } from '../../../src/core/broker/start.ts'
@@ -15,17 +16,17 @@ import type { World } from '../world.ts'
 import { type Links, type Process, SimPeers } from './links.ts'
 import { searchSeeds } from './seed-probes.ts'
 
-/** What one seed's brokers have in common. */
+/** The settings that all brokers of one seed share. */
 export interface BrokerShape {
   readonly seed: number
   readonly isJournaled: boolean
   readonly syncMsMean: number
   readonly metadataSnapshotBytes: number
-  /** `flush: os`, and not after each group of requests. */
+  /** If true, topics use `flush: os` instead of syncing after each group of requests. */
   readonly isLazy: boolean
   /** Whether the background scrub runs, about once a second. */
   readonly hasScrub?: boolean
-  /** How long a follower may be behind. */
+  /** Maximum time that a follower may lag before it leaves the ISR. */
   readonly lagMsMax: number
 }
 
@@ -33,16 +34,16 @@ export interface BrokerWorld {
   readonly world: World
   readonly shape: BrokerShape
   readonly links: Links
-  /** The storage of old segments, as one process sees it; absent: there is none. */
+  /** Creates the archive client of one process. If omitted, the cluster has no archive. */
   readonly archive?: ((nodeId: number, clock: SimClock) => Archive) | undefined
   brokerOf(nodeId: number): SimBroker | null
-  /** The broker has a durable identity and reveals its cluster id from now on. */
+  /** Called when the broker has a durable identity and starts to report its cluster id. */
   onIdentity(broker: SimBroker, clusterId: string): void
-  /** The event log of a broker, and what happens to its process. */
+  /** Receives the log events and the process lifecycle events of a broker. */
   note(broker: SimBroker, event: string, fields?: unknown): void
-  /** The process is about to end: nobody sees it afterwards. */
+  /** Called just before the process ends, as the last chance to inspect it. */
   onEnding(broker: SimBroker): void
-  /** The process has ended by itself, and was not to. */
+  /** Called if the process halts or crashes and no injected disk fault explains it. */
   onBroken(broker: SimBroker, why: string): void
 }
 
@@ -60,9 +61,9 @@ export class Life implements Process {
   peer!: Peer
   readonly clock: SimClock
   readonly peers: SimPeers
-  /** Null until it is ready. */
+  /** The broker, or null while it is starting. */
   broker: Broker | null = null
-  /** What the broker consists of, for those who check it. */
+  /** The internal components of the broker, exposed for the invariant checkers. */
   parts: BrokerParts | null = null
   journaled: JournaledDisk | null = null
   /** The response to a probe from an empty broker. */
@@ -78,7 +79,7 @@ export class Life implements Process {
     this.fail = fail
   }
 
-  /** Told once, when the process has ended. Returns what forgets it. */
+  /** Registers a callback that runs once when the process ends. Returns a function that unregisters it. */
   onEnd(told: () => void): () => void {
     this.#ending.add(told)
     return () => this.#ending.delete(told)
@@ -94,25 +95,27 @@ export class SimBroker {
   rack: string | null = null
   readonly nodeId: number
   disk: SimDisk
-  /** Null: it is down. */
+  /** The running process, or null if the broker is down. */
   life: Life | null = null
-  /** Syncs that are made to fail, and a full disk: as long as there are any the process may end by itself. */
+  /**
+   * Number of active disk faults (failing syncs or a full disk). While it is positive, the process is allowed to halt.
+   */
   excuses = 0
-  /** Disks get slow without failing. */
+  /** Multiplier for the sync latency, used to simulate a slow disk. */
   slowness = 1
-  /** It takes part in a cluster that others have formed. */
+  /** True if the broker joins an existing cluster instead of forming one. */
   joins: boolean
-  /** The node ids in `--seeds`. If there are any, they decide instead of `joins`. */
+  /** The node ids in `--seeds`. If the list is not empty, `joins` is ignored. */
   seeds: readonly number[] = []
   /** Runs once, just before the next process starts. */
   beforeStart: (() => void) | null = null
-  /** Its data folder has been replaced by an older copy. */
+  /** True if the data folder has been replaced by an older copy. */
   wasRolledBack = false
   readonly #around: BrokerWorld
   readonly #diskRandom: SimRandom
   #lives = 0
   #boots = 0
-  /** It was starting when its disk was mended, and may yet give up for what the disk had refused before. */
+  /** The process that was starting when a disk fault was healed. It may still fail because of an earlier disk error. */
   #excusedStart: Life | null = null
 
   constructor(nodeId: number, joins: boolean, around: BrokerWorld) {
@@ -141,7 +144,7 @@ export class SimBroker {
     return this.life?.broker !== null && this.life?.broker !== undefined
   }
 
-  /** One trouble of its disk is over. */
+  /** Records that one disk fault has been healed. */
   mended(): void {
     this.excuses--
     this.#around.note(this, 'has its disk mended')
@@ -203,7 +206,7 @@ export class SimBroker {
       halt: (why, error) => this.#broke(life, `it halts: ${why}: ${told(error)}`),
     }
     life.parts = await startParts(options)
-    // As `Broker.start` does, which keeps the parts to itself.
+    // Call the constructor directly, because `Broker.start` does not expose the parts.
     life.broker = Reflect.construct(Broker, [options, life.parts]) as Broker
     note('ready')
   }
@@ -223,7 +226,7 @@ export class SimBroker {
     return (life.journaled = await JournaledDisk.open(disk, around, isSegmentPath, JOURNAL))
   }
 
-  /** An orderly end, as on SIGTERM. */
+  /** Shuts the broker down gracefully, as on SIGTERM. */
   close(closed: () => void): void {
     const { life } = this
     const { broker } = life!
@@ -244,7 +247,10 @@ export class SimBroker {
     )
   }
 
-  /** The process ends; with an outcome the power goes, too. */
+  /**
+   * Kills the process. If `outcome` is not null, the host also loses power, and `outcome` selects the writes that
+   * survive.
+   */
   end(outcome: Outcome | null): void {
     const { life, disk } = this
     this.#around.onEnding(this)
@@ -263,7 +269,8 @@ export class SimBroker {
     const isExcused =
       this.disk.hasFailed || (life === this.#excusedStart && !this.isReady && why.includes('the disk is full'))
     this.end(null)
-    // It is started again when its disk is mended, or now if that was so before it noticed.
+    // The broker restarts when its disk fault is healed, or immediately if the fault was healed before the broker
+    // halted.
     if (this.excuses > 0) return
     if (isExcused) this.start()
     else this.#around.onBroken(this, why)
