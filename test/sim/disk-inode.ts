@@ -1,4 +1,5 @@
-// A file of a simulated disk: what programs see, what is durable, and what was done to it between the two.
+// A file on the simulated disk: its page cache contents, its durable contents, and the unsynced operations between
+// them.
 
 import type { Outcome } from './disk-outcome.ts'
 
@@ -6,7 +7,7 @@ const SECTOR_BYTES = 512
 
 type FileOperation = { kind: 'write'; position: number; bytes: Uint8Array } | { kind: 'truncate'; size: number }
 
-/** Bytes with a size; what was behind the size once is still there, as on a device. */
+/** File contents with a logical size. Truncated bytes remain in the buffer, as they do on a real device. */
 class Content {
   bytes = new Uint8Array(0)
   size = 0
@@ -49,7 +50,7 @@ export class Inode {
   cache = new Content()
   durable = new Content()
   unsynced: FileOperation[] = []
-  /** The device does not give back what it holds here. */
+  /** The byte range in which reads fail with an I/O error. */
   refused = { from: Number.POSITIVE_INFINITY, end: Number.POSITIVE_INFINITY }
 
   do(operation: FileOperation): void {
@@ -62,7 +63,7 @@ export class Inode {
     this.unsynced = this.unsynced.filter((operation) => !operations.has(operation))
   }
 
-  /** Durably. */
+  /** Replaces both the cached and the durable contents. */
   replace(bytes: Uint8Array): void {
     this.unsynced = []
     this.durable = new Content()

@@ -1,17 +1,17 @@
-// What a power loss makes of everything that was not synced: all lost, all kept, or a mixture by seed.
+// Policies for unsynced disk operations in a power loss: all are lost, all survive, or the seed decides for each.
 
 import type { SimRandom } from './random.ts'
 
 export type Fate = 'lost' | 'kept' | 'torn'
 
-/** What a power loss does to each thing that was not synced. */
+/** Decides the effect of a power loss on each unsynced operation. */
 export interface Outcome {
   write(): Fate
-  /** Whether a lost write leaves the file longer all the same, and over what. */
+  /** Decides whether a lost write still extends the file, and whether the extension contains zeros or stale bytes. */
   growth(): 'none' | 'zeros' | 'stale'
   truncate(): Exclude<Fate, 'torn'>
   name(): Exclude<Fate, 'torn'>
-  /** Of a torn write. */
+  /** Decides whether one sector of a torn write survives. */
   sector(): Exclude<Fate, 'torn'>
 }
 

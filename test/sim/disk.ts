@@ -1,14 +1,17 @@
-// A node's disk. Programs see the page cache; a power loss leaves what was synced and, of the rest, whatever chance leaves:
+// The simulated disk of one node. Reads see the page cache. A power loss preserves synced data, and treats unsynced
+// operations as follows:
 //
-//   a write      lost, kept, or torn at 512-byte sectors; when lost, the file may still have grown over zeros or old bytes
-//   truncate     lost or kept                        name (create, rename, remove)   undone unless its folder was synced
+// - A write is lost, kept, or torn at 512-byte sectors. A lost write may still extend the file with zeros or old bytes.
+// - A truncation is lost or kept.
+// - A create, rename or remove may be undone unless its folder was synced.
 //
-// `sync` takes what was written before it was called, when it resolves. A sync of files made to fail drops what it was to write
-// and later ones say nothing of it: the page cache still shows those bytes. `kill` ends the process only: the page cache stays.
+// When `sync` resolves, the writes made before the call are durable. A failed file sync drops those writes, and later
+// syncs do not report the loss: the page cache still shows the bytes. `kill` ends only the process and preserves the
+// page cache.
 //
-// Every call is counted and shown to `onCall`, after its effect: a hook that calls `die` there ends the program at that call.
-// What it does until it next waits reaches only a shadow; its clock has stopped, so nothing it waits for comes. What a fault may not do is not modelled: synced bytes change
-// only by `flip`.
+// Every call is counted and passed to `onCall` after it takes effect. A hook that calls `die` crashes the process at
+// that call. Any further writes before its next await are discarded, and its clock stops, so it never resumes. Synced
+// bytes never change spontaneously; tests corrupt them with `flip`.
 
 import { concatBytes } from '../../src/core/base/index.ts'
 import { type Disk, DiskError, type DiskFile } from '../../src/core/ports/index.ts'
@@ -63,20 +66,23 @@ function changeNames(names: Names, change: NameChange): void {
 
 export interface SimDiskOptions {
   totalBytes?: number
-  /** How long a sync and a cold read take. */
+  /** Latency of a sync. `readMs` is the latency of an uncached read. */
   syncMs?: () => number
   readMs?: () => number
 }
 
 export class SimDisk implements Disk {
-  /** Calls so far. */
+  /** Number of disk calls so far. */
   calls = 0
   onCall: ((call: DiskCall, number: number) => void) | null = null
-  /** To see that a test would notice: syncs that say they have done it, and have done nothing. */
+  /** Makes file or folder syncs succeed without effect, to verify that a test detects the data loss. */
   lies: 'none' | 'sync' | 'sync-folder' = 'none'
-  /** This many syncs from now one fails; 0: none does. */
+  /** Countdown to a failing sync: 1 makes the next sync fail, and 0 disables the failure. */
   syncsUntilFailure = 0
-  /** One has failed: the program ends, at once or when it next needs what was synced. */
+  /**
+   * True once a sync has failed. The process is then expected to halt, immediately or when it next depends on that
+   * sync.
+   */
   hasFailed = false
   /** The id of every file. Change it to simulate a folder that was restored file by file. Null: the file system has no ids. */
   fileGeneration: number | null = null
@@ -86,7 +92,7 @@ export class SimDisk implements Disk {
   #names: Names = new Map()
   #durableNames: Names = new Map()
   #unsyncedNames: NameChange[] = []
-  /** How everything was when the program ended. */
+  /** Snapshot of the disk at the moment of the crash, or null while the process runs. */
   #image: SimDisk | null = null
 
   constructor(clock: SimClock, options: SimDiskOptions = {}) {
@@ -95,7 +101,7 @@ export class SimDisk implements Disk {
     this.totalBytes = options.totalBytes ?? Number.POSITIVE_INFINITY
   }
 
-  // ── the port ──────────────────────────────────────────────────────────────────────────────────────────────────────
+  // --- disk port ---
 
   list(folder: string): string[] {
     const prefix = folder === '' ? '' : `${folder}/`
@@ -168,14 +174,15 @@ export class SimDisk implements Disk {
   }
 
   async syncFolder(folder: string): Promise<void> {
-    // A folder that was removed and made anew is not removed again by the sync of its parent, which comes later.
+    // Include the removal of this folder or an ancestor, so that a later sync of the parent does not delete a recreated
+    // folder.
     const isBelow = (path: string): boolean => folder === path || folder.startsWith(`${path}/`)
     const isTaken = (change: NameChange): boolean =>
       parentOf(change.path) === folder || (change.kind === 'remove' && isBelow(change.path))
     const taken = new Set(this.lies === 'sync-folder' ? [] : this.#unsyncedNames.filter(isTaken))
     this.called('sync-folder', folder)
     await this.#wait(this.#options.syncMs?.() ?? SYNC_MS)
-    // names are the file system's own journal's: a failure leaves them to a later sync, it does not lie about them
+    // The file system journals directory changes, so a failed folder sync leaves them pending instead of dropping them.
     if (this.#isSyncFailing()) throw new DiskError('io', 'sync: input/output error')
     for (const change of taken) changeNames(this.#durableNames, change)
     this.#unsyncedNames = this.#unsyncedNames.filter((change) => !taken.has(change))
@@ -185,7 +192,7 @@ export class SimDisk implements Disk {
     return { freeBytes: this.freeBytes, totalBytes: this.totalBytes }
   }
 
-  // ── what tests do to it ───────────────────────────────────────────────────────────────────────────────────────────
+  // --- test controls ---
 
   get usedBytes(): number {
     let used = 0
@@ -197,7 +204,7 @@ export class SimDisk implements Disk {
     return Math.max(this.totalBytes - this.usedBytes, 0)
   }
 
-  /** The program ends here. */
+  /** Crashes the process: snapshots the disk state and stops the clock. */
   die(): void {
     if (this.#image !== null) return
     this.#image = this.#copy(this.clock)
@@ -208,7 +215,7 @@ export class SimDisk implements Disk {
     return this.#image !== null
   }
 
-  /** The disk as the next program finds it after a power loss. */
+  /** Simulates a power loss and returns the disk for the next process. */
   powerLoss(outcome: Outcome): SimDisk {
     const next = this.#next()
     for (const change of next.#unsyncedNames) if (outcome.name() === 'kept') changeNames(next.#durableNames, change)
@@ -216,7 +223,7 @@ export class SimDisk implements Disk {
     for (const inode of new Set([...next.#names.values(), ...next.#durableNames.values()])) {
       if (inode !== FOLDER) inode.losePower(outcome)
     }
-    // what lies in a folder that is not there cannot be found
+    // Drop entries whose parent folder did not survive.
     for (const path of [...next.#durableNames.keys()]) {
       for (let folder = parentOf(path); folder !== ''; folder = parentOf(folder)) {
         if (next.#durableNames.get(folder) !== FOLDER) next.#durableNames.delete(path)
@@ -226,12 +233,12 @@ export class SimDisk implements Disk {
     return next
   }
 
-  /** The disk as the next program finds it when only the process was killed. */
+  /** Kills the process and returns the disk for the next process, with the page cache intact. */
   kill(): SimDisk {
     return this.#next()
   }
 
-  /** An independent copy of the files as they are now, for a process that runs on `clock`. */
+  /** Returns an independent copy of the current files, for a process that runs on `clock`. */
   snapshot(clock: SimClock): SimDisk {
     return this.#copy(clock)
   }
@@ -242,18 +249,21 @@ export class SimDisk implements Disk {
     inode.durable.bytes[byte] ^= 1 << bit
   }
 
-  /** From now on the device refuses to read what the file holds from `from` to `end`. A read that begins before that ends there. */
+  /**
+   * Makes reads of the byte range [`from`, `end`) fail. A read that starts before the range returns only the bytes up
+   * to it.
+   */
   refuse(path: string, from = 0, end = Number.POSITIVE_INFINITY): void {
     this.#inode(path).refused = { from, end }
   }
 
-  /** Puts `bytes` in place of a file's content, durably. */
+  /** Durably replaces the contents of a file with `bytes`. */
   replace(path: string, bytes: Uint8Array): void {
     const inode = this.#inode(path)
     inode.replace(bytes)
   }
 
-  /** Removes a file without a trace, durably. */
+  /** Durably removes a file, without counting a disk call. */
   lose(path: string): void {
     this.#names.delete(path)
     this.#durableNames.delete(path)
@@ -268,13 +278,13 @@ export class SimDisk implements Disk {
     return [...this.#names].filter(([, inode]) => inode !== FOLDER).map(([path]) => path)
   }
 
-  /** For `SimFile`. */
+  /** Counts a disk call and invokes `onCall`. Public for use by `SimFile`. */
   called(kind: DiskCallKind, path: string): void {
     this.calls++
     this.onCall?.({ kind, path }, this.calls)
   }
 
-  /** For `SimFile`: how many of `bytes` more bytes there is room for. */
+  /** Returns how many of `bytes` additional bytes fit on the disk. Public for use by `SimFile`. */
   roomFor(bytes: number): number {
     return this.totalBytes === Number.POSITIVE_INFINITY ? bytes : Math.min(bytes, this.freeBytes)
   }

@@ -1,4 +1,5 @@
-// What one seed's cluster is like: how many brokers, how fast their disks and links are, and which faults are on, how often.
+// Derives the configuration of a cluster simulation from its seed (swarm testing): the number of brokers, the disk and
+// network latencies, the enabled faults and their frequencies.
 
 import { SimRandom } from '../random.ts'
 import type { LinkTimes } from './links.ts'
@@ -38,7 +39,7 @@ export interface ClusterSwarm {
   readonly racks: readonly string[]
   readonly shape: BrokerShape
   readonly times: LinkTimes
-  /** By broker, how fast its clock runs. */
+  /** The clock speed of each broker, relative to simulated time. */
   readonly clockRates: readonly number[]
   readonly senders: number
   readonly hasGroups: boolean
@@ -55,7 +56,7 @@ export interface ClusterSwarm {
   readonly troubleMs: number
 }
 
-/** Clients that a cluster has in any case, whatever its seed says. */
+/** Workloads that are enabled regardless of the seed. */
 export interface SwarmNeeds {
   readonly transactions?: boolean
   readonly schedules?: boolean
@@ -66,14 +67,15 @@ export interface SwarmNeeds {
 export function drawSwarm(seed: number, needs: SwarmNeeds = {}): ClusterSwarm {
   const random = new SimRandom(seed, 'swarm')
   const brokers = random.pick([2, 3, 3, 3, 4])
-  // Acknowledged before it is synced: one machine at a time may lose its power.
+  // With `flush: os`, records are acknowledged before they are synced, so only one host at a time may lose power.
   const isLazy = random.chance(0.15)
   const isJournaled = random.chance(0.6)
-  // After a loss of power, or without the journal, what is bad at the end of a log cannot be told from what was never synced.
+  // Bit flips require the journal and synced writes. Otherwise recovery cannot distinguish a corrupt log tail from
+  // unsynced data.
   const harm = random.pick([isJournaled && !isLazy ? 'flip' : 'neither', 'lost-disk', 'neither'] as const)
   const faults = FAULTS.filter((fault) => {
     if (fault === 'power-loss-all' && isLazy) return false
-    // Each takes a copy away, and one good copy is always left.
+    // Each of these faults destroys a replica. They are not combined, so that one intact replica always remains.
     if (fault === 'flip-metadata') return harm === 'lost-disk'
     if (fault === 'flip' || fault === 'lost-disk') return fault === harm
     return random.chance(0.35)
@@ -102,7 +104,7 @@ export function drawSwarm(seed: number, needs: SwarmNeeds = {}): ClusterSwarm {
     clockRates: Array.from({ length: brokers }, () => 1 + random.between(-driftMax, driftMax)),
     senders: random.int(3, 6),
     hasGroups: random.chance(0.5),
-    // Drawn apart, so that worlds without them are what they were.
+    // These options use separate random streams, so that they do not change the other choices of a seed.
     hasQueues: needs.queues === true || new SimRandom(seed, 'queues').chance(0.3),
     isQueueOrdered: new SimRandom(seed, 'queue order').chance(0.5),
     hasExpired: new SimRandom(seed, 'expired').chance(needs.queues === true ? 0.5 : 0.1),
@@ -114,7 +116,8 @@ export function drawSwarm(seed: number, needs: SwarmNeeds = {}): ClusterSwarm {
       ...faults.map((fault) => [fault, random.between(0.2, 1)] as const),
       ...(flipsEverywhere ? [['flip-everywhere', 1] as const] : []),
       ...(new SimRandom(seed, 'late proposals').chance(0.5) ? [['late-proposal', 0.6] as const] : []),
-      // The guarantee needs a second intact copy of every acknowledged record, and a majority of intact voters.
+      // The rollback guarantee requires a second intact copy of every acknowledged record and a majority of intact
+      // voters.
       ...(harm === 'neither' && !isLazy && brokers >= 3 && new SimRandom(seed, 'rollback').chance(0.7)
         ? [['rollback', 1] as const]
         : []),

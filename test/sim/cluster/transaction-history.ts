@@ -1,13 +1,12 @@
-// All that clients did in transactions, held against what the logs say when all is over:
+// Records the transactional operations of all clients and checks them against the final logs:
 //
-//   T2   no record is committed twice, however often its request was sent
-//   T3   a transaction has one outcome, and every partition that has something of it has that marker, behind all its records
-//   T6   it is the outcome that its client was told; without a commit that somebody asked for there is none
-//   T7   whoever read a stretch of a partition saw all records of it that are committed, and no other. So nothing open or aborted was read,
-//        and no transaction in part
+//   T2  No record is committed twice, however often its request was retried.
+//   T3  A transaction has one outcome. Each of its partitions has that marker, after all of its records.
+//   T6  The outcome matches the response to the client, and a transaction commits only if a commit was requested.
+//   T7  A read of an offset range returns exactly its committed records: no open, aborted or partial transactions.
 //
-// Who reads a record before its commit was asked for fails at once. So of two transactions that read each other's records one would have to
-// be asked to commit before itself: there are no cycles of reads either (G1c).
+// Reading a record before its commit was requested fails immediately. This also rules out read cycles (G1c): if two
+// transactions read each other's records, the commit of one would have to be requested before itself.
 
 import type { TopicId } from '../../../src/core/base/index.ts'
 import {
@@ -22,15 +21,15 @@ import {
 import { type Read, recordsIn } from '../../support/broker-rig.ts'
 import { demand } from '../broker/ledger.ts'
 
-/** One try to do a job in a transaction. */
+/** One attempt to perform a job in a transaction. */
 export interface Attempt {
   readonly name: string
-  /** Done by one attempt at most. */
+  /** The job id. At most one attempt of a job may commit. */
   readonly job: string
-  /** Records that were answered to be there. */
+  /** Ids of the records that the broker acknowledged. */
   readonly kept: string[]
   isCommitAsked: boolean
-  /** As its client was told; null: it was not. */
+  /** The outcome that the client received, or null if it received none. */
   isCommitted: boolean | null
 }
 
@@ -47,16 +46,16 @@ interface Stored {
   readonly transaction: string
 }
 
-/** `attempt.number` of a record. */
+/** Extracts the record id, `attempt.number`, from a record value. */
 const idOf = (value: string): string => value.slice(0, value.indexOf('|'))
 const attemptOf = (id: string): string => id.slice(0, id.lastIndexOf('.'))
 
 export class TransactionHistory {
   readonly #attempts = new Map<string, Attempt>()
   readonly #stretches: Stretch[] = []
-  /** By partition. */
+  /** The transactional records in each partition. */
   readonly #stored = new Map<string, readonly Stored[]>()
-  /** By producer id and epoch, whether a marker says that it was committed. */
+  /** The outcome in the markers of each transaction (true for a commit), keyed by producer id and epoch. */
   readonly #outcomes = new Map<string, boolean>()
 
   attempt(job: string): Attempt {
@@ -73,7 +72,7 @@ export class TransactionHistory {
     attempt.isCommitted = isCommitted
   }
 
-  /** A reader of committed records went over this stretch. */
+  /** Records that a read-committed consumer read `records` from the offset range [`from`, `upTo`). */
   saw(topicId: TopicId, partition: number, from: number, upTo: number, records: readonly Read[]): void {
     const place = `${topicId}/${partition}`
     const ids = records.map(({ value }) => idOf(value))
@@ -84,9 +83,9 @@ export class TransactionHistory {
     this.#stretches.push({ place, from, upTo, seen: ids.join(' ') })
   }
 
-  // --- what the logs say -----------------------------------------------------------------------------------------------
+  // --- checks against the final logs ---
 
-  /** The whole log of one partition. */
+  /** Loads the complete log of one partition and checks its transaction markers. */
   store(topicId: TopicId, partition: number, content: readonly Uint8Array[]): void {
     const place = `${topicId}/${partition}`
     const stored: Stored[] = []
@@ -117,7 +116,7 @@ export class TransactionHistory {
     this.#stored.set(place, stored)
   }
 
-  /** Returns the jobs that are done. */
+  /** Checks the history against the loaded logs and returns the committed jobs. */
   check(): Set<string> {
     const found = new Map<string, string>()
     for (const [place, stored] of this.#stored) {

@@ -1,5 +1,5 @@
-// Who uses transactions of a cluster, through any broker: workers that do one job after the other, each exactly once, requests that are a
-// transaction of their own, and readers. `transaction-history.ts` says what they were promised.
+// Transaction workload that sends requests through any broker: workers that process a sequence of jobs exactly once,
+// single-request transactions, and read-committed consumers. `transaction-history.ts` lists the invariants.
 
 import { isPlanted } from '../../../src/core/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
@@ -14,7 +14,7 @@ import { demand } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'
 import { type Attempt, TransactionHistory } from './transaction-history.ts'
 
-/** With how many partitions. Nobody trims or deletes them. */
+/** Partition count by topic name. These topics are never trimmed or deleted. */
 const TOPICS: ReadonlyMap<string, number> = new Map([
   ['tx', 2],
   ['ty', 1],
@@ -24,13 +24,13 @@ const PLACES = Array.from(TOPICS, ([topic, count]) =>
 ).flat()
 type Place = (typeof PLACES)[number]
 
-/** Records for one partition, under a key of their own. */
+/** The records of one produce request. They go to one partition and have their own idempotency key. */
 interface Part {
   readonly place: Place
   readonly ids: readonly string[]
 }
 
-/** False: the topics are not there yet. */
+/** Returns true if all topics exist. Otherwise requests the creation of the first missing topic and returns false. */
 async function haveTopics({ broker, ledger }: Site): Promise<boolean> {
   for (const [name, partitions] of TOPICS) {
     ledger.checkedElsewhere.add(name)
@@ -56,12 +56,12 @@ abstract class Transactor implements Client {
     if (await haveTopics(site)) await this.act(site)
   }
 
-  /** Resolves to nothing where the client does not wait for the answer: then it does not know, and asks again. */
+  /** Waits for a response, but sometimes times out early and resolves to undefined, so that the client must retry. */
   protected patience<T>(site: Site, answer: Promise<T>): Promise<T | void> {
     return this.random.chance(0.25) ? Promise.race([answer, site.sleep(this.random.between(0, 20))]) : answer
   }
 
-  /** New records for some partitions. */
+  /** Creates new records for a random subset of the partitions. */
   protected parts(attempt: Attempt, from: number): Part[] {
     const { random } = this
     let next = from
@@ -72,31 +72,32 @@ abstract class Transactor implements Client {
   }
 }
 
-/** A transaction of a worker. */
+/** The state of a worker's transaction. */
 interface Work {
   readonly attempt: Attempt
   readonly handle: TransactionHandle
-  /** Requests whose answer was lost, or that were refused: to be sent again under their keys. */
+  /** Requests that were rejected or have an unknown outcome. They are retried with the same idempotency keys. */
   readonly unsure: Set<Part>
   records: number
-  /** Its end was asked for. */
+  /** True once a commit or abort has been requested. */
   isEnding: boolean
 }
 
 /**
- * Does one job after the other, each in a transaction. Without a name it goes by what it is told of the end, and asks until it knows. With
- * a name it goes by where its group stands, as one that has died has to, and shares both with another worker that takes over at any time.
+ * Processes jobs sequentially, each in its own transaction. An unnamed worker retries the end request until it learns
+ * the outcome. A named worker resumes from the committed offset of its group, as it would after a crash. It shares its
+ * name and group with a second worker that may take over at any time.
  */
 class Worker extends Transactor {
   readonly #name: string
   readonly #isNamed: boolean
   #job = 1
-  /** The other one of its name has taken over, and is left to it for a while. */
+  /** True if the other worker with this name has taken over. This worker then backs off for a while. */
   #isFenced = false
-  /** Has begun, and what is to be done is not known yet. */
+  /** A transaction that has begun but whose job has not been determined yet. */
   #begun: TransactionHandle | null = null
   #work: Work | null = null
-  /** Has ended, and is asked for its end again: such a request may have been on its way for long. */
+  /** A finished transaction whose end request is sent again, to simulate a long-delayed request. */
   #earlier: Work | null = null
 
   constructor(name: string, isNamed: boolean, random: SimRandom, history: TransactionHistory) {
@@ -138,7 +139,7 @@ class Worker extends Transactor {
     this.#begun = begun.handle
   }
 
-  /** Which job is next. Whoever had the name before can change nothing of that any more. */
+  /** Determines the next job. The previous owner of the name is fenced and can no longer change the result. */
   async #learn(site: Site, handle: TransactionHandle): Promise<void> {
     const position = this.#isNamed ? await positionOf(site.broker, this.#name) : this.#job - 1
     if (site.isDead || position === null) return
@@ -168,13 +169,13 @@ class Worker extends Transactor {
         site.note(`${part.ids.join(' ')} to ${topic}/${partition}: ${refusal?.kind ?? 'kept'}`)
         if (refusal?.kind === 'transaction-fenced') this.#isFenced = true
         if (site.isDead || (refusal !== null && !refusal.kind.startsWith('transaction-'))) return
-        // A transaction that has ended without its holder may still be asked to commit.
+        // The worker may still request a commit of a transaction that the coordinator has already ended.
         if (work.unsure.delete(part) && refusal === null) work.attempt.kept.push(...part.ids)
       }),
     )
   }
 
-  /** What is not certain to be there is not committed. */
+  /** Ends the transaction. Always aborts if a produce request is still unacknowledged. */
   async #finish(site: Site, work: Work): Promise<void> {
     const isGood = work.unsure.size === 0 && this.random.chance(0.8)
     if (isGood && this.#isNamed && !(await this.#hold(site, work))) return
@@ -183,7 +184,10 @@ class Worker extends Transactor {
     await this.#end(site, work)
   }
 
-  /** The job is done if the transaction commits. */
+  /**
+   * Adds the job number to the transaction as an offset commit, so that the job is done exactly if the transaction
+   * commits.
+   */
   async #hold(site: Site, { handle, attempt }: Work): Promise<boolean> {
     const topicId = site.broker.image.topicNamed('tx')!.id
     const offsets = [{ topicId, partition: 0, nextOffset: 0, metadata: String(this.#job) }]
@@ -211,7 +215,7 @@ class Worker extends Transactor {
     this.#work = null
   }
 
-  /** Always as it was asked the first time. */
+  /** Sends the end request. Retries always repeat the original decision to commit or abort. */
   async #askEnd(site: Site, { attempt, handle }: Work, waitMs: number): Promise<void> {
     const isCommitted = attempt.isCommitAsked
     const ended = await this.patience(site, endOf(site, handle, isCommitted, waitMs))
@@ -236,7 +240,10 @@ function endOf(
   return broker.transactions.end(coordinator, { id, by: 'holder', isCommitted, result: null, waitMs })
 }
 
-/** The number of the last job that a group says is done. Null: this broker does not coordinate the group. */
+/**
+ * Resolves to the number of the last job that the group has committed, or null if this broker cannot describe the
+ * group.
+ */
 async function positionOf(broker: Broker, group: string): Promise<number | null> {
   const described = await broker.groups.describe(group)
   if ('places' in described) return Number(described.places[0]?.metadata ?? 0)
@@ -246,11 +253,13 @@ async function positionOf(broker: Broker, group: string): Promise<number | null>
 interface Shot {
   readonly attempt: Attempt
   readonly parts: readonly Part[]
-  /** As it was answered first. */
+  /** The result in the first successful response, or null until then. */
   result: string | null
 }
 
-/** A request that is a transaction, sent under its key until it is kept, and sometimes after. */
+/**
+ * Sends single-request transactions. Each is retried with the same key until it commits, and sometimes afterwards too.
+ */
 class OneShots extends Transactor {
   readonly #name: string
   #request: Shot | null = null
@@ -308,7 +317,7 @@ class OneShots extends Transactor {
   }
 }
 
-/** Reads what is committed, and stays for what comes. */
+/** A consumer that reads the committed records and then waits for new ones. */
 class CommittedReader extends Transactor {
   async act(site: Site): Promise<void> {
     const { random } = this
@@ -360,7 +369,10 @@ export class TransactionClients {
     this.clients = [...named, ...others, new OneShots('s1', random, history), reader]
   }
 
-  /** When the history has every log. Resolves to false where a group cannot be asked yet. */
+  /**
+   * Checks exactly-once processing. Call it after all logs are loaded into the history. Resolves to false if a group is
+   * not available yet.
+   */
   async check(brokers: readonly Broker[]): Promise<boolean> {
     const done = this.history.check()
     for (const name of this.#names) {

@@ -1,6 +1,6 @@
-// Reads a topic on with the cursor that it was given last, each time at another broker and now and then from the nearest replica. What it has
-// read was committed, so no broker may say that the log took another course, or ends before it: not one that is behind, nor one that has not
-// heard yet who leads.
+// A consumer that resumes from its last cursor on a random broker, and sometimes reads from the nearest replica. It
+// reads only committed records, so no broker may reject its cursor as diverged or beyond the log end, even if that
+// broker lags or has stale leader metadata.
 
 import { type CursorEntry, epochBehind } from '../../../src/core/contracts/index.ts'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
@@ -17,7 +17,7 @@ export class Wanderer implements Client {
   readonly #cursors = new Map<string, readonly CursorEntry[]>()
   readonly #acknowledgedEnds: ReadonlyMap<string, number>
 
-  /** `acknowledgedEnds`: see `ClusterLedger`. */
+  /** `acknowledgedEnds` maps each partition to the offset after its last acknowledged record (see `ClusterLedger`). */
   constructor(random: SimRandom, acknowledgedEnds: ReadonlyMap<string, number>) {
     this.#acknowledgedEnds = acknowledgedEnds
     this.#random = random
@@ -44,7 +44,7 @@ export class Wanderer implements Client {
         if (name !== 'tx') site.ledger.saw(topic.id, place.partition, recordsIn(slice.bytes, offset))
         cursors.advance(slice)
       }
-      // The nearest replica may lag, and an open transaction holds readers back.
+      // Skip the check if the nearest replica may lag or an open transaction may hold back the last stable offset.
       if (!isNearest && name !== 'tx' && !site.isDead) checkCaughtUp(session, acknowledged)
       if ((await session.wait(site.broker.monotonicMs() + random.int(1, 20))) === 'closing' || site.isDead) return
       cursors.look(session)
@@ -65,7 +65,7 @@ export class Wanderer implements Client {
   #refused(site: Site, name: string, kind: string): void {
     site.note(`cursor of ${name} ${kind}`)
     demand(kind !== 'diverged' && kind !== 'beyond-end', `a cursor of ${name} is refused: ${kind}`)
-    // Trimmed, deleted or made anew.
+    // The topic was trimmed, deleted or recreated, so discard the cursor.
     if (kind !== 'loading' && kind !== 'not-leader') this.#cursors.delete(name)
   }
 }

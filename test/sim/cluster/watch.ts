@@ -1,14 +1,14 @@
-// What must hold at every moment, looked at after every event with the eyes of one who sees all brokers at once. P1 and so on are the names
-// that the invariants of replication have in the literature of this house's tests.
+// Checks the replication invariants after every event, with a global view of all brokers. Failure messages use these
+// labels:
 //
-//   P1   one leader for each leader epoch of a partition; epochs never fall
-//   P2   start ≤ high watermark ≤ end, and the high watermark never falls while a replica is open, unless that begins anew
-//   P3   whoever is in sync or may be elected has, on its disk, everything that was ever committed
-//   P4   what becomes committed is on the disks of as many replicas as must be in sync
-//   P6   whoever comes to lead has everything that was ever committed
-//   P10  the leader and the replicas in sync are among the replicas
-//   P11  nobody reads what is not committed
-//   P12  a read never reports "caught up" below an offset that was acknowledged before it began (checked in wanderers.ts)
+//   P1   Each leader epoch of a partition has one leader, and epochs never decrease.
+//   P2   start ≤ high watermark ≤ end. The high watermark of an open replica never decreases, unless it is rebuilt.
+//   P3   Every replica in the ISR or ELR has all committed records on its disk.
+//   P4   A record is committed only when it is on the disks of the minimum number of in-sync replicas.
+//   P6   A new leader has all committed records.
+//   P10  The leader and the ISR are subsets of the replica set.
+//   P11  No consumer reads uncommitted records.
+//   P12  A read never reports "caught up" below an offset acknowledged before it began (see `checkCaughtUp`).
 
 import type { TopicId } from '../../../src/core/base/index.ts'
 import type { HeldPartition } from '../../../src/core/replicas/held-partition.ts'
@@ -21,41 +21,46 @@ import {
 import type { Cluster } from './cluster.ts'
 import type { Life, SimBroker } from './sim-broker.ts'
 
-/** A promise was broken, or something does not come to its end. */
+/** Thrown if the cluster violates an invariant or fails to make progress in time. */
 export class Broken extends Error {}
 
-/** What was last seen of a replica that is open. */
+/** The last observed state of an open replica. */
 interface Seen {
-  /** Of its topic and partition, for messages and maps. */
+  /** The key `topic id/partition`, used in messages and maps. */
   readonly place: string
   highWatermark: number
   syncedEnd: number
   image: PartitionImage | null
-  /** Under which it leads; -1: it does not. */
+  /** The leader epoch in which this replica leads, or -1 if it is not the leader. */
   leadsUnder: number
-  /** By broker, how much of the partition was on its disk when last seen, also when it is down. */
+  /** The last observed synced end offset of the partition on each broker, including brokers that are down. */
   readonly synced: Map<number, number>
 }
 
-/** A lease with the time that its last heartbeat may take, by the slowest clock; and what is left of it when the controller gives a broker up. */
+/**
+ * Maximum lease duration on the slowest clock, including the latency of the last heartbeat. `LEASE_LEFT_MS_MAX` is the
+ * most that may remain of a lease when the controller fences the broker.
+ */
 const LEASE_MS_MAX = 3_500
 const LEASE_LEFT_MS_MAX = 200
 
 export class Watch {
   readonly #cluster: Cluster
-  /** By broker, the one that it had when last seen, also when it is down. */
+  /** The last observed metadata image of each broker, including brokers that are down. */
   readonly #images = new Map<number, ClusterImage>()
-  /** The picture that most has been committed to, also where all that know it are down. */
+  /** The newest metadata image ever observed, even if all brokers that have it are down. */
   #newest: ClusterImage | null = null
-  /** By process, how often something had run in it when it was last looked at. */
+  /** The callback count of each process at its last check. A process that has not run since is skipped. */
   readonly #turns = new WeakMap<Life, number>()
-  /** By partition and leader epoch. */
+  /** The leader's node id, keyed by partition and leader epoch. */
   readonly #leaders = new Map<string, number>()
-  /** By partition: under which epoch a broker with a lease has led it last, and since when. */
+  /**
+   * For each partition, the newest epoch in which a broker with a lease has led it, and when that was first observed.
+   */
   readonly #newestLeads = new Map<string, { readonly leaderEpoch: number; readonly sinceMs: number }>()
-  /** By partition: everything below was committed once. */
+  /** The highest high watermark ever observed for each partition. */
   readonly #committed = new Map<string, number>()
-  /** By partition: `Seen.synced`. */
+  /** The synced end offsets by broker, keyed by partition. */
   readonly #synced = new Map<string, Map<number, number>>()
   #seen = new WeakMap<HeldPartition, Seen>()
 
@@ -83,19 +88,23 @@ export class Watch {
     }
   }
 
-  /** What a broker has synced in the turn in which it ends: it may have told its leader of that. */
+  /**
+   * Records the synced offsets of a broker just before its process ends, because it may already have reported them to a
+   * leader.
+   */
   lookLast({ nodeId, life }: SimBroker): void {
     if (life === null || life.parts === null) return
     this.#lookAtImage(nodeId, life.parts.metadata.image)
     for (const held of life.parts.replicas.held()) this.#noteSynced(nodeId, held, this.#seenOf(held).synced)
   }
 
-  /** A client was given these offsets. */
+  /** Checks P11 for a client that has read the partition up to `endOffset`. */
   read(topicId: TopicId, partition: number, endOffset: number): void {
     const place = `${topicId}/${partition}`
     const committed = this.#committed.get(place) ?? 0
     if (endOffset <= committed) return
-    // A lead may end in the very turn in which its last records are committed and read: no look at it has seen them.
+    // A leader may commit records, serve them and lose leadership within one event, before the checker observes the
+    // commit.
     const ends = this.#cluster.brokers.map(({ life }) => life?.parts?.replicas.heldOf(topicId, partition)?.live)
     if (ends.some((live) => live !== undefined && live.highWatermark >= endOffset))
       this.#committed.set(place, endOffset)
@@ -129,7 +138,7 @@ export class Watch {
     this.#leaders.set(term, leader)
   }
 
-  /** Who has been replaced and has not heard of it answers as a leader no longer than its lease. */
+  /** Checks that a deposed leader stops acting as the leader when its lease expires. */
   #lookAtLead({ nodeId }: SimBroker, { topicId, partition, live: { leaderEpoch } }: HeldPartition): void {
     const place = `${topicId}/${partition}`
     const { now } = this.#cluster.world
@@ -147,7 +156,7 @@ export class Watch {
     const { highWatermark, isLeading, leaderEpoch } = live
     const seen = this.#seenOf(held)
     const { place, synced } = seen
-    // One that lost power asks the others first, and takes nothing before.
+    // A leader that lost power first compares its log with the other replicas, and accepts no writes until then.
     const leadsUnder = isLeading && !held.isAsking ? leaderEpoch : -1
     this.#noteSynced(nodeId, held, synced)
     if (live.syncedEnd < seen.syncedEnd || held.image !== seen.image) this.#lookAtPlace(nodeId, held, place)
@@ -160,18 +169,20 @@ export class Watch {
         `P2: ${place} at ${nodeId}: start ${live.startOffset}, high watermark ${seen.highWatermark} → ${highWatermark}, end ${live.endOffset}`,
       )
     const committed = this.#committed.get(place) ?? 0
-    // One with a slow disk may open what it led once when others have led since: that is no lead, and P1 bounds it.
+    // A broker with a slow disk may open a replica under an outdated leader epoch. P6 does not apply to it, and P1
+    // limits how long it lasts.
     const isReplaced = (partitionIn(this.#newest, held)?.leaderEpoch ?? 0) > leaderEpoch
     if (leadsUnder === leaderEpoch && seen.leadsUnder !== leaderEpoch && live.endOffset < committed && !isReplaced)
       this.#cluster.fail(`P6: ${nodeId} leads ${place} with ${live.endOffset} of ${committed} committed records`)
     if (isLeading && highWatermark > committed) {
       this.#committed.set(place, highWatermark)
       const { isr, minInSync: least } = live.inSync!.assignment
-      // A replica may go by order of the controller just when it has synced what a leader that has not heard of that commits.
+      // The controller may remove a replica just after it has synced records that a leader with stale metadata then
+      // commits.
       const hasGone = (id: number): boolean =>
         isr.includes(id) && partitionIn(this.#images.get(id), held)?.replicas.includes(id) !== true
       const safe = [...synced].filter(([id, end]) => end >= highWatermark || hasGone(id)).length
-      // A log that begins where the archive ends has nothing of its own yet.
+      // A log that starts at the end of the archive has no local records yet.
       if (safe < least && live.startOffset < highWatermark)
         this.#cluster.fail(`P4: ${place} is committed up to ${highWatermark} and safe at ${safe}, not ${least}`)
     }
@@ -180,8 +191,9 @@ export class Watch {
   }
 
   /**
-   * What a leader has counted, or is about to be told, may go: in a power loss where records are not synced before they are acknowledged,
-   * with a replica that is damaged and fetched anew, or with a folder that is rolled back.
+   * Records the synced end offset of a replica. The offset never decreases if the replica may legitimately lose data
+   * that it has reported to the leader: in a power loss with `flush: os`, during a rebuild after corruption, or in a
+   * folder rollback.
    */
   #noteSynced(nodeId: number, held: HeldPartition, synced: Seen['synced']): void {
     const mayGo =
@@ -190,13 +202,16 @@ export class Watch {
     synced.set(nodeId, Math.max(hadSynced, held.live.syncedEnd))
   }
 
-  /** A follower that ends in the midst of what its leader has compacted drops all it has. P3 sees to it that nobody counted on it. */
+  /**
+   * Returns true if a follower has discarded its log because the log ended within a range that the leader compacted. P3
+   * checks that the replica was not in the ISR or ELR.
+   */
   #beginsAnew({ topicId, live }: HeldPartition): boolean {
     const isCompacted = this.#newest?.topicById(topicId)?.config.cleanup === 'compact'
     return isCompacted && !live.isLeading && live.startOffset === live.endOffset
   }
 
-  /** A replica was cut, or has heard of another in-sync set. */
+  /** Checks P3 after a replica was truncated or received new partition metadata. */
   #lookAtPlace(nodeId: number, held: HeldPartition, place: string): void {
     const { live, image } = held
     const committed = this.#committed.get(place) ?? 0
@@ -221,7 +236,7 @@ export class Watch {
   }
 }
 
-/** Undefined: the picture does not have it. */
+/** Returns the metadata of the replica's partition, or undefined if the image does not contain it. */
 function partitionIn(
   image: ClusterImage | null | undefined,
   { topicId, partition }: HeldPartition,

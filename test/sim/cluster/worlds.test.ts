@@ -1,16 +1,20 @@
-// Clusters of whole brokers under faults. More of them: `scripts/sim --world cluster --seeds 1..1000`; one with its trace: `--seed 17`.
+// Simulates clusters of complete brokers under faults. To run more seeds, use `scripts/sim --world cluster --seeds
+// 1..1000`. To trace one seed, pass `--seed 17`.
 
 import { expect, test } from 'bun:test'
 import type { Plant } from '../../../src/core/base/index.ts'
 import { runCluster } from './cluster.ts'
 import { drawSwarm } from './swarm.ts'
 
-/** `scripts/nightly` runs more. */
+/** Number of seeds in the regular test run. `scripts/nightly` runs more. */
 const SEEDS = 5
 const SEARCH_SEEDS = 40
-/** It has groups, queues and transactions. */
+/** A seed whose workload includes groups, queues and transactions. */
 const ONE_OF_ALL = 2
-/** Mistakes that show in nearly every world. The others need rarer histories, which `scripts/sim --world cluster --search` looks for. */
+/**
+ * Injected bugs that nearly every seed detects. The others need rarer histories, which `scripts/sim --world cluster
+ * --search` finds.
+ */
 const PLAIN: readonly Plant[] = [
   ...(['count-unsynced', 'commit-alone', 'commit-below-minimum', 'forget-producers'] as const),
   ...(['answer-before-watermark', 'serve-above-watermark', 'append-unchecked', 'serve-first-open'] as const),
@@ -18,7 +22,7 @@ const PLAIN: readonly Plant[] = [
 const TIMEOUT_MS = 120_000
 
 test(
-  'clusters keep every promise and come together',
+  'simulated clusters keep all client guarantees under faults and converge after the faults are healed',
   () => {
     const failures: string[] = []
     let acknowledged = 0
@@ -34,7 +38,7 @@ test(
 )
 
 test(
-  'one seed is one history',
+  'the cluster simulation produces the same trace and result for the same seed',
   () => {
     const lines: string[][] = [[], []]
     const [first, second] = lines.map((into) => runCluster(ONE_OF_ALL, { print: (line) => into.push(line) }))
@@ -48,13 +52,13 @@ test.each([
   [33_002_466, 'a start gives up on a full disk that was mended a moment before'],
   [33_002_702, 'a follower is damaged and loses power while its word that it has synced is on the way'],
 ])(
-  'seed %d breaks no promise: %s',
+  'regression seed %d violates no invariant: %s',
   (seed) => expect(runCluster(seed, { transactions: true, schedules: true, queues: true }).failure).toBeNull(),
   TIMEOUT_MS,
 )
 
 test.each(PLAIN)(
-  'a planted mistake is found: %s',
+  'the cluster simulation detects the injected bug %s',
   (mistake) => {
     const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => i + 1)
     expect(seeds.some((one) => runCluster(one, { mistake }).failure !== null)).toBe(true)
@@ -63,7 +67,7 @@ test.each(PLAIN)(
 )
 
 test(
-  'a leader that skips the log comparison loses records in a seed with a rolled-back folder, and a correct one does not',
+  'after a folder rollback, the simulation fails if the leader skips the log comparison and passes otherwise',
   () => {
     const seeds = Array.from({ length: 2 * SEARCH_SEEDS }, (_, i) => i + 1)
     const seed = seeds
@@ -77,9 +81,9 @@ test(
 )
 
 test(
-  'a new leader that reports an unknown end of the log violates the caught-up invariant',
+  'the simulation reports P12 if a new leader reports a log end that it has not confirmed',
   () => {
-    // The search begins at a seed that is known to find it.
+    // Start at a seed that is known to detect the bug.
     const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => i + 8)
     expect(seeds.some((seed) => runCluster(seed, { mistake: 'report-unknown-end' }).failure?.includes('P12'))).toBe(
       true,

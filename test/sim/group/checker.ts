@@ -1,13 +1,14 @@
-// What must be so, whatever happens. The checker makes its own picture from the records that are applied and judges each
-// decision by it, after every event:
+// Invariant checker for the group simulation. It builds its own model from the applied records and validates each
+// decision against that model after every event:
 //
-//   G1  a partition is in one member's hands, and no consumer that is still the member works on what another holds
-//   G2  a commit is taken from who holds the partition since the generation it names, and of records that were handled
-//   G3  what was answered as committed is there after every load
-//   G4  a member's generation never falls, and names one assignment
-//   S   a member that gave no sign of life for its session is removed
-//   C   at least once: nothing is committed that was not handled; at most once: nothing is handled twice; exactly once: both, where
-//       what a transaction has written counts as handled when it commits
+//   G1  A partition has at most one owner, and no current member processes a partition that another member owns.
+//   G2  A commit is accepted only from the owner, under a generation in which it has owned the partition, and only
+//       for processed records.
+//   G3  An acknowledged commit is present after every reload.
+//   G4  The generation of a member never decreases and identifies one assignment.
+//   S   A member that sends no heartbeat within its session timeout is removed.
+//   C   At least once: no unprocessed record is committed. At most once: no record is processed twice. Exactly once:
+//       both hold, and a record counts as processed when its transaction commits.
 
 import type { GroupCommand, GroupRecord, GroupReply, GroupsView, GroupView } from '../../../src/core/groups/index.ts'
 import type { Decision } from '../../../src/core/machine/index.ts'
@@ -20,16 +21,16 @@ export function demand(condition: boolean, what: () => string): asserts conditio
 
 type MemberRecord = Extract<GroupRecord, { kind: 'member' }>
 
-/** A consumer as it sees itself. */
+/** A consumer's own view of its membership and assignment. */
 export interface Believer {
   readonly group: string
   readonly member: string
   readonly generation: number
-  /** Partitions it works on, `<topic id>/<partition>`. */
+  /** The partitions that the consumer is processing, as `<topic id>/<partition>`. */
   readonly owned: Iterable<string>
 }
 
-/** A commit, and where it stands in the log. */
+/** An offset commit and its position in the state log. */
 export interface Logged {
   readonly place: string
   readonly at: number
@@ -43,7 +44,7 @@ interface Picture {
 const SILENCE_SLACK_MS = 2_500
 
 export class Checker {
-  /** How many times each record was handled, by group and place. */
+  /** How many times each offset was processed, keyed by group and partition. */
   readonly handled = new Map<string, Uint16Array>()
   readonly deliveries = new Map<string, 'at-least-once' | 'at-most-once' | 'exactly-once'>()
   believers: () => Iterable<Believer> = () => []
@@ -52,12 +53,12 @@ export class Checker {
   #picture: Picture = { members: new Map(), offsets: new Map() }
   #isLoaded = false
   #isDirty = false
-  /** Until when each member may be silent. */
+  /** The session deadline of each member. */
   readonly #patience = new Map<string, number>()
-  /** Where in the log the latest commit of a place stands that somebody was told of. */
+  /** The log position of the latest acknowledged commit of each partition. */
   readonly #acknowledged = new Map<string, number>()
   readonly #generations = new Map<string, { generation: number; held: string }>()
-  /** Where each committed place stands in the log. */
+  /** The log position of the latest applied commit of each partition. */
   readonly #loggedAt = new Map<string, number>()
   readonly #published = new Map<string, GroupView>()
   readonly #gone = new Set<string>()
@@ -69,14 +70,14 @@ export class Checker {
     this.#now = now
   }
 
-  /** Takes what is thrown on the way of `work`. */
+  /** Captures a rejection of `work`, so that the next `check` throws it. */
   guard(work: Promise<unknown>): void {
     work.catch((error: unknown) => {
       this.#failure ??= { error }
     })
   }
 
-  // --- what the machine does -------------------------------------------------------------------------------------------
+  // --- state machine events ---
 
   created(): void {
     this.#picture = { members: new Map(), offsets: new Map() }
@@ -127,7 +128,7 @@ export class Checker {
         return
       case 'offset-removed':
         offsets.delete(`${record.group}/${record.topicId}/${record.partition}`)
-        // The topic is gone for good, and nobody asks for its places any more.
+        // The topic was deleted, so its commits no longer have to survive.
         this.#gone.add(`${record.group}/${record.topicId}/${record.partition}`)
         return
       default:
@@ -136,12 +137,12 @@ export class Checker {
     this.#isDirty = true
   }
 
-  /** The commits of the latest decision, for `acknowledged`. */
+  /** The commits in the latest decision, to be passed to `acknowledged`. */
   get latest(): readonly Logged[] {
     return this.#latest
   }
 
-  /** Somebody has been told that these are committed. */
+  /** Records that these commits were acknowledged to a client. */
   acknowledged(commits: readonly Logged[]): void {
     this.commits += commits.length
     for (const { place, at } of commits) {
@@ -149,7 +150,7 @@ export class Checker {
     }
   }
 
-  /** A committed picture. */
+  /** Checks G4 against a committed view of the groups. */
   published({ groups }: GroupsView): void {
     for (const group of groups.values()) {
       if (this.#published.get(group.name) === group) continue
@@ -173,7 +174,7 @@ export class Checker {
     }
   }
 
-  // --- what consumers do -----------------------------------------------------------------------------------------------
+  // --- consumer events ---
 
   handle(group: string, place: string, offset: number): void {
     const key = `${group}/${place}`
@@ -191,9 +192,9 @@ export class Checker {
     )
   }
 
-  // --- after every event -----------------------------------------------------------------------------------------------
+  // --- checks after every event ---
 
-  /** What was found out of turn, in a promise, is told here. */
+  /** Throws any error that `guard` has captured, and then checks G1. */
   check(): void {
     if (this.#failure !== null) throw this.#failure.error
     if (!this.#isLoaded || !this.#isDirty) return
@@ -223,9 +224,9 @@ export class Checker {
     }
   }
 
-  /** Now and then, while the machine is active. */
+  /** Checks that no member has outlived its session. Called periodically while the state machine is active. */
   checkSilence(): void {
-    // What consumers believe may have changed as well.
+    // The consumers' own views may have changed too, so check G1 again.
     this.#isDirty = true
     for (const key of this.#picture.members.keys()) {
       const until = this.#patience.get(key) ?? Infinity
@@ -236,7 +237,7 @@ export class Checker {
     }
   }
 
-  /** The machine could not act for a while. */
+  /** Moves expired session deadlines to the current time, after a period in which the state machine could not act. */
   excuse(): void {
     for (const [key, until] of this.#patience) this.#patience.set(key, Math.max(until, this.#now()))
   }
@@ -245,7 +246,7 @@ export class Checker {
     return this.#picture.offsets.get(`${group}/${place}`) ?? null
   }
 
-  // --- one decision ----------------------------------------------------------------------------------------------------
+  // --- checks of one decision ---
 
   #sign(command: GroupCommand, reply: GroupReply): void {
     const isSign = [
@@ -268,7 +269,7 @@ export class Checker {
     const record = this.#picture.members.get(key)
     const sessionMs = command.kind === 'join' ? (command.sessionMs ?? 45_000) : (record?.sessionMs ?? 45_000)
     const until = this.#now() + sessionMs + waitMs
-    // A shorter wait does end a longer one, but an append that is refused undoes that: the later of both is asked for.
+    // A shorter wait replaces a longer one, but a rejected append undoes that, so allow the later of the two deadlines.
     this.#patience.set(key, command.kind === 'touch' ? until : Math.max(until, this.#patience.get(key) ?? 0))
   }
 
