@@ -84,7 +84,10 @@ export class SimDisk implements Disk {
    * sync.
    */
   hasFailed = false
-  /** The id of every file. Change it to simulate a folder that was restored file by file. Null: the file system has no ids. */
+  /**
+   * The id reported for every file, or null if the file system has no ids. Change it to simulate a folder that was
+   * restored file by file.
+   */
   fileGeneration: number | null = null
   totalBytes: number
   readonly clock: SimClock

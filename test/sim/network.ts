@@ -1,5 +1,5 @@
-// Links between nodes: each message is lost, repeated, delayed, and overtaken or not, as the rates say; a link may be cut
-// in one direction. A message that was under way when its link is cut still arrives: cuts act on sending.
+// A simulated packet network that drops, duplicates, delays and reorders messages at configurable rates. A link can be
+// partitioned in one direction. Partitions apply when a message is sent, so messages already in flight still arrive.
 
 import type { SimRandom } from './random.ts'
 import type { World } from './world.ts'
@@ -7,12 +7,12 @@ import type { World } from './world.ts'
 export interface NetworkRates {
   loss: number
   repeat: number
-  /** One way: at least `delayMsMin`, plus an exponential with this mean. */
+  /** Minimum one-way delay. An exponentially distributed delay with mean `delayMsMean` is added to it. */
   delayMsMin: number
   delayMsMean: number
-  /** Whether messages of one link may overtake each other. */
+  /** If true, messages on one link may be reordered. */
   reorder: boolean
-  /** Messages under way on one link; beyond it they are lost. */
+  /** Maximum number of in-flight messages per link. Further messages are dropped. */
   capacity: number
 }
 

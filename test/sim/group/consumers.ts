@@ -1,9 +1,9 @@
-// Consumers of a group: they join, poll or heartbeat, work at their pace, commit what they have handled, and leave; they are
-// paused, die without a word, come back under the same name, or haunt it.
+// Simulated group consumers. They join, poll or send heartbeats, process records, commit and leave. Faults pause or
+// crash them, restart them under the same name, or keep them running as zombies. There are three styles:
 //
-//   poller   one call after another, as a shell loop makes them: poll with what the last one brought, work, poll again
-//   smart    heartbeats while it works, says what it owns, reads by itself, commits by itself
-//   transactor  begins a transaction under its name, polls, writes, and commits what it wrote with where it goes on
+// - `poller` makes sequential calls, like a shell loop. Each poll commits the records of the previous one.
+// - `smart` sends heartbeats with its owned partitions while it works, and fetches and commits separately.
+// - `transactor` begins a named transaction, polls, writes, and commits its output together with its offsets.
 
 import type { TopicId } from '../../../src/core/base/index.ts'
 import type {
@@ -25,18 +25,18 @@ export interface ConsumerOptions {
   member: string
   style: 'poller' | 'smart' | 'transactor'
   join: Pick<Join, 'topics' | 'sessionMs' | 'pollMs' | 'rebalanceMs' | 'static' | 'assignor' | 'delivery'>
-  /** For one record. */
+  /** Mean processing time of one record. */
   workMs: number
   waitMs: number
   timeoutMs: number
   tellsGeneration: boolean
-  /** Another was there before it under the same name. */
+  /** True if an earlier consumer used the same member name. */
   isHeir: boolean
-  /** As a leader it forgets to plan, and forgets partitions. */
+  /** If true, as group leader the consumer sometimes submits no assignment plan or omits partitions from it. */
   isSloppy: boolean
 }
 
-/** A partition it owns; it knows where to go on once it has asked. */
+/** Progress in an owned partition. `next` is null until the committed offset has been fetched. */
 interface Work {
   readonly topicId: TopicId
   readonly partition: number
@@ -44,7 +44,7 @@ interface Work {
   committed: number | null
 }
 
-/** Thrown in a consumer that is no more. */
+/** Thrown to unwind a consumer that has been killed. */
 const GONE = Symbol('gone')
 
 export class Consumer implements Believer {
@@ -54,7 +54,7 @@ export class Consumer implements Believer {
   readonly #checker: Checker
   readonly #clock: SimClock
   readonly #random: SimRandom
-  /** Its latest. */
+  /** The consumer's most recent transaction. */
   #transaction: SimTransaction | null = null
   readonly #owned = new Map<string, Work>()
   generation = 0
@@ -97,7 +97,7 @@ export class Consumer implements Believer {
     this.#checker.guard(life)
   }
 
-  /** Without a word. */
+  /** Crashes the consumer without leaving the group. */
   die(): void {
     this.isGone = true
     this.#owned.clear()
@@ -111,7 +111,7 @@ export class Consumer implements Believer {
     this.#awake = new Promise((resolve) => this.#clock.after(ms, resolve))
   }
 
-  /** What it would go on saying if it were not as dead as it seems. */
+  /** Returns the commit that this consumer would keep sending as a zombie. */
   lastWords(): GroupCommand {
     const offsets = [...this.#owned.values()].map(({ topicId, partition, next }) => ({
       topicId,
@@ -119,7 +119,7 @@ export class Consumer implements Believer {
       nextOffset: next ?? 0,
     }))
     const { group, member, generation } = this
-    // With at-most-once the consumer commits nothing of its own.
+    // A transactional consumer commits within its transaction. An at-most-once consumer commits no offsets itself.
     const transaction = this.#transaction
     if (transaction !== null) {
       return {
@@ -161,12 +161,12 @@ export class Consumer implements Believer {
     }
   }
 
-  // --- one call after another ------------------------------------------------------------------------------------------
+  // --- sequential polling ---
 
-  /** From a join to the next. */
+  /** Polls and processes records until the consumer leaves, and rejoins if necessary. */
   async #pollOn(): Promise<void> {
     let commit: OffsetCommit[] = []
-    // How far each partition was brought, while the assignment is the same.
+    // The offset that polls have reached in each partition during the current generation.
     const reached = new Map<string, number>()
     while (!this.#isLeaving) {
       const { group, member, waitMs } =
@@ -197,9 +197,9 @@ export class Consumer implements Believer {
     }
   }
 
-  /** At least once, what it holds goes on where the last poll ended, or before. */
+  /** Checks that, with at-least-once delivery, a poll starts at or before the end of the previous poll. */
   #checkSkip({ topicId, partition, from, upTo }: Batch, reached: Map<string, number>): void {
-    // What one of the same name once said may still come, and take it further.
+    // A delayed commit from an earlier consumer with the same name may advance the position.
     if (this.options.isHeir || this.options.join.delivery === 'at-most-once') return
     const place = `${topicId}/${partition}`
     const end = reached.get(place) ?? from
@@ -216,11 +216,11 @@ export class Consumer implements Believer {
     }
   }
 
-  // --- read, process, write --------------------------------------------------------------------------------------------
+  // --- transactional read, process and write ---
 
   /**
-   * One transaction. It begins before the poll: that ends the one before it of the same name, also one of another process, so that what is
-   * read now is read by nobody else who can still commit.
+   * Runs one transaction. It begins before the poll, which ends the previous transaction with this name, even one of
+   * another process. No other consumer that can still commit therefore reads the same records.
    */
   async #transact(): Promise<void> {
     const transaction = await this.#transactions.begin(this.group, this.member)
@@ -234,10 +234,14 @@ export class Consumer implements Believer {
     if (this.#random.chance(0.5)) await transaction.settled
   }
 
-  /** Polls once, writes what comes of the records, and holds where it goes on. */
+  /**
+   * Polls once, writes the output and adds the offsets to the transaction. Resolves to false if the transaction must
+   * abort.
+   */
   async #readInto(transaction: SimTransaction): Promise<boolean> {
     const { group, member, generation } = this
-    // A transaction that takes longer than its time, or the session, would be aborted again and again.
+    // Limit the durations, because a transaction that exceeds its timeout or the session would be aborted on every
+    // retry.
     const [waitMs, workMs] = [Math.min(this.options.waitMs, 1_000), Math.min(this.options.workMs, 20)]
     const ask = { group, member, generation, commit: [], waitMs, transaction: transaction.name }
     const answer = await this.#ask({ kind: 'poll', ...ask })
@@ -267,7 +271,7 @@ export class Consumer implements Believer {
     return false
   }
 
-  // --- heartbeats beside the work --------------------------------------------------------------------------------------
+  // --- heartbeats during processing ---
 
   async #workOn(): Promise<void> {
     let beatAt = 0
@@ -282,7 +286,7 @@ export class Consumer implements Believer {
     }
   }
 
-  /** False: there is more to tell. */
+  /** Sends a heartbeat and handles the response. Resolves to false if another heartbeat is needed immediately. */
   async #beat(): Promise<boolean> {
     const { group, member, generation } = this
     const owned = assignmentOf(this.#owned.values())
@@ -295,7 +299,7 @@ export class Consumer implements Believer {
       await this.#join()
       return false
     }
-    // An answer that came late tells of what is past.
+    // Ignore a delayed response from an older generation.
     if (reply.member.generation < this.generation) return false
     this.generation = reply.member.generation
     await this.#plan(reply)
@@ -310,7 +314,7 @@ export class Consumer implements Believer {
     return true
   }
 
-  /** From the moment it knows of it until it drops it, it says that it owns it. */
+  /** Takes ownership of newly assigned partitions. Heartbeats report them as owned until they are revoked. */
   #expect(assignment: Assignment): void {
     if (this.options.style === 'poller') return
     for (const { topicId, partitions } of assignment) {
@@ -348,7 +352,10 @@ export class Consumer implements Believer {
     at.next = next + 1
   }
 
-  /** One record, to be handled at most once; when it is not sure whether it was claimed, it asks where it stands. */
+  /**
+   * Claims one record for at-most-once processing. If the claim is not confirmed, refetches the position and resolves
+   * to false.
+   */
   async #claim(at: Work, next: number): Promise<boolean> {
     const { group, member, generation } = this
     const { topicId, partition } = at
@@ -375,9 +382,12 @@ export class Consumer implements Believer {
     if (reply?.kind === 'committed') for (const { at, nextOffset } of ahead) at.committed = nextOffset
   }
 
-  // --- being -----------------------------------------------------------------------------------------------------------
+  // --- shared by all styles ---
 
-  /** As leader: everything to everybody in turn, sometimes wrongly. */
+  /**
+   * As group leader, assigns the partitions round-robin. A sloppy consumer sometimes submits no plan or an incomplete
+   * one.
+   */
   async #plan({ plan }: Membership): Promise<void> {
     if (plan === null) return
     if (this.options.isSloppy && this.#random.chance(0.1)) return

@@ -1,5 +1,5 @@
-// One seed: groups of consumers and their coordinator under faults for a while, every invariant after every event; then all
-// is healed, and within a time the work must be divided and every record handled.
+// Simulates one seed of consumer groups and their coordinator under faults, and checks every invariant after every
+// event. After the faults are healed, the groups must stabilize and process every record within a time limit.
 
 import { drainMicrotasks } from 'bun:jsc'
 import { BrokenInvariant } from '../../../src/core/base/index.ts'
@@ -14,7 +14,7 @@ import { SimTransactions } from './transactions.ts'
 
 export interface Outcome {
   readonly seed: number
-  /** What went wrong, or null. */
+  /** The failure message, or null if the run passed. */
   readonly failure: string | null
   readonly events: number
   readonly virtualMs: number
@@ -66,7 +66,7 @@ class GroupWorld {
   readonly #nemesis: SimRandom
   readonly #producer: SimRandom
   readonly #groups: { group: string; join: ConsumerOptions['join']; style: ConsumerOptions['style'] | 'both' }[] = []
-  /** Mean times between faults; absent in this world where infinite. */
+  /** Mean interval between faults, by kind. Infinity disables a kind. */
   readonly #faultMs: Readonly<Record<string, number>>
   #isHealed = false
   #born = 0
@@ -144,7 +144,7 @@ class GroupWorld {
     this.#print?.(text)
   }
 
-  /** True: `done` came to be. */
+  /** Runs the simulation until time `ms`. Returns true if `done` became true before then. */
   #until(ms: number, done: () => boolean): boolean {
     drainMicrotasks()
     let checkedAt = 0
@@ -157,7 +157,7 @@ class GroupWorld {
     })
   }
 
-  // --- what happens ----------------------------------------------------------------------------------------------------
+  // --- workload and faults ---
 
   #addGroup(group: string): void {
     const swarm = this.#swarm
@@ -284,7 +284,7 @@ class GroupWorld {
     const index = this.#groups.findIndex(({ group }) => group === victim.group)
     if (nemesis.chance(0.7)) this.clock.after(nemesis.between(100, 20_000), () => this.#bear(index, victim))
     if (!nemesis.chance(0.5)) return
-    // It was not so dead: it goes on under a name that may be another's by now.
+    // Simulate a zombie that keeps committing under a name that another consumer may have taken over.
     const until = this.world.now + GHOST_MS
     const haunt = (): void => {
       if (this.world.now > until) return
@@ -294,7 +294,7 @@ class GroupWorld {
     this.clock.after(nemesis.between(0, 15_000), haunt)
   }
 
-  // --- life ------------------------------------------------------------------------------------------------------------
+  // --- liveness ---
 
   #heal(): void {
     this.#isHealed = true

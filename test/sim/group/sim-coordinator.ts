@@ -1,5 +1,5 @@
-// The coordinator of all groups: the real machine on the real runtime, over a log that outlives the process, with the topics
-// beside it. It is asked by requests that may come late, twice or not at all, and whose answers may get lost.
+// The simulated group coordinator: the real state machine and runtime on a log that survives crashes, with simulated
+// topics. Requests may be delayed, duplicated or lost, and responses may be lost.
 
 import type { TopicId } from '../../../src/core/base/index.ts'
 import {
@@ -24,7 +24,7 @@ import { SimJournal, SimLog } from './sim-journal.ts'
 
 class SimTopics implements GroupTopics {
   readonly named = new Map<string, { id: TopicId; partitions: number[] }>()
-  /** By `<topic id>/<partition>`. */
+  /** End offsets, keyed by `<topic id>/<partition>`. */
   readonly ends = new Map<string, number>()
 
   readonly #deleted = new Set<TopicId>()
@@ -76,7 +76,7 @@ class SimTopics implements GroupTopics {
   }
 }
 
-/** Records of one partition, as a poll brings them. */
+/** The offset range that a poll returns for one partition. */
 export interface Batch {
   readonly topicId: TopicId
   readonly partition: number
@@ -86,7 +86,7 @@ export interface Batch {
 
 export type Answer =
   | { kind: 'reply'; reply: GroupReply; batches: readonly Batch[] }
-  /** Nothing was done. */
+  /** The coordinator was unavailable, and the request had no effect. */
   | { kind: 'unavailable' }
   | { kind: 'unknown' }
 
@@ -94,7 +94,7 @@ export interface NetworkRates {
   delayMs: number
   loss: number
   repeat: number
-  /** How late a repeat may be. */
+  /** Mean extra delay of a duplicated request. */
   repeatMs: number
 }
 
@@ -112,12 +112,12 @@ export class SimCoordinator {
   readonly log = new SimLog()
   readonly counts = new Map<string, number>()
   readonly options: CoordinatorOptions
-  /** A transaction of somebody who had the partition before keeps a member waiting. */
+  /** Called if a member is blocked by an open transaction of the partition's previous owner. */
   onHeldUp: (transaction: GroupTransaction) => void = () => {}
   readonly #checker: Checker
   readonly #random: SimRandom
   readonly #network: SimRandom
-  /** Of the world: requests are on their way whether or not the process lives. */
+  /** The clock of the network, which keeps running when the coordinator process crashes. */
   readonly #outside: SimClock
   #clock: SimClock
   #journal: SimJournal | null = null
@@ -146,7 +146,7 @@ export class SimCoordinator {
     return this.#runtime?.phase === 'active'
   }
 
-  /** It may act on what its clocks tell. */
+  /** True if the coordinator is active and can append, so that it can expire sessions. */
   get isFree(): boolean {
     return this.isActive && this.#journal?.isFull === false
   }
@@ -166,7 +166,7 @@ export class SimCoordinator {
       journal,
       clock: this.#clock,
       snapshotBytes: Infinity,
-      // What the checker finds while the machine decides or applies is thrown there.
+      // Errors that the checker throws during decide or apply arrive through these callbacks.
       onUndecided: (error) => this.#checker.guard(Promise.reject(error)),
       onFailed: (error) => this.#checker.guard(Promise.reject(error)),
       onCommitted: (view) => {
@@ -193,7 +193,7 @@ export class SimCoordinator {
     if (this.#random.chance(0.5)) this.log.compact()
   }
 
-  /** As soon as there is something to lose. */
+  /** Discards uncommitted appends. Retries until there are any. */
   lose(tries = 200): void {
     if (this.#journal === null || !this.isActive || !this.#journal.lose()) {
       if (tries > 0) this.#clock.after(this.options.commitMs / 3, () => this.lose(tries - 1))
@@ -215,12 +215,12 @@ export class SimCoordinator {
     else this.#checker.excuse()
   }
 
-  /** Each group is brought in line with the topics. */
+  /** Submits a refresh for each group, so that its assignment reflects the current topics. */
   refresh(): void {
     for (const group of this.view?.groups.keys() ?? []) this.#checker.guard(this.#submit({ kind: 'refresh', group }))
   }
 
-  /** A request and its answer, each on the way as the network has it; null: no answer came in time. */
+  /** Sends a request over the simulated network. Resolves to the response, or to null on timeout. */
   call(command: GroupCommand, timeoutMs: number): Promise<Answer | null> {
     return new Promise((resolve) => {
       let isOver = false
@@ -252,9 +252,9 @@ export class SimCoordinator {
     })
   }
 
-  // --- inside the process ----------------------------------------------------------------------------------------------
+  // --- coordinator process ---
 
-  /** Null: the process ended meanwhile. */
+  /** Handles a request. Resolves to null if the process crashes before it responds. */
   async #handle(command: GroupCommand): Promise<Answer | null> {
     const runtime = this.#runtime
     if (runtime === null) return { kind: 'unavailable' }
@@ -281,7 +281,7 @@ export class SimCoordinator {
       if (runtime !== this.#runtime) return null
       this.#checker.guard(this.#submit({ kind: 'touch', group: command.group, member: command.member }))
       batches = told.member.generation === reply.member.generation ? this.#batches(reply.positions) : []
-      // What it is to drop is not read any more.
+      // Return no records while the member has partitions to revoke.
       if (told.member.state === 'revoking') batches = []
     }
     const answer = { kind: 'reply' as const, reply: { ...reply, ...told, kind: 'polled' as const }, batches }
@@ -307,7 +307,7 @@ export class SimCoordinator {
     return batches
   }
 
-  /** Until the member stands otherwise, something is there to read, or time is up. */
+  /** Waits until the member's state changes, records become available or the poll times out. */
   async #parked(command: Poll, reply: Extract<GroupReply, { kind: 'polled' }>): Promise<Membership> {
     const deadline = this.#outside.monotonic() + command.waitMs
     const standing = (): Membership['member'] | null =>

@@ -1,5 +1,5 @@
-// A journal in virtual time. Appends are committed a while later, or lost, alone or with what came before; the disk may be
-// full; the log outlives the process, and compaction leaves the latest of each key.
+// A state log in virtual time. Appends commit after a delay or are lost, and the disk may be full. The log survives
+// process crashes, and compaction keeps the latest record of each key.
 
 import type {
   Journal,
@@ -13,25 +13,25 @@ import type { SimRandom } from '../random.ts'
 
 interface Entry {
   readonly offset: number
-  /** Where its batch ends: it is kept or lost as a whole. */
+  /** End offset of the entry's batch. A batch survives or is lost atomically. */
   readonly batchEnd: number
   readonly stored: StoredRecord
 }
 
-/** What the disk holds, whoever has it open. */
+/** The stored log contents, shared by successive processes. */
 export class SimLog {
   entries: Entry[] = []
   endOffset = 0
   committedEnd = 0
 
-  /** Everything at `from` and above is gone; `from` is where a batch begins. */
+  /** Removes and returns all entries at or above `from`, which must be the start of a batch. */
   cut(from: number): Entry[] {
     const at = this.entries.findIndex(({ offset }) => offset >= from)
     this.endOffset = from
     return at < 0 ? [] : this.entries.splice(at)
   }
 
-  /** Below the committed end the latest of each key stays; a removal goes once nothing before it is left to remove. */
+  /** Compacts the committed part of the log: keeps the latest record of each key and drops tombstones. */
   compact(): void {
     const text = ({ stored }: Entry): string => String(stored.key)
     const latest = new Map<string, number>()
@@ -52,7 +52,7 @@ export class SimJournal implements Journal {
   readonly #random: SimRandom
   readonly #times: { readonly commitMs: number }
   #listener!: JournalListener
-  /** A loss overtakes the commits that were under way. */
+  /** Incremented when appends are lost, which cancels the commits in flight. */
   #round = 0
 
   constructor(log: SimLog, clock: SimClock, random: SimRandom, times: { readonly commitMs: number }) {
@@ -60,7 +60,7 @@ export class SimJournal implements Journal {
     this.#clock = clock
     this.#random = random
     this.#times = times
-    // What survived is committed by being found: one log, no rival.
+    // The log has a single replica, so every entry that survived a crash is committed.
     log.committedEnd = log.endOffset
   }
 
@@ -108,7 +108,10 @@ export class SimJournal implements Journal {
     throw new Error('a compacted log needs no snapshot')
   }
 
-  /** Some of what is not committed is lost; false: there is nothing to lose. What is called unknown may be there after all. */
+  /**
+   * Discards some uncommitted batches. Batches reported with an unknown outcome may still survive. Returns false if
+   * there are none.
+   */
   lose(): boolean {
     const pending = this.#log.entries.filter(({ offset }) => offset >= this.#log.committedEnd)
     if (pending.length === 0) return false
@@ -117,7 +120,7 @@ export class SimJournal implements Journal {
     const outcome = this.#random.pick(['none', 'unknown'] as const)
     this.#round++
     const lost = this.#log.cut(from)
-    // What was below it is committed all the same, by whoever keeps the log now.
+    // The entries below the truncation point are still committed, as a new leader would commit them.
     if (from > this.#log.committedEnd) {
       this.#log.committedEnd = from
       this.#listener.onCommitted(from)
@@ -132,7 +135,7 @@ export class SimJournal implements Journal {
     return true
   }
 
-  /** The process ends: of what was not committed, some batches are found again. */
+  /** Crashes the process. A random prefix of the uncommitted batches survives. */
   crash(): void {
     this.#round++
     const pending = this.#log.entries.filter(({ offset }) => offset >= this.#log.committedEnd)

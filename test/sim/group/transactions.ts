@@ -1,5 +1,6 @@
-// Transactions of the consumers, and their coordinator, which never fails: it decides each of them once, and tells the group until the
-// group says that it knows. A name has one transaction at a time; the next begins when the one before is settled.
+// The consumers' transactions and a transaction coordinator that never fails. It decides each transaction once and
+// sends the outcome to the group until the group acknowledges it. Each name has one transaction at a time; the next
+// begins after the previous one is settled.
 
 import type { GroupTransaction } from '../../../src/core/groups/index.ts'
 import type { SimClock } from '../clock.ts'
@@ -9,7 +10,7 @@ import type { Batch, SimCoordinator } from './sim-coordinator.ts'
 
 const TIMEOUT_MS = 10_000
 
-/** What was read in a transaction, and written under it. */
+/** A transaction and the offset ranges that were processed in it. */
 export class SimTransaction implements GroupTransaction {
   readonly coordinator = 0
   readonly written: Batch[] = []
@@ -22,7 +23,7 @@ export class SimTransaction implements GroupTransaction {
     readonly producerEpoch: number,
   ) {}
 
-  /** As a group knows it. */
+  /** The identifier that the group coordinator uses for this transaction. */
   get name(): GroupTransaction {
     const { producerId, producerEpoch, coordinator } = this
     return { producerId, producerEpoch, coordinator }
@@ -49,7 +50,7 @@ export class SimTransactions {
     }
   }
 
-  /** Whether a group of this world that could use them does. */
+  /** Randomly decides whether an eligible group uses transactions. Each access draws a new value. */
   get areUsed(): boolean {
     return this.#random.chance(0.4)
   }
@@ -71,7 +72,7 @@ export class SimTransactions {
     return transaction
   }
 
-  /** Decides it where it is open. What was written counts from then on. */
+  /** Commits or aborts the transaction if it is still open. On commit, its records count as processed. */
   end(transaction: SimTransaction, isCommitted: boolean): void {
     if (transaction.outcome !== 'open') return
     transaction.outcome = isCommitted ? 'committed' : 'aborted'

@@ -1,5 +1,6 @@
-// Groups under drawn faults, every invariant after every event, and all handled in the end. NARU_SIM_SEEDS=N runs more of
-// them; a seed that fails is looked at with `scripts/sim --world group --seed N`.
+// Simulates consumer groups under random faults. Every invariant must hold after every event, and every record must be
+// processed in the end. NARU_SIM_SEEDS=N sets the number of seeds. To trace a failing seed, run `scripts/sim --world
+// group --seed N`.
 
 import { describe, expect, test } from 'bun:test'
 import type { PlantedFault } from '../../../src/core/groups/index.ts'
@@ -9,7 +10,7 @@ import { runSeed } from './run.ts'
 const SEEDS = Number(process.env['NARU_SIM_SEEDS'] ?? 80)
 const PATIENCE_MS = 240_000
 
-/** The first seed that finds each mistake. */
+/** The first seed that detects each injected bug. */
 const FOUND_AT: Record<PlantedFault, number> = {
   'assign-before-revoked': 2,
   'commit-without-fencing': 36,
@@ -24,9 +25,9 @@ const FAULTS = ['crash', 'lost append', 'disk full', 'pause', 'die', 'leave', 'c
   'repeated request',
 ])
 
-describe('simulated groups', () => {
-  test('the same seed gives the same trace, printed or not; another gives another', () => {
-    // The first with transactions.
+describe('consumer group simulation', () => {
+  test('produces the same trace for the same seed, with or without printing, and a different trace for another seed', () => {
+    // The first of these seeds uses transactions.
     for (const seed of [8, 17]) {
       const traces = [1, 2].map(() => {
         const lines: string[] = []
@@ -41,7 +42,7 @@ describe('simulated groups', () => {
   })
 
   test(
-    `${SEEDS} worlds keep every invariant, and every record is handled`,
+    `groups keep every invariant under faults and process every record in ${SEEDS} seeds`,
     () => {
       const failures: string[] = []
       const faults = new Set<string>()
@@ -59,7 +60,7 @@ describe('simulated groups', () => {
     PATIENCE_MS,
   )
 
-  test.each(Object.entries(FOUND_AT) as [PlantedFault, number][])('%s is found', (mistake, seed) => {
+  test.each(Object.entries(FOUND_AT) as [PlantedFault, number][])('reports an invariant violation for the injected bug %s', (mistake, seed) => {
     expect(runSeed(seed, { mistake }).failure).toMatch(/^(G1|G2|S|C):/)
   })
 })

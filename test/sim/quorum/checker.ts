@@ -1,8 +1,10 @@
-// What must hold of the quorum after every event, seen from outside:
+// Checks the invariants of the metadata quorum after every event:
 //
-//   R1 one leader a term       R2 the terms a replica shows never fall, nor does its commit; it votes once a term
-//   R3, R7 whatever index two replicas have committed, they have it in the same term
-//   images: what two brokers have published up to the same place is the same picture
+//   R1      Each term has at most one leader.
+//   R2      The term and the commit index of a replica never decrease, and it votes at most once per term.
+//   R3, R7  If two replicas have committed the same index, their entries have the same term.
+//
+// In addition, brokers that have applied the log up to the same offset must have identical metadata images.
 
 import type { ClusterImage } from '../../../src/core/cluster/index.ts'
 import type { Message, ReplicaId } from '../../../src/core/raft/index.ts'
@@ -36,7 +38,7 @@ export class Checker {
     if (raft.term < seen.term) this.#fail(`R2: ${replica} falls from term ${seen.term} to ${raft.term}`)
     if (raft.role === 'leader') this.#noteLeader(replica, raft.term)
     const commitIndex = node.metadata!.quorum.committedEnd - 1
-    // a replica that starts knows no more than its snapshot
+    // After a restart, the commit index may fall back to the snapshot.
     if (seen.life === life && commitIndex < seen.commit)
       this.#fail(`R2: the commit index of ${replica} falls from ${seen.commit} to ${commitIndex}`)
     if (commitIndex === seen.commit && seen.life === life) return
@@ -51,7 +53,7 @@ export class Checker {
     this.committed = Math.max(this.committed, commitIndex)
   }
 
-  /** What a replica says: only that counts of a term or a vote that may not have been saved. */
+  /** Checks R2 for an outgoing message. A term or vote that may not have been persisted counts only once it is sent. */
   onSend(message: Message): void {
     const { from, to, term, kind } = message
     if (kind === 'pre-vote' || kind === 'pre-vote-reply') return
@@ -76,7 +78,7 @@ export class Checker {
   }
 }
 
-/** The whole picture as text. */
+/** Serializes a metadata image, so that images can be compared. */
 export function pictureOf(image: ClusterImage): string {
   return JSON.stringify([[...image.producerIdEnds], image.nextEpoch, [...image.brokers()], [...image.topics()]])
 }

@@ -1,9 +1,9 @@
-// What clients asked of the metadata and what they were told. One register a name, of which every answer says where in the one
-// order of all decisions it stands, so that an answer from the past shows:
+// Sends metadata requests and checks the responses. Each response reveals its position in the total order of decisions,
+// so a stale response is detectable:
 //
-//   allocate    blocks of ids: never the same twice, and behind every block that was given before the request began
-//   register    a broker's epoch: above every epoch of it that was given before
-//   heartbeat   writes nothing: `heard` under an epoch is a lie once a later epoch was given before the request began
+// - Allocate: a producer id is never allocated twice.
+// - Register: a new broker epoch is higher than every epoch that the broker received earlier.
+// - Heartbeat (writes nothing): it must be rejected if a newer epoch was granted before the request began.
 
 import type { BrokerCommand, TopicCommand } from '../../../src/core/cluster/index.ts'
 import type { Decided } from '../../../src/core/control/metadata.ts'
@@ -17,10 +17,10 @@ const FIRST_BROKER = 900
 const PATIENCE_MS = 3_000
 
 interface Known {
-  /** The highest epoch that was given, and all there were. */
+  /** The highest epoch granted to the broker. `given` lists all granted epochs. */
   epoch: number
   readonly given: number[]
-  /** Registrations asked for and not answered with an epoch: any of them may be, or come to be. */
+  /** Number of registrations that are pending or have an unknown outcome. Any of them may still take effect. */
   unsettled: number
 }
 
@@ -37,7 +37,7 @@ export class History {
   acknowledged = 0
   unknown = 0
   unwritten = 0
-  /** Behind the last block that was given. */
+  /** All producer ids that have been allocated. */
   readonly idsGiven = new Set<number>()
   readonly #world: HistoryWorld
   readonly #random: SimRandom
@@ -62,8 +62,9 @@ export class History {
   }
 
   /**
-   * The first client writes; the others mostly do not. In some worlds it writes to nobody who is cut off: an old leader with
-   * an unanswered write answers nothing else either, and what it may still believe would never be seen.
+   * Performs one operation. The first client mostly writes, and the others mostly read. In some seeds the first client
+   * avoids partitioned nodes, because a deposed leader with a pending write responds to nothing, which would hide its
+   * stale reads.
    */
   #operate(client: number): void {
     const next = (): void => this.#next(client)
@@ -81,7 +82,7 @@ export class History {
     else this.#allocate(node, next)
   }
 
-  /** The answer, or null when none came: the outcome is not known. */
+  /** Submits a command and passes the response to `done`, or null if the request times out with an unknown outcome. */
   #ask(
     node: SimNode,
     command: TopicCommand | BrokerCommand,

@@ -1,5 +1,5 @@
-// Does harm, as the seed's swarm says, and counts it. What it breaks it mends after a while; it never takes the last whole
-// majority of the voters.
+// Injects and counts the faults that the seed's swarm configuration enables. Each fault is healed after a random delay.
+// A majority of the voters always keeps its data.
 
 import { majorityOf, nodeIdOf } from '../../../src/core/raft/index.ts'
 import { allLost, randomOutcome } from '../disk.ts'
@@ -43,7 +43,7 @@ export class Nemesis {
     return [...faults.keys()].at(-1)!
   }
 
-  /** False: nothing was done. */
+  /** Injects a fault into a random node. Returns false if the fault was not injected. */
   #commit(fault: Fault): boolean {
     const quorum = this.#quorum
     const random = this.#random
@@ -114,7 +114,7 @@ export class Nemesis {
     return this.#random.chance(0.5) ? allLost : randomOutcome(this.#random)
   }
 
-  /** Only of a node without which every set of voters that may be in force keeps a majority. */
+  /** Wipes a node's disk, but only if every voter set that may be in effect keeps a majority without it. */
   #wipe(victim: SimNode): boolean {
     const quorum = this.#quorum
     const sets = quorum.voterSets()

@@ -1,17 +1,17 @@
-// Whole metadata quorums under faults, on the code that a broker runs. More of them: `scripts/sim --world quorum --seeds 1..5000`;
-// one with its trace: `--seed 17`.
+// Simulates metadata quorums under faults, using the production code. To run more seeds, use `scripts/sim --world
+// quorum --seeds 1..5000`. To trace one seed, pass `--seed 17`.
 
 import { expect, test } from 'bun:test'
 import { seedsOfTurn } from '../turn.ts'
 import { type Mistake, runQuorum } from './quorum.ts'
 import { FAULTS } from './swarm.ts'
 
-/** `scripts/nightly` runs more. */
+/** Number of seeds in the regular test run. `scripts/nightly` runs more. */
 const SEEDS = 60
 const TIMEOUT_MS = 120_000
 
 test(
-  'quorums keep every promise and come back to life',
+  'simulated metadata quorums keep all invariants under faults and recover after the faults are healed',
   () => {
     const failures: string[] = []
     const faults = new Set<string>()
@@ -32,11 +32,11 @@ test(
   TIMEOUT_MS,
 )
 
-test('a state that is loaded while the log is cut back for want of space waits for the log', () => {
+test('loading the metadata state waits for a log truncation that a full disk has caused (regression seed)', () => {
   expect(runQuorum(31_382).failure).toBeNull()
 })
 
-test('one seed is one history', () => {
+test('the quorum simulation produces the same trace and result for the same seed', () => {
   let told = 0
   for (const seed of [3, 5, 9, 12]) {
     const lines: string[][] = [[], []]
@@ -48,7 +48,7 @@ test('one seed is one history', () => {
   expect(told).toBeGreaterThan(50)
 })
 
-/** The first seed that finds it. The rest of the state machine's are found in test/sim/raft. */
+/** The first seed that detects each injected bug. `test/sim/raft` covers the other bugs of the Raft state machine. */
 const FOUND_AT: Partial<Record<Mistake, number>> = {
   'lying-disk': 2,
   'apply-before-commit': 10,
@@ -56,6 +56,6 @@ const FOUND_AT: Partial<Record<Mistake, number>> = {
   unconfirmed: 61,
 }
 
-test.each(Object.entries(FOUND_AT))('a planted mistake is found: %s', (mistake, seed) => {
+test.each(Object.entries(FOUND_AT))('the quorum simulation detects the injected bug %s', (mistake, seed) => {
   expect(runQuorum(seed, { mistake: mistake as Mistake }).failure).not.toBeNull()
 })

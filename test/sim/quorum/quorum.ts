@@ -1,6 +1,6 @@
-// One seed: some brokers' metadata on a quorum, grown from one broker as an operator would, under faults; then proof of life.
-// All is healed and started, and the brokers must come to have one controller, the same picture, and everything in it that
-// was ever acknowledged.
+// Simulates one seed of a metadata quorum that grows from one broker under faults, followed by a liveness check. After
+// all faults are healed, the brokers must agree on one controller and one metadata image that contains every
+// acknowledged change.
 
 import { drainMicrotasks } from 'bun:jsc'
 import { BrokenInvariant } from '../../../src/core/base/index.ts'
@@ -13,7 +13,7 @@ import { SimNode } from './sim-node.ts'
 import { Wires } from './sim-peers.ts'
 import { drawSwarm, type QuorumSwarm } from './swarm.ts'
 
-/** Mistakes that a test plants, to see them found: in the state machine, in what stands on it, in the disk. */
+/** Bugs that tests inject into Raft, the layer above it or the disk, to verify that the simulation detects them. */
 export const MISTAKES = ['apply-before-commit', 'vote-twice', 'two-changes', 'unconfirmed', 'lying-disk'] as const
 export type Mistake = (typeof MISTAKES)[number]
 
@@ -23,7 +23,7 @@ export function isMistake(name: string): name is Mistake {
 
 export interface Outcome {
   readonly seed: number
-  /** What went wrong, or null. */
+  /** The failure message, or null if the run passed. */
   readonly failure: string | null
   readonly events: number
   readonly fingerprint: number
@@ -46,7 +46,7 @@ export class Quorum {
   readonly swarm: QuorumSwarm
   readonly wires: Wires
   readonly nodes: readonly SimNode[]
-  /** Nodes that once lost their folder: they join, whatever they did at first. */
+  /** Nodes that have lost their data folder. They always join on restart, even if they formed the cluster. */
   readonly wiped = new Set<number>()
   readonly checker = new Checker((why) => this.fail(why))
   readonly history: History
@@ -83,13 +83,13 @@ export class Quorum {
     this.#operateLater()
   }
 
-  /** Only the first broker forms a cluster, and only on its first folder. */
+  /** Starts a node. Only node 1 forms a cluster, and only with its original data folder. */
   start(node: SimNode): void {
     node.start(node.nodeId !== 1 || this.wiped.has(1))
     if (this.#mistake === 'lying-disk') node.disk.lies = 'sync'
   }
 
-  /** The sets that replicas go by, or will when they run again. */
+  /** Returns the last observed voter set of each replica, including replicas that are down. */
   voterSets(): (readonly ReplicaId[])[] {
     return this.nodes.map(({ replica }) => this.#votersSeen.get(replica) ?? []).filter((voters) => voters.length > 0)
   }
@@ -113,7 +113,7 @@ export class Quorum {
     this.#trace(`${this.world.now.toFixed(3).padStart(11)} ${node.replica.padEnd(12)} ${place.padEnd(24)} ${event}`)
   }
 
-  /** Runs until `ms` or until `done`; throws what broke. */
+  /** Runs until time `ms` or until `done` returns true. Throws if an invariant is violated. */
   runUntil(ms: number, done: () => boolean = () => false): boolean {
     const { world } = this
     drainMicrotasks()
@@ -131,7 +131,7 @@ export class Quorum {
     return false
   }
 
-  /** Adds who is caught up, removes who is gone for good: one change at a time, on whoever leads. */
+  /** Periodically asks the leader for one membership change, which adds a running node or removes a wiped voter. */
   #operateLater(): void {
     this.world.after(OPERATOR_MS, () => {
       this.#operate()
@@ -214,7 +214,7 @@ function demandLife(quorum: Quorum): void {
     if (!image.isProducerId(id)) throw new Broken(`the id ${id} was given and is not known`)
 }
 
-/** One controller, with all voters it should have, and one picture everywhere. */
+/** Returns true if there is a controller with the desired voters and all nodes have the same metadata image. */
 function isAgreed({ nodes, swarm }: Quorum): boolean {
   const leader = nodes.find(({ metadata }) => metadata?.isController === true)?.metadata ?? null
   if (leader === null || !leader.quorum.raft!.established) return false

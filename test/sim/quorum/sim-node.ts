@@ -1,5 +1,5 @@
-// One broker's metadata as the broker runs it (log, vote, snapshots, driver, runtime, cluster machine) on a simulated disk, clock
-// and network. It can be killed, lose its power or its folder, and start again.
+// The production metadata stack of one broker (log, vote, snapshots, driver, runtime and cluster state machine) on a
+// simulated disk, clock and network. The node can be killed, lose power or its data folder, and restart.
 
 import { Metadata } from '../../../src/core/control/metadata.ts'
 import type { Meter, Peer } from '../../../src/core/ports/index.ts'
@@ -26,7 +26,7 @@ export interface NodeWorld {
   readonly swarm: QuorumSwarm
   readonly wires: Wires
   readonly planted: PlantedFault | undefined
-  /** Mistake: what wrote nothing is answered without asking whether another leads. */
+  /** Injected bug: the node responds to read-only requests without confirming its leadership. */
   readonly isUnconfirmed: boolean
   readonly note: (node: SimNode, event: string) => void
   readonly fail: (why: string) => void
@@ -34,15 +34,15 @@ export interface NodeWorld {
 
 export class SimNode {
   readonly nodeId: number
-  /** Counts data folders. */
+  /** Number of the current data folder. It is incremented by each wipe. */
   folder = 1
   disk: SimDisk
   metadata: Metadata | null = null
   peers: SimPeers | null = null
-  /** Counts lives, and is what a promise of an earlier one goes by. */
+  /** Incremented on each start and stop, so that callbacks of an earlier process can be ignored. */
   life = 0
   isRunning = false
-  /** A failed sync is on its way: a halt is right. */
+  /** True if a sync failure has been injected, so that the node is allowed to halt. */
   mayHalt = false
   slowness = 1
   readonly #around: NodeWorld
@@ -63,7 +63,7 @@ export class SimNode {
     return replicaIdOf(this.nodeId, this.peer.directoryId)
   }
 
-  /** `joins`: others take it in. */
+  /** Starts the process. If `joins` is true, the node joins an existing quorum instead of forming one. */
   start(joins: boolean): void {
     const { swarm, wires, planted, note } = this.#around
     const life = ++this.life
@@ -98,7 +98,9 @@ export class SimNode {
     )
   }
 
-  /** An orderly end, which is to come within a few seconds whatever the others do. */
+  /**
+   * Shuts the node down gracefully. The run fails if this takes too long, regardless of the state of the other nodes.
+   */
   close(done: () => void): void {
     const { life, metadata } = this
     let isClosed = false
@@ -110,7 +112,7 @@ export class SimNode {
         this.end(null)
         done()
       },
-      // a failed sync: it has halted
+      // The close rejects if a sync failed, and the node has then halted.
       () => (isClosed = true),
     )
     this.#around.world.after(CLOSE_MS_MAX * Math.max(1, this.slowness), () => {
@@ -118,14 +120,14 @@ export class SimNode {
     })
   }
 
-  /** The process ends; its page cache lives on, unless the power went. */
+  /** Kills the process. The page cache survives unless `outcome` specifies a power loss. */
   end(outcome: Outcome | null): void {
     this.#around.note(this, outcome === null ? 'killed' : 'power lost')
     if (this.isRunning) this.#stop()
     this.disk = outcome === null ? this.disk.kill() : this.disk.powerLoss(outcome)
   }
 
-  /** An empty folder: another replica, which nobody knows. */
+  /** Replaces the data folder with an empty one, which gives the node a new replica id. */
   wipe(): void {
     if (this.isRunning) this.#stop()
     this.folder++
