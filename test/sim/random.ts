@@ -1,5 +1,6 @@
-// Randomness of a simulated world: one seed, one stream per concern, so that a call added for one (the network, the disk,
-// a client) does not shift the others. sfc32, seeded through a mixer with the concern's name.
+// Deterministic random numbers for simulations. Each concern (the network, a disk, a client) has its own stream derived
+// from the seed, so adding a call to one stream does not shift the others. The generator is sfc32, seeded with a hash
+// of the seed and the concern's name.
 
 import type { Random } from '../../src/core/ports/index.ts'
 
@@ -30,7 +31,7 @@ export class SimRandom implements Random {
     for (let i = 0; i < into.length; i++) into[i] = this.u32()
   }
 
-  /** In [0, 1). */
+  /** Returns a uniform random number in [0, 1). */
   unit(): number {
     return this.u32() / 0x1_0000_0000
   }
@@ -39,7 +40,7 @@ export class SimRandom implements Random {
     return this.unit() < probability
   }
 
-  /** An integer in [low, high]. */
+  /** Returns a random integer in [low, high]. */
   int(low: number, high: number): number {
     return low + (this.u32() % (high - low + 1))
   }
@@ -48,7 +49,7 @@ export class SimRandom implements Random {
     return low + this.unit() * (high - low)
   }
 
-  /** Exponentially distributed. */
+  /** Returns an exponentially distributed number with the given mean. */
   exponential(mean: number): number {
     return -mean * Math.log(1 - this.unit())
   }

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 
-test('a seed that spins is named, and ends the process', async () => {
+test('the watchdog prints the seed and kills the process if a seed exceeds its CPU time limit', async () => {
   const script = `import { watchSeeds } from ${JSON.stringify(`${import.meta.dir}/watchdog.ts`)}
     const begin = watchSeeds(0.2)
     begin(16)

@@ -1,5 +1,5 @@
-// Ends a simulation in which one seed spins. A loop of promises that waits for nothing holds the thread, so no timer of that thread fires:
-// the watchdog has a thread of its own. It counts processor time, so that a machine that is busy or paused does not set it off.
+// Kills a simulation if one seed runs in a busy loop. An endless chain of microtasks blocks all timers of its thread,
+// so the watchdog runs in a worker thread. It measures CPU time, so that a busy or paused host does not trigger it.
 
 import { writeSync } from 'node:fs'
 import { isMainThread, Worker, workerData } from 'node:worker_threads'
@@ -7,12 +7,15 @@ import { isMainThread, Worker, workerData } from 'node:worker_threads'
 const LOOK_MS = 200
 
 interface Watched {
-  /** How many seeds have begun, and the last of them. */
+  /** Shared memory with the number of started seeds and the current seed. */
   readonly progress: Float64Array
   readonly seedSecondsMax: number
 }
 
-/** Returns what to call as a seed begins. Where one takes more than `seedSecondsMax`, it is named and the process is killed. */
+/**
+ * Starts the watchdog and returns a function to call at the start of each seed. If a seed uses more than
+ * `seedSecondsMax` of CPU time, the watchdog prints it and kills the process.
+ */
 export function watchSeeds(seedSecondsMax: number): (seed: number) => void {
   const progress = new Float64Array(new SharedArrayBuffer(2 * Float64Array.BYTES_PER_ELEMENT))
   new Worker(import.meta.path, { workerData: { progress, seedSecondsMax } satisfies Watched }).unref()

@@ -1,5 +1,5 @@
-// Virtual time: a heap of events ordered by (time, number), so that the order is total and one seed is one history.
-// Nothing here waits; a day passes as fast as its events run.
+// A discrete-event scheduler on virtual time. Events are ordered by (time, sequence number), so the order is total and
+// each seed is deterministic. No real time passes between events.
 
 interface SimEvent {
   readonly at: number
@@ -8,9 +8,9 @@ interface SimEvent {
 }
 
 export class World {
-  /** Milliseconds since the world began. */
+  /** Virtual milliseconds since the start of the simulation. */
   now = 0
-  /** Events run so far. */
+  /** Number of events that have run. */
   events = 0
   readonly #heap: SimEvent[] = []
   #seq = 0
@@ -29,7 +29,7 @@ export class World {
     heap[at] = event
   }
 
-  /** Runs the next event; false when there is none. */
+  /** Runs the next event. Returns false if there is none. */
   step(): boolean {
     const heap = this.#heap
     const next = heap[0]
@@ -42,7 +42,7 @@ export class World {
     return true
   }
 
-  /** Runs events until `ms`, or until `done` says so after one. */
+  /** Runs events up to time `ms`. Stops early and returns true if `done` returns true after an event. */
   runUntil(ms: number, done: () => boolean = () => false): boolean {
     while (this.#heap.length > 0 && this.#heap[0].at <= ms) {
       this.step()

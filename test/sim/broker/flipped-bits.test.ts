@@ -329,13 +329,24 @@ function isServed(rig: GroupRig, mayRefuse: boolean): boolean {
 /** Files that have no second copy. The broker may refuse to start if one of them is unreadable. */
 const NEEDED: ReadonlySet<Kind> = new Set(['journal', 'metadata/vote', 'metadata/durable', 'metadata/*.log'])
 
-describe.each(['stopped', 'killed', 'power-lost'] as const)('broker restart with a corrupt file (previous shutdown: %s)', (ending) => {
-  const kinds = KINDS.filter((kind) => ending !== 'power-lost' || !UNSYNCED.has(kind))
-  test.each(kinds)('a flipped bit in %s causes no silent data loss or wrong data', (kind) => harmEach(kind, ending, flipped, true), TIMEOUT_MS)
-  test.each(kinds)(
-    'a flipped bit in %s causes no silent data loss if the broker also crashes during recovery',
-    (kind) => harmEach(kind, ending, flippedAndCutOff, true),
-    TIMEOUT_MS,
-  )
-  test.each(kinds)('an unreadable sector in %s causes no silent data loss or wrong data', (kind) => harmEach(kind, ending, refused, NEEDED.has(kind)), TIMEOUT_MS)
-})
+describe.each(['stopped', 'killed', 'power-lost'] as const)(
+  'broker restart with a corrupt file (previous shutdown: %s)',
+  (ending) => {
+    const kinds = KINDS.filter((kind) => ending !== 'power-lost' || !UNSYNCED.has(kind))
+    test.each(kinds)(
+      'a flipped bit in %s causes no silent data loss or wrong data',
+      (kind) => harmEach(kind, ending, flipped, true),
+      TIMEOUT_MS,
+    )
+    test.each(kinds)(
+      'a flipped bit in %s causes no silent data loss if the broker also crashes during recovery',
+      (kind) => harmEach(kind, ending, flippedAndCutOff, true),
+      TIMEOUT_MS,
+    )
+    test.each(kinds)(
+      'an unreadable sector in %s causes no silent data loss or wrong data',
+      (kind) => harmEach(kind, ending, refused, NEEDED.has(kind)),
+      TIMEOUT_MS,
+    )
+  },
+)

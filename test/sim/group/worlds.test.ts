@@ -60,7 +60,10 @@ describe('consumer group simulation', () => {
     PATIENCE_MS,
   )
 
-  test.each(Object.entries(FOUND_AT) as [PlantedFault, number][])('reports an invariant violation for the injected bug %s', (mistake, seed) => {
-    expect(runSeed(seed, { mistake }).failure).toMatch(/^(G1|G2|S|C):/)
-  })
+  test.each(Object.entries(FOUND_AT) as [PlantedFault, number][])(
+    'reports an invariant violation for the injected bug %s',
+    (mistake, seed) => {
+      expect(runSeed(seed, { mistake }).failure).toMatch(/^(G1|G2|S|C):/)
+    },
+  )
 })

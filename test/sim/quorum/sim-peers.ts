@@ -1,5 +1,5 @@
-// The peers port on a simulated network: a link between two running nodes comes up after a while and goes with either of them.
-// Lanes deliver in order, and lose what the rates say or what a cut swallows.
+// Implements the peers port on a simulated network. Two running nodes connect after a delay and disconnect when either
+// stops. Channels deliver in order, but drop messages at the configured loss rate and during partitions.
 
 import { concatBytes } from '../../../src/core/base/index.ts'
 import type { Lane, PeerListener, Peers, PeerSubject } from '../../../src/core/ports/index.ts'
@@ -25,7 +25,7 @@ export class Wires {
   readonly #random: SimRandom
   readonly #onRaft: (message: Message) => void
   readonly #running = new Map<number, SimNode>()
-  /** By pair of nodes, the number of the link that stands. */
+  /** The id of the current connection between each pair of nodes. */
   readonly #links = new Map<string, number>()
   #linksMade = 0
   #cuts: { readonly from: number; readonly to: number }[] = []
@@ -51,7 +51,7 @@ export class Wires {
     for (const other of this.#running.values()) this.#disconnect(node, other)
   }
 
-  /** Connections break, and are made again. */
+  /** Breaks all connections of a node and schedules reconnects. */
   breakLinks(node: SimNode): void {
     for (const other of this.#running.values()) {
       if (other === node || !this.isUp(node.nodeId, other.nodeId)) continue
@@ -76,7 +76,7 @@ export class Wires {
     return true
   }
 
-  /** Whether what it says is swallowed on the way to more than one. */
+  /** Returns true if the node's messages to more than one peer are being dropped by a partition. */
   isCut(from: number): boolean {
     return this.#cuts.filter((cut) => cut.from === from).length > 1
   }

@@ -1,4 +1,5 @@
-// What one seed's world is like: how many brokers, how fast its disks and links are, and which faults are on, how often.
+// Derives the configuration of a quorum simulation from its seed (swarm testing): the number of brokers, the disk and
+// network latencies, the enabled faults and their frequencies.
 
 import { defaultRaftOptions, type RaftOptions } from '../../../src/core/raft/index.ts'
 import type { NetworkRates } from '../network.ts'
@@ -40,7 +41,7 @@ export interface QuorumSwarm {
 
 export function drawSwarm(seed: number): QuorumSwarm {
   const random = new SimRandom(seed, 'swarm')
-  // Every fifth world is one of old leaders that are long cut off and do not know it.
+  // One seed in five isolates deposed leaders for a long time before they notice.
   const isSplit = random.chance(0.2)
   const nodes = isSplit ? 3 : random.pick([1, 3, 3, 3, 4, 5])
   const faults: readonly Fault[] = isSplit ? ['isolate'] : FAULTS.filter(() => random.chance(0.4))

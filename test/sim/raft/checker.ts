@@ -1,13 +1,16 @@
-// The invariants R1 to R10, watched from outside: the checker sees every disk, message and state at once, keeps its own
-// account of what is committed, and throws at the first event that breaks one.
+// Checks the Raft invariants with a global view of every disk, message and replica state. The checker tracks the
+// committed log independently and throws at the first event that violates an invariant:
 //
-//  R1 one leader a term                        R6 what is committed is durable at a majority of the voters in force
-//  R2 term, vote and commit never fall         R7 what is applied is what is committed, everywhere in the same order
-//  R3 equal index and term: equal prefix       R8 one uncommitted membership at most, neighbours differ by one voter
-//  R4 a leader holds what was committed before R9 snapshots hold committed state; the log begins at or below them
-//  R5 nothing committed is cut off             R10 a read sees every write acknowledged before it began
-//
-// Beyond the list: an acknowledgement of entries is only sent when they are durable, and a vote only once a term.
+//   R1   Each term has at most one leader.
+//   R2   The term and the commit index never decrease, and a replica votes at most once per term.
+//   R3   Logs that have an entry with the same index and term are identical up to that entry.
+//   R4   A leader has all entries that were committed in earlier terms.
+//   R5   Committed entries are never truncated.
+//   R6   A committed entry is durable on a majority of the current voters. A replica acknowledges only durable entries.
+//   R7   Every replica applies only committed entries, in the same order.
+//   R8   At most one membership change is uncommitted, and consecutive voter sets differ by one voter.
+//   R9   Snapshots contain only committed state, and there is no gap between a snapshot and the log.
+//   R10  A read sees every write that was acknowledged before the read began.
 
 import {
   distance,
@@ -27,22 +30,24 @@ function broken(rule: string, what: string): never {
 }
 
 export class Checker {
-  /** The highest index any replica knew to be committed, and the chain of the entry at each index up to there. */
+  /** The highest index that any replica has committed. `#chains` has the chain hash at each index up to it. */
   committed = 0
   ackedIndex = 0
   readonly #chains: number[] = [0]
-  /** Where commits of a term began to reach, in order. */
+  /** Each advance of the commit index and the term in which it happened, in order. */
   readonly #commits: { readonly term: number; readonly index: number }[] = []
   readonly #leaders = new Map<number, ReplicaId>()
   readonly #votes = new Map<string, ReplicaId>()
   readonly #chainOf = new Map<number, number>()
-  /** Durable logs that were lost with their folder or damaged: what they acknowledged was true. */
+  /**
+   * Copies of durable logs that were later wiped, corrupted or rolled back. Their acknowledgements still count for R6.
+   */
   readonly #ghosts = new Map<ReplicaId, LogImage[]>()
-  /** Highest term each replica has shown to others. */
+  /** The highest term that each replica has sent in a message. */
   readonly #shown = new Map<ReplicaId, number>()
   /** The voters as of the newest committed entry. */
   committedVoters: readonly ReplicaId[]
-  /** Every set that ever was in a log, by term and index. */
+  /** Every voter set that was ever appended to a log, keyed by term and index. */
   readonly #sets = new Map<number, readonly ReplicaId[]>()
   readonly #replicaOf: (id: ReplicaId) => SimReplica | undefined
 
@@ -55,13 +60,16 @@ export class Checker {
     this.#ghosts.set(id, [...(this.#ghosts.get(id) ?? []), durable])
   }
 
-  /** The folder of `id` is about to be rolled back, so its term may fall. It must still never vote twice in a term. */
+  /**
+   * Call before the folder of `id` is rolled back. Its term may then decrease, but it must still never vote twice in a
+   * term.
+   */
   onRollback(id: ReplicaId, durable: LogImage): void {
     this.ghost(id, durable)
     this.#shown.delete(id)
   }
 
-  /** Before `entries` are written to the log of `replica`. */
+  /** Checks R5 before `entries` are written to the log of `replica`. */
   onAppend(replica: SimReplica, entries: readonly Entry[]): void {
     const log = replica.disk.written
     const from = entries[0].index
@@ -70,7 +78,7 @@ export class Checker {
         broken('R5', `${replica.id} cuts off the committed entry at ${index}`)
   }
 
-  /** After. */
+  /** Checks R3 and R8 after `entries` have been written to the log of `replica`. */
   onAppended(replica: SimReplica, entries: readonly Entry[]): void {
     const log = replica.disk.written
     for (const entry of entries) {
@@ -105,7 +113,7 @@ export class Checker {
     }
   }
 
-  /** After every event, for the replica it touched. */
+  /** Checks the state of a replica after each event that affected it. */
   after(replica: SimReplica): void {
     const { raft } = replica
     if (raft === null) return
@@ -120,7 +128,7 @@ export class Checker {
     if (commitIndex === replica.commitSeen) return
     if (commitIndex < replica.commitSeen) broken('R2', `the commit index of ${replica.id} falls to ${commitIndex}`)
     const log = replica.disk.written
-    // Taken in, but the write waits for a vote to be saved: looked at then.
+    // The entries are accepted, but their write waits for a vote to be persisted. Check again after the write.
     if (log.lastIndex < commitIndex || log.term(commitIndex) !== raft.termOf(commitIndex)) return
     const chain = log.chain(commitIndex)
     if (chain === null) broken('R9', `${replica.id} has committed ${commitIndex} and neither entry nor snapshot of it`)
@@ -200,7 +208,7 @@ export class Checker {
       broken('R6', `${index} is committed and durable only at ${holders.join(' ')} of ${voters.join(' ')}`)
   }
 
-  /** The memberships along this one log. */
+  /** Checks R8 for the membership entries of one log. */
   #checkSets(replica: SimReplica, log: LogImage, last: number): void {
     let before = log.snapshot?.head.voters ?? null
     let uncommitted = 0

@@ -1,5 +1,6 @@
-// Clients of one world: each proposes and reads, one operation after another, at whatever node it believes to lead. A write
-// is acknowledged when its entry was applied where it was proposed; a read must see all that was acknowledged before it.
+// Clients of the Raft simulation. Each proposes and reads at random intervals, usually at a node that considers itself
+// the leader. A write is acknowledged when the proposing node applies its entry. A read must see every write that was
+// acknowledged before it.
 
 import { writeU32 } from '../../../src/core/base/index.ts'
 import { SimRandom } from '../random.ts'

@@ -1,4 +1,4 @@
-// A message as one line of a trace or transcript; entries are written index/term.
+// Formats a Raft message as one line of a trace or transcript. Entries are written as index/term.
 
 import { type Entry, lastIndexOf, type Message } from '../../../src/core/raft/index.ts'
 

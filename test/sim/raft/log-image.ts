@@ -1,6 +1,6 @@
-// A replica's log as bytes would hold it: a snapshot and the entries behind or around it, whole or not at all. Two of them
-// make a disk: what was written, and what of it is durable. `chain` links every entry to all before it, so that two logs
-// are equal up to an index when one number is.
+// An in-memory model of a replica's stored log: a snapshot and the entries that follow or overlap it. Each entry is
+// stored atomically. A simulated disk has two images, one of the written state and one of the durable state. `chain` is
+// a hash over an entry and all its predecessors, so one number shows whether two logs are equal up to an index.
 
 import { assert } from '../../../src/core/base/index.ts'
 import {
@@ -25,7 +25,7 @@ interface Slot {
 export class LogImage {
   snapshot: Snapshot | null = null
   firstIndex = 1
-  /** One slot an index; those of one entry are the same. */
+  /** One slot per index. An entry that spans several indexes uses the same slot object for all of them. */
   #slots: Slot[] = []
 
   get lastIndex(): number {
@@ -41,7 +41,7 @@ export class LogImage {
     return this.#slot(index)?.entry.term ?? null
   }
 
-  /** The chain through the entry that holds `index`; null when that is not known here. */
+  /** Returns the chain hash up to the entry that contains `index`, or null if this log does not have it. */
   chain(index: number): number | null {
     if (index === 0) return 0
     if (this.snapshot?.head.index === index) return this.snapshot.chain
@@ -66,7 +66,7 @@ export class LogImage {
     return found
   }
 
-  /** The voter sets behind the snapshot. */
+  /** Returns the voter sets in the entries after the snapshot. */
   memberships(): Membership[] {
     const sets: Membership[] = []
     for (const { entry } of this.#slots) {
@@ -92,7 +92,7 @@ export class LogImage {
     this.#slots = []
   }
 
-  /** Keeps a snapshot of its own making, and the log from `firstIndex` on. */
+  /** Stores a locally created snapshot and discards the entries before `firstIndex`. */
   compact(snapshot: Snapshot, firstIndex: number): void {
     this.snapshot = snapshot
     if (firstIndex <= this.firstIndex) return
@@ -100,7 +100,7 @@ export class LogImage {
     this.firstIndex = firstIndex
   }
 
-  /** Loses the entries from the one that holds `index` on. */
+  /** Discards the entry that contains `index` and all later entries. */
   lose(index: number): void {
     const slot = this.#slot(index)
     if (slot !== undefined) this.#slots.length = slot.entry.index - this.firstIndex

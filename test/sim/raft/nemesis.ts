@@ -1,5 +1,5 @@
-// Does harm, as the seed's swarm says, and counts it. What it breaks it lets heal by itself after a while; what would make
-// the run prove nothing (no majority left with its data whole) it refrains from.
+// Injects and counts the faults that the seed's swarm configuration enables. Each fault heals after a random delay. A
+// fault is skipped if it would leave no majority with intact data, because the run would then prove nothing.
 
 import { majorityOf } from '../../../src/core/raft/index.ts'
 import { SimRandom } from '../random.ts'
@@ -22,7 +22,7 @@ export class Nemesis {
     this.#next()
   }
 
-  /** No more faults; what is broken stays until others mend it. */
+  /** Stops injecting faults. Active faults remain until the caller heals them. */
   stop(): void {
     this.#active = false
   }
@@ -46,7 +46,7 @@ export class Nemesis {
     return [...faults.keys()].at(-1)!
   }
 
-  /** False when nothing was done. */
+  /** Injects a fault into a random replica. Returns false if the fault was not injected. */
   #commit(fault: Fault): boolean {
     const cluster = this.#cluster
     const random = this.#random
@@ -107,7 +107,7 @@ export class Nemesis {
         return this.#startLater(victim) && victim.disk.rotStateFile(random)
       case 'unreachable':
         for (const replica of cluster.replicas.values()) victim.raft!.unreachable(replica.id)
-        // Taken for dead, rightly or not.
+        // Report the leader as dead, whether or not it is.
         if (victim.raft!.leader !== null) victim.raft!.gone(victim.raft!.leader)
         return true
       case 'campaign':
@@ -121,7 +121,7 @@ export class Nemesis {
     }
   }
 
-  /** An operator's command, to whoever believes it leads. */
+  /** Sends an operator command to a random replica that considers itself the leader. */
   #operate(fault: 'transfer' | 'add-voter' | 'remove-voter'): boolean {
     const { leaders, replicas, swarm } = this.#cluster
     if (leaders.length === 0) return false
@@ -169,7 +169,7 @@ export class Nemesis {
     const cluster = this.#cluster
     const backup = this.#backups.get(victim)
     const isOnly = (voters: string): boolean => cluster.voterSets().every((set) => set.join() === voters)
-    // A backup from before a change of the voters is outside the guarantee.
+    // The rollback guarantee does not cover a backup from before a membership change.
     if (backup === undefined || !isOnly(backup.voters)) {
       const voters = cluster.checker.committedVoters.join()
       const isSettled = isOnly(voters) && victim.raft!.votersIndex <= victim.disk.durable.lastIndex
@@ -182,7 +182,7 @@ export class Nemesis {
     victim.losePower()
     cluster.checker.onRollback(victim.id, victim.disk.durable)
     backup.restore()
-    // A restore takes longer than a message is in flight.
+    // Delay the restart, because a real restore takes longer than any message stays in flight.
     const { delayMsMin, delayMsMean } = cluster.swarm.network
     cluster.world.after(delayMsMin + 20 * delayMsMean, () => {
       this.#restoring.delete(victim)

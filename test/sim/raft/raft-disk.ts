@@ -1,6 +1,6 @@
-// One replica's data folder. What is written lies in the page cache, in order, until a sync makes it durable. A killed
-// process loses nothing of it; a power loss, or a failed sync, keeps only a beginning of what was not synced. The vote is
-// kept by the real state file, whose copy under way may come out old, new or torn.
+// The simulated data folder of one replica. Writes stay in the page cache, in order, until a sync makes them durable. A
+// process kill loses none of them. A power loss or a failed sync keeps only a prefix of the unsynced writes. The vote
+// uses the real state file format, and a copy that is being written may end up old, new or torn.
 
 import { assert } from '../../../src/core/base/index.ts'
 import {
@@ -22,10 +22,10 @@ type Operation = (image: LogImage) => void
 
 export class RaftDisk {
   readonly replica: ReplicaId
-  /** What a running process reads. */
+  /** The log including unsynced writes, as a running process reads it. */
   written = new LogImage()
   durable = new LogImage()
-  /** Where the log ended when entries of it were lost; kept until the replica holds them again. */
+  /** The end of the log at the time when entries were lost. It stays set until the replica has recovered them. */
   abstainUntil: Position | null = null
   /** Set by a rollback until the replica has caught up. */
   isRolledBack = false
@@ -33,7 +33,7 @@ export class RaftDisk {
   #unsynced: Operation[] = []
   #stateFile = new Uint8Array(STATE_FILE_BYTES)
   #sequence = 0
-  /** A copy of the state file that is written and not synced. */
+  /** A copy of the state file that has been written but not yet synced. */
   #copyUnderWay: { which: 0 | 1; bytes: Uint8Array } | null = null
 
   constructor(replica: ReplicaId) {
@@ -50,12 +50,12 @@ export class RaftDisk {
     this.#unsynced.push(operation)
   }
 
-  /** The first `count` operations reached the device. */
+  /** Makes the first `count` unsynced operations durable. */
   synced(count: number): void {
     for (const operation of this.#unsynced.splice(0, count)) operation(this.durable)
   }
 
-  /** A snapshot is made beside the log and then moved into place: durable as a whole, in order with what comes after. */
+  /** Writes a snapshot atomically, as a write and rename would, and in order with later writes. */
   compact(snapshot: Snapshot, firstIndex: number): void {
     this.write((image) => image.compact(snapshot, firstIndex))
   }
@@ -72,7 +72,7 @@ export class RaftDisk {
     this.#copyUnderWay = null
   }
 
-  /** Only a beginning of what was not synced survives. */
+  /** Simulates a power loss. Only a random prefix of the unsynced writes survives. */
   losePower(random: SimRandom): void {
     this.synced(random.int(0, this.#unsynced.length))
     this.#unsynced = []
@@ -80,12 +80,12 @@ export class RaftDisk {
     const copy = this.#copyUnderWay
     this.#copyUnderWay = null
     if (copy === null) return
-    // old, new, or torn somewhere
+    // The copy ends up old, new, or torn at a random byte.
     const kept = random.pick([0, COPY_BYTES, random.int(1, COPY_BYTES - 1)])
     this.#stateFile.set(copy.bytes.subarray(0, kept), COPY_POSITIONS[copy.which])
   }
 
-  /** What a start does before it believes its folder: sync what the page cache holds, mend the state file. */
+  /** Performs startup recovery: syncs the page cache and repairs the state file. */
   recover(): void {
     this.synced(this.#unsynced.length)
     if (this.#copyUnderWay !== null) this.copySynced()
@@ -96,7 +96,7 @@ export class RaftDisk {
     for (const which of found.mend) this.#writeCopy(which, this.#encode(this.vote))
   }
 
-  /** One copy of the state file rots; returns false when the other is not good, so that it must not. */
+  /** Flips a bit in one copy of the state file. Does nothing and returns false unless both copies are intact. */
   rotStateFile(random: SimRandom): boolean {
     const found = decodeStateFile(this.#stateFile, hostCodec)
     if (this.#copyUnderWay !== null || found.kind !== 'found' || found.mend.length > 0) return false
@@ -104,7 +104,7 @@ export class RaftDisk {
     return true
   }
 
-  /** Durable entries from `index` on are found damaged. */
+  /** Simulates corruption that destroys the durable entries from `index` onwards. */
   damage(index: number): void {
     const end = { index: this.durable.lastIndex, term: this.durable.lastTerm }
     const before = this.abstainUntil ?? end

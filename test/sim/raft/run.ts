@@ -1,6 +1,6 @@
-// One seed: a safety phase under faults, then proof of life. For the latter everything but a randomly chosen core is
-// killed; the core, a majority of every voter set that may be in force, is healed and must elect, commit and answer reads.
-// Then the rest comes back, and all replicas must end with the same state.
+// Simulates one seed: a safety phase under faults, followed by a liveness phase. The liveness phase kills all replicas
+// except a random core that is a majority of every voter set that may be in effect. The healed core must elect a
+// leader, commit and serve reads. The other replicas then restart, and all must converge to the same state.
 
 import { BrokenInvariant } from '../../../src/core/base/index.ts'
 import { SimRandom } from '../random.ts'
@@ -13,7 +13,7 @@ import { drawSwarm, type Mistake } from './swarm.ts'
 
 export interface Outcome {
   readonly seed: number
-  /** What went wrong, or null. */
+  /** The failure message, or null if the run passed. */
   readonly failure: string | null
   readonly events: number
   readonly virtualMs: number
@@ -64,7 +64,7 @@ export function runSeed(
   }
 }
 
-/** Proof of life: first of a core alone, then of all. Throws when there is none. */
+/** Checks liveness, first with only a core majority and then with all replicas. Throws if they do not converge. */
 export function demandLife(cluster: SimCluster): void {
   const core = chooseCore(cluster)
   cluster.note(`the core is ${core.map(({ id }) => id).join(' ')}`)
@@ -76,10 +76,10 @@ export function demandLife(cluster: SimCluster): void {
   within(cluster, 'all replicas', () => agree(cluster, [...cluster.replicas.values()]))
 }
 
-/** As few as keep a majority of every voter set, at random. */
+/** Picks a random minimal set of replicas that contains a majority of every voter set. */
 function chooseCore(cluster: SimCluster): SimReplica[] {
   const random = new SimRandom(cluster.swarm.seed, 'core')
-  for (const replica of cluster.replicas.values()) if (!replica.up) replica.start() // so that every log's voters are known
+  for (const replica of cluster.replicas.values()) if (!replica.up) replica.start() // Starting a replica loads its voter set.
   let core = [...cluster.replicas.values()].filter(({ id }) => cluster.isIntact(id))
   for (const candidate of random.shuffled(core)) {
     const rest = core.filter((replica) => replica !== candidate)
@@ -88,7 +88,10 @@ function chooseCore(cluster: SimCluster): SimReplica[] {
   return core
 }
 
-/** Nothing is lost or slow any more: what an election takes is well below its timeout, as raft must assume to be live. */
+/**
+ * Removes message loss and slowness. Raft guarantees liveness only if an election takes much less than the election
+ * timeout.
+ */
 function heal(cluster: SimCluster): void {
   const { network, replicas, swarm } = cluster
   const swiftMs = 0.02 * swarm.options.electionTicks * swarm.tickMs
@@ -120,7 +123,9 @@ function within(cluster: SimCluster, who: string, settled: () => boolean): void 
   throw new NotLive(`not live: ${who} did not come to agree, and nothing moved for ${patienceMs} ms`)
 }
 
-/** One established leader, nothing uncommitted, a new entry applied by all, a read answered. */
+/**
+ * Returns true if the members have an established leader and identical applied state, and a new write and read succeed.
+ */
 function agree(cluster: SimCluster, members: readonly SimReplica[]): boolean {
   const leader = members.find(({ raft }) => raft?.established)
   if (leader === undefined) return false

@@ -1,5 +1,5 @@
-// Given courses of events instead of drawn ones, each in many worlds that differ in timing, size and limits: what KRaft's
-// event simulation asks for. The invariants watch here too.
+// Scripted failure scenarios, modelled on KRaft's event simulation tests. Each runs with many seeds that differ in
+// timing, size and limits, under the same invariant checker as the random simulation.
 
 import { describe, expect, test } from 'bun:test'
 import { demandLife } from './run.ts'
@@ -9,7 +9,7 @@ import { drawSwarm, type Swarm } from './swarm.ts'
 
 const WORLDS = 40
 
-/** Drawn, but with nothing that goes wrong by itself. */
+/** Returns the seed's configuration with all random faults and message loss disabled. */
 function calm(seed: number, voters: number): Swarm {
   const drawn = drawSwarm(seed)
   const election = drawn.options.electionTicks * drawn.tickMs
@@ -45,13 +45,13 @@ class Course {
     return [...this.cluster.replicas.values()].filter((it) => it !== leader && leader.raft!.voters.includes(it.id))
   }
 
-  /** Lets so many election timeouts pass. */
+  /** Advances time by the given number of election timeouts. */
   pass(elections: number): this {
     this.cluster.world.runUntil(this.cluster.world.now + elections * this.#election)
     return this
   }
 
-  /** Until `done`, within twenty election timeouts. */
+  /** Runs until `done` returns true. Throws after twenty election timeouts. */
   until(what: string, done: () => boolean): this {
     const { world } = this.cluster
     if (!done() && !world.runUntil(world.now + 20 * this.#election, done)) throw new Error(`no ${what}`)
@@ -92,15 +92,15 @@ function inWorlds(voters: number, act: (course: Course) => void): () => void {
   }
 }
 
-describe('courses of events', () => {
+describe('scripted Raft scenarios', () => {
   for (const voters of [1, 2, 3, 5])
     test(
-      `${voters} voters elect their first leader`,
+      `a cluster of ${voters} voters elects its first leader and commits a write`,
       inWorlds(voters, (course) => void course.elected().write()),
     )
 
   test(
-    'the leader fails',
+    'after the leader is killed, a new leader has all committed entries and accepts writes',
     inWorlds(3, (course) => {
       const old = course.elected().leader
       const index = course.write()
@@ -113,7 +113,7 @@ describe('courses of events', () => {
   )
 
   test(
-    'everybody loses power and starts again',
+    'after all replicas lose power and restart, the new leader has all committed entries',
     inWorlds(5, (course) => {
       const index = course.elected().write()
       for (const replica of course.cluster.replicas.values()) replica.losePower()
@@ -124,7 +124,7 @@ describe('courses of events', () => {
   )
 
   test(
-    'the leader is cut off: the others go on, it steps down, and what it took meanwhile is not acknowledged',
+    'a partitioned leader steps down without acknowledging its pending write, and the majority elects a new leader',
     inWorlds(3, (course) => {
       const old = course.elected().leader
       course.write()
@@ -139,7 +139,7 @@ describe('courses of events', () => {
   )
 
   test(
-    'a minority is cut off: nothing happens',
+    'partitioning and reconnecting a minority changes neither the leader nor the term',
     inWorlds(5, (course) => {
       const { leader, followers } = course.elected()
       const { term } = leader.raft!
@@ -154,7 +154,7 @@ describe('courses of events', () => {
   )
 
   test(
-    'leaders fail one after another, each before the last is back',
+    'the cluster keeps committing if a second leader fails before the first has restarted',
     inWorlds(5, (course) => {
       const first = course.elected().leader
       course.write()
@@ -170,7 +170,7 @@ describe('courses of events', () => {
   )
 
   test(
-    'a voter loses its whole disk, and a new leader exists before it is back as another replica',
+    'a voter that loses its disk catches up under a new replica id and replaces its old id in the voter set',
     inWorlds(3, (course) => {
       const { cluster } = course
       const lost = course.elected().leader
@@ -193,7 +193,7 @@ describe('courses of events', () => {
   )
 
   test(
-    'one voter becomes five and one again',
+    'the cluster commits writes after growing from one voter to five and after shrinking back to one',
     inWorlds(1, (course) => {
       const { cluster } = course
       course.elected()

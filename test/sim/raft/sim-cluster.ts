@@ -1,4 +1,5 @@
-// All replicas of one world, the network between them, and the questions that faults and phases ask of the whole.
+// The replicas of one Raft simulation and the network between them, with the cluster-wide queries that fault injection
+// and the liveness check use.
 
 import { majorityOf, nodeIdOf, type ReplicaId, replicaIdOf } from '../../../src/core/raft/index.ts'
 import { Network } from '../network.ts'
@@ -14,11 +15,13 @@ export class SimCluster {
   readonly swarm: Swarm
   readonly checker: Checker
   readonly network: Network<Packet>
-  /** By node: the replica of its present data folder. */
+  /** The current replica of each node. A wipe replaces it. */
   readonly replicas = new Map<number, SimReplica>()
-  /** Runs through all that happened; equal for equal histories. */
+  /** A hash of all events so far. Identical histories have identical fingerprints. */
   fingerprint = 0
-  /** Fixed columns: time, replica, role, term, commit, applied, last index, event. */
+  /**
+   * Prints a trace line with fixed columns: time, replica, role, term, commit index, applied index, last index, event.
+   */
   readonly #print: ((line: string) => void) | null
   readonly #around: Surroundings
   readonly #wipes = new Map<number, number>()
@@ -59,7 +62,7 @@ export class SimCluster {
     return this.running.filter(({ raft }) => raft!.role === 'leader')
   }
 
-  /** Kills what runs and starts an empty folder on the same node: a new replica, which nobody knows. */
+  /** Kills the replica and restarts its node with an empty folder, under a new replica id. */
   wipe(replica: SimReplica): void {
     const { node } = replica
     this.checker.ghost(replica.id, replica.disk.durable)
@@ -72,20 +75,20 @@ export class SimCluster {
     for (const other of this.running) if (other !== fresh) other.raft!.contact([fresh.id])
   }
 
-  /** Every voter set that may be in force: the committed one, and those of all logs. */
+  /** Returns every voter set that may be in effect: the committed set and the latest set in each log. */
   voterSets(): (readonly ReplicaId[])[] {
     const sets = [this.checker.committedVoters]
     for (const { votersSeen } of this.replicas.values()) if (votersSeen.length > 0) sets.push(votersSeen)
     return sets
   }
 
-  /** Has its folder and all it ever acknowledged. */
+  /** Returns true if the replica still has its folder and every entry that it has acknowledged. */
   isIntact(id: ReplicaId): boolean {
     const replica = this.byId(id)
     return replica !== undefined && replica.disk.abstainUntil === null && !replica.disk.isRolledBack
   }
 
-  /** Whether every set keeps a majority of intact voters among those that `remain`. */
+  /** Returns true if every voter set has a majority of intact voters for which `remain` returns true. */
   keepsMajority(remain: (id: ReplicaId) => boolean): boolean {
     return this.voterSets().every((set) => {
       const good = set.filter((id) => this.isIntact(id) && remain(id)).length

@@ -1,6 +1,6 @@
-// One simulated process: the state machine, its disk, and a driver that does what a `Ready` says, in the contract's order,
-// with syncs that take time. It can be killed, lose power, be paused, and start again over what its disk kept. The driver
-// of the broker, over a `core/log`, has the same face and takes this one's place.
+// One simulated Raft process: the state machine, its disk, and a driver that executes each `Ready` in the required
+// order, with syncs that take time. It can be killed, lose power, be paused, and restart from its disk. In production,
+// the broker's driver over `core/log` implements the same contract.
 
 import { assert } from '../../../src/core/base/index.ts'
 import {
@@ -25,19 +25,19 @@ import type { Swarm } from './swarm.ts'
 
 export interface Packet {
   readonly message: Message
-  /** Beside an `install`. */
+  /** The snapshot contents of an `install` message, otherwise null. */
   readonly snapshot: Snapshot | null
 }
 
-/** What a replica needs of its world. */
+/** The parts of the simulation that a replica depends on. */
 export interface Surroundings {
   readonly world: World
   readonly swarm: Swarm
   readonly checker: Checker
-  /** Randomness of disks. */
+  /** Random stream for sync latencies and power-loss outcomes. */
   readonly diskRandom: SimRandom
   send(from: ReplicaId, packet: Packet): void
-  /** Who can be asked for the log. */
+  /** Returns the replicas that a starting replica may contact to fetch the log. */
   contacts(): readonly ReplicaId[]
   trace(replica: SimReplica, event: string): void
 }
@@ -51,14 +51,14 @@ export class SimReplica {
   readonly disk: RaftDisk
   raft: Raft | null = null
   paused = false
-  /** Syncs take this many times longer. */
+  /** Multiplier for the sync latency, used to simulate a slow disk. */
   slowness = 1
-  /** The state machine: how far, and the chain of all that was applied. */
+  /** The last applied index. Together with the chain hash `appliedChain`, it is the replicated state. */
   appliedIndex = 0
   appliedChain = 0
-  /** For the checker. */
+  /** The last commit index that the checker has verified for this replica. */
   commitSeen = 0
-  /** The voters in its log, also while it is down. */
+  /** The latest voter set in the replica's log. It remains available while the replica is down. */
   votersSeen: readonly ReplicaId[] = []
   readonly #around: Surroundings
   #inbox: Packet[] = []
@@ -86,7 +86,7 @@ export class SimReplica {
     return this.raft !== null
   }
 
-  /** The first entry of a new cluster, on each of its voters. */
+  /** Writes the first entry of a new cluster. Call it on each initial voter. */
   format(voters: readonly ReplicaId[]): void {
     const genesis: Entry = { index: 1, count: 1, term: 1, body: { kind: 'voters', voters } }
     this.disk.write((image) => image.append([genesis]))
@@ -119,7 +119,7 @@ export class SimReplica {
     this.#scheduleTick()
   }
 
-  /** The process ends; its page cache lives on. */
+  /** Kills the process. The page cache survives. */
   kill(): void {
     this.raft = null
     this.paused = false
@@ -144,7 +144,7 @@ export class SimReplica {
     this.#around.trace(this, 'pause')
   }
 
-  /** What came meanwhile is taken in before the clock is believed. */
+  /** Resumes a paused replica. Buffered messages are delivered before the next tick. */
   resume(): void {
     if (!this.paused) return
     this.paused = false
@@ -186,11 +186,11 @@ export class SimReplica {
     return reading.kind
   }
 
-  /** Does whatever the state machine wants done, and lets the checker look. */
+  /** Processes all pending `Ready` outputs of the state machine and then runs the checker. */
   pump(): void {
     for (let ready = this.raft?.ready(); ready; ready = this.raft?.ready()) this.#process(ready)
     if (this.raft !== null) this.votersSeen = this.raft.voters
-    if (this.raft?.abstaining === false) this.disk.abstainUntil = null // it holds again what it had acknowledged
+    if (this.raft?.abstaining === false) this.disk.abstainUntil = null // It has recovered the entries it had acknowledged.
     if (this.raft?.rollbackEvidence === null) this.disk.isRolledBack = false
     this.#around.checker.after(this)
   }
@@ -256,7 +256,7 @@ export class SimReplica {
     this.#sync()
   }
 
-  /** One sync covers all that was written before it began; what comes meanwhile waits for the next. */
+  /** Starts a sync that covers all earlier writes. Writes made during the sync wait for the next one. */
   #sync(): void {
     if (this.#syncing) return
     this.#syncing = true

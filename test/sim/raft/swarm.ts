@@ -1,5 +1,6 @@
-// What one seed's world is like. Every seed draws its own: which faults are on and how often, how many replicas, how fast
-// they tick, how small the limits are. A world in which everything is on at once would hide what needs a quiet one.
+// Derives the configuration of a Raft simulation from its seed (swarm testing): the enabled faults and their
+// frequencies, the number of replicas, the tick rate and the limits. Each seed enables only some faults, because
+// enabling all of them would hide bugs that need a quiet cluster.
 
 import { defaultRaftOptions, type PlantedFault, type RaftOptions } from '../../../src/core/raft/index.ts'
 import type { NetworkRates } from '../network.ts'
@@ -39,7 +40,7 @@ const CORE_MISTAKES: readonly PlantedFault[] = [
   'trust-rolled-back',
 ]
 
-/** Mistakes of a driver, beside those of the state machine. */
+/** Bugs that can be injected into the driver instead of the Raft state machine. */
 export type DriverMistake = 'ack-before-sync' | 'skip-vote-sync' | 'reply-before-commit'
 const DRIVER_MISTAKES: readonly DriverMistake[] = ['ack-before-sync', 'skip-vote-sync', 'reply-before-commit']
 
@@ -56,7 +57,7 @@ export interface Swarm {
   readonly observers: number
   readonly nodes: number
   readonly tickMs: number
-  /** A node's clock runs this much faster or slower at most. */
+  /** Maximum fraction by which a node's clock runs fast or slow. */
   readonly drift: number
   readonly options: RaftOptions
   readonly network: NetworkRates
@@ -66,10 +67,10 @@ export interface Swarm {
   readonly proposalBytesMax: number
   readonly snapshotEvery: number
   readonly entriesKept: number
-  /** Faults that are on, each with a weight. */
+  /** The enabled faults and their weights. */
   readonly faults: ReadonlyMap<Fault, number>
   readonly faultMsMean: number
-  /** How long what is broken stays so. */
+  /** Mean time until a fault is healed. */
   readonly healMsMean: number
   readonly safetyMs: number
   readonly driverMistake: DriverMistake | null
@@ -81,12 +82,12 @@ export function drawSwarm(seed: number, mistake: Mistake | null = null): Swarm {
   const voters = random.pick([1, 2, 3, 3, 3, 3, 4, 5, 5])
   const observers = random.int(0, 2)
   const driverMistake = DRIVER_MISTAKES.find((known) => known === mistake) ?? null
-  // Every fifth world is one of leaders that come and go before their first entry has spread.
+  // One seed in five changes leaders so often that they lose leadership before their first entry is replicated.
   const churn = random.chance(0.2)
   const faults: readonly Fault[] = churn
     ? ['kill', 'power-loss', 'isolate', 'one-way', 'campaign', 'transfer']
     : FAULTS.filter((fault) => fault !== 'roll-back')
-  // Drawn from a separate stream, so that the worlds without rollbacks keep their histories.
+  // Use a separate random stream, so that the histories of seeds without rollbacks do not change.
   const rollbacks: [Fault, number][] = new SimRandom(seed, 'rollback').chance(0.3) ? [['roll-back', 1]] : []
   const planted = CORE_MISTAKES.find((known) => known === mistake)
   const tickMs = random.pick([20, 50, 100])

@@ -1,5 +1,6 @@
-// Whole clusters under drawn faults, every invariant after every event, and life demanded in the end. NARU_SIM_SEEDS=N runs
-// more of them; a seed that fails is looked at with `scripts/sim --seed N` and stays below as a case.
+// Simulates Raft clusters under random faults, checks every invariant after every event, and checks liveness at the
+// end. NARU_SIM_SEEDS=N sets the number of seeds. Trace a failing seed with `scripts/sim --seed N` and add it to
+// `REGRESSIONS`.
 
 import { describe, expect, test } from 'bun:test'
 import { runSeed } from './run.ts'
@@ -9,13 +10,13 @@ import { FAULTS, type Mistake, MISTAKES } from './swarm.ts'
 const SEEDS = Number(process.env['NARU_SIM_SEEDS'] ?? 120)
 const PATIENCE_MS = 240_000
 
-/** Seeds that once failed, or nearly did, and why. */
+/** Regression seeds, each with the problem that it exposed. */
 const REGRESSIONS: readonly (readonly [number, string])[] = [
   [11_499, 'life was demanded of a core whose syncs and links were as slow as its election timeout'],
   [8_761, 'a voter removed while cut off knew none who lead, and never heard of its removal'],
 ]
 
-/** A seed that finds each mistake. */
+/** A seed that detects each injected bug. */
 const FOUND_AT: Record<Mistake, number> = {
   'ack-before-sync': 1,
   'apply-before-commit': 1,
@@ -30,8 +31,8 @@ const FOUND_AT: Record<Mistake, number> = {
   'trust-rolled-back': 61,
 }
 
-describe('simulated raft clusters', () => {
-  test('the same seed gives the same bytes, printed or not', () => {
+describe('Raft cluster simulation', () => {
+  test('produces the same trace and result for the same seed, with or without printing', () => {
     for (const seed of [1, 2, 3, 17, 99, 1234]) {
       const traces = [1, 2].map(() => {
         const lines: string[] = []
@@ -44,13 +45,13 @@ describe('simulated raft clusters', () => {
     }
   })
 
-  test('other seeds give other histories', () => {
+  test('produces a different history for each of 50 seeds', () => {
     const prints = new Set(Array.from({ length: 50 }, (_, i) => runSeed(i + 1).fingerprint))
     expect(prints.size).toBe(50)
   })
 
   test(
-    `${SEEDS} worlds keep every invariant and come back to life`,
+    `clusters keep every invariant under faults and recover liveness in ${SEEDS} seeds`,
     () => {
       const failures: string[] = []
       const faults = new Set<string>()
@@ -71,11 +72,15 @@ describe('simulated raft clusters', () => {
     PATIENCE_MS,
   )
 
-  test.each(REGRESSIONS)('seed %i: %s', (seed) => expect(runSeed(seed).failure).toBeNull(), PATIENCE_MS)
+  test.each(REGRESSIONS)(
+    'regression seed %i violates no invariant: %s',
+    (seed) => expect(runSeed(seed).failure).toBeNull(),
+    PATIENCE_MS,
+  )
 })
 
-describe('the checker is checked: a planted mistake is found', () => {
-  test.each(MISTAKES)('%s', (mistake) => {
+describe('Raft invariant checker with injected bugs', () => {
+  test.each(MISTAKES)('fails the simulation if the bug %s is injected', (mistake) => {
     expect(runSeed(FOUND_AT[mistake], { mistake }).failure).not.toBeNull()
   })
 })
