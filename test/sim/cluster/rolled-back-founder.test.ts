@@ -1,5 +1,5 @@
-// The founder is restored from a block-level snapshot that was taken while it was the only voter. The snapshot keeps file ids, so the
-// broker detects the rollback only when another voter contacts it.
+// Restores the founding broker from a block-level snapshot that was taken while it was the only voter. The snapshot
+// preserves file ids, so the broker detects the rollback only when another voter contacts it.
 
 import { expect, test } from 'bun:test'
 import { Cluster } from './cluster.ts'
@@ -8,7 +8,7 @@ import { drawSwarm } from './swarm.ts'
 /** Slow enough for the other voters to connect before the founder has committed its first entry. */
 const SLOW_SYNC_MS = 1_000
 
-test('a founder that detects its rollback before it first leads becomes ready', () => {
+test('a restored founding broker becomes ready if it detects the rollback before it commits its first entry as leader', () => {
   const swarm = drawSwarm(1)
   const cluster = new Cluster({ ...swarm, brokers: 3, racks: [] }, {})
   const { brokers } = cluster
