@@ -1,4 +1,4 @@
-// scripts/soak: the long forms of what the end-to-end tests run briefly.
+// Entry point of scripts/soak, which runs long versions of the end-to-end stress tests.
 
 import { parseArgs } from 'node:util'
 import { FAULT_KINDS } from './chaos/faults.ts'

@@ -1,5 +1,6 @@
-// In a real browser: the reference at /docs, and pages that subscribe, the console among them, by WebSocket and by EventSource, through a
-// cut, a kill, a restart and a tab that goes offline. Every record is seen once, in order.
+// Tests the API reference at /docs and subscribing pages, including the console, in a real browser. Over both WebSocket
+// and EventSource, every record must arrive once and in order across a disconnect, a broker crash, a restart and an
+// offline tab.
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import type { Browser, BrowserContext, Page } from 'playwright-core'
@@ -12,7 +13,9 @@ const WITHIN_MS = 30_000
 const TEST_MS = 60_000
 
 const data = scratchFolder('browser')
-/** Pages of others: of the allowed origin under its number, of a foreign one under its name. */
+/**
+ * Serves the third-party page. Its origin is allowed if addressed as 127.0.0.1, and foreign if addressed as localhost.
+ */
 const pages = Bun.serve({
   port: 0,
   hostname: '127.0.0.1',
@@ -23,7 +26,7 @@ const foreignOrigin = `http://localhost:${pages.port}`
 let broker: BrokerProcess
 let proxy: CutProxy
 let browser: Browser
-/** The broker as browsers know it: it keeps this address when it restarts. */
+/** The broker's origin as browsers see it. It is the proxy's address, so it stays the same across restarts. */
 let origin: string
 
 async function startBroker(): Promise<BrokerProcess> {
@@ -50,7 +53,7 @@ async function contextOf(options: Parameters<Browser['newContext']>[0] = {}): Pr
   return context
 }
 
-/** What a page complained of: its own errors, and what its policy did not let it do. */
+/** Collects a page's uncaught errors and console errors, which include Content Security Policy violations. */
 function complaintsOf(page: Page): string[] {
   const complaints: string[] = []
   page.on('pageerror', (error) => complaints.push(error.message))
@@ -91,7 +94,7 @@ async function openFollow(context: BrowserContext, by: 'WebSocket' | 'EventSourc
   return page
 }
 
-/** The console, following, with the form to publish beside it. So high that it draws every row. */
+/** Opens the console's live view with the publish form. The viewport is tall enough to render every row. */
 async function openWatching(page: Page, topic: Topic): Promise<void> {
   await page.setViewportSize({ width: 1280, height: 8_000 })
   await page.goto(`${origin}/#/topics/${topic.name}?live=1&publish=1`)
@@ -100,7 +103,7 @@ async function openWatching(page: Page, topic: Topic): Promise<void> {
 
 const seenBy = (page: Page): Promise<Seen[]> => page.evaluate<Seen[]>('seen')
 
-/** In the console, the oldest first. */
+/** Returns the records that the console displays, oldest first. */
 async function shownBy(page: Page): Promise<Seen[]> {
   const rows = await page.evaluate<Seen[]>(
     `[...document.querySelectorAll('.records tbody tr[data-key]')].map((row) => {
@@ -111,11 +114,11 @@ async function shownBy(page: Page): Promise<Seen[]> {
   return rows.reverse()
 }
 
-/** Waits for as many as were produced, and holds them against what each partition must have. */
+/** Waits for all produced records, and asserts that each arrived once and in offset order within its partition. */
 async function expectAll(topic: Topic, seen: () => Promise<Seen[]>): Promise<void> {
   let records: Seen[] = []
   const isThere = async (): Promise<boolean> => (records = await seen()).length >= topic.count
-  // what is missing is told below
+  // Ignore a timeout, because the assertions below show which records are missing.
   await until(Date.now() + WITHIN_MS, isThere, 50).catch(() => {})
   const nextOffsets = new Map<number, number>()
   const outOfPlace = records.filter(({ partition, offset }) => {
@@ -128,8 +131,8 @@ async function expectAll(topic: Topic, seen: () => Promise<Seen[]>): Promise<voi
   expect(values).toEqual(Array.from({ length: topic.count }, (_, i) => i))
 }
 
-describe('subscribing', () => {
-  test('a cut, a kill, a restart and a tab offline: every record once, in order', async () => {
+describe('browser subscriptions', () => {
+  test('deliver every record once and in order across a disconnect, a crash, a restart and an offline tab', async () => {
     const topic = await Topic.create('through-it-all', 3)
     const context = await contextOf()
     const [socket, stream, own] = await Promise.all([
@@ -180,7 +183,7 @@ describe('subscribing', () => {
   }, 120_000)
 
   test.each(['WebSocket', 'EventSource'] as const)(
-    'six tabs at once by %s',
+    'deliver every record to six concurrent tabs over %s',
     async (by) => {
       const topic = await Topic.create(`six-by-${by}`, 2)
       const context = await contextOf()
@@ -193,7 +196,7 @@ describe('subscribing', () => {
   )
 
   test(
-    'six tabs of the page at once, and each can still publish',
+    'allow six concurrent console tabs to follow a topic and publish to it',
     async () => {
       const topic = await Topic.create('six-pages', 2)
       const context = await contextOf()
@@ -202,7 +205,7 @@ describe('subscribing', () => {
       await topic.produce(30)
       for (const page of tabs) {
         await page.getByLabel('Value').fill(String(topic.count++))
-        // a click would wait for frames, of which a tab behind others gets one a second
+        // Use the keyboard, because a click waits for animation frames and a background tab gets only one per second.
         await page.getByLabel('Value').press('Control+Enter')
       }
       await Promise.all(tabs.map((page) => expectAll(topic, () => shownBy(page))))
@@ -213,7 +216,7 @@ describe('subscribing', () => {
 })
 
 test(
-  'a page of a foreign origin reads nothing, writes nothing and opens no socket',
+  'a page from a foreign origin cannot read, write or open a WebSocket',
   async () => {
     const topic = await Topic.create('guarded', 1)
     await topic.produce(1)
@@ -222,7 +225,7 @@ test(
     await page.goto(foreignOrigin)
     const records = `${origin}/v1/topics/${topic.name}/records`
     const attempt = (script: string): Promise<unknown> => page.evaluate(`(async () => ${script})()`)
-    // the page is told so; where its browser asks first, it is not even sent
+    // The page can read the 403. A request that needs a preflight is not sent at all.
     expect(await attempt(`(await fetch('${records}', { method: 'POST', body: 'x' })).status`)).toBe(403)
     expect(await attempt(`fetch('${records}', { method: 'DELETE' }).then(() => 'sent', () => 'refused')`)).toBe(
       'refused',
@@ -231,7 +234,7 @@ test(
       const sent = `fetch('${path}', { method: 'POST', mode: 'no-cors', body: 'x' }).then(() => 'sent', () => 'refused')`
       expect(await attempt(sent)).toBe('refused')
     }
-    // what is embedded loads alike, whether there is such a topic or not
+    // Embedded resources must behave the same whether or not the topic exists.
     const embedded = (element: string, attribute: string, name: string): Promise<unknown> =>
       attempt(`new Promise((resolve) => {
       const element = document.createElement('${element}')
@@ -268,7 +271,7 @@ test(
     expect(kept.records).toHaveLength(1)
     expect((await fetch(`${broker.url}/v1/topics/new`)).status).toBe(404)
 
-    // the very same from the origin that is allowed
+    // The same request succeeds from the allowed origin.
     await page.goto(allowedOrigin)
     expect(await attempt(`(await fetch('${records}', { method: 'POST', body: 'x' })).status`)).toBe(200)
     await context.close()
@@ -277,7 +280,7 @@ test(
 )
 
 test(
-  'the reference at /docs needs nothing but the broker, and is clicked',
+  'the API reference at /docs loads without external resources and executes a request',
   async () => {
     const context = await contextOf()
     const elsewhere: string[] = []
@@ -292,7 +295,7 @@ test(
     const complaints = complaintsOf(page)
     const answer = await page.goto(`${origin}/docs`)
     expect(answer!.headers()['content-security-policy']).toContain("default-src 'none'")
-    // a page that draws every operation there is takes long where the machine is busy
+    // Rendering every operation is slow on a busy host.
     await page.getByText('/v1/topics/{topic}/records', { exact: true }).first().waitFor({ timeout: TEST_MS })
     const document = await broker.call<{ paths: Record<string, object> }>('GET', '/openapi.json')
     const operations = Object.values(document.paths).flatMap((methods) => Object.keys(methods))

@@ -1,5 +1,5 @@
-// A page as somebody else writes it: a few lines that subscribe with what the browser has, by WebSocket or by EventSource, and come
-// back after a cut. What it saw stands in `seen`.
+// A minimal third-party page that subscribes with the browser's own WebSocket or EventSource and reconnects after a
+// disconnect. It collects the received records in the global `seen`.
 
 export interface Seen {
   partition: number

@@ -1,4 +1,5 @@
-// What clients say wrong over a socket of the executable, all beside one subscription that goes on through it.
+// Sends invalid WebSocket messages to the executable. A healthy subscription on the same socket must keep working
+// throughout.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
@@ -26,7 +27,7 @@ afterAll(async () => {
 
 type Message = Record<string, unknown>
 
-/** The first message that answers it by `id`, or is about `sub`. */
+/** Sends a message and returns the first response with the same `id` or `sub`. */
 async function answerTo(message: Message): Promise<Message> {
   const from = raw.messages.length
   const isIt = (answer: Message): boolean =>
@@ -36,7 +37,10 @@ async function answerTo(message: Message): Promise<Message> {
   return raw.messages.slice(from).find(isIt)!
 }
 
-/** For what has no id to be answered by: the message that comes before the answer to a ping. */
+/**
+ * Sends a message whose response cannot be matched by id, followed by a ping. Returns the messages received before the
+ * pong.
+ */
 async function saidTo(message: Message): Promise<Message[]> {
   const from = raw.messages.length
   raw.say(message)
@@ -55,7 +59,7 @@ async function expectHealthy(): Promise<void> {
   )
 }
 
-test('an op that is not there, no op, no id', async () => {
+test('rejects a WebSocket message with an unknown op, no op or no id', async () => {
   expect(await answerTo({ op: 'shout', id: 'a' })).toMatchObject({ op: 'error', problem: { code: 'invalid' } })
   expect(await saidTo({ id: 'b' })).toMatchObject([{ op: 'error', id: 'b', problem: { errors: [{ pointer: '/op' }] } }])
   for (const message of [
@@ -69,7 +73,7 @@ test('an op that is not there, no op, no id', async () => {
   await expectHealthy()
 })
 
-test('credit beyond all bounds, below zero, and for nobody', async () => {
+test('rejects credit that is too large, negative, fractional or for an unknown subscription', async () => {
   await answerTo({ op: 'subscribe', id: 'credited', topics: ['t'], from: 'latest', credit: { records: 1, bytes: 1 } })
   const grant = (records: number, bytes: number, sub = 'credited'): Promise<Message> =>
     answerTo({ op: 'credit', id: `grant ${asked++}`, sub, records, bytes })
@@ -79,14 +83,14 @@ test('credit beyond all bounds, below zero, and for nobody', async () => {
     expect(await grant(amount, 1)).toMatchObject(refused)
   }
   expect(await grant(1, 1, 'nobody')).toMatchObject(refused)
-  // What was refused has not been granted: one unit comes, and no other.
+  // The rejected grants added no credit, so exactly one `records` message arrives.
   await expectHealthy()
   await expectHealthy()
   await answerTo({ op: 'ping', id: 'credits done' })
   expect(raw.messages.filter(({ op, sub }) => op === 'records' && sub === 'credited')).toHaveLength(1)
 })
 
-test('a thousand subscriptions: as many as there may be, a refusal for each of the others', async () => {
+test('accepts 100 subscriptions per socket and rejects each further one with limit-reached', async () => {
   const from = raw.messages.length
   for (let i = 0; i < 1_000; i++) raw.say({ op: 'subscribe', id: `many ${i}`, topics: ['t'], from: 'latest' })
   await answerTo({ op: 'ping', id: 'thousand' })
@@ -100,17 +104,17 @@ test('a thousand subscriptions: as many as there may be, a refusal for each of t
   await expectHealthy()
 })
 
-test('a record larger than any credit comes whole; one larger than a frame is told with where to go on', async () => {
+test('delivers a record that exceeds the credit, and returns an error with a resume cursor for one that exceeds a frame', async () => {
   const value = 'x'.repeat(100_000)
   await broker.call('POST', '/v1/topics/large/records', { records: [{ value }] })
-  // Kept as bytes, each of which takes six in JSON.
+  // Each of these stored bytes takes six bytes when escaped in JSON.
   const body = Buffer.alloc(FRAME_BYTES_MAX / 4, 1)
   const headers = { 'content-type': 'application/octet-stream' }
   const answer = await fetch(`${broker.url}/v1/topics/large/records`, { method: 'POST', body, headers })
   expect(answer.status).toBe(200)
   await broker.call('POST', '/v1/topics/large/records', { records: [{ value: 'behind' }] })
 
-  // Where a quiet subscription stands is told every few seconds.
+  // Ignore the `position` messages that an idle subscription receives every few seconds.
   const of = (sub: string): Message[] =>
     raw.messages.filter((message) => message['sub'] === sub && message['op'] !== 'position')
   raw.say({ op: 'subscribe', id: 'large', topics: ['large'], credit: { records: 1, bytes: 1 } })
@@ -126,7 +130,7 @@ test('a record larger than any credit comes whole; one larger than a frame is to
   await expectHealthy()
 })
 
-test('tokens in places that take none, and a ticket that is none', async () => {
+test('rejects an invalid token or ticket, and a token in an unsupported field or query parameter', async () => {
   expect(await answerTo({ op: 'hello', id: 'hello', token: 'x' })).toMatchObject({
     problem: { code: 'token-invalid' },
   })

@@ -1,10 +1,11 @@
-// The clients that people have, behind one face: each subscribes, and when its connection breaks comes back by itself to where it
-// was. Bun puts its own WebSocket in the place of `ws` and `undici`, so these are taken from their folders.
+// Wraps common WebSocket and EventSource clients in one interface. Each subscribes, and reconnects and resumes
+// automatically if its connection breaks. Bun replaces `ws` and `undici` with its own WebSocket, so those packages are
+// imported by path.
 
 import { join } from 'node:path'
 import { EventSource } from 'eventsource'
 
-/** What all implementations of WebSocket have. */
+/** The members that all WebSocket implementations have in common. */
 export interface AnySocket {
   onopen: ((event: never) => void) | null
   onmessage: ((event: never) => void) | null
@@ -38,9 +39,9 @@ export async function socketClients(): Promise<Record<string, OpenSocket>> {
 
 export interface Follower {
   readonly records: Pushed[]
-  /** Other than records and positions, by name. */
+  /** The type of each received message, other than `records` and `position`. */
   readonly told: string[]
-  /** Connections that were made. */
+  /** Number of connections opened so far. */
   readonly connections: number
   close(): void
 }
@@ -92,7 +93,7 @@ export class SocketFollower implements Follower {
   }
 }
 
-/** Resumes with nothing of its own: the standard says how. */
+/** An EventSource subscriber. It has no resume logic, because the standard client reconnects with `Last-Event-ID`. */
 export class EventFollower implements Follower {
   readonly records: Pushed[] = []
   readonly told: string[] = []

@@ -1,4 +1,4 @@
-// WebSocket frames as bytes, against the executable: cut in odd places, wrong, too large, too many.
+// Sends raw WebSocket frames to the executable: fragmented at awkward positions, malformed, oversized and in floods.
 
 import { afterAll, afterEach, beforeAll, expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
@@ -33,7 +33,7 @@ async function connected(): Promise<RawFrames> {
   return raw
 }
 
-/** The broker answers this client, and any other. */
+/** Asserts that the broker responds to a ping on `raw`, or on a new connection if `raw` is omitted. */
 async function expectAlive(raw?: RawFrames): Promise<void> {
   const other = raw ?? (await connected())
   const id = `alive ${other.frames.length}`
@@ -41,7 +41,7 @@ async function expectAlive(raw?: RawFrames): Promise<void> {
   await other.until(() => other.frames.some(({ payload }) => payload.includes(`"id":"${id}"`)))
 }
 
-test('a message in fragments, with a ping among them', async () => {
+test('reassembles a fragmented message that has a ping between its fragments', async () => {
   const raw = await connected()
   raw.send(Opcode.text, '{"op":"pi', { isFinal: false })
   raw.send(Opcode.continuation, 'ng","id"', { isFinal: false })
@@ -51,7 +51,7 @@ test('a message in fragments, with a ping among them', async () => {
   expect(raw.frames.find(({ opcode }) => opcode === Opcode.pong)?.payload.toString()).toBe('hello')
 })
 
-test('a character cut by fragments is whole again', async () => {
+test('reassembles a UTF-8 character that is split across fragments', async () => {
   const raw = await connected()
   const text = Buffer.from('{"op":"produce","id":"p","topic":"t","records":[{"value":"나루"}]}')
   const cut = text.indexOf(Buffer.from('루')) + 1
@@ -60,7 +60,7 @@ test('a character cut by fragments is whole again', async () => {
   await raw.until(() => raw.messages.some(({ op }) => op === 'produced'))
 })
 
-test('bytes that come one at a time, and many frames that come at once', async () => {
+test('parses a frame that arrives byte by byte, and 500 frames that arrive in one write', async () => {
   const raw = await connected()
   for (const byte of frame(Opcode.text, '{"op":"ping","id":"slow"}')) raw.socket.write(Buffer.from([byte]))
   await raw.until(() => raw.messages.some(({ id }) => id === 'slow'))
@@ -108,7 +108,7 @@ const refused: readonly [what: string, code: number, send: (raw: RawFrames) => v
 ]
 
 for (const [what, code, send] of refused) {
-  test(`${what} closes with ${code}, and only that socket`, async () => {
+  test(`closes only the offending socket, with code ${code}, after receiving ${what}`, async () => {
     const raw = await connected()
     const bystander = await connected()
     send(raw)
@@ -117,7 +117,7 @@ for (const [what, code, send] of refused) {
   })
 }
 
-test('a frame as large as may be is taken', async () => {
+test('keeps the socket open for a frame of the maximum size, and rejects only its oversized record', async () => {
   const raw = await connected()
   const head = '{"op":"produce","id":"big","topic":"t","records":[{"value":"'
   const tail = '"}]}'
@@ -127,13 +127,13 @@ test('a frame as large as may be is taken', async () => {
   expect(raw.messages.at(-1)).toMatchObject({ op: 'error', problem: { code: 'record-too-large' } })
 })
 
-test('a close is answered by a close', async () => {
+test('responds to a close frame with a close frame', async () => {
   const raw = await connected()
   raw.send(Opcode.close, Buffer.from([0x03, 0xe8]))
   expect(await raw.closeCode()).toBe(1000)
 })
 
-test('a flood of pings is answered, and holds up nobody', async () => {
+test('responds to every ping in a flood without blocking other clients', async () => {
   const raw = await connected()
   const bystander = await connected()
   const pings = Buffer.concat(Array.from({ length: 1_000 }, (_, i) => frame(Opcode.ping, `${i}`)))
@@ -148,7 +148,7 @@ for (const [what, flood] of [
   ['ping operations', frame(Opcode.text, JSON.stringify({ op: 'ping', id: 'p'.repeat(64) }))],
   ['wrong operations', frame(Opcode.text, '{"op":"x"}')],
 ] as const) {
-  test(`a flood of ${what} that nobody reads the answers of takes bounded memory, and ends with that client`, async () => {
+  test(`bounds memory and disconnects a client that sends a flood of ${what} and never reads`, async () => {
     const raw = await connected()
     const bystander = await connected()
     raw.socket.pause()

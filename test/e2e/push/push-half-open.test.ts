@@ -1,4 +1,5 @@
-// A client that has vanished without a word: no bytes come, no ping is answered. The broker finds out by itself.
+// Tests that the broker detects a half-open connection, on which the client sends nothing and does not respond to
+// pings.
 
 import { afterAll, expect, test } from 'bun:test'
 import { Broker } from '../../../src/core/broker/index.ts'
@@ -28,7 +29,7 @@ const broker = await Broker.start({
     throw new Error(why)
   },
 })
-// The shortest that Bun counts.
+// The `idleS` value below is the shortest idle timeout that Bun supports.
 const gate = new Gate(broker, hostClock, null)
 const anybody = gate.admit(undefined) as Caller
 const push = new Push({
@@ -55,7 +56,7 @@ afterAll(async () => {
   scratch.remove()
 })
 
-test('a silent socket is asked, and closed when it does not answer; one that answers stays', async () => {
+test('pings an idle WebSocket, closes it if no pong arrives, and keeps a responsive one open', async () => {
   await broker.submit({ kind: 'create-topic', name: 't', isAuto: false })
   const [dead, alive] = await Promise.all([RawFrames.open(server.port!), RawFrames.open(server.port!)])
   for (const raw of [dead, alive]) raw.say({ op: 'subscribe', id: 's', topics: ['t'] })

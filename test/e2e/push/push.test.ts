@@ -1,4 +1,5 @@
-// The pushing side from outside, by the clients people have: subscribe, cut, restart, kill, and resume from where each was.
+// Tests push delivery with common client libraries. Subscribers must resume at their position after a disconnect, a
+// restart and a crash.
 
 import { afterEach, beforeEach, describe, expect, test } from 'bun:test'
 import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
@@ -61,7 +62,7 @@ async function hasAll(follower: Follower, count: number): Promise<void> {
   expect(follower.records.length).toBe(count)
 }
 
-/** Every record once, those of a partition in order. */
+/** Asserts that the subscriber received every record once, in offset order within each partition. */
 function expectWhole(follower: Follower): void {
   expect(follower.records.map(({ value }) => value as number).toSorted((a, b) => a - b)).toEqual(
     Array.from({ length: produced }, (_, i) => i),
@@ -97,14 +98,14 @@ async function script(make: (port: number, topics: string[]) => Follower): Promi
 
 const clients = await socketClients()
 
-describe('subscribe, cut, restart, kill: every record once, in order', () => {
+describe('a subscriber receives every record once and in order across a disconnect, a restart and a crash', () => {
   for (const [name, open] of Object.entries(clients)) {
     test(name, () => script((port, topics) => new SocketFollower(open, port, topics)), 60_000)
   }
-  test('EventSource', () => script((port, topics) => new EventFollower(port, topics)), 60_000)
+  test('resumes with the standard EventSource client', () => script((port, topics) => new EventFollower(port, topics)), 60_000)
 })
 
-test('several topics in one EventSource', async () => {
+test('one EventSource receives the records of several topics and resumes after a disconnect', async () => {
   for (const topic of ['a', 'b', 'c']) await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
   const follower = follow(new EventFollower(proxy.port, ['a', 'b', 'c']))
   for (let i = 0; i < 3; i++) {
@@ -141,7 +142,7 @@ async function converse(open: OpenSocket, url: string): Promise<Conversation> {
   return { socket, messages, closed }
 }
 
-test('a slow reader is closed with 1013 and resumes from its cursor; others are not held up', async () => {
+test('closes a slow subscriber with code 1013 without delaying others, and lets it resume from its cursor', async () => {
   await broker.kill()
   broker = await start(['--slow-ms', '500'])
   await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
@@ -177,7 +178,7 @@ async function metrics(): Promise<string> {
   return (await fetch(`${broker.url}/metrics`)).text()
 }
 
-test('a page of another origin gets no socket, and cannot read a stream', async () => {
+test('rejects a WebSocket upgrade from a foreign origin, and sends it no CORS header on event streams', async () => {
   await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
   const upgrade = { connection: 'Upgrade', upgrade: 'websocket', 'sec-websocket-version': '13' }
   const ask = async (headers: Record<string, string>, path = '/v1/ws'): Promise<number> => {
@@ -201,7 +202,7 @@ test('a page of another origin gets no socket, and cannot read a stream', async 
   await stream.body!.cancel()
 }, 30_000)
 
-test('produce over a socket is kept like any other, through a kill', async () => {
+test('records produced over a WebSocket survive kill -9', async () => {
   const { socket, messages } = await converse(clients['undici'], `ws://127.0.0.1:${broker.port}/v1/ws`)
   for (let i = 0; i < 100; i++) {
     socket.send(JSON.stringify({ op: 'produce', id: `${i}`, topic: 'made', records: [{ value: i }] }))

@@ -1,4 +1,5 @@
-// A WebSocket made of bytes: frames as no client library would send them, and what comes back.
+// A byte-level WebSocket client. It sends frames that no client library would send, and parses the frames that it
+// receives.
 
 import { connect, type Socket } from 'node:net'
 
@@ -92,7 +93,7 @@ export class RawFrames {
       .map(({ payload }) => JSON.parse(payload.toString()) as Record<string, unknown>)
   }
 
-  /** Resolves when it is so; rejects when the connection ends before. */
+  /** Resolves when `isSo` returns true. Rejects if the connection closes or `withinMs` elapses first. */
   async until(isSo: () => boolean, withinMs = 10_000): Promise<void> {
     const deadline = Date.now() + withinMs
     while (!isSo()) {
@@ -109,7 +110,7 @@ export class RawFrames {
     }
   }
 
-  /** The code it was closed with; 1006 when it just ended. */
+  /** Waits for the connection to close and returns the close code, or 1006 if no code was received. */
   async closeCode(withinMs?: number): Promise<number> {
     await this.until(() => this.#closeFrame !== undefined, withinMs).catch((error: unknown) => {
       if (!this.hasEnded) throw error
@@ -132,7 +133,7 @@ export class RawFrames {
     this.#tell()
   }
 
-  /** The broker neither masks nor fragments. */
+  /** Parses one buffered frame, and returns false if it is incomplete. The broker never masks or fragments frames. */
   #takeFrame(): boolean {
     const bytes = this.#bytes
     if (bytes.length < 2) return false

@@ -1,5 +1,5 @@
-// Readers of a whole topic, each by another way into the broker. All of them get the same records: numbers from 0 on, with a text that follows
-// from the number, so that a record that is missing, doubled, out of order or changed ends the run.
+// Readers that each consume a full topic through a different API. Records are numbered from 0 and carry a text derived
+// from their number, so a missing, duplicated, reordered or altered record fails the run.
 
 import { join } from 'node:path'
 import { Consumer, type ConsumerOptions } from '../../../src/client/index.ts'
@@ -13,7 +13,7 @@ import {
 import { hostCodec } from '../../../src/edge/host/index.ts'
 
 const TEXT_CHARS_MIN = 5_000
-/** Texts are pieces of this, so that checking one costs no more than comparing it. */
+/** Record texts are slices of this string, so that verifying one needs only a comparison. */
 const TEXT = Array.from({ length: 8_192 }, (_, i) =>
   Math.imul(i + 1, 2_654_435_761)
     .toString(36)
@@ -30,12 +30,12 @@ export function numbered(n: number): Numbered {
   return { n, text: TEXT.slice(from, from + TEXT_CHARS_MIN + (n % 1_000)) }
 }
 
-/** Where to read, and up to which number. */
+/** The topic to read and the number of records to expect. */
 export interface Whole {
   readonly url: string
   readonly topic: string
   readonly count: number
-  /** For files of a reader's own. */
+  /** A folder for the reader's temporary files. */
   readonly folder: string
 }
 
@@ -88,7 +88,10 @@ async function curlEvents({ url, topic, count }: Whole): Promise<void> {
   throw new Error(`the stream ended at ${sequence.next} of ${count}`)
 }
 
-/** Checks what a client of stored batches would: both checksums of each, and that each begins where the last one ended. */
+/**
+ * Reads stored batches with curl, and verifies both checksums of each batch and that no offsets are missing between
+ * batches.
+ */
 async function curlBatches({ url, topic, count, folder }: Whole): Promise<void> {
   const head = join(folder, 'head')
   for (let next = 0; next < count;) {
@@ -106,7 +109,7 @@ async function curlBatches({ url, topic, count, folder }: Whole): Promise<void> 
   }
 }
 
-/** Ends curl when its reader has had enough. */
+/** Runs curl and yields its output lines. Kills curl when the caller stops iterating. */
 async function* linesOf(curl: readonly string[]): AsyncIterable<string> {
   const child = Bun.spawn(['curl', '-sSfN', ...curl], { stdout: 'pipe', stderr: 'inherit' })
   const decoder = new TextDecoder()

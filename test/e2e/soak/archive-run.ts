@@ -1,5 +1,6 @@
-// A topic of many gigabytes that is nearly all in the archive, read from its first record on by everybody at once, while more is appended and
-// goes to the archive behind them. Then times are looked up in it, and a bit that flips in an object has to be told, and not served.
+// Soak test of a multi-gigabyte topic that is almost entirely archived. All readers consume it concurrently from the
+// first record while more records are appended and archived. The run then checks timestamp lookups, and that an object
+// with a flipped bit is reported and not served.
 
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -8,7 +9,7 @@ import { numbered, READERS, type Whole } from './archive-readers.ts'
 import { SeededRandom } from './seeded-random.ts'
 
 export interface ArchiveRun {
-  /** Of values. */
+  /** Total size of the record values to produce. */
   readonly bytes: number
   readonly seed: number
   readonly report?: (line: string) => void
@@ -16,7 +17,7 @@ export interface ArchiveRun {
 
 export interface ArchiveFigures {
   readonly records: number
-  /** Only in the archive when reading began, and when it had ended. */
+  /** Number of records that existed only in the archive, before and after the read phase. */
   readonly archived: readonly [number, number]
   readonly readers: number
   readonly times: number
@@ -39,7 +40,7 @@ const ARCHIVED_MS_MAX = 1_200_000
 const TIMES = 50
 const APPEND_EVERY_MS = 100
 
-/** Throws at the first violation. */
+/** Runs the archive soak test. Throws at the first violation. */
 export async function runArchive({ bytes, seed, report = () => {} }: ArchiveRun): Promise<ArchiveFigures> {
   const scratch = scratchFolder('archive-soak')
   const archive = join(scratch.folder, 'archive')
@@ -81,7 +82,7 @@ async function fill(broker: BrokerProcess, bytesMin: number): Promise<number> {
   return count
 }
 
-/** Resolves to the bytes of the values. */
+/** Appends one request of records, numbered from `from`, and returns the size of their values in bytes. */
 async function append(broker: BrokerProcess, from: number): Promise<number> {
   const body = Array.from({ length: RECORDS_PER_REQUEST }, (_, i) => `${JSON.stringify(numbered(from + i))}\n`).join('')
   const headers = { 'content-type': 'application/x-ndjson' }
@@ -94,7 +95,7 @@ async function partitionOf(broker: BrokerProcess): Promise<Partition> {
   return (await broker.call<{ partitions: Partition[] }>('GET', PATH)).partitions[0]
 }
 
-/** Resolves when no more than the open segment and the one before is on the broker's disk. */
+/** Waits until at most the last two segments are on the broker's disk, and returns the local start offset. */
 async function archivedEnd(broker: BrokerProcess, count: number): Promise<number> {
   const segmentRecords = SEGMENT_BYTES / JSON.stringify(numbered(0)).length
   const isArchived = async (): Promise<boolean> => {
@@ -105,7 +106,9 @@ async function archivedEnd(broker: BrokerProcess, count: number): Promise<number
   return (await partitionOf(broker)).localStartOffset
 }
 
-/** More is appended all the while, so the place where the archive ends moves on below the readers. */
+/**
+ * Runs all readers while appending records, so that the boundary between archive and local log moves during the reads.
+ */
 async function readByAll(broker: BrokerProcess, whole: Whole, report: (line: string) => void): Promise<void> {
   let reading = Object.keys(READERS).length
   const startedMs = Date.now()
@@ -122,7 +125,7 @@ async function readByAll(broker: BrokerProcess, whole: Whole, report: (line: str
   await Promise.all([...reads, appending()])
 }
 
-/** A time leads to the first batch that was appended then or later. */
+/** Checks that a timestamp lookup returns the first batch appended at or after that time. */
 async function lookUpTimes(broker: BrokerProcess, end: number, random: SeededRandom): Promise<void> {
   const first = async (from: string | number): Promise<Page['records'][number]> =>
     (await broker.call<Page>('GET', `${PATH}/partitions/0/records?limit=1&from=${from}`)).records[0]
@@ -136,7 +139,7 @@ async function lookUpTimes(broker: BrokerProcess, end: number, random: SeededRan
   }
 }
 
-/** The path of an object in which a bit has flipped. */
+/** Flips a bit in a random archived object and returns its path. */
 function flipped(archive: string, random: SeededRandom): string {
   const objects = readdirSync(join(archive, 'topics'), { recursive: true, withFileTypes: true })
   const files = objects.filter((entry) => entry.isFile()).map(({ parentPath, name }) => join(parentPath, name))
@@ -170,7 +173,10 @@ async function checkDamage(broker: BrokerProcess, object: string): Promise<void>
   }
 }
 
-/** What `naru archive verify` prints, which has to end with one damaged object or none. */
+/**
+ * Runs `naru archive verify` and returns its output. Throws unless it reports `damaged` corrupt objects and exits
+ * accordingly.
+ */
 async function verify(broker: BrokerProcess, damaged: number): Promise<string> {
   const command = [binaryPath(), 'archive', 'verify', TOPIC, '--server', broker.url]
   const child = Bun.spawn(command, { stdout: 'pipe', stderr: 'pipe' })

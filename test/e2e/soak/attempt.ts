@@ -1,14 +1,14 @@
-// One produce request and what came of it, in the words of the contract.
+// Sends one produce request and classifies its result by the outcomes that the API defines.
 
 import type { AckedRange } from './ledger.ts'
 
 export type Attempt =
   | { kind: 'acked'; ranges: readonly AckedRange[] }
-  /** Answered, with outcome `none`: nothing happened. */
+  /** The broker responded with outcome `none`, so it stored nothing. */
   | { kind: 'refused' }
-  /** Answered, with outcome `partial`: so many records were kept, and no others. */
+  /** The broker responded with outcome `partial`, so it stored exactly `accepted` records. */
   | { kind: 'partial'; accepted: number }
-  /** No answer, or one that does not say. `isUnanswered`: the connection stood, and nothing came in time. */
+  /** No response arrived, or the response left the outcome open. `isUnanswered` is set if the request timed out. */
   | { kind: 'unknown'; isUnanswered?: true }
 
 const ANSWER_MS_MAX = 20_000
@@ -18,7 +18,10 @@ export interface ProduceAnswer {
   partitions: AckedRange[]
 }
 
-/** Throws on an answer that blames the request: that would be a fault of broker or soak. */
+/**
+ * Sends a produce request of `count` records and returns its outcome. Throws on an unexpected status or record count,
+ * which indicates a bug in the broker or the test.
+ */
 export async function attempt(
   url: string,
   init: RequestInit,

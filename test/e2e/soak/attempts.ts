@@ -1,5 +1,5 @@
-// Requests of one client to a cluster in trouble. One that broke, or has no answer in time, is sent again, to any broker. All end with the
-// client.
+// An HTTP client for a cluster under fault injection. It retries a failed or timed-out request on any broker, until the
+// client is closed.
 
 export interface Certain {
   readonly status: number
@@ -21,12 +21,12 @@ export class Attempts {
     return this.#over.signal.aborted
   }
 
-  /** Throws at every call from now on, and in those under way. */
+  /** Aborts the requests in flight and makes every later call throw. */
   end(): void {
     this.#over.abort(new Error('the client is gone'))
   }
 
-  /** The first answer that is one. */
+  /** Retries the request until a JSON response arrives, and returns that response whatever its status. */
   async answered(
     method: string,
     path: string,
@@ -46,7 +46,7 @@ export class Attempts {
     }
   }
 
-  /** Repeats the request until it is answered so. */
+  /** Retries the request until the response has the given status. */
   async until(status: number, method: string, path: string, body: object): Promise<void> {
     while ((await this.answered(method, path, body)).status !== status) await Bun.sleep(REST_MS)
   }

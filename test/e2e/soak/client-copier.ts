@@ -1,5 +1,5 @@
-// What `copier.ts` does by hand, done by the client: `consumer.transact` in a process of its own, which dies by kill -9. Whatever brokers do,
-// it has to go on by itself.
+// Does the same work as `copier.ts` with the client library's `consumer.transact`, in a separate process that the test
+// kills with SIGKILL. The client must recover from every broker failure automatically.
 
 import { Consumer, Producer } from '../../../src/client/index.ts'
 import type { Copy } from './copier.ts'
@@ -14,7 +14,7 @@ export interface ClientCopierOrders {
 }
 
 export class ClientCopier {
-  /** Not told by the process. */
+  /** Always 0, because the child process does not report its transaction count. */
   readonly transactions = 0
   failure: Error | null = null
   readonly #process: Bun.Subprocess<'pipe', 'ignore', 'pipe'>
@@ -55,7 +55,7 @@ async function copy({ urls, group, input, output, ...options }: ClientCopierOrde
 }
 
 if (import.meta.main) {
-  // Not outliving a run that failed.
+  // Exit when the parent closes stdin, so that this process does not outlive a failed run.
   process.stdin.resume().on('end', () => process.exit())
   await copy(JSON.parse(process.argv[2]) as ClientCopierOrders)
 }

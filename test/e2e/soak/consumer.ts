@@ -1,5 +1,5 @@
-// Readers of a whole topic through the public API: one that goes on through every crash from the cursor it holds, and one
-// that reads all there is from the start.
+// Two readers of a full topic through the public API. `LiveConsumer` resumes from its cursor after every crash, and
+// `readAll` reads the topic once from the start.
 
 import type { LogView } from './ledger.ts'
 import { nameIn } from './record-value.ts'
@@ -10,7 +10,7 @@ interface FetchAnswer {
   cursor: string
   caughtUp: boolean
   partitions: { partition: number; nextOffset: number; highWatermark: number; problem?: { retryable: boolean } }[]
-  /** Of places that were there and are no more. */
+  /** Present if the broker reset the cursor because its position no longer exists. */
   resets?: unknown[]
 }
 
@@ -29,7 +29,7 @@ async function fetchOnce(url: string, topic: string, cursor: string | null, wait
 }
 
 class Unavailable extends Error {}
-/** Not a broken connection: the broker answered, and wrongly. */
+/** The broker returned an incorrect response. Unlike a connection failure, this fails the run. */
 class WrongAnswer extends Error {}
 
 function take(view: LogView, answer: FetchAnswer): void {
@@ -43,7 +43,10 @@ function take(view: LogView, answer: FetchAnswer): void {
   if (answer.resets !== undefined) throw new WrongAnswer(`a place was lost: ${JSON.stringify(answer.resets)}`)
 }
 
-/** Everything below the high watermark, from the earliest record. Leaders may still move. */
+/**
+ * Reads all records below the high watermark into `view`. Retries on 503 and 504, because leadership may still be
+ * moving.
+ */
 export async function readAll(url: string, topic: string, view: LogView): Promise<void> {
   const deadline = Date.now() + ANSWER_MS_MAX
   let cursor: string | null = null
@@ -63,7 +66,7 @@ export async function readAll(url: string, topic: string, view: LogView): Promis
 }
 
 export class LiveConsumer {
-  /** What ended it, when it was not asked to. */
+  /** The error that stopped the consumer, or null if it has not failed. */
   failure: Error | null = null
   readonly #site: Brokers
   readonly #topic: string
@@ -91,7 +94,7 @@ export class LiveConsumer {
 
   async #run(): Promise<void> {
     let cursor: string | null = null
-    /** For whoever has to find out how a reader came to where it is. */
+    /** Describes the previous response, for diagnosing a failure. */
     let before = ''
     while (!this.#isStopped) {
       const url = await this.#site.urlToRead()

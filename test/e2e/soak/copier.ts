@@ -1,7 +1,9 @@
-// A worker that reads, processes and writes in transactions: a member of a group that copies what it is given to another topic, and commits
-// the group's offsets with the copies. It dies where it is told to, without a word, and another begins under its name.
+// A transactional consume-transform-produce worker. As a group member, it copies its records to another topic and
+// commits the group's offsets in the same transaction. The test stops it abruptly and starts a replacement under the
+// same name.
 //
-// It does what the README tells a client: an answer that was lost is asked for again, and nothing is aborted after a commit was asked for.
+// It follows the documented client rules: retry a request whose response was lost, and never abort after requesting a
+// commit.
 
 import { Attempts } from './attempts.ts'
 
@@ -10,9 +12,9 @@ export interface CopierOrders {
   readonly group: string
   readonly input: string
   readonly output: string
-  /** Of any broker. */
+  /** Returns the URL of any broker. */
   readonly url: () => string
-  /** Several requests for a transaction, or one. */
+  /** If true, each transaction is a single request. Otherwise it takes several. */
   readonly isOneShot: boolean
   readonly pollRecordsMax: number
 }
@@ -20,7 +22,7 @@ export interface CopierOrders {
 export interface Copy {
   readonly n: number
   readonly key: string
-  /** Of the transaction, and how many records it has. */
+  /** A unique id for the transaction that wrote this copy. `count` is the number of records in that transaction. */
   readonly of: string
   readonly count: number
 }
@@ -34,11 +36,11 @@ interface Polled {
 export const SESSION_MS = 6_000
 const JSON_TYPE = { 'content-type': 'application/json' }
 
-/** What went wrong is certain, and nothing of the transaction is ever read. */
+/** The broker rejected a request with a non-retryable error, so the transaction's records will never be visible. */
 class Refused extends Error {}
 
 export class Copier {
-  /** Committed, as far as it was told. */
+  /** Number of records whose commit the broker has acknowledged. */
   committed = 0
   transactions = 0
   failure: Error | null = null
@@ -54,7 +56,7 @@ export class Copier {
     })
   }
 
-  /** As `kill -9`: what is under way stays as it is. */
+  /** Stops the worker as `kill -9` would, leaving any open transaction unfinished. */
   async die(): Promise<void> {
     this.#attempts.end()
     await this.#running
@@ -66,7 +68,7 @@ export class Copier {
         await this.#join()
         for (;;) await (this.#orders.isOneShot ? this.#copyInOne() : this.#copyInSteps())
       } catch (error) {
-        // The member may not be what it was, and joins again.
+        // The membership may have been lost, so join the group again.
         if (!(error instanceof Refused)) throw error
       }
     }
@@ -96,7 +98,10 @@ export class Copier {
     this.transactions++
   }
 
-  /** What was read may have been read by an earlier worker of its name: the cursor says where it began. */
+  /**
+   * Copies one poll in a single-request transaction. An earlier worker with the same name may have read the same
+   * records, so the request includes the cursor, which records where the poll began.
+   */
   async #copyInOne(): Promise<void> {
     const { member, group, output } = this.#orders
     const polled = await this.#poll()
@@ -109,7 +114,10 @@ export class Copier {
     this.#copied(copies)
   }
 
-  /** The transaction begins before anything is read: what an earlier one of its name has done is certain by then. */
+  /**
+   * Copies one poll in a multi-request transaction. The transaction begins before the poll, which settles the outcome
+   * of any earlier transaction with the same name.
+   */
   async #copyInSteps(): Promise<void> {
     const { member, group, output } = this.#orders
     const begun = await this.#certain('POST', '/v1/transactions', { name: member, timeoutMs: 10_000 })
@@ -131,7 +139,7 @@ export class Copier {
     if (copies.length > 0) this.#copied(copies)
   }
 
-  /** Sends it until the answer is certain. Throws `Refused` where that is a refusal. */
+  /** Retries the request until it succeeds. Throws `NonRetryableError` if the broker returns a non-retryable error. */
   async #certain(
     method: string,
     path: string,

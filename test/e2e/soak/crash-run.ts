@@ -1,8 +1,9 @@
-// kill -9 under load, round after round, and the judgement after each restart.
+// Soak test that repeatedly kills the broker with SIGKILL under load and verifies its data after each restart.
 //
-// A round: the broker is up and producers of every kind write, a consumer reads along; after a random time the process is
-// killed; now and then the next one is killed too while it starts. Then a broker is started on the same folder, everything
-// is read back through the public API, and compared with what the producers were told and what the consumer had seen.
+// In each round, producers of every kind write and a consumer follows, until the broker is killed after a random time.
+// Sometimes the next process is also killed during startup. The test then restarts the broker on the same folder, reads
+// all records through the public API, and compares them with the producers' acknowledgements and the consumer's
+// records.
 
 import { scratchFolder, until } from '../../support/broker-process.ts'
 import { LiveConsumer, readAll } from './consumer.ts'
@@ -23,7 +24,7 @@ import { Site } from './site.ts'
 export interface CrashRun {
   rounds: number
   seed: number
-  /** Longest time a broker is up before it is killed. */
+  /** Longest time that a broker runs before it is killed. */
   upMsMax: number
   report: (line: string) => void
 }
@@ -36,9 +37,12 @@ export interface CrashFigures {
 }
 
 const TOPIC = 'soak'
-/** Few and many: files are synced by themselves, or through the journal they share. */
+/**
+ * Partition counts to choose from. With few partitions each file is synced directly, and with many they are synced
+ * through the shared journal.
+ */
 const PARTITIONS = [1, 3, 40]
-/** Small, so that kills fall into rolls too. */
+/** Segments are small, so that some kills happen during a segment roll. */
 const SEGMENT_BYTES = [64 << 10, 256 << 10]
 const UP_MS_MIN = 50
 const KILL_IN_START_SHARE = 0.3
@@ -57,7 +61,7 @@ const KINDS: readonly { name: string; make: (world: ProducerWorld) => Producer }
   { name: 'sequences', make: (world) => new SequenceProducer(world) },
 ]
 
-/** Throws at the first violation, leaving the data folder for a look. */
+/** Runs the crash soak test. Throws at the first violation and keeps the data folder for inspection. */
 export async function runCrashes({ rounds, seed, upMsMax, report }: CrashRun): Promise<CrashFigures> {
   const random = new SeededRandom(seed)
   const partitionCount = random.pick(PARTITIONS)
@@ -123,7 +127,10 @@ export async function runCrashes({ rounds, seed, upMsMax, report }: CrashRun): P
   }
 }
 
-/** Reads everything back and compares. Producers are not let in while it runs, bar the end. */
+/**
+ * Reads all records and compares them with the producers' ledgers and the live consumer. Producers are blocked or
+ * stopped while this runs.
+ */
 async function judge(
   site: Site,
   ledgers: readonly ProducerLedger[],
