@@ -1,12 +1,12 @@
-// fast-check, which draws for one version of the sources always the same: what has passed once passes again. A test that fails prints its
-// seed; `NARU_TURN=N` draws as another version does.
+// Configures fast-check with a seed that is fixed for each version of the sources, so that a test that passed once
+// passes again. A failing test prints its seed. Set `NARU_TURN=N` to use the seed of another version.
 
 import fc from 'fast-check'
 import { TURN } from './sim/turn.ts'
 
 fc.configureGlobal({ seed: TURN })
 
-/** Of what a stranger or a peer may send: scripts/nightly draws many more. */
+/** Number of runs for fuzz tests of input from clients and peers. scripts/nightly sets a much higher value. */
 export const FUZZ_RUNS = Number(process.env['NARU_FUZZ_RUNS'] ?? 1_000)
 
 export { fc }

@@ -1,8 +1,9 @@
-// Three brokers that lose one, again and again, in each way that a broker can go, and how long clients wait for it. Whatever was
-// acknowledged meanwhile is read back at the end.
+// Measures how long clients wait when a three-broker cluster loses one broker, repeatedly and for each kind of failure.
+// All acknowledged records are read back at the end.
 //
-// A broker that is killed or held up leads the partition that is measured: the time runs from the fault until a produce to it through
-// another broker is acknowledged. Where brokers are stopped in order, it is the longest that any produce took while they were.
+// A killed or paused broker is the leader of the measured partition, and the time runs from the fault until a produce
+// request through another broker is acknowledged. For graceful stops, the result is the highest produce latency during
+// the stop.
 
 import { until } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
@@ -30,7 +31,7 @@ export interface FailoverFigures {
 export interface FailoverOptions {
   rounds: number
   faults?: readonly Fault[]
-  /** The executable that a rolling upgrade begins with; without it there is none. */
+  /** The executable that a rolling upgrade starts from. If it is not set, rolling upgrades are skipped. */
   older?: string | undefined
   report?: (line: string) => void
 }
@@ -71,7 +72,7 @@ export async function runFailovers(options: FailoverOptions): Promise<Map<Fault,
   return figures
 }
 
-/** A table of what was measured, beside what is asked for. */
+/** Formats the measured latencies and their targets as a table. */
 export function failoverTable(figures: ReadonlyMap<Fault, FailoverFigures>): string {
   const cells = (fault: Fault, { medianMs, p99Ms, longestMs }: Partial<FailoverFigures>): string =>
     [fault.padEnd(20), ...[medianMs, p99Ms, longestMs].map((ms) => (ms?.toFixed(0) ?? '').padStart(9))].join('')
@@ -89,7 +90,7 @@ function figuresOf(tookMs: readonly number[]): FailoverFigures {
   return { medianMs: at(0.5), p99Ms: at(0.99), longestMs: sorted.at(-1)! }
 }
 
-/** One round: the fault, the time it took for clients, and all is whole again. */
+/** Runs one round: injects the fault, waits for the cluster to recover, and returns how long clients waited. */
 async function strike(
   cluster: ClusterProcesses,
   fault: Exclude<Fault, 'rolling upgrade'>,
@@ -115,8 +116,8 @@ async function strike(
 }
 
 /**
- * A cluster of its own that begins with the older executable. Below feature level 2 a partition has one copy, so there it is away for as long
- * as it takes to replace its broker.
+ * Runs a rolling upgrade on a separate cluster that starts with the older executable, and returns the highest produce
+ * latency. Below feature level 2 a partition has one replica, so it is unavailable while its broker is replaced.
  */
 async function upgrade(older: string, name: string): Promise<number> {
   const cluster = new ClusterProcesses()
@@ -142,7 +143,10 @@ async function upgrade(older: string, name: string): Promise<number> {
   }
 }
 
-/** The broker leads partition 0, and goes. Resolves to how long it took until a produce through another one was acknowledged. */
+/**
+ * Makes broker `gone` the leader of partition 0, then kills or pauses it. Returns the time until a produce request
+ * through another broker is acknowledged.
+ */
 async function lose(
   cluster: ClusterProcesses,
   gone: number,
@@ -167,7 +171,7 @@ async function lose(
   return tookMs
 }
 
-/** Resolves to the longest that a produce took meanwhile. */
+/** Calls `run` under a steady produce load, and returns the highest produce latency. */
 async function underLoad(
   cluster: ClusterProcesses,
   acknowledged: string[],
@@ -189,7 +193,7 @@ async function restart(cluster: ClusterProcesses, id: number): Promise<void> {
   await whole(cluster)
 }
 
-/** Every broker is live and votes, and every partition has all its replicas in sync. */
+/** Waits until every broker is a live voter and every partition has a leader and `inSync` in-sync replicas. */
 async function whole(cluster: ClusterProcesses, inSync = NODES.length): Promise<void> {
   await cluster.settled(NODES.length)
   await until(Date.now() + WITHIN_MS, async () => {

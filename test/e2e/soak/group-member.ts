@@ -1,5 +1,6 @@
-// A member of a group as a shell loop would be: poll, handle, poll again with the cursor. What it handled is written down, and
-// held against what a member may see: each record of a partition behind the one before it, for as long as it holds it.
+// A consumer group member that works like a shell loop: it polls, processes the records, and commits their cursor with
+// the next poll. It records what it processes, and checks that each partition's records arrive in order while the
+// partition is assigned to it.
 
 import type { SeededRandom } from './seeded-random.ts'
 
@@ -17,11 +18,11 @@ interface Polled {
   readonly partitions: readonly { readonly partition: number; readonly nextOffset: number }[]
 }
 
-/** Who handled what, in all. */
+/** Tracks which members processed each record. */
 export class HandledLedger {
-  /** By partition, by offset: who handled it, in order. */
+  /** The members that processed each record, in order, indexed by partition and offset. */
   readonly #handlers: string[][][]
-  /** By partition: what the broker has said is committed. */
+  /** The highest committed offset that the broker has acknowledged for each partition. */
   readonly acknowledged: number[]
 
   constructor(partitionCount: number) {
@@ -39,7 +40,7 @@ export class HandledLedger {
     this.acknowledged[partition] = Math.max(this.acknowledged[partition], nextOffset)
   }
 
-  /** Offsets below `end` nobody handled, as text. */
+  /** Returns the offsets below `end` that no member processed, formatted as `partition/offset`. */
   missedBelow(partition: number, end: number): string[] {
     const missed: string[] = []
     for (let offset = 0; offset < end; offset++) {
@@ -48,7 +49,7 @@ export class HandledLedger {
     return missed
   }
 
-  /** Records that were handled more than once, with those who did. */
+  /** Returns the records that were processed more than once, with the members that processed them. */
   repeated(): { place: string; members: readonly string[] }[] {
     return this.#handlers.flatMap((offsets, partition) =>
       offsets.flatMap((members, offset) => (members.length > 1 ? [{ place: `${partition}/${offset}`, members }] : [])),
@@ -66,9 +67,9 @@ export interface MemberWorld {
   readonly ledger: HandledLedger
   readonly join: Readonly<Record<string, unknown>>
   readonly random: SeededRandom
-  /** Resolves when there is a broker. */
+  /** Resolves to the broker's URL once a broker is running. */
   url(): Promise<string>
-  /** Longest rest between two polls. */
+  /** Longest pause between two polls. */
   restMsMax: number
   wait: string
   pollRecordsMax: number
@@ -88,21 +89,21 @@ const RETRY_MS = 20
 
 export class GroupMember {
   readonly name: string
-  /** It was removed although it lived. */
+  /** How many times the broker fenced this member although it was alive. */
   fencings = 0
   polls = 0
-  /** Longest time from one answered poll to the next, while it held something and kept it. */
+  /** Longest interval between two poll responses while the member had partitions and its generation did not change. */
   gapMsMax = 0
-  /** What it saw that may not be; it has stopped then. */
+  /** The error or violation that stopped the member, or null. */
   failure: unknown = null
   readonly #world: MemberWorld
-  /** By partition: the offset to come. */
+  /** The next expected offset of each partition. */
   readonly #next = new Map<number, { offset: number; generation: number }>()
   #cursor = ''
   #isEnding = false
   #answeredAtMs = 0
   #generation = -1
-  /** An answer did not come, and at most once its records do not come again. */
+  /** True if a response was lost under at-most-once delivery. Its records are not redelivered, so offsets may skip. */
   #mayHaveLost = false
   readonly #gone = new AbortController()
   readonly #running: Promise<void>
@@ -116,12 +117,12 @@ export class GroupMember {
     })
   }
 
-  /** Rejects when it saw what may not be. */
+  /** Resolves when the member stops. Rejects if it observed a violation. */
   get ended(): Promise<void> {
     return this.#running
   }
 
-  /** Commits and leaves. */
+  /** Commits the current cursor and leaves the group. */
   async leave(): Promise<void> {
     this.#isEnding = true
     await this.#running
@@ -129,14 +130,14 @@ export class GroupMember {
     await this.#say('DELETE', `/members/${this.name}`)
   }
 
-  /** Not a word more, in the middle of whatever it does. */
+  /** Stops the member abruptly, aborting any request without committing or leaving the group. */
   async die(): Promise<void> {
     this.#isEnding = true
     this.#gone.abort()
     await this.#running
   }
 
-  /** The broker was away: what was waited for does not count. */
+  /** Excludes the current poll interval from `gapMsMax`, because the broker was down. */
   forgive(): void {
     this.#answeredAtMs = 0
   }
@@ -156,7 +157,7 @@ export class GroupMember {
     return this.#say('PUT', `/members/${this.name}`, { topics: [this.#world.topic], ...this.#world.join })
   }
 
-  /** Null: it is to poll once more, or to end. */
+  /** Sends one poll. Returns null if the member was fenced and has rejoined, or if it was stopped. */
   async #poll(): Promise<Polled | null> {
     const { wait, pollRecordsMax, ledger } = this.#world
     const path = `/members/${this.name}/poll?wait=${wait}&limit=${pollRecordsMax}&commit=${this.#cursor}`
@@ -212,7 +213,7 @@ export class GroupMember {
     this.#generation = generation
   }
 
-  /** Says it again until it is answered; null: it died meanwhile. */
+  /** Retries a request on connection errors, 503 and 504. Returns null if the member is stopped first. */
   async #say(method: string, path: string, body?: Record<string, unknown>): Promise<unknown> {
     const { signal } = this.#gone
     while (!signal.aborted) {

@@ -1,6 +1,6 @@
-// Members that come, leave and die at random over the partitions of one topic while producers run; midway the broker is killed
-// and started again. Then it is calm, and the judgement: who handled what, whether the committed places are those that were
-// acknowledged, how soon the group was settled, and whether members that nothing happened to went on all the while.
+// Soak test in which group members join, leave and crash at random while producers write to one topic. The broker can
+// be killed and restarted midway. The run then checks who processed each record, that acknowledged commits survived,
+// how quickly the group stabilised, and whether unaffected members kept consuming.
 
 import { scratchFolder, until } from '../../support/broker-process.ts'
 import { GroupMember, HandledLedger, type MemberWorld } from './group-member.ts'
@@ -11,7 +11,7 @@ export interface GroupRun {
   seed: number
   members: number
   partitions: number
-  /** How long members come and go. */
+  /** Duration of the phase in which members join, leave and crash. */
   churnMs: number
   delivery: 'at-least-once' | 'at-most-once'
   /** Whether the broker is killed midway. */
@@ -25,17 +25,20 @@ export interface GroupFigures {
   left: number
   died: number
   repeated: number
-  /** At most once: on its way to somebody who died, or when the broker was killed. */
+  /**
+   * Records that were never processed. At-most-once delivery loses records in flight when a member or the broker is
+   * killed.
+   */
   missed: number
-  /** From when the last change was known to a settled group. */
+  /** Time from when the broker knew the final membership until the group was stable. */
   settleMs: number
-  /** Longest time between two answers of a member nothing happened to. */
+  /** Longest interval between two poll responses of a member whose assignment did not change. */
   gapMsMax: number
 }
 
 const TOPIC = 'churn'
 const GROUP = 'churn'
-/** The shortest there is: the dead are known as such after it. */
+/** The minimum session timeout. The broker removes a crashed member after this time. */
 const SESSION_MS = 6_000
 const CHANGE_EVERY_MS = 150
 const REST_MS_MAX = 100
@@ -49,7 +52,7 @@ interface Described {
   readonly partitions: readonly { partition: number; nextOffset: number | null; highWatermark: number }[]
 }
 
-/** Throws at the first violation. */
+/** Runs the group churn test. Throws at the first violation. */
 export async function runGroupChurn(run: GroupRun): Promise<GroupFigures> {
   const scratch = scratchFolder('group-churn')
   const churn = new Churn(run, new Site(scratch.folder))
@@ -68,9 +71,9 @@ class Churn {
   readonly #ledger: HandledLedger
   readonly #world: MemberWorld
   readonly #alive: GroupMember[] = []
-  /** Whoever ended, or may have been cut short, without having committed. */
+  /** Members that crashed and may therefore have processed records without committing them. */
   readonly #abrupt = new Set<string>()
-  /** Of the partitions, when all had been produced. */
+  /** The end offset of each partition after the producers have stopped. */
   readonly #ends: number[] = []
   #joined = 0
   #left = 0
@@ -138,7 +141,7 @@ class Churn {
     this.#alive.push(new GroupMember(`m${this.#joined++}`, this.#world))
   }
 
-  /** One leaves or dies every so often, and another comes. */
+  /** For `forMs`, repeatedly makes a random member leave or crash and adds a new one. */
   async #change(forMs: number): Promise<void> {
     const untilMs = performance.now() + forMs
     const leaving: Promise<void>[] = []
@@ -158,7 +161,7 @@ class Churn {
     await Promise.all(leaving)
   }
 
-  /** A tenth leaves, and as many come, all at once. */
+  /** Replaces a tenth of the members at once. */
   async #exchange(): Promise<void> {
     const leaving = this.#alive.splice(0, Math.ceil(this.#alive.length / 10))
     this.#left += leaving.length
@@ -184,7 +187,9 @@ class Churn {
     )
   }
 
-  /** From when it is known who lives to when they share everything. */
+  /**
+   * Waits for a stable, evenly assigned group. Returns how long that took after the broker knew the final membership.
+   */
   async #settle(): Promise<number> {
     const names = this.#alive.map(({ name }) => name).sort()
     let knownAtMs = 0
@@ -215,7 +220,8 @@ class Churn {
       for (const { partition, highWatermark } of partitions) this.#ends[partition] = highWatermark
       return partitions.every(({ nextOffset, highWatermark }) => (nextOffset ?? 0) === highWatermark)
     })
-    // What was committed is what was handled: each has one more poll to say so.
+    // Each member finishes its last poll and commits as it leaves, so the committed offsets match the processed
+    // records.
     const living = this.#alive.splice(0)
     await Promise.all(living.map((member) => member.leave()))
     this.#alive.push(...living)
@@ -229,7 +235,7 @@ class Churn {
     if (missed.length > 0 && delivery === 'at-least-once') throw new Error(`never handled: ${missed.join()}`)
     for (const { place, members } of this.#ledger.repeated()) {
       if (delivery === 'at-most-once') throw new Error(`${place} was handled by ${members.join()}`)
-      // Whoever left had committed: only what the dead had not committed comes again.
+      // Members commit before they leave, so only the uncommitted records of crashed members may be redelivered.
       if (members.slice(0, -1).some((member) => !this.#abrupt.has(member))) {
         throw new Error(`${place} was handled by ${members.join()}, and not all but the last had died`)
       }
@@ -240,7 +246,7 @@ class Churn {
     return this.#ends.flatMap((end, partition) => this.#ledger.missedBelow(partition, end))
   }
 
-  /** Or until a member has failed. */
+  /** Waits until `probe` returns true. Throws if a member fails first. */
   async #until(withinMs: number, probe: () => Promise<boolean>): Promise<void> {
     const failed = (): GroupMember | undefined => this.#alive.find(({ failure }) => failure !== null)
     await until(Date.now() + withinMs, async () => failed() !== undefined || (await probe()))

@@ -1,13 +1,13 @@
-// What receivers of a queue were told of each job, and what must be so of it.
+// Tracks the deliveries and acknowledgements of each job in a queue, and checks the queue's guarantees against them.
 
 export class JobLedger {
   deliveries = 0
-  /** Jobs whose acknowledgement was answered. */
+  /** Number of jobs whose acknowledgement the broker confirmed. */
   doneCount = 0
   readonly #attemptsMax: number
-  /** When the acknowledgement was answered; 0: it was not. */
+  /** The time at which each job's acknowledgement was confirmed, or 0 if it has not been. */
   readonly #doneAt: Float64Array
-  /** An acknowledgement was sent whose answer is not known. */
+  /** Set to 1 for each job for which an acknowledgement was sent, whether or not it was confirmed. */
   readonly #mayBeDone: Uint8Array
   #violation: string | null = null
 
@@ -17,7 +17,7 @@ export class JobLedger {
     this.#mayBeDone = new Uint8Array(jobs)
   }
 
-  /** `askedAt`: when the request was sent that brought it. */
+  /** Records one delivery of a job. `askedAt` is the time at which the receive request was sent. */
   received(job: number, attempt: number, askedAt: number): void {
     this.deliveries++
     const doneAt = this.#doneAt[job]
@@ -40,12 +40,15 @@ export class JobLedger {
     if (this.#violation !== null) throw new Error(this.#violation)
   }
 
-  /** Jobs that can only be dead. */
+  /** Returns the jobs for which no acknowledgement was sent. They must end up in the dead-letter topic. */
   unfinished(): number[] {
     return [...this.#mayBeDone.keys()].filter((job) => this.#mayBeDone[job] === 0)
   }
 
-  /** `dead`: the jobs that were copied to the dead-letter topic. */
+  /**
+   * Runs the final checks against `dead`, the jobs in the dead-letter topic. Throws if a job was lost, dead-lettered
+   * twice, or both acknowledged and dead-lettered.
+   */
   finish(dead: readonly number[]): void {
     this.judge()
     const copies = new Set(dead)

@@ -1,4 +1,4 @@
-// One receiver of a queue over HTTP, as unreliable as they come.
+// A deliberately unreliable HTTP queue receiver. It randomly abandons jobs, rejects them or outlasts their lease.
 
 import type { JobLedger } from './job-ledger.ts'
 import type { SeededRandom } from './seeded-random.ts'
@@ -20,7 +20,7 @@ const LEASE_MS = 4_000
 const LIMIT_MAX = 50
 const WORK_MS_MAX = 2_000
 const AGAIN_MS = 50
-/** One job of so many cannot be done by anybody. */
+/** Every job whose number is a multiple of this value is a poison job that all receivers reject. */
 const HOPELESS_EACH = 500
 const JSON_TYPE = { 'content-type': 'application/json' }
 
@@ -33,7 +33,7 @@ export class JobReceiver {
     void this.#work()
   }
 
-  /** Whatever it has in hand is left, and its connections break. */
+  /** Stops the receiver abruptly. It abandons its leased jobs and aborts its requests. */
   die(): void {
     this.#life.abort()
   }
@@ -51,7 +51,7 @@ export class JobReceiver {
       await Bun.sleep(random.between(0, WORK_MS_MAX))
       const mood = random.next()
       if (mood < 0.03) continue
-      // It hangs, and does not notice that the jobs are others' by now.
+      // Hang until the lease has expired, and then settle the jobs anyway.
       if (mood < 0.05) await Bun.sleep(LEASE_MS * 1.5)
       const refused = records.filter(({ value }) => mood < 0.08 || value % HOPELESS_EACH === 0)
       if (refused.length > 0) {
@@ -74,7 +74,7 @@ export class JobReceiver {
     }
   }
 
-  /** Null: there is no answer that says what was done. */
+  /** Sends one request to the queue. Returns null, after a short delay, unless the response status is 200 or 409. */
   async #post(what: string, body?: object): Promise<{ readonly body: unknown } | null> {
     const { url, path } = this.#options
     const { signal } = this.#life
@@ -84,7 +84,7 @@ export class JobReceiver {
       if (answer.status === 200 || answer.status === 409) return { body: await answer.json() }
       await answer.text()
     } catch {
-      // The broker or this receiver is gone.
+      // The broker is down or this receiver was stopped.
     }
     await Bun.sleep(AGAIN_MS)
     return null

@@ -1,10 +1,13 @@
-// The judge judged: each kind of loss it exists for is noticed, and what is allowed is let pass.
+// Tests the soak checker itself: it must detect each kind of violation and accept every permitted outcome.
 
 import { describe, expect, test } from 'bun:test'
 import { differencesOf, LogView, ProducerLedger, violationsOf } from './ledger.ts'
 import { SeededRandom } from './seeded-random.ts'
 
-/** A producer that sent four records: two acknowledged at 0 and 1, one refused, one of unknown outcome. */
+/**
+ * Builds the ledger of a producer that sent four records: two acknowledged at offsets 0 and 1, one rejected, and one
+ * with an unknown outcome.
+ */
 function ledger(): ProducerLedger {
   const one = new ProducerLedger(0, 'test')
   one.acked(one.take(2), 2, [{ partition: 0, baseOffset: 0, lastOffset: 1 }])
@@ -19,7 +22,7 @@ function view(...counters: number[]): LogView {
   return seen
 }
 
-describe('what is read back against what was told', () => {
+describe('the soak checker compares stored records with producer acknowledgements', () => {
   const cases: [string, number[], RegExp | null][] = [
     ['all acknowledged', [0, 1], null],
     ['and the unknown', [0, 1, 3], null],
@@ -38,18 +41,21 @@ describe('what is read back against what was told', () => {
     })
   }
 
-  test('a hole or a repeat of an offset', () => {
+  test('throws if a reader skips an offset', () => {
     expect(() => new LogView(1).add(0, 1, 0, 0)).toThrow('offset 1 was read where 0 was next')
   })
 
-  test('a consumer that had read what is gone, or is another record now', () => {
+  test('reports a record that a consumer read but that is now missing or different', () => {
     expect(differencesOf(view(0, 1), view(0, 1, 3))).toEqual([])
     expect(differencesOf(view(0, 1), view(0)).length).toBe(1)
     expect(differencesOf(view(0, 3), view(0, 1)).length).toBe(1)
   })
 })
 
-/** Three producers, each acknowledged record by record, wrote to three partitions; one of their records was never answered. */
+/**
+ * A random history in which three producers write single records to three partitions. All records but one are
+ * acknowledged.
+ */
 class History {
   readonly ledgers = [0, 1, 2].map((id) => new ProducerLedger(id, 'test'))
   readonly logs: { producer: number; counter: number }[][] = [[], [], []]
@@ -73,7 +79,7 @@ class History {
   }
 }
 
-describe('a long history in which one thing is changed', () => {
+describe('the soak checker detects a single corruption in a long history', () => {
   const changes: Record<
     string,
     (log: { producer: number; counter: number }[], at: number, random: SeededRandom) => void
@@ -101,7 +107,7 @@ describe('a long history in which one thing is changed', () => {
         const before = history.view()
         expect(violationsOf(history.ledgers, before)).toEqual([])
         const log = random.pick(history.logs)
-        // Not the one whose outcome is unknown, which may be missing.
+        // Do not choose the record with the unknown outcome, because it is allowed to be missing.
         const isAnswered = (at: number): boolean =>
           history.ledgers[log[at].producer].answerTo(log[at].counter) !== undefined
         let at = random.between(0, log.length - 2)
@@ -115,15 +121,15 @@ describe('a long history in which one thing is changed', () => {
   }
 })
 
-describe('what may happen', () => {
-  test('what one broker alone acknowledged is lost with it', () => {
+describe('the soak checker accepts permitted outcomes', () => {
+  test('accepts the loss of an acks=1 record, but not a duplicate', () => {
     const weak = new ProducerLedger(0, 'acks=1', true)
     weak.acked(weak.take(2), 2, [{ partition: 0, baseOffset: 0, lastOffset: 1 }])
     expect(violationsOf([weak], view(0))).toEqual([])
     expect(violationsOf([weak], view(0, 1, 1)).join()).toMatch(/twice/)
   })
 
-  test('what was never answered comes late', () => {
+  test('accepts an unacknowledged record that is stored after a later one', () => {
     const one = new ProducerLedger(0, 'test')
     one.take(1)
     one.acked(one.take(1), 1, [{ partition: 0, baseOffset: 0, lastOffset: 0 }])
@@ -131,7 +137,7 @@ describe('what may happen', () => {
   })
 })
 
-test('of a request that was kept in part, as many records are there as it was told', () => {
+test('the soak checker requires a partially accepted request to have exactly the reported number of stored records', () => {
   const one = new ProducerLedger(0, 'test')
   one.kept(one.take(3), 3, 2)
   expect(violationsOf([one], view(0, 2))).toEqual([])

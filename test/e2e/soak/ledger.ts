@@ -1,10 +1,14 @@
-// What each producer sent and what it was told, and the judgement over what was read back.
+// Tracks the records that each producer sent and the responses that it received, and checks the stored log against
+// them.
 //
-// A record is named (producer, counter), and carries that name in its value. A producer sends its counters in order, one
-// request at a time. An acknowledged record must be in the log once, where the acknowledgement said; one that was refused
-// with outcome `none` must not be there; one whose outcome is unknown may be there once. A producer that retries (by
-// Idempotency-Key or by sequence) ends with everything acknowledged, so for it once means exactly once. What was sent once and not
-// answered may come late: its order is not judged.
+// A record is identified by (producer, counter) and carries that id in its value. A producer sends its counters in
+// order, one request at a time. The rules are:
+// - An acknowledged record must be stored once, at the acknowledged position.
+// - A record rejected with outcome `none` must not be stored.
+// - A record with an unknown outcome may be stored at most once. It may arrive late, so its order is not checked.
+//
+// A producer that retries with an Idempotency-Key or sequence number ends with every record acknowledged, so its
+// records must be stored exactly once.
 
 export interface AckedRange {
   partition: number
@@ -17,7 +21,7 @@ const COUNTERS_MAX = 2 ** 32
 const VIOLATIONS_SHOWN = 20
 
 export class ProducerLedger {
-  /** Counters below have been sent. */
+  /** Number of records sent, which is also the next counter. */
   sent = 0
   readonly parts: { readonly first: number; readonly count: number; readonly accepted: number }[] = []
   readonly #answers: (readonly AckedRange[] | undefined)[] = []
@@ -25,11 +29,11 @@ export class ProducerLedger {
   constructor(
     readonly id: number,
     readonly kind: string,
-    /** What was acknowledged may be lost with the broker that did, as with `acks=1`. */
+    /** True if acknowledged records may be lost when their broker fails, as with `acks=1`. */
     readonly mayLose = false,
   ) {}
 
-  /** The next `count` counters; returns the first. */
+  /** Reserves the next `count` counters and returns the first. */
   take(count: number): number {
     const first = this.sent
     this.sent += count
@@ -44,7 +48,7 @@ export class ProducerLedger {
     this.acked(first, count, REFUSED)
   }
 
-  /** Of `count` records so many were kept, whichever they are. */
+  /** Records a partial outcome: the broker stored `accepted` of the `count` records, without identifying which. */
   kept(first: number, count: number, accepted: number): void {
     this.parts.push({ first, count, accepted })
   }
@@ -60,7 +64,7 @@ export class ProducerLedger {
   }
 }
 
-/** What one reader saw of a topic: per partition the names of the records, by offset from 0. */
+/** The records that one reader received from a topic, as record ids indexed by partition and offset. */
 export class LogView {
   readonly partitions: number[][]
 
@@ -68,7 +72,10 @@ export class LogView {
     this.partitions = Array.from({ length: partitionCount }, () => [])
   }
 
-  /** As this one, up to where the log begins now: what a reader from there on is to be held against. */
+  /**
+   * Returns a copy with only the records below `startOffsets`. A reader that starts at those offsets can then continue
+   * the copy.
+   */
   upTo(startOffsets: readonly number[]): LogView {
     const view = new LogView(this.partitions.length)
     for (const [partition, start] of startOffsets.entries()) {
@@ -81,7 +88,10 @@ export class LogView {
     return this.partitions.reduce((sum, records) => sum + records.length, 0)
   }
 
-  /** Throws when the offset is not the next one: offsets are dense, and no reader is shown one twice. */
+  /**
+   * Adds a record. Throws if `offset` is not the next one, because offsets have no gaps and no reader may receive one
+   * twice.
+   */
   add(partition: number, offset: number, producer: number, counter: number): void {
     const records = this.partitions[partition]
     if (offset !== records.length) {
@@ -91,7 +101,10 @@ export class LogView {
   }
 }
 
-/** A consumer that went on reading through the crashes must have seen what is there now. */
+/**
+ * Compares the records that a consumer read during the crashes with the stored log, and returns the first mismatch in
+ * each partition.
+ */
 export function differencesOf(live: LogView, stored: LogView): string[] {
   const differences: string[] = []
   for (const [partition, records] of live.partitions.entries()) {
@@ -106,7 +119,9 @@ export function differencesOf(live: LogView, stored: LogView): string[] {
   return differences
 }
 
-/** Everything that is wrong with what was read; `isFinished` when every retrying producer has come to its end. */
+/**
+ * Checks `view` against the producers' ledgers, and returns descriptions of the first `VIOLATIONS_SHOWN` violations.
+ */
 export function violationsOf(ledgers: readonly ProducerLedger[], view: LogView): string[] {
   const violations: string[] = []
   const seen = ledgers.map((ledger) => new Uint8Array(ledger.sent))

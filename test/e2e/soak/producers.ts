@@ -1,5 +1,5 @@
-// The producers of the soak, one class a way of producing. Each sends one request at a time until it is stopped; those
-// that can retry do, with the same bytes, until they are acknowledged.
+// The soak test's producers, one class for each way of producing. Each sends one request at a time until it is stopped.
+// Idempotent producers retry the same bytes until they are acknowledged.
 
 import { BatchBuilder, RecordSpans } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
@@ -15,16 +15,16 @@ export interface ProducerWorld {
   partitionCount: number
   random: SeededRandom
   ledger: ProducerLedger
-  /** Part of every Idempotency-Key. */
+  /** Prefix of every Idempotency-Key. */
   runName: string
-  /** Longest rest between two requests, and what one has at most. */
+  /** Longest pause between two requests. */
   pauseMsMax?: number
   requestRecordsMax?: number
-  /** An answer that takes longer is given up. */
+  /** Client-side timeout for a response. */
   answerMsMax?: number
-  /** What the broker is asked to answer within. */
+  /** The `timeout` parameter to send to the broker. */
   timeoutMs?: number
-  /** An answer was given up that was asked for at `sinceMs`. */
+  /** Called when a request that was sent at `sinceMs` times out. */
   onUnanswered?: (url: string, sinceMs: number) => void
 }
 
@@ -46,7 +46,7 @@ export abstract class Producer {
     this.#done = this.#run().catch(onFailure)
   }
 
-  /** Resolves when the request under way has come to its end; the broker must be up for that. */
+  /** Stops the producer and waits for its current request to finish, which requires a running broker. */
   async stop(): Promise<void> {
     this.#isStopped = true
     await this.#done
@@ -75,7 +75,7 @@ export abstract class Producer {
     return result
   }
 
-  /** Once; what came of it goes into the ledger. False: it was not acknowledged. */
+  /** Sends a request once and records its outcome in the ledger. Returns whether it was acknowledged. */
   protected async sendOnce(url: string, init: RequestInit, first: number, count: number): Promise<boolean> {
     const result = await this.#attempt(url, init, count)
     if (result.kind === 'acked') this.world.ledger.acked(first, count, result.ranges)
@@ -84,7 +84,7 @@ export abstract class Producer {
     return result.kind === 'acked'
   }
 
-  /** The same again until it is acknowledged, through crashes. `path` is what follows the topic. */
+  /** Retries a request, across broker crashes, until it is acknowledged. `path` is relative to the topic's URL. */
   protected async sendUntilAcked(path: string, init: RequestInit, first: number, count: number): Promise<void> {
     for (;;) {
       const url = await this.world.site.urlToWrite()
@@ -103,7 +103,10 @@ export abstract class Producer {
   }
 }
 
-/** One value a request, sent once; bursts of them, so that kills find some under way. */
+/**
+ * Sends one value per request without retries. It sends in bursts, so that requests are likely to be in flight when the
+ * broker is killed.
+ */
 export class RawProducer extends Producer {
   protected override async sendOne(url: string): Promise<void> {
     for (let left = this.world.random.between(1, RAW_BURST_MAX); left > 0; left--) {
@@ -116,7 +119,7 @@ export class RawProducer extends Producer {
   }
 }
 
-/** One value a request, repeated under its key. */
+/** Sends one value per request, and retries with the same Idempotency-Key. */
 export class RawKeyedProducer extends Producer {
   protected override async sendOne(): Promise<void> {
     const first = this.world.ledger.take(1)
@@ -125,7 +128,7 @@ export class RawKeyedProducer extends Producer {
   }
 }
 
-/** One value a request, sent once, for less than the promise of all replicas. */
+/** Sends one value per request with `acks=0` or `acks=1`, without retries. */
 export class WeakProducer extends Producer {
   readonly #acks: 0 | 1
 
@@ -141,7 +144,10 @@ export class WeakProducer extends Producer {
   }
 }
 
-/** Many JSON records a request, over all partitions by key; half of the requests carry a key and are repeated. */
+/**
+ * Sends many JSON records per request, partitioned by record key. Half of the requests have an Idempotency-Key and are
+ * retried.
+ */
 export class JsonProducer extends Producer {
   protected override async sendOne(url: string): Promise<void> {
     const { random, ledger } = this.world
@@ -158,7 +164,7 @@ export class JsonProducer extends Producer {
   }
 }
 
-/** A streamed upload over all partitions under a key, completed by repeats. */
+/** Sends an NDJSON upload to all partitions under an Idempotency-Key, and retries until it is complete. */
 export class LinesKeyedProducer extends Producer {
   protected override async sendOne(): Promise<void> {
     const { random, ledger } = this.world
@@ -172,7 +178,7 @@ export class LinesKeyedProducer extends Producer {
   }
 }
 
-/** A slow upload to one partition that is acknowledged batch by batch while it runs; never repeated. */
+/** Streams a slow upload to one partition and receives an acknowledgement for each batch. It never retries. */
 export class LineStreamProducer extends Producer {
   protected override async sendOne(url: string): Promise<void> {
     const { random, ledger, partitionCount } = this.world
@@ -200,7 +206,7 @@ export class LineStreamProducer extends Producer {
       if (next !== first + count)
         throw new UploadRefused(200, `${next - first} of ${count} lines acknowledged at the end`)
     } catch (error) {
-      // a broken connection leaves the rest unknown
+      // If the connection breaks, the outcome of the remaining records is unknown.
       if (error instanceof UploadRefused && error.status !== 503 && error.status !== 504) throw error
     }
   }
@@ -239,7 +245,10 @@ async function* linesOf(body: ReadableStream<Uint8Array>): AsyncGenerator<string
   }
 }
 
-/** A producer with an id and sequences: stored bytes and JSON by turns, repeated until acknowledged. */
+/**
+ * An idempotent producer with an id and sequence numbers. It sends binary batches or JSON at random, and retries until
+ * acknowledged.
+ */
 export class SequenceProducer extends Producer {
   readonly #builder = new BatchBuilder(hostCodec)
   readonly #record = new RecordSpans()

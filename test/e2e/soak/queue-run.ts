@@ -1,6 +1,7 @@
-// Three brokers and many receivers of one queue that come, hang, refuse, die in the midst of a request and settle too late, while brokers
-// are killed and held up. In the end every job was acknowledged or is dead, each death has one copy, and nobody got a job after its
-// acknowledgement was answered. The topic deletes what is done, so nothing may go that is still needed.
+// Soak test of one queue on three brokers that are killed and paused. Many receivers hang, reject jobs, crash during
+// requests and settle too late. In the end, every job must be acknowledged or dead-lettered exactly once, and no job
+// may be delivered after its acknowledgement was confirmed. The queue deletes completed records, so the run also checks
+// that it deletes none that are still needed.
 
 import { until } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
@@ -12,7 +13,7 @@ export interface QueueRun {
   readonly jobs: number
   readonly seed: number
   readonly receivers?: number
-  /** Between two faults, at most. */
+  /** Longest interval between two faults. */
   readonly calmMsMax?: number
   readonly report?: (line: string) => void
 }
@@ -44,7 +45,7 @@ const PAUSE_MS_MAX = 2_500
 const IDLE_MS_MAX = 120_000
 const END_MS_MAX = 180_000
 
-/** Throws at the first violation. */
+/** Runs the queue soak test. Throws at the first violation. */
 export async function runQueues(run: QueueRun): Promise<QueueFigures> {
   const { jobs, seed, receivers = 100, calmMsMax = 3_000, report = () => {} } = run
   const random = new SeededRandom(seed)
@@ -106,7 +107,7 @@ export async function runQueues(run: QueueRun): Promise<QueueFigures> {
     const deaths = await deadOf(url, (count) => count >= ledger.unfinished().length)
     dead = deaths.length
     ledger.finish(deaths)
-    // Dead jobs are kept to be redriven; without them all can go.
+    // Dead jobs are retained for redrive. Once they are purged, the topic must become empty.
     await cluster.broker(1).call('DELETE', `${QUEUE}/dead`)
     await until(Date.now() + END_MS_MAX, async () => (await countIn(url(), TOPIC)) === 0)
   })
@@ -119,7 +120,7 @@ interface Page {
   readonly cursor: string
 }
 
-/** The jobs in the dead-letter topic, once there are enough. */
+/** Waits until `isAll` accepts the number of jobs in the dead-letter topic, and returns those jobs. */
 async function deadOf(url: () => string, isAll: (count: number) => boolean): Promise<number[]> {
   let dead: number[] = []
   await until(Date.now() + END_MS_MAX, async () => {

@@ -1,4 +1,5 @@
-// The values the soak writes: a record's name and a filling that follows from it, as text or as JSON.
+// The record values that the soak test writes, as text or JSON. Each contains the record's id and padding derived from
+// that id.
 
 const FILLING_BYTES_MAX = 200
 
@@ -19,12 +20,12 @@ export function jsonOf(name: RecordName): { p: number; n: number; key: string; f
   return { p: name.producer, n: name.counter, key: keyOf(name), fill: fillingOf(name) }
 }
 
-/** Few enough that all partitions have many records of each. */
+/** Returns the record's key. There are only 97 keys, so that each key has many records. */
 export function keyOf({ counter }: RecordName): string {
   return `key-${(counter * 7919) % 97}`
 }
 
-/** From either form as a reader gets it; throws when the value is not as it was sent. */
+/** Parses the record id from a text or JSON value. Throws if the padding does not match the id. */
 export function nameIn(value: unknown): RecordName {
   let name: RecordName
   let filling: string

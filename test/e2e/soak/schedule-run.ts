@@ -1,5 +1,6 @@
-// Records that are due all over some minutes, while three brokers are killed and held up, and some of the records are called back. In the end
-// each of the others was delivered once and none before its time. How late they were is told of those that were due while all was well.
+// Soak test of scheduled records that become due over several minutes, while three brokers are killed and paused and
+// some records are cancelled. Every other record must be delivered exactly once and never early. Delivery delay is
+// reported only for records that were due while the cluster was healthy.
 
 import { until } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
@@ -7,10 +8,10 @@ import { SeededRandom } from './seeded-random.ts'
 
 export interface ScheduleRun {
   readonly records: number
-  /** The last is due so long after the first. */
+  /** Length of the period over which the records become due. */
   readonly spanMs: number
   readonly seed: number
-  /** Between two faults, at most. */
+  /** Longest interval between two faults. */
   readonly calmMsMax?: number
   readonly report?: (line: string) => void
 }
@@ -20,7 +21,7 @@ export interface ScheduleFigures {
   readonly cancelled: number
   readonly brokersKilled: number
   readonly brokersHeldUp: number
-  /** Of those that were due while all brokers were well. */
+  /** Number of records that were due while all brokers were healthy. The delay figures cover only these. */
   readonly calm: number
   readonly lateMsP99: number
   readonly lateMsMax: number
@@ -35,17 +36,17 @@ const NODES = [1, 2, 3]
 const TOPIC = 'later'
 const PATH = `/v1/topics/${TOPIC}`
 const BODY_RECORDS = 1_000
-/** Until then the records of the run are being scheduled. */
+/** Time allowed for scheduling the records before the first one is due. */
 const AHEAD_MS = 5_000
 const DOWN_MS_MAX = 1_500
 const PAUSE_MS_MAX = 2_500
-/** How long after a fault its partitions may be without a leader, and what was due meanwhile is late. */
+/** How long after a fault partitions may have no leader, which delays the records due in that period. */
 const SHOCK_MS = 12_000
-/** A record that is due so shortly before a fault may be in time, and yet be on its way when the fault comes. */
+/** A record that is due this shortly before a fault may still be in flight when the fault occurs. */
 const ON_ITS_WAY_MS = 100
 const END_MS_MAX = 180_000
 
-/** Throws at the first violation. */
+/** Runs the scheduled delivery soak test. Throws at the first violation. */
 export async function runSchedules(run: ScheduleRun): Promise<ScheduleFigures> {
   const { records, spanMs, seed, calmMsMax = 20_000, report = () => {} } = run
   const random = new SeededRandom(seed)
@@ -116,7 +117,10 @@ export async function runSchedules(run: ScheduleRun): Promise<ScheduleFigures> {
   }
 }
 
-/** Sends the same until it is answered. Ids tell a repeat: where some are delivered already, the first request was kept. */
+/**
+ * Schedules the records, retrying until the broker accepts them. Schedule ids identify a retry, so a 409 means that an
+ * earlier attempt was stored.
+ */
 async function keep(url: () => string, records: readonly object[]): Promise<void> {
   const init = { method: 'POST', body: JSON.stringify({ records }), headers: { 'content-type': 'application/json' } }
   await until(Date.now() + END_MS_MAX, async () => {

@@ -1,4 +1,4 @@
-// Choices that a seed repeats: mulberry32.
+// A seeded pseudo-random number generator (mulberry32) that makes a run's random choices reproducible.
 
 export class SeededRandom {
   #state: number
@@ -7,7 +7,7 @@ export class SeededRandom {
     this.#state = seed >>> 0
   }
 
-  /** In [0, 1). */
+  /** Returns a number in the range [0, 1). */
   next(): number {
     this.#state = (this.#state + 0x6d2b79f5) >>> 0
     let mixed = this.#state
@@ -16,7 +16,7 @@ export class SeededRandom {
     return ((mixed ^ (mixed >>> 14)) >>> 0) / 0x1_0000_0000
   }
 
-  /** An integer from `low` to `high`, both included. */
+  /** Returns an integer from `low` to `high`, inclusive. */
   between(low: number, high: number): number {
     return low + Math.floor(this.next() * (high - low + 1))
   }
@@ -29,7 +29,7 @@ export class SeededRandom {
     return choices[this.between(0, choices.length - 1)]!
   }
 
-  /** A generator of its own, so that one user's choices do not shift another's. */
+  /** Returns an independent generator, so that one caller's draws do not affect another's sequence. */
   fork(): SeededRandom {
     return new SeededRandom(Math.floor(this.next() * 0x1_0000_0000))
   }

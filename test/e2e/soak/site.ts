@@ -1,9 +1,10 @@
-// One data folder and the broker that comes and goes on it. Everybody who talks to it asks for its address first and waits
-// while there is none; producers are let in later than readers, so that a restart can be judged before it is written to.
+// A broker that is repeatedly killed and restarted on one data folder. Clients request its URL before each call and
+// wait while it is down. Producers are admitted later than readers, so that the recovered data can be verified before
+// new writes.
 
 import { BrokerProcess } from '../../support/broker-process.ts'
 
-/** Where clients go. Both wait while there is nobody. */
+/** Provides broker URLs to clients. Both methods wait until a broker is available. */
 export interface Brokers {
   urlToRead(): Promise<string>
   urlToWrite(): Promise<string>
@@ -26,13 +27,13 @@ export class Site implements Brokers {
     return this.#broker
   }
 
-  /** Starts a broker and lets the readers in. */
+  /** Starts a broker and admits the readers. */
   async start(): Promise<void> {
     this.#broker = await BrokerProcess.start({ data: this.#data, flags: this.#flags })
     this.#readers.open(this.#broker.url)
   }
 
-  /** Starts a broker only to kill it a moment later, whatever it is doing then. */
+  /** Spawns a broker and kills it after `afterMs`, possibly during startup. */
   async startAndKill(afterMs: number): Promise<void> {
     const broker = BrokerProcess.spawn({ data: this.#data, flags: this.#flags })
     await Bun.sleep(afterMs)
@@ -50,7 +51,7 @@ export class Site implements Brokers {
     this.#broker = null
   }
 
-  /** The address for readers, once there is one. */
+  /** Resolves to the broker's URL once readers are admitted. */
   urlToRead(): Promise<string> {
     return this.#readers.passed
   }

@@ -1,11 +1,12 @@
-// Producers that write one record after the other to one partition each, through whatever broker answers, each record until it is
-// acknowledged. They time how long that took, which is what a client waits while brokers come and go, and remember what was acknowledged.
+// A steady produce load with one sequential producer per partition. Each retries a record on successive brokers until
+// it is acknowledged. The load tracks the acknowledged records and the highest latency, which shows how long clients
+// wait during a failover.
 
 import type { ClusterProcesses } from '../../support/cluster.ts'
 
 const ATTEMPT_MS = 10_000
 const AGAIN_MS = 5
-/** Between two records: the load is there to notice what is missing, not to fill the machine. */
+/** Pause between two records. The load only needs to detect outages, and should not saturate the host. */
 const PAUSE_MS = 5
 
 export class SteadyLoad {
@@ -17,7 +18,7 @@ export class SteadyLoad {
   #longestMs = 0
   #isOver = false
 
-  /** `name` is that of this load: its records are told from those of others by it. */
+  /** `name` prefixes every record value, to distinguish this load's records from those of other loads. */
   constructor(cluster: ClusterProcesses, topic: string, partitions: number, name: string) {
     this.#cluster = cluster
     this.#topic = topic
@@ -25,7 +26,7 @@ export class SteadyLoad {
     this.#running = Array.from({ length: partitions }, (_, partition) => this.#produce(partition))
   }
 
-  /** The longest time from a first attempt to its acknowledgement since this was asked last. */
+  /** Returns the highest latency from first attempt to acknowledgement since the previous call, and resets it. */
   takeLongestMs(): number {
     const longestMs = this.#longestMs
     this.#longestMs = 0
@@ -43,7 +44,7 @@ export class SteadyLoad {
       const value = `${this.#name}: ${partition}-${n}`
       const fromMs = performance.now()
       while (!(await produced(this.#cluster.urlOf((turn % 3) + 1), this.#topic, partition, value))) {
-        // A client whose broker refuses or is gone asks another one.
+        // If the broker rejects the request or is down, try the next one.
         turn++
         await Bun.sleep(AGAIN_MS)
       }
@@ -54,7 +55,9 @@ export class SteadyLoad {
   }
 }
 
-/** Whether one attempt was acknowledged. Throws where the answer blames the request. */
+/**
+ * Sends one produce request and returns whether it was acknowledged. Throws on an error status other than 503 or 504.
+ */
 export async function produced(url: string, topic: string, partition: number, value: string): Promise<boolean> {
   const sent = fetch(`${url}/v1/topics/${topic}/partitions/${partition}/records`, {
     method: 'POST',

@@ -1,5 +1,6 @@
-// Three brokers and workers that read, process and write in transactions, while brokers are killed and held up and workers die: each input has
-// to be in exactly one committed output, in order for each key, and no transaction may be read in part.
+// Soak test of transactional consume-transform-produce workers on three brokers, while brokers are killed and paused
+// and workers crash. Each input must appear in exactly one committed output, in order per key, and no transaction may
+// be partly visible.
 
 import { until } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
@@ -11,7 +12,7 @@ export interface TransactionRun {
   readonly records: number
   readonly seed: number
   readonly workers?: number
-  /** Between two faults, at most. */
+  /** Longest interval between two faults. */
   readonly calmMsMax?: number
   readonly report?: (line: string) => void
 }
@@ -43,7 +44,7 @@ interface Read {
   readonly caughtUp: boolean
 }
 
-/** Throws at the first violation. */
+/** Runs the transaction soak test. Throws at the first violation. */
 export async function runTransactions(run: TransactionRun): Promise<TransactionFigures> {
   const { records, seed, workers = 6, calmMsMax = 1_500, report = () => {} } = run
   const random = new SeededRandom(seed)
@@ -100,7 +101,7 @@ export async function runTransactions(run: TransactionRun): Promise<TransactionF
       await copier.die()
       transactions += copier.transactions
     }
-    // What is wrong would come behind.
+    // A duplicate would appear after the expected outputs, so read on until no transaction is open.
     await until(Date.now() + IDLE_MS_MAX, async () => (await isNothingOpen(url())) && !(await seen.readOn(url())))
     seen.judge()
   })
@@ -121,18 +122,18 @@ async function isNothingOpen(url: string): Promise<boolean> {
   return ((await answer.json()) as { transactions: unknown[] }).transactions.length === 0
 }
 
-/** What holds everybody up, as an operator would ask. */
+/** Returns the state of the transactions, the group and the output topic, for diagnosing a stall. */
 async function standOf(url: string): Promise<string> {
   const paths = ['/v1/transactions', `/v1/groups/${GROUP}`, `/v1/topics/${OUTPUT}`]
   const told = paths.map((path) => fetch(url + path).then((answer) => answer.text(), String))
   return (await Promise.all(told)).join('\n')
 }
 
-/** What is in the output so far, read as any consumer would. */
+/** Reads the output topic as an ordinary consumer and checks its records. */
 class Outputs {
   count = 0
   readonly #seen: Uint8Array
-  /** By key: the input that was copied last. */
+  /** The most recently copied input number for each key. */
   readonly #latest = new Map<string, number>()
   readonly #ofTransaction = new Map<string, number>()
   #cursor = ''
@@ -141,7 +142,7 @@ class Outputs {
     this.#seen = new Uint8Array(records)
   }
 
-  /** Reads what is new. False: nothing was. */
+  /** Reads and checks any new records. Returns false if there were none. */
   async readOn(url: string): Promise<boolean> {
     const before = this.count
     for (;;) {
