@@ -11,24 +11,36 @@ import { runQueues } from './soak/queue-run.ts'
 import { runSchedules } from './soak/schedule-run.ts'
 import { runTransactions } from './soak/transaction-run.ts'
 
-const HELP = `scripts/soak [--rounds N] [--seed S] [--up MS] [--groups SECONDS]
-             [--transactions N] [--queues N] [--schedules N [--minutes N]] [--archive GB] [--failovers N [--fault NAME]… [--older FILE]] [--cluster SECONDS [--brokers N] [--fault NAME]…]
+const HELP = `Usage: scripts/soak [MODE] [OPTIONS]
 
-  --rounds     how often the broker is killed under load (50)
-  --seed       repeats a run's choices (random; timing is the machine's)
-  --up         longest time between start and kill (1500)
-  --groups     instead: so long 200 members join, leave and die over 64 partitions, at least once and then at most once
-  --transactions  instead: so many records are copied in transactions, by workers that die, over three brokers that do
-  --queues     instead: so many jobs are done by 100 receivers that hang and die, over three brokers that do
-  --schedules  instead: so many records are delivered later, over --minutes (10), by three brokers that die
-  --archive    instead: a topic of so many gigabytes is archived, and read whole in every way at once
-  --failovers  instead: how often three brokers lose one, in each way that there is; prints how long clients waited
-  --fault      only this way: ${Object.keys(FAULTS).join(', ')}
-  --older      an executable to begin rolling upgrades with
-  --cluster    instead: so long brokers with replicated partitions are in trouble of every kind, under everybody who uses them
-  --brokers    how many they are; without it three for half of the time, then five
-  --fault      only this trouble: ${FAULT_KINDS.join(', ')}
-  NARU_BINARY  the executable to kill (dist/naru)`
+Runs one long stress test against the executable. Without a mode, it repeatedly kills one broker under load and
+verifies the data after each restart.
+
+Modes:
+  --groups SECONDS   Run 200 group members that join, leave and crash on 64 partitions. Runs for SECONDS with
+                     at-least-once delivery, then for SECONDS with at-most-once delivery.
+  --transactions N   Copy N records in transactions while the workers and three brokers crash.
+  --queues N         Process N jobs with 100 receivers that hang and crash, while three brokers crash.
+  --schedules N      Deliver N scheduled records while three brokers crash.
+  --archive GB       Archive a topic of GB gigabytes, then read all of it with six kinds of reader concurrently.
+  --failovers N      Run each failover scenario N times on three brokers and print how long clients waited.
+  --cluster SECONDS  Inject faults into a replicated cluster under a mixed client load for SECONDS.
+
+Options:
+  --seed S           Seed for random choices (default: random). Timing is not reproduced. Ignored by --failovers.
+  --rounds N         Without a mode: number of kill and restart rounds (default: 50).
+  --up MS            Without a mode: longest time under load before each kill (default: 1500).
+  --minutes N        With --schedules: period over which the records become due (default: 10).
+  --older FILE       With --failovers: executable to upgrade from. Without it, rolling upgrades are skipped.
+  --brokers N        With --cluster: number of brokers (default: 3 for half of the time, then 5).
+  --fault NAME       With --failovers or --cluster: inject only this fault. May be repeated.
+  --help             Print this help.
+
+Faults for --failovers: ${Object.keys(FAULTS).join(', ')}
+Faults for --cluster: ${FAULT_KINDS.join(', ')}
+
+Environment:
+  NARU_BINARY        Executable to test (default: dist/naru).`
 
 const { values: options } = parseArgs({
   options: {

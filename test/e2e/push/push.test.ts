@@ -102,7 +102,11 @@ describe('a subscriber receives every record once and in order across a disconne
   for (const [name, open] of Object.entries(clients)) {
     test(name, () => script((port, topics) => new SocketFollower(open, port, topics)), 60_000)
   }
-  test('resumes with the standard EventSource client', () => script((port, topics) => new EventFollower(port, topics)), 60_000)
+  test(
+    'resumes with the standard EventSource client',
+    () => script((port, topics) => new EventFollower(port, topics)),
+    60_000,
+  )
 })
 
 test('one EventSource receives the records of several topics and resumes after a disconnect', async () => {
