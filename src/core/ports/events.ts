@@ -266,8 +266,8 @@ export const EVENTS = {
     'path detail',
   ),
   'log-tail-cut': warn(
-    'Recovery truncated an incomplete write at the end of a partition log. The removed records had never been ' +
-      'acknowledged as fsynced.',
+    'Recovery truncated an incomplete write at the end of a partition log. If `droppedBatches` is above 0, intact ' +
+      'batches followed the invalid bytes, and the broker first checks whether another replica has them.',
     'folder endOffset droppedBatches droppedBytes why',
   ),
   'log-tail-kept': info(

@@ -57,9 +57,9 @@ export const CATALOGUE = {
   process_start_time_seconds: gauge('Start time of the process in seconds since the Unix epoch.'),
   naru_time_seconds: gauge('Clock that this broker uses for record timestamps, in seconds since the Unix epoch.'),
   naru_memory_bytes: gauge('Memory used by the JavaScript runtime in bytes, by kind.', 'kind'),
-  naru_loop_lag_seconds: histogram('Event loop lag in seconds, measured with a 20 ms timer.', LAG_SECONDS),
+  naru_loop_lag_seconds: histogram('Event loop lag in seconds, measured with a 100 ms timer.', LAG_SECONDS),
   naru_loop_step_seconds: histogram(
-    'Duration in seconds of the longest task that delayed the 20 ms event loop timer, by kind of task.',
+    'Duration in seconds of the longest task that delayed the 100 ms event loop timer, by kind of task.',
     LAG_SECONDS,
     'kind',
   ),
