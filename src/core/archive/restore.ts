@@ -223,7 +223,7 @@ export class Restore {
     throw new Refused('still-written', `${why}. If it is lost, pass --take-over or retry in three minutes`)
   }
 
-  // --- records ---------------------------------------------------------------------------------------------------------
+  // --- records -------------------------------------------------------------------------------------------------------
 
   async #adoptAll(lost: LostCluster): Promise<void> {
     const topics = new Map(lost.topics.map((topic) => [topic.id, topic]))
@@ -337,7 +337,7 @@ export class Restore {
     if (skippedObjects.length < SKIPPED_OBJECTS_MAX) skippedObjects.push(object)
   }
 
-  // --- storage access --------------------------------------------------------------------------------------------------
+  // --- storage access ------------------------------------------------------------------------------------------------
 
   /** Yields every page of a listing. */
   async *#pages(prefix: string): AsyncIterable<readonly ListedObject[]> {
@@ -393,7 +393,7 @@ export class Restore {
     }
   }
 
-  // --- topics and groups -----------------------------------------------------------------------------------------------
+  // --- topics and groups ---------------------------------------------------------------------------------------------
 
   async #makeTopic(topic: LostTopic): Promise<void> {
     const { image, submit } = this.#context

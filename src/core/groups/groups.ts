@@ -192,7 +192,7 @@ export class Groups {
     return this.coordinators.make()
   }
 
-  // --- members ---------------------------------------------------------------------------------------------------------
+  // --- members -------------------------------------------------------------------------------------------------------
 
   /**
    * Adds a member to a group, creating the group if necessary. With `from: latest`, first fetches the end offsets of
@@ -312,7 +312,7 @@ export class Groups {
     void this.#ask({ kind: 'touch', group, member }, 'touched')
   }
 
-  // --- offsets ---------------------------------------------------------------------------------------------------------
+  // --- offsets -------------------------------------------------------------------------------------------------------
 
   /**
    * Commits offsets for a member. If `member` is null, commits for a group without members and creates the group if
@@ -413,7 +413,7 @@ export class Groups {
     for (const { groups } of this.coordinators.all()) yield* groups.values()
   }
 
-  // --- groups ----------------------------------------------------------------------------------------------------------
+  // --- groups --------------------------------------------------------------------------------------------------------
 
   /** Lists the groups that this broker coordinates, sorted by name. */
   async list(): Promise<readonly GroupSummary[] | GroupsRefusal> {

@@ -23,7 +23,7 @@ export const GROUP_PROTOCOL: PeerProtocol<GroupPeerCommand> = {
       group: isText,
       member: orNull(isText),
       generation: orNull(isNumber),
-      // From the feature level on at which members have owners.
+      // Sent only at feature levels at which members have owners.
       by: optional(isText),
       offsets: listOf(
         objectOf({

@@ -73,7 +73,9 @@ export function placesOf(
   return places.sort((a, b) => (a.topic < b.topic ? -1 : a.topic > b.topic ? 1 : a.partition - b.partition))
 }
 
-/** `replica` is null if another broker leads the partition, if it is not open yet, or if its commit point is unknown. */
+/**
+ * Builds one position. `replica` is null if the partition is remote or not open yet, or if its commit point is unknown.
+ */
 function placeIn(
   place: Pick<GroupPlace, 'topic' | 'topicId' | 'partition' | 'member' | 'pending'>,
   replica: Replica | null,

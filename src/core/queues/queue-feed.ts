@@ -111,7 +111,7 @@ export class QueueFeed {
     for (const receiver of this.#line.splice(0)) this.#answer(receiver, refusal)
   }
 
-  // --- a round ---------------------------------------------------------------------------------------------------------
+  // --- delivery rounds -----------------------------------------------------------------------------------------------
 
   /** Runs one round. Resolves to an error if no receiver can be served, or otherwise to null. */
   async #round(): Promise<QueuesRefusal | null> {

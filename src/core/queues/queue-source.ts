@@ -180,7 +180,7 @@ export class QueueSource {
     for (const position of this.#cuts.keys()) this.#letGo(position)
   }
 
-  // --- what comes next -------------------------------------------------------------------------------------------------
+  // --- unread records ------------------------------------------------------------------------------------------------
 
   async #findNext(wanted: Wanted, recordsMax: number): Promise<Found | null> {
     const session = this.#session
@@ -233,7 +233,7 @@ export class QueueSource {
     this.#readAhead.release(cut.sizeBytes)
   }
 
-  // --- what is ready again ---------------------------------------------------------------------------------------------
+  // --- redeliveries --------------------------------------------------------------------------------------------------
 
   /**
    * Reads the lowest run of records that are ready for redelivery. Returns null if there are none or they are currently

@@ -164,7 +164,7 @@ export class Queues {
     return featureLevel < QUEUES_LEVEL ? needs(featureLevel, QUEUES_LEVEL) : this.#coordinators.make()
   }
 
-  // --- queues ----------------------------------------------------------------------------------------------------------
+  // --- queues --------------------------------------------------------------------------------------------------------
 
   /** Creates a queue, or updates the given settings of an existing one. */
   async put(ask: PutAsk): Promise<{ readonly isNew: boolean; readonly queue: DescribedQueue } | QueuesRefusal> {
@@ -277,7 +277,7 @@ export class Queues {
     }
   }
 
-  // --- records ---------------------------------------------------------------------------------------------------------
+  // --- records -------------------------------------------------------------------------------------------------------
 
   /** Leases records to a receiver. Resolves when the leases are committed or the wait times out. */
   async receive(address: QueueAddress, ask: ReceiveAsk): Promise<Delivery | QueuesRefusal> {
@@ -364,7 +364,7 @@ export class Queues {
     return coordinator instanceof QueueCoordinator && route !== null ? coordinator.gone(route, name, range) : NONE_GONE
   }
 
-  // --- coordinators ----------------------------------------------------------------------------------------------------
+  // --- coordinators --------------------------------------------------------------------------------------------------
 
   #queueCount(): number {
     let count = 0
@@ -395,7 +395,7 @@ export class Queues {
     return coordinator instanceof QueueCoordinator ? coordinator.submit(command) : coordinator
   }
 
-  // --- places ----------------------------------------------------------------------------------------------------------
+  // --- positions -----------------------------------------------------------------------------------------------------
 
   /** Resolves the start offsets of a new queue. Returns an empty list if it starts at the first record. */
   async #startsOf(ask: PutAsk): Promise<{ partition: number; nextOffset: number }[] | QueuesRefusal> {

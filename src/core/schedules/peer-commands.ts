@@ -18,7 +18,7 @@ const isScheduled = (value: unknown): boolean => typeof value === 'string' && is
 
 export const SCHEDULE_PROTOCOL: PeerProtocol<SchedulePeerCommand> = {
   commands: {
-    // From feature level 5 on.
+    // Supported from feature level 5.
     'keep-scheduled': {
       topicId: isTopicField,
       records: listOf(objectOf({ record: isScheduled, delayMs: orNull(isWhole) })),

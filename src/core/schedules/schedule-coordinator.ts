@@ -1,5 +1,6 @@
-// The coordinator of what is scheduled in one partition of `__schedules`: a generic coordinator with the schedule machine, and around
-// it the deliveries of each topic. When a loss has made the machine anew, so are the deliveries: what they did not finish is in it.
+// Coordinates the scheduled records in one partition of `__schedules` by running the state machine and the deliveries
+// of each topic. If the state machine is reloaded after a lost append, the deliveries restart and resume unfinished
+// work from its state.
 
 import { SCHEDULES_TOPIC } from '../cluster/index.ts'
 import type { Disk } from '../ports/index.ts'
@@ -12,11 +13,11 @@ import type { DeliveryContext } from './delivery-host.ts'
 import { Deliveries } from './deliveries.ts'
 import { StoredRecords } from './stored-records.ts'
 
-/** What all coordinators of schedules share. */
+/** Dependencies shared by all schedule coordinators of a broker. */
 export interface ScheduleCoordinatorContext extends DeliveryContext {
   readonly pen: JournalPen
   readonly disk: Disk
-  /** Growth of a log after which the machine is saved. */
+  /** Number of appended bytes after which a new snapshot is written. */
   readonly snapshotBytes: number
   readonly notCoordinator: (partition: number) => NotCoordinator
   readonly hasLease: () => boolean
@@ -26,7 +27,7 @@ export class ScheduleCoordinator {
   readonly stored: StoredRecords
   readonly #context: ScheduleCoordinatorContext
   readonly #coordinator: Coordinator<ScheduleCommand, ScheduleRecord, ScheduleReply, null>
-  /** The machine of the latest load, which may be under way. */
+  /** The most recent state machine, which may still be loading. */
   #machine: ScheduleMachine
   #deliveries: Deliveries | null = null
 
@@ -54,12 +55,12 @@ export class ScheduleCoordinator {
     })
   }
 
-  /** Resolves when the answer is committed. */
+  /** Submits a command and resolves to its reply once the result is committed. */
   submit(command: ScheduleCommand): Promise<ScheduleReply | CoordinatorRefusal> {
     return this.#coordinator.submit(command)
   }
 
-  /** As it is applied, committed or not. */
+  /** The state machine with all applied records, including uncommitted ones. */
   get machine(): ScheduleMachine {
     return this.#machine
   }
@@ -68,7 +69,7 @@ export class ScheduleCoordinator {
     return this.#deliveries?.dueCount ?? 0
   }
 
-  /** Topics were deleted. */
+  /** Wakes all deliveries so that they discard the records of deleted topics. */
   topicRemoved(): void {
     this.#deliveries?.wakeAll()
   }
@@ -81,7 +82,7 @@ export class ScheduleCoordinator {
     this.#deliveries.wake()
   }
 
-  /** Takes no more work; resolves when all that was appended is committed or lost. */
+  /** Stops accepting commands. Resolves when every appended record is committed or lost. */
   async close(): Promise<void> {
     this.#deliveries?.end()
     await this.#coordinator.close()

@@ -1,5 +1,5 @@
-// One request with records that are delivered later. They are checked as others are, because nobody is there to be told when they are
-// delivered, and kept all or none.
+// One produce request with delayed records, which are stored atomically. They are validated now, like ordinary records,
+// because errors cannot be reported to the client at delivery time.
 
 import { limits } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
@@ -15,9 +15,9 @@ import type { KeptScheduled, SchedulesRefusal } from './asks.ts'
 export interface ScheduleHost {
   readonly codec: Codec
   readonly spare: SpareParts
-  /** Of the cluster. */
+  /** The feature level of the cluster. */
   readonly featureLevel: number
-  /** Whether `timeoutMs` passes before the promise settles. */
+  /** Resolves to true if `timeoutMs` passes before the promise settles. */
   expired(promise: Promise<unknown>, timeoutMs: number): Promise<boolean>
   schedule(topic: TopicImage, records: NewScheduled): Promise<KeptScheduled | SchedulesRefusal>
 }
@@ -52,7 +52,10 @@ export class ScheduleSession {
     return this.#writer.written
   }
 
-  /** `deliverAt` is known to be a time at which the record may be delivered. `delayMs`: see `ScheduledPart.delays`. */
+  /**
+   * Validates and buffers a record. The caller must have validated `deliverAt`. For `delayMs`, see `delays` of the
+   * part.
+   */
   add(record: RecordSpans, id: string | null, deliverAt: number, delayMs?: number): void {
     if (this.refusal !== null) return
     const { records } = this
@@ -71,14 +74,14 @@ export class ScheduleSession {
     }
   }
 
-  /** Resolves once all of them are committed, and have given up their bytes, or when the request has waited as long as it said. */
+  /** Stores the records. Resolves once all are committed and their buffers released, or when the request times out. */
   async finish(): Promise<KeptScheduled | SchedulesRefusal | ProduceRefusal> {
     const keeping = this.#host.schedule(this.topic, this.records)
     const { timeoutMs } = this.#request
     const isLate = timeoutMs !== null && (await this.#host.expired(keeping, timeoutMs))
     if (isLate) return { kind: 'ack-timeout', timeoutMs }
     const kept = await keeping
-    // After any other outcome a part may still be on its way, or be sent again.
+    // After any other outcome, a part may still be in flight or be resent, so its buffer must not be reused.
     if (kept.kind === 'kept-scheduled') this.records.release()
     return kept
   }

@@ -1,10 +1,10 @@
-// What became of scheduled records on this broker since it started, for metrics.
+// Metrics for the scheduled records that this broker has delivered or dropped since it started.
 
 import type { Histogram, Meter } from '../ports/index.ts'
 
 export class ScheduleTraffic {
   delivered = 0
-  /** Their topic was deleted. */
+  /** Number of records discarded because their topic was deleted. */
   dropped = 0
   readonly #lateness: Histogram
 

@@ -1,8 +1,8 @@
-// `broker.schedules`: records that are delivered later, as the edge sees them. Those of a topic are kept by the leader of the partition of
-// `__schedules` that the id of the topic hashes to, which also delivers them.
+// Implements `broker.schedules`, the API for delayed records. A topic's records are stored and delivered by the leader
+// of the `__schedules` partition that the topic id hashes to.
 //
-// Any broker takes records. What else is asked of a topic whose coordinator is another broker is refused with `not-coordinator`, which
-// names that broker; passing such requests on is the affair of the edge.
+// Any broker accepts new records. Other calls fail with `not-coordinator` if another broker coordinates the topic, and
+// the edge is responsible for forwarding them.
 
 import { isPlanted, limits, type TopicId } from '../base/index.ts'
 import { KEEP_ELSEWHERE_LEVEL, SCHEDULES_LEVEL, SCHEDULES_TOPIC, type TopicImage } from '../cluster/index.ts'
@@ -43,11 +43,11 @@ export interface SchedulesOptions
 }
 
 const LISTED_BYTES = limits.FETCH_BYTES_DEFAULT
-/** Each may be as large as a record can be. */
+/** Number of records read at a time for a listing. It is small, because each may have the maximum record size. */
 const READ_AT_ONCE = 16
 
 export class Schedules {
-  /** What became of scheduled records since the start, for metrics. */
+  /** Delivery counters for the metrics endpoint. */
   readonly traffic: ScheduleTraffic
   readonly #options: SchedulesOptions
   readonly crons: CronSchedules
@@ -79,13 +79,13 @@ export class Schedules {
     this.crons = new CronSchedules({ ...options, coordinators: this.#coordinators, make: () => this.make() })
   }
 
-  /** Begins to load what is scheduled in the partitions that this broker leads, and to deliver it. */
+  /** Starts loading and delivering the scheduled records of the `__schedules` partitions that this broker leads. */
   start(): void {
     this.#coordinators.start()
     this.#followed.start()
   }
 
-  /** Called when a topic was made or has another leader. */
+  /** Called when a topic is created or its leaders change. */
   topicChanged(topic: string): void {
     if (topic === SCHEDULES_TOPIC) this.#coordinators.follow()
   }
@@ -94,19 +94,21 @@ export class Schedules {
     for (const coordinator of this.#coordinators.all()) coordinator.topicRemoved()
   }
 
-  /** Takes no more work. Resolves when everything that was appended is committed or lost. */
+  /** Stops accepting commands. Resolves when every appended record is committed or lost. */
   close(): Promise<void> {
     return this.#coordinators.close()
   }
 
-  /** Makes `__schedules` where it is not there. Null: it is there now. */
+  /** Creates `__schedules` if it does not exist. Resolves to null on success. */
   async make(): Promise<SchedulesRefusal | null> {
     const { featureLevel } = this.#options.routes.image
     if (featureLevel < SCHEDULES_LEVEL) return { kind: 'schedules-need-upgrade', featureLevel, needed: SCHEDULES_LEVEL }
     return this.#coordinators.make()
   }
 
-  /** Begins a request with records that are delivered later, at any broker. The topic is made as for any other produce. */
+  /**
+   * Starts a produce request with delayed records on any broker. The topic is auto-created as for an ordinary produce.
+   */
   async open(request: ProduceRequest): Promise<ScheduleSession | ProduceRefusal | SchedulesRefusal> {
     const { producePath, routes, clock, codec } = this.#options
     const opened = await producePath.open(request)
@@ -133,12 +135,18 @@ export class Schedules {
     return new ScheduleSession(host, route, request, created, clock.now())
   }
 
-  /** Null: this broker keeps what is scheduled for the topic, or `__schedules` is not made yet. */
+  /**
+   * Returns a `not-coordinator` error if another broker coordinates the topic's scheduled records. Returns null if this
+   * broker does, or if `__schedules` does not exist yet.
+   */
   elsewhere(topicId: TopicId): NotCoordinator | null {
     return this.#coordinators.elsewhere(topicId)
   }
 
-  /** Has them kept by whichever broker does that for the topic. All are kept, or none; resolves once they are committed. */
+  /**
+   * Stores the delayed records at the topic's schedule coordinator, which may be another broker. All are stored or
+   * none. Resolves when they are committed.
+   */
   async keep(topicId: TopicId, records: NewScheduled): Promise<KeptScheduled | SchedulesRefusal> {
     const refusal = await this.make()
     if (refusal !== null) return refusal
@@ -154,7 +162,7 @@ export class Schedules {
     return askOther(elsewhere, { kind: 'keep-scheduled', topicId, records: sent })
   }
 
-  /** Another broker asks. */
+  /** Stores delayed records that another broker has forwarded. */
   async keepHere({ topicId, records }: KeepAsk): Promise<KeptScheduled | SchedulesRefusal> {
     const nowMs = this.#options.clock.now()
     const kept = new NewScheduled()
@@ -179,7 +187,8 @@ export class Schedules {
     const refused = replies.find(({ kind }) => kind !== 'scheduled')
     if (refused === undefined) return { kind: 'kept-scheduled', places }
     const isOpen = replies.some(({ kind }) => kind === 'unknown-outcome')
-    // The disk was full in the midst of it. What has made way for them does not come back, so those that took its place stay.
+    // Roll back a partly stored request, for example after the disk filled up. Replaced records cannot be restored, so
+    // in that case the new ones stay and the outcome is unknown.
     const hasReplaced = replies.some((reply) => reply.kind === 'scheduled' && reply.hasReplaced)
     const areWaiting = !hasReplaced && places.every((place) => coordinator.machine.isWaiting(place))
     const isUndone = areWaiting && (await coordinator.submit({ kind: 'drop', topicId, places })).kind === 'done'
@@ -209,10 +218,10 @@ export class Schedules {
     return isWaiting ? this.#found(place, value) : { kind: 'scheduled-ended', id, ended: null }
   }
 
-  /** Repeatable. It is never delivered after this. */
+  /** Cancels a scheduled record, which is then never delivered. The call is idempotent. */
   async cancel(topicId: TopicId, name: ScheduledName): Promise<{ kind: 'cancelled' } | SchedulesRefusal> {
     if ('place' in name) {
-      // The place may be that of another topic, or of a record that has an id.
+      // Look up the record first, because the position may belong to another topic or to a record that has an id.
       const found = await this.find(topicId, name)
       if (!('place' in found)) {
         const isCancelled = found.kind === 'scheduled-ended' && found.ended?.isCancelled === true
@@ -225,7 +234,10 @@ export class Schedules {
     return (await coordinator.submit({ kind: 'cancel', topicId, ...named })) as { kind: 'cancelled' } | SchedulesRefusal
   }
 
-  /** Stored forms, once all of them are committed: what the machine knows of may be a moment younger than what can be read. */
+  /**
+   * Reads records in their stored format. Waits for them to commit first, because the state machine may be ahead of the
+   * readable log.
+   */
   async #storedAt(
     coordinator: ScheduleCoordinator,
     places: readonly number[],
@@ -239,8 +251,8 @@ export class Schedules {
   }
 
   /**
-   * What waits for a topic and is due before `untilMs`, the earliest first, from the one behind `after` on: as many as fit `LISTED_BYTES`,
-   * and one at least.
+   * Lists a topic's pending records that are due before `untilMs`, earliest first, starting after `after`. A page is
+   * limited to `LISTED_BYTES` but always includes its first record.
    */
   async list(
     topicId: TopicId,
@@ -298,14 +310,14 @@ export class Schedules {
     return { ...scheduledFields(value), place, batch: scheduledBatch(value, this.#options.codec) }
   }
 
-  /** Records that are due and not delivered: more than a few, or for more than a moment, as long as a partition takes nothing. */
+  /** Number of records that are due but not delivered. It stays high only while a partition rejects appends. */
   get dueCount(): number {
     let count = 0
     for (const coordinator of this.#coordinators.all()) count += coordinator.dueCount
     return count
   }
 
-  /** Records that wait in the partitions that this broker leads. */
+  /** Number of pending records in the `__schedules` partitions that this broker leads. */
   get count(): number {
     let count = 0
     for (const { machine } of this.#coordinators.all()) count += machine.count

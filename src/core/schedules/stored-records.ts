@@ -1,4 +1,4 @@
-// Reads scheduled records where they lie: in the log of the partition of `__schedules` that this broker leads.
+// Reads scheduled records from the log of a `__schedules` partition that this broker leads.
 
 import type { Lent } from '../base/index.ts'
 import { type Codec, DiskError } from '../ports/index.ts'
@@ -6,7 +6,7 @@ import { RecordReader } from '../record/index.ts'
 import { isScheduled } from './machine/scheduled-record.ts'
 import type { Replica } from '../replicas/index.ts'
 
-/** Between two turns of the event loop: about two milliseconds. */
+/** Number of reads between yields to the event loop, which take about two milliseconds. */
 const READS_PER_TURN = 50
 const AT_ONCE = 64
 
@@ -22,15 +22,15 @@ export class StoredRecords {
     this.#nextTurn = nextTurn
   }
 
-  /** Places below can be read. */
+  /** Positions below this offset are committed and readable. */
   get committedEnd(): number {
     return this.#replica.highWatermark
   }
 
   /**
-   * The stored form of each, in memory of its own; null where there is none at that place, or it cannot be read at present. What is due
-   * together was mostly not scheduled together: batches are read in the order of the log, each once, and several at the same time, because
-   * after a start or a compaction each of them waits for the disk.
+   * Returns a copy of the stored record at each position, or null if there is none or it is currently unreadable.
+   * Records that are due together are usually scattered, so batches are read in log order. Several reads run
+   * concurrently, because after a restart or compaction each goes to the disk.
    */
   async read(places: readonly number[]): Promise<(Uint8Array | null)[]> {
     const sorted = places.toSorted((a, b) => a - b)
@@ -59,7 +59,7 @@ export class StoredRecords {
     return values
   }
 
-  /** Those that come next and lie in this batch, as far as they are in its order. */
+  /** Copies the next requested records from this batch, for as long as their positions ascend within it. */
   #take(batch: Uint8Array, places: readonly number[], values: (Uint8Array | null)[]): undefined {
     const reader = this.#reader
     if (!reader.open(batch, 0, this.#codec)) return

@@ -1,10 +1,11 @@
-// Delivers scheduled records to one partition, a batch at a time, each exactly once.
+// Delivers scheduled records to one partition exactly once, one batch at a time.
 //
-//   bind    the records, the partition and the number of their batch are committed in `__schedules`
-//   append  the batch goes to the partition under that number, again and again until it is known to be committed there
-//   mark    the records are done; with the same sync the next batch is bound
+//   bind    Commit the records, the partition and the batch's sequence number in `__schedules`.
+//   append  Send the batch with that sequence number, retrying until the partition has committed it.
+//   mark    Record the delivery. The next batch is bound with the same sync.
 //
-// The partition tells a repeat by its number, so it does not matter who sends it, how often and how late. See README.md.
+// The partition detects duplicates by sequence number, so any broker can safely resend a batch at any time. See
+// README.md.
 
 import { Deque, isPlanted, limits } from '../base/index.ts'
 import { RecordSpans } from '../record/index.ts'
@@ -17,17 +18,17 @@ import type { TopicRoute } from '../replicas/index.ts'
 import { type BatchFate, fateOf } from './batch-fate.ts'
 import type { DeliveryHost } from './delivery-host.ts'
 
-/** Of one batch. One more record may go beyond the bytes. */
+/** Maximum number of records per batch. The last record may exceed the byte limit below. */
 const BATCH_RECORDS = 1_000
 const BATCH_BYTES = limits.BATCH_BYTES_MAX / 4
-/** What could not be done is tried again after this, and then ever more rarely. */
+/** Initial backoff after a failure. It doubles with each consecutive failure. */
 const AGAIN_MS_MIN = 20
 const AGAIN_MS_MAX = 1_000
 
 export interface TargetListener {
-  /** There is room for more. */
+  /** Called when the target can accept more records. */
   drained(): void
-  /** The partition takes nothing new any more. */
+  /** Called with the undelivered positions when the partition no longer accepts records. */
   retired(places: readonly number[]): void
 }
 
@@ -37,12 +38,12 @@ export class TargetDelivery {
   readonly #host: DeliveryHost
   readonly #name: TargetName
   readonly #listener: TargetListener
-  /** In order, from those of the batch that is bound next. */
+  /** Positions of the due records that are not bound yet, in delivery order. */
   readonly #queue = new Deque<number>()
-  /** Stored forms of some of them. A partition that does not answer has none. */
+  /** Cached record data by position. It is cleared while the partition is stuck. */
   readonly #values = new Map<number, Uint8Array>()
   readonly #record = new RecordSpans()
-  /** The batch that was marked last. */
+  /** The batch that was most recently marked as delivered. */
   #marked: TargetChanged | null = null
   #isRunning = false
   #failures = 0
@@ -57,7 +58,10 @@ export class TargetDelivery {
     return this.#queue.count
   }
 
-  /** The partition is full, or nobody leads it. Others do not wait for it. */
+  /**
+   * Whether delivery keeps failing, for example because the partition is full or has no leader. A stuck partition does
+   * not block others.
+   */
   get isStuck(): boolean {
     return this.#failures > 1
   }
@@ -67,7 +71,7 @@ export class TargetDelivery {
     if (!this.isStuck) this.#values.set(place, value)
   }
 
-  /** Goes on until everything is delivered, also what was bound before. */
+  /** Starts delivering until the queue is empty, including any batch that was bound earlier. */
   run(): void {
     if (this.#isRunning) return
     this.#isRunning = true
@@ -90,7 +94,7 @@ export class TargetDelivery {
         await this.#failed()
         continue
       }
-      // Its mark was refused: it is bound still.
+      // The batch is still bound, so its confirmation was rejected. Back off before resending it.
       if (this.#isMarked(target)) await this.#failed()
       const batch = await this.#batchOf(target)
       if (batch === null) {
@@ -106,9 +110,9 @@ export class TargetDelivery {
     }
   }
 
-  // --- bind ------------------------------------------------------------------------------------------------------------
+  // --- bind ----------------------------------------------------------------------------------------------------------
 
-  /** `nothing`: all is delivered. */
+  /** Binds the next batch. Returns `nothing` if all records are delivered, or `again` if it must be retried. */
   async #bind(): Promise<TargetChanged | 'nothing' | 'again'> {
     const host = this.#host
     let freshProducerId: number | null = null
@@ -122,7 +126,7 @@ export class TargetDelivery {
         if (!('producerId' in next)) return 'again'
         freshProducerId = next.producerId
       } else if (reply.kind === 'handing-over') {
-        // One that was bound before goes first, and what has come behind it since stays in the queue.
+        // A previously bound batch goes first, and records queued after it stay in the queue.
         const bound = new Set(reply.target.places)
         this.#shift(places.slice(0, places.findLastIndex((place) => bound.has(place)) + 1), bound)
         return reply.target
@@ -135,14 +139,14 @@ export class TargetDelivery {
     }
   }
 
-  /** For the planted mistake: the binding as the machine has it a turn later, committed or not. */
+  /** For an injected bug only: returns the binding as applied one tick later, even if it is not committed. */
   async #whenApplied(binding: Promise<Reply>): Promise<Reply> {
     await new Promise<void>((resolve) => this.#host.clock.nextTurn(resolve))
     const target = this.#host.machine.topic(this.#name.topicId)?.targets.get(this.#name.partition)
     return target === undefined || target.places.length === 0 ? binding : { kind: 'handing-over', target }
   }
 
-  /** The places of the next batch, as many as fit one. */
+  /** Returns the positions of as many queued records as fit in one batch. */
   async #next(): Promise<number[]> {
     const places: number[] = []
     for (let i = 0; i < Math.min(this.#queue.count, BATCH_RECORDS); i++) places.push(this.#queue.at(i))
@@ -151,8 +155,8 @@ export class TargetDelivery {
   }
 
   /**
-   * What is bound has to go into one batch, which has one ttl and only so many tags. Of a record that cannot be read at present neither is
-   * known, so it goes alone.
+   * Counts the records that fit in one batch, which has a single TTL and a limited number of tags. An unreadable record
+   * gets its own batch, because its TTL and tags are unknown.
    */
   #fittingCount(places: readonly number[]): number {
     const tags = new Set<string>()
@@ -170,7 +174,7 @@ export class TargetDelivery {
     return places.length
   }
 
-  /** Takes them off the queue. Only the values of those that are bound are needed any more. */
+  /** Removes positions from the queue and evicts their cached data, unless they are bound. */
   #shift(places: readonly number[], bound: ReadonlySet<number> = new Set()): void {
     for (const place of places) {
       this.#queue.shift()
@@ -187,9 +191,12 @@ export class TargetDelivery {
     }
   }
 
-  // --- append ----------------------------------------------------------------------------------------------------------
+  // --- append --------------------------------------------------------------------------------------------------------
 
-  /** The same for everybody who makes it. Null: a record cannot be read at present. */
+  /**
+   * Builds the batch for a binding, which is identical on every broker. Returns null if a record is currently
+   * unreadable.
+   */
   async #batchOf({ places, producerId, producerEpoch, sequence }: TargetChanged): Promise<Uint8Array | null> {
     const { producePath, events } = this.#host
     await this.#load(places)
@@ -204,7 +211,7 @@ export class TargetDelivery {
       for (const place of places) {
         readScheduled(this.#values.get(place)!, this.#record)
         if (builder.add(this.#record, 0)) continue
-        // An earlier version has bound it, and may have sent the batch without it.
+        // An earlier version bound this record and may already have sent the batch without it.
         events.error('delivery-failed', { topicId: this.#name.topicId, why: `record ${place} did not fit its batch` })
       }
       return builder.finish({ producerId, producerEpoch, baseSequence: sequence })
@@ -239,11 +246,11 @@ export class TargetDelivery {
     )
   }
 
-  // --- mark ------------------------------------------------------------------------------------------------------------
+  // --- mark ----------------------------------------------------------------------------------------------------------
 
   /**
-   * Is not waited for: where it is refused or lost the batch stays bound, and is sent again, without effect. What is bound next comes
-   * behind it in the log.
+   * Records the delivery without waiting for the commit. If the command fails, the batch stays bound and is resent as a
+   * harmless duplicate. The next binding follows it in the log.
    */
   #mark(target: TargetChanged, baseOffset: number | null): void {
     const { places, producerEpoch, sequence } = target
@@ -265,7 +272,7 @@ export class TargetDelivery {
     return this.#marked?.producerEpoch === producerEpoch && this.#marked.sequence === sequence
   }
 
-  // --- what does not go well -------------------------------------------------------------------------------------------
+  // --- failures ------------------------------------------------------------------------------------------------------
 
   async #failed(): Promise<void> {
     this.#failures++
@@ -276,15 +283,18 @@ export class TargetDelivery {
     await this.#host.wait(Math.min(AGAIN_MS_MIN * 2 ** (this.#failures - 1), AGAIN_MS_MAX))
   }
 
-  /** A full disk refuses at once: to go on without a pause would hold the event loop for good. */
+  /**
+   * Assigns a new producer epoch to the batch. Backs off on failure, because a full disk fails immediately and retries
+   * would block the event loop.
+   */
   async #renumber(): Promise<void> {
     const reply = await this.#host.submit({ kind: 'renumber', ...this.#name })
     if (reply.kind !== 'handing-over') await this.#failed()
   }
 
   /**
-   * Gives the records back to be routed anew. The partition's leader may hear of the retirement before this broker does. Until then they
-   * are routed here again, so this pauses before it goes on.
+   * Returns the records to be routed to another partition. It then backs off, because they are routed here again until
+   * this broker also learns of the retirement.
    */
   async #retire({ places }: TargetChanged): Promise<void> {
     const host = this.#host
@@ -297,7 +307,7 @@ export class TargetDelivery {
     await this.#failed()
   }
 
-  /** What waits here is delivered elsewhere, or nowhere. */
+  /** Empties the queue and returns its positions, so that the records can be rerouted or dropped. */
   takeAll(): number[] {
     const all: number[] = []
     for (let place = this.#queue.shift(); place !== undefined; place = this.#queue.shift()) all.push(place)

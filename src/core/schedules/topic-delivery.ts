@@ -1,5 +1,5 @@
-// Delivers the scheduled records of one topic when they are due: finds the partition of each, as the topic is by then, and gives it to
-// what delivers there. A partition that does not take anything holds up no other.
+// Delivers the scheduled records of one topic when they are due. It routes each record by the topic's current
+// partitions and queues it for that partition. A partition that rejects records does not block the others.
 
 import type { TimerHandle, Timed } from '../timers/index.ts'
 import { RecordSpans, slotOfKey } from '../record/index.ts'
@@ -9,29 +9,32 @@ import type { TopicRoute } from '../replicas/index.ts'
 import type { DeliveryHost } from './delivery-host.ts'
 import { TargetDelivery, type TargetListener } from './target-delivery.ts'
 
-/** Taken off the wheel at a time. */
+/** Maximum number of records taken from the timing wheel at a time. */
 const DUE_AT_ONCE = 1_000
-/** Records that wait for partitions which take some; beyond, no more are taken off the wheel. After a stop there may be millions. */
+/**
+ * Maximum number of records queued for healthy partitions, because millions may be due after downtime. The rest stay on
+ * the wheel.
+ */
 const QUEUED_MAX = 5_000
 const AGAIN_MS = 100
-/** When a record that cannot be read is tried again: others do not wait for it. */
+/** Delay before an unreadable record is retried. Other records do not wait for it. */
 const UNREADABLE_MS = 30_000
 const STALE_MIN = 100_000
-/** The wall clock may jump: it is looked at so often, even where nothing is due. */
+/** Maximum interval between checks of the wall clock, which may jump. */
 const LOOK_MS = 10_000
 
 export class TopicDelivery implements Timed, TargetListener {
   readonly #host: DeliveryHost
   readonly #topic: TopicSchedule
-  /** By partition. */
+  /** The delivery of each target partition. */
   readonly #targets = new Map<number, TargetDelivery>()
-  /** Taken off the wheel when the topic was deleted. */
+  /** Positions taken from the wheel that could not be routed because the topic was deleted. */
   readonly #unrouted: number[] = []
   readonly #record = new RecordSpans()
   #timer: TimerHandle | null = null
   #isRunning = false
   #isWoken = false
-  /** Turns with each batch, so that records without a key spread. */
+  /** Round-robin counter that spreads batches of records without a key over the partitions. */
   #turn = 0
 
   constructor(host: DeliveryHost, topic: TopicSchedule) {
@@ -40,7 +43,7 @@ export class TopicDelivery implements Timed, TargetListener {
     for (const { partition, places } of topic.targets.values()) if (places.length > 0) this.#target(partition).run()
   }
 
-  /** Something may be due, or due earlier than before. */
+  /** Checks for due records. Called when a record may be due or a due time has moved earlier. */
   wake(): void {
     this.#isWoken = true
     if (this.#isRunning) return
@@ -79,7 +82,7 @@ export class TopicDelivery implements Timed, TargetListener {
       if (!host.isOver) await this.#sweep()
       if (!host.isOver) this.#arm()
     } finally {
-      // In the same turn as the last look, so that nobody wakes it in vain.
+      // Clear the flag in the same tick as the last check, so that no wake-up is lost.
       this.#isRunning = false
     }
   }
@@ -95,7 +98,10 @@ export class TopicDelivery implements Timed, TargetListener {
     }
   }
 
-  /** Whoever cancels most of what is scheduled, as time-outs are, would fill the wheel with what nobody waits for. */
+  /**
+   * Removes stale entries from the wheel. They would accumulate if most records are cancelled, as is typical for
+   * timeouts.
+   */
   async #sweep(): Promise<void> {
     const topic = this.#topic
     if (topic.staleCount < STALE_MIN || topic.staleCount < topic.due.count / 2) return
@@ -103,7 +109,7 @@ export class TopicDelivery implements Timed, TargetListener {
     for (const _ of topic.due.sweep()) await this.#host.wait(0)
   }
 
-  /** Records that are due and wait for their partition. */
+  /** Number of due records that are queued for their partitions. */
   get dueCount(): number {
     let count = 0
     for (const target of this.#targets.values()) count += target.count
@@ -121,17 +127,17 @@ export class TopicDelivery implements Timed, TargetListener {
     if (this.#timer !== null) timers.cancel(this.#timer)
     this.#timer = null
     const { nextMs } = this.#topic.due
-    // Targets that take again wake it.
+    // No timer is needed, because new records or a drained partition wake this delivery.
     if (nextMs === Number.POSITIVE_INFINITY || this.#queuedCount >= QUEUED_MAX) return
     const afterMs = Math.min(Math.max(0, nextMs - clock.now()), LOOK_MS)
     this.#timer = timers.at(timers.nowMs() + afterMs, this)
   }
 
-  // --- to partitions ---------------------------------------------------------------------------------------------------
+  // --- routing -------------------------------------------------------------------------------------------------------
 
   async #deliver(places: readonly number[]): Promise<void> {
     const host = this.#host
-    // What was scheduled a moment ago cannot be read before it is committed.
+    // Recently scheduled records are not readable until they are committed.
     const isRecent = (place: number): boolean => place >= host.stored.committedEnd
     while (places.some(isRecent) && (await host.submit({ kind: 'settle' })).kind !== 'done') {
       if (host.isOver) return
@@ -159,7 +165,7 @@ export class TopicDelivery implements Timed, TargetListener {
     for (const target of used) target.run()
   }
 
-  /** Null: the topic is deleted, or this delivery is over. */
+  /** Waits for the topic's route. Returns null if the topic is deleted or this delivery has stopped. */
   async #route(): Promise<TopicRoute | null> {
     const host = this.#host
     const { topicId } = this.#topic
@@ -189,7 +195,7 @@ export class TopicDelivery implements Timed, TargetListener {
     return target
   }
 
-  // --- of a deleted topic ----------------------------------------------------------------------------------------------
+  // --- deleted topics ------------------------------------------------------------------------------------------------
 
   async #drop(): Promise<void> {
     const host = this.#host

@@ -1,4 +1,4 @@
-// What the edge can ask of transactions, and what it is told.
+// Request and response types of the transaction service.
 
 import type { TransactionId } from '../base/index.ts'
 import type { OffsetCommit, GroupsRefusal } from '../groups/index.ts'
@@ -6,7 +6,7 @@ import type { EndTransaction, JoinedPartition, RequestDigest } from './machine/c
 import type { Runner, TransactionChanged } from './machine/records.ts'
 import type { TransactionHandle } from '../contracts/index.ts'
 
-/** A group has refused the offsets, as it would refuse a commit of them. */
+/** Wraps the error with which a group rejected the offsets of a transaction. */
 export interface OffsetsRefusal {
   readonly kind: 'offsets-refused'
   readonly refusal: GroupsRefusal
@@ -14,12 +14,12 @@ export interface OffsetsRefusal {
 
 export interface BeginAsk {
   readonly name: string | null
-  /** Who begins it, where callers are told apart: a name is of its principal. */
+  /** The calling principal, if principals are distinguished. Transaction names are scoped to their principal. */
   readonly owner?: string | undefined
-  /** Of a transaction that this broker runs from its beginning to its end. */
+  /** Set if this broker runs the transaction from begin to end. */
   readonly runner?: Runner | undefined
   readonly timeoutMs: number
-  /** How long to wait for the end of an earlier transaction of the same name or key. */
+  /** How long to wait for an earlier transaction with the same name or idempotency key to end. */
   readonly waitMs: number
   readonly partitions: readonly JoinedPartition[]
   readonly request: RequestDigest | null
@@ -27,10 +27,13 @@ export interface BeginAsk {
 
 export type Begun =
   | { readonly kind: 'begun'; readonly handle: TransactionHandle; readonly expiresAt: number }
-  /** It was done by an earlier request with the same key, and this was its result. */
+  /** An earlier request with the same idempotency key has already committed with this result. */
   | { readonly kind: 'request-kept'; readonly result: string }
 
-/** `isVisible`: every partition and group knows of the end, so that readers see it. */
+/**
+ * The result of ending a transaction. `isVisible` is true once every partition and group has received the outcome, so
+ * that readers see it.
+ */
 export interface Ended {
   readonly kind: 'ended'
   readonly isCommitted: boolean
@@ -47,7 +50,7 @@ export interface EndAsk {
   readonly id: EndTransaction['id']
   readonly by: EndTransaction['by']
   readonly isCommitted: boolean
-  /** What a repeat of a one-shot transaction is answered with. */
+  /** The result to return for retries of a one-shot transaction. */
   readonly result: string | null
   readonly waitMs: number
 }
@@ -56,12 +59,12 @@ export interface OffsetsAsk {
   readonly group: string
   readonly member: string | null
   readonly generation: number | null
-  /** Who asks, where callers are told apart: a member answers to the principal that joined it. */
+  /** The calling principal, if principals are distinguished. Only the principal that joined a member may act for it. */
   readonly by?: string
   readonly offsets: readonly OffsetCommit[]
 }
 
-/** A transaction as operators see it. */
+/** The description of a transaction that is shown to operators. */
 export interface DescribedTransaction extends Pick<
   TransactionChanged,
   ('producerId' | 'producerEpoch' | 'name' | 'state' | 'by') | ('partitions' | 'groups' | 'startedAt' | 'timeoutMs')

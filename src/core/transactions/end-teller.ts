@@ -1,6 +1,6 @@
-// Tells the partitions and groups of a decided transaction how it has ended: a partition by a marker in its log, which ends what is held
-// back there, a group by settling its offsets. Both may be told again without effect, so everybody is told until they say that they know;
-// nobody has to be told who is gone.
+// Sends the outcome of a decided transaction to its participants. A partition gets a marker in its log, which unblocks
+// its readers, and a group settles its pending offsets. Both operations are idempotent, so they are retried until
+// confirmed. Deleted participants are skipped.
 
 import type { TopicId } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
@@ -18,18 +18,18 @@ export interface EndTellerContext {
   readonly codec: Codec
   readonly timers: Timers
   readonly routes: TopicRoutes
-  /** For partitions that other brokers lead. */
+  /** Used to append to partitions that other brokers lead. */
   readonly pipes: AppendPipeContext
-  /** Whether the metadata of this broker has every change by now. */
+  /** Checks that this broker's metadata includes all committed changes. */
   isUpToDate(): Promise<boolean>
-  /** Resolves to whether the group knows, or is gone. */
+  /** Settles the transaction in a group. Resolves to true if it is settled or the group no longer exists. */
   readonly settleGroup: (
     group: string,
     transaction: { readonly producerId: number; readonly producerEpoch: number; readonly isCommitted: boolean },
   ) => Promise<boolean>
 }
 
-/** Who could not be told is tried again after this, and then ever more rarely. */
+/** Initial backoff for a participant that could not be notified. It doubles with each failure. */
 const AGAIN_MS_MIN = 20
 const AGAIN_MS_MAX = 2_000
 
@@ -40,7 +40,10 @@ export class EndTeller {
     this.#context = context
   }
 
-  /** Resolves when all know, or `isOver`: then another coordinator goes on. */
+  /**
+   * Notifies all participants. Resolves when all have confirmed, or when `isOver` returns true and another coordinator
+   * takes over.
+   */
   async tell(transaction: TransactionChanged, isOver: () => boolean): Promise<void> {
     const { producerId, producerEpoch, partitions, groups } = transaction
     const isCommitted = wasCommitted(transaction)
@@ -66,8 +69,9 @@ export class EndTeller {
   }
 
   /**
-   * Resolves to whether the marker is committed in the partition, or the partition is gone. One that knows another end of it, or that of a
-   * later one of its producer, holds nothing of it open: the coordinator has gone back to an earlier state, as after an election by hand.
+   * Writes the marker to one partition. Resolves to true if it is committed or the partition no longer exists. A
+   * conflicting outcome or a later producer epoch also counts as success, because the transaction is not open there.
+   * That happens if the coordinator's state was rolled back, for example by a manual election.
    */
   async #tellPartition(
     topicId: TopicId,
@@ -76,7 +80,7 @@ export class EndTeller {
   ): Promise<boolean> {
     const { routes, pipes, codec, clock } = this.#context
     const topic = routes.image.topicById(topicId)
-    // This broker may not have heard of it yet.
+    // The topic may only be missing from stale metadata.
     if (topic === null) return (await this.#context.isUpToDate()) && routes.image.topicById(topicId) === null
     if (!topic.partitions.some((one) => one.partition === partition)) return partition < topic.nextPartition
     const replica = routes.route(topicId)?.replica(partition) ?? null

@@ -1,6 +1,7 @@
-// Ends of transactions that a partition has lost. Its log holds one open, and all who took part know already how it ended: the marker was
-// among the last records before a power loss, where `flush` is `os`, or a replica was elected by hand that lacked it. Nobody would tell
-// the partition again, and its readers would wait there for ever. So whoever leads it asks the coordinators about what stays open.
+// Repairs transaction markers that a partition has lost, either in a power failure with `flush` set to `os` or through
+// the manual election of a replica that lacked them. The coordinator considers such a transaction complete and never
+// resends the marker, so readers would be blocked forever. The partition leader therefore queries the coordinators
+// about long-running open transactions.
 
 import { inSlices, type TopicId } from '../base/index.ts'
 import { TRANSACTIONS_TOPIC } from '../cluster/index.ts'
@@ -23,15 +24,21 @@ export interface LostEndsContext {
   held(): Iterable<HeldPartition>
 }
 
-/** What is open at two looks is asked about. Most transactions may not last so long. */
+/**
+ * Interval between checks. A transaction is queried if it is open at two consecutive checks, which exceeds most
+ * transaction timeouts.
+ */
 const LOOK_MS = 60_000
 
-/** How a transaction has ended; `open`: it has not, or not everybody has been told. `not-known`: nobody can say so at present. */
+/**
+ * The outcome of a transaction. `open` means that it is not complete, and `not-known` that the coordinators are
+ * unavailable.
+ */
 type Fate = 'committed' | 'aborted' | 'open' | 'not-known'
 
 export class LostEnds {
   readonly #context: LostEndsContext
-  /** Those that were open at the last look. */
+  /** The transactions that were open at the previous check. */
   #open = new Set<string>()
 
   constructor(context: LostEndsContext) {
@@ -69,7 +76,7 @@ export class LostEnds {
     if (kind === 'kept') events.warn('transaction-end-lost', { topicId, partition, producerId, producerEpoch, fate })
   }
 
-  /** Which coordinator it has, its partitions do not know. */
+  /** Queries every coordinator for the outcome, because a partition does not know which one owns the transaction. */
   async #fateOf({ producerId, producerEpoch }: OpenTransaction): Promise<Fate> {
     const { routes, transactions } = this.#context
     const coordinators = routes.image.topicNamed(TRANSACTIONS_TOPIC)?.nextPartition ?? 0
@@ -80,7 +87,7 @@ export class LostEnds {
       if (found.kind === 'transaction-expired') return 'aborted'
       if (found.kind !== 'unknown-transaction') return 'not-known'
     }
-    // It is forgotten, long after its end.
+    // No coordinator knows the transaction, so it ended long ago and its state has expired.
     return coordinators === 0 ? 'not-known' : 'aborted'
   }
 }

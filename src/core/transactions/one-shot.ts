@@ -1,17 +1,20 @@
-// A transaction in one request: records for several partitions and topics, and what a group has consumed, all of it or nothing. The records
-// are built first, so that the transaction begins with every partition it goes to, in one decision; then they are appended everywhere at
-// the same time, and the transaction is committed when all of them are. One without records keeps that something else was done under its
-// key.
+// Runs a one-shot transaction, which atomically writes records to several partitions and commits group offsets in a
+// single request. The records are built first, so that one decision begins the transaction with all its partitions.
+// They are then appended concurrently, and the transaction commits if all appends succeed. A transaction without
+// records only stores that other work was done under its key.
 //
-// No step waits for another broker beyond the time of the request. What is not committed by then is aborted, also when its coordinator
-// answers only later; at the latest by its time-out.
+// No step waits for another broker beyond the request timeout. A transaction that is not committed by then is aborted,
+// even if its coordinator responds later, and at the latest by its own timeout.
 
 import type { ProduceOutcome, ProduceSession } from '../produce/index.ts'
 import type { ProduceRefusal, TransactionHandle, TransactionsRefusal } from '../contracts/index.ts'
 import type { BeginAsk, Begun, Ended, OffsetsAsk, OffsetsRefusal } from './asks.ts'
 import type { Transactions } from './transactions.ts'
 
-/** The transaction of sessions that are opened before it begins. They append nothing until then. */
+/**
+ * A transaction handle for produce sessions that are opened before the transaction begins. They append nothing until it
+ * is filled in.
+ */
 export class LateTransaction implements TransactionHandle {
   coordinator = -1
   producerId = -1
@@ -23,24 +26,30 @@ export class LateTransaction implements TransactionHandle {
   }
 }
 
-/** How much later than the time of the request a step may end, which keeps to that time by itself where all brokers answer. */
+/**
+ * Extra time that a step gets beyond the request timeout. If all brokers respond, the step enforces that timeout
+ * itself.
+ */
 const GRACE_MS = 1_000
 
 export interface OneShot<Besides = never> {
-  /** Opened in `transaction`, with all their records. */
+  /** Produce sessions that were opened with `transaction` and contain all their records. */
   readonly sessions: readonly ProduceSession[]
   readonly transaction: LateTransaction
   readonly offsets: OffsetsAsk | null
   readonly request: BeginAsk['request']
   readonly timeoutMs: number
-  /** What a repeat of the request is answered with. */
+  /** Builds the result that is stored and returned for retries of the request. */
   readonly resultOf: (outcomes: readonly ProduceOutcome[]) => string
   /**
-   * Called when the request was not done before and its offsets are held: sessions for topics that are made only now, or why nothing is
-   * to be appended.
+   * Called once the offsets are pending, unless the request is a retry. Returns sessions for topics that are created
+   * only now, or an error that aborts the transaction.
    */
   readonly more?: () => Promise<readonly ProduceSession[] | Refused<Besides>>
-  /** Done when all else is, and again where the end of the transaction does not arrive: resolves to why it cannot be. */
+  /**
+   * Extra work that runs after all appends and may run again if the commit is lost. Resolves to an error, or to null on
+   * success.
+   */
   readonly besides?: () => Promise<Besides | null>
 }
 
@@ -51,7 +60,10 @@ interface Refused<Besides> {
 
 export type OneShotOutcome<Besides = never> =
   | { readonly kind: 'committed'; readonly result: string; readonly isRepeat: boolean }
-  /** `isUndecided`: it may have been committed all the same. Otherwise nothing of it is ever read. */
+  /**
+   * If `isUndecided` is set, the transaction may still have committed. Otherwise none of its records ever become
+   * visible.
+   */
   | (Refused<Besides> & { readonly isUndecided: boolean })
 
 export async function runOneShot<Besides = never>(
@@ -93,7 +105,9 @@ export async function runOneShot<Besides = never>(
   return { kind: 'refused', refusal, isUndecided: refusal.kind === 'unknown-outcome' }
 }
 
-/** All that belongs to the transaction. Once it is late nothing else is begun, since nobody waits for it. */
+/**
+ * Adds the offsets and appends the records of the transaction. Starts no further step after the request has timed out.
+ */
 async function append<Besides>(
   transactions: Transactions,
   { sessions, transaction, offsets, more, besides }: OneShot<Besides>,
@@ -118,8 +132,8 @@ async function append<Besides>(
 }
 
 /**
- * Asks again where the answer has not come, for as long as the transaction may be open: whoever sent the request waits no more, but a
- * repeat of it does, and so do readers.
+ * Repeats a call with an unknown outcome for as long as the transaction may be open. The client has stopped waiting,
+ * but its retries and readers are still blocked.
  */
 async function untilKnown(
   { timers }: Transactions,
@@ -133,7 +147,7 @@ async function untilKnown(
   }
 }
 
-/** Null result: it is aborted. Where that does not arrive, its time-out aborts it. */
+/** Commits the transaction, or aborts it if `result` is null. If the abort is lost, the transaction times out. */
 function end(
   transactions: Transactions,
   { coordinator, producerId, producerEpoch, token }: TransactionHandle,

@@ -6,7 +6,7 @@ import type { TransactionsRefusal } from '../contracts/index.ts'
 import type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, JoinAsk } from './asks.ts'
 import { TRANSACTION_REPLIES } from './peer-replies.ts'
 
-/** For the one that coordinates this partition of `__transactions`. */
+/** Addresses a command to the coordinator of one partition of `__transactions`. */
 interface OfTransactions {
   readonly coordinator: number
 }
@@ -42,9 +42,9 @@ export const TRANSACTION_PROTOCOL: PeerProtocol<TransactionsCommand> = {
       waitMs: isWhole,
       partitions: areJoined,
       request: orNull(objectOf({ keyHash: isText, digest: isText })),
-      // From the feature level on at which transactions have owners.
+      // Sent only at feature levels at which transactions have owners.
       owner: optional(isText),
-      // From the feature level on at which those that are one request name the broker that runs them.
+      // Sent only at feature levels at which one-shot transactions identify the broker that runs them.
       runner: optional(objectOf({ nodeId: isWhole, epoch: isWhole, attempt: optional(isWhole) })),
     },
     'join-transaction': {

@@ -1,6 +1,6 @@
-// The coordinator of the transactions in one partition of `__transactions`: a generic coordinator with the transaction machine, and around
-// it what only transactions have. Once a decision is committed, every partition and group of the transaction is told (`end-teller.ts`),
-// also by a coordinator that has just taken over; only when all know is the transaction complete. Those who wait for that are kept here.
+// Coordinates the transactions in one partition of `__transactions` by running the transaction state machine. Once a
+// decision is committed, it notifies every partition and group through the marker writer, also after a failover. The
+// transaction is complete only when all have confirmed. This class also tracks the requests that wait for completion.
 
 import { isPlanted, type TransactionId } from '../base/index.ts'
 import { TRANSACTIONS_TOPIC } from '../cluster/index.ts'
@@ -19,7 +19,7 @@ import type { TransactionTraffic } from './transaction-traffic.ts'
 import type { TransactionsRefusal } from '../contracts/index.ts'
 import type { TransactionsCommand, TransactionsReply } from './peer-commands.ts'
 
-/** What all coordinators of transactions share. */
+/** Dependencies shared by all transaction coordinators of a broker. */
 export interface TransactionCoordinatorContext {
   readonly clock: Clock
   readonly codec: Codec
@@ -32,17 +32,17 @@ export interface TransactionCoordinatorContext {
   readonly traffic: TransactionTraffic
   readonly notCoordinator: (partition: number) => NotCoordinator
   readonly hasLease: () => boolean
-  /** Whether a broker has stopped since it began a transaction. */
+  /** Whether a broker was fenced or restarted after it began a transaction. */
   readonly isGone: (runner: Runner) => boolean
   readonly countsRows: () => boolean
 }
 
-/** The partitions and groups of a decided transaction are being told, or all of them know. */
+/** Tracks whether all participants of a decided transaction have been notified. */
 interface Telling {
   isOver: boolean
 }
 
-/** Waits for the end of a transaction to be known everywhere. */
+/** A request that waits until all participants have received a transaction's outcome. */
 interface Waiter {
   readonly producerEpoch: number
   settle(isTold: boolean): void
@@ -56,9 +56,9 @@ export class TransactionCoordinator {
   readonly #context: TransactionCoordinatorContext
   readonly #replica: Replica
   readonly #coordinator: Coordinator<TransactionCommand, TransactionsRecord, TransactionReply, TransactionsView>
-  /** As it was committed last; null before it is loaded. */
+  /** The latest committed view, or null until the state is loaded. */
   #view: TransactionsView | null = null
-  /** By producer id, until the transaction is complete. */
+  /** Notification progress by producer id, tracked until the transaction is complete. */
   readonly #telling = new Map<number, Telling>()
   readonly #waiters = new Map<number, Set<Waiter>>()
 
@@ -86,7 +86,7 @@ export class TransactionCoordinator {
     })
   }
 
-  /** Enough replicas are in sync for a transaction to begin here now. */
+  /** Whether enough replicas are in sync to begin a transaction on this coordinator. */
   get canCommit(): boolean {
     return this.#replica.inSyncCount >= this.#replica.minInSync
   }
@@ -109,7 +109,7 @@ export class TransactionCoordinator {
     }
   }
 
-  /** Begins a transaction, behind the end of an earlier one of the same name or key. */
+  /** Begins a transaction, after waiting for any earlier one with the same name or key to end. */
   async #begin(ask: BeginAsk): Promise<Begun | TransactionsRefusal> {
     const { waitMs, name, owner, runner, timeoutMs, partitions, request } = ask
     const { timers, producerIds, random } = this.#context
@@ -150,8 +150,8 @@ export class TransactionCoordinator {
   }
 
   /**
-   * Whether that is committed already, as for nearly all but the first records of a transaction. It may have been decided since: where the
-   * end has reached the partition before the records they are refused, and otherwise it is their end too.
+   * Fast path that checks whether the participants are already in the committed state. A concurrent decision is safe:
+   * records that arrive after the marker are rejected, and earlier ones share the transaction's outcome.
    */
   #hasJoined(id: TransactionId, partitions: readonly JoinedPartition[], groups: readonly string[]): boolean {
     const known = this.#view?.get(String(id.producerId))
@@ -184,7 +184,7 @@ export class TransactionCoordinator {
     return { kind: 'described', transaction: this.#described(reply.transaction) }
   }
 
-  /** The latest transaction of each producer id, as committed last. */
+  /** Yields the latest transaction of each producer id from the committed state. */
   *described(): Iterable<DescribedTransaction> {
     for (const transaction of this.#view?.values() ?? []) yield this.#described(transaction)
   }
@@ -195,12 +195,12 @@ export class TransactionCoordinator {
     return { producerId, producerEpoch, coordinator, name, state, by, partitions, groups, startedAt, timeoutMs }
   }
 
-  /** Resolves when the answer is committed. */
+  /** Submits a command and resolves to its reply once the result is committed. */
   #submit(command: TransactionCommand): Promise<TransactionReply | CoordinatorRefusal> {
     return this.#coordinator.submit(command)
   }
 
-  /** Resolves to whether all who have to do with a transaction know of its end; false: not within `waitMs`. */
+  /** Resolves to whether all participants have received the transaction's outcome within `waitMs`. */
   #isTold(
     { producerId, producerEpoch }: Pick<TransactionId, 'producerId' | 'producerEpoch'>,
     waitMs: number,
@@ -224,7 +224,10 @@ export class TransactionCoordinator {
     })
   }
 
-  /** Aborts what brokers ran that are gone: nobody else can end it, and until then it holds back readers. */
+  /**
+   * Aborts the one-shot transactions of fenced or restarted brokers, which would otherwise block readers until they
+   * time out.
+   */
   endOrphaned(): void {
     for (const transaction of this.#view?.values() ?? []) this.#endOrphan(transaction)
   }
@@ -258,7 +261,7 @@ export class TransactionCoordinator {
     this.#endOrphan(transaction)
   }
 
-  /** Tells everybody who has to do with a decided transaction how it has ended. */
+  /** Sends the outcome of a decided transaction to all participants and then marks it complete. */
   async #tell(transaction: TransactionChanged): Promise<void> {
     const { producerId, producerEpoch } = transaction
     const telling: Telling = { isOver: false }
@@ -271,21 +274,22 @@ export class TransactionCoordinator {
     this.#wake(producerId, producerEpoch)
   }
 
-  /** All know of the end of this epoch, and of those before it. */
+  /** Resolves the waiters for this epoch and all earlier ones. */
   #wake(producerId: number, producerEpoch: number): void {
     for (const waiter of this.#waiters.get(producerId) ?? []) {
       if (waiter.producerEpoch <= producerEpoch) waiter.settle(true)
     }
   }
 
-  /** The next coordinator tells everybody: whoever waits here asks that one. */
+  /** Fails all waiters when leadership ends. They retry at the next coordinator, which resumes the notifications. */
   #letGo(): void {
     for (const waiters of this.#waiters.values()) for (const waiter of waiters) waiter.settle(false)
   }
 
   /**
-   * For what nobody else would ask again: it is tried again when the log took nothing, as the disk was full, or too few replicas were in
-   * sync. Until `complete` is stored the name begins no other transaction. A later coordinator finds out by itself what is to be done.
+   * Retries an internal command until it is stored, for example while the disk is full or too few replicas are in sync.
+   * No client would retry it, and a name cannot begin another transaction until `complete` is stored. A later
+   * coordinator derives the same work from the state.
    */
   #insist(command: TransactionCommand): void {
     const { timers } = this.#context

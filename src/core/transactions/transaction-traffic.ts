@@ -1,4 +1,5 @@
-// What became of the transactions that this broker coordinates, since it started: each is counted once, when its end is committed.
+// Counts the outcomes of the transactions that this broker has coordinated since it started. Each is counted once, when
+// its decision is committed.
 
 import type { TransactionChanged } from './machine/records.ts'
 import { wasCommitted } from './machine/transaction-machine.ts'
@@ -8,7 +9,7 @@ export class TransactionTraffic {
   aborts = 0
   timeOuts = 0
 
-  /** `before`: what was committed of the same producer id before that; undefined: nothing. */
+  /** Counts a state change. `before` is the previous committed record of the same producer id, if there is one. */
   changed(before: TransactionChanged | undefined, now: TransactionChanged): void {
     const isNews = before?.producerEpoch !== now.producerEpoch || before.state === 'open'
     if (now.state === 'open' || !isNews) return

@@ -1,6 +1,6 @@
-// `broker.transactions`: transactions as the edge and the produce path see them. Each has a coordinator, which is the leader of one
-// partition of `__transactions`: that of its name, of its request's key, or any where it has neither. What is asked of a transaction that
-// another broker coordinates is asked there.
+// Implements `broker.transactions`, the transaction API used by the edge and the produce path. A transaction's
+// coordinator is the leader of the `__transactions` partition that its name or idempotency key hashes to, or of any
+// partition if it has neither. Calls for a remote coordinator are forwarded.
 
 import { OUTCOME_ROWS_LEVEL, RUNNERS_LEVEL, TRANSACTIONS_LEVEL, TRANSACTIONS_TOPIC } from '../cluster/index.ts'
 import { isComplete } from './machine/transaction-machine.ts'
@@ -21,22 +21,22 @@ export interface TransactionsOptions
     Omit<TransactionCoordinatorContext, 'pen' | 'notCoordinator' | 'traffic' | 'isGone' | 'countsRows'> {
   readonly nodeId: number
   readonly groups: Pick<Groups, 'hold'>
-  /** Asks the coordinator that is elsewhere. */
+  /** Sends a command to a coordinator on another broker. */
   readonly askOther: TransactionCommandSender
 }
 
-/** How long a coordinator is looked for while there is none, and how often. */
+/** How long a call is retried while no coordinator is available. */
 const REACH_MS = 5_000
 const AGAIN_MS = 50
 
 export class Transactions {
-  /** What became of transactions since the start, for metrics. */
+  /** Transaction counters for the metrics endpoint. */
   readonly traffic = new TransactionTraffic()
   readonly #options: TransactionsOptions
   readonly #coordinators: Coordinators<TransactionCoordinator>
-  /** Those without a name or key take the coordinators of this broker in turn. */
+  /** Round-robin counter that spreads transactions without a name or key over the local coordinators. */
   #turn = 0
-  /** Each looks whether the coordinator that it has asked is still the one. */
+  /** One callback per in-flight remote call, which checks whether its coordinator has moved. */
   readonly #asking = new Set<() => void>()
 
   constructor(options: TransactionsOptions) {
@@ -55,7 +55,7 @@ export class Transactions {
     this.#coordinators = new Coordinators(options, TRANSACTIONS_TOPIC, open)
   }
 
-  /** Begins to load the transactions of all partitions that this broker leads, and to end those that are decided. */
+  /** Starts loading the `__transactions` partitions that this broker leads and completes their decided transactions. */
   start(): void {
     this.#coordinators.start()
   }
@@ -64,24 +64,27 @@ export class Transactions {
     return this.#options.timers
   }
 
-  /** Called when a topic was made or has another leader. */
+  /** Called when a topic is created or its leaders change. */
   topicChanged(topic: string): void {
     if (topic !== TRANSACTIONS_TOPIC) return
     this.#coordinators.follow()
     for (const look of this.#asking) look()
   }
 
-  /** Called when brokers were fenced or have started anew: what they ran is over. */
+  /** Called when brokers are fenced or restart. Aborts their one-shot transactions. */
   brokersChanged(): void {
     for (const coordinator of this.#coordinators.all()) coordinator.endOrphaned()
   }
 
-  /** Takes no more work. Resolves when everything that was appended is committed or lost. */
+  /** Stops accepting commands. Resolves when every appended record is committed or lost. */
   close(): Promise<void> {
     return this.#coordinators.close()
   }
 
-  /** This broker, for a transaction that it begins and ends itself; undefined while others take it for gone, or do not know of runners. */
+  /**
+   * Identifies this broker as the runner of a one-shot transaction. Returns undefined if it is fenced or the feature
+   * level is too low.
+   */
   newRunner(): Runner | undefined {
     const { nodeId, routes, random } = this.#options
     const { featureLevel, nextEpoch } = routes.image
@@ -89,7 +92,9 @@ export class Transactions {
     return isUp && featureLevel >= RUNNERS_LEVEL ? { nodeId, epoch: nextEpoch, attempt: random.u32() } : undefined
   }
 
-  /** A picture of the cluster from before the transaction began says nothing. */
+  /**
+   * Whether a runner was fenced or has restarted. Returns false if the metadata image is older than the transaction.
+   */
   #isGone({ nodeId, epoch }: Runner): boolean {
     const { image } = this.#options.routes
     if (image.nextEpoch < epoch) return false
@@ -97,7 +102,7 @@ export class Transactions {
     return broker === null || broker.isFenced || broker.brokerEpoch >= epoch
   }
 
-  // --- for holders -----------------------------------------------------------------------------------------------------
+  // --- producer API --------------------------------------------------------------------------------------------------
 
   async begin(ask: BeginAsk): Promise<Begun | TransactionsRefusal> {
     const { featureLevel } = this.#options.routes.image
@@ -111,7 +116,10 @@ export class Transactions {
     return begun.kind === 'transaction-pending' ? { ...begun, coordinator } : begun
   }
 
-  /** Null: these are certain to hear how the transaction ends, so they may get what belongs to it. */
+  /**
+   * Adds partitions and groups to a transaction. On success (null), they are guaranteed to receive its outcome and may
+   * be written to.
+   */
   async join(
     { coordinator, producerId, producerEpoch, token }: TransactionHandle,
     partitions: readonly JoinedPartition[],
@@ -122,7 +130,7 @@ export class Transactions {
     return reply.kind === 'joined' ? null : reply
   }
 
-  /** Offsets of a group that are committed with the transaction. */
+  /** Adds group offsets that take effect when the transaction commits. */
   async hold(
     handle: TransactionHandle,
     ask: OffsetsAsk,
@@ -134,40 +142,43 @@ export class Transactions {
     return held.kind === 'held' ? held : { kind: 'offsets-refused', refusal: held }
   }
 
-  /** Decides the transaction. Resolves once that is committed, and all partitions and groups know of it or `waitMs` has passed. */
+  /**
+   * Commits or aborts a transaction. Resolves once the decision is committed and either all participants have received
+   * it or `waitMs` has passed.
+   */
   end(coordinator: number, ask: EndAsk): Promise<Ended | TransactionsRefusal> {
     return this.#ask({ kind: 'end-transaction', coordinator, ...ask })
   }
 
-  // --- for operators ---------------------------------------------------------------------------------------------------
+  // --- operator API --------------------------------------------------------------------------------------------------
 
   async describe(coordinator: number, id: EndAsk['id']): Promise<DescribedTransaction | TransactionsRefusal> {
     const reply = await this.#ask({ kind: 'describe-transaction', coordinator, id })
     return reply.kind === 'described' ? reply.transaction : reply
   }
 
-  /** Whether every partition and group of it knows how it has ended. False also where nobody can say so at present. */
+  /** Whether all participants have received the transaction's outcome. Also false if the coordinator is unavailable. */
   async isOver({ coordinator, ...id }: Omit<TransactionHandle, 'token'>): Promise<boolean> {
     const found = await this.describe(coordinator, { ...id, token: null })
     if ('state' in found) return isComplete(found)
-    // An id begins its next transaction, or is forgotten, only when the one before is complete.
+    // A producer id is reused or expired only after its previous transaction is complete.
     if (found.kind === 'unknown-transaction') return this.#isCoordinator(coordinator)
     return found.kind === 'transaction-ended' || found.kind === 'transaction-expired'
   }
 
-  /** The other brokers that coordinate transactions. */
+  /** Returns the addresses of the other brokers that coordinate transactions. */
   others(): ReturnType<Coordinators<TransactionCoordinator>['others']> {
     return this.#coordinators.others()
   }
 
-  /** The latest transaction of each producer id that this broker coordinates. */
+  /** Yields the latest transaction of each producer id that this broker coordinates. */
   *all(): Iterable<DescribedTransaction> {
     for (const coordinator of this.#coordinators.all()) yield* coordinator.described()
   }
 
-  // --- coordinators ----------------------------------------------------------------------------------------------------
+  // --- coordinators --------------------------------------------------------------------------------------------------
 
-  /** That of its name or key; else one of this broker that can commit, if it has any. */
+  /** Chooses the coordinator partition by name or key. Without either, prefers a local coordinator that can commit. */
   #partitionFor({ name, request }: BeginAsk): number {
     const text = name ?? request?.keyHash ?? null
     if (text !== null) return this.#coordinators.partitionOf(text) ?? 0
@@ -176,9 +187,9 @@ export class Transactions {
   }
 
   /**
-   * Asks the coordinator, wherever it is. While nobody coordinates it is asked again for a while, and also where an answer was lost: a
-   * repeat finds what was done, and a transaction that was begun for nobody is over with its time. Under a key it would wait for that one,
-   * unless its runner says that it is the same attempt.
+   * Sends a command to its local or remote coordinator. Retries for a while if there is no coordinator or the reply was
+   * lost: a retry sees the earlier result, and a transaction that was begun twice times out. A `begin` with a key is
+   * retried only if it has a runner, because it would otherwise wait for its own first attempt.
    */
   async #ask<Command extends TransactionsCommand>(command: Command): Promise<TransactionsReply<Command>> {
     const { timers } = this.#options
@@ -196,7 +207,10 @@ export class Transactions {
     }
   }
 
-  /** A broker that hangs answers nothing, and its connection lasts. Once another one coordinates, it is waited for no longer. */
+  /**
+   * Calls a remote coordinator, and gives up once leadership moves, because a hung broker keeps its connection open
+   * without responding.
+   */
   async #askOther<Command extends TransactionsCommand>(
     asked: NotCoordinator,
     command: Command,
@@ -214,13 +228,13 @@ export class Transactions {
     return reply
   }
 
-  /** What other brokers ask too: a coordinator of this one, and no other. */
+  /** Runs a command on a local coordinator without forwarding it. Also serves commands from other brokers. */
   ask<Command extends TransactionsCommand>(command: Command): Promise<TransactionsReply<Command>> {
     return this.#askHere(command) as Promise<TransactionsReply<Command>>
   }
 
   async #askHere(command: TransactionsCommand): Promise<TransactionsReply<TransactionsCommand>> {
-    // Another broker may have made the topic a moment ago.
+    // Another broker may have just created the topic, so check that the metadata is current.
     if (!this.#isCoordinator(command.coordinator)) {
       if (!(await this.#options.isUpToDate())) return { kind: 'coordinator-loading' }
       if (!this.#isCoordinator(command.coordinator)) return { kind: 'unknown-transaction' }

@@ -92,7 +92,7 @@ export interface Asker {
   readonly by?: string
 }
 
-// --- commands ----------------------------------------------------------------------------------------------------------
+// --- commands --------------------------------------------------------------------------------------------------------
 
 /**
  * Adds a member to a group. Repeating the same join changes nothing, and a join with different parameters replaces the
@@ -308,7 +308,7 @@ export type GroupCommand =
   | Describe
   | GroupTimer
 
-// --- replies -----------------------------------------------------------------------------------------------------------
+// --- replies ---------------------------------------------------------------------------------------------------------
 
 /** Asks the group leader to assign all partitions of all subscribed topics. */
 export interface PlanRequest {

@@ -1,5 +1,5 @@
-// Schedules that repeat, as a machine holds them: each has a name, a rule, a record, and the time that comes next. When that time has come,
-// the record is scheduled and the time moves on in one decision, so that each time of a schedule gives one record.
+// The state of recurring schedules. Each has a name, a rule, a template record and its next occurrence. One decision
+// both stores the record and advances the occurrence, so each occurrence produces exactly one record.
 
 import type { Decision } from '../../machine/index.ts'
 import type { CronCommand, CronReply, ScheduleCommand } from './commands.ts'
@@ -9,7 +9,7 @@ export type CronDecision = Decision<ScheduleRecord, CronReply, ScheduleCommand>
 
 export class Crons {
   readonly byName = new Map<string, CronChanged>()
-  /** Since `takeChanged`. */
+  /** Names of the schedules that changed since the last call to `takeChanged`. */
   readonly #changed = new Set<string>()
 
   takeChanged(): readonly string[] {
@@ -48,7 +48,7 @@ export class Crons {
   }
 }
 
-/** What its sender says of a schedule. */
+/** Serializes the client-defined fields of a schedule for comparison. */
 function meaningOf({ rule, missed, topic, record }: CronChanged): string {
   const { cron, everyMs, timeZone, from, until } = rule
   return JSON.stringify([cron, everyMs, timeZone, from, until, missed, topic, record])

@@ -1,4 +1,4 @@
-// What is due next, in order of time and then of arrival: a binary heap of two numbers an entry.
+// A binary min-heap of scheduled records, ordered by due time and then by log position. Each entry takes two numbers.
 
 export class DueHeap {
   readonly #times: number[] = []
@@ -8,7 +8,7 @@ export class DueHeap {
     return this.#times.length
   }
 
-  /** Infinite where nothing waits. */
+  /** The earliest due time, or infinity if the heap is empty. */
   get firstMs(): number {
     return this.#times[0] ?? Number.POSITIVE_INFINITY
   }
@@ -28,7 +28,7 @@ export class DueHeap {
     places[at] = place
   }
 
-  /** The place of the first, which is taken out. There must be one. */
+  /** Removes the earliest entry and returns its position. The heap must not be empty. */
   pop(): number {
     const times = this.#times
     const places = this.#places

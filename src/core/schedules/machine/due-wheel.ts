@@ -1,33 +1,38 @@
-// When the records of one topic are due: a hierarchical timing wheel whose slots are a few bytes an entry, so that ten million records that
-// are due far ahead take some tens of megabytes. What is due within seconds is on a heap, in exact order.
+// A hierarchical timing wheel for the due times of one topic's scheduled records. An entry takes a few bytes, so ten
+// million records need only tens of megabytes. Records due within seconds are on a heap, in exact order.
 //
-//   slots of 4.7 h ──▶ slots of 4.4 min ──▶ slots of 4.1 s ──▶ heap ──▶ due, by time and then by place
+//   slots of 4.7 h ──▶ slots of 4.4 min ──▶ slots of 4.1 s ──▶ heap ──▶ due, by time and then by position
 //
-// A slot is emptied into the level below before its first entry is due, and in steps, so that a large one holds nobody up. It reads no
-// clock. Places are the numbers that records have in their log; `isWanted` says whether they are still to be delivered.
+// A slot cascades into the next finer level before its first entry is due, in steps that do not block the event loop.
+// The wheel never reads a clock. Records are identified by log position, and `isWanted` reports whether one is still
+// pending.
 //
-// What was taken off is remembered as long as it is wanted: a wheel that is made of a captured one gives it again.
+// Entries that were taken are remembered while they are pending, so a wheel restored from a snapshot returns them
+// again.
 
 import { Deque, isPlanted } from '../../base/index.ts'
 import { DueHeap } from './due-heap.ts'
 import { PackedTimes, type TimesPiece, type VisitTime } from './packed-times.ts'
 
-/** Some entries of one slot. */
+/** A chunk of the entries of one wheel slot, as stored in a snapshot. */
 export interface DuePiece extends TimesPiece {
   readonly level: number
   readonly slot: number
-  /** Nothing in the slot is due before. */
+  /** Lower bound on the due times in the slot. */
   readonly earliestMs: number
 }
 
-/** From the finest level on. An entry lies on the first level whose next 64 slots reach it, else on the last. */
+/**
+ * Slot length of each level, finest first. An entry goes to the first level whose 64 slots reach it, or otherwise to
+ * the last.
+ */
 const SLOT_MS = [2 ** 12, 2 ** 18, 2 ** 24] as const
 const SLOTS = 64
-/** How long before its first entry is due a slot is emptied. */
+/** For each level, how long before its first entry is due a slot cascades. */
 const AHEAD_MS = [1_000, 30_000, 60_000] as const
-/** What is due within this goes to the heap at once. */
+/** Entries due within this time go directly to the heap. */
 const NEAR_MS = 2_000
-/** About a millisecond. */
+/** Number of entries processed per step, which takes about a millisecond. */
 const MOVED_PER_STEP = 10_000
 
 export class DueWheel {
@@ -35,9 +40,9 @@ export class DueWheel {
   #nowMs: number
   readonly #isWanted: (place: number) => boolean
   readonly #near = new DueHeap()
-  /** Time and place in turn, of what was taken off. */
+  /** Entries that were taken, as alternating due times and positions. */
   readonly #taken = new Deque<number>()
-  /** By number of the slot: its start divided by its length. */
+  /** The slots of each level, keyed by start time divided by slot length. */
   readonly #levels: readonly Map<number, PackedTimes>[] = SLOT_MS.map(() => new Map<number, PackedTimes>())
 
   constructor(nowMs: number, isWanted: (place: number) => boolean) {
@@ -54,8 +59,8 @@ export class DueWheel {
   }
 
   /**
-   * Takes up to `countMax` places that are due at `nowMs`, the earliest first. `isMore`: others may be due too, which the next call, in a
-   * later turn, gives.
+   * Takes up to `countMax` positions that are due at `nowMs`, earliest first. If `isMore` is set, the caller should
+   * yield and call again.
    */
   take(nowMs: number, countMax: number): { readonly places: readonly number[]; readonly isMore: boolean } {
     if (NARU_PLANTS && isPlanted('deliver-slot-early')) nowMs += SLOT_MS[0]
@@ -72,7 +77,7 @@ export class DueWheel {
     return { places, isMore: this.#near.firstMs <= nowMs }
   }
 
-  /** When to call `take` next; infinite: not before something is added. */
+  /** The time at which `take` should be called next, or infinity if the wheel is empty. */
   get nextMs(): number {
     let nextMs = this.#near.firstMs
     for (const [level, slots] of this.#levels.entries()) {
@@ -82,8 +87,9 @@ export class DueWheel {
   }
 
   /**
-   * Visits what is due from `fromMs` to before `untilMs`, as it is at the first step: the earliest `countMin` of those for which `visit`
-   * returns true, and others beside, in no order. Each step takes about a millisecond: what is visited in the first one is of one moment.
+   * Visits entries due from `fromMs` up to but excluding `untilMs`, in no particular order. The visited entries include
+   * the earliest `countMin` for which `visit` returns true. The first step takes a snapshot, and each step takes about
+   * a millisecond.
    */
   *steps(
     fromMs: number,
@@ -116,11 +122,11 @@ export class DueWheel {
     }
   }
 
-  /** Lets go of what is not wanted any more, in steps of about a millisecond. */
+  /** Removes entries that are no longer pending, in steps of about a millisecond. */
   *sweep(): Iterable<void> {
     for (const slots of this.#levels) {
       for (const [number, slot] of [...slots]) {
-        // What is wanted goes to the end of its slot.
+        // Pending entries are reinserted at the end of their slot.
         for (let left = slot.count; left > 0 && slots.get(number) === slot; left -= MOVED_PER_STEP) {
           const before = slot.count
           slot.take(Math.min(left, MOVED_PER_STEP), (dueMs, place) => {
@@ -133,7 +139,10 @@ export class DueWheel {
     }
   }
 
-  /** All that is wanted at this moment, and other entries beside, for `addPiece` of another wheel. Drawn in steps of a millisecond. */
+  /**
+   * Snapshots all pending entries, and possibly stale ones, for another wheel's `addPiece`. Each iteration step takes
+   * about a millisecond.
+   */
   capture(): Iterable<DuePiece> {
     const slots = this.#levels.flatMap((level, i) =>
       Array.from(level, ([slot, times]) => ({ level: i, slot, times: times.copy() })),
@@ -149,7 +158,10 @@ export class DueWheel {
     this.#slot(level, slot).addPiece({ count, bytes }, earliestMs)
   }
 
-  /** With each entry that comes two are looked at, so that no more are kept than twice of what is wanted. */
+  /**
+   * Remembers a taken entry and rechecks two older ones, so that at most twice the number of pending entries are
+   * retained.
+   */
   #remember(dueMs: number, place: number): void {
     const taken = this.#taken
     taken.push(dueMs)
@@ -174,7 +186,10 @@ export class DueWheel {
     return slot
   }
 
-  /** Moves down what is due soon. False: there is more to move, and nothing may be taken before. */
+  /**
+   * Cascades the slots that are due soon. Returns false if it is not finished, in which case no entries may be taken
+   * yet.
+   */
   #empty(nowMs: number): boolean {
     let left = MOVED_PER_STEP
     for (let level = SLOT_MS.length - 1; level >= 0; level--) {
@@ -202,14 +217,14 @@ interface CapturedSlot {
   readonly times: PackedTimes
 }
 
-/** `others`: time and place in turn. */
+/** Encodes captured slots and loose entries as chunks. `others` holds alternating due times and positions. */
 function* capturedPieces(slots: readonly CapturedSlot[], others: readonly number[]): Iterable<DuePiece> {
   for (const { level, slot, times } of slots) {
     const { earliestMs } = times
     for (const piece of times.pieces()) yield { level, slot, earliestMs, ...piece }
   }
   for (let from = 0; from < others.length; from += MOVED_PER_STEP * 2) {
-    // On a wheel of long ago everything lies in the slots of the last level.
+    // A wheel whose current time is in the distant past puts every entry in its coarsest level.
     const some = new DueWheel(Number.NEGATIVE_INFINITY, () => true)
     const end = Math.min(from + MOVED_PER_STEP * 2, others.length)
     for (let i = from; i < end; i += 2) some.add(others[i], others[i + 1])

@@ -1,11 +1,14 @@
-// The places of records that their senders have named, by name. It can be captured while it goes on changing, without being copied: what
-// changes meanwhile is noted as it was.
+// Maps client-assigned ids of scheduled records to their log positions. A snapshot needs no copy, because changes made
+// during it record the previous value.
 
 export type NamedPlace = readonly [id: string, place: number]
 
 export class NamedPlaces {
   readonly #places = new Map<string, number>()
-  /** What has changed since the capture under way began, as it was then; undefined: it was not there. Null: none is under way. */
+  /**
+   * The previous values of entries changed during the current snapshot, with undefined for new entries. Null if no
+   * snapshot is in progress.
+   */
   #before: Map<string, number | undefined> | null = null
 
   get size(): number {
@@ -26,7 +29,7 @@ export class NamedPlaces {
     this.#places.delete(id)
   }
 
-  /** All that is in it at this moment. Drawn later, before the next capture. */
+  /** Starts a snapshot of the current entries. It must be fully iterated before the next snapshot starts. */
   capture(): Iterable<NamedPlace> {
     this.#before = new Map()
     return this.#captured(this.#before)

@@ -1,22 +1,22 @@
-// Records that are scheduled together, in their stored form (scheduled-record.ts) one behind the other, so that thousands of them are no
-// objects. They come in parts, each of which becomes a batch of the log: a record that is due is read with all of its batch, so batches are
-// small. Whoever makes the records adds them; from then on nothing changes.
+// Buffers the scheduled records of one request contiguously in their stored format (scheduled-record.ts), which avoids
+// an object per record. The buffer is split into parts that each become one log batch. Parts are small, because reading
+// a due record reads its entire batch. Records are immutable once added.
 
 export const NO_DELAY = -1
 
 const PART_BYTES_MIN = 256
 const PART_BYTES_MAX = 32 * 1024
-/** A first part grows up to this by itself, so that a request of a few records holds little. */
+/** The first part grows in its own allocation up to this size, so that small requests use little memory. */
 const GROWN_BYTES_MAX = 4 * 1024
-/** 4 MiB. */
+/** Maximum number of pooled buffers, 4 MiB in total. */
 const SPARE_PARTS_MAX = 128
 const NO_BYTES = new Uint8Array(0)
 
-/** Memory of parts that are in the log, for the next ones: fresh memory costs more than writing records into it. */
+/** A pool of part buffers, reused because allocating memory costs more than writing the records. */
 export class SpareParts {
   readonly #idle: Uint8Array[] = []
 
-  /** Holds whatever was written to it before. */
+  /** Returns a buffer, which may still contain old data. */
   take(): Uint8Array {
     return this.#idle.pop() ?? new Uint8Array(PART_BYTES_MAX)
   }
@@ -36,7 +36,7 @@ export class NewScheduled {
     this.#spare = spare
   }
 
-  /** The part that has room for a record of up to `bytesMax`, to be written at its end and then added. */
+  /** Returns a part with at least `bytesMax` free bytes. The caller writes a record at its end and then calls `add`. */
   partFor(bytesMax: number): ScheduledPart {
     const last = this.parts.at(-1)
     if (last !== undefined) {
@@ -50,14 +50,16 @@ export class NewScheduled {
     return part
   }
 
-  /** The record that was written at the end of the last part. `delayMs`: see `ScheduledPart.delays`. */
+  /**
+   * Registers the record that was just written at the end of the last part. For `delayMs`, see `delays` of the part.
+   */
   add(bytes: number, id: string | null, dueMs: number, delayMs: number): void {
     this.parts.at(-1)!.add(bytes, id, dueMs, delayMs)
     this.bytes += bytes
     this.count++
   }
 
-  /** All of them are in the log. Their ids and times stay, and their bytes go to other records. */
+  /** Returns the buffers to the pool once all records are in the log. Their ids and due times remain available. */
   release(): void {
     for (const part of this.parts) this.#spare.give(part.release())
   }
@@ -70,12 +72,15 @@ export class NewScheduled {
 
 export class ScheduledPart {
   bytes: Uint8Array
-  /** Behind the last record. */
+  /** The byte position after the last record. */
   end = 0
-  /** As their senders have named them; null: it is known by its place alone. */
+  /** The client-assigned id of each record, or null if it is identified only by its position. */
   readonly ids: (string | null)[] = []
   readonly dueTimes: number[] = []
-  /** Due so long after their coordinator has them, by the clock there; `NO_DELAY`: at the time that is given. */
+  /**
+   * Each record's delay from its arrival at the coordinator, by the coordinator's clock. `NO_DELAY` means that the
+   * absolute due time applies.
+   */
   readonly delays: number[] = []
   readonly #ends: number[] = []
 
@@ -95,7 +100,7 @@ export class ScheduledPart {
     return this.#ends[i]
   }
 
-  /** A copy of the stored form. */
+  /** Returns a copy of a record in its stored format. */
   stored(i: number): Uint8Array {
     return this.bytes.slice(this.startOf(i), this.endOf(i))
   }
@@ -113,7 +118,7 @@ export class ScheduledPart {
     this.bytes = wider
   }
 
-  /** Gives up its memory, so that it cannot show what others write there. */
+  /** Detaches and returns the buffer, so that this part cannot expose data written after its reuse. */
   release(): Uint8Array {
     const { bytes } = this
     this.bytes = NO_BYTES

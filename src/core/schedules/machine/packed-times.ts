@@ -1,14 +1,14 @@
-// Times and places in as few bytes as they take: what a slot of the wheel holds. They come out in the order in which they went in.
+// A compact FIFO list of due times and log positions, which stores one slot of the timing wheel.
 //
-//   pieces of { zigzag varint place − the place before, 0 at the start of a piece · u24 time − start of the slot }…
+//   chunks of { zigzag varint position − previous position (0 at the start of a chunk) · u24 time − slot start }…
 //
-// Slots are at most 2^24 ms long, and neighbours in the log differ by little, so that an entry takes four to six bytes.
+// A slot spans at most 2^24 ms and consecutive positions are close, so an entry takes four to six bytes.
 
 import { readVarint, unzigzag, varintEnd, writeVarint, zigzag } from '../../base/index.ts'
 
 export type VisitTime = (dueMs: number, place: number) => void
 
-/** Entries that can be read without any others. */
+/** A chunk of packed entries that can be decoded independently. */
 export interface TimesPiece {
   readonly count: number
   readonly bytes: Uint8Array
@@ -16,20 +16,20 @@ export interface TimesPiece {
 
 const ENTRY_BYTES_MAX = 11
 const PIECE_BYTES_MIN = 64
-/** Small, because a topic may have thousands of slots that are each filled in part. */
+/** Maximum chunk size. It is small, because a topic may have thousands of partly filled slots. */
 const PIECE_BYTES_MAX = 8 * 1024
 
 export class PackedTimes {
   count = 0
   earliestMs = Number.POSITIVE_INFINITY
   readonly #startMs: number
-  /** Some bytes may be left at the end of each. */
+  /** The completed chunks. Each may have unused bytes at its end. */
   readonly #full: TimesPiece[] = []
   #open = new Uint8Array(PIECE_BYTES_MIN)
   #openBytes = 0
   #openCount = 0
   #lastPlace = 0
-  /** How far the first piece was taken out, and the place that was taken last. */
+  /** The read cursor in the first chunk: bytes consumed, entries consumed and the last position read. */
   #takenBytes = 0
   #takenCount = 0
   #takenPlace = 0
@@ -38,7 +38,7 @@ export class PackedTimes {
     this.#startMs = startMs
   }
 
-  /** `dueMs` lies in the slot. */
+  /** Appends an entry. `dueMs` must be within the slot. */
   add(dueMs: number, place: number): void {
     if (this.#openBytes + ENTRY_BYTES_MAX > this.#open.length) this.#makeRoom()
     const open = this.#open
@@ -54,7 +54,7 @@ export class PackedTimes {
     if (dueMs < this.earliestMs) this.earliestMs = dueMs
   }
 
-  /** Adds what `pieces` of a slot with the same start gave. The bytes are its own from here on. */
+  /** Appends a chunk that `pieces` returned for a slot with the same start. Takes ownership of its bytes. */
   addPiece(piece: TimesPiece, earliestMs: number): void {
     if (this.#openCount > 0) this.#endPiece(PIECE_BYTES_MIN)
     this.#full.push(piece)
@@ -62,7 +62,7 @@ export class PackedTimes {
     this.earliestMs = Math.min(this.earliestMs, earliestMs)
   }
 
-  /** Takes the first `countMax` out. */
+  /** Removes and visits up to `countMax` entries from the front. */
   take(countMax: number, visit: VisitTime): void {
     for (let left = Math.min(countMax, this.count); left > 0; left--) {
       if (this.#takenCount === this.#full[0]?.count) {
@@ -79,7 +79,7 @@ export class PackedTimes {
     }
   }
 
-  /** What is in it at this moment, to be taken out without effect here. Shares memory, which does not change. */
+  /** Returns a copy that can be consumed independently. It shares the underlying bytes, which never change. */
   copy(): PackedTimes {
     const copy = new PackedTimes(this.#startMs)
     copy.#full.push(...this.#full, { count: this.#openCount, bytes: this.#open.subarray(0, this.#openBytes) })
@@ -91,7 +91,7 @@ export class PackedTimes {
     return copy
   }
 
-  /** All of a copy, which may not be used after this. */
+  /** Yields all remaining entries as chunks. Must be called on a copy, which is unusable afterwards. */
   *pieces(): Iterable<TimesPiece> {
     const [first, ...others] = this.#full
     if (this.#takenCount > 0) {
@@ -112,7 +112,10 @@ export class PackedTimes {
     this.#open = wider
   }
 
-  /** The piece keeps its memory: a copy of each would leave holes between them, a fifth of what a wheel takes. */
+  /**
+   * Completes the open chunk without shrinking its buffer. Copying each chunk would fragment memory and waste a fifth
+   * of the wheel's size.
+   */
   #endPiece(nextBytes: number): void {
     this.#full.push({ count: this.#openCount, bytes: this.#open })
     this.#open = new Uint8Array(nextBytes)

@@ -1,4 +1,4 @@
-// A set of places in a log, a bit each. What lies together shares a page, which goes with its last place.
+// A paged bitset of log positions. A page is freed when its last position is deleted.
 
 const PAGE_PLACES = 32_768
 
@@ -7,7 +7,7 @@ interface Page {
   count: number
 }
 
-/** The places from `number` times the length of a page on. */
+/** One page of the bitset, covering the positions from `number` times the page length. */
 export interface PlacePage {
   readonly number: number
   readonly bits: Uint8Array
@@ -44,12 +44,12 @@ export class PlaceSet {
     if (--page.count === 0) this.#pages.delete(number)
   }
 
-  /** A copy of what is in it. */
+  /** Returns a copy of all pages. */
   pages(): PlacePage[] {
     return Array.from(this.#pages, ([number, { bits }]) => ({ number, bits: bits.slice() }))
   }
 
-  /** Adds a whole page, of which nothing is in it yet. */
+  /** Adds a complete page, which must not be in the set yet. */
   addPage({ number, bits }: PlacePage): void {
     let count = 0
     for (let byte of bits) for (; byte > 0; byte &= byte - 1) count++

@@ -1,12 +1,13 @@
-// The records of `__schedules`. Each holds the whole state of its key, and none depends on the order between keys, so compaction may keep
-// only the latest of each.
+// The records of `__schedules`. Each record holds the full state of its key and is independent of the order of other
+// keys, so the topic can be compacted.
 //
-//   s/<place>                     a record that waits (scheduled-record.ts), or how one ended that may be asked for
-//   t/<topic id>/<partition>      what was handed over to a partition last
-//   c/<name>                      a schedule that repeats
+//   s/<position>                  a pending record (scheduled-record.ts), or its retained outcome
+//   t/<topic id>/<partition>      the latest batch bound to a target partition
+//   c/<name>                      a recurring schedule
 //
-// Places are the offsets that scheduled records have in the log itself. A record without a value removes what its key names. A member that
-// is not known here was written by a newer version, and is refused. Snapshots have some records more (snapshot-records.ts).
+// A position (`place`) is the offset of a scheduled record in this log. A record without a value is a tombstone. An
+// unknown field was written by a newer version and makes the record unreadable. Snapshots contain additional record
+// types (snapshot-records.ts).
 
 import { isTopicId, type TopicId } from '../../base/index.ts'
 import {
@@ -22,7 +23,7 @@ import { NO_DELAY, ScheduledPart } from './new-scheduled.ts'
 import { isScheduled, readScheduled, scheduledFields } from './scheduled-record.ts'
 import { decodeSnapshotRecord, encodeSnapshotRecord, type SnapshotRecord } from './snapshot-records.ts'
 
-/** Whether another broker sends a record, in Base64, that this version can deliver. */
+/** Whether Base64 text from another broker is a scheduled record that this version can deliver. */
 export function isScheduledText(text: string): boolean {
   try {
     const bytes = Uint8Array.fromBase64(text)
@@ -34,13 +35,15 @@ export function isScheduledText(text: string): boolean {
   }
 }
 
-/** Where records of a topic are delivered. */
+/** Identifies the partition to which scheduled records are delivered. */
 export interface TargetName {
   readonly topicId: TopicId
   readonly partition: number
 }
 
-/** Records that were scheduled together. In the log each is one of its own; they have the places from `place` on. */
+/**
+ * Records that were scheduled together. Each is a separate log record, at consecutive positions starting from `place`.
+ */
 export interface Scheduled {
   readonly kind: 'scheduled'
   readonly place: number
@@ -48,7 +51,7 @@ export interface Scheduled {
   readonly part: ScheduledPart
 }
 
-/** Kept for a day, of records that their senders have named, and of those that were cancelled. */
+/** The outcome of a scheduled record. It is retained for a day if the record had an id or was cancelled. */
 export interface Ended {
   readonly kind: 'ended'
   readonly place: number
@@ -56,50 +59,56 @@ export interface Ended {
   readonly id: string | null
   readonly endedAt: number
   readonly isCancelled: boolean
-  /** Where it was delivered; null: nowhere, or nobody knows any more. */
+  /**
+   * The partition that received the record, or null if it was cancelled. `offset` is also null if it is no longer
+   * known.
+   */
   readonly partition: number | null
   readonly offset: number | null
 }
 
 /**
- * A partition as this machine delivers to it: as one producer, whose batches have numbers. The batch of `places` has `sequence` in
- * `producerEpoch`, and what comes next the number behind it.
+ * The delivery state of one target partition, to which the state machine writes as an idempotent producer. The batch in
+ * `places` starts at `sequence` in `producerEpoch`, and the next batch continues after it.
  */
 export interface TargetChanged extends TargetName {
   readonly kind: 'target'
   readonly producerId: number
   readonly producerEpoch: number
   readonly sequence: number
-  /** Handed over, and not known to be delivered. Empty: all is. */
+  /** Positions of the bound records whose delivery is not confirmed. Empty if all are delivered. */
   readonly places: readonly number[]
 }
 
-/** When a schedule is due: by a cron expression, or every so often, counted from 1970. */
+/**
+ * Defines the occurrences of a schedule, either by a cron expression or by a fixed interval counted from the Unix
+ * epoch.
+ */
 export interface CronRule {
   readonly cron: string | null
   readonly everyMs: number | null
   readonly timeZone: string
-  /** Not before, and not from then on. */
+  /** Inclusive start of the period in which the schedule is active. `until` is its exclusive end. */
   readonly from: number | null
   readonly until: number | null
 }
 
-/** What becomes of times that have passed, because no broker was there. */
+/** The policy for occurrences that were missed while no broker was running. */
 export type MissedTimes = 'skip' | 'once' | 'all'
 
-/** A schedule that repeats. */
+/** The stored state of a recurring schedule. */
 export interface CronChanged {
   readonly kind: 'cron'
   readonly name: string
   readonly rule: CronRule
   readonly missed: MissedTimes
   readonly topic: string
-  /** The record that is delivered, in its stored form (scheduled-record.ts) and Base64. */
+  /** The template record in its stored format (scheduled-record.ts), encoded as Base64. */
   readonly record: string
   readonly isPaused: boolean
-  /** Null: never, or not while it is paused. */
+  /** The next occurrence, or null if there is none or the schedule is paused. */
   readonly nextAt: number | null
-  /** The time that gave a record last. */
+  /** The last occurrence that produced a record. */
   readonly lastAt: number | null
   readonly createdAt: number
 }
@@ -142,7 +151,7 @@ const CRON = {
   createdAt: isWhole,
 }
 
-/** Of a record that waits: `s/` and 16 digits. */
+/** Maximum key length of a scheduled record: `s/` and 16 digits. */
 const KEY_BYTES_MAX = 18
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
@@ -176,7 +185,7 @@ export const scheduleRecords = {
     }
   },
 
-  /** Throws `UnreadableRecord`. */
+  /** Decodes a stored record. Throws `UnreadableRecord` if its key or value is invalid. */
   decode({ key, value }: StoredRecord): ScheduleRecord {
     const scheduledPlace = key !== null && value !== null && isScheduled(value) ? placeOfKey(key) : -1
     if (scheduledPlace >= 0) {
@@ -207,7 +216,7 @@ export const scheduleRecords = {
   },
 }
 
-/** Scheduled records on their way into the log. */
+/** Presents a chunk of scheduled records to the log encoder as individual records. */
 class ScheduledRun implements StoredRun {
   readonly count: number
   readonly bytes: number
@@ -230,7 +239,10 @@ class ScheduledRun implements StoredRun {
   }
 }
 
-/** By hand: each scheduled record has one. Returns how long it is. */
+/**
+ * Writes the key for a position and returns its length. It avoids string conversion, because it runs for every
+ * scheduled record.
+ */
 function writeKeyOfPlace(key: Uint8Array, place: number): number {
   let length = 3
   for (let above = place; above >= 10; above = Math.floor(above / 10)) length++
@@ -244,7 +256,7 @@ function writeKeyOfPlace(key: Uint8Array, place: number): number {
   return length
 }
 
-/** -1: it is another key. */
+/** Parses the position from a key. Returns -1 if it is not the key of a scheduled record. */
 function placeOfKey(key: Uint8Array): number {
   if (key.length < 3 || key.length > KEY_BYTES_MAX || key[0] !== 0x73 || key[1] !== 0x2f) return -1
   let place = 0

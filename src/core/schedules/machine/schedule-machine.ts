@@ -1,12 +1,12 @@
-// All that is scheduled in one partition of `__schedules`, as a machine on core/machine.
+// The state machine for the scheduled records and recurring schedules in one partition of `__schedules`.
 //
-//   waiting ──hand-over──▶ bound to a partition, as part of a numbered batch ──handed-over──▶ (in the topic)
+//   waiting ──hand-over──▶ bound to a partition in a sequenced batch ──handed-over──▶ (delivered)
 //      │  ▲                        │
-//      │  └───────take-back────────┘  the partition takes nothing any more
+//      │  └───────take-back────────┘  the partition no longer accepts records
 //      └──cancel──▶ ended
 //
-// The state is small: the bytes of a record stay in the log, and in memory it is a bit and some bytes of a wheel. What the wheel has given
-// out is soft: after a load every record that waits is on it again.
+// Record data stays in the log. In memory, a record takes one bit and a few bytes in a timing wheel. Taking a record
+// from the wheel is not persisted, so after a load every pending record is on the wheel again.
 
 import { assert, isPlanted, limits, type TopicId, unreachable } from '../../base/index.ts'
 import { type Decision, type Machine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
@@ -21,9 +21,9 @@ import { TopicSchedule } from './topic-schedule.ts'
 type ScheduleDecision = Decision<ScheduleRecord, ScheduleReply, ScheduleCommand>
 
 const SEQUENCES = 0x1_0000_0000
-/** An epoch of 0 is granted to producers of clients, and no other is. */
+/** The initial producer epoch and sequence. Epoch 0 is reserved for client producers. */
 const FIRST_NUMBER = { producerEpoch: 1, sequence: 0 }
-/** How long it is known how a record ended. */
+/** How long the outcome of a scheduled record (delivered or cancelled) is retained. */
 const ENDED_KEPT_MS = 24 * 60 * 60_000
 const FORGOTTEN_PER_DECISION = 1_000
 const NAMES_PER_RECORD = 1_000
@@ -32,21 +32,21 @@ export class ScheduleMachine implements Machine<ScheduleCommand, ScheduleRecord,
   readonly #nowMs: number
   readonly #topics = new Map<TopicId, TopicSchedule>()
   readonly #waiting = new PlaceSet()
-  /** Handed over, and not known to be delivered. */
+  /** Positions of records that are bound to a partition but not confirmed as delivered. */
   readonly #bound = new Set<number>()
-  /** The oldest first. */
+  /** Retained outcomes by position, oldest first. */
   readonly #ended = new Map<number, Ended>()
-  /** Topics of which something is due earlier than before, since `takeWoken`. */
+  /** Topics that received new records since the last call to `takeWoken`. */
   readonly #woken = new Set<TopicSchedule>()
   readonly crons = new Crons()
   #producerId: number | null = null
 
-  /** `nowMs` is by the wall clock, and only saves work. */
+  /** `nowMs` is the wall-clock time and is used only as an optimization for the timing wheels. */
   constructor(nowMs: number) {
     this.#nowMs = nowMs
   }
 
-  /** Records that wait. */
+  /** Number of pending records. */
   get count(): number {
     return this.#waiting.size
   }
@@ -59,12 +59,12 @@ export class ScheduleMachine implements Machine<ScheduleCommand, ScheduleRecord,
     return this.#topics.get(topicId) ?? null
   }
 
-  /** Whether the record at this place waits, and is bound to no partition. */
+  /** Whether the record at this position is pending and not bound to a partition. */
   isWaiting(place: number): boolean {
     return this.#waiting.has(place) && !this.#bound.has(place)
   }
 
-  /** Records that are on their way. */
+  /** Number of records whose delivery is in progress. */
   get boundCount(): number {
     return this.#bound.size
   }
@@ -73,15 +73,18 @@ export class ScheduleMachine implements Machine<ScheduleCommand, ScheduleRecord,
     return this.#bound.has(place)
   }
 
-  /** How the record at this place ended; null: it has not, or nobody knows any more. */
+  /** Returns the outcome of the record at this position, or null if it has none yet or the outcome has expired. */
   endOf(place: number): Ended | null {
     return this.#ended.get(place) ?? null
   }
 
-  /** Of the latest record with this id, which waits, is on its way or has ended. Undefined: there is none, or nobody knows any more. */
+  /**
+   * Returns the position of the latest record with this id, whether pending or ended. Returns undefined if the id is
+   * unknown or has expired.
+   */
   placeOf(topicId: TopicId, id: string): number | undefined {
     const place = this.#topics.get(topicId)?.ids.get(id)
-    // What was dropped with the rest of its request has left its id behind.
+    // A record that was rolled back with its request leaves a stale id entry.
     return place === undefined || this.#waiting.has(place) || this.#ended.has(place) ? place : undefined
   }
 
@@ -182,12 +185,12 @@ export class ScheduleMachine implements Machine<ScheduleCommand, ScheduleRecord,
     }
   }
 
-  /** Nothing: whoever needs something asks for it. */
+  /** Returns null, because callers query this state machine directly instead of through a view. */
   view(): null {
     return null
   }
 
-  /** Without the bytes of scheduled records, which lie in the log alone. */
+  /** Returns a snapshot of the state. It excludes the data of scheduled records, which is stored only in the log. */
   snapshot(): Iterable<ScheduleRecord> {
     const topics = Array.from(this.#topics.values(), ({ topicId, due, ids, targets }) => {
       return { topicId, due: due.capture(), ids: ids.capture(), targets: [...targets.values()] }
@@ -195,12 +198,12 @@ export class ScheduleMachine implements Machine<ScheduleCommand, ScheduleRecord,
     return snapshotRecords(this.#waiting.pages(), topics, [...this.#ended.values(), ...this.crons.byName.values()])
   }
 
-  /** Lets go of a deleted topic, of which nothing waits any more. */
+  /** Removes the state of a deleted topic that has no pending records left. */
   leave({ topicId }: TopicSchedule): void {
     this.#topics.delete(topicId)
   }
 
-  // --- waiting ---------------------------------------------------------------------------------------------------------
+  // --- pending records -----------------------------------------------------------------------------------------------
 
   #addScheduled({ topicId, place: firstPlace, part }: Scheduled): void {
     const topic = this.#topicOf(topicId)
@@ -278,11 +281,11 @@ export class ScheduleMachine implements Machine<ScheduleCommand, ScheduleRecord,
     return { records: [cancelled, ...this.#oldest(1)], reply: { kind: 'cancelled' } }
   }
 
-  // --- handed over -----------------------------------------------------------------------------------------------------
+  // --- bound records -------------------------------------------------------------------------------------------------
 
   #decideHandOver({ topicId, partition, places, freshProducerId }: HandOver): ScheduleDecision {
     const before = this.#topics.get(topicId)?.targets.get(partition)
-    // One batch at a time: until it is known to be there, it alone is sent, again and again.
+    // Only one batch is in flight per partition. It is resent until its delivery is confirmed.
     if (before !== undefined && before.places.length > 0) return answered({ kind: 'handing-over', target: before })
     const waiting = places.filter((place) => this.isWaiting(place))
     if (waiting.length === 0) return answered({ kind: 'nothing' })
@@ -327,7 +330,7 @@ export class ScheduleMachine implements Machine<ScheduleCommand, ScheduleRecord,
     }
   }
 
-  /** Null: nothing is on its way there. */
+  /** Returns the target's state if a batch is bound to it, or otherwise null. */
   #boundTo({ topicId, partition }: TargetName): TargetChanged | null {
     const target = this.#topics.get(topicId)?.targets.get(partition)
     return target === undefined || target.places.length === 0 ? null : target
@@ -345,9 +348,9 @@ export class ScheduleMachine implements Machine<ScheduleCommand, ScheduleRecord,
     for (const place of this.#topics.get(topicId)?.targets.get(partition)?.places ?? []) this.#bound.delete(place)
   }
 
-  // --- ended -----------------------------------------------------------------------------------------------------------
+  // --- outcomes ------------------------------------------------------------------------------------------------------
 
-  /** The oldest of those that ended, where `added` more are too many. */
+  /** Returns tombstones for the oldest outcomes if `added` new ones would exceed the limit. */
   #oldest(added: number): ScheduleRecord[] {
     const count = this.#ended.size + added - limits.SCHEDULED_ENDED_MAX
     if (count <= 0) return []

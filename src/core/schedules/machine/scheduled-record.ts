@@ -1,13 +1,13 @@
-// A record that is to be delivered later, as `__schedules` keeps it. Little-endian:
+// The stored format of a scheduled record in `__schedules`. Integers are little-endian.
 //
-//  0 u8  form = 1                      22 20 bytes topic id
-//  1 u8  1: it has a ttl, else 0       42 u8 bytes of the id, 0 where it has none · id
-//  2 u64 deliverAt, ms                    u8 count of tags · { u8 bytes · tag }…
-// 10 u64 scheduledAt, ms                  the record as in a batch (core/record), its times counted from scheduledAt
-// 18 u32 partition + 1, 0 for none        where it has a ttl: u64, ms
+//    0 u8  format = 1                    22 20 bytes topic id
+//    1 u8  1 if it has a TTL, else 0     42 u8 id length, 0 for no id · id
+//    2 u64 deliverAt, ms                    u8 tag count · { u8 length · tag }…
+//   10 u64 scheduledAt, ms                  the record as in a batch (core/record), timed relative to scheduledAt
+//   18 u32 partition + 1, 0 for none        u64 TTL in ms, if it has one
 //
-// All other values of `__schedules` are JSON objects, which begin with another byte. A record has a header more than its sender gave:
-// `naru-scheduled-at`, so that a delivery only copies it.
+// All other values in `__schedules` are JSON objects, which start with a different byte. The `naru-scheduled-at` header
+// is added when the record is stored, so that delivery only has to copy it.
 
 import {
   isTopicId,
@@ -36,13 +36,13 @@ export interface ScheduledFields {
   readonly topicId: TopicId
   readonly deliverAt: number
   readonly scheduledAt: number
-  /** Null: by key, as the partitions are when it is delivered. */
+  /** The target partition, or null to choose it by key at delivery time. */
   readonly partition: number | null
-  /** As its sender has named it. */
+  /** The client-assigned id, if any. */
   readonly id: string | null
 }
 
-/** What records have in common that are written together. */
+/** The fields shared by all scheduled records that one writer encodes. */
 export type ScheduledWith = Pick<ScheduledFields, 'scheduledAt' | 'topicId' | 'partition'>
 
 const FORM = 1
@@ -57,20 +57,20 @@ const HEADER = 'naru-scheduled-at'
 const NO_TAGS: readonly never[] = []
 const NO_HEADER = new Uint8Array(0)
 const encoder = new TextEncoder()
-/** A tag may begin with a byte order mark. */
+/** Preserves a leading byte order mark, which is valid in a tag. */
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
 /**
- * Writes records of one topic that were asked for at the same time. `scheduledAt` of 0: one that others are made of, and that has no time
- * itself.
+ * Encodes the scheduled records of one request for one topic. A `scheduledAt` of 0 creates a template for a recurring
+ * schedule.
  */
 export class ScheduledWriter {
   readonly written: NewScheduled
   readonly #codec: Codec
   readonly #scheduledAt: number
-  /** What each begins with, but for its own time. */
+  /** The fixed prefix of every record. Only the delivery time and the TTL flag are set per record. */
   readonly #head: Uint8Array
-  /** The header that each gets. */
+  /** The encoded `naru-scheduled-at` header that is added to every record. */
   readonly #header: Uint8Array
 
   constructor(codec: Codec, { scheduledAt, topicId, partition }: ScheduledWith, spare?: SpareParts) {
@@ -86,8 +86,8 @@ export class ScheduledWriter {
   }
 
   /**
-   * Adds it to `written`; `delayMs`: see `ScheduledPart.delays`. Leaves `record` as it was: who reads a body of lines may hand on the same
-   * one for each of them, with another value.
+   * Appends a record to `written`. Leaves `record` unchanged, because the caller may reuse it with another value. For
+   * `delayMs`, see `delays` of the part.
    */
   add(record: RecordSpans, id: string | null, deliverAt: number, delayMs = NO_DELAY): void {
     const { headers, headersStart, headersEnd, headerCount } = record
@@ -99,7 +99,7 @@ export class ScheduledWriter {
     record.headerCount = headerCount
   }
 
-  /** Behind all that is written. Returns how many bytes it takes. */
+  /** Encodes a record at the end of the buffer and returns its size in bytes. */
   #write(record: RecordSpans, id: string | null, deliverAt: number): number {
     const tags = record.tags.length === 0 ? NO_TAGS : record.tags.map((tag) => encoder.encode(tag))
     const idBytes = id?.length ?? 0
@@ -125,7 +125,7 @@ export class ScheduledWriter {
     return end + TTL_BYTES - start
   }
 
-  /** A record that has as many headers as it may keeps those alone. */
+  /** Adds the `naru-scheduled-at` header, unless that would exceed the header limits. */
   #addHeader(record: RecordSpans): void {
     const own = record.headersEnd - record.headersStart
     const header = this.#header
@@ -148,7 +148,7 @@ export function isScheduled(value: Uint8Array): boolean {
   return value[0] === FORM
 }
 
-/** Throws `UnreadableRecord`. */
+/** Decodes the scheduling fields of a stored record. Throws `UnreadableRecord` if the format is not supported. */
 export function scheduledFields(value: Uint8Array): ScheduledFields {
   const topicId = decoder.decode(value.subarray(TOPIC_ID_AT, ID_AT))
   const idEnd = ID_AT + 1 + value[ID_AT]
@@ -165,7 +165,7 @@ export function scheduledFields(value: Uint8Array): ScheduledFields {
   }
 }
 
-/** Adds one in its stored form, which is known to be good. `dueAt`: when it is due; null: at the time that it holds. */
+/** Appends an already validated record in its stored format. `dueAt` overrides its delivery time unless it is null. */
 export function addStored(to: NewScheduled, value: Uint8Array, dueAt: number | null): void {
   const { bytes, end } = to.partFor(value.length)
   bytes.set(value, end)
@@ -174,7 +174,7 @@ export function addStored(to: NewScheduled, value: Uint8Array, dueAt: number | n
   to.add(value.length, id, dueAt ?? deliverAt, NO_DELAY)
 }
 
-/** How long readers get the record once it is delivered; 0: as long as it is there. */
+/** Returns the TTL that applies once the record is delivered, or 0 if it has none. */
 export function scheduledTtlMs(value: Uint8Array): number {
   return value[TTL_AT] === 0 ? 0 : readU64(value, value.length - TTL_BYTES)
 }
@@ -189,7 +189,10 @@ export function scheduledTags(value: Uint8Array): readonly string[] {
   return tags
 }
 
-/** Fills `record` with what is to be delivered, tags included. Its spans lie in `value`, which was found good when it was loaded. */
+/**
+ * Decodes the payload, tags and TTL into `record`, whose spans then point into `value`. `value` was validated when it
+ * was loaded.
+ */
 export function readScheduled(value: Uint8Array, record: RecordSpans): void {
   let at = ID_AT + 1 + value[ID_AT]
   for (let left = value[at++]; left > 0; left--) at += 1 + value[at]
@@ -200,7 +203,7 @@ export function readScheduled(value: Uint8Array, record: RecordSpans): void {
   record.ttlMs = scheduledTtlMs(value)
 }
 
-/** One unstamped batch with the record alone, for who writes records of batches. */
+/** Builds an unstamped batch with only this record, for code that renders records from batches. */
 export function scheduledBatch(value: Uint8Array, codec: Codec): Uint8Array {
   const record = new RecordSpans()
   readScheduled(value, record)

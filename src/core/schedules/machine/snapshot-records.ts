@@ -1,9 +1,9 @@
-// What a snapshot holds besides records of the log. Each stands for many scheduled records, whose bytes stay in the log, so that ten
-// million are read in less than a second. None of them ever is in the log.
+// Record types that appear only in snapshots and never in the log. Each summarizes many scheduled records without their
+// data, so that ten million load in less than a second.
 //
-//   w/<page>                                           which places wait or are bound: a bit each
-//   d/<topic id>/<level>/<slot>/<count>/<earliest>     when some of them are due: entries as in packed-times.ts
-//   n/<topic id>                                       places by name: { u64 place · u8 bytes of the name · name }…
+//   w/<page>                                         a bitset of the pending and bound positions
+//   d/<topic id>/<level>/<slot>/<count>/<earliest>   due times, encoded as in packed-times.ts
+//   n/<topic id>                                     positions by id: { u64 position · u8 id length · id }…
 
 import { isTopicId, readU64, type TopicId, writeU64 } from '../../base/index.ts'
 import { type StoredRecord, UnreadableRecord } from '../../machine/index.ts'
@@ -35,7 +35,7 @@ export function encodeSnapshotRecord(record: SnapshotRecord): StoredRecord {
   }
 }
 
-/** Throws `UnreadableRecord`. */
+/** Decodes a snapshot record. Throws `UnreadableRecord` if its key is unknown. */
 export function decodeSnapshotRecord(key: string, value: Uint8Array): SnapshotRecord {
   const [, page, dueTopic, level, slot, count, earliestMs, namedTopic] = (KEY.exec(key) ?? []) as (string | undefined)[]
   if (page !== undefined) return { kind: 'waiting-places', page: { number: Number(page), bits: value } }

@@ -1,5 +1,5 @@
-// What one schedule machine knows of one topic: when its records are due, those that their senders have named, and how far each partition
-// has got what was handed over to it.
+// The schedule state of one topic: the due times of its records, their client-assigned ids, and the delivery state of
+// each partition.
 
 import type { TopicId } from '../../base/index.ts'
 import { DueWheel } from './due-wheel.ts'
@@ -8,13 +8,13 @@ import type { TargetChanged } from './records.ts'
 
 export class TopicSchedule {
   readonly topicId: TopicId
-  /** Also of records that do not wait any more: see `ScheduleMachine.isWaiting`. */
+  /** The due times, including stale entries for records that are no longer pending. See `ScheduleMachine.isWaiting`. */
   readonly due: DueWheel
-  /** Also of those that ended and may be asked for. */
+  /** Positions by id, including ended records whose outcome is still retained. */
   readonly ids = new NamedPlaces()
-  /** Entries of `due` whose records were cancelled or replaced, about. */
+  /** Approximate number of entries in `due` whose records were cancelled or replaced. */
   staleCount = 0
-  /** By partition. */
+  /** The delivery state of each target partition. */
   readonly targets = new Map<number, TargetChanged>()
 
   constructor(topicId: TopicId, nowMs: number, isWanted: (place: number) => boolean) {

@@ -1,27 +1,33 @@
-// The commands of the transaction machine, and every reply there is. Refusals are values of the same closed union and mean that nothing was
-// changed. All commands but `begin` may be repeated: the same again has no second effect.
+// Commands and replies of the transaction state machine. Errors are members of the reply union and mean that nothing
+// changed. All commands except `begin` are idempotent.
 
 import type { TopicId, Ending, TransactionId, TransactionRefusal } from '../../base/index.ts'
 import type { Runner, TransactionChanged } from './records.ts'
 
-/** Begins a transaction. One of the same name that is open is aborted first, since its holder was replaced. */
+/**
+ * Begins a transaction. An open transaction with the same name is aborted first, because its producer has been
+ * replaced.
+ */
 export interface Begin {
   readonly kind: 'begin'
   readonly name: string | null
-  /** The principal that begins it, where callers are told apart. A name is its own: others use the same without meeting it. */
+  /**
+   * The calling principal, if principals are distinguished. Names are scoped to their principal, so different
+   * principals do not conflict.
+   */
   readonly owner?: string | undefined
-  /** Of a transaction that is one request. */
+  /** The broker that runs the transaction, if it is a one-shot transaction. */
   readonly runner?: Runner | undefined
   readonly timeoutMs: number
-  /** Taken where no known producer id can be used again. Null: `needs-producer-id` is answered then. */
+  /** Used if no existing producer id can be reused. If it is needed but null, the reply is `needs-producer-id`. */
   readonly fresh: FreshProducer | null
-  /** Joined at once. */
+  /** Partitions to add to the transaction immediately. */
   readonly partitions: readonly JoinedPartition[]
-  /** Of a one-shot transaction that may be sent again; null: of any other. */
+  /** The idempotency key of a retryable one-shot transaction, or otherwise null. */
   readonly request: RequestDigest | null
 }
 
-/** A producer id that nobody has used, and what its tokens are made of: 128 unpredictable bits in hex. */
+/** An unused producer id and the secret from which its tokens are derived, as 128 random bits in hex. */
 export interface FreshProducer {
   readonly producerId: number
   readonly secret: string
@@ -32,13 +38,16 @@ export interface JoinedPartition {
   readonly partition: number
 }
 
-/** An Idempotency-Key with its principal, hashed, and a digest of what was sent under it; both in hex. */
+/** The hash of an Idempotency-Key and its principal, and a digest of the request body, both in hex. */
 export interface RequestDigest {
   readonly keyHash: string
   readonly digest: string
 }
 
-/** Partitions get records of the transaction, and groups offsets, only once this is committed: the end reaches every one that is named. */
+/**
+ * Adds partitions and groups to a transaction. They may receive records or offsets only after this is committed, which
+ * guarantees that they also receive the outcome.
+ */
 export interface JoinTransaction {
   readonly kind: 'join'
   readonly id: TransactionId
@@ -46,14 +55,14 @@ export interface JoinTransaction {
   readonly groups: readonly string[]
 }
 
-/** Decides the transaction. */
+/** Commits or aborts a transaction. */
 export interface EndTransaction {
   readonly kind: 'end'
-  /** Only its holder needs the token. */
+  /** Identifies the transaction. Only the producer that owns it must supply the token. */
   readonly id: Omit<TransactionId, 'token'> & { readonly token: string | null }
   readonly by: Exclude<Ending, 'time-out' | 'broker-gone'>
   readonly isCommitted: boolean
-  /** What a repeat of a one-shot transaction is answered with. */
+  /** The result to return for retries of a one-shot transaction. */
   readonly result: string | null
 }
 
@@ -62,25 +71,28 @@ export type TransactionCommand =
   | JoinTransaction
   | EndTransaction
   | { readonly kind: 'describe'; readonly id: EndTransaction['id'] }
-  /** Every partition and group of the transaction has its end. */
+  /** Records that every partition and group has received the outcome. */
   | { readonly kind: 'complete'; readonly producerId: number; readonly producerEpoch: number }
-  /** The broker that ran it is gone. */
+  /** Aborts a one-shot transaction whose broker was fenced or restarted. */
   | { readonly kind: 'orphaned'; readonly producerId: number; readonly producerEpoch: number }
-  /** Its holder has not ended it in time. */
+  /** Aborts a transaction that its producer did not end in time. */
   | { readonly kind: 'time-out'; readonly producerId: number; readonly producerEpoch: number }
-  /** Nobody has used the producer id for long. */
+  /** Expires a producer id that has been unused for a long time. */
   | { readonly kind: 'forget'; readonly producerId: number; readonly producerEpoch: number }
   | { readonly kind: 'forget-request'; readonly keyHash: string }
 
 export type TransactionReply =
   | { readonly kind: 'begun'; readonly id: TransactionId; readonly expiresAt: number }
   | { readonly kind: 'needs-producer-id' }
-  /** The one before it of the same name or Idempotency-Key has to end first: it is being ended. */
+  /** The caller must wait for an earlier transaction with the same name or Idempotency-Key to end. */
   | { readonly kind: 'wait-for'; readonly producerId: number; readonly producerEpoch: number }
-  /** The one-shot transaction of this key has committed. */
+  /** The one-shot transaction with this key has already committed. */
   | { readonly kind: 'request-kept'; readonly result: string }
   | { readonly kind: 'joined' }
-  /** It is decided, now or by an earlier command; `isComplete`: every partition and group has its end. */
+  /**
+   * The transaction was decided by this or an earlier command. `isComplete` is true if every participant has received
+   * the outcome.
+   */
   | { readonly kind: 'ended'; readonly isCommitted: boolean; readonly isComplete: boolean }
   | { readonly kind: 'described'; readonly transaction: TransactionChanged }
   | { readonly kind: 'done' }

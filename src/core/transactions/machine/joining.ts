@@ -1,10 +1,14 @@
-// Partitions and groups that a transaction has to do with. Each is in its record before it gets anything of the transaction.
+// Tracks the partitions and groups that participate in a transaction. Each is added to the transaction's record before
+// it receives any data.
 
 import { limits, type TransactionRefusal } from '../../base/index.ts'
 import type { JoinedPartition } from './commands.ts'
 import type { TopicPartitions, TransactionChanged } from './records.ts'
 
-/** The transaction with these as well: itself, where it has them all. */
+/**
+ * Returns the transaction with the participants added, the same object if it already has them all, or an error if a
+ * limit is exceeded.
+ */
 export function joinedWith(
   transaction: TransactionChanged,
   partitions: readonly JoinedPartition[],

@@ -1,11 +1,10 @@
-// How the earlier transactions of a producer id ended, as text, the latest first: `c` committed, `a` aborted, each followed by how many
-// there were in a row, where there was more than one. A worker under a name commits nearly always, so this stays short however fast it
-// works, and what it asks again about is known. Only one that commits and aborts by turns, a thousand times and more, is told that it is
-// forgotten.
+// A run-length encoded history of a producer id's outcomes, newest first. `c` means committed and `a` aborted, each
+// followed by the run length if it exceeds one. A named producer nearly always commits, so its history stays short at
+// any rate. Outcomes are lost only after about a thousand alternations between commit and abort.
 
-/** Of the text. */
+/** Maximum length of the encoded history. */
 const CHARS_MAX = 2_048
-/** Below the feature level at which rows are counted each outcome is written on its own. */
+/** Maximum number of outcomes at feature levels without run-length encoding, where each takes one character. */
 const UNCOUNTED_MAX = 64
 
 const ROW = /([ca])(\d*)/g
@@ -18,7 +17,10 @@ export function withOutcome(outcomes: string, isCommitted: boolean, countsRows: 
   return next.length > CHARS_MAX ? next.replace(/[ca]\d*$/, '') : next
 }
 
-/** Whether the one committed that ended so many before the latest; null: that is forgotten. */
+/**
+ * Whether the transaction that ended `before` epochs before the newest one committed. Returns null if it is no longer
+ * in the history.
+ */
 export function outcomeOf(outcomes: string, before: number): boolean | null {
   let seen = 0
   for (const [, outcome, count] of outcomes.matchAll(ROW)) {

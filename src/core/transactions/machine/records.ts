@@ -1,28 +1,32 @@
-// The records of `__transactions`: JSON under a readable key. Each holds the whole state of its key, and none depends on the order between
-// keys, so compaction may keep only the latest of each. A record with a member that is not known here was written by a newer version,
-// and is refused.
+// The records of `__transactions`, stored as JSON under readable keys. Each record holds the full state of its key and
+// is independent of the order of other keys, so the topic can be compacted. An unknown field was written by a newer
+// version and makes the record unreadable.
 //
-//   id/<producer id>   the latest transaction of a producer id, and how those before it ended
+//   id/<producer id>   the latest transaction of a producer id and the outcomes of earlier ones
 //   key/<key hash>     a one-shot transaction that was sent with an Idempotency-Key
 //
-// A record without a value removes what its key names.
+// A record without a value is a tombstone.
 
 import { isName, isTopicId, type TopicId, type Ending } from '../../base/index.ts'
 import { type Checks, storedChecks, type StoredRecord, storedValue, UnreadableRecord } from '../../machine/index.ts'
 
 /**
- * `committing` and `aborting`: it is decided, and partitions and groups are being told. `committed` and `aborted`: all of them know.
+ * In `committing` and `aborting`, the outcome is decided and participants are being notified. In `committed` and
+ * `aborted`, all have confirmed it.
  */
 export type TransactionState = 'open' | 'committing' | 'aborting' | 'committed' | 'aborted'
 
 /**
- * The broker that runs a transaction which is one request, and the next epoch of the metadata then. Nobody else can end it, so it is over
- * when this broker is fenced, or starts anew, at that epoch or a later one.
+ * The broker that runs a one-shot transaction, and the next metadata epoch when it began. Only this broker can commit
+ * the transaction, so it is aborted if the broker is fenced or restarts at that epoch or later.
  */
 export interface Runner {
   readonly nodeId: number
   readonly epoch: number
-  /** Random, of one request: where its begin got no answer it asks again, and is told of the transaction that it has begun. */
+  /**
+   * A random id of the request. If the reply to `begin` is lost, a retry with this id receives the transaction that was
+   * already started.
+   */
   readonly attempt?: number | undefined
 }
 
@@ -31,42 +35,42 @@ export interface TopicPartitions {
   readonly partitions: readonly number[]
 }
 
-/** The latest transaction of a producer id. */
+/** The stored state of a producer id's latest transaction. */
 export interface TransactionChanged {
   readonly kind: 'transaction'
   readonly producerId: number
   readonly producerEpoch: number
-  /** What tokens are made of. */
+  /** The secret from which the transaction tokens are derived. */
   readonly secret: string
   readonly name: string | null
-  /** Of one with a name: the principal that began it, where callers are told apart. */
+  /** The principal that began a named transaction, if principals are distinguished. */
   readonly owner?: string | undefined
-  /** Absent: its holder ends it. */
+  /** The broker that runs a one-shot transaction. Absent if a client ends the transaction. */
   readonly runner?: Runner | undefined
   readonly state: TransactionState
-  /** Null: it is open. */
+  /** The actor or event that ended the transaction, or null while it is open. */
   readonly by: Ending | null
   readonly partitions: readonly TopicPartitions[]
   readonly groups: readonly string[]
   readonly startedAt: number
   readonly timeoutMs: number
-  /** The key hash of its request, where it is a one-shot transaction that may be sent again. */
+  /** The hash of the Idempotency-Key, if this is a retryable one-shot transaction. */
   readonly request: string | null
-  /** How the epochs before it ended: see `outcomes.ts`. */
+  /** The outcomes of earlier epochs, encoded as described in `outcomes.ts`. */
   readonly past: string
-  /** The first epoch of the present stretch, and when it began: see `EPOCHS_PER_STRETCH`. */
+  /** The first epoch of the current rate-limiting window, which began at `stretchAt`. See `EPOCHS_PER_STRETCH`. */
   readonly stretchEpoch: number
   readonly stretchAt: number
 }
 
-/** A one-shot transaction under an Idempotency-Key. */
+/** The stored state of a one-shot transaction with an Idempotency-Key. */
 export interface RequestChanged {
   readonly kind: 'request'
   readonly keyHash: string
   readonly digest: string
   readonly producerId: number
   readonly producerEpoch: number
-  /** What a repeat is answered with. Null: it has not committed. */
+  /** The result to return for retries, or null if the transaction has not committed. */
   readonly result: string | null
 }
 
@@ -127,7 +131,7 @@ export const transactionRecords = {
     }
   },
 
-  /** Throws `UnreadableRecord`. */
+  /** Decodes a stored record. Throws `UnreadableRecord` if its key or value is invalid. */
   decode({ key, value }: StoredRecord): TransactionsRecord {
     const text = key === null ? '' : decoder.decode(key)
     const found = KEY.exec(text)

@@ -1,13 +1,13 @@
-// All transactions of one partition of `__transactions`, as a machine on core/machine.
+// The state machine for all transactions in one partition of `__transactions`.
 //
-//   open ──▶ committing ──▶ committed      by its holder
-//      └───▶ aborting ────▶ aborted        by its holder, one that takes over its name, its time-out, or an operator
+//   open ──▶ committing ──▶ committed      by its producer
+//      └───▶ aborting ────▶ aborted        by its producer, a successor with its name, its timeout, or an operator
 //
-// A transaction is one producer id with one epoch, for ever. So whatever is late, a commit, an abort or a record, can never reach another
-// transaction than its own. The decision is the record that leaves `open`: partitions and groups are told only once that is committed.
+// A producer id and epoch identify exactly one transaction, so a late commit, abort or record never affects another
+// one. The record that leaves `open` is the decision, and participants are notified only after it is committed.
 //
-// Producer ids are used again: under a name always the same, without a name the one that has rested longest. How the latest epochs of an
-// id ended is remembered, since an answer may be lost and asked for again.
+// Producer ids are reused. A named transaction always gets the same id, and an unnamed one gets the id that has been
+// idle longest. The outcomes of recent epochs are retained, because a lost reply may be requested again.
 
 import {
   isPlanted,
@@ -30,23 +30,26 @@ import { joinedWith } from './joining.ts'
 import { outcomeOf, withOutcome } from './outcomes.ts'
 import type { RequestChanged, TransactionChanged, TransactionsRecord } from './records.ts'
 
-/** The latest transaction of each producer id, under the id in decimal. */
+/** The latest transaction of each producer id, keyed by the id in decimal. */
 export type TransactionsView = PersistentMap<TransactionChanged>
 
 export interface TransactionMachineOptions {
-  /** 64 bits in hex that follow from a secret of 128, a producer id and an epoch, and from nothing less. */
+  /**
+   * Derives a 64-bit hex token from a 128-bit secret, a producer id and an epoch. It cannot be computed without all
+   * three.
+   */
   readonly tokenOf: (secret: string, producerId: number, producerEpoch: number) => string
-  /** Whether every broker can read outcomes in rows: see `outcomes.ts`. */
+  /** Whether all brokers can read run-length encoded outcomes. See `outcomes.ts`. */
   readonly countsRows: () => boolean
 }
 
 /**
- * An id without a name begins no more than so many transactions in `OUTCOME_KEPT_MS`, and at least twice as many outcomes are remembered:
- * each of them for at least that long.
+ * Maximum number of transactions that an unnamed producer id begins per `OUTCOME_RETENTION_MS`. At least twice as many
+ * outcomes are stored, so each is retained for at least that long.
  */
 const EPOCHS_PER_STRETCH = 32
 const OUTCOME_KEPT_MS = 120_000
-/** After so long without a transaction a producer id is not used any more. */
+/** Idle time after which an unnamed producer id expires. */
 const UNNAMED_KEPT_MS = 10 * 60_000
 const NAMED_KEPT_MS = 7 * 24 * 60 * 60_000
 const REQUEST_KEPT_MS = 24 * 60 * 60_000
@@ -63,14 +66,14 @@ export class TransactionMachine implements Machine<
   readonly #tokenOf: TransactionMachineOptions['tokenOf']
   readonly #countsRows: TransactionMachineOptions['countsRows']
   #transactions: TransactionsView = PersistentMap.empty()
-  /** Producer ids by name and owner: see `nameKey`. */
+  /** Producer ids by name and owner. See `nameKey`. */
   readonly #byName = new Map<string, number>()
-  /** Ids without a name whose transaction is complete: those that may begin another, and those that have to rest, the longest first. */
+  /** Unnamed producer ids that can be reused now, longest idle first. `#resting` holds those that are rate limited. */
   readonly #ready = new Set<number>()
   readonly #resting = new Set<number>()
-  /** The oldest first. */
+  /** Idempotent requests by key hash, oldest first. */
   readonly #requests = new Map<string, RequestChanged>()
-  /** Transactions that are not complete. */
+  /** Number of transactions that are not complete. */
   #underWay = 0
 
   constructor({ tokenOf, countsRows }: TransactionMachineOptions) {
@@ -102,7 +105,7 @@ export class TransactionMachine implements Machine<
       case 'time-out': {
         const transaction = this.#latest(command)
         if (transaction?.state !== 'open') return answered({ kind: 'done' })
-        // It began by the clock of another coordinator, which was ahead.
+        // The start time came from a previous coordinator whose clock was ahead, so reset it.
         if (transaction.startedAt > now)
           return { records: [{ ...transaction, startedAt: now }], reply: { kind: 'done' } }
         const leftMs = transaction.startedAt + transaction.timeoutMs - now
@@ -164,7 +167,7 @@ export class TransactionMachine implements Machine<
     return [...this.#transactions.values(), ...this.#requests.values()]
   }
 
-  /** Before another record of the id is applied. */
+  /** Removes a producer id from all indexes before its next record is applied. */
   #forget(producerId: number): void {
     const before = this.#transactions.get(String(producerId))
     if (before !== undefined && !isComplete(before)) this.#underWay--
@@ -174,7 +177,7 @@ export class TransactionMachine implements Machine<
     this.#resting.delete(producerId)
   }
 
-  // --- to begin --------------------------------------------------------------------------------------------------------
+  // --- begin ---------------------------------------------------------------------------------------------------------
 
   #decideBegin(command: Begin, now: number): TransactionDecision {
     const { name, owner, request, runner } = command
@@ -207,7 +210,7 @@ export class TransactionMachine implements Machine<
     return { kind: 'begun', id, expiresAt: startedAt + timeoutMs }
   }
 
-  /** What a request is told that was sent before under the same key; null: it runs now. */
+  /** Returns the reply for a retry with a known idempotency key, or null if the request should run. */
   #earlierRequest({ keyHash, digest }: RequestDigest, attempt: number | undefined): TransactionReply | null {
     const known = this.#requests.get(keyHash)
     if (known === undefined) return null
@@ -222,7 +225,7 @@ export class TransactionMachine implements Machine<
     return result === null ? { kind: 'wait-for', producerId, producerEpoch } : { kind: 'request-kept', result }
   }
 
-  /** With that of the oldest, where there are too many. */
+  /** Builds the record of an idempotent request, plus a tombstone for the oldest one if the limit is reached. */
   #requestRecords(
     { keyHash, digest }: RequestDigest,
     { producerId, producerEpoch }: TransactionChanged,
@@ -237,13 +240,16 @@ export class TransactionMachine implements Machine<
     return records
   }
 
-  /** One that was begun while callers were not told apart is taken over by the first who asks. */
+  /**
+   * Finds the transaction with this name. One that was begun without an owner is taken over by the first principal that
+   * uses the name.
+   */
   #named(name: string, owner: string | undefined): TransactionChanged | null {
     const producerId = this.#byName.get(nameKey(name, owner)) ?? this.#byName.get(nameKey(name, undefined))
     return producerId === undefined ? null : this.#transactions.get(String(producerId))!
   }
 
-  /** An id without a name that may be used again. */
+  /** Returns the last transaction of an unnamed producer id that can be reused, or null if there is none. */
   #rested(now: number): TransactionChanged | null {
     const [producerId] = this.#ready.size > 0 ? this.#ready : this.#resting
     const transaction = this.#transactions.get(String(producerId)) ?? null
@@ -251,7 +257,7 @@ export class TransactionMachine implements Machine<
     return transaction
   }
 
-  // --- to join and to end ----------------------------------------------------------------------------------------------
+  // --- join and end --------------------------------------------------------------------------------------------------
 
   #decideJoin({ id, partitions, groups }: JoinTransaction): TransactionDecision {
     const found = this.#found(id)
@@ -296,7 +302,7 @@ export class TransactionMachine implements Machine<
     return { records: [{ ...transaction, state }], reply: { kind: 'done' } }
   }
 
-  /** Null: another transaction has begun under the producer id since, or it is gone. */
+  /** Returns the transaction, or null if its producer id has begun a later one or has expired. */
   #latest({ producerId, producerEpoch }: { producerId: number; producerEpoch: number }): TransactionChanged | null {
     const transaction = this.#transactions.get(String(producerId))
     return transaction?.producerEpoch === producerEpoch ? transaction : null
@@ -316,7 +322,7 @@ export class TransactionMachine implements Machine<
   }
 }
 
-/** An earlier transaction of a producer id. */
+/** The outcome of an earlier transaction of a producer id. */
 interface Past {
   readonly kind: 'past'
   readonly isCommitted: boolean
@@ -328,37 +334,40 @@ export function isComplete({ state }: Pick<TransactionChanged, 'state'>): boolea
   return state === 'committed' || state === 'aborted'
 }
 
-/** Of a transaction that is decided. */
+/** Whether a decided transaction was committed instead of aborted. */
 export function wasCommitted({ state }: TransactionChanged): boolean {
   return state === 'committing' || state === 'committed'
 }
 
-/** Two principals may use one name, and never meet: neither can hold up the other. */
+/** Scopes a name to its owner, so that principals with the same transaction name do not block each other. */
 function nameKey(name: string, owner = ''): string {
   return `${name}
 ${owner}`
 }
 
-/** Its id has begun as many transactions as it may in `OUTCOME_KEPT_MS`. */
+/** Whether the producer id has used all epochs allowed within `OUTCOME_RETENTION_MS`. */
 function isSpent({ producerEpoch, stretchEpoch }: TransactionChanged): boolean {
   return producerEpoch + 1 - stretchEpoch >= EPOCHS_PER_STRETCH
 }
 
-/** Why a transaction that is decided takes nothing more. */
+/** Builds the error for a command that arrives after the transaction was decided. */
 function refusalOf(transaction: TransactionChanged): TransactionRefusal {
   const { by, producerEpoch } = transaction
   if (by === 'successor') return { kind: 'transaction-fenced', currentEpoch: producerEpoch + 1 }
   return { kind: 'transaction-ended', isCommitted: wasCommitted(transaction), by }
 }
 
-/** Where nobody has to be told it is complete at once. */
+/** Returns the transaction in its decided state. Without participants, it is complete immediately. */
 function ended(transaction: TransactionChanged, isCommitted: boolean, by: Ending): TransactionChanged {
   const isAlone = transaction.partitions.length === 0 && transaction.groups.length === 0
   if (isCommitted) return { ...transaction, by, state: isAlone ? 'committed' : 'committing' }
   return { ...transaction, by, state: isAlone ? 'aborted' : 'aborting' }
 }
 
-/** Epochs begin at 1: an epoch of 0 is granted to producers outside of transactions. Null: there is no id for it. */
+/**
+ * Builds the first transaction of a new producer id, or returns null if none was supplied. Epochs start at 1, because 0
+ * is for non-transactional producers.
+ */
 function firstOf({ name, owner, runner, timeoutMs, fresh, request }: Begin, now: number): TransactionChanged | null {
   if (fresh === null) return null
   return {
@@ -408,7 +417,10 @@ function nextOf(
   }
 }
 
-/** Timers begin anew with each coordinator, and the time of a transaction does not: it is looked at more often than once. */
+/**
+ * Schedules the next timeout check. Checks are periodic, because timers restart with each new coordinator while the
+ * deadline does not.
+ */
 function timeOut({ producerId, producerEpoch }: TransactionChanged, leftMs: number): TimerChange<TransactionCommand> {
   const afterMs = Math.min(leftMs, TIME_OUT_LOOK_MS)
   return { timer: `id/${producerId}`, afterMs, command: { kind: 'time-out', producerId, producerEpoch } }

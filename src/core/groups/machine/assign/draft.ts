@@ -152,7 +152,7 @@ export class GroupDraft {
     return records
   }
 
-  // --- dividing --------------------------------------------------------------------------------------------------------
+  // --- target assignment ---------------------------------------------------------------------------------------------
 
   /** Converts the members to assignor input. */
   #input(): AssignorMember[] {
@@ -194,7 +194,7 @@ export class GroupDraft {
     if (this.members.size > 0) this.group = { ...this.group, plannedEpoch }
   }
 
-  // --- reconciling -----------------------------------------------------------------------------------------------------
+  // --- reconciling ---------------------------------------------------------------------------------------------------
 
   /**
    * Revokes a member's partitions that are not in its target. Returns true if the member must not receive more

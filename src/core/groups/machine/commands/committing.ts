@@ -236,7 +236,7 @@ export function pinsOf(
   return { records, isCut: false }
 }
 
-// --- the end of offsets ------------------------------------------------------------------------------------------------
+// --- offset removal --------------------------------------------------------------------------------------------------
 
 /** Returns tombstones for as many of the offsets as fit in one decision. */
 function removals(group: Group, offsets: Iterable<OffsetCommitted | OffsetPending>): GroupRecord[] {
