@@ -26,7 +26,7 @@ const PLATFORMS: readonly Bun.Build.CompileTarget[] = [
  * Returns the commit that the executable reports in its version, or an empty string if `folder` is not a Git
  * repository.
  */
-async function commitOf(folder: string): Promise<string> {
+async function describeCommit(folder: string): Promise<string> {
   const described = await $`git describe --always --dirty --abbrev=10`.cwd(folder).quiet().nothrow()
   return described.exitCode === 0 ? described.text().trim() : ''
 }
@@ -54,7 +54,7 @@ async function build(outfile: string, commit: string, target?: Bun.Build.Compile
   console.error(`${outfile}  ${(bytes / 1e6).toFixed(0)} MB  ${((performance.now() - started) / 1000).toFixed(1)} s`)
 }
 
-const commit = await commitOf(ROOT)
+const commit = await describeCommit(ROOT)
 if (process.argv.includes('--client')) await buildClient()
 else if (process.argv.includes('--all'))
   for (const platform of PLATFORMS) {

@@ -7,13 +7,13 @@ import { join } from 'node:path'
 import { license, version } from '../package.json'
 
 const ROOT = join(import.meta.dir, '..')
-const INTO = join(ROOT, 'dist/client')
+const OUTPUT_DIR = join(ROOT, 'dist/client')
 
 export async function buildClient(): Promise<void> {
-  await rm(INTO, { recursive: true, force: true })
+  await rm(OUTPUT_DIR, { recursive: true, force: true })
   await Bun.build({
     entrypoints: [join(ROOT, 'src/client/index.ts')],
-    outdir: INTO,
+    outdir: OUTPUT_DIR,
     target: 'browser',
     format: 'esm',
     sourcemap: 'linked',
@@ -32,10 +32,10 @@ export async function buildClient(): Promise<void> {
     types: './types/src/client/index.d.ts',
     exports: { '.': { types: './types/src/client/index.d.ts', default: './index.js' } },
   }
-  await Bun.write(join(INTO, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`)
+  await Bun.write(join(OUTPUT_DIR, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`)
   for (const [from, to] of [['src/client/README.md', 'README.md'] as const, ['LICENSE', 'LICENSE'] as const])
-    await Bun.write(join(INTO, to), Bun.file(join(ROOT, from)))
-  console.error(`dist/client  ${(Bun.file(join(INTO, 'index.js')).size / 1e3).toFixed(0)} KB`)
+    await Bun.write(join(OUTPUT_DIR, to), Bun.file(join(ROOT, from)))
+  console.error(`dist/client  ${(Bun.file(join(OUTPUT_DIR, 'index.js')).size / 1e3).toFixed(0)} KB`)
 }
 
 /**
@@ -43,7 +43,7 @@ export async function buildClient(): Promise<void> {
  * `.ts` to `.js`.
  */
 async function buildTypes(): Promise<void> {
-  const types = join(INTO, 'types')
+  const types = join(OUTPUT_DIR, 'types')
   const emit = ['--noEmit', 'false', '--declaration', '--emitDeclarationOnly', '--rootDir', ROOT, '--outDir', types]
   await $`${join(ROOT, 'node_modules/.bin/tsc6')} -p ${join(ROOT, 'src/client')} ${emit}`
   for (const path of new Glob('**/*.d.ts').scanSync(types)) {

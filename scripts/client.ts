@@ -8,21 +8,25 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
 const ROOT = join(import.meta.dir, '..')
-const COMMITTED = join(ROOT, 'openapi/client')
+const COMMITTED_CLIENT_DIR = join(ROOT, 'openapi/client')
 
 async function generate(into: string): Promise<void> {
   await createClient({
     input: join(ROOT, 'openapi/openapi.json'),
     // The generated code does not compile with `exactOptionalPropertyTypes`, so it is not type-checked. Its exported
     // types still apply.
-    output: { path: into, module: { extension: '.ts' }, header: (asked) => ['// @ts-nocheck', ...asked.defaultValue] },
+    output: {
+      path: into,
+      module: { extension: '.ts' },
+      header: (context) => ['// @ts-nocheck', ...context.defaultValue],
+    },
     // naru-client sends its API key with every request, so the generated calls need no authentication code.
     plugins: ['@hey-api/client-fetch', '@hey-api/typescript', { name: '@hey-api/sdk', auth: false }],
     logs: { level: 'silent' },
   })
 }
 
-async function textsOf(folder: string): Promise<string> {
+async function concatenateFiles(folder: string): Promise<string> {
   const paths = [...new Glob('**/*').scanSync(folder)].sort()
   const texts = paths.map(async (path) => `=== ${path}\n${await Bun.file(join(folder, path)).text()}`)
   return (await Promise.all(texts)).join('')
@@ -31,12 +35,12 @@ async function textsOf(folder: string): Promise<string> {
 if (process.argv.includes('--check')) {
   const folder = await mkdtemp(join(tmpdir(), 'naru-client-'))
   await generate(folder)
-  const isSame = (await textsOf(folder)) === (await textsOf(COMMITTED).catch(() => ''))
+  const isSame = (await concatenateFiles(folder)) === (await concatenateFiles(COMMITTED_CLIENT_DIR).catch(() => ''))
   await rm(folder, { recursive: true })
   if (!isSame) {
     console.error('openapi/client is not what openapi.json generates: run `bun scripts/client.ts`')
     process.exit(1)
   }
 } else {
-  await generate(COMMITTED)
+  await generate(COMMITTED_CLIENT_DIR)
 }

@@ -16,9 +16,9 @@ import { PanelBuilder as StatBuilder } from '@grafana/grafana-foundation-sdk/sta
 import { PanelBuilder as TimeseriesBuilder } from '@grafana/grafana-foundation-sdk/timeseries'
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { CATALOGUE, familyOf, type MetricName } from '../src/edge/metrics/catalogue.ts'
+import { METRIC_CATALOGUE, getMetricFamily, type MetricName } from '../src/edge/metrics/catalogue.ts'
 
-export interface Panel {
+export interface DashboardPanel {
   readonly title: string
   readonly expr: string
   readonly unit: string
@@ -26,7 +26,7 @@ export interface Panel {
   readonly by: readonly string[]
 }
 
-const OF = '{job="naru", instance=~"$instance"}'
+const LABEL_SELECTOR = '{job="naru", instance=~"$instance"}'
 const DATASOURCE = { type: 'prometheus', uid: '$datasource' }
 const PANEL_HEIGHT = 7
 const NUMBER_HEIGHT = 4
@@ -35,44 +35,48 @@ const PANEL_WIDTH = 8
 const NUMBER_WIDTH = 4
 
 /** Defines a graph of one metric. Values are aggregated across brokers unless `by` includes `instance`. */
-function panel(title: string, family: MetricName, ...by: string[]): Panel {
-  const { type } = familyOf(family)
+function panel(title: string, family: MetricName, ...by: string[]): DashboardPanel {
+  const { type } = getMetricFamily(family)
   const labels = by.join(', ')
   const isTime = family.endsWith('_seconds')
   if (type === 'counter') {
     const unit = family.endsWith('_bytes_total') ? 'binBps' : 'cps'
-    return { title, by, unit, expr: `sum by (${labels}) (rate(${family}${OF}[$__rate_interval]))` }
+    return { title, by, unit, expr: `sum by (${labels}) (rate(${family}${LABEL_SELECTOR}[$__rate_interval]))` }
   }
   if (type === 'gauge') {
     const unit = isTime ? 's' : family.endsWith('_bytes') ? 'bytes' : 'short'
-    return { title, by, unit, expr: `${isTime ? 'max' : 'sum'} by (${labels}) (${family}${OF})` }
+    return { title, by, unit, expr: `${isTime ? 'max' : 'sum'} by (${labels}) (${family}${LABEL_SELECTOR})` }
   }
   const le = [...by, 'le'].join(', ')
-  const rate = `rate(${family}_bucket${OF}[$__rate_interval])`
+  const rate = `rate(${family}_bucket${LABEL_SELECTOR}[$__rate_interval])`
   return { title, by, unit: 's', expr: `histogram_quantile(0.99, sum by (${le}) (${rate}))` }
 }
 
 /** Defines a graph of the fraction of a limit that is in use. */
-function share(title: string, used: MetricName, limit: MetricName, ...by: string[]): Panel {
-  const sum = (family: string): string => `sum by (${by.join(', ')}) (${family}${OF})`
+function usagePanel(title: string, used: MetricName, limit: MetricName, ...by: string[]): DashboardPanel {
+  const sum = (family: string): string => `sum by (${by.join(', ')}) (${family}${LABEL_SELECTOR})`
   return { title, by, unit: 'percentunit', expr: `${sum(used)} / ${sum(limit)}` }
 }
 
-function number(title: string, expr: string, unit = 'short'): Panel {
+function statPanel(title: string, expr: string, unit = 'short'): DashboardPanel {
   return { title, by: [], unit, expr }
 }
 
-type Rows = Readonly<Record<string, readonly Panel[]>>
+type Rows = Readonly<Record<string, readonly DashboardPanel[]>>
 
 export const DASHBOARDS: Readonly<Record<string, Rows>> = {
   Overview: {
     Health: [
-      number('Brokers up', 'sum(up{job="naru"})'),
-      number('Firing alerts', 'count(ALERTS{alertname=~"Naru.+", alertstate="firing"}) or vector(0)'),
-      number('Offline partitions', `max(naru_partitions_offline${OF})`),
-      number('Partitions below min ISR', `sum(naru_partitions_under_min_isr${OF})`),
-      number('Corrupt partitions', `sum(naru_log_damaged_partitions${OF})`),
-      number('Highest disk usage', `1 - min(naru_disk_free_bytes${OF} / naru_disk_size_bytes${OF})`, 'percentunit'),
+      statPanel('Brokers up', 'sum(up{job="naru"})'),
+      statPanel('Firing alerts', 'count(ALERTS{alertname=~"Naru.+", alertstate="firing"}) or vector(0)'),
+      statPanel('Offline partitions', `max(naru_partitions_offline${LABEL_SELECTOR})`),
+      statPanel('Partitions below min ISR', `sum(naru_partitions_under_min_isr${LABEL_SELECTOR})`),
+      statPanel('Corrupt partitions', `sum(naru_log_damaged_partitions${LABEL_SELECTOR})`),
+      statPanel(
+        'Highest disk usage',
+        `1 - min(naru_disk_free_bytes${LABEL_SELECTOR} / naru_disk_size_bytes${LABEL_SELECTOR})`,
+        'percentunit',
+      ),
     ],
     'Traffic and resources': [
       panel('Records in', 'naru_produce_records_total', 'instance'),
@@ -122,7 +126,7 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
   Brokers: {
     'Requests and consumers': [
       panel('Requests in flight', 'naru_http_in_flight', 'instance'),
-      share('Connection limit usage', 'naru_http_connections', 'naru_http_connections_limit', 'instance'),
+      usagePanel('Connection limit usage', 'naru_http_connections', 'naru_http_connections_limit', 'instance'),
       panel('Request bytes received', 'naru_http_request_bytes_total', 'instance'),
       panel('Produced batches', 'naru_produce_batches_total', 'instance'),
       panel('Deduplicated produce retries', 'naru_produce_replayed_total', 'by'),
@@ -140,17 +144,17 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
       panel('Free disk space', 'naru_disk_free_bytes', 'instance'),
       panel('Minimum free space for writes', 'naru_disk_refuse_below_bytes', 'instance'),
       panel('Disk state', 'naru_disk_state', 'instance', 'state'),
-      share('Write-ahead journal usage', 'naru_journal_used_bytes', 'naru_journal_size_bytes', 'instance'),
-      share('Open log file limit usage', 'naru_log_open_files', 'naru_log_open_files_limit', 'instance'),
+      usagePanel('Write-ahead journal usage', 'naru_journal_used_bytes', 'naru_journal_size_bytes', 'instance'),
+      usagePanel('Open log file limit usage', 'naru_log_open_files', 'naru_log_open_files_limit', 'instance'),
     ],
     Process: [
       panel('Event loop lag (p99)', 'naru_loop_lag_seconds', 'instance'),
       panel('Event loop task duration (p99)', 'naru_loop_step_seconds', 'kind'),
       panel('Event loop stalls over 50 ms', 'naru_loop_stalls_total', 'instance'),
-      share('Memory pool usage', 'naru_budget_used_bytes', 'naru_budget_limit_bytes', 'instance', 'pool'),
+      usagePanel('Memory pool usage', 'naru_budget_used_bytes', 'naru_budget_limit_bytes', 'instance', 'pool'),
       panel('Runtime memory by kind', 'naru_memory_bytes', 'kind'),
       panel('Virtual memory', 'process_virtual_memory_bytes', 'instance'),
-      share('File descriptor usage', 'process_open_fds', 'process_max_fds', 'instance'),
+      usagePanel('File descriptor usage', 'process_open_fds', 'process_max_fds', 'instance'),
       panel('Log events by level', 'naru_log_events_total', 'level'),
       panel('Dropped audit log entries', 'naru_audit_lost_total', 'instance'),
       panel('Dropped trace spans', 'naru_traces_lost_total', 'instance'),
@@ -159,19 +163,19 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
         title: 'Uptime',
         by: ['instance'],
         unit: 's',
-        expr: `time() - max by (instance) (process_start_time_seconds${OF})`,
+        expr: `time() - max by (instance) (process_start_time_seconds${LABEL_SELECTOR})`,
       },
       {
         title: 'Clock offset from Prometheus',
         by: ['instance'],
         unit: 's',
-        expr: `max by (instance) (naru_time_seconds${OF} - timestamp(naru_time_seconds${OF}))`,
+        expr: `max by (instance) (naru_time_seconds${LABEL_SELECTOR} - timestamp(naru_time_seconds${LABEL_SELECTOR}))`,
       },
       {
         title: 'Time until TLS certificate expiry',
         by: ['instance'],
         unit: 's',
-        expr: `max by (instance) (naru_tls_not_after_seconds${OF}) - time()`,
+        expr: `max by (instance) (naru_tls_not_after_seconds${LABEL_SELECTOR}) - time()`,
       },
       panel('Metrics scrape duration (p99)', 'naru_metrics_scrape_seconds', 'instance'),
       panel('Metric series', 'naru_metrics_series', 'instance'),
@@ -197,7 +201,7 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
     Partitions: [
       panel('Partition leaders per broker', 'naru_partitions_led', 'instance'),
       panel('Hot partitions', 'naru_partitions_hot', 'instance'),
-      share('Partition limit usage', 'naru_partitions_held', 'naru_partitions_limit', 'instance'),
+      usagePanel('Partition limit usage', 'naru_partitions_held', 'naru_partitions_limit', 'instance'),
       panel('Under-replicated partitions', 'naru_partitions_under_replicated', 'instance'),
       panel('Follower lag (bytes)', 'naru_replica_lag_bytes', 'follower'),
       panel('Follower lag (time)', 'naru_replica_lag_seconds', 'follower'),
@@ -225,18 +229,18 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
 }
 
 /** Returns the names of the catalogue metrics that a PromQL expression references. */
-export function familiesIn(expr: string): readonly MetricName[] {
+export function findMetricsInQuery(expr: string): readonly MetricName[] {
   const names = [...expr.matchAll(/\b(?:naru|process)_\w+/g)].map(([name]) => name.replace(/_bucket$/, ''))
-  return names.filter((name): name is MetricName => Object.hasOwn(CATALOGUE, name))
+  return names.filter((name): name is MetricName => Object.hasOwn(METRIC_CATALOGUE, name))
 }
 
-function drawn({ title, expr, unit, by }: Panel): StatBuilder | TimeseriesBuilder {
+function buildPanel({ title, expr, unit, by }: DashboardPanel): StatBuilder | TimeseriesBuilder {
   const isNumber = by.length === 0
   const query = new DataqueryBuilder()
     .refId('A')
     .expr(expr)
     .legendFormat(by.map((label) => `{{${label}}}`).join(' '))
-  const about = familiesIn(expr).map((name) => familyOf(name).help)
+  const about = findMetricsInQuery(expr).map((name) => getMetricFamily(name).help)
   const latest = new ReduceDataOptionsBuilder().calcs(['lastNotNull'])
   return (isNumber ? new StatBuilder().reduceOptions(latest) : new TimeseriesBuilder())
     .title(title)
@@ -248,7 +252,7 @@ function drawn({ title, expr, unit, by }: Panel): StatBuilder | TimeseriesBuilde
     .withTarget(query)
 }
 
-function dashboardText(title: string, rows: Rows): string {
+function renderDashboard(title: string, rows: Rows): string {
   const dashboard = new DashboardBuilder(`Naru: ${title}`)
     .uid(`naru-${title.toLowerCase()}`)
     .tags(['naru'])
@@ -267,22 +271,22 @@ function dashboardText(title: string, rows: Rows): string {
   let id = 1
   for (const [name, panels] of Object.entries(rows)) {
     dashboard.withRow(new RowBuilder(name).id(id++))
-    for (const one of panels) dashboard.withPanel(drawn(one).id(id++))
+    for (const one of panels) dashboard.withPanel(buildPanel(one).id(id++))
   }
   return `${JSON.stringify(dashboard.build(), null, 2)}\n`
 }
 
 /** Returns the JSON text of each dashboard, keyed by file path. */
-export function dashboardFiles(): ReadonlyMap<string, string> {
+export function renderDashboardFiles(): ReadonlyMap<string, string> {
   const files = Object.entries(DASHBOARDS).map(([title, rows]) => {
     const path = join(import.meta.dir, 'deploy/grafana', `naru-${title.toLowerCase()}.json`)
-    return [path, dashboardText(title, rows)] as const
+    return [path, renderDashboard(title, rows)] as const
   })
   return new Map(files)
 }
 
 if (import.meta.main) {
-  for (const [path, text] of dashboardFiles()) {
+  for (const [path, text] of renderDashboardFiles()) {
     mkdirSync(join(path, '..'), { recursive: true })
     await Bun.write(path, text)
   }

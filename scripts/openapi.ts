@@ -2,11 +2,11 @@
 // `--check`, it writes nothing and fails if a committed file is out of date.
 
 import { join } from 'node:path'
-import { asyncApiText, openApiText, routes } from '../src/edge/server/index.ts'
+import { generateAsyncApiDocument, generateOpenApiDocument, routes } from '../src/edge/server/index.ts'
 
 const EMITTED: Readonly<Record<string, string>> = {
-  'openapi.json': openApiText(routes),
-  'asyncapi.json': asyncApiText(),
+  'openapi.json': generateOpenApiDocument(routes),
+  'asyncapi.json': generateAsyncApiDocument(),
 }
 
 for (const [name, emitted] of Object.entries(EMITTED)) {

@@ -1,19 +1,19 @@
 // Generates docs/reference from the catalogues in the source. With `--check`, it fails if a page is out of date.
 
 import { join } from 'node:path'
-import { cliPage } from './reference/cli.ts'
-import { errorsPage, eventsPage, metricsPage } from './reference/catalogues.ts'
-import { limitsPage } from './reference/limits.ts'
-import { serverSettingsPage, topicAndQueueSettingsPage } from './reference/settings.ts'
+import { renderCliPage } from './reference/cli.ts'
+import { renderErrorsPage, renderLogEventsPage, renderMetricsPage } from './reference/catalogues.ts'
+import { renderLimitsPage } from './reference/limits.ts'
+import { renderServerSettingsPage, renderTopicAndQueueSettingsPage } from './reference/settings.ts'
 
 const PAGES: Readonly<Record<string, string>> = {
-  'server-settings': serverSettingsPage(),
-  'topic-and-queue-settings': topicAndQueueSettingsPage(),
-  errors: errorsPage(),
-  limits: limitsPage(),
-  metrics: metricsPage(),
-  'log-events': eventsPage(),
-  cli: cliPage(),
+  'server-settings': renderServerSettingsPage(),
+  'topic-and-queue-settings': renderTopicAndQueueSettingsPage(),
+  errors: renderErrorsPage(),
+  limits: renderLimitsPage(),
+  metrics: renderMetricsPage(),
+  'log-events': renderLogEventsPage(),
+  cli: renderCliPage(),
 }
 
 for (const [name, page] of Object.entries(PAGES)) {

@@ -5,9 +5,15 @@
 // The rules assume that the brokers' scrape job is named `naru`.
 
 import { join } from 'node:path'
-import { type FindingCode, FINDINGS, type FindingKind, type TrendCode, TRENDS } from '../src/core/health/index.ts'
+import {
+  type FindingCode,
+  FINDING_CATALOGUE,
+  type FindingKind,
+  type TrendCode,
+  TREND_CATALOGUE,
+} from '../src/core/health/index.ts'
 
-export interface Rule {
+export interface AlertRule {
   /** How long the expression must stay true before the alert fires. */
   readonly for: string
   readonly expr: string
@@ -16,7 +22,7 @@ export interface Rule {
 const p99 = (metric: string, labels = ''): string =>
   `histogram_quantile(0.99, sum by (instance, le) (rate(${metric}_bucket{job="naru"${labels}}[5m])))`
 
-export const RULES: Readonly<Record<FindingCode | TrendCode, Rule>> = {
+export const ALERT_RULES: Readonly<Record<FindingCode | TrendCode, AlertRule>> = {
   'broker-down': { for: '1m', expr: 'up{job="naru"} == 0' },
   'no-controller': { for: '30s', expr: 'max(naru_raft_has_controller) == 0' },
   'two-controllers': { for: '1m', expr: 'sum(naru_raft_is_controller) > 1' },
@@ -89,7 +95,7 @@ export function alertName(code: string): string {
  * Builds the `action` annotation. Placeholders that match a label of the alert become label templates. If other
  * placeholders remain, the text refers to `naru cluster health`, which prints their values.
  */
-function actionOf(doNext: string, expr: string): string {
+function formatAlertAction(doNext: string, expr: string): string {
   const [, labels = ''] = /^\w+ by \(([^)]+)\)/.exec(expr) ?? []
   const text = labels
     .split(', ')
@@ -100,9 +106,9 @@ function actionOf(doNext: string, expr: string): string {
     : text
 }
 
-export function rulesText(): string {
-  const kinds: Readonly<Record<string, FindingKind>> = { ...FINDINGS, ...TRENDS }
-  const rules = Object.entries(RULES).map(([code, { for: during, expr }]) => {
+export function renderAlertRules(): string {
+  const kinds: Readonly<Record<string, FindingKind>> = { ...FINDING_CATALOGUE, ...TREND_CATALOGUE }
+  const rules = Object.entries(ALERT_RULES).map(([code, { for: during, expr }]) => {
     const { severity, means, doNext } = kinds[code]
     return [
       `      - alert: ${alertName(code)}`,
@@ -111,7 +117,7 @@ export function rulesText(): string {
       `        labels: {severity: ${severity}}`,
       '        annotations:',
       `          summary: ${JSON.stringify(means)}`,
-      `          action: ${JSON.stringify(actionOf(doNext, expr))}`,
+      `          action: ${JSON.stringify(formatAlertAction(doNext, expr))}`,
       `          runbook: /docs/runbooks/${code}`,
     ].join('\n')
   })
@@ -126,6 +132,6 @@ export function rulesText(): string {
   ].join('\n')
 }
 
-export const RULES_PATH = join(import.meta.dir, 'deploy/prometheus/naru.rules.yml')
+export const ALERT_RULES_PATH = join(import.meta.dir, 'deploy/prometheus/naru.rules.yml')
 
-if (import.meta.main) await Bun.write(RULES_PATH, rulesText())
+if (import.meta.main) await Bun.write(ALERT_RULES_PATH, renderAlertRules())

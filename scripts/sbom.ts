@@ -8,18 +8,18 @@ import { join } from 'node:path'
 
 const ROOT = join(import.meta.dir, '..')
 
-interface Lock {
+interface Lockfile {
   readonly workspaces: { readonly '': { readonly dependencies: Readonly<Record<string, string>> } }
   /** Maps the install path of each package to its name@version, registry, dependencies and integrity hash. */
-  readonly packages: Readonly<Record<string, readonly [string, string, Needs, string]>>
+  readonly packages: Readonly<Record<string, readonly [string, string, PackageDependencies, string]>>
 }
-interface Needs {
+interface PackageDependencies {
   readonly dependencies?: Readonly<Record<string, string>>
   readonly optionalPeers?: readonly string[]
   readonly peerDependencies?: Readonly<Record<string, string>>
 }
 
-export interface Component {
+export interface SbomComponent {
   readonly type: 'library' | 'platform'
   readonly name: string
   readonly version: string
@@ -29,44 +29,49 @@ export interface Component {
 }
 
 /** Parses bun.lock, which is JSON with trailing commas. */
-function readLock(): Lock {
+function readLockfile(): Lockfile {
   const text = readFileSync(join(ROOT, 'bun.lock'), 'utf8')
-  return JSON.parse(text.replace(/,(?=\s*[}\]])/g, '')) as Lock
+  return JSON.parse(text.replace(/,(?=\s*[}\]])/g, '')) as Lockfile
 }
 
 /** Lists the direct and transitive production dependencies, with one component per installed copy of a package. */
-export function librariesOf({ workspaces, packages }: Lock = readLock()): Component[] {
-  const found = new Map<string, Component>()
+export function listLibraryComponents({ workspaces, packages }: Lockfile = readLockfile()): SbomComponent[] {
+  const found = new Map<string, SbomComponent>()
   const open = Object.keys(workspaces[''].dependencies).map((name) => ({ name, within: '' }))
   for (let next = open.pop(); next !== undefined; next = open.pop()) {
-    const place = placeOf(packages, next.name, next.within)
-    if (place === null || found.has(place)) continue
-    const [id, , { dependencies = {}, peerDependencies = {}, optionalPeers = [] }, integrity] = packages[place]
-    found.set(place, componentOf('library', id, integrity, licenceOf(place)))
+    const packageKey = resolvePackageKey(packages, next.name, next.within)
+    if (packageKey === null || found.has(packageKey)) continue
+    const [id, , { dependencies = {}, peerDependencies = {}, optionalPeers = [] }, integrity] = packages[packageKey]
+    found.set(packageKey, createComponent('library', id, integrity, readLicence(packageKey)))
     const peers = Object.keys(peerDependencies).filter((name) => !optionalPeers.includes(name))
-    open.push(...[...Object.keys(dependencies), ...peers].map((name) => ({ name, within: place })))
+    open.push(...[...Object.keys(dependencies), ...peers].map((name) => ({ name, within: packageKey })))
   }
   return [...found.values()].sort((a, b) => (a.purl < b.purl ? -1 : 1))
 }
 
 /** Lists the Bun runtime of each platform, with the hash that scripts/bun.sh verifies. */
-export function platforms(): Component[] {
+export function listRuntimeComponents(): SbomComponent[] {
   const lines = readFileSync(join(ROOT, 'scripts/bun.hashes'), 'utf8').trim().split('\n')
-  return lines.map((line) => line.split(' ')).map(([id, hash]) => componentOf('platform', id, hash, 'MIT'))
+  return lines.map((line) => line.split(' ')).map(([id, hash]) => createComponent('platform', id, hash, 'MIT'))
 }
 
 /**
  * Returns the lockfile key of package `name` as resolved from package `within`: the nearest nested copy, or else the
  * top-level one. Returns null if the package is not installed.
  */
-function placeOf(packages: Lock['packages'], name: string, within: string): string | null {
+function resolvePackageKey(packages: Lockfile['packages'], name: string, within: string): string | null {
   for (let at = within; at !== ''; at = at.slice(0, Math.max(0, at.lastIndexOf('/')))) {
     if (`${at}/${name}` in packages) return `${at}/${name}`
   }
   return name in packages ? name : null
 }
 
-function componentOf(type: Component['type'], id: string, integrity: string, licence: string | null): Component {
+function createComponent(
+  type: SbomComponent['type'],
+  id: string,
+  integrity: string,
+  licence: string | null,
+): SbomComponent {
   const at = id.lastIndexOf('@')
   const [name, version] = [id.slice(0, at), id.slice(at + 1)]
   const content = Buffer.from(integrity.replace(/^sha512-/, ''), 'base64').toString('hex')
@@ -80,9 +85,9 @@ function componentOf(type: Component['type'], id: string, integrity: string, lic
   }
 }
 
-function licenceOf(place: string): string | null {
+function readLicence(packageKey: string): string | null {
   try {
-    const text = readFileSync(join(ROOT, 'node_modules', place, 'package.json'), 'utf8')
+    const text = readFileSync(join(ROOT, 'node_modules', packageKey, 'package.json'), 'utf8')
     const { license } = JSON.parse(text) as { license?: unknown }
     return typeof license === 'string' && /^[A-Za-z0-9.+-]+$/.test(license) ? license : null
   } catch {
@@ -97,7 +102,7 @@ if (import.meta.main) {
     specVersion: '1.6',
     version: 1,
     metadata: { component: { type: 'application', name: 'naru', version, purl: `pkg:generic/naru@${version}` } },
-    components: [...platforms(), ...librariesOf()],
+    components: [...listRuntimeComponents(), ...listLibraryComponents()],
   }
   mkdirSync(join(ROOT, 'dist'), { recursive: true })
   writeFileSync(join(ROOT, 'dist/naru.cdx.json'), `${JSON.stringify(bill, null, 2)}\n`)

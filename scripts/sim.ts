@@ -17,65 +17,68 @@
 import { parseArgs } from 'node:util'
 import { DiskError } from '../src/core/ports/index.ts'
 import * as cluster from '../test/sim/cluster/cluster.ts'
-import { isMistake as isClusterMistake, MISTAKES as CLUSTER_MISTAKES } from '../test/sim/cluster/mistakes.ts'
+import {
+  isClusterInjectedBug as isClusterMistake,
+  CLUSTER_INJECTED_BUGS as CLUSTER_MISTAKES,
+} from '../test/sim/cluster/mistakes.ts'
 import * as group from '../test/sim/group/run.ts'
 import * as quorum from '../test/sim/quorum/quorum.ts'
 import * as raft from '../test/sim/raft/run.ts'
-import { isMistake, MISTAKES } from '../test/sim/raft/swarm.ts'
+import { isRaftInjectedBug, RAFT_INJECTED_BUGS } from '../test/sim/raft/swarm.ts'
 import { watchSeeds } from '../test/sim/watchdog.ts'
 
-interface Outcome {
+interface SimulationOutcome {
   readonly failure: string | null
   readonly events: number
   readonly faults: ReadonlyMap<string, number>
 }
 
-interface World<Of extends Outcome> {
+interface World<Of extends SimulationOutcome> {
   readonly mistakes: readonly string[]
   readonly run: (seed: number, mistake: string | undefined, print: ((line: string) => void) | undefined) => Of
   readonly counts: (sum: (of: (outcome: Of) => number) => number) => string
 }
 
-const RAFT: World<raft.Outcome> = {
-  mistakes: MISTAKES,
+const RAFT: World<raft.RaftSimResult> = {
+  mistakes: RAFT_INJECTED_BUGS,
   run: (seed, mistake, print) => {
-    const planted = mistake !== undefined && isMistake(mistake) ? { mistake } : {}
-    return raft.runSeed(seed, { ...planted, ...(print === undefined ? {} : { print }) })
+    const injectedBug = mistake !== undefined && isRaftInjectedBug(mistake) ? { mistake } : {}
+    return raft.runRaftSim(seed, { ...injectedBug, ...(print === undefined ? {} : { print }) })
   },
   counts: (sum) =>
     `events ${sum((it) => it.events)}  elections ${sum((it) => it.elections)}  committed ${sum((it) => it.committed)}  ` +
     `writes acknowledged ${sum((it) => it.written)}, unknown ${sum((it) => it.unknown)}  reads ${sum((it) => it.reads)}`,
 }
 
-const GROUP: World<group.Outcome> = {
-  mistakes: group.MISTAKES,
+const GROUP: World<group.GroupSimResult> = {
+  mistakes: group.GROUP_INJECTED_BUGS,
   run: (seed, mistake, print) => {
-    const planted = mistake !== undefined && group.isMistake(mistake) ? { mistake } : {}
-    return group.runSeed(seed, { ...planted, ...(print === undefined ? {} : { print }) })
+    const injectedBug = mistake !== undefined && group.isGroupInjectedBug(mistake) ? { mistake } : {}
+    return group.runGroupSim(seed, { ...injectedBug, ...(print === undefined ? {} : { print }) })
   },
   counts: (sum) =>
     `events ${sum((it) => it.events)}  records ${sum((it) => it.records)}  ` +
     `commits acknowledged ${sum((it) => it.commits)}  refusals ${sum((it) => it.refusals)}`,
 }
 
-const QUORUM: World<quorum.Outcome> = {
-  mistakes: quorum.MISTAKES,
+const QUORUM: World<quorum.QuorumSimResult> = {
+  mistakes: quorum.QUORUM_INJECTED_BUGS,
   run: (seed, mistake, print) => {
-    const planted = mistake !== undefined && quorum.isMistake(mistake) ? { mistake } : {}
-    return quorum.runQuorum(seed, { ...planted, ...(print === undefined ? {} : { print }) })
+    const injectedBug = mistake !== undefined && quorum.isQuorumInjectedBug(mistake) ? { mistake } : {}
+    return quorum.runQuorumSim(seed, { ...injectedBug, ...(print === undefined ? {} : { print }) })
   },
   counts: (sum) =>
     `events ${sum((it) => it.events)}  elections ${sum((it) => it.elections)}  committed ${sum((it) => it.committed)}  ` +
     `acknowledged ${sum((it) => it.acknowledged)}, ${sum((it) => it.unwritten)} of them unwritten, unknown ${sum((it) => it.unknown)}`,
 }
 
-const CLUSTER: World<cluster.Outcome> = {
+const CLUSTER: World<cluster.ClusterSimResult> = {
   mistakes: CLUSTER_MISTAKES,
   run: (seed, mistake, print) => {
-    const planted = mistake !== undefined && isClusterMistake(mistake) ? { mistake } : {}
+    const injectedBug = mistake !== undefined && isClusterMistake(mistake) ? { mistake } : {}
     const { transactions, schedules, queues, keys } = values
-    return cluster.runCluster(seed, {
-      ...planted,
+    return cluster.runClusterSim(seed, {
+      ...injectedBug,
       transactions,
       schedules,
       queues,
@@ -88,7 +91,7 @@ const CLUSTER: World<cluster.Outcome> = {
     `records sent ${sum((it) => it.records)}, acknowledged ${sum((it) => it.acknowledged)}`,
 }
 
-function stop(why: string): never {
+function exitWithUsageError(why: string): never {
   console.error(why)
   process.exit(2)
 }
@@ -118,7 +121,7 @@ process.on('unhandledRejection', (error) => unhandled.push(error))
  * Runs one seed and reports unhandled rejections as failures, because they would crash a real broker. The runtime
  * reports them only on the next event-loop tick, so this function yields before it checks.
  */
-async function runWorld<Of extends Outcome>(
+async function runWorld<Of extends SimulationOutcome>(
   world: World<Of>,
   seed: number,
   mistake: string | undefined,
@@ -136,14 +139,14 @@ async function runWorld<Of extends Outcome>(
   return { ...outcome, failure: [outcome.failure ?? 'not handled', ...errors].join('\n') }
 }
 
-async function runOne<Of extends Outcome>(world: World<Of>, seed: number): Promise<never> {
+async function runSingleSeed<Of extends SimulationOutcome>(world: World<Of>, seed: number): Promise<never> {
   const outcome = await runWorld(world, seed, values.mistake, (line) => console.log(line))
   console.log(`\nseed ${seed}: ${outcome.failure ?? 'good'}`)
-  console.log(totals(world, [outcome]))
+  console.log(formatTotals(world, [outcome]))
   process.exit(outcome.failure === null ? 0 : 1)
 }
 
-async function runRange<Of extends Outcome>(world: World<Of>, from: number, to: number): Promise<never> {
+async function runSeedRange<Of extends SimulationOutcome>(world: World<Of>, from: number, to: number): Promise<never> {
   const started = performance.now()
   const outcomes: Of[] = []
   for (let seed = from; seed <= to; seed++) {
@@ -157,7 +160,7 @@ async function runRange<Of extends Outcome>(world: World<Of>, from: number, to: 
   const seconds = (performance.now() - started) / 1000
   const events = outcomes.reduce((sum, outcome) => sum + outcome.events, 0)
   const { user, system } = process.cpuUsage()
-  console.log(totals(world, outcomes))
+  console.log(formatTotals(world, outcomes))
   console.log(
     `${outcomes.length} seeds, ${failures} failed, ${seconds.toFixed(1)} s, ${((user + system) / 1e6).toFixed(1)} s of processor, ` +
       `${Math.round(events / seconds)} events a second`,
@@ -165,7 +168,11 @@ async function runRange<Of extends Outcome>(world: World<Of>, from: number, to: 
   process.exit(failures === 0 ? 0 : 1)
 }
 
-async function search<Of extends Outcome>(world: World<Of>, from: number, to: number): Promise<never> {
+async function searchForInjectedBugs<Of extends SimulationOutcome>(
+  world: World<Of>,
+  from: number,
+  to: number,
+): Promise<never> {
   let missed = 0
   for (const mistake of world.mistakes) {
     let seed = from
@@ -183,7 +190,7 @@ function firstLineOf(text: string): string {
   return text.split('\n', 1)[0].slice(0, 120)
 }
 
-function totals<Of extends Outcome>(world: World<Of>, outcomes: readonly Of[]): string {
+function formatTotals<Of extends SimulationOutcome>(world: World<Of>, outcomes: readonly Of[]): string {
   const faults = new Map<string, number>()
   for (const outcome of outcomes)
     for (const [fault, count] of outcome.faults) faults.set(fault, (faults.get(fault) ?? 0) + count)
@@ -191,23 +198,23 @@ function totals<Of extends Outcome>(world: World<Of>, outcomes: readonly Of[]): 
   return `${counts}\nfaults ${[...faults].map(([fault, count]) => `${fault} ${count}`).join(', ')}`
 }
 
-function runIn<Of extends Outcome>(world: World<Of>): Promise<never> {
+function runFromArguments<Of extends SimulationOutcome>(world: World<Of>): Promise<never> {
   if (values.mistake !== undefined && !world.mistakes.includes(values.mistake)) {
-    stop(`--mistake is one of: ${world.mistakes.join(' ')}`)
+    exitWithUsageError(`--mistake is one of: ${world.mistakes.join(' ')}`)
   }
   const range = /^(\d+)\.\.(\d+)$/.exec(values.seeds ?? '')
-  if (values.seed !== undefined && /^\d+$/.test(values.seed)) return runOne(world, Number(values.seed))
+  if (values.seed !== undefined && /^\d+$/.test(values.seed)) return runSingleSeed(world, Number(values.seed))
   if (range === null)
-    stop(
+    exitWithUsageError(
       'usage: scripts/sim [--world raft|quorum|cluster|group] --seed N | --seeds A..B [--transactions] [--mistake NAME | --search]',
     )
   const [from, to] = [Number(range[1]), Number(range[2])]
-  return values.search ? search(world, from, to) : runRange(world, from, to)
+  return values.search ? searchForInjectedBugs(world, from, to) : runSeedRange(world, from, to)
 }
 
-if (values.transactions && values.world !== 'cluster') stop('--transactions is for --world cluster')
-if (values.world === 'cluster') await runIn(CLUSTER)
-if (values.world === 'group') await runIn(GROUP)
-if (values.world === 'quorum') await runIn(QUORUM)
-if (values.world !== 'raft') stop('--world is one of: raft quorum cluster group')
-await runIn(RAFT)
+if (values.transactions && values.world !== 'cluster') exitWithUsageError('--transactions is for --world cluster')
+if (values.world === 'cluster') await runFromArguments(CLUSTER)
+if (values.world === 'group') await runFromArguments(GROUP)
+if (values.world === 'quorum') await runFromArguments(QUORUM)
+if (values.world !== 'raft') exitWithUsageError('--world is one of: raft quorum cluster group')
+await runFromArguments(RAFT)

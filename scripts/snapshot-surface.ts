@@ -8,7 +8,7 @@ import { $ } from 'bun'
 import { join } from 'node:path'
 import { extractSurface } from '../test/compat/surface/extract.ts'
 import { writeSnapshot } from '../test/compat/surface/surface.ts'
-import { scratchFolder } from '../test/support/broker-process.ts'
+import { createScratchFolder } from '../test/support/broker-process.ts'
 import { releasedBinary } from '../test/support/released.ts'
 
 const ROOT = join(import.meta.dir, '..')
@@ -16,7 +16,7 @@ const ROOT = join(import.meta.dir, '..')
 const release = process.argv.at(2)
 if (release === undefined) throw new Error('usage: bun scripts/snapshot-surface.ts COMMIT')
 const commit = (await $`git rev-parse --verify ${`${release}^{commit}`}`.cwd(ROOT).text()).trim()
-const { folder: root, remove } = scratchFolder('release')
+const { folder: root, remove } = createScratchFolder('release')
 try {
   await $`git -C ${ROOT} archive ${commit} | tar -x -C ${root}`
   await $`bun install --frozen-lockfile --silent`.cwd(root)

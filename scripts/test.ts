@@ -9,7 +9,7 @@ import { Glob } from 'bun'
 import { existsSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
-import { everyNth, TURN } from '../test/sim/turn.ts'
+import { rotatingSample, ROTATION_SEED } from '../test/sim/turn.ts'
 
 const ROOT = join(import.meta.dir, '..')
 const BINARY = join(ROOT, 'dist/naru')
@@ -85,7 +85,7 @@ const PROPERTIES: Step = {
  * installed or compiled first, which gives way to the tests beside it.
  */
 const GENERATORS = ['openapi-python-client', ...(Bun.which('go') === null ? [] : ['oapi-codegen'])]
-const GENERATOR = GENERATORS[TURN % GENERATORS.length]
+const GENERATOR = GENERATORS[ROTATION_SEED % GENERATORS.length]
 const GENERATED: Step = {
   name: `a client that ${GENERATOR} generates from the served document`,
   command: ['nice', join(ROOT, 'scripts/generated/run'), GENERATOR],
@@ -123,7 +123,7 @@ function testFolders(names: readonly string[]): string[] {
 }
 
 function endToEnd(): string[] {
-  const taken = process.argv.includes('--all') ? LONG : everyNth(6, LONG.length).map((n) => LONG[n - 1])
+  const taken = process.argv.includes('--all') ? LONG : rotatingSample(6, LONG.length).map((n) => LONG[n - 1])
   const files = [...new Glob('./test/e2e/**/*.test.ts').scanSync(ROOT)].sort()
   return files.filter((file) => {
     const name = basename(file, '.test.ts')

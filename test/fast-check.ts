@@ -2,9 +2,9 @@
 // passes again. A failing test prints its seed. Set `NARU_TURN=N` to use the seed of another version.
 
 import fc from 'fast-check'
-import { TURN } from './sim/turn.ts'
+import { ROTATION_SEED } from './sim/turn.ts'
 
-fc.configureGlobal({ seed: TURN })
+fc.configureGlobal({ seed: ROTATION_SEED })
 
 /** Number of runs for fuzz tests of input from clients and peers. scripts/nightly sets a much higher value. */
 export const FUZZ_RUNS = Number(process.env['NARU_FUZZ_RUNS'] ?? 1_000)

@@ -3,18 +3,20 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { limitsView } from '../../src/edge/wire/index.ts'
-import { amount, blocks, code, table } from './markdown.ts'
+import { formatWithUnit, joinMarkdownBlocks, inlineCode, markdownTable } from './markdown.ts'
 
 const SOURCE = join(import.meta.dir, '../../src/core/base/limits.ts')
 const SECTION = /^\/\/ --- (.+) ---$/m
 const LIMIT = /(?:\/\*\*((?:(?!\*\/)[^])*)\*\/\n)?export const (\w+)/g
 
-export function limitsPage(): string {
+export function renderLimitsPage(): string {
   const [, ...parts] = readFileSync(SOURCE, 'utf8').split(SECTION)
   const sections = parts.map((part, index) =>
-    index % 2 === 0 ? `## ${part}` : table(['Limit', 'Value', 'Meaning'], [...part.matchAll(LIMIT)].map(rowOf)),
+    index % 2 === 0
+      ? `## ${part}`
+      : markdownTable(['Limit', 'Value', 'Meaning'], [...part.matchAll(LIMIT)].map(renderLimitRow)),
   )
-  return blocks(
+  return joinMarkdownBlocks(
     '# Limits',
     'These limits are fixed. `GET /v1/limits` returns them together with the limits that depend on ' +
       '[server settings](server-settings.md) and on the machine.',
@@ -22,9 +24,9 @@ export function limitsPage(): string {
   )
 }
 
-function rowOf([, comment, constant]: RegExpMatchArray): string[] {
+function renderLimitRow([, comment, constant]: RegExpMatchArray): string[] {
   if (comment === undefined) throw new Error(`${constant} in limits.ts needs a doc comment`)
   const name = constant.toLowerCase().replaceAll(/_(.)/g, (_, letter: string) => letter.toUpperCase())
   const unit = constant.includes('_BYTES') ? 'bytes' : /(?<!TIMESTAMP)_MS/.test(constant) ? 'ms' : ''
-  return [code(name), amount(limitsView({})[name], unit), comment.replaceAll(/\s*\n \* ?/g, ' ').trim()]
+  return [inlineCode(name), formatWithUnit(limitsView({})[name], unit), comment.replaceAll(/\s*\n \* ?/g, ' ').trim()]
 }

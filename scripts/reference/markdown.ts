@@ -14,29 +14,29 @@ const TIME_UNITS = [
   ['s', 1_000],
 ] as const
 
-export function blocks(...parts: readonly string[]): string {
+export function joinMarkdownBlocks(...parts: readonly string[]): string {
   return parts.filter((part) => part !== '').join('\n\n')
 }
 
-export function table(headings: readonly string[], rows: readonly (readonly string[])[]): string {
+export function markdownTable(headings: readonly string[], rows: readonly (readonly string[])[]): string {
   const line = (cells: readonly string[]): string =>
     `| ${cells.map((cell) => cell.replaceAll('|', '\\|').replaceAll('\n', ' ')).join(' | ')} |`
   return [line(headings), `|${'---|'.repeat(headings.length)}`, ...rows.map(line)].join('\n')
 }
 
-export function code(text: string): string {
+export function inlineCode(text: string): string {
   return text === '' ? '' : `\`${text}\``
 }
 
 /** Turns a help text into a Markdown sentence. Text in backticks is left as it is. */
-export function sentence(text: string): string {
+export function toMarkdownSentence(text: string): string {
   const escaped = text.replaceAll(/`[^`]*`|[<*]/g, (match) => (match.length === 1 ? `\\${match}` : match))
   const capitalized = escaped.replace(/^[a-z]+\b(?![-=_])/, (word) => word[0].toUpperCase() + word.slice(1))
   return capitalized === '' || capitalized.endsWith('.') ? capitalized : `${capitalized}.`
 }
 
 /** Formats a number, followed by a readable form if it is a round size or duration: `1048576 (1 MiB)`. */
-export function amount(value: number, unit: string): string {
+export function formatWithUnit(value: number, unit: string): string {
   const units = unit === 'bytes' ? BYTE_UNITS : unit === 'ms' ? TIME_UNITS : []
   const largest = units.find(([, size]) => value >= size && value % size === 0)
   return largest === undefined ? String(value) : `${value} (${value / largest[1]} ${largest[0]})`

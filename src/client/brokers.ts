@@ -5,14 +5,14 @@ import { type Client, createClient } from '../../openapi/client/client/index.ts'
 import type { Problem } from '../../openapi/client/index.ts'
 import { NaruError } from './naru-error.ts'
 import type { StopSignal } from './stop.ts'
-import { Watch } from './watch.ts'
-import { withinMs } from './within.ts'
+import { BrokerHangDetector } from './watch.ts'
+import { withRequestTimeout } from './within.ts'
 
 const RETRY_AFTER_MS_MAX = 30_000
 /** How long to ignore leader hints that point to a broker that failed to respond. */
-const UNREACHABLE_MS = 30_000
+const UNREACHABLE_COOLDOWN_MS = 30_000
 
-export type Answer<Data> =
+export type BrokerResponse<Data> =
   | { readonly kind: 'done'; readonly data: Data; readonly leaderUrl: string | null }
   | {
       readonly kind: 'refused'
@@ -41,12 +41,12 @@ export type Key = string | (() => string)
  * Tracks the current broker of one producer or consumer. Each has its own instance, because each follows its own leader
  * hints.
  */
-export class Brokers {
+export class BrokerSelector {
   readonly #urls: readonly string[]
   readonly #clients = new Map<string, Client>()
-  #at = 0
+  #urlIndex = 0
   /** The broker URL from the latest leader hint. Requests go to it until it fails. */
-  #named: string | null = null
+  #hintedUrl: string | null = null
   /** Time of the last failure of each broker that is not in the configured list. */
   readonly #failedAtMs = new Map<string, number>()
   readonly #key: Key | undefined
@@ -63,28 +63,28 @@ export class Brokers {
 
   /** The URL for the next request: the hinted leader, or else the current entry of the configured list. */
   get url(): string {
-    return this.#named ?? this.#urls[this.#at]
+    return this.#hintedUrl ?? this.#urls[this.#urlIndex]
   }
 
   /** Whether the current broker was selected by a leader hint instead of from the configured list. */
-  get isNamed(): boolean {
-    return this.#named !== null
+  get usesLeaderHint(): boolean {
+    return this.#hintedUrl !== null
   }
 
   /**
    * Switches to the broker that a response reports as the leader of all requested partitions, unless it failed
    * recently.
    */
-  goTo(leaderUrl: string | null): void {
-    const url = this.reachable(leaderUrl)
-    if (url !== null && url !== this.url) this.#named = url
+  switchToLeader(leaderUrl: string | null): void {
+    const url = this.usableLeaderUrl(leaderUrl)
+    if (url !== null && url !== this.url) this.#hintedUrl = url
   }
 
   /** Switches to the leader that a rejection points to. Returns false if the error has no usable leader hint. */
-  follow(error: unknown): boolean {
-    const named = error instanceof NaruError ? namedUrl(error.problem?.['leader']) : null
-    if (named === null || named === this.url || this.reachable(named) === null) return false
-    this.#named = named
+  followLeaderHint(error: unknown): boolean {
+    const named = error instanceof NaruError ? leaderHintUrl(error.problem?.['leader']) : null
+    if (named === null || named === this.url || this.usableLeaderUrl(named) === null) return false
+    this.#hintedUrl = named
     return true
   }
 
@@ -93,14 +93,14 @@ export class Brokers {
     let client = this.#clients.get(url)
     if (client === undefined) {
       client = createClient({ baseUrl: url })
-      client.interceptors.request.use((request) => this.#signed(request))
+      client.interceptors.request.use((request) => this.#addAuthorization(request))
       this.#clients.set(url, client)
     }
     return client
   }
 
   /** Returns `url` if the broker should be monitored for hangs, or null if there is no other broker to fail over to. */
-  watched(url: string): string | null {
+  urlToMonitor(url: string): string | null {
     return this.#urls.some((other) => other !== url) ? url : null
   }
 
@@ -108,11 +108,11 @@ export class Brokers {
    * Monitors the current broker for hangs during a long-lived connection. After a hang, the next connection goes to
    * another broker. Returns null if there is no other broker.
    */
-  watch(onHang: () => void): Watch | null {
+  watch(onHang: () => void): BrokerHangDetector | null {
     const { url } = this
-    if (this.watched(url) === null) return null
-    return new Watch(url, () => {
-      this.failed(url)
+    if (this.urlToMonitor(url) === null) return null
+    return new BrokerHangDetector(url, () => {
+      this.markFailed(url)
       onHang()
     })
   }
@@ -122,15 +122,15 @@ export class Brokers {
    * abandoned after about five seconds, even during a long poll. If there is no response, the next request goes to the
    * next broker.
    */
-  async ask<Data>(
+  async request<Data>(
     ms: number,
     stopping: StopSignal,
     send: (client: Client, signal: AbortSignal) => Promise<Result<Data>>,
-  ): Promise<Answer<Exclude<Data, undefined>>> {
+  ): Promise<BrokerResponse<Exclude<Data, undefined>>> {
     const { url } = this
-    const run = (signal: AbortSignal) => answerOf(send(this.client(url), signal))
-    const answer = await withinMs(ms, stopping, run, this.watched(url))
-    if (answer.kind === 'lost' && !stopping.aborted) this.failed(url)
+    const run = (signal: AbortSignal) => toBrokerResponse(send(this.client(url), signal))
+    const answer = await withRequestTimeout(ms, stopping, run, this.urlToMonitor(url))
+    if (answer.kind === 'lost' && !stopping.aborted) this.markFailed(url)
     return answer
   }
 
@@ -139,17 +139,17 @@ export class Brokers {
    * there is no key.
    */
   get keyProtocols(): string[] {
-    const key = this.#shownKey
+    const key = this.#currentKey
     return key === null ? [] : [`bearer.${btoa(key).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')}`]
   }
 
-  #signed(request: Request): Request {
-    const key = this.#shownKey
+  #addAuthorization(request: Request): Request {
+    const key = this.#currentKey
     if (key !== null) request.headers.set('authorization', `Bearer ${key}`)
     return request
   }
 
-  get #shownKey(): string | null {
+  get #currentKey(): string | null {
     return typeof this.#key === 'function' ? this.#key() : (this.#key ?? null)
   }
 
@@ -157,31 +157,33 @@ export class Brokers {
    * Returns the hinted URL, or null if that broker failed recently. A client may be unable to reach a broker at its
    * advertised URL.
    */
-  reachable(named: string | null | undefined): string | null {
+  usableLeaderUrl(named: string | null | undefined): string | null {
     // Older brokers send no leader hint.
     if (typeof named !== 'string') return null
     const failedAtMs = this.#failedAtMs.get(named)
-    return failedAtMs === undefined || Date.now() - failedAtMs > UNREACHABLE_MS ? named : null
+    return failedAtMs === undefined || Date.now() - failedAtMs > UNREACHABLE_COOLDOWN_MS ? named : null
   }
 
   /** Records that a broker did not respond. If it is the current broker, the next request goes to the next one. */
-  failed(url: string): void {
+  markFailed(url: string): void {
     if (!this.#urls.includes(url)) this.#failedAtMs.set(url, Date.now())
     if (url !== this.url) return
-    if (this.#named === null) this.#at = (this.#at + 1) % this.#urls.length
-    this.#named = null
+    if (this.#hintedUrl === null) this.#urlIndex = (this.#urlIndex + 1) % this.#urls.length
+    this.#hintedUrl = null
   }
 
   /** Creates the error for a request that got no response. The request may have been applied. */
-  lost(error: unknown): NaruError {
+  unreachableError(error: unknown): NaruError {
     const hint = 'Check that a broker is running and that the URL is correct.'
-    const message = `No response from ${this.#urls.join(', ')} (${textOf(error)}). ${hint}`
+    const message = `No response from ${this.#urls.join(', ')} (${thrownMessage(error)}). ${hint}`
     return new NaruError('unreachable', message, { outcome: 'unknown', retryable: true, cause: error })
   }
 }
 
-export async function answerOf<Data>(asked: Promise<Result<Data>>): Promise<Answer<Exclude<Data, undefined>>> {
-  const { data, error, response } = await asked
+export async function toBrokerResponse<Data>(
+  pending: Promise<Result<Data>>,
+): Promise<BrokerResponse<Exclude<Data, undefined>>> {
+  const { data, error, response } = await pending
   if (response === undefined) return { kind: 'lost', error }
   if (response.ok) {
     // If the body was truncated, the outcome of the request is unknown.
@@ -214,7 +216,7 @@ function leaderUrl(headers: Headers): string | null {
 }
 
 /** Extracts the URL from the `leader: {nodeId, address}` field of a problem. Returns null if there is none. */
-function namedUrl(leader: unknown): string | null {
+function leaderHintUrl(leader: unknown): string | null {
   return typeof leader === 'object' && leader !== null && 'address' in leader ? httpUrl(leader.address) : null
 }
 
@@ -224,7 +226,7 @@ function httpUrl(value: unknown): string | null {
 }
 
 /** Returns the message of any thrown value. */
-export function textOf(error: unknown): string {
+export function thrownMessage(error: unknown): string {
   try {
     return String(error instanceof Error ? error.message : error)
   } catch {

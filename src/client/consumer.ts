@@ -11,19 +11,19 @@
 // is committed, when the application requests the next one.
 
 import { Backoff, sleep } from './backoff.ts'
-import { Brokers, type Key } from './brokers.ts'
-import { followEvents } from './feeds/feed-events.ts'
-import { followMember, isRemoved, leaveGroup } from './feeds/feed-member.ts'
-import { followPolls, pollOnce } from './feeds/feed-poll.ts'
-import { followSocket, hasWebSocket } from './feeds/feed-websocket.ts'
-import { type Feed, type FeedContext, FrameTooSmall } from './feeds/feed.ts'
+import { BrokerSelector, type Key } from './brokers.ts'
+import { runEventStreamFeed } from './feeds/feed-events.ts'
+import { runHttpMemberFeed, isMemberRemoved, leaveGroup } from './feeds/feed-member.ts'
+import { runLongPollFeed, pollOnce } from './feeds/feed-poll.ts'
+import { runWebSocketFeed, hasWebSocket } from './feeds/feed-websocket.ts'
+import { type RecordFeed, type FeedContext, FrameTooSmallError } from './feeds/feed.ts'
 import { NaruError } from './naru-error.ts'
 import type { Producer } from './producer/producer.ts'
 import type { Transaction } from './producer/transaction.ts'
-import { Inbox, type RecordBatch, type Reset } from './consumer/inbox.ts'
+import { PrefetchBuffer, type RecordBatch, type Reset } from './consumer/inbox.ts'
 import { type GroupOptions, Membership } from './consumer/membership.ts'
 import type { ConsumedRecord } from './consumer/received.ts'
-import { parsedApart } from './consumer/values-apart.ts'
+import { parseWithValueParser } from './consumer/values-apart.ts'
 
 /** How a consumer receives records: over a WebSocket, as server-sent events, or by HTTP long polling. */
 export type Transport = 'websocket' | 'events' | 'poll'
@@ -70,19 +70,19 @@ export interface ConsumerOptions extends GroupOptions {
   onInterrupted?: (error: unknown) => void | Promise<void>
 }
 
-const FEEDS: Readonly<Record<Transport, Feed>> = {
-  websocket: followSocket,
-  events: followEvents,
-  poll: (context, signal) => (context.membership === null ? followPolls : followMember)(context, signal),
+const FEEDS: Readonly<Record<Transport, RecordFeed>> = {
+  websocket: runWebSocketFeed,
+  events: runEventStreamFeed,
+  poll: (context, signal) => (context.membership === null ? runLongPollFeed : runHttpMemberFeed)(context, signal),
 }
 /** Error codes that mean a transaction was aborted or its input partitions were reassigned to another member. */
-const MOVED_ON: ReadonlySet<string> = new Set(['fenced', 'not-held', 'transaction-ended'])
-const GONE: ReadonlySet<string> = new Set(['unknown-topic', 'unknown-partition'])
+const TRANSACTION_INVALIDATED_CODES: ReadonlySet<string> = new Set(['fenced', 'not-held', 'transaction-ended'])
+const DELETED_INPUT_CODES: ReadonlySet<string> = new Set(['unknown-topic', 'unknown-partition'])
 const REQUEST_TIMEOUT_MS = 30_000
 const RETRY_FIRST_MS = 100
 const RETRY_LONGEST_MS = 5_000
 /** Number of failed connection attempts on one transport before falling back to the next. */
-const ATTEMPTS_EACH = 2
+const ATTEMPTS_PER_TRANSPORT = 2
 
 /**
  * Reads records from one or more topics, in offset order within each partition. It connects on first use, reconnects
@@ -98,27 +98,27 @@ const ATTEMPTS_EACH = 2
 export class Consumer implements AsyncIterable<ConsumedRecord> {
   readonly #options: ConsumerOptions
   readonly #context: FeedContext
-  readonly #inbox: Inbox
+  readonly #inbox: PrefetchBuffer
   #transports: readonly Transport[]
   readonly #closing = new AbortController()
-  #transportAt = 0
+  #transportIndex = 0
   #isOpen = false
   #cursor: string | null
   #connections = 0
   #openedAtMs = 0
   readonly #membership: Membership | null
   #running: Promise<void> | null = null
-  #isTaking = false
-  #whenTaken!: () => void
-  #whenOpened!: () => void
-  #whenNotOpened!: (error: unknown) => void
+  #isIterating = false
+  #resolveStopped!: () => void
+  #resolveOpened!: () => void
+  #rejectOpened!: (error: unknown) => void
   /**
    * Resolves when the consumer first connects. With `from: 'latest'`, it receives every record produced after that.
    * Rejects if the consumer is closed or fails first.
    */
   readonly opened: Promise<void> = new Promise((resolve, reject) => {
-    this.#whenOpened = resolve
-    this.#whenNotOpened = reject
+    this.#resolveOpened = resolve
+    this.#rejectOpened = reject
   })
 
   /** @throws {TypeError} If an option is invalid or conflicts with another option. */
@@ -127,28 +127,28 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
     this.#options = options
     this.#cursor = cursor
     if (options.from !== undefined && cursor !== null) throw new TypeError('from and cursor cannot be used together')
-    this.#transports = transportsOf(options)
+    this.#transports = usableTransports(options)
     checkPrefetch(options)
-    this.#inbox = new Inbox({ records: prefetchRecords, bytes: options.prefetchBytes ?? 1024 * 1024 }, cursor)
+    this.#inbox = new PrefetchBuffer({ records: prefetchRecords, bytes: options.prefetchBytes ?? 1024 * 1024 }, cursor)
     const { group } = options
     this.#membership = group === undefined ? null : new Membership(group, options, this.#inbox)
     if (this.#membership !== null && (cursor !== null || partition !== null)) {
       throw new TypeError('group cannot be used with cursor or partition')
     }
     this.#context = {
-      brokers: new Brokers(options.brokers, options.key),
+      brokers: new BrokerSelector(options.brokers, options.key),
       inbox: this.#inbox,
       topics: typeof topics === 'string' ? [topics] : [...topics],
       partition,
       from,
-      read: parse === undefined ? JSON.parse : (text) => parsedApart(text, parse),
+      read: parse === undefined ? JSON.parse : (text) => parseWithValueParser(text, parse),
       tags: tags === undefined ? null : [...tags],
       isolation: options.isolation === 'uncommitted' ? { isolation: 'uncommitted' } : {},
       membership: this.#membership,
-      taken: new Promise((resolve) => (this.#whenTaken = resolve)),
+      consumerStopped: new Promise((resolve) => (this.#resolveStopped = resolve)),
       requestTimeoutMs: REQUEST_TIMEOUT_MS,
-      opened: (place) => this.#opened(place),
-      passed: (place) => this.#passed(place),
+      onConnected: (place) => this.#opened(place),
+      onCursorAdvanced: (place) => this.#setResumeCursor(place),
     }
     // Most callers iterate and never use this promise, so its rejection must not count as unhandled.
     this.opened.catch(() => {})
@@ -167,7 +167,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
 
   /** The transport in use, or null while the consumer is disconnected. */
   get transport(): Transport | null {
-    return this.#isOpen ? this.#transports[this.#transportAt] : null
+    return this.#isOpen ? this.#transports[this.#transportIndex] : null
   }
 
   /** The number of connections established so far, including reconnections. */
@@ -184,13 +184,13 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
   /** Iterates over individual records. A consumer can be iterated only once. */
   async *[Symbol.asyncIterator](): AsyncGenerator<ConsumedRecord, void, undefined> {
     const membership = this.#membership
-    for await (const { batch, stamp } of this.#taken()) {
+    for await (const { batch, stamp } of this.#consumeBatches()) {
       for (const record of batch.records) {
-        if (this.#inbox.isInterrupted) await this.#inbox.between()
+        if (this.#inbox.isInterrupted) await this.#inbox.runPendingCallbacks()
         if (this.#closing.signal.aborted) return
-        if (membership?.mayHand(record, stamp) === false) continue
+        if (membership?.shouldDeliver(record, stamp) === false) continue
         yield record
-        membership?.dealtWith(record, stamp)
+        membership?.markProcessed(record, stamp)
       }
     }
   }
@@ -200,11 +200,11 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
    * iterated only once.
    */
   async *batches(): AsyncGenerator<RecordBatch, void, undefined> {
-    for await (const { batch } of this.#taken()) yield batch
+    for await (const { batch } of this.#consumeBatches()) yield batch
   }
 
-  async *#taken(): AsyncGenerator<{ batch: RecordBatch; stamp: number }, void, undefined> {
-    this.#isTaking = true
+  async *#consumeBatches(): AsyncGenerator<{ batch: RecordBatch; stamp: number }, void, undefined> {
+    this.#isIterating = true
     this.#start()
     try {
       for (;;) {
@@ -216,14 +216,14 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
         }
         if (item.kind === 'reset') {
           await this.#options.onReset?.(item.reset)
-          this.#passedTo(item.reset.cursor)
+          this.#advanceCursor(item.reset.cursor)
         } else {
           const { stamp } = item
-          const batch = this.#own(item.batch, stamp)
+          const batch = this.#filterAssigned(item.batch, stamp)
           if (batch !== null) {
             yield { batch, stamp }
-            this.#passedTo(batch.cursor)
-            this.#membership?.dealtWithAll(batch, stamp)
+            this.#advanceCursor(batch.cursor)
+            this.#membership?.markBatchProcessed(batch, stamp)
           }
         }
         // The buffer's cursor may be past the last record if later records were filtered out.
@@ -231,21 +231,21 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
       }
     } finally {
       this.close()
-      this.#whenTaken()
+      this.#resolveStopped()
       if (this.#membership !== null) await this.#running
     }
   }
 
   /** Advances the processed cursor. An empty cursor (a partial response) leaves it unchanged. */
-  #passedTo(cursor: string): void {
+  #advanceCursor(cursor: string): void {
     if (cursor !== '') this.#cursor = cursor
   }
 
   /** Removes records of revoked partitions from a batch. Returns null if none remain. */
-  #own(batch: RecordBatch, stamp: number): RecordBatch | null {
+  #filterAssigned(batch: RecordBatch, stamp: number): RecordBatch | null {
     const membership = this.#membership
     if (membership === null || membership.stamp === stamp) return batch
-    const records = batch.records.filter((record) => membership.mayHand(record, stamp))
+    const records = batch.records.filter((record) => membership.shouldDeliver(record, stamp))
     if (records.length === batch.records.length) return batch
     return records.length === 0 ? null : { ...batch, records }
   }
@@ -272,8 +272,8 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
     producer: Producer,
     handle: (batch: RecordBatch, transaction: Transaction) => void | Promise<void>,
   ): Promise<void> {
-    const membership = this.#inTransactions()
-    for await (const { batch } of this.#taken()) {
+    const membership = this.#enterTransactionalMode()
+    for await (const { batch } of this.#consumeBatches()) {
       const attempt = { isHandled: false }
       try {
         await producer.transaction(async (transaction) => {
@@ -282,9 +282,9 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
           attempt.isHandled = true
         })
       } catch (error) {
-        if (!attempt.isHandled || !isReadAgain(error, batch)) throw error
-        membership.startOver()
-        this.#tellInterrupted(error)
+        if (!attempt.isHandled || !shouldConsumeAgain(error, batch)) throw error
+        membership.discardReceived()
+        this.#notifyInterrupted(error)
       }
     }
   }
@@ -293,7 +293,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
    * Validates the options and switches the consumer to transactional mode. It uses polling, because each poll starts at
    * the group's committed offsets and is sent after the previous transaction has ended.
    */
-  #inTransactions(): Membership {
+  #enterTransactionalMode(): Membership {
     const { transports, isolation } = this.#options
     if (this.#membership === null) throw new TypeError('transact() requires the group option')
     if (this.#membership.isAtMostOnce) throw new TypeError("transact() cannot be used with delivery: 'at-most-once'")
@@ -323,7 +323,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
     this.#closing.abort()
     this.#end(null)
     this.resume()
-    if (!this.#isTaking) this.#whenTaken()
+    if (!this.#isIterating) this.#resolveStopped()
   }
 
   #start(): void {
@@ -339,7 +339,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
 
   #end(error: unknown): void {
     this.#inbox.end(error)
-    this.#whenNotOpened(
+    this.#rejectOpened(
       error ?? new NaruError('closed', 'The consumer is closed', { outcome: 'none', retryable: false }),
     )
   }
@@ -352,19 +352,19 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
     let failures = 0
     while (!signal.aborted) {
       const error = await this.#connect(signal)
-      if (this.#membership !== null && isRemoved(error)) this.#membership.isJoined = false
+      if (this.#membership !== null && isMemberRemoved(error)) this.#membership.isJoined = false
       if (signal.aborted) return
       if (error instanceof NaruError && !error.retryable && this.#membership?.mayRejoin(error) !== true) {
         return this.#end(error)
       }
       // A WebSocket member must connect to the group coordinator. HTTP requests are forwarded, so they need no
       // redirect.
-      if (brokers.follow(error)) {
+      if (brokers.followLeaderHint(error)) {
         this.#isOpen = false
         await sleep(backoff.next(), signal)
         continue
       }
-      this.#tellInterrupted(error)
+      this.#notifyInterrupted(error)
       if (this.#isOpen) {
         // Reset the backoff only after a stable connection, so that repeated immediate disconnects are retried less
         // often.
@@ -372,11 +372,11 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
         failures = 0
       } else if (error instanceof NaruError && error.problem !== null) {
         // The transport works but this broker rejected the request, so try another broker.
-        brokers.failed(brokers.url)
-      } else if (brokers.isNamed || ++failures >= ATTEMPTS_EACH) {
-        if (!brokers.isNamed) this.#transportAt = (this.#transportAt + 1) % this.#transports.length
+        brokers.markFailed(brokers.url)
+      } else if (brokers.usesLeaderHint || ++failures >= ATTEMPTS_PER_TRANSPORT) {
+        if (!brokers.usesLeaderHint) this.#transportIndex = (this.#transportIndex + 1) % this.#transports.length
         failures = 0
-        brokers.failed(brokers.url)
+        brokers.markFailed(brokers.url)
       }
       this.#isOpen = false
       await sleep(backoff.next(), signal)
@@ -384,12 +384,12 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
   }
 
   /** Calls `onInterrupted`. If it throws, the consumer stops and the consumer loop rethrows the error. */
-  #tellInterrupted(error: unknown): void {
+  #notifyInterrupted(error: unknown): void {
     if (this.#inbox.hasEnded) return
     const fail = (thrown: unknown): void => this.#end(thrown)
     try {
-      const told = this.#options.onInterrupted?.(error)
-      if (told !== undefined) Promise.resolve(told).catch(fail)
+      const result = this.#options.onInterrupted?.(error)
+      if (result !== undefined) Promise.resolve(result).catch(fail)
     } catch (thrown) {
       fail(thrown)
     }
@@ -398,10 +398,10 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
   /** Runs one connection and returns the error that ended it. */
   async #connect(signal: AbortSignal): Promise<unknown> {
     try {
-      await FEEDS[this.#transports[this.#transportAt]](this.#context, signal)
+      await FEEDS[this.#transports[this.#transportIndex]](this.#context, signal)
       return new Error('the connection was closed')
     } catch (error) {
-      if (!(error instanceof FrameTooSmall)) return error
+      if (!(error instanceof FrameTooSmallError)) return error
       if (this.#membership !== null) return this.#fallBack(error)
     }
     try {
@@ -413,10 +413,10 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
   }
 
   /** Switches to HTTP polling, because a record is too large for a WebSocket frame. */
-  #fallBack(error: FrameTooSmall): Error {
+  #fallBack(error: FrameTooSmallError): Error {
     const pollAt = this.#transports.indexOf('poll')
     if (pollAt < 0) return new NaruError('record-too-large', error.message, { outcome: 'none', retryable: false })
-    this.#transportAt = pollAt
+    this.#transportIndex = pollAt
     return error
   }
 
@@ -427,21 +427,21 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
       this.#openedAtMs = Date.now()
     }
     this.#isOpen = true
-    if (cursor !== null) this.#passed(cursor)
-    this.#whenOpened()
+    if (cursor !== null) this.#setResumeCursor(cursor)
+    this.#resolveOpened()
   }
 
-  #passed(cursor: string): void {
+  #setResumeCursor(cursor: string): void {
     if (!this.#inbox.hasEnded) this.#inbox.cursor = cursor
   }
 }
 
 /** Whether the input of a failed transaction should be consumed again, by this member or another. */
-function isReadAgain(error: unknown, { records }: RecordBatch): boolean {
+function shouldConsumeAgain(error: unknown, { records }: RecordBatch): boolean {
   if (!(error instanceof NaruError)) return false
-  if (error.retryable || MOVED_ON.has(error.code)) return true
+  if (error.retryable || TRANSACTION_INVALIDATED_CODES.has(error.code)) return true
   // If an input topic or partition was deleted during processing, the group continues without it.
-  return GONE.has(error.code) && records.some(({ topic }) => topic === error.problem?.['topic'])
+  return DELETED_INPUT_CODES.has(error.code) && records.some(({ topic }) => topic === error.problem?.['topic'])
 }
 
 /** Validates the prefetch limits. With a limit of zero, no record would ever be requested. */
@@ -453,14 +453,14 @@ function checkPrefetch({ prefetchRecords = 1, prefetchBytes = 1 }: ConsumerOptio
 }
 
 /** Returns the transports that are usable with this runtime and these options, in the order to try them. */
-function transportsOf({ transports, group }: ConsumerOptions): readonly Transport[] {
-  const asked = transports ?? ['websocket', 'events', 'poll']
-  const here = asked.filter((transport) => transport !== 'websocket' || hasWebSocket())
+function usableTransports({ transports, group }: ConsumerOptions): readonly Transport[] {
+  const requested = transports ?? ['websocket', 'events', 'poll']
+  const supported = requested.filter((transport) => transport !== 'websocket' || hasWebSocket())
   // Group members cannot use server-sent events, which provide no way to commit.
-  const usable = group === undefined ? here : here.filter((transport) => transport !== 'events')
+  const usable = group === undefined ? supported : supported.filter((transport) => transport !== 'events')
   if (usable.length === 0)
     throw new TypeError(
-      `transports: none of [${asked.join(', ')}] is usable. websocket requires a runtime with WebSocket support, ` +
+      `transports: none of [${requested.join(', ')}] is usable. websocket requires a runtime with WebSocket support, ` +
         'and events cannot be used with group.',
     )
   return usable

@@ -9,7 +9,7 @@ export interface StopSignal {
   removeEventListener(type: 'abort', listener: () => void): void
 }
 
-export class Stop implements StopSignal {
+export class StopController implements StopSignal {
   readonly #listeners = new Set<() => void>()
   aborted = false
   reason: unknown

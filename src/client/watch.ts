@@ -2,36 +2,36 @@
 // sends a health check. A hung broker keeps its connections open, so the hang would otherwise go unnoticed until the
 // request timeout.
 
-const LOOK_MS = 1_000
+const TICK_INTERVAL_MS = 1_000
 /** Number of silent ticks after which a health check is sent, and after which the broker is considered hung. */
-const ASKED_AT = 2
-const HANGS_AT = 5
+const PROBE_AFTER_TICKS = 2
+const HUNG_AFTER_TICKS = 5
 
 /**
  * Detects a hung broker. It counts timer ticks instead of elapsed time, because after a long event-loop stall, timers
  * run before pending responses are handled.
  */
-export class Watch {
+export class BrokerHangDetector {
   readonly #url: string
   readonly #timer: ReturnType<typeof setInterval>
   readonly #ended = new AbortController()
-  #looks = 0
+  #silentTicks = 0
 
   /** Starts monitoring the broker at `url`. Calls `onHang` at most once. */
   constructor(url: string, onHang: () => void) {
     this.#url = url
     this.#timer = setInterval(() => {
-      this.#looks++
-      if (this.#looks === ASKED_AT) this.#ask().catch(() => {})
-      if (this.#looks < HANGS_AT) return
+      this.#silentTicks++
+      if (this.#silentTicks === PROBE_AFTER_TICKS) this.#probe().catch(() => {})
+      if (this.#silentTicks < HUNG_AFTER_TICKS) return
       this.end()
       onHang()
-    }, LOOK_MS)
+    }, TICK_INTERVAL_MS)
   }
 
   /** Records activity from the broker, which resets the silence counter. */
-  heard(): void {
-    this.#looks = 0
+  recordActivity(): void {
+    this.#silentTicks = 0
   }
 
   end(): void {
@@ -40,9 +40,9 @@ export class Watch {
   }
 
   /** Sends a health check. Any response counts, including an opaque one that a browser page cannot read. */
-  async #ask(): Promise<void> {
-    const answer = await fetch(`${this.#url}/healthz`, { mode: 'no-cors', signal: this.#ended.signal })
-    await answer.text()
-    this.heard()
+  async #probe(): Promise<void> {
+    const response = await fetch(`${this.#url}/healthz`, { mode: 'no-cors', signal: this.#ended.signal })
+    await response.text()
+    this.recordActivity()
   }
 }

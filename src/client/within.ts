@@ -1,13 +1,13 @@
 // Runs a request with an `AbortSignal` that fires on a timeout, when the broker hangs, or when the client stops.
 
 import type { StopSignal } from './stop.ts'
-import { Watch } from './watch.ts'
+import { BrokerHangDetector } from './watch.ts'
 
 /**
  * Calls `run` with a signal that aborts after `ms`. If `watchedUrl` is not null, the signal also aborts as soon as that
  * broker is found to be hung.
  */
-export async function withinMs<Answer>(
+export async function withRequestTimeout<Answer>(
   ms: number,
   stopping: StopSignal,
   run: (signal: AbortSignal) => Promise<Answer>,
@@ -17,7 +17,7 @@ export async function withinMs<Answer>(
   const stop = (): void => controller.abort(stopping.reason)
   const timer = setTimeout(() => controller.abort(new Error(`request timed out after ${ms} ms`)), ms)
   const hang = (): void => controller.abort(new Error('the broker stopped responding to health checks'))
-  const watch = watchedUrl === null ? null : new Watch(watchedUrl, hang)
+  const watch = watchedUrl === null ? null : new BrokerHangDetector(watchedUrl, hang)
   stopping.addEventListener('abort', stop)
   if (stopping.aborted) stop()
   try {

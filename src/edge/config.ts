@@ -15,7 +15,7 @@ const MIB = 1024 * KIB
  * Schema for an integer within bounds. Strings must contain only digits, because `Number` would parse an empty string
  * as zero.
  */
-const whole = (min: number, max: number) =>
+const boundedInteger = (min: number, max: number) =>
   z
     .union(
       [
@@ -38,14 +38,14 @@ const whole = (min: number, max: number) =>
 /**
  * Builds the schema, argument label and bounds of a numeric setting, so that validation and help use the same bounds.
  */
-const amount = (argument: 'number' | 'ms' | 'bytes', min: number, max: number) => ({
-  schema: whole(min, max),
+const numericSetting = (argument: 'number' | 'ms' | 'bytes', min: number, max: number) => ({
+  schema: boundedInteger(min, max),
   argument,
   bounds: { min, max },
 })
 
 /** Schema for a fraction from 0 to 1. */
-const share = z.coerce
+const fraction = z.coerce
   .string()
   .regex(/^(?:0(?:\.\d{1,9})?|1)$/, 'expected a number from 0 to 1')
   .transform(Number)
@@ -95,7 +95,7 @@ export const SETTINGS = {
       'Address to listen on. Use 0.0.0.0 for all interfaces. To listen on a non-loopback address, also set ' +
       '--admin-key-file (requests need an API key) or --access open (no authentication).',
   },
-  port: { ...amount('number', 0, 65_535), default: 7070, about: 'Port to listen on. 0 picks a free port.' },
+  port: { ...numericSetting('number', 0, 65_535), default: 7070, about: 'Port to listen on. 0 picks a free port.' },
   http2: {
     schema: flag,
     argument: 'true|false',
@@ -190,10 +190,10 @@ export const SETTINGS = {
       'seed responds and is empty.',
   },
   nodeId: {
-    ...amount('number', 0, 1_000_000),
+    ...numericSetting('number', 0, 1_000_000),
     schema: z.unknown().transform((value, context): number | 'hostname' => {
       if (value === 'hostname') return value
-      const parsed = whole(0, 1_000_000).safeParse(value)
+      const parsed = boundedInteger(0, 1_000_000).safeParse(value)
       for (const { message } of parsed.error?.issues ?? []) context.addIssue(`${message}, or "hostname"`)
       return parsed.data ?? z.NEVER
     }),
@@ -237,7 +237,7 @@ export const SETTINGS = {
       'lone, and also once all brokers have supported the level for an hour. hold: never automatically.',
   },
   replicationBytesPerS: {
-    ...amount('bytes', 0, 1024 * 1024 * MIB),
+    ...numericSetting('bytes', 0, 1024 * 1024 * MIB),
     default: 0,
     about:
       'Maximum total bytes per second that this broker sends to replicas that are catching up or being ' +
@@ -245,7 +245,7 @@ export const SETTINGS = {
       'clients. 0 means unlimited.',
   },
   scrubIntervalMs: {
-    ...amount('ms', 0, 365 * 24 * HOUR_MS),
+    ...numericSetting('ms', 0, 365 * 24 * HOUR_MS),
     default: 7 * 24 * HOUR_MS,
     about:
       'Time between the starts of two scrub passes. A pass verifies the checksums of every local replica and repairs ' +
@@ -253,12 +253,12 @@ export const SETTINGS = {
       'disables the scrub.',
   },
   scrubBytesPerS: {
-    ...amount('bytes', 64 * KIB, 1024 * 1024 * MIB),
+    ...numericSetting('bytes', 64 * KIB, 1024 * 1024 * MIB),
     default: 8 * MIB,
     about: 'Maximum average bytes per second that the background scrub reads from disk.',
   },
   metadataSnapshotBytes: {
-    ...amount('bytes', 16 * KIB, 1024 * MIB),
+    ...numericSetting('bytes', 16 * KIB, 1024 * MIB),
     default: 16 * MIB,
     about:
       'Bytes written to the metadata log between snapshots. A smaller value shortens startup. A larger value ' +
@@ -318,7 +318,7 @@ export const SETTINGS = {
       'setting, it uses the environment variables of the same names.',
   },
   archiveCacheBytes: {
-    ...amount('bytes', 16 * MIB, 1024 * 1024 * MIB),
+    ...numericSetting('bytes', 16 * MIB, 1024 * 1024 * MIB),
     default: 64 * MIB,
     about:
       'Size of the in-memory cache for archive reads and read-ahead. Increase it if many consumers read ' +
@@ -327,35 +327,35 @@ export const SETTINGS = {
 
   // Client limits and quotas.
   requestBytesMax: {
-    ...amount('bytes', MIB, 1024 * MIB),
+    ...numericSetting('bytes', MIB, 1024 * MIB),
     default: 16 * MIB,
     about:
       'Maximum size of a request body that is buffered in memory. Streamed uploads (NDJSON or split=lines) ' +
       'have no size limit.',
   },
   bodyMs: {
-    ...amount('ms', 100, HOUR_MS),
+    ...numericSetting('ms', 100, HOUR_MS),
     default: 30 * SECOND_MS,
     about:
       'Timeout for receiving a buffered request body, extended by one second per 64 KiB. Slower requests fail ' +
       'with status 408.',
   },
   uploadIdleMs: {
-    ...amount('ms', 100, HOUR_MS),
+    ...numericSetting('ms', 100, HOUR_MS),
     default: 60 * SECOND_MS,
     about:
       'Idle timeout for streamed uploads. When it expires, the broker ends the upload and reports which records ' +
       'it stored.',
   },
   pushConnectionsMax: {
-    ...amount('number', 1, 1_000_000),
+    ...numericSetting('number', 1, 1_000_000),
     default: 20_000,
     about:
       'Maximum number of open WebSockets and event streams (SSE). Further connections are rejected with status ' +
       '503. Each connection uses one file descriptor.',
   },
   slowMs: {
-    ...amount('ms', 100, HOUR_MS),
+    ...numericSetting('ms', 100, HOUR_MS),
     default: 30 * SECOND_MS,
     about:
       'How long a WebSocket or event stream (SSE) client may stop reading before the broker closes the ' +
@@ -363,7 +363,7 @@ export const SETTINGS = {
   },
 
   quotaRequestsPerS: {
-    ...amount('number', 0, 1_000_000),
+    ...numericSetting('number', 0, 1_000_000),
     default: 0,
     about:
       'Maximum requests per second to this broker for each principal, or for each IP address if requests have ' +
@@ -371,7 +371,7 @@ export const SETTINGS = {
       'means unlimited.',
   },
   quotaProduceBytesPerS: {
-    ...amount('bytes', 0, 1024 * 1024 * MIB),
+    ...numericSetting('bytes', 0, 1024 * 1024 * MIB),
     default: 0,
     about:
       'Maximum bytes per second that each principal (or IP address, without an API key) may produce to this ' +
@@ -379,7 +379,7 @@ export const SETTINGS = {
       'unlimited.',
   },
   quotaFetchBytesPerS: {
-    ...amount('bytes', 0, 1024 * 1024 * MIB),
+    ...numericSetting('bytes', 0, 1024 * 1024 * MIB),
     default: 0,
     about:
       'Maximum bytes per second that each principal (or IP address, without an API key) may fetch from this ' +
@@ -387,7 +387,7 @@ export const SETTINGS = {
       'means unlimited.',
   },
   quotaWaiting: {
-    ...amount('number', 0, 1_000_000),
+    ...numericSetting('number', 0, 1_000_000),
     default: 10_000,
     about:
       'Maximum number of concurrent WebSockets, streams and long polls for each principal. Applies only if ' +
@@ -404,14 +404,14 @@ export const SETTINGS = {
       'administrative change and each permission denial. It reopens the file on SIGHUP.',
   },
   drainMs: {
-    ...amount('ms', 0, 600 * SECOND_MS),
+    ...numericSetting('ms', 0, 600 * SECOND_MS),
     default: 10 * SECOND_MS,
     about:
       'How long in-flight requests may continue after SIGTERM. Set it below the kill timeout of your process ' +
       'supervisor.',
   },
   metricsTop: {
-    ...amount('number', 0, 1_000),
+    ...numericSetting('number', 0, 1_000),
     default: 100,
     about:
       'Number of topics, queues and consumer groups that get their own series in /metrics. The busiest or most ' +
@@ -426,7 +426,7 @@ export const SETTINGS = {
       '--slow-request-ms. Each line contains the request ID from the Naru-Request-Id response header.',
   },
   slowRequestMs: {
-    ...amount('ms', 1, HOUR_MS),
+    ...numericSetting('ms', 1, HOUR_MS),
     default: SECOND_MS,
     about: 'Duration above which --access-log slow logs a request. Long polls and streams never count as slow.',
   },
@@ -440,7 +440,7 @@ export const SETTINGS = {
       'sampled flag decides whether it is traced.',
   },
   traceRatio: {
-    schema: share,
+    schema: fraction,
     argument: 'number',
     bounds: { min: 0, max: 1 },
     default: 0,
@@ -466,9 +466,10 @@ export type Config = Readonly<{ [Name in SettingName]: z.output<(typeof SETTINGS
 export type ConfigResult = { kind: 'config'; config: Config } | { kind: 'invalid'; problems: string[] }
 
 /** Returns the command-line flag of a setting: `drainMs` → `--drain-ms`. */
-export const flagOf = (name: string): string => `--${name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`
+export const settingFlagName = (name: string): string =>
+  `--${name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`
 /** Returns the environment variable of a setting: `drainMs` → `NARU_DRAIN_MS`. */
-export const variableOf = (name: string): string =>
+export const settingEnvVarName = (name: string): string =>
   `NARU_${name.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()}`
 
 /**
@@ -489,11 +490,16 @@ export function resolveConfig(
   for (const [name, setting] of Object.entries(SETTINGS)) {
     const given = {
       flag: flags[name],
-      variable: environment[variableOf(name)],
+      variable: environment[settingEnvVarName(name)],
       file: file[name],
       default: setting.default,
     }
-    const called = { flag: flagOf(name), variable: variableOf(name), file: `"${name}" in the config file`, default: '' }
+    const called = {
+      flag: settingFlagName(name),
+      variable: settingEnvVarName(name),
+      file: `"${name}" in the config file`,
+      default: '',
+    }
     const source = SOURCES.find((one) => given[one] !== undefined)!
     sources[name] = source
     const parsed = setting.schema.safeParse(given[source])

@@ -4,25 +4,31 @@
 import { exportJWK, generateKeyPair, SignJWT } from 'jose'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { newKeyText } from '../../src/edge/auth/index.ts'
+import { generateApiKey } from '../../src/edge/auth/index.ts'
 import { hostRandom } from '../../src/edge/host/index.ts'
-import { type BenchWorld, makeTopic, type Row, SEGMENT_BYTES, trimTopic } from './bench-world.ts'
-import { compare, type Variant } from './comparison.ts'
-import { request } from './load.ts'
-import { raw, RAW_BYTES } from './payloads.ts'
+import {
+  type BenchContext,
+  createBenchTopic,
+  type BenchResultRow,
+  BENCH_SEGMENT_BYTES,
+  trimTopic,
+} from './bench-world.ts'
+import { compareVariants, type BenchVariant } from './comparison.ts'
+import { encodeHttpRequest } from './load.ts'
+import { rawRecordValue, RAW_RECORD_BYTES } from './payloads.ts'
 import { startBroker } from './servers.ts'
 
 const CONNECTIONS = 32
 const GRANTS = [{ actions: ['read', 'write'], topics: ['*'] }]
 const ISSUER = { issuer: 'https://id.example.org', audience: 'naru' }
 
-export async function accessChecks(world: BenchWorld): Promise<Row[]> {
+export async function benchAuthentication(world: BenchContext): Promise<BenchResultRow[]> {
   const fileOf = (name: string, text: string): string => {
     const path = join(world.folder, name)
     writeFileSync(path, text, { mode: 0o600 })
     return path
   }
-  const admin = newKeyText((bytes) => hostRandom.fill(bytes))
+  const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
   const { publicKey, privateKey } = await generateKeyPair('ES256')
   fileOf('keys.json', JSON.stringify({ keys: [{ ...(await exportJWK(publicKey)), alg: 'ES256', kid: 'a' }] }))
   const issuers = { corp: { ...ISSUER, jwks: 'keys.json', roles: 'roles' } }
@@ -41,8 +47,8 @@ export async function accessChecks(world: BenchWorld): Promise<Row[]> {
       if (!answer.ok) throw new Error(`${method} ${path}: ${answer.status} ${await answer.text()}`)
       return (await answer.json()) as Answer
     }
-    const topic = await makeTopic(world)
-    await ask('PUT', `/v1/topics/${topic}`, { partitions: 1, config: { segmentBytes: SEGMENT_BYTES } })
+    const topic = await createBenchTopic(world)
+    await ask('PUT', `/v1/topics/${topic}`, { partitions: 1, config: { segmentBytes: BENCH_SEGMENT_BYTES } })
     const { key } = await ask<{ key: string }>('POST', '/v1/keys', { name: 'shop', grants: GRANTS })
     const token = await new SignJWT({ roles: ['shop'] })
       .setProtectedHeader({ alg: 'ES256', kid: 'a' })
@@ -53,27 +59,27 @@ export async function accessChecks(world: BenchWorld): Promise<Row[]> {
       .setExpirationTime('1h')
       .sign(privateKey)
     const path = `/v1/topics/${topic}/records`
-    const shown = (name: string, bearer: string): Variant => ({
+    const shown = (name: string, bearer: string): BenchVariant => ({
       name,
       server: asking,
       connections: CONNECTIONS,
-      requests: [request('POST', path, raw, { authorization: `Bearer ${bearer}` })],
+      requests: [encodeHttpRequest('POST', path, rawRecordValue, { authorization: `Bearer ${bearer}` })],
       tidy: async () => {
         const { highWatermark } = await ask<{ highWatermark: number }>('GET', `/v1/topics/${topic}/partitions/0`)
         await ask('POST', `/v1/topics/${topic}/trim`, { partition: 0, beforeOffset: highWatermark })
       },
     })
-    const open: Variant = {
+    const open: BenchVariant = {
       name: 'open',
       server: world.broker,
       connections: CONNECTIONS,
-      requests: [request('POST', path, raw)],
+      requests: [encodeHttpRequest('POST', path, rawRecordValue)],
       tidy: () => trimTopic(world, topic),
     }
     const variants = [open, shown('key', key), shown('token', token)]
-    const [free, byKey, byToken] = await compare({ ...world, beside: null }, variants)
-    const common = { recordsPerRequest: 1, payloadBytes: RAW_BYTES }
-    const against = (name: string, measured: typeof free, target: number): Row => ({
+    const [free, byKey, byToken] = await compareVariants({ ...world, beside: null }, variants)
+    const common = { recordsPerRequest: 1, payloadBytes: RAW_RECORD_BYTES }
+    const against = (name: string, measured: typeof free, target: number): BenchResultRow => ({
       path: `single 100 B posts, n=${CONNECTIONS}: ${name}`,
       measured,
       ...common,

@@ -1,8 +1,8 @@
 // The context shared by all benchmarks: the servers, the timing settings, and helpers that create and trim topics.
 
 import type { BrokerProcess } from '../support/broker-process.ts'
-import type { Measured, Pace } from './comparison.ts'
-import type { Floors } from './servers.ts'
+import type { BenchMeasurement, BenchTiming } from './comparison.ts'
+import type { BaselineServer } from './servers.ts'
 
 export interface BenchBrokers {
   broker: BrokerProcess
@@ -12,17 +12,17 @@ export interface BenchBrokers {
   beside: BrokerProcess | null
 }
 
-export interface BenchWorld extends BenchBrokers {
-  floors: Floors
+export interface BenchContext extends BenchBrokers {
+  floors: BaselineServer
   /** Directory for the benchmark's own files, on the disk being measured. */
   folder: string
-  pace: Pace
+  pace: BenchTiming
 }
 
 /** One row of the results table. */
-export interface Row {
+export interface BenchResultRow {
   path: string
-  measured: Measured
+  measured: BenchMeasurement
   recordsPerRequest: number
   /** Payload bytes per request, in the direction that the benchmark measures. */
   payloadBytes: number
@@ -30,7 +30,7 @@ export interface Row {
   against?: string
   ratio?: number
   target?: number
-  limits?: readonly Limit[]
+  limits?: readonly BenchCostLimit[]
   note?: string
 }
 
@@ -38,55 +38,58 @@ export interface Row {
  * An upper bound on a benchmark's cost, checked in addition to its throughput target. It is a fraction of a core or a
  * multiple of the baseline's cost.
  */
-export interface Limit {
+export interface BenchCostLimit {
   name: string
   measured: number
   atMost: number
 }
 
-export function isReached(row: Row): boolean | null {
+export function meetsTargets(row: BenchResultRow): boolean | null {
   if (row.target === undefined && row.limits === undefined) return null
   const isFastEnough = row.target === undefined || (row.ratio ?? Number.NaN) >= row.target
   return isFastEnough && (row.limits ?? []).every(({ measured, atMost }) => measured <= atMost)
 }
 
 /** Segment size of benchmark topics. Only a few segments are in memory at a time, as long as `trimTopic` keeps up. */
-export const SEGMENT_BYTES = 16 << 20
+export const BENCH_SEGMENT_BYTES = 16 << 20
 
-let topicsMade = 0
+let createdTopicCount = 0
 
 /** Returns all brokers being measured. They must all store the same data. */
-export function brokersOf({ broker, beside }: BenchBrokers): readonly BrokerProcess[] {
+export function measuredBrokers({ broker, beside }: BenchBrokers): readonly BrokerProcess[] {
   return beside === null ? [broker] : [broker, beside]
 }
 
-export async function makeTopic(
+export async function createBenchTopic(
   world: BenchBrokers,
   partitions = 1,
   config: Readonly<Record<string, unknown>> = {},
 ): Promise<string> {
-  const name = `bench-${++topicsMade}`
-  for (const broker of brokersOf(world))
-    await broker.call('PUT', `/v1/topics/${name}`, { partitions, config: { segmentBytes: SEGMENT_BYTES, ...config } })
+  const name = `bench-${++createdTopicCount}`
+  for (const broker of measuredBrokers(world))
+    await broker.call('PUT', `/v1/topics/${name}`, {
+      partitions,
+      config: { segmentBytes: BENCH_SEGMENT_BYTES, ...config },
+    })
   return name
 }
 
 /** Deletes all sealed segments, so that a long run does not fill the disk. */
 export async function trimTopic(world: BenchBrokers, topic: string): Promise<void> {
-  for (const broker of brokersOf(world)) {
+  for (const broker of measuredBrokers(world)) {
     const { highWatermark } = await broker.call<{ highWatermark: number }>('GET', `/v1/topics/${topic}/partitions/0`)
     await broker.call('POST', `/v1/topics/${topic}/trim`, { partition: 0, beforeOffset: highWatermark })
   }
 }
 
 /** Posts the same body to every broker being measured. */
-export async function store(
-  world: BenchWorld,
+export async function postToAllBrokers(
+  world: BenchContext,
   path: string,
   body: string | Uint8Array,
   headers: Record<string, string>,
 ): Promise<void> {
-  for (const { url } of brokersOf(world)) {
+  for (const { url } of measuredBrokers(world)) {
     const response = await fetch(url + path, { method: 'POST', body: Buffer.from(body), headers, proxy: '' })
     if (!response.ok) throw new Error(`POST ${path}: ${response.status} ${await response.text()}`)
     await response.arrayBuffer()

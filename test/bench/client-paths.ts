@@ -5,8 +5,8 @@
 import { Producer } from '../../src/client/index.ts'
 import { BatchBuilder, RecordAttribute, RecordSpans } from '../../src/core/record/index.ts'
 import { hostCodec } from '../../src/edge/host/index.ts'
-import { type BenchWorld, makeTopic, type Row, trimTopic } from './bench-world.ts'
-import type { Measured } from './comparison.ts'
+import { type BenchContext, createBenchTopic, type BenchResultRow, trimTopic } from './bench-world.ts'
+import type { BenchMeasurement } from './comparison.ts'
 import { median } from './load.ts'
 import { cpuSeconds } from './servers.ts'
 
@@ -14,22 +14,22 @@ const RECORDS = 1_000_000
 const RECORD_BYTES = 100
 const BATCH_BYTES = 256 * 1024
 const IN_FLIGHT_MAX = 5
-const TARGET = 0.7
+const TARGET_RATIO = 0.7
 
 type Value = string | Uint8Array
 
-export async function client(world: BenchWorld): Promise<Row[]> {
-  const bytes = await compared(world, 'bytes', new Uint8Array(RECORD_BYTES).fill(0x76))
-  const json = await compared(world, 'JSON', 'v'.repeat(RECORD_BYTES - 2))
+export async function benchClientProducer(world: BenchContext): Promise<BenchResultRow[]> {
+  const bytes = await compareWithPostLoop(world, 'bytes', new Uint8Array(RECORD_BYTES).fill(0x76))
+  const json = await compareWithPostLoop(world, 'JSON', 'v'.repeat(RECORD_BYTES - 2))
   return [...bytes, ...json]
 }
 
-async function compared(world: BenchWorld, kind: string, value: Value): Promise<Row[]> {
-  const looped: Measured[] = []
-  const produced: Measured[] = []
+async function compareWithPostLoop(world: BenchContext, kind: string, value: Value): Promise<BenchResultRow[]> {
+  const looped: BenchMeasurement[] = []
+  const produced: BenchMeasurement[] = []
   for (let round = 0; round <= world.pace.rounds; round++) {
-    const loop = await timed(world, (topic) => postLoop(world, topic, value))
-    const client = await timed(world, (topic) => produce(world, topic, value))
+    const loop = await measureRun(world, (topic) => postLoop(world, topic, value))
+    const client = await measureRun(world, (topic) => produce(world, topic, value))
     // The first round is a warm-up.
     if (round === 0) continue
     looped.push(loop)
@@ -40,12 +40,12 @@ async function compared(world: BenchWorld, kind: string, value: Value): Promise<
   const ratio = measured.requestsPerSecond / floor.requestsPerSecond
   return [
     { path: `baseline loop that posts batches, ${kind}`, measured: floor, ...common },
-    { path: `Producer.add, ${kind}`, measured, ...common, against: 'loop', ratio, target: TARGET },
+    { path: `Producer.add, ${kind}`, measured, ...common, against: 'loop', ratio, target: TARGET_RATIO },
   ]
 }
 
-async function timed(world: BenchWorld, run: (topic: string) => Promise<void>): Promise<Measured> {
-  const topic = await makeTopic(world)
+async function measureRun(world: BenchContext, run: (topic: string) => Promise<void>): Promise<BenchMeasurement> {
+  const topic = await createBenchTopic(world)
   const cpuBefore = cpuSeconds(world.broker.pid)
   const started = performance.now()
   await run(topic)
@@ -69,7 +69,7 @@ async function timed(world: BenchWorld, run: (topic: string) => Promise<void>): 
   }
 }
 
-async function produce(world: BenchWorld, topic: string, value: Value): Promise<void> {
+async function produce(world: BenchContext, topic: string, value: Value): Promise<void> {
   const producer = new Producer({ brokers: world.broker.url })
   const record = { value }
   for (let i = 0; i < RECORDS; i++) {
@@ -79,7 +79,7 @@ async function produce(world: BenchWorld, topic: string, value: Value): Promise<
   await producer.close()
 }
 
-async function postLoop(world: BenchWorld, topic: string, value: Value): Promise<void> {
+async function postLoop(world: BenchContext, topic: string, value: Value): Promise<void> {
   const builder = new BatchBuilder(hostCodec, BATCH_BYTES)
   const spans = new RecordSpans()
   const encoder = new TextEncoder()
@@ -115,7 +115,7 @@ async function postBatch(url: string, batch: Uint8Array): Promise<void> {
   await response.arrayBuffer()
 }
 
-function medianOf(rounds: readonly Measured[]): Measured {
+function medianOf(rounds: readonly BenchMeasurement[]): BenchMeasurement {
   const [first] = rounds
   return {
     ...first,

@@ -3,44 +3,44 @@
 // core 1 with the load generator.
 
 import { join } from 'node:path'
-import { type BrokerProcess, until } from '../support/broker-process.ts'
+import { type BrokerProcess, pollUntilTrue } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
-import { type BenchBrokers, makeTopic } from './bench-world.ts'
-import type { Pace } from './comparison.ts'
-import { pin, SERVER_CORE, startBroker } from './servers.ts'
+import { type BenchBrokers, createBenchTopic } from './bench-world.ts'
+import type { BenchTiming } from './comparison.ts'
+import { pinToCore, SERVER_CORE, startBroker } from './servers.ts'
 
 const LEADER = 1
 const FOLLOWERS = [2, 3]
-const WITHIN_MS = 60_000
+const WAIT_TIMEOUT_MS = 60_000
 
-export interface PartitionSeen {
+export interface PartitionReplicaStatus {
   readonly leader: number | null
   readonly replicas: readonly number[]
   readonly isr: readonly number[]
 }
 
-export class ClusterWorld {
-  readonly pace: Pace
+export class ClusterBenchContext {
+  readonly pace: BenchTiming
   readonly alone: BrokerProcess
   readonly leader: BrokerProcess
   readonly followers: readonly BrokerProcess[]
   readonly #cluster: ClusterProcesses
 
-  private constructor(cluster: ClusterProcesses, alone: BrokerProcess, pace: Pace) {
+  private constructor(cluster: ClusterProcesses, alone: BrokerProcess, pace: BenchTiming) {
     this.pace = pace
     this.alone = alone
     this.#cluster = cluster
     this.leader = cluster.broker(LEADER)
     this.followers = FOLLOWERS.map((id) => cluster.broker(id))
-    pin(this.leader, SERVER_CORE)
+    pinToCore(this.leader, SERVER_CORE)
   }
 
-  static async run<Result>(pace: Pace, use: (world: ClusterWorld) => Promise<Result>): Promise<Result> {
+  static async run<Result>(pace: BenchTiming, use: (world: ClusterBenchContext) => Promise<Result>): Promise<Result> {
     const cluster = await ClusterProcesses.start(1 + FOLLOWERS.length)
     let alone: BrokerProcess | null = null
     try {
       alone = await startBroker(join(cluster.folder, 'alone'))
-      return await use(new ClusterWorld(cluster, alone, pace))
+      return await use(new ClusterBenchContext(cluster, alone, pace))
     } catch (error) {
       for (const id of cluster.up) console.error(cluster.broker(id).output)
       throw error
@@ -64,12 +64,18 @@ export class ClusterWorld {
    * its leader.
    */
   async makeTopic(): Promise<string> {
-    const topic = await makeTopic(this.sides)
-    const { partitions } = await this.leader.call<{ partitions: PartitionSeen[] }>('GET', `/v1/topics/${topic}`)
+    const topic = await createBenchTopic(this.sides)
+    const { partitions } = await this.leader.call<{ partitions: PartitionReplicaStatus[] }>(
+      'GET',
+      `/v1/topics/${topic}`,
+    )
     if (partitions[0].leader !== LEADER)
       await this.leader.call('POST', `/v1/topics/${topic}/partitions/0/leader`, { broker: LEADER })
     // The broker reports itself as leader only after it has opened the partition and taken leadership.
-    await until(Date.now() + WITHIN_MS, async () => (await this.#see(topic)).leader === LEADER)
+    await pollUntilTrue(
+      Date.now() + WAIT_TIMEOUT_MS,
+      async () => (await this.#describePartition(topic)).leader === LEADER,
+    )
     return topic
   }
 
@@ -79,15 +85,15 @@ export class ClusterWorld {
   }
 
   /** Reassigns the partition. Resolves when exactly these brokers are its replicas and all of them are in sync. */
-  async place(topic: string, replicas: readonly number[]): Promise<void> {
+  async reassign(topic: string, replicas: readonly number[]): Promise<void> {
     await this.leader.call('PUT', `/v1/topics/${topic}/partitions/0/replicas`, { replicas })
-    await until(Date.now() + WITHIN_MS, async () => {
-      const seen = await this.#see(topic)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+      const seen = await this.#describePartition(topic)
       return seen.replicas.length === replicas.length && replicas.every((id) => seen.isr.includes(id))
     })
   }
 
-  #see(topic: string): Promise<PartitionSeen> {
-    return this.leader.call<PartitionSeen>('GET', `/v1/topics/${topic}/partitions/0`)
+  #describePartition(topic: string): Promise<PartitionReplicaStatus> {
+    return this.leader.call<PartitionReplicaStatus>('GET', `/v1/topics/${topic}/partitions/0`)
   }
 }

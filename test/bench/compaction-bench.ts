@@ -8,8 +8,8 @@ import { Log, type LogConfig, type LogContext } from '../../src/core/log/index.t
 import { type BatchCompression, assignLeaderHeader } from '../../src/core/record/index.ts'
 import { GroupCommit } from '../../src/core/volume/index.ts'
 import { hostClock, hostCodec, HostDisk } from '../../src/edge/host/index.ts'
-import { keyedBatch } from '../core/log/keyed-twin.ts'
-import { quietMeter } from '../core/log/log-rig.ts'
+import { buildKeyedBatch } from '../core/log/keyed-twin.ts'
+import { noopMeter } from '../core/log/log-rig.ts'
 
 const MB = 1e6
 const LOG_BYTES = 100 * MB
@@ -24,7 +24,7 @@ const CONFIG: LogConfig = {
 }
 const root = mkdtempSync(join(process.argv[2] ?? tmpdir(), 'naru-compaction-bench-'))
 
-class Client {
+class LogWriter {
   log!: Log
   #waiting: { end: number; resolve: () => void }[] = []
 
@@ -34,7 +34,7 @@ class Client {
     }
     const disk = new HostDisk(root)
     const events = { info: () => {}, warn: () => {}, error: () => {} }
-    const commits = new GroupCommit(disk, hostClock, quietMeter, halt)
+    const commits = new GroupCommit(disk, hostClock, noopMeter, halt)
     const world: LogContext = { disk, codec: hostCodec, clock: hostClock, events, commits }
     this.log = await Log.open(folder, CONFIG, world, this)
     return this
@@ -56,7 +56,7 @@ class Client {
   }
 }
 
-interface Case {
+interface CompactionCase {
   name: string
   recordsPerBatch: number
   valueBytes: number
@@ -67,56 +67,56 @@ interface Case {
 
 let serial = 0
 
-function batchFor({ recordsPerBatch, valueBytes, keys, keyPrefix, compression }: Case): Uint8Array {
+function buildBatch({ recordsPerBatch, valueBytes, keys, keyPrefix, compression }: CompactionCase): Uint8Array {
   const records = Array.from({ length: recordsPerBatch }, () => {
     const number = Math.imul(serial++, 0x9e37_79b1) >>> 0
     return { key: `${keyPrefix}${number % keys}`, value: `${number} `.repeat(valueBytes / 11) }
   })
-  return keyedBatch({ records, compression }, Date.now())
+  return buildKeyedBatch({ records, compression }, Date.now())
 }
 
 /**
  * Returns the longest event-loop tick until `done` resolves. It is measured in this thread's CPU time, so other
  * processes do not affect it.
  */
-async function watchLoop(done: Promise<unknown>): Promise<number> {
+async function measureLongestTick(done: Promise<unknown>): Promise<number> {
   let isDone = false
   void done.then(() => (isDone = true))
   let longestMs = 0
-  let lastMs = threadMs()
+  let lastMs = threadCpuMs()
   while (!isDone) {
     await new Promise<void>((resolve) => setImmediate(resolve))
-    const nowMs = threadMs()
+    const nowMs = threadCpuMs()
     longestMs = Math.max(longestMs, nowMs - lastMs)
     lastMs = nowMs
   }
   return longestMs
 }
 
-function threadMs(): number {
+function threadCpuMs(): number {
   const { user, system } = process.threadCpuUsage()
   return (user + system) / 1_000
 }
 
-async function appendWhile(client: Client, one: Case, done: Promise<unknown>): Promise<number[]> {
+async function appendWhile(client: LogWriter, one: CompactionCase, done: Promise<unknown>): Promise<number[]> {
   let isDone = false
   void done.then(() => (isDone = true))
   const ms: number[] = []
   while (!isDone) {
     const startedMs = performance.now()
-    await client.append(batchFor({ ...one, recordsPerBatch: 1 }))
+    await client.append(buildBatch({ ...one, recordsPerBatch: 1 }))
     ms.push(performance.now() - startedMs)
     await Bun.sleep(1)
   }
   return ms.sort((a, b) => a - b)
 }
 
-async function measure(one: Case): Promise<void> {
-  const client = await new Client().open(one.name.replaceAll(/[^a-z0-9]/g, '-'))
+async function measure(one: CompactionCase): Promise<void> {
+  const client = await new LogWriter().open(one.name.replaceAll(/[^a-z0-9]/g, '-'))
   for (let bytes = 0; bytes < LOG_BYTES;) {
     const pending: Promise<void>[] = []
     for (let i = 0; i < 100 && bytes < LOG_BYTES; i++) {
-      const batch = batchFor(one)
+      const batch = buildBatch(one)
       bytes += batch.length
       pending.push(client.append(batch))
     }
@@ -127,7 +127,7 @@ async function measure(one: Case): Promise<void> {
   const startedMs = performance.now()
   const cpu = process.cpuUsage()
   const running = log.compactor.run({ upTo: log.durableEnd, identityMs: 1_000 })
-  const longestMs = await watchLoop(running)
+  const longestMs = await measureLongestTick(running)
   const ms = performance.now() - startedMs
   const { user, system } = process.cpuUsage(cpu)
   const rate = (before / MB / ms) * 1000
@@ -136,7 +136,7 @@ async function measure(one: Case): Promise<void> {
       `(${((user + system) / 1000).toFixed(0)} ms CPU)  longest tick ${longestMs.toFixed(1)} ms  ` +
       `${(before / MB).toFixed(0)} → ${(log.bytes / MB).toFixed(1)} MB`,
   )
-  for (let i = 0; i < 400; i++) await client.append(batchFor({ ...one, recordsPerBatch: 100 }))
+  for (let i = 0; i < 400; i++) await client.append(buildBatch({ ...one, recordsPerBatch: 100 }))
   const quiet = await appendWhile(client, one, Bun.sleep(1_000))
   const again = log.compactor.run({ upTo: log.durableEnd, identityMs: 1_000 })
   const beside = await appendWhile(client, one, again)
@@ -148,7 +148,7 @@ async function measure(one: Case): Promise<void> {
   await log.close()
 }
 
-const base: Case = {
+const base: CompactionCase = {
   name: '',
   recordsPerBatch: 100,
   valueBytes: 100,

@@ -1,19 +1,19 @@
 // Compares the variants of one benchmark. All variants are warmed up and then measured in interleaved rounds, so that
 // drift in the host's speed affects them equally. Each result is the median over the rounds.
 
-import { type Load, LoadRun, median, percentile } from './load.ts'
-import type { Reply } from './reply-reader.ts'
-import { cpuSeconds, Metrics, type Server } from './servers.ts'
+import { type LoadOptions, LoadGenerator, median, percentile } from './load.ts'
+import type { ReplyParser } from './reply-reader.ts'
+import { cpuSeconds, MetricsSnapshot, type BenchServer } from './servers.ts'
 
-export interface Variant {
+export interface BenchVariant {
   name: string
-  server: Server
+  server: BenchServer
   /** Other brokers that take part in handling the requests. Their CPU time is added to the server's. */
-  followers?: readonly Server[]
+  followers?: readonly BenchServer[]
   connections: number
   requests: readonly Uint8Array[]
   /** Creates the response parser. Defaults to HTTP. */
-  reply?: () => Reply
+  reply?: () => ReplyParser
   /** If true, the broker's sync histogram is read before and after each slice. */
   synced?: boolean
   /**
@@ -23,7 +23,7 @@ export interface Variant {
   tidy?: () => Promise<void>
 }
 
-export interface Measured {
+export interface BenchMeasurement {
   requestsPerSecond: number
   /** Median latency in milliseconds. */
   p50: number
@@ -37,17 +37,17 @@ export interface Measured {
   requestBytes: number
   replyBytes: number
   /** The results of the `--beside` executable, whose slices alternate with these. */
-  beside?: Measured
+  beside?: BenchMeasurement
 }
 
 /** The servers to measure and the duration of the measurement. */
-export interface Compared {
-  readonly broker: Server
-  readonly beside: Server | null
-  readonly pace: Pace
+export interface ComparisonSetup {
+  readonly broker: BenchServer
+  readonly beside: BenchServer | null
+  readonly pace: BenchTiming
 }
 
-export interface Pace {
+export interface BenchTiming {
   seconds: number
   warmSeconds: number
   rounds: number
@@ -58,7 +58,7 @@ export interface Pace {
  * machine costs several times as much as the write itself. With retention, old pages are reused, and that is the steady
  * state to measure.
  */
-const TIDY_EVERY_MS = 100
+const CLEANUP_INTERVAL_MS = 100
 
 export const SYNC_METRIC = 'naru_log_sync_seconds'
 
@@ -66,12 +66,15 @@ export const SYNC_METRIC = 'naru_log_sync_seconds'
  * Measures `variants` and returns the results in the same order. Each variant that targets the broker is followed
  * immediately by the same variant on the `--beside` executable.
  */
-export async function compare({ broker, beside, pace }: Compared, asked: readonly Variant[]): Promise<Measured[]> {
+export async function compareVariants(
+  { broker, beside, pace }: ComparisonSetup,
+  asked: readonly BenchVariant[],
+): Promise<BenchMeasurement[]> {
   const variants = asked.flatMap((variant) =>
     beside === null || variant.server !== broker ? [variant] : [variant, { ...variant, server: beside }],
   )
   const measured = await measureAll(variants, pace)
-  const answers: Measured[] = []
+  const answers: BenchMeasurement[] = []
   for (const [i, one] of measured.entries()) {
     if (beside !== null && variants[i].server === beside) answers[answers.length - 1].beside = one
     else answers.push(one)
@@ -79,15 +82,15 @@ export async function compare({ broker, beside, pace }: Compared, asked: readonl
   return answers
 }
 
-async function measureAll(variants: readonly Variant[], pace: Pace): Promise<Measured[]> {
-  const runs: LoadRun[] = []
-  const slices: Measured[][] = variants.map(() => [])
+async function measureAll(variants: readonly BenchVariant[], pace: BenchTiming): Promise<BenchMeasurement[]> {
+  const runs: LoadGenerator[] = []
+  const slices: BenchMeasurement[][] = variants.map(() => [])
   try {
     for (const { server, connections, requests, reply, tidy } of variants) {
-      const load: Load = { port: server.port, connections, requests, ...(reply === undefined ? {} : { reply }) }
-      const run = await LoadRun.open(load)
+      const load: LoadOptions = { port: server.port, connections, requests, ...(reply === undefined ? {} : { reply }) }
+      const run = await LoadGenerator.open(load)
       runs.push(run)
-      await whileTidying(tidy, () => run.measure(pace.warmSeconds))
+      await withPeriodicCleanup(tidy, () => run.measure(pace.warmSeconds))
     }
     for (let round = 0; round < pace.rounds; round++) {
       for (const [i, variant] of variants.entries()) {
@@ -97,32 +100,33 @@ async function measureAll(variants: readonly Variant[], pace: Pace): Promise<Mea
   } finally {
     for (const run of runs) run.close()
   }
-  return slices.map(medianOf)
+  return slices.map(medianMeasurement)
 }
 
-async function measureSlice(variant: Variant, run: LoadRun, seconds: number): Promise<Measured> {
-  const before = variant.synced === true ? await Metrics.scrape(variant.server) : null
-  const cpuBefore = cpuOf(variant)
-  const sample = await whileTidying(variant.tidy, () => run.measure(seconds))
-  const cpu = cpuOf(variant) - cpuBefore
-  const after = before === null ? null : await Metrics.scrape(variant.server)
+async function measureSlice(variant: BenchVariant, run: LoadGenerator, seconds: number): Promise<BenchMeasurement> {
+  const before = variant.synced === true ? await MetricsSnapshot.scrape(variant.server) : null
+  const cpuBefore = variantCpuSeconds(variant)
+  const sample = await withPeriodicCleanup(variant.tidy, () => run.measure(seconds))
+  const cpu = variantCpuSeconds(variant) - cpuBefore
+  const after = before === null ? null : await MetricsSnapshot.scrape(variant.server)
   return {
     requestsPerSecond: sample.requests / sample.seconds,
     p50: percentile(sample.latencies, 0.5),
     p99: percentile(sample.latencies, 0.99),
     busy: cpu / sample.seconds,
     cpuMicros: (cpu * 1e6) / sample.requests,
-    syncSeconds: before === null || after === null ? Number.NaN : Metrics.meanBetween(SYNC_METRIC, before, after),
+    syncSeconds:
+      before === null || after === null ? Number.NaN : MetricsSnapshot.meanBetween(SYNC_METRIC, before, after),
     requestBytes: variant.requests[0].length,
     replyBytes: sample.bytesIn / sample.requests,
   }
 }
 
-function cpuOf({ server, followers = [] }: Variant): number {
+function variantCpuSeconds({ server, followers = [] }: BenchVariant): number {
   return [server, ...followers].reduce((sum, { pid }) => sum + cpuSeconds(pid), 0)
 }
 
-async function whileTidying<Result>(
+async function withPeriodicCleanup<Result>(
   tidy: (() => Promise<void>) | undefined,
   run: () => Promise<Result>,
 ): Promise<Result> {
@@ -132,7 +136,7 @@ async function whileTidying<Result>(
     underWay ??= tidy().finally(() => {
       underWay = null
     })
-  }, TIDY_EVERY_MS)
+  }, CLEANUP_INTERVAL_MS)
   try {
     return await run()
   } finally {
@@ -145,7 +149,7 @@ async function whileTidying<Result>(
 /**
  * Builds the result of a benchmark that counts deliveries instead of requests. Individual latencies are not available.
  */
-export function deliveriesOf(deliveries: number, seconds: number, cpu: number): Measured {
+export function toDeliveryMeasurement(deliveries: number, seconds: number, cpu: number): BenchMeasurement {
   return {
     requestsPerSecond: deliveries / seconds,
     p50: Number.NaN,
@@ -158,8 +162,8 @@ export function deliveriesOf(deliveries: number, seconds: number, cpu: number): 
   }
 }
 
-export function medianOf(slices: readonly Measured[]): Measured {
-  const of = (pick: (slice: Measured) => number): number => median(slices.map(pick))
+export function medianMeasurement(slices: readonly BenchMeasurement[]): BenchMeasurement {
+  const of = (pick: (slice: BenchMeasurement) => number): number => median(slices.map(pick))
   return {
     requestsPerSecond: of((slice) => slice.requestsPerSecond),
     p50: of((slice) => slice.p50),

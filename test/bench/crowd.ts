@@ -2,13 +2,13 @@
 // partitions, stalled uploads, and consumers whose HTTP/2 window stays at 0. Measures single-record produce throughput
 // meanwhile, and checks that the broker recovers after the clients disconnect.
 
-import { type BrokerProcess, scratchFolder, until } from '../support/broker-process.ts'
-import { LoadRun, request } from './load.ts'
-import { ParkedPolls } from './parked-polls.ts'
-import { BATCH_TYPE, batchOf, rawPost } from './payloads.ts'
+import { type BrokerProcess, createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
+import { LoadGenerator, encodeHttpRequest } from './load.ts'
+import { PendingLongPolls } from './parked-polls.ts'
+import { BATCH_CONTENT_TYPE, buildBatchOfSize, encodeRawProduceRequest } from './payloads.ts'
 import { rssBytes, startBroker } from './servers.ts'
 
-const CONNECT_AT_ONCE = 200
+const CONNECT_CONCURRENCY = 200
 const TOPICS = 2
 const STALLED_BODY_BYTES = 15 << 20
 const STALLED_SENT_BYTES = 1 << 20
@@ -19,11 +19,11 @@ const SETTLE_MS = 1_000
  * The measurement must finish within this time, because the broker closes a connection that is idle for 30 s after a
  * response.
  */
-const GATHERED_MS_MAX = 25_000
+const MEASUREMENT_MS_MAX = 25_000
 /** Time allowed for the runtime to return memory to the operating system in the background. */
 const RELEASE_MS = 10_000
 
-interface Crowd {
+interface ClientCounts {
   readonly idle: number
   readonly parked: number
   readonly partitions: number
@@ -31,29 +31,29 @@ interface Crowd {
   readonly windows: number
 }
 
-const WHOLE: Crowd = { idle: 10_000, parked: 5_000, partitions: 2_000, stalled: 64, windows: 256 }
-const SHORT: Crowd = { idle: 1_000, parked: 500, partitions: 200, stalled: 16, windows: 32 }
+const FULL_RUN_COUNTS: ClientCounts = { idle: 10_000, parked: 5_000, partitions: 2_000, stalled: 64, windows: 256 }
+const SHORT_RUN_COUNTS: ClientCounts = { idle: 1_000, parked: 500, partitions: 200, stalled: 16, windows: 32 }
 
-export async function crowd(short: boolean): Promise<string[]> {
-  const sizes = short ? SHORT : WHOLE
-  const scratch = scratchFolder('bench')
+export async function benchStalledClients(short: boolean): Promise<string[]> {
+  const sizes = short ? SHORT_RUN_COUNTS : FULL_RUN_COUNTS
+  const scratch = createScratchFolder('bench')
   const broker = await startBroker(scratch.folder, ['--body-ms', '60000'])
   try {
     await prepare(broker, sizes)
     const alone = await postsPerSecond(broker)
     const rssAlone = rssBytes(broker.pid)
     const startedMs = performance.now()
-    const { gathered, leave, present } = await gather(broker, sizes)
+    const { gathered, leave, present } = await connectClients(broker, sizes)
     await Bun.sleep(SETTLE_MS)
     const crowded = await postsPerSecond(broker)
     const rssCrowded = rssBytes(broker.pid)
     const budgets = await budgetLines(broker)
     const stayed = `${present()}, ${((performance.now() - startedMs) / 1_000).toFixed(0)} s after the first connection`
-    if (performance.now() - startedMs > GATHERED_MS_MAX)
+    if (performance.now() - startedMs > MEASUREMENT_MS_MAX)
       console.error('crowd      this host is too slow: some connections timed out during the measurement')
     leave()
     let again = 0
-    await until(Date.now() + RECOVER_MS_MAX, async () => (again = await postsPerSecond(broker)) > 0.9 * alone)
+    await pollUntilTrue(Date.now() + RECOVER_MS_MAX, async () => (again = await postsPerSecond(broker)) > 0.9 * alone)
     const share = (rate: number): string => `${(rate / 1_000).toFixed(1)} k/s (${(rate / alone).toFixed(2)})`
     const rssLeft = rssBytes(broker.pid)
     await Bun.sleep(RELEASE_MS)
@@ -75,18 +75,24 @@ export async function crowd(short: boolean): Promise<string[]> {
   }
 }
 
-async function prepare(broker: BrokerProcess, { partitions }: Crowd): Promise<void> {
+async function prepare(broker: BrokerProcess, { partitions }: ClientCounts): Promise<void> {
   for (let t = 0; t < TOPICS; t++) await broker.call('PUT', `/v1/topics/many-${t}`, { partitions: partitions / TOPICS })
   await broker.call('PUT', '/v1/topics/live', { partitions: 1 })
   await broker.call('PUT', '/v1/topics/large', { partitions: 1 })
-  const requests = [request('POST', '/v1/topics/large/partitions/0/batches', batchOf(1_000_000), BATCH_TYPE)]
-  const filling = await LoadRun.open({ port: broker.port, connections: 1, requests })
+  const requests = [
+    encodeHttpRequest('POST', '/v1/topics/large/partitions/0/batches', buildBatchOfSize(1_000_000), BATCH_CONTENT_TYPE),
+  ]
+  const filling = await LoadGenerator.open({ port: broker.port, connections: 1, requests })
   await filling.measure(0.5)
   filling.close()
 }
 
 async function postsPerSecond(broker: BrokerProcess): Promise<number> {
-  const run = await LoadRun.open({ port: broker.port, connections: 32, requests: [rawPost('/v1/topics/live/records')] })
+  const run = await LoadGenerator.open({
+    port: broker.port,
+    connections: 32,
+    requests: [encodeRawProduceRequest('/v1/topics/live/records')],
+  })
   try {
     await run.measure(0.5)
     const { requests, seconds } = await run.measure(2)
@@ -96,26 +102,26 @@ async function postsPerSecond(broker: BrokerProcess): Promise<number> {
   }
 }
 
-interface Gathered {
+interface ConnectedClients {
   readonly gathered: string
   /** Describes how many clients are still connected. */
   readonly present: () => string
   readonly leave: () => void
 }
 
-async function gather(broker: BrokerProcess, sizes: Crowd): Promise<Gathered> {
+async function connectClients(broker: BrokerProcess, sizes: ClientCounts): Promise<ConnectedClients> {
   const { port } = broker
   // Send one request, because the broker soon closes a connection that never sends any.
-  const idle = await Strangers.open(port, sizes.idle, request('GET', '/healthz'))
+  const idle = await SilentConnections.open(port, sizes.idle, encodeHttpRequest('GET', '/healthz'))
   const each = sizes.partitions / TOPICS
   const parkedAt = (i: number): Uint8Array => {
     const place = i % sizes.partitions
     const path = `/v1/topics/many-${Math.floor(place / each)}/partitions/${place % each}/records`
-    return request('GET', `${path}?from=latest&wait=60s`)
+    return encodeHttpRequest('GET', `${path}?from=latest&wait=60s`)
   }
-  const parked = await ParkedPolls.open(port, parkedAt, sizes.parked)
-  const stalled = await Strangers.open(port, sizes.stalled, stalledUpload())
-  const windows = await Strangers.open(port, sizes.windows, closedWindowRead('127.0.0.1'))
+  const parked = await PendingLongPolls.open(port, parkedAt, sizes.parked)
+  const stalled = await SilentConnections.open(port, sizes.stalled, stalledUpload())
+  const windows = await SilentConnections.open(port, sizes.windows, closedWindowRead('127.0.0.1'))
   const gathered =
     `${sizes.idle} idle connections, ${sizes.parked} long polls on ${sizes.partitions} partitions, ` +
     `${sizes.stalled} stalled uploads (${stalled.answered} answered immediately), ${sizes.windows} zero-window HTTP/2 readers ` +
@@ -167,15 +173,17 @@ function h2Frame(type: number, flags: number, stream: number, payload: readonly 
 }
 
 /** A set of connections that each send one message and then stay silent. */
-class Strangers {
+class SilentConnections {
   answered = 0
   closed = 0
   readonly #sockets: Bun.Socket<undefined>[] = []
 
-  static async open(port: number, count: number, said: Uint8Array | null): Promise<Strangers> {
-    const all = new Strangers()
-    for (let opened = 0; opened < count; opened += CONNECT_AT_ONCE)
-      await Promise.all(Array.from({ length: Math.min(CONNECT_AT_ONCE, count - opened) }, () => all.#open(port, said)))
+  static async open(port: number, count: number, said: Uint8Array | null): Promise<SilentConnections> {
+    const all = new SilentConnections()
+    for (let opened = 0; opened < count; opened += CONNECT_CONCURRENCY)
+      await Promise.all(
+        Array.from({ length: Math.min(CONNECT_CONCURRENCY, count - opened) }, () => all.#open(port, said)),
+      )
     return all
   }
 

@@ -8,7 +8,7 @@ import { median } from './load.ts'
 const FILE_BYTES_MAX = 64 << 20
 
 /** Returns the synced write throughput in bytes per second, as the median over 100 ms slices. */
-export function syncedWriteRate(folder: string, bytes: Uint8Array, count: number, seconds: number): number {
+export function measureSyncedWriteRate(folder: string, bytes: Uint8Array, count: number, seconds: number): number {
   const path = join(folder, 'disk-floor')
   const file = openSync(path, 'w+')
   const rates: number[] = []

@@ -2,25 +2,25 @@
 // same Bun and Hono. It runs as a separate process on the server core and prints its ports.
 
 import { Hono } from 'hono'
-import { EVERY_ANSWER } from '../../src/edge/wire/index.ts'
+import { COMMON_RESPONSE_HEADERS } from '../../src/edge/wire/index.ts'
 import { SyncedFile } from './synced-file.ts'
 
 /**
  * A response with the same length and headers as the broker's. The headers are built once, which is the fastest option
  * in Bun.
  */
-const ok = {
+const produceResponse = {
   topic: 'bench-1',
   count: 1,
   as: 'raw',
   partitions: [{ partition: 0, baseOffset: 100_000, lastOffset: 100_000, count: 1, appendedAt: 1_800_000_000_000 }],
   cursor: 'ciuuhr5ywjcho2xlpkzd_0.100001.4',
 }
-const jsonHeaders = new Headers({ ...EVERY_ANSWER, 'content-type': 'application/json' })
+const jsonHeaders = new Headers({ ...COMMON_RESPONSE_HEADERS, 'content-type': 'application/json' })
 const batchHeaders = new Headers({
-  ...EVERY_ANSWER,
+  ...COMMON_RESPONSE_HEADERS,
   'content-type': 'application/vnd.naru.batch',
-  'naru-cursor': ok.cursor,
+  'naru-cursor': produceResponse.cursor,
   'naru-caught-up': 'false',
   'naru-next-offset': '100001',
   'naru-high-watermark': '200000',
@@ -35,14 +35,14 @@ function json(value: unknown): Response {
 /** Reads the body and returns a produce response. This is the baseline for raw and batch produce. */
 app.post('/take', async (c) => {
   await c.req.arrayBuffer()
-  return json(ok)
+  return json(produceResponse)
 })
 
 /** `/take-synced` responds only after the body is synced to this file, whose path the benchmark passes in. */
 const synced = new SyncedFile(process.argv[2])
 app.post('/take-synced', async (c) => {
   await synced.keep(new Uint8Array(await c.req.arrayBuffer()))
-  return json(ok)
+  return json(produceResponse)
 })
 
 /**
@@ -64,13 +64,13 @@ app.post('/take-replicated', async (c) => {
   const told = followers.map(({ waiting }) => new Promise<void>((resolve) => waiting.push(resolve)))
   for (const { socket } of followers) socket.send(body)
   await Promise.all([synced.keep(body), ...told])
-  return json(ok)
+  return json(produceResponse)
 })
 
 /** Parses the JSON body and stores nothing. */
 app.post('/parse', async (c) => {
   const body = JSON.parse(await c.req.text()) as { records: unknown[] }
-  return json({ ...ok, count: body.records.length })
+  return json({ ...produceResponse, count: body.records.length })
 })
 
 app.post('/parse-lines', async (c) => {
@@ -80,16 +80,16 @@ app.post('/parse-lines', async (c) => {
     JSON.parse(line)
     count++
   }
-  return json({ ...ok, count })
+  return json({ ...produceResponse, count })
 })
 
 /** The object that `/stringify` serializes. The benchmark sets it once. */
-let answer: unknown = {}
+let stringifiedResponse: unknown = {}
 app.put('/answer', async (c) => {
-  answer = await c.req.json()
+  stringifiedResponse = await c.req.json()
   return c.body(null, 204)
 })
-app.get('/stringify', () => json(answer))
+app.get('/stringify', () => json(stringifiedResponse))
 
 /** Cached constant response bodies, keyed by size. */
 const constants = new Map<number, Uint8Array<ArrayBuffer>>()
@@ -121,7 +121,7 @@ app.put('/pushed', async (c) => {
 app.post('/publish', async (c) => {
   await c.req.arrayBuffer()
   server.publish('all', pushed)
-  return json(ok)
+  return json(produceResponse)
 })
 
 const COPIES_BYTES = 64 << 20
@@ -144,11 +144,11 @@ const server = Bun.serve<SocketData>({
       if (typeof message !== 'string') return void synced.keep(message).then(() => socket.sendText('synced'))
       const { op } = JSON.parse(message) as { op: 'subscribe' | 'pour' | 'pour-made' }
       socket.sendText('subscribed')
-      socket.data.frame = op === 'pour-made' ? madeFrame : () => pushed
+      socket.data.frame = op === 'pour-made' ? decodeNextFrame : () => pushed
       if (op === 'subscribe') socket.subscribe('all')
-      else pour(socket)
+      else sendUntilBackpressure(socket)
     },
-    drain: (socket) => (socket.isSubscribed('all') ? undefined : pour(socket)),
+    drain: (socket) => (socket.isSubscribed('all') ? undefined : sendUntilBackpressure(socket)),
   },
 })
 
@@ -157,13 +157,13 @@ interface SocketData {
 }
 
 /** Sends frames until the socket applies backpressure, a few per event-loop tick. */
-function pour(socket: Bun.ServerWebSocket<SocketData>): void {
+function sendUntilBackpressure(socket: Bun.ServerWebSocket<SocketData>): void {
   for (let i = 0; i < 4; i++) if (socket.sendText(socket.data.frame()) <= 0) return
-  setImmediate(pour, socket)
+  setImmediate(sendUntilBackpressure, socket)
 }
 
 /** Decodes a new string from bytes in memory, which is the minimum work for a server that reads from a log. */
-function madeFrame(): string {
+function decodeNextFrame(): string {
   nextCopy = (nextCopy + 1) % copies.length
   return decoder.decode(copies[nextCopy])
 }

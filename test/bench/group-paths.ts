@@ -1,25 +1,31 @@
 // Consumer group benchmarks: group fetches compared with plain fetches, durable offset commits, the cost of idle
 // groups, and the time to load committed offsets after a restart.
 
-import { type BrokerProcess, scratchFolder, until } from '../support/broker-process.ts'
-import { atOnce } from './at-once.ts'
-import { type BenchWorld, brokersOf, makeTopic, type Row, store } from './bench-world.ts'
-import { compare } from './comparison.ts'
-import { request } from './load.ts'
-import { ParkedPolls } from './parked-polls.ts'
-import { JSON_RECORDS, JSON_TYPE, jsonBody } from './payloads.ts'
+import { type BrokerProcess, createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
+import { runConcurrently } from './at-once.ts'
+import {
+  type BenchContext,
+  measuredBrokers,
+  createBenchTopic,
+  type BenchResultRow,
+  postToAllBrokers,
+} from './bench-world.ts'
+import { compareVariants } from './comparison.ts'
+import { encodeHttpRequest } from './load.ts'
+import { PendingLongPolls } from './parked-polls.ts'
+import { RECORDS_PER_JSON_BODY, JSON_CONTENT_TYPE, jsonBody } from './payloads.ts'
 import { cpuSeconds, rssBytes, startBroker } from './servers.ts'
 
 const MEMBERS = 16
 const COMMITS_PER_S = 20_000
 const COMMIT_CONNECTIONS = 128
 const SETTLE_MS_MAX = 60_000
-const JOINS_AT_ONCE = 50
+const JOIN_CONCURRENCY = 50
 const IDLE_S = 5
 const OFFSETS_PER_GROUP = 100
 const START_MS_MAX = 60_000
 
-interface Described {
+interface GroupDescription {
   readonly state: string
   readonly partitions: readonly { readonly partition: number; readonly member: string | null }[]
 }
@@ -27,38 +33,49 @@ interface Described {
 /**
  * Benchmarks fetches and commits. Each member is assigned one partition, and all partitions contain the same records.
  */
-export async function groups(world: BenchWorld): Promise<Row[]> {
-  const topic = await makeTopic(world, MEMBERS)
+export async function benchConsumerGroups(world: BenchContext): Promise<BenchResultRow[]> {
+  const topic = await createBenchTopic(world, MEMBERS)
   const body = jsonBody()
-  for (let p = 0; p < MEMBERS; p++) await store(world, `/v1/topics/${topic}/partitions/${p}/records`, body, JSON_TYPE)
+  for (let p = 0; p < MEMBERS; p++)
+    await postToAllBrokers(world, `/v1/topics/${topic}/partitions/${p}/records`, body, JSON_CONTENT_TYPE)
   const path = `/v1/groups/${topic}`
   const divided: string[][] = []
-  for (const broker of brokersOf(world)) {
+  for (const broker of measuredBrokers(world)) {
     for (let m = 0; m < MEMBERS; m++) await broker.call('PUT', `${path}/members/m${m}`, { topics: [topic] })
-    divided.push((await settled(broker, path)).partitions.map(({ member }) => member!))
+    divided.push((await waitForStableGroup(broker, path)).partitions.map(({ member }) => member!))
   }
   const holders = divided[0]
   if (divided.some((other) => other.join() !== holders.join()))
     throw new Error('the two executables assigned the partitions differently')
-  return [...(await fetches(world, topic, path, holders)), ...(await commits(world, topic, path, holders))]
+  return [
+    ...(await benchGroupFetches(world, topic, path, holders)),
+    ...(await benchOffsetCommits(world, topic, path, holders)),
+  ]
 }
 
 /** Polls as every member until the group is stable. A member confirms revoked partitions by polling. */
-async function settled(broker: BrokerProcess, path: string): Promise<Described> {
+async function waitForStableGroup(broker: BrokerProcess, path: string): Promise<GroupDescription> {
   for (const deadline = Date.now() + SETTLE_MS_MAX; ;) {
     for (let m = 0; m < MEMBERS; m++) await broker.call('POST', `${path}/members/m${m}/poll?limit=1`)
-    const described = await broker.call<Described>('GET', path)
+    const described = await broker.call<GroupDescription>('GET', path)
     if (described.state === 'stable') return described
     if (Date.now() > deadline) throw new Error(`the group is ${described.state}`)
   }
 }
 
-async function fetches(world: BenchWorld, topic: string, path: string, holders: readonly string[]): Promise<Row[]> {
-  const rows: Row[] = []
-  for (const limit of [10, JSON_RECORDS]) {
-    const plain = holders.map((_, p) => request('GET', `/v1/topics/${topic}/partitions/${p}/records?limit=${limit}`))
-    const group = holders.map((member) => request('POST', `${path}/members/${member}/poll?limit=${limit}`))
-    const [anybody, member] = await compare(world, [
+async function benchGroupFetches(
+  world: BenchContext,
+  topic: string,
+  path: string,
+  holders: readonly string[],
+): Promise<BenchResultRow[]> {
+  const rows: BenchResultRow[] = []
+  for (const limit of [10, RECORDS_PER_JSON_BODY]) {
+    const plain = holders.map((_, p) =>
+      encodeHttpRequest('GET', `/v1/topics/${topic}/partitions/${p}/records?limit=${limit}`),
+    )
+    const group = holders.map((member) => encodeHttpRequest('POST', `${path}/members/${member}/poll?limit=${limit}`))
+    const [anybody, member] = await compareVariants(world, [
       { name: 'plain', server: world.broker, connections: MEMBERS, requests: plain },
       { name: 'group', server: world.broker, connections: MEMBERS, requests: group },
     ])
@@ -70,19 +87,29 @@ async function fetches(world: BenchWorld, topic: string, path: string, holders: 
       ...common,
       against: 'plain fetch',
       ratio: member.requestsPerSecond / anybody.requestsPerSecond,
-      ...(limit === JSON_RECORDS ? { target: 0.8 } : null),
+      ...(limit === RECORDS_PER_JSON_BODY ? { target: 0.8 } : null),
     })
   }
   return rows
 }
 
-async function commits(world: BenchWorld, topic: string, path: string, holders: readonly string[]): Promise<Row[]> {
-  const requests = Array.from({ length: JSON_RECORDS }, (_, i) => {
+async function benchOffsetCommits(
+  world: BenchContext,
+  topic: string,
+  path: string,
+  holders: readonly string[],
+): Promise<BenchResultRow[]> {
+  const requests = Array.from({ length: RECORDS_PER_JSON_BODY }, (_, i) => {
     const partition = i % holders.length
     const offsets = [{ topic, partition, nextOffset: i + 1 }]
-    return request('PUT', `${path}/offsets`, JSON.stringify({ member: holders[partition], offsets }), JSON_TYPE)
+    return encodeHttpRequest(
+      'PUT',
+      `${path}/offsets`,
+      JSON.stringify({ member: holders[partition], offsets }),
+      JSON_CONTENT_TYPE,
+    )
   })
-  const [measured] = await compare(world, [
+  const [measured] = await compareVariants(world, [
     { name: 'commit', server: world.broker, connections: COMMIT_CONNECTIONS, requests, synced: true },
   ])
   return [
@@ -101,28 +128,32 @@ async function commits(world: BenchWorld, topic: string, path: string, holders: 
 
 // --- Idle groups ---
 
-export async function idleGroups(short: boolean): Promise<string[]> {
+export async function benchIdleGroups(short: boolean): Promise<string[]> {
   const groupCount = short ? 100 : 1_000
   const each = 10
   const memberCount = groupCount * each
-  const scratch = scratchFolder('bench')
+  const scratch = createScratchFolder('bench')
   const broker = await startBroker(scratch.folder)
   const pathOf = (i: number): string => `/v1/groups/g${Math.floor(i / each)}/members/m${i % each}`
   try {
     const before = rssBytes(broker.pid)
     const joining = performance.now()
     // The members join before the topic exists, so its partitions are assigned in one step without any revocation.
-    await atOnce(memberCount, JOINS_AT_ONCE, (i) => broker.call('PUT', pathOf(i), { topics: ['quiet'] }))
+    await runConcurrently(memberCount, JOIN_CONCURRENCY, (i) => broker.call('PUT', pathOf(i), { topics: ['quiet'] }))
     const joinedMs = performance.now() - joining
     const joined = rssBytes(broker.pid)
     const spreading = performance.now()
     await broker.call('PUT', '/v1/topics/quiet', { partitions: each })
-    await until(Date.now() + SETTLE_MS_MAX, async () => {
-      const { state, partitions } = await broker.call<Described>('GET', `/v1/groups/g${groupCount - 1}`)
+    await pollUntilTrue(Date.now() + SETTLE_MS_MAX, async () => {
+      const { state, partitions } = await broker.call<GroupDescription>('GET', `/v1/groups/g${groupCount - 1}`)
       return state === 'stable' && partitions.length === each && partitions.every(({ member }) => member !== null)
     })
     const spreadMs = performance.now() - spreading
-    const polls = await ParkedPolls.open(broker.port, (i) => request('POST', `${pathOf(i)}/poll?wait=60s`), memberCount)
+    const polls = await PendingLongPolls.open(
+      broker.port,
+      (i) => encodeHttpRequest('POST', `${pathOf(i)}/poll?wait=60s`),
+      memberCount,
+    )
     await Bun.sleep(1_000)
     const parked = rssBytes(broker.pid)
     const cpu = cpuSeconds(broker.pid)
@@ -146,9 +177,9 @@ export async function idleGroups(short: boolean): Promise<string[]> {
  * Measures the time from process start until all groups' offsets are available, compared with a broker that has only
  * one group.
  */
-export async function groupRestart(short: boolean): Promise<string[]> {
+export async function benchGroupRestart(short: boolean): Promise<string[]> {
   const groupCount = short ? 100 : 1_000
-  const scratch = scratchFolder('bench')
+  const scratch = createScratchFolder('bench')
   let broker = await startBroker(scratch.folder)
   try {
     await broker.call('PUT', '/v1/topics/many', { partitions: OFFSETS_PER_GROUP })
@@ -159,11 +190,13 @@ export async function groupRestart(short: boolean): Promise<string[]> {
     }))
     await broker.call('PUT', '/v1/groups/first/offsets', { offsets })
     await broker.kill()
-    const without = await known(scratch.folder, 1)
+    const without = await startAndWaitForGroups(scratch.folder, 1)
     broker = without.broker
-    await atOnce(groupCount - 1, JOINS_AT_ONCE, (i) => broker.call('PUT', `/v1/groups/g${i}/offsets`, { offsets }))
+    await runConcurrently(groupCount - 1, JOIN_CONCURRENCY, (i) =>
+      broker.call('PUT', `/v1/groups/g${i}/offsets`, { offsets }),
+    )
     await broker.kill()
-    const withAll = await known(scratch.folder, groupCount)
+    const withAll = await startAndWaitForGroups(scratch.folder, groupCount)
     broker = withAll.broker
     return [
       `kill -9 with ${groupCount * OFFSETS_PER_GROUP} committed offsets in ${groupCount} groups: all loaded ` +
@@ -175,10 +208,13 @@ export async function groupRestart(short: boolean): Promise<string[]> {
   }
 }
 
-async function known(folder: string, groupCount: number): Promise<{ broker: BrokerProcess; ms: number }> {
+async function startAndWaitForGroups(
+  folder: string,
+  groupCount: number,
+): Promise<{ broker: BrokerProcess; ms: number }> {
   const startedAt = performance.now()
   const broker = await startBroker(folder, [], { readyMs: START_MS_MAX })
-  await until(Date.now() + START_MS_MAX, async () => {
+  await pollUntilTrue(Date.now() + START_MS_MAX, async () => {
     const page = await broker.call<{ groups: unknown[] }>('GET', '/v1/groups?limit=1000')
     return page.groups.length >= groupCount
   })

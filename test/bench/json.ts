@@ -11,19 +11,19 @@
 import { BatchBuilder, type RecordSpans, assignLeaderHeader } from '../../src/core/record/index.ts'
 import { hostCodec } from '../../src/edge/host/index.ts'
 import {
-  NdjsonValues,
-  pointerSteps,
+  NdjsonValueParser,
+  parseJsonPointer,
   readJsonBody,
   RecordParameters,
   type RecordSink,
 } from '../../src/edge/wire/bodies/records-in.ts'
 import { ByteWriter } from '../../src/edge/wire/json/byte-writer.ts'
-import { RecordsWriter } from '../../src/edge/wire/json/records-out.ts'
+import { RecordsJsonWriter } from '../../src/edge/wire/json/records-out.ts'
 
 const RECORDS = 1_000
 const WARM_UP_ROUNDS = 200
 const ROUNDS = 60
-const RUNS_A_ROUND = 10
+const RUNS_PER_ROUND = 10
 const NOW_MS = 1_790_000_000_000
 
 interface Input {
@@ -34,7 +34,7 @@ interface Input {
   timestamp?: number
 }
 
-const shapes: Record<string, (i: number) => Input> = {
+const recordGenerators: Record<string, (i: number) => Input> = {
   'event, 100 bytes': (i) => ({
     key: `user-${i % 97}`,
     value: { id: i, type: 'page.viewed', path: `/products/${i % 31}`, ms: i % 1000, ok: i % 7 > 0, ratio: i / 8 },
@@ -91,7 +91,10 @@ function ratio(ours: () => unknown, theirs: () => unknown): { ours: number; thei
     ours()
     theirs()
   }
-  const rounds = Array.from({ length: ROUNDS }, () => ({ ours: timed(ours), theirs: timed(theirs) }))
+  const rounds = Array.from({ length: ROUNDS }, () => ({
+    ours: measureNanoseconds(ours),
+    theirs: measureNanoseconds(theirs),
+  }))
   const median = (numbers: number[]) => numbers.sort((a, b) => a - b)[ROUNDS >> 1]
   return {
     ours: median(rounds.map((round) => round.ours)),
@@ -100,10 +103,10 @@ function ratio(ours: () => unknown, theirs: () => unknown): { ours: number; thei
   }
 }
 
-function timed(run: () => unknown): number {
+function measureNanoseconds(run: () => unknown): number {
   const start = Bun.nanoseconds()
-  for (let i = 0; i < RUNS_A_ROUND; i++) run()
-  return (Bun.nanoseconds() - start) / RUNS_A_ROUND
+  for (let i = 0; i < RUNS_PER_ROUND; i++) run()
+  return (Bun.nanoseconds() - start) / RUNS_PER_ROUND
 }
 
 function report(what: string, shape: string, bytes: number, measured: ReturnType<typeof ratio>): void {
@@ -120,7 +123,7 @@ function report(what: string, shape: string, bytes: number, measured: ReturnType
 
 const encoder = new TextEncoder()
 const sink = new BatchSink()
-const writer = new RecordsWriter(hostCodec)
+const writer = new RecordsJsonWriter(hostCodec)
 const out = new ByteWriter()
 const noParameters = RecordParameters.of({}) as RecordParameters
 
@@ -143,9 +146,9 @@ function measureProduce(shape: string, records: readonly Input[]): Uint8Array {
 function measureNdjson(shape: string, records: readonly Input[], key: string | null): void {
   const lines = records.map((record) => JSON.stringify(record.value))
   const body = encoder.encode(`${lines.join('\n')}\n`)
-  const path = key === null ? null : { text: key, steps: pointerSteps(key)! }
+  const path = key === null ? null : { text: key, steps: parseJsonPointer(key)! }
   const produce = () => {
-    const reader = new NdjsonValues(sink, hostCodec, noParameters, { key: path, tag: null })
+    const reader = new NdjsonValueParser(sink, hostCodec, noParameters, { key: path, tag: null })
     const fault = reader.push(body) ?? reader.end()
     if (fault !== null) throw new Error(fault.message)
     return sink.finish()
@@ -208,7 +211,7 @@ function measureFetch(shape: string, batch: Uint8Array): void {
   )
 }
 
-for (const [shape, make] of Object.entries(shapes)) {
+for (const [shape, make] of Object.entries(recordGenerators)) {
   const records = Array.from({ length: RECORDS }, (_, i) => make(i))
   const batch = measureProduce(shape, records)
   measureNdjson(shape, records, null)

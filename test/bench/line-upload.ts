@@ -1,8 +1,8 @@
 // Streams one long chunked NDJSON upload over a raw socket, as fast as the broker accepts it and without buffering it.
 
-import { linesBody } from './payloads.ts'
+import { ndjsonBody } from './payloads.ts'
 
-const DONE_MS_MAX = 300_000
+const UPLOAD_TIMEOUT_MS = 300_000
 
 export class LineUpload {
   /**
@@ -10,7 +10,7 @@ export class LineUpload {
    * sent.
    */
   static send(port: number, path: string, bytes: number): Promise<{ count: number; lines: number }> {
-    const block = Buffer.from(linesBody())
+    const block = Buffer.from(ndjsonBody())
     const chunk = Buffer.concat([Buffer.from(`${block.length.toString(16)}\r\n`), block, Buffer.from('\r\n')])
     const head = `POST ${path} HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-type: application/x-ndjson\r\ntransfer-encoding: chunked\r\n\r\n`
     const blocks = Math.ceil(bytes / block.length)
@@ -18,7 +18,7 @@ export class LineUpload {
     let pending: Uint8Array = Buffer.from(head)
     let reply = ''
     return new Promise((resolve, reject) => {
-      setTimeout(() => reject(new Error(`the upload took over ${DONE_MS_MAX} ms`)), DONE_MS_MAX).unref()
+      setTimeout(() => reject(new Error(`the upload took over ${UPLOAD_TIMEOUT_MS} ms`)), UPLOAD_TIMEOUT_MS).unref()
       const pump = (socket: Bun.Socket<undefined>): void => {
         for (;;) {
           if (pending.length > 0) {

@@ -2,9 +2,9 @@
 // Requests are encoded in advance and responses are timed and discarded, so that the generator uses less CPU than any
 // server it measures. `scripts/bench --only ceiling` shows the margin.
 
-import { type Reply, ReplyReader } from './reply-reader.ts'
+import { type ReplyParser, HttpReplyParser } from './reply-reader.ts'
 
-export interface Load {
+export interface LoadOptions {
   port: number
   connections: number
   /**
@@ -13,10 +13,10 @@ export interface Load {
    */
   requests: readonly Uint8Array[]
   /** Creates the parser that finds response boundaries. Defaults to HTTP. */
-  reply?: () => Reply
+  reply?: () => ReplyParser
 }
 
-export interface Sample {
+export interface LoadSample {
   seconds: number
   requests: number
   /** Latencies in milliseconds, sorted. */
@@ -28,27 +28,27 @@ const CONNECT_MS_MAX = 10_000
 const LATENCIES_MAX = 1 << 20
 
 /** A set of connections that stay open between slices, so that a slice measures requests and not handshakes. */
-export class LoadRun {
-  readonly #lanes: Lane[]
+export class LoadGenerator {
+  readonly #lanes: LoadConnection[]
   readonly #slice: Slice
 
-  private constructor(lanes: Lane[], slice: Slice) {
+  private constructor(lanes: LoadConnection[], slice: Slice) {
     this.#lanes = lanes
     this.#slice = slice
   }
 
-  static async open(load: Load): Promise<LoadRun> {
+  static async open(load: LoadOptions): Promise<LoadGenerator> {
     const slice = new Slice()
-    const lanes: Lane[] = []
-    const reply = load.reply ?? (() => new ReplyReader())
+    const lanes: LoadConnection[] = []
+    const reply = load.reply ?? (() => new HttpReplyParser())
     for (let c = 0; c < load.connections; c++) {
       const first = Math.floor((c * load.requests.length) / load.connections)
-      lanes.push(await Lane.open(load, reply(), first, slice))
+      lanes.push(await LoadConnection.open(load, reply(), first, slice))
     }
-    return new LoadRun(lanes, slice)
+    return new LoadGenerator(lanes, slice)
   }
 
-  async measure(seconds: number): Promise<Sample> {
+  async measure(seconds: number): Promise<LoadSample> {
     const slice = this.#slice
     slice.begin(this.#lanes.length)
     for (const lane of this.#lanes) lane.send()
@@ -111,7 +111,7 @@ class Slice {
     this.#reject(error)
   }
 
-  sample(): Sample {
+  sample(): LoadSample {
     return {
       seconds: (this.#stoppedAt - this.#startedAt) / 1e9,
       requests: this.requests,
@@ -122,10 +122,10 @@ class Slice {
 }
 
 /** One load generator connection, with at most one request in flight. */
-class Lane {
+class LoadConnection {
   readonly #requests: readonly Uint8Array[]
   readonly #slice: Slice
-  readonly #reply: Reply
+  readonly #reply: ReplyParser
   #socket: Bun.Socket<undefined> | null = null
   #next: number
   #pending: Uint8Array | null = null
@@ -133,15 +133,20 @@ class Lane {
   #bytes = 0
   #closing = false
 
-  private constructor(requests: readonly Uint8Array[], reply: Reply, first: number, slice: Slice) {
+  private constructor(requests: readonly Uint8Array[], reply: ReplyParser, first: number, slice: Slice) {
     this.#requests = requests
     this.#reply = reply
     this.#next = first
     this.#slice = slice
   }
 
-  static async open({ port, requests }: Load, reply: Reply, first: number, slice: Slice): Promise<Lane> {
-    const lane = new Lane(requests, reply, first, slice)
+  static async open(
+    { port, requests }: LoadOptions,
+    reply: ReplyParser,
+    first: number,
+    slice: Slice,
+  ): Promise<LoadConnection> {
+    const lane = new LoadConnection(requests, reply, first, slice)
     const connected = Bun.connect<undefined>({
       hostname: '127.0.0.1',
       port,
@@ -210,7 +215,7 @@ export function median(values: readonly number[]): number {
   return sorted.length % 2 === 1 ? sorted[middle] : (sorted[middle - 1] + sorted[middle]) / 2
 }
 
-export function request(
+export function encodeHttpRequest(
   method: 'GET' | 'POST' | 'PUT',
   path: string,
   body?: Uint8Array | string,

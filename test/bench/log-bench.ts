@@ -8,7 +8,7 @@ import type { Disk } from '../../src/core/ports/index.ts'
 import { baseOffsetOf, assignLeaderHeader } from '../../src/core/record/index.ts'
 import { GroupCommit } from '../../src/core/volume/index.ts'
 import { hostClock, hostCodec, HostDisk } from '../../src/edge/host/index.ts'
-import { batchOf, quietMeter } from '../core/log/log-rig.ts'
+import { buildLogBatch, noopMeter } from '../core/log/log-rig.ts'
 
 const MIB = 1024 * 1024
 const CONFIG: LogConfig = {
@@ -22,12 +22,12 @@ const CONFIG: LogConfig = {
 }
 const root = mkdtempSync(join(process.argv[2] ?? tmpdir(), 'naru-log-bench-'))
 
-function worldOn(disk: Disk): LogContext {
+function createLogContext(disk: Disk): LogContext {
   const halt = (why: string, error: unknown) => {
     throw new Error(why, { cause: error })
   }
   const events = { info: () => {}, warn: () => {}, error: () => {} }
-  const commits = new GroupCommit(disk, hostClock, quietMeter, halt)
+  const commits = new GroupCommit(disk, hostClock, noopMeter, halt)
   return { disk, codec: hostCodec, clock: hostClock, events, commits }
 }
 
@@ -35,7 +35,7 @@ function print(what: string, value: number, unit: string): void {
   console.log(`${what.padEnd(60)} ${value.toFixed(value < 10 ? 2 : 0).padStart(10)} ${unit}`)
 }
 
-class Client {
+class LogWriter {
   log!: Log
   #waiting: { end: number; resolve: () => void }[] = []
 
@@ -62,17 +62,17 @@ class Client {
 }
 
 function template(bytes: number): Uint8Array {
-  return batchOf(['x'.repeat(Math.max(bytes - 90, 1))], 0, 0, 0)
+  return buildLogBatch(['x'.repeat(Math.max(bytes - 90, 1))], 0, 0, 0)
 }
 
 /** Runs `clients` writers that each append batches sequentially for `ms`. Writer `i` uses log `i % logs`. */
-async function appendRate(clients: number, logs: number, bytes: number, ms: number): Promise<void> {
-  const world = worldOn(new HostDisk(join(root, `append-${clients}-${logs}-${bytes}`)))
-  const opened = await Promise.all(Array.from({ length: logs }, (_, i) => new Client().open(`${i}`, world)))
+async function benchAppends(clients: number, logs: number, bytes: number, ms: number): Promise<void> {
+  const world = createLogContext(new HostDisk(join(root, `append-${clients}-${logs}-${bytes}`)))
+  const opened = await Promise.all(Array.from({ length: logs }, (_, i) => new LogWriter().open(`${i}`, world)))
   const batch = template(bytes)
   let count = 0
   const endMs = performance.now() + ms
-  const run = async (client: Client) => {
+  const run = async (client: LogWriter) => {
     while (performance.now() < endMs) {
       await client.append(batch)
       count++
@@ -85,7 +85,7 @@ async function appendRate(clients: number, logs: number, bytes: number, ms: numb
 
 async function fill(folder: string, batchBytes: number, totalBytes: number, segmentBytes: number): Promise<Disk> {
   const disk = new HostDisk(join(root, folder))
-  const client = await new Client().open('log', worldOn(disk), { ...CONFIG, segmentBytes })
+  const client = await new LogWriter().open('log', createLogContext(disk), { ...CONFIG, segmentBytes })
   const batch = template(batchBytes)
   for (let written = 0; written < totalBytes;) {
     let last: Promise<void> = Promise.resolve()
@@ -99,9 +99,9 @@ async function fill(folder: string, batchBytes: number, totalBytes: number, segm
   return disk
 }
 
-async function readRate(batchBytes: number): Promise<void> {
+async function benchReads(batchBytes: number): Promise<void> {
   const disk = await fill(`read-${batchBytes}`, batchBytes, 256 * MIB, 1024 * MIB)
-  const { log } = await new Client().open('log', worldOn(disk))
+  const { log } = await new LogWriter().open('log', createLogContext(disk))
   for (const [what, rounds] of [
     ['cold, off the event loop', 1],
     ['warm', 4],
@@ -122,27 +122,27 @@ async function readRate(batchBytes: number): Promise<void> {
   await log.close()
 }
 
-async function starts(): Promise<void> {
+async function benchLogOpen(): Promise<void> {
   const disk = await fill('starts', 64 * 1024, 1024 * MIB, MIB)
   let startMs = performance.now()
-  let { log } = await new Client().open('log', worldOn(disk))
+  let { log } = await new LogWriter().open('log', createLogContext(disk))
   print(`clean start with ${log.segments.list.length} segments`, performance.now() - startMs, 'ms')
   await log.close()
   disk.remove('log/durable')
   startMs = performance.now()
-  log = (await new Client().open('log', worldOn(disk))).log
+  log = (await new LogWriter().open('log', createLogContext(disk))).log
   print(`start without a checkpoint: verify, rewrite and sync 1 GiB`, performance.now() - startMs, 'ms')
   await log.close()
 }
 
 try {
-  await appendRate(1, 1, 200, 1000)
-  for (const clients of [1, 32, 128]) await appendRate(clients, 1, 200, 2000)
-  for (const logs of [16, 64, 256]) await appendRate(Math.max(32, logs), logs, 200, 2000)
-  await appendRate(16, 1, 100_000, 2000)
-  await appendRate(16, 1, 1_000_000, 2000)
-  for (const bytes of [1_000_000, 16_000, 1_000, 200]) await readRate(bytes)
-  await starts()
+  await benchAppends(1, 1, 200, 1000)
+  for (const clients of [1, 32, 128]) await benchAppends(clients, 1, 200, 2000)
+  for (const logs of [16, 64, 256]) await benchAppends(Math.max(32, logs), logs, 200, 2000)
+  await benchAppends(16, 1, 100_000, 2000)
+  await benchAppends(16, 1, 1_000_000, 2000)
+  for (const bytes of [1_000_000, 16_000, 1_000, 200]) await benchReads(bytes)
+  await benchLogOpen()
 } finally {
   rmSync(root, { recursive: true })
 }

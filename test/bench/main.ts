@@ -8,72 +8,78 @@
 import { cpus, freemem } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { binaryPath, type BrokerProcess, scratchFolder } from '../support/broker-process.ts'
-import { accessChecks } from './access-paths.ts'
-import { archiveRates, archiveTail } from './archive-tail.ts'
-import type { BenchWorld, Row } from './bench-world.ts'
-import { client } from './client-paths.ts'
-import { CLUSTER_PATHS } from './cluster-paths.ts'
-import { ClusterWorld } from './cluster-world.ts'
-import type { Pace } from './comparison.ts'
-import { crowd } from './crowd.ts'
+import { binaryPath, type BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
+import { benchAuthentication } from './access-paths.ts'
+import { benchArchiveThroughput, benchTailLatencyDuringArchiveReads } from './archive-tail.ts'
+import type { BenchContext, BenchResultRow } from './bench-world.ts'
+import { benchClientProducer } from './client-paths.ts'
+import { CLUSTER_BENCHMARKS } from './cluster-paths.ts'
+import { ClusterBenchContext } from './cluster-world.ts'
+import type { BenchTiming } from './comparison.ts'
+import { benchStalledClients } from './crowd.ts'
 import { touchMemory } from './disk-floor.ts'
-import { jsonFetch, storedFetch } from './fetch-paths.ts'
-import { groupRestart, groups, idleGroups } from './group-paths.ts'
-import { ceiling } from './load-ceiling.ts'
-import { openConsole, scrapeSteps } from './monitoring.ts'
-import { batches, jsonProduce, manyPartitions, singlePosts } from './produce-paths.ts'
-import { idleSubscribers } from './push-idle.ts'
-import { push } from './push-paths.ts'
-import { idleQueues, queues } from './queue-paths.ts'
-import { memory, parkedPolls, recovery, startOfManySegments, upload } from './reported.ts'
-import { manyScheduled, schedules } from './schedule-paths.ts'
-import { socketProduce } from './socket-produce.ts'
-import { type Floors, Metrics, startBroker, startFloors } from './servers.ts'
+import { benchJsonFetch, benchBatchFetch } from './fetch-paths.ts'
+import { benchGroupRestart, benchConsumerGroups, benchIdleGroups } from './group-paths.ts'
+import { benchLoadGeneratorLimit } from './load-ceiling.ts'
+import { benchOpenConsole, benchMetricsScrape } from './monitoring.ts'
+import { benchBatchProduce, benchJsonProduce, benchManyPartitions, benchSingleRecordProduce } from './produce-paths.ts'
+import { benchIdleSubscribers } from './push-idle.ts'
+import { benchPush } from './push-paths.ts'
+import { benchIdleQueues, benchQueues } from './queue-paths.ts'
+import {
+  benchPartitionMemory,
+  benchLongPolls,
+  benchCrashRecovery,
+  benchStartupWithManySegments,
+  benchStreamingUpload,
+} from './reported.ts'
+import { benchManyScheduledRecords, benchDelayedProduce } from './schedule-paths.ts'
+import { benchWebSocketProduce } from './socket-produce.ts'
+import { type BaselineServer, MetricsSnapshot, startBroker, startBaselineServer } from './servers.ts'
 import { printRows } from './table.ts'
-import { transactions } from './transaction-paths.ts'
+import { benchTransactions } from './transaction-paths.ts'
 
-const PATHS: Record<string, (world: BenchWorld) => Promise<Row[]>> = {
-  ceiling,
-  single: singlePosts,
-  batches,
-  'json-produce': jsonProduce,
-  'json-fetch': jsonFetch,
-  stored: storedFetch,
-  'socket-produce': socketProduce,
-  partitions: manyPartitions,
-  push,
-  client,
-  groups,
-  queues,
-  schedules,
-  transactions,
-  access: accessChecks,
+const BASELINE_BENCHMARKS: Record<string, (world: BenchContext) => Promise<BenchResultRow[]>> = {
+  ceiling: benchLoadGeneratorLimit,
+  single: benchSingleRecordProduce,
+  batches: benchBatchProduce,
+  'json-produce': benchJsonProduce,
+  'json-fetch': benchJsonFetch,
+  stored: benchBatchFetch,
+  'socket-produce': benchWebSocketProduce,
+  partitions: benchManyPartitions,
+  push: benchPush,
+  client: benchClientProducer,
+  groups: benchConsumerGroups,
+  queues: benchQueues,
+  schedules: benchDelayedProduce,
+  transactions: benchTransactions,
+  access: benchAuthentication,
 }
 /** Benchmarks without a baseline. They start their own brokers and are slow, so `--short` skips them. */
-const REPORTED: Record<string, (short: boolean) => Promise<string[]>> = {
-  start: startOfManySegments,
-  recovery,
-  memory,
-  polls: parkedPolls,
-  subscribers: idleSubscribers,
-  'idle-groups': idleGroups,
-  'idle-queues': idleQueues,
-  'many-scheduled': manyScheduled,
-  scrape: scrapeSteps,
-  console: openConsole,
-  'group-restart': groupRestart,
-  upload,
-  'archive-tail': archiveTail,
-  'archive-rates': archiveRates,
-  crowd,
+const ABSOLUTE_BENCHMARKS: Record<string, (short: boolean) => Promise<string[]>> = {
+  start: benchStartupWithManySegments,
+  recovery: benchCrashRecovery,
+  memory: benchPartitionMemory,
+  polls: benchLongPolls,
+  subscribers: benchIdleSubscribers,
+  'idle-groups': benchIdleGroups,
+  'idle-queues': benchIdleQueues,
+  'many-scheduled': benchManyScheduledRecords,
+  scrape: benchMetricsScrape,
+  console: benchOpenConsole,
+  'group-restart': benchGroupRestart,
+  upload: benchStreamingUpload,
+  'archive-tail': benchTailLatencyDuringArchiveReads,
+  'archive-rates': benchArchiveThroughput,
+  crowd: benchStalledClients,
 }
 const HELP = `scripts/bench [--short] [--only NAME[,NAME]] [--seconds S] [--rounds N] [--data DIR] [--beside FILE] [--strict]
 
   --cluster    compare three brokers with a standalone broker (leader on core 0, followers and load on core 1)
   --short      use 3 rounds of 0.25 s and skip the benchmarks without a baseline; takes under a minute
-  --only       run only these benchmarks: ${[...Object.keys(PATHS), ...Object.keys(REPORTED), 'cpu'].join(' ')}
-               with --cluster: ${Object.keys(CLUSTER_PATHS).join(' ')}
+  --only       run only these benchmarks: ${[...Object.keys(BASELINE_BENCHMARKS), ...Object.keys(ABSOLUTE_BENCHMARKS), 'cpu'].join(' ')}
+               with --cluster: ${Object.keys(CLUSTER_BENCHMARKS).join(' ')}
   --seconds    duration of each measurement slice (default 2)
   --rounds     number of slices per variant; the median is reported (default 5)
   --data       parent of the data folders, on the disk to measure (default: the system's temporary folder)
@@ -112,7 +118,7 @@ if (options.help) {
 if (options.data !== undefined) process.env['TMPDIR'] = options.data
 
 const seconds = Number(options.seconds ?? (options.short ? 0.25 : 2))
-const pace: Pace = {
+const pace: BenchTiming = {
   seconds,
   // The cluster needs a longer warm-up: a replicated request runs more code, in three processes, and the runtime
   // compiles that code only after thousands of calls.
@@ -120,7 +126,9 @@ const pace: Pace = {
   rounds: Number(options.rounds ?? (options.short ? 3 : 5)),
 }
 const chosen = options.only?.split(',')
-const names = options.cluster ? Object.keys(CLUSTER_PATHS) : [...Object.keys(PATHS), ...Object.keys(REPORTED), 'cpu']
+const names = options.cluster
+  ? Object.keys(CLUSTER_BENCHMARKS)
+  : [...Object.keys(BASELINE_BENCHMARKS), ...Object.keys(ABSOLUTE_BENCHMARKS), 'cpu']
 const unknown = chosen?.find((name) => !names.includes(name))
 if (unknown !== undefined) {
   console.error(`unknown benchmark ${unknown}; available: ${names.join(' ')}`)
@@ -135,41 +143,46 @@ if (options.cluster) {
   process.exit(missed && options.strict ? 1 : 0)
 }
 let failed = false
-const paths = Object.entries(PATHS).filter(([name]) => chosen?.includes(name) ?? name !== 'ceiling')
-if (paths.length > 0) failed = await runPaths(paths)
-const reported = Object.entries(REPORTED).filter(([name]) => chosen?.includes(name) ?? !options.short)
+const paths = Object.entries(BASELINE_BENCHMARKS).filter(([name]) => chosen?.includes(name) ?? name !== 'ceiling')
+if (paths.length > 0) failed = await runBaselineBenchmarks(paths)
+const reported = Object.entries(ABSOLUTE_BENCHMARKS).filter(([name]) => chosen?.includes(name) ?? !options.short)
 for (const [name, run] of reported)
   for (const line of await run(options.short)) console.log(`${name.padEnd(10)} ${line}`)
 if (chosen?.includes('cpu') ?? !options.short) await runCpu()
 process.exit(failed && options.strict ? 1 : 0)
 
 function runCluster(): Promise<boolean> {
-  return ClusterWorld.run(pace, async (world) => {
+  return ClusterBenchContext.run(pace, async (world) => {
     let missed = false
-    for (const [name, run] of Object.entries(CLUSTER_PATHS))
+    for (const [name, run] of Object.entries(CLUSTER_BENCHMARKS))
       if (chosen?.includes(name) ?? true) missed = printRows(await run(world)) || missed
     return missed
   })
 }
 
-async function runPaths(
-  chosenPaths: readonly (readonly [string, (world: BenchWorld) => Promise<Row[]>])[],
+async function runBaselineBenchmarks(
+  chosenPaths: readonly (readonly [string, (world: BenchContext) => Promise<BenchResultRow[]>])[],
 ): Promise<boolean> {
-  const scratch = scratchFolder('bench')
+  const scratch = createScratchFolder('bench')
   let broker: BrokerProcess | null = null
   let beside: BrokerProcess | null = null
-  let floors: Floors | null = null
+  let floors: BaselineServer | null = null
   let missed = false
   try {
     if (!options.short) touchMemory(Math.min(TOUCH_BYTES_MAX, freemem() / 2))
-    floors = await startFloors(scratch.folder)
+    floors = await startBaselineServer(scratch.folder)
     broker = await startBroker(join(scratch.folder, 'data'))
     if (options.beside !== undefined)
       beside = await startBroker(join(scratch.folder, 'beside'), [], { binary: options.beside })
-    const before = await Metrics.scrape(broker)
+    const before = await MetricsSnapshot.scrape(broker)
     for (const [, run] of chosenPaths)
       missed = printRows(await run({ broker, beside, floors, folder: scratch.folder, pace })) || missed
-    const lag = Metrics.quantileBetween('naru_loop_lag_seconds', 0.99, before, await Metrics.scrape(broker))
+    const lag = MetricsSnapshot.quantileBetween(
+      'naru_loop_lag_seconds',
+      0.99,
+      before,
+      await MetricsSnapshot.scrape(broker),
+    )
     console.log(`event-loop lag p99 over the run: at most ${(lag * 1000).toFixed(1)} ms (bucket bound)`)
   } catch (error) {
     console.error(broker?.output ?? '')

@@ -1,12 +1,12 @@
 // Measures the broker's cost of being monitored, by Prometheus and by an open web console.
 
-import { type BrokerProcess, scratchFolder } from '../support/broker-process.ts'
+import { type BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { startChromium } from '../support/chromium.ts'
-import { atOnce } from './at-once.ts'
-import { LoadRun, median, request } from './load.ts'
-import { cpuSecondsOfAll, Metrics, startBroker } from './servers.ts'
+import { runConcurrently } from './at-once.ts'
+import { LoadGenerator, median, encodeHttpRequest } from './load.ts'
+import { processCpuSeconds, MetricsSnapshot, startBroker } from './servers.ts'
 
-const MADE_AT_ONCE = 32
+const CREATE_CONCURRENCY = 32
 const SCRAPES = 30
 /** The broker caches the metrics page for one second, so scrapes must be further apart. */
 const SCRAPE_EVERY_MS = 1_100
@@ -20,11 +20,19 @@ const CONSOLE_S = 20
  * response indicates the longest stall. Windows with a scrape alternate with windows without one, which serve as the
  * baseline.
  */
-export async function scrapeSteps(short: boolean): Promise<string[]> {
+export async function benchMetricsScrape(short: boolean): Promise<string[]> {
   const [topics, groups] = short ? [1_000, 100] : [9_990, 1_000]
   return withTopicsAndGroups(topics, groups, async (broker) => {
-    const probe = await LoadRun.open({ port: broker.port, connections: 1, requests: [request('GET', '/healthz')] })
-    const scraper = await LoadRun.open({ port: broker.port, connections: 1, requests: [request('GET', '/metrics')] })
+    const probe = await LoadGenerator.open({
+      port: broker.port,
+      connections: 1,
+      requests: [encodeHttpRequest('GET', '/healthz')],
+    })
+    const scraper = await LoadGenerator.open({
+      port: broker.port,
+      connections: 1,
+      requests: [encodeHttpRequest('GET', '/metrics')],
+    })
     const longestMs = async (): Promise<number> => (await probe.measure(WINDOW_S)).latencies.at(-1)!
     const during: number[] = []
     const without: number[] = []
@@ -39,7 +47,7 @@ export async function scrapeSteps(short: boolean): Promise<string[]> {
     }
     probe.close()
     scraper.close()
-    const series = (await Metrics.scrape(broker)).value('naru_metrics_series')
+    const series = (await MetricsSnapshot.scrape(broker)).value('naru_metrics_series')
     const told = (all: readonly number[]): string =>
       `median ${median(all).toFixed(1)} ms, max ${Math.max(...all).toFixed(1)} ms, ${all.filter((ms) => ms > 5).length} above 5 ms`
     return [
@@ -50,14 +58,14 @@ export async function scrapeSteps(short: boolean): Promise<string[]> {
 }
 
 /** Measures the broker's CPU time while a browser shows the console's overview page and then its topic list. */
-export async function openConsole(short: boolean): Promise<string[]> {
+export async function benchOpenConsole(short: boolean): Promise<string[]> {
   const [topics, groups] = short ? [10, 2] : [100, 10]
   return withTopicsAndGroups(topics, groups, async (broker) => {
     const share = async (): Promise<string> => {
       await Bun.sleep(SETTLE_MS)
-      const before = cpuSecondsOfAll(broker.pid)
+      const before = processCpuSeconds(broker.pid)
       await Bun.sleep(CONSOLE_S * 1_000)
-      return `${(((cpuSecondsOfAll(broker.pid) - before) / CONSOLE_S) * 100).toFixed(2)} %`
+      return `${(((processCpuSeconds(broker.pid) - before) / CONSOLE_S) * 100).toFixed(2)} %`
     }
     const closed = await share()
     const browser = await startChromium()
@@ -85,14 +93,14 @@ async function withTopicsAndGroups(
   groups: number,
   measure: (broker: BrokerProcess) => Promise<string[]>,
 ): Promise<string[]> {
-  const scratch = scratchFolder('bench')
+  const scratch = createScratchFolder('bench')
   const broker = await startBroker(scratch.folder)
   try {
-    await atOnce(topics, MADE_AT_ONCE, async (i) => {
+    await runConcurrently(topics, CREATE_CONCURRENCY, async (i) => {
       await broker.call('PUT', `/v1/topics/t${i}`, { partitions: 1 })
       await broker.call('POST', `/v1/topics/t${i}/records`, { value: i })
     })
-    await atOnce(groups, MADE_AT_ONCE, (i) =>
+    await runConcurrently(groups, CREATE_CONCURRENCY, (i) =>
       broker.call('PUT', `/v1/groups/g${i}/offsets`, { offsets: [{ topic: `t${i}`, partition: 0, nextOffset: 0 }] }),
     )
     await Bun.sleep(SETTLE_MS)

@@ -1,8 +1,8 @@
 // Opens thousands of long polls, each on its own socket, and records when each response starts.
 
-const CONNECT_AT_ONCE = 200
+const CONNECT_CONCURRENCY = 200
 
-export class ParkedPolls {
+export class PendingLongPolls {
   readonly #wakes: number[] = []
   readonly #count: number
   #sockets: Bun.Socket<undefined>[] = []
@@ -14,10 +14,10 @@ export class ParkedPolls {
   }
 
   /** Opens `count` long polls. `pollOf` builds the request for each. */
-  static async open(port: number, pollOf: (i: number) => Uint8Array, count: number): Promise<ParkedPolls> {
-    const polls = new ParkedPolls(count)
-    for (let opened = 0; opened < count; opened += CONNECT_AT_ONCE) {
-      const wave = Array.from({ length: Math.min(CONNECT_AT_ONCE, count - opened) }, (_, i) =>
+  static async open(port: number, pollOf: (i: number) => Uint8Array, count: number): Promise<PendingLongPolls> {
+    const polls = new PendingLongPolls(count)
+    for (let opened = 0; opened < count; opened += CONNECT_CONCURRENCY) {
+      const wave = Array.from({ length: Math.min(CONNECT_CONCURRENCY, count - opened) }, (_, i) =>
         polls.#park(port, pollOf(opened + i)),
       )
       polls.#sockets.push(...(await Promise.all(wave)))

@@ -2,12 +2,12 @@
 
 import { BatchBuilder, RecordSpans } from '../../src/core/record/index.ts'
 import { hostCodec } from '../../src/edge/host/index.ts'
-import { request } from './load.ts'
+import { encodeHttpRequest } from './load.ts'
 
-export const RAW_BYTES = 100
-export const JSON_RECORDS = 1_000
+export const RAW_RECORD_BYTES = 100
+export const RECORDS_PER_JSON_BODY = 1_000
 
-export const raw = new Uint8Array(RAW_BYTES).fill(97)
+export const rawRecordValue = new Uint8Array(RAW_RECORD_BYTES).fill(97)
 
 /** Builds a sample order event of about 150 bytes. */
 function orderOf(i: number): object {
@@ -23,7 +23,7 @@ function orderOf(i: number): object {
   }
 }
 
-export function jsonBody(records = JSON_RECORDS): string {
+export function jsonBody(records = RECORDS_PER_JSON_BODY): string {
   const wrapped = Array.from({ length: records }, (_, i) => ({
     key: `customer-${(i * 7919) % 5000}`,
     value: orderOf(i),
@@ -31,12 +31,12 @@ export function jsonBody(records = JSON_RECORDS): string {
   return JSON.stringify({ records: wrapped })
 }
 
-export function linesBody(records = JSON_RECORDS): string {
+export function ndjsonBody(records = RECORDS_PER_JSON_BODY): string {
   return Array.from({ length: records }, (_, i) => `${JSON.stringify(orderOf(i))}\n`).join('')
 }
 
 /** Builds a batch slightly smaller than `bytes` from records of `recordBytes` each. */
-export function batchOf(bytes: number, recordBytes = 1_000): Uint8Array {
+export function buildBatchOfSize(bytes: number, recordBytes = 1_000): Uint8Array {
   const builder = new BatchBuilder(hostCodec, bytes)
   const record = new RecordSpans()
   record.value = new Uint8Array(recordBytes).fill(97)
@@ -45,10 +45,10 @@ export function batchOf(bytes: number, recordBytes = 1_000): Uint8Array {
   return builder.finish()
 }
 
-export const BATCH_TYPE = { 'content-type': 'application/vnd.naru.batch' }
-export const JSON_TYPE = { 'content-type': 'application/json' }
-export const LINES_TYPE = { 'content-type': 'application/x-ndjson' }
+export const BATCH_CONTENT_TYPE = { 'content-type': 'application/vnd.naru.batch' }
+export const JSON_CONTENT_TYPE = { 'content-type': 'application/json' }
+export const NDJSON_CONTENT_TYPE = { 'content-type': 'application/x-ndjson' }
 
-export function rawPost(path: string): Uint8Array {
-  return request('POST', path, raw)
+export function encodeRawProduceRequest(path: string): Uint8Array {
+  return encodeHttpRequest('POST', path, rawRecordValue)
 }

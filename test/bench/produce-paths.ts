@@ -1,21 +1,21 @@
 // Produce benchmarks: single small records, validated batches, JSON and NDJSON, and many partitions. Data is synced
 // before it is acknowledged, unless the row's label states otherwise.
 
-import { type BenchWorld, makeTopic, type Row, trimTopic } from './bench-world.ts'
-import { compare, type Variant } from './comparison.ts'
-import { syncedWriteRate } from './disk-floor.ts'
-import { request } from './load.ts'
-import { type Redis, startRedis, StreamAddReply, streamAdd } from './redis.ts'
+import { type BenchContext, createBenchTopic, type BenchResultRow, trimTopic } from './bench-world.ts'
+import { compareVariants, type BenchVariant } from './comparison.ts'
+import { measureSyncedWriteRate } from './disk-floor.ts'
+import { encodeHttpRequest } from './load.ts'
+import { type RedisProcess, startRedis, XaddReplyParser, encodeXaddCommand } from './redis.ts'
 import {
-  BATCH_TYPE,
-  batchOf,
-  JSON_RECORDS,
-  JSON_TYPE,
+  BATCH_CONTENT_TYPE,
+  buildBatchOfSize,
+  RECORDS_PER_JSON_BODY,
+  JSON_CONTENT_TYPE,
   jsonBody,
-  LINES_TYPE,
-  linesBody,
-  RAW_BYTES,
-  rawPost,
+  NDJSON_CONTENT_TYPE,
+  ndjsonBody,
+  RAW_RECORD_BYTES,
+  encodeRawProduceRequest,
 } from './payloads.ts'
 
 /** The connection count at which the broker is compared with Redis and must meet the stricter target. */
@@ -25,14 +25,14 @@ const COMPARED_CONNECTIONS = 32
  * Benchmarks one 100-byte record per request. In the ideal case, n requests take n ÷ (baseline rate) of CPU time plus
  * one sync.
  */
-export async function singlePosts(world: BenchWorld): Promise<Row[]> {
-  const topic = await makeTopic(world)
+export async function benchSingleRecordProduce(world: BenchContext): Promise<BenchResultRow[]> {
+  const topic = await createBenchTopic(world)
   const redis = await startRedis(world.folder)
   try {
-    const rows: Row[] = []
+    const rows: BenchResultRow[] = []
     for (const connections of [1, 8, COMPARED_CONNECTIONS, 128]) {
       const yardstick = connections === COMPARED_CONNECTIONS ? redis : null
-      rows.push(...(await postsOver(world, topic, connections, yardstick)))
+      rows.push(...(await benchAtConnectionCount(world, topic, connections, yardstick)))
     }
     return rows
   } finally {
@@ -40,15 +40,20 @@ export async function singlePosts(world: BenchWorld): Promise<Row[]> {
   }
 }
 
-async function postsOver(world: BenchWorld, topic: string, connections: number, redis: Redis | null): Promise<Row[]> {
-  const variants: Variant[] = [
-    { name: 'bare', server: world.floors, connections, requests: [rawPost('/take')] },
-    { name: 'bare, synced', server: world.floors, connections, requests: [rawPost('/take-synced')] },
+async function benchAtConnectionCount(
+  world: BenchContext,
+  topic: string,
+  connections: number,
+  redis: RedisProcess | null,
+): Promise<BenchResultRow[]> {
+  const variants: BenchVariant[] = [
+    { name: 'bare', server: world.floors, connections, requests: [encodeRawProduceRequest('/take')] },
+    { name: 'bare, synced', server: world.floors, connections, requests: [encodeRawProduceRequest('/take-synced')] },
     {
       name: 'naru',
       server: world.broker,
       connections,
-      requests: [rawPost(`/v1/topics/${topic}/records`)],
+      requests: [encodeRawProduceRequest(`/v1/topics/${topic}/records`)],
       synced: true,
       tidy: () => trimTopic(world, topic),
     },
@@ -58,16 +63,16 @@ async function postsOver(world: BenchWorld, topic: string, connections: number, 
       name: 'redis',
       server: redis,
       connections,
-      requests: [streamAdd()],
-      reply: () => new StreamAddReply(),
+      requests: [encodeXaddCommand()],
+      reply: () => new XaddReplyParser(),
     })
-  const [bare, bareSynced, naru, stream] = await compare(world, variants)
-  const common = { recordsPerRequest: 1, payloadBytes: RAW_BYTES }
+  const [bare, bareSynced, naru, stream] = await compareVariants(world, variants)
+  const common = { recordsPerRequest: 1, payloadBytes: RAW_RECORD_BYTES }
   const path = `single 100 B posts, synced, n=${connections}`
   const ideal = connections / (connections / bare.requestsPerSecond + naru.syncSeconds)
   const syncMs = naru.syncSeconds * 1000
   const isHeld = connections === COMPARED_CONNECTIONS
-  const rows: Row[] = [
+  const rows: BenchResultRow[] = [
     { path: `${path}: baseline`, measured: bare, ...common },
     {
       path: `${path}: syncing baseline`,
@@ -95,8 +100,8 @@ async function postsOver(world: BenchWorld, topic: string, connections: number, 
   return rows
 }
 
-export async function batches(world: BenchWorld): Promise<Row[]> {
-  const rows: Row[] = []
+export async function benchBatchProduce(world: BenchContext): Promise<BenchResultRow[]> {
+  const rows: BenchResultRow[] = []
   const sizes = [
     { label: '100 KB', bytes: 100_000, recordBytes: 1_000, floorTarget: 0.4, unsyncedTarget: 0.75 },
     { label: '1 MB', bytes: 1_000_000, recordBytes: 1_000, floorTarget: 0.5, unsyncedTarget: 0.8 },
@@ -104,23 +109,28 @@ export async function batches(world: BenchWorld): Promise<Row[]> {
     { label: '1 MB of 100 B', bytes: 1_000_000, recordBytes: 100 },
   ]
   for (const { label, bytes, recordBytes, floorTarget, unsyncedTarget } of sizes) {
-    const batch = batchOf(bytes, recordBytes)
+    const batch = buildBatchOfSize(bytes, recordBytes)
     const recordsPerRequest = (batch[36] | (batch[37] << 8)) >>> 0
-    const synced = await makeTopic(world)
-    const unsynced = await makeTopic(world, 1, { flush: 'os' })
+    const synced = await createBenchTopic(world)
+    const unsynced = await createBenchTopic(world, 1, { flush: 'os' })
     const connections = 16
-    const to = (topic: string): Pick<Variant, 'server' | 'connections' | 'requests' | 'tidy'> => ({
+    const to = (topic: string): Pick<BenchVariant, 'server' | 'connections' | 'requests' | 'tidy'> => ({
       server: world.broker,
       connections,
-      requests: [request('POST', `/v1/topics/${topic}/partitions/0/batches`, batch, BATCH_TYPE)],
+      requests: [encodeHttpRequest('POST', `/v1/topics/${topic}/partitions/0/batches`, batch, BATCH_CONTENT_TYPE)],
       tidy: () => trimTopic(world, topic),
     })
-    const [bare, naru, os] = await compare(world, [
-      { name: 'bare', server: world.floors, connections, requests: [request('POST', '/take', batch, BATCH_TYPE)] },
+    const [bare, naru, os] = await compareVariants(world, [
+      {
+        name: 'bare',
+        server: world.floors,
+        connections,
+        requests: [encodeHttpRequest('POST', '/take', batch, BATCH_CONTENT_TYPE)],
+      },
       { name: 'synced', ...to(synced), synced: true },
       { name: 'os', ...to(unsynced) },
     ])
-    const disk = syncedWriteRate(world.folder, batch, connections, Math.min(1, world.pace.seconds))
+    const disk = measureSyncedWriteRate(world.folder, batch, connections, Math.min(1, world.pace.seconds))
     const common = { recordsPerRequest, payloadBytes: batch.length }
     const path = `${label} batches, 16 connections`
     const bareRate = bare.requestsPerSecond
@@ -154,27 +164,27 @@ export async function batches(world: BenchWorld): Promise<Row[]> {
   return rows
 }
 
-export async function jsonProduce(world: BenchWorld): Promise<Row[]> {
-  const rows: Row[] = []
+export async function benchJsonProduce(world: BenchContext): Promise<BenchResultRow[]> {
+  const rows: BenchResultRow[] = []
   const forms = [
-    { label: 'JSON produce, 1 000 records', floor: '/parse', body: jsonBody(), type: JSON_TYPE, target: 0.8 },
-    { label: 'NDJSON produce, 1 000 lines', floor: '/parse-lines', body: linesBody(), type: LINES_TYPE },
+    { label: 'JSON produce, 1 000 records', floor: '/parse', body: jsonBody(), type: JSON_CONTENT_TYPE, target: 0.8 },
+    { label: 'NDJSON produce, 1 000 lines', floor: '/parse-lines', body: ndjsonBody(), type: NDJSON_CONTENT_TYPE },
   ]
   for (const { label, floor, body, type, target } of forms) {
-    const topic = await makeTopic(world)
+    const topic = await createBenchTopic(world)
     const connections = 16
-    const [bare, naru] = await compare(world, [
-      { name: 'parse', server: world.floors, connections, requests: [request('POST', floor, body, type)] },
+    const [bare, naru] = await compareVariants(world, [
+      { name: 'parse', server: world.floors, connections, requests: [encodeHttpRequest('POST', floor, body, type)] },
       {
         name: 'naru',
         server: world.broker,
         connections,
-        requests: [request('POST', `/v1/topics/${topic}/records`, body, type)],
+        requests: [encodeHttpRequest('POST', `/v1/topics/${topic}/records`, body, type)],
         synced: true,
         tidy: () => trimTopic(world, topic),
       },
     ])
-    const common = { recordsPerRequest: JSON_RECORDS, payloadBytes: Buffer.byteLength(body) }
+    const common = { recordsPerRequest: RECORDS_PER_JSON_BODY, payloadBytes: Buffer.byteLength(body) }
     rows.push({ path: `${label}: parse-only baseline`, measured: bare, ...common })
     rows.push({
       path: `${label}, synced`,
@@ -189,22 +199,22 @@ export async function jsonProduce(world: BenchWorld): Promise<Row[]> {
 }
 
 /** Spreads the same small records over a growing number of partitions to measure the cost of many small syncs. */
-export async function manyPartitions(world: BenchWorld): Promise<Row[]> {
+export async function benchManyPartitions(world: BenchContext): Promise<BenchResultRow[]> {
   const counts = [1, 64, 1_000]
-  const variants: Variant[] = []
+  const variants: BenchVariant[] = []
   for (const partitions of counts) {
-    const topic = await makeTopic(world, partitions)
+    const topic = await createBenchTopic(world, partitions)
     const requests = Array.from({ length: partitions }, (_, p) =>
-      rawPost(`/v1/topics/${topic}/partitions/${p}/records`),
+      encodeRawProduceRequest(`/v1/topics/${topic}/partitions/${p}/records`),
     )
     variants.push({ name: `${partitions}`, server: world.broker, connections: 32, requests, synced: true })
   }
-  const measured = await compare(world, variants)
+  const measured = await compareVariants(world, variants)
   return measured.map((one, i) => ({
     path: `32 producers over ${counts[i]} partition${counts[i] === 1 ? '' : 's'}, synced`,
     measured: one,
     recordsPerRequest: 1,
-    payloadBytes: RAW_BYTES,
+    payloadBytes: RAW_RECORD_BYTES,
     against: '1 partition',
     ratio: one.requestsPerSecond / measured[0].requestsPerSecond,
     note: `sync ${(one.syncSeconds * 1000).toFixed(3)} ms`,

@@ -2,9 +2,9 @@
 // undelivered records. Only one subscriber parses its input. The others must receive the same number of bytes, because
 // identical subscriptions get identical frames.
 
-import { request } from './load.ts'
+import { encodeHttpRequest } from './load.ts'
 
-const CONNECT_AT_ONCE = 100
+const CONNECT_CONCURRENCY = 100
 const OFFSET = Buffer.from('"offset":')
 /**
  * Allowed difference in bytes received between subscribers, whose heartbeats arrive at different times. It is smaller
@@ -15,7 +15,7 @@ const DELIVER_MS_MAX = 30_000
 
 type Socket = Bun.Socket<undefined>
 
-export interface Subscribed {
+export interface SubscriberOptions {
   port: number
   path: string
   /** The first message that each subscriber sends. */
@@ -26,14 +26,14 @@ export interface Subscribed {
 }
 
 /** Encodes a client WebSocket frame with a mask of zero. */
-export function clientFrame(message: object): Buffer {
+export function encodeClientFrame(message: object): Buffer {
   const payload = Buffer.from(JSON.stringify(message))
   const head =
     payload.length < 126 ? [0x81, 0x80 | payload.length] : [0x81, 0xfe, payload.length >> 8, payload.length & 255]
   return Buffer.concat([Buffer.from([...head, 0, 0, 0, 0]), payload])
 }
 
-export class Subscribers {
+export class CountingSubscribers {
   readonly bytes: Float64Array
   /** Number of records that the last subscriber has received. */
   records = 0
@@ -47,11 +47,11 @@ export class Subscribers {
     this.bytes = new Float64Array(count)
   }
 
-  static async open(subscribed: Subscribed): Promise<Subscribers> {
+  static async open(subscribed: SubscriberOptions): Promise<CountingSubscribers> {
     const { count } = subscribed
-    const all = new Subscribers(count)
-    for (let opened = 0; opened < count; opened += CONNECT_AT_ONCE) {
-      const wave = Array.from({ length: Math.min(CONNECT_AT_ONCE, count - opened) }, (_, i) =>
+    const all = new CountingSubscribers(count)
+    for (let opened = 0; opened < count; opened += CONNECT_CONCURRENCY) {
+      const wave = Array.from({ length: Math.min(CONNECT_CONCURRENCY, count - opened) }, (_, i) =>
         all.#open(subscribed, opened + i),
       )
       await Promise.all(wave)
@@ -60,7 +60,7 @@ export class Subscribers {
   }
 
   /** Resolves when the last subscriber has received `records` records and all others have received as many bytes. */
-  async whole(records: number): Promise<void> {
+  async waitForDelivery(records: number): Promise<void> {
     const deadline = Date.now() + DELIVER_MS_MAX
     const last = this.bytes.length - 1
     while (this.records < records || this.bytes.some((bytes) => this.bytes[last] - bytes > DRIFT_BYTES)) {
@@ -73,7 +73,7 @@ export class Subscribers {
     for (const socket of this.#sockets) socket.end()
   }
 
-  #open({ port, path, hello, count, countsRecords = true }: Subscribed, index: number): Promise<void> {
+  #open({ port, path, hello, count, countsRecords = true }: SubscriberOptions, index: number): Promise<void> {
     const { bytes } = this
     const isLast = index === count - 1
     const isLookedAt = isLast && countsRecords
@@ -96,7 +96,7 @@ export class Subscribers {
             }
             const text = chunk.toString('latin1')
             if (text.includes('"error"')) reject(new Error(text))
-            if (text.includes('HTTP/1.1 101 ')) socket.write(clientFrame(hello))
+            if (text.includes('HTTP/1.1 101 ')) socket.write(encodeClientFrame(hello))
             if (!text.includes('subscribed')) return
             isOpen = true
             resolve()
@@ -130,17 +130,17 @@ export function upgradeRequest(port: number, path: string): string {
 }
 
 /** Sends produce requests on a few connections while the number of undelivered records is below a limit. */
-export class Producer {
+export class ThrottledProducer {
   sent = 0
   readonly #sockets: Socket[] = []
   readonly #idle: Socket[] = []
   readonly #body: Buffer
   readonly #records: number
   readonly #onWayMax: number
-  readonly #subscribers: Subscribers
+  readonly #subscribers: CountingSubscribers
   #isRunning = false
 
-  private constructor(post: Buffer, records: number, onWayMax: number, subscribers: Subscribers) {
+  private constructor(post: Buffer, records: number, onWayMax: number, subscribers: CountingSubscribers) {
     this.#body = post
     this.#records = records
     this.#onWayMax = onWayMax
@@ -154,10 +154,10 @@ export class Producer {
     body: string,
     records: number,
     messagesOnWay: number,
-    subscribers: Subscribers,
-  ): Promise<Producer> {
-    const post = Buffer.from(request('POST', path, Buffer.from(body), { 'content-type': 'application/json' }))
-    const producer = new Producer(post, records, records * messagesOnWay, subscribers)
+    subscribers: CountingSubscribers,
+  ): Promise<ThrottledProducer> {
+    const post = Buffer.from(encodeHttpRequest('POST', path, Buffer.from(body), { 'content-type': 'application/json' }))
+    const producer = new ThrottledProducer(post, records, records * messagesOnWay, subscribers)
     for (let i = 0; i < messagesOnWay; i++) {
       const socket = await Bun.connect({
         hostname: '127.0.0.1',
@@ -184,7 +184,7 @@ export class Producer {
     this.#pour()
     await Bun.sleep(seconds * 1_000)
     this.#isRunning = false
-    await this.#subscribers.whole(this.sent)
+    await this.#subscribers.waitForDelivery(this.sent)
     return { records: this.#subscribers.records - before, seconds: (performance.now() - startedAt) / 1_000 }
   }
 

@@ -1,16 +1,16 @@
 // Push benchmarks: one subscriber reading a long log, compared with a plain socket that sends equivalent frames;
 // fan-out to many subscribers, compared with `server.publish`; and delivery latency. Records are produced over HTTP.
 
-import { type BenchWorld, makeTopic, type Row, store, trimTopic } from './bench-world.ts'
-import { deliveriesOf, type Measured, medianOf } from './comparison.ts'
+import { type BenchContext, createBenchTopic, type BenchResultRow, postToAllBrokers, trimTopic } from './bench-world.ts'
+import { toDeliveryMeasurement, type BenchMeasurement, medianMeasurement } from './comparison.ts'
 import { percentile } from './load.ts'
-import { Producer, Subscribers } from './push-load.ts'
-import { JSON_TYPE } from './payloads.ts'
-import { cpuSeconds, Metrics, type Server } from './servers.ts'
+import { ThrottledProducer, CountingSubscribers } from './push-load.ts'
+import { JSON_CONTENT_TYPE } from './payloads.ts'
+import { cpuSeconds, MetricsSnapshot, type BenchServer } from './servers.ts'
 
 const RECORD_BYTES = 100
 /** Number of messages in flight, high enough that neither the producer nor the subscribers wait. */
-const MESSAGES_ON_WAY = 32
+const MESSAGES_IN_FLIGHT = 32
 const LOG_RECORDS = 400_000
 const RATE_PER_S = 1_000
 /**
@@ -23,7 +23,7 @@ const CAUGHT_UP = '"caughtUp":true}'
 /** Number of warm-up rounds to discard. Each read is short, so the first ones run code that is not yet compiled. */
 const WARM_ROUNDS = 16
 
-export async function push(world: BenchWorld): Promise<Row[]> {
+export async function benchPush(world: BenchContext): Promise<BenchResultRow[]> {
   const rows = [...(await oneSubscriber(world))]
   for (const count of [200, 1_000]) {
     for (const records of [1, 10, 100]) rows.push(...(await manySubscribers(world, count, records)))
@@ -49,40 +49,46 @@ function bodyOf(count: number): string {
   return JSON.stringify(Array.from({ length: count }, () => ({ value: 'v'.repeat(RECORD_BYTES) })))
 }
 
-async function setPushed(world: BenchWorld, body: string): Promise<void> {
+async function setBaselineFrame(world: BenchContext, body: string): Promise<void> {
   await fetch(`http://127.0.0.1:${world.floors.port}/pushed`, { method: 'PUT', body })
 }
 
 // --- One subscriber ---
 
-async function oneSubscriber(world: BenchWorld): Promise<Row[]> {
-  const topic = await makeTopic(world)
+async function oneSubscriber(world: BenchContext): Promise<BenchResultRow[]> {
+  const topic = await createBenchTopic(world)
   const body = bodyOf(1_000)
-  for (let i = 0; i < LOG_RECORDS / 1_000; i++) await store(world, `/v1/topics/${topic}/records`, body, JSON_TYPE)
+  for (let i = 0; i < LOG_RECORDS / 1_000; i++)
+    await postToAllBrokers(world, `/v1/topics/${topic}/records`, body, JSON_CONTENT_TYPE)
   const perFrame = Math.round(BARE_FRAME_BYTES / recordsText(1).length)
-  await setPushed(world, frameOf(perFrame))
-  const bare: Measured[] = []
-  const made: Measured[] = []
-  const naru: Measured[] = []
-  const other: Measured[] = []
+  await setBaselineFrame(world, frameOf(perFrame))
+  const bare: BenchMeasurement[] = []
+  const made: BenchMeasurement[] = []
+  const naru: BenchMeasurement[] = []
+  const other: BenchMeasurement[] = []
   let logBytes = 0
   for (let round = -WARM_ROUNDS; round < world.pace.rounds; round++) {
     const hello = { op: 'subscribe', id: 's', topics: [topic] }
-    const whole = (server: Server) =>
-      reading(server, '/v1/ws', hello, (_, chunk) => chunk.includes(CAUGHT_UP, -CAUGHT_UP.length))
+    const whole = (server: BenchServer) =>
+      measureSubscriberRead(server, '/v1/ws', hello, (_, chunk) => chunk.includes(CAUGHT_UP, -CAUGHT_UP.length))
     const log = await whole(world.broker)
     logBytes = log.bytes
     if (world.beside !== null) other.push((await whole(world.beside)).measured)
-    const poured = await reading(world.floors, '/ws', { op: 'pour' }, (bytes) => bytes >= logBytes)
-    const pouredAnew = await reading(world.floors, '/ws', { op: 'pour-made' }, (bytes) => bytes >= logBytes)
+    const poured = await measureSubscriberRead(world.floors, '/ws', { op: 'pour' }, (bytes) => bytes >= logBytes)
+    const pouredAnew = await measureSubscriberRead(
+      world.floors,
+      '/ws',
+      { op: 'pour-made' },
+      (bytes) => bytes >= logBytes,
+    )
     if (round < 0) continue
     bare.push(poured.measured)
     made.push(pouredAnew.measured)
     naru.push(log.measured)
   }
   const common = { recordsPerRequest: 1, payloadBytes: recordsText(1).length }
-  const [floor, anew, path] = [medianOf(bare), medianOf(made), medianOf(naru)]
-  if (other.length > 0) path.beside = medianOf(other.slice(WARM_ROUNDS))
+  const [floor, anew, path] = [medianMeasurement(bare), medianMeasurement(made), medianMeasurement(naru)]
+  if (other.length > 0) path.beside = medianMeasurement(other.slice(WARM_ROUNDS))
   return [
     { path: 'push to 1 subscriber: baseline, constant 256 KiB frame', measured: floor, ...common },
     { path: 'push to 1 subscriber: baseline, decoded frames', measured: anew, ...common },
@@ -99,40 +105,40 @@ async function oneSubscriber(world: BenchWorld): Promise<Row[]> {
 }
 
 /** Measures how fast the server sends a subscriber as many bytes as the log contains. */
-async function reading(
-  server: Server,
+async function measureSubscriberRead(
+  server: BenchServer,
   path: string,
   hello: object,
   isEnd: (bytes: number, chunk: Buffer) => boolean,
-): Promise<{ measured: Measured; bytes: number }> {
+): Promise<{ measured: BenchMeasurement; bytes: number }> {
   const cpuBefore = cpuSeconds(server.pid)
   const startedAt = performance.now()
-  const subscriber = await Subscribers.open({ port: server.port, path, hello, count: 1, countsRecords: false })
+  const subscriber = await CountingSubscribers.open({ port: server.port, path, hello, count: 1, countsRecords: false })
   const bytes = await new Promise<number>((resolve) => {
     subscriber.onBytes = (so, chunk) => isEnd(so, chunk) && resolve(so)
   })
   const seconds = (performance.now() - startedAt) / 1_000
-  const measured = deliveriesOf(LOG_RECORDS, seconds, cpuSeconds(server.pid) - cpuBefore)
+  const measured = toDeliveryMeasurement(LOG_RECORDS, seconds, cpuSeconds(server.pid) - cpuBefore)
   subscriber.close()
   return { measured, bytes }
 }
 
 // --- Many subscribers ---
 
-async function manySubscribers(world: BenchWorld, count: number, records: number): Promise<Row[]> {
-  const topic = await makeTopic(world)
-  await setPushed(world, frameOf(records))
+async function manySubscribers(world: BenchContext, count: number, records: number): Promise<BenchResultRow[]> {
+  const topic = await createBenchTopic(world)
+  await setBaselineFrame(world, frameOf(records))
   const hello = { op: 'subscribe', id: 's', topics: [topic], from: 'latest' }
   const sides = [
-    { server: world.floors as Server, path: '/ws', produce: '/publish' },
-    { server: world.broker as Server, path: '/v1/ws', produce: `/v1/topics/${topic}/records` },
+    { server: world.floors as BenchServer, path: '/ws', produce: '/publish' },
+    { server: world.broker as BenchServer, path: '/v1/ws', produce: `/v1/topics/${topic}/records` },
   ]
-  const slices: Measured[][] = [[], []]
-  const open: { subscribers: Subscribers; producer: Producer }[] = []
+  const slices: BenchMeasurement[][] = [[], []]
+  const open: { subscribers: CountingSubscribers; producer: ThrottledProducer }[] = []
   for (const { server, path, produce } of sides) {
-    const subscribers = await Subscribers.open({ port: server.port, path, hello, count })
+    const subscribers = await CountingSubscribers.open({ port: server.port, path, hello, count })
     const body = bodyOf(records)
-    const producer = await Producer.open(server.port, produce, body, records, MESSAGES_ON_WAY, subscribers)
+    const producer = await ThrottledProducer.open(server.port, produce, body, records, MESSAGES_IN_FLIGHT, subscribers)
     await producer.run(world.pace.warmSeconds)
     open.push({ subscribers, producer })
   }
@@ -140,7 +146,7 @@ async function manySubscribers(world: BenchWorld, count: number, records: number
     for (const [i, { server }] of sides.entries()) {
       const cpuBefore = cpuSeconds(server.pid)
       const run = await open[i].producer.run(world.pace.seconds)
-      slices[i].push(deliveriesOf(run.records * count, run.seconds, cpuSeconds(server.pid) - cpuBefore))
+      slices[i].push(toDeliveryMeasurement(run.records * count, run.seconds, cpuSeconds(server.pid) - cpuBefore))
     }
     await trimTopic(world, topic)
   }
@@ -148,7 +154,7 @@ async function manySubscribers(world: BenchWorld, count: number, records: number
     subscribers.close()
     producer.close()
   }
-  const [floor, path] = [medianOf(slices[0]), medianOf(slices[1])]
+  const [floor, path] = [medianMeasurement(slices[0]), medianMeasurement(slices[1])]
   const common = { recordsPerRequest: 1, payloadBytes: recordsText(1).length }
   return [
     { path: `push to ${count} subscribers, ${records} per message: server.publish`, measured: floor, ...common },
@@ -165,11 +171,11 @@ async function manySubscribers(world: BenchWorld, count: number, records: number
 
 // --- Latency ---
 
-async function latency(world: BenchWorld): Promise<Row> {
-  const topic = await makeTopic(world)
+async function latency(world: BenchContext): Promise<BenchResultRow> {
+  const topic = await createBenchTopic(world)
   const { broker } = world
   const hello = { op: 'subscribe', id: 's', topics: [topic], from: 'latest' }
-  const subscriber = await Subscribers.open({ port: broker.port, path: '/v1/ws', hello, count: 1 })
+  const subscriber = await CountingSubscribers.open({ port: broker.port, path: '/v1/ws', hello, count: 1 })
   const sentAt: number[] = []
   const latencies: number[] = []
   const acknowledged: number[] = []
@@ -178,7 +184,7 @@ async function latency(world: BenchWorld): Promise<Row> {
     while (latencies.length < subscriber.records) latencies.push(now - sentAt[latencies.length])
   }
   const total = Math.max(1_000, RATE_PER_S * world.pace.seconds * world.pace.rounds)
-  const before = await Metrics.scrape(broker)
+  const before = await MetricsSnapshot.scrape(broker)
   const body = bodyOf(1)
   const headers = { 'content-type': 'application/json' }
   const startedAt = performance.now()
@@ -199,16 +205,16 @@ async function latency(world: BenchWorld): Promise<Row> {
     await Bun.sleep(1)
   }
   await Promise.all(replies)
-  await subscriber.whole(total)
-  const after = await Metrics.scrape(broker)
+  await subscriber.waitForDelivery(total)
+  const after = await MetricsSnapshot.scrape(broker)
   subscriber.close()
   const [sorted, acks] = [latencies, acknowledged].map((all) => new Float64Array(all.slice(all.length / 10)).sort())
-  const syncMs = Metrics.quantileBetween('naru_log_sync_seconds', 0.99, before, after) * 1_000
+  const syncMs = MetricsSnapshot.quantileBetween('naru_log_sync_seconds', 0.99, before, after) * 1_000
   const p99 = percentile(sorted, 0.99)
   const ackMs = percentile(acks, 0.99)
   return {
     path: `produce-to-push latency, ${RATE_PER_S} records/s`,
-    measured: { ...deliveriesOf(total, total / RATE_PER_S, Number.NaN), p50: percentile(sorted, 0.5), p99 },
+    measured: { ...toDeliveryMeasurement(total, total / RATE_PER_S, Number.NaN), p50: percentile(sorted, 0.5), p99 },
     recordsPerRequest: 1,
     payloadBytes: RECORD_BYTES,
     limits: [{ name: 'p99', measured: p99 - ackMs, atMost: SYNC_SLACK_MS }],

@@ -1,15 +1,15 @@
 // Queue receivers that run a closed loop over raw sockets, each alternating receive and acknowledge requests. Receipts
 // are extracted from the response as text, so that the load generator uses less CPU than the broker.
 
-import { request } from './load.ts'
-import { ReplyReader } from './reply-reader.ts'
+import { encodeHttpRequest } from './load.ts'
+import { HttpReplyParser } from './reply-reader.ts'
 
 const RECEIPT = Buffer.from('"receipt":"')
 const QUOTE = 34
 const JSON_TYPE = { 'content-type': 'application/json' }
 
 export class QueueReceivers {
-  readonly #lanes: Lane[] = []
+  readonly #lanes: ReceiverConnection[] = []
   /** Number of records acknowledged since the last call of `measure`. */
   #count = 0
   #isRunning = false
@@ -21,7 +21,7 @@ export class QueueReceivers {
     const all = new QueueReceivers()
     for (let i = 0; i < receivers; i++) {
       all.#lanes.push(
-        await Lane.open(
+        await ReceiverConnection.open(
           port,
           path,
           limit,
@@ -64,12 +64,12 @@ export class QueueReceivers {
 type OnAcked = (count: number) => boolean
 type OnFailed = (error: Error) => void
 
-class Lane {
+class ReceiverConnection {
   readonly #path: string
   readonly #receive: Uint8Array
   readonly #onAcked: OnAcked
   readonly #onFailed: OnFailed
-  readonly #reply = new ReplyReader()
+  readonly #reply = new HttpReplyParser()
   #socket: Bun.Socket<undefined> | null = null
   #pieces: Uint8Array[] = []
   #pending: Uint8Array | null = null
@@ -78,13 +78,19 @@ class Lane {
 
   private constructor(path: string, limit: number, onAcked: OnAcked, onFailed: OnFailed) {
     this.#path = path
-    this.#receive = request('POST', `${path}/receive?wait=10s&limit=${limit}`)
+    this.#receive = encodeHttpRequest('POST', `${path}/receive?wait=10s&limit=${limit}`)
     this.#onAcked = onAcked
     this.#onFailed = onFailed
   }
 
-  static async open(port: number, path: string, limit: number, onAcked: OnAcked, onFailed: OnFailed): Promise<Lane> {
-    const lane = new Lane(path, limit, onAcked, onFailed)
+  static async open(
+    port: number,
+    path: string,
+    limit: number,
+    onAcked: OnAcked,
+    onFailed: OnFailed,
+  ): Promise<ReceiverConnection> {
+    const lane = new ReceiverConnection(path, limit, onAcked, onFailed)
     lane.#socket = await Bun.connect<undefined>({
       hostname: '127.0.0.1',
       port,
@@ -130,15 +136,15 @@ class Lane {
       if (this.#onAcked(this.#acking)) this.receive()
       return
     }
-    const receipts = receiptsIn(Buffer.concat(this.#pieces))
+    const receipts = extractReceipts(Buffer.concat(this.#pieces))
     this.#pieces = []
     if (receipts.length === 0) return this.#onFailed(new Error('nothing was received: the queue is empty'))
     this.#acking = receipts.length
-    this.#send(request('POST', `${this.#path}/ack`, `{"receipts":["${receipts.join('","')}"]}`, JSON_TYPE))
+    this.#send(encodeHttpRequest('POST', `${this.#path}/ack`, `{"receipts":["${receipts.join('","')}"]}`, JSON_TYPE))
   }
 }
 
-function receiptsIn(answer: Buffer): string[] {
+function extractReceipts(answer: Buffer): string[] {
   const receipts: string[] = []
   for (let at = answer.indexOf(RECEIPT); at >= 0; at = answer.indexOf(RECEIPT, at)) {
     const start = at + RECEIPT.length

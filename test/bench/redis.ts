@@ -2,14 +2,14 @@
 // the broker's core.
 
 import { join } from 'node:path'
-import { RAW_BYTES, raw } from './payloads.ts'
-import type { Reply } from './reply-reader.ts'
-import { SERVER_CORE, type Server } from './servers.ts'
+import { RAW_RECORD_BYTES, rawRecordValue } from './payloads.ts'
+import type { ReplyParser } from './reply-reader.ts'
+import { SERVER_CORE, type BenchServer } from './servers.ts'
 
 const START_MS_MAX = 10_000
 const LF = 10
 
-export interface Redis extends Server {
+export interface RedisProcess extends BenchServer {
   stop(): Promise<void>
 }
 
@@ -17,7 +17,7 @@ export interface Redis extends Server {
  * Starts Redis with its data in `folder`, which is on the disk being measured. Returns null if `redis-server` is not
  * installed.
  */
-export async function startRedis(folder: string): Promise<Redis | null> {
+export async function startRedis(folder: string): Promise<RedisProcess | null> {
   const binary = Bun.which('redis-server')
   if (binary === null) return null
   const port = freePort()
@@ -43,7 +43,7 @@ export async function startRedis(folder: string): Promise<Redis | null> {
     child.kill('SIGKILL')
     await child.exited
   }
-  for (const deadline = Date.now() + START_MS_MAX; !(await answers(port));) {
+  for (const deadline = Date.now() + START_MS_MAX; !(await acceptsConnections(port));) {
     if (Date.now() > deadline) {
       await stop()
       throw new Error('redis-server does not answer')
@@ -57,14 +57,14 @@ export async function startRedis(folder: string): Promise<Redis | null> {
  * Encodes an XADD with one field of the same size as a produced record. MAXLEN trims the stream, as retention trims a
  * log.
  */
-export function streamAdd(): Uint8Array {
+export function encodeXaddCommand(): Uint8Array {
   const words = ['XADD', 'bench', 'MAXLEN', '~', '100000', '*', 'v']
-  const head = `*${words.length + 1}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join('')}$${RAW_BYTES}\r\n`
-  return Buffer.concat([Buffer.from(head), raw, Buffer.from('\r\n')])
+  const head = `*${words.length + 1}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join('')}$${RAW_RECORD_BYTES}\r\n`
+  return Buffer.concat([Buffer.from(head), rawRecordValue, Buffer.from('\r\n')])
 }
 
 /** Parses the XADD response, which is the entry id as a bulk string: a length line followed by one data line. */
-export class StreamAddReply implements Reply {
+export class XaddReplyParser implements ReplyParser {
   status = 0
   #lines = 0
 
@@ -85,7 +85,7 @@ function freePort(): number {
   return port
 }
 
-async function answers(port: number): Promise<boolean> {
+async function acceptsConnections(port: number): Promise<boolean> {
   const opened = Bun.connect({ hostname: '127.0.0.1', port, socket: { data() {} } })
   return opened.then(
     (socket) => {

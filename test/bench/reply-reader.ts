@@ -10,14 +10,14 @@ const CHUNKED = 'transfer-encoding: chunked'
 const LAST_CHUNK = Buffer.from('0\r\n\r\n')
 
 /** Parses the bytes that a connection receives. Responses never overlap, because only one request is in flight. */
-export interface Reply {
+export interface ReplyParser {
   /** The HTTP status or its equivalent. A status of 300 or above fails the run. */
   readonly status: number
   /** Consumes `bytes` and returns true if they complete the response. */
   take(bytes: Uint8Array): boolean
 }
 
-export class ReplyReader implements Reply {
+export class HttpReplyParser implements ReplyParser {
   status = 0
   /** Number of body bytes remaining, or -1 while reading the headers. */
   #left = -1
@@ -46,7 +46,7 @@ export class ReplyReader implements Reply {
         this.#left = length
         return this.#takeBody(head.length - at - 1)
       }
-      if (length < 0) length = lengthIn(head, lineStart, at)
+      if (length < 0) length = parseContentLength(head, lineStart, at)
       lineStart = at + 1
     }
     if (head.length > HEAD_BYTES_MAX) throw new Error('a reply whose head does not end')
@@ -77,7 +77,7 @@ export class ReplyReader implements Reply {
   }
 }
 
-function lengthIn(head: Uint8Array, start: number, end: number): number {
+function parseContentLength(head: Uint8Array, start: number, end: number): number {
   if ((head[start] | 32) !== 99 || end - start <= LENGTH.length) return -1
   for (let i = 0; i < LENGTH.length; i++) if ((head[start + i] | 32) !== (LENGTH.charCodeAt(i) | 32)) return -1
   let value = 0

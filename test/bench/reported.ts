@@ -1,10 +1,10 @@
 // Benchmarks without a baseline: startup time, memory usage, and the cost of waiting long polls.
 
-import { type BrokerProcess, scratchFolder, until } from '../support/broker-process.ts'
+import { type BrokerProcess, createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
 import { LineUpload } from './line-upload.ts'
-import { LoadRun, percentile, request } from './load.ts'
-import { ParkedPolls } from './parked-polls.ts'
-import { BATCH_TYPE, batchOf } from './payloads.ts'
+import { LoadGenerator, percentile, encodeHttpRequest } from './load.ts'
+import { PendingLongPolls } from './parked-polls.ts'
+import { BATCH_CONTENT_TYPE, buildBatchOfSize } from './payloads.ts'
 import { rssBytes, startBroker } from './servers.ts'
 
 const MB = 1_000_000
@@ -14,7 +14,7 @@ async function onFreshBroker<Result>(
   run: (broker: BrokerProcess, folder: string) => Promise<Result>,
   flags: readonly string[] = [],
 ): Promise<Result> {
-  const scratch = scratchFolder('bench')
+  const scratch = createScratchFolder('bench')
   const broker = await startBroker(scratch.folder, flags)
   try {
     return await run(broker, scratch.folder)
@@ -35,12 +35,12 @@ async function timedStart(folder: string): Promise<{ broker: BrokerProcess; ms: 
 }
 
 async function fill(broker: BrokerProcess, topic: string, bytes: number): Promise<void> {
-  const batch = batchOf(1_000_000)
+  const batch = buildBatchOfSize(1_000_000)
   const path = `/v1/topics/${topic}/partitions/0/batches`
-  const run = await LoadRun.open({
+  const run = await LoadGenerator.open({
     port: broker.port,
     connections: 4,
-    requests: [request('POST', path, batch, BATCH_TYPE)],
+    requests: [encodeHttpRequest('POST', path, batch, BATCH_CONTENT_TYPE)],
   })
   for (let sent = 0; sent < bytes;) sent += (await run.measure(0.2)).requests * batch.length
   run.close()
@@ -53,7 +53,7 @@ async function segmentCountOf(folder: string): Promise<number> {
 }
 
 /** Measures startup time with a thousand segments in one partition, and then with a thousand more partitions. */
-export async function startOfManySegments(short: boolean): Promise<string[]> {
+export async function benchStartupWithManySegments(short: boolean): Promise<string[]> {
   const wanted = short ? 100 : 1_000
   return onFreshBroker(async (broker, folder) => {
     await broker.call('PUT', '/v1/topics/long', { partitions: 1, config: { segmentBytes: 1 << 20 } })
@@ -80,7 +80,7 @@ export async function startOfManySegments(short: boolean): Promise<string[]> {
 }
 
 /** Measures recovery after the broker is killed with a gigabyte of unsynced data in the active segment. */
-export async function recovery(short: boolean): Promise<string[]> {
+export async function benchCrashRecovery(short: boolean): Promise<string[]> {
   const bytes = (short ? 100 : 1_000) * MB
   return onFreshBroker(async (broker, folder) => {
     await broker.call('PUT', '/v1/topics/big', { partitions: 1, config: { segmentBytes: 1 << 30, flush: 'os' } })
@@ -98,7 +98,7 @@ export async function recovery(short: boolean): Promise<string[]> {
   })
 }
 
-export async function memory(short: boolean): Promise<string[]> {
+export async function benchPartitionMemory(short: boolean): Promise<string[]> {
   return onFreshBroker(async (broker) => {
     const idle = rssBytes(broker.pid)
     const partitions = short ? 200 : 2_000
@@ -113,7 +113,7 @@ export async function memory(short: boolean): Promise<string[]> {
   })
 }
 
-export async function parkedPolls(short: boolean): Promise<string[]> {
+export async function benchLongPolls(short: boolean): Promise<string[]> {
   const count = short ? 500 : 5_000
   return onFreshBroker(async (broker) => {
     await broker.call('PUT', '/v1/topics/quiet', { partitions: 1 })
@@ -122,8 +122,8 @@ export async function parkedPolls(short: boolean): Promise<string[]> {
     // The first pass includes one-time allocations for code and buffers. The second shows the cost of a poll.
     for (const time of ['first run', 'second run']) {
       const before = rssBytes(broker.pid)
-      const polls = await ParkedPolls.open(broker.port, () => request('GET', path), count)
-      await until(Date.now() + 20_000, async () => {
+      const polls = await PendingLongPolls.open(broker.port, () => encodeHttpRequest('GET', path), count)
+      await pollUntilTrue(Date.now() + 20_000, async () => {
         const waiting = /^naru_fetch_waiting(?:\{[^}]*\})? (\d+)/m.exec(
           await (await fetch(`${broker.url}/metrics`)).text(),
         )
@@ -147,7 +147,7 @@ export async function parkedPolls(short: boolean): Promise<string[]> {
 }
 
 /** Checks that memory usage does not grow with the length of a long NDJSON upload. */
-export async function upload(short: boolean): Promise<string[]> {
+export async function benchStreamingUpload(short: boolean): Promise<string[]> {
   const bytes = (short ? 100 : 1_000) * MB
   return onFreshBroker(async (broker) => {
     await broker.call('PUT', '/v1/topics/stream', { partitions: 4 })

@@ -1,10 +1,10 @@
 // Benchmarks for scheduled records: the cost of producing them, and the cost of storing millions until they are due.
 
-import { type BrokerProcess, scratchFolder } from '../support/broker-process.ts'
-import { type BenchWorld, makeTopic, type Row } from './bench-world.ts'
-import { compare, type Variant } from './comparison.ts'
-import { LoadRun, request } from './load.ts'
-import { JSON_TYPE, jsonBody } from './payloads.ts'
+import { type BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
+import { type BenchContext, createBenchTopic, type BenchResultRow } from './bench-world.ts'
+import { compareVariants, type BenchVariant } from './comparison.ts'
+import { LoadGenerator, encodeHttpRequest } from './load.ts'
+import { JSON_CONTENT_TYPE, jsonBody } from './payloads.ts'
 import { rssBytes, startBroker } from './servers.ts'
 
 const MB = 1_000_000
@@ -19,20 +19,20 @@ const SETTLE_MINUTES = 4
 const START_MS_MAX = 120_000
 
 /** Produces the same bodies with and without a delay. Neither log is trimmed, so both write to untouched memory. */
-export async function schedules(world: BenchWorld): Promise<Row[]> {
+export async function benchDelayedProduce(world: BenchContext): Promise<BenchResultRow[]> {
   const seconds = Math.min(world.pace.seconds, SLICE_SECONDS_MAX)
   const pace = { ...world.pace, seconds, warmSeconds: 2 * seconds }
-  const rows: Row[] = []
+  const rows: BenchResultRow[] = []
   for (const count of RECORDS_PER_REQUEST) {
-    const topic = await makeTopic(world)
+    const topic = await createBenchTopic(world)
     const body = jsonBody(count)
-    const posting = (query: string): Variant => ({
+    const posting = (query: string): BenchVariant => ({
       name: query,
       server: world.broker,
       connections: CONNECTIONS,
-      requests: [request('POST', `/v1/topics/${topic}/records${query}`, body, JSON_TYPE)],
+      requests: [encodeHttpRequest('POST', `/v1/topics/${topic}/records${query}`, body, JSON_CONTENT_TYPE)],
     })
-    const [plain, later] = await compare({ ...world, pace }, [posting(''), posting('?delay=24h')])
+    const [plain, later] = await compareVariants({ ...world, pace }, [posting(''), posting('?delay=24h')])
     const common = { recordsPerRequest: count, payloadBytes: Buffer.byteLength(body) }
     const ratio = later.requestsPerSecond / plain.requestsPerSecond
     const path = `JSON produce, ${count} per request`
@@ -45,8 +45,8 @@ export async function schedules(world: BenchWorld): Promise<Row[]> {
 /**
  * Measures memory usage and restart time with millions of scheduled records, whose due times are spread over a month.
  */
-export async function manyScheduled(short: boolean): Promise<string[]> {
-  const scratch = scratchFolder('bench')
+export async function benchManyScheduledRecords(short: boolean): Promise<string[]> {
+  const scratch = createScratchFolder('bench')
   let broker = await startBroker(scratch.folder)
   try {
     await broker.call('PUT', '/v1/topics/later', { partitions: 1 })
@@ -82,9 +82,9 @@ async function schedule({ port }: BrokerProcess, wanted: number): Promise<number
       value: { reminder: r * each + i },
       delayMs: HOUR_MS + (((r * each + i) * 7_919_003) % (720 * HOUR_MS)),
     }))
-    return request('POST', '/v1/topics/later/records', JSON.stringify({ records }), JSON_TYPE)
+    return encodeHttpRequest('POST', '/v1/topics/later/records', JSON.stringify({ records }), JSON_CONTENT_TYPE)
   })
-  const run = await LoadRun.open({ port, connections: 4, requests })
+  const run = await LoadGenerator.open({ port, connections: 4, requests })
   let count = 0
   while (count < wanted) count += (await run.measure(0.05)).requests * each
   run.close()

@@ -7,12 +7,12 @@ import { BrokerProcess } from '../support/broker-process.ts'
 
 export const SERVER_CORE = 0
 
-export interface Server {
+export interface BenchServer {
   readonly port: number
   readonly pid: number
 }
 
-export interface Floors extends Server {
+export interface BaselineServer extends BenchServer {
   readonly trivialPort: number
   stop(): Promise<void>
 }
@@ -21,7 +21,7 @@ export interface Floors extends Server {
  * Starts a baseline server. `folder` must be on the disk being measured. A follower uses its own file and stays on the
  * load generator's core.
  */
-export async function startFloors(folder: string, follower = ''): Promise<Floors> {
+export async function startBaselineServer(folder: string, follower = ''): Promise<BaselineServer> {
   const pinned = Bun.which('taskset') === null || follower !== '' ? [] : ['taskset', '-c', String(SERVER_CORE)]
   const command = [
     ...pinned,
@@ -53,7 +53,7 @@ export function startBroker(
 }
 
 /** Pins all threads of a running process to `core`. */
-export function pin({ pid }: Pick<Server, 'pid'>, core: number): void {
+export function pinToCore({ pid }: Pick<BenchServer, 'pid'>, core: number): void {
   if (Bun.which('taskset') !== null)
     Bun.spawnSync(['taskset', '--all-tasks', '--cpu-list', '--pid', `${core}`, `${pid}`])
 }
@@ -65,7 +65,7 @@ const TICKS_PER_SECOND = 100
  * Returns the process's total CPU time, including exited threads, at 10 ms resolution. Use it for long intervals,
  * because an idle process uses less CPU time than `cpuSeconds` loses when a thread exits.
  */
-export function cpuSecondsOfAll(pid: number): number {
+export function processCpuSeconds(pid: number): number {
   const [, , , , , , , , , , , user, system] = procFile(pid, 'stat').split(') ').at(-1)!.split(' ')
   return (Number(user) + Number(system)) / TICKS_PER_SECOND
 }
@@ -97,12 +97,12 @@ function procFile(pid: number, name: string): string {
   }
 }
 
-const SCRAPE_AGAIN_MS = 50
+const SCRAPE_RETRY_INTERVAL_MS = 50
 /** The number of metrics pages that each broker had rendered at its last scrape. */
-const lastWritten = new WeakMap<Server, number>()
+const lastWritten = new WeakMap<BenchServer, number>()
 
 /** A scraped Prometheus metrics page. */
-export class Metrics {
+export class MetricsSnapshot {
   readonly #text: string
 
   private constructor(text: string) {
@@ -113,17 +113,17 @@ export class Metrics {
    * Fetches a metrics page that is newer than the previous scrape. Retries if necessary, because the broker caches the
    * page for one second.
    */
-  static async scrape(server: Server): Promise<Metrics> {
+  static async scrape(server: BenchServer): Promise<MetricsSnapshot> {
     for (;;) {
       const response = await fetch(`http://127.0.0.1:${server.port}/metrics`)
-      const page = new Metrics(await response.text())
+      const page = new MetricsSnapshot(await response.text())
       const written = page.value('naru_metrics_scrape_seconds_count')
       // Older brokers lack this metric and render a new page for every request.
       if (Number.isNaN(written) || written !== lastWritten.get(server)) {
         lastWritten.set(server, written)
         return page
       }
-      await Bun.sleep(SCRAPE_AGAIN_MS)
+      await Bun.sleep(SCRAPE_RETRY_INTERVAL_MS)
     }
   }
 
@@ -137,7 +137,7 @@ export class Metrics {
   }
 
   /** Returns the mean of a histogram's observations between two scrapes. */
-  static meanBetween(name: string, before: Metrics, after: Metrics): number {
+  static meanBetween(name: string, before: MetricsSnapshot, after: MetricsSnapshot): number {
     const count = after.value(`${name}_count`) - before.value(`${name}_count`)
     return (after.value(`${name}_sum`) - before.value(`${name}_sum`)) / count
   }
@@ -146,7 +146,7 @@ export class Metrics {
    * Returns the upper bound of the histogram bucket that contains the quantile `share` of the observations between two
    * scrapes.
    */
-  static quantileBetween(name: string, share: number, before: Metrics, after: Metrics): number {
+  static quantileBetween(name: string, share: number, before: MetricsSnapshot, after: MetricsSnapshot): number {
     const earlier = before.#buckets(name)
     const buckets = [...after.#buckets(name)].map(
       ([bound, count]) => [bound, count - (earlier.get(bound) ?? 0)] as const,

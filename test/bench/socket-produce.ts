@@ -1,28 +1,28 @@
 // Compares producing over one WebSocket, with one record per message and many messages in flight, against POST requests
 // on as many connections.
 
-import { type BenchWorld, makeTopic, type Row, trimTopic } from './bench-world.ts'
-import { compare, deliveriesOf, type Measured, medianOf } from './comparison.ts'
-import { request } from './load.ts'
-import { JSON_TYPE, RAW_BYTES } from './payloads.ts'
-import { clientFrame, upgradeRequest } from './push-load.ts'
-import { cpuSeconds, type Server } from './servers.ts'
+import { type BenchContext, createBenchTopic, type BenchResultRow, trimTopic } from './bench-world.ts'
+import { compareVariants, toDeliveryMeasurement, type BenchMeasurement, medianMeasurement } from './comparison.ts'
+import { encodeHttpRequest } from './load.ts'
+import { JSON_CONTENT_TYPE, RAW_RECORD_BYTES } from './payloads.ts'
+import { encodeClientFrame, upgradeRequest } from './push-load.ts'
+import { cpuSeconds, type BenchServer } from './servers.ts'
 
 const IN_FLIGHT = 128
-const TARGET = 1.5
+const TARGET_RATIO = 1.5
 const TRIM_EVERY_MS = 100
 
-export async function socketProduce(world: BenchWorld): Promise<Row[]> {
-  const topic = await makeTopic(world)
-  const record = { value: 'v'.repeat(RAW_BYTES - 2) }
-  const post = request('POST', `/v1/topics/${topic}/records`, JSON.stringify(record), JSON_TYPE)
+export async function benchWebSocketProduce(world: BenchContext): Promise<BenchResultRow[]> {
+  const topic = await createBenchTopic(world)
+  const record = { value: 'v'.repeat(RAW_RECORD_BYTES - 2) }
+  const post = encodeHttpRequest('POST', `/v1/topics/${topic}/records`, JSON.stringify(record), JSON_CONTENT_TYPE)
   const tidy = (): Promise<void> => trimTopic(world, topic)
-  const [posts] = await compare(world, [
+  const [posts] = await compareVariants(world, [
     { name: 'posts', server: world.broker, connections: IN_FLIGHT, requests: [post], tidy },
   ])
-  const frame = clientFrame({ op: 'produce', id: 'p', topic, records: [record] })
-  const sides: Server[] = world.beside === null ? [world.broker] : [world.broker, world.beside]
-  const slices: Measured[][] = sides.map(() => [])
+  const frame = encodeClientFrame({ op: 'produce', id: 'p', topic, records: [record] })
+  const sides: BenchServer[] = world.beside === null ? [world.broker] : [world.broker, world.beside]
+  const slices: BenchMeasurement[][] = sides.map(() => [])
   const sockets: ProducingSocket[] = []
   for (const server of sides) sockets.push(await ProducingSocket.open(server.port, frame))
   const trimming = setInterval(() => void tidy(), TRIM_EVERY_MS)
@@ -32,16 +32,16 @@ export async function socketProduce(world: BenchWorld): Promise<Row[]> {
       for (const [i, server] of sides.entries()) {
         const cpuBefore = cpuSeconds(server.pid)
         const { records, seconds } = await sockets[i].run(world.pace.seconds)
-        slices[i].push(deliveriesOf(records, seconds, cpuSeconds(server.pid) - cpuBefore))
+        slices[i].push(toDeliveryMeasurement(records, seconds, cpuSeconds(server.pid) - cpuBefore))
       }
     }
   } finally {
     clearInterval(trimming)
     for (const socket of sockets) socket.close()
   }
-  const measured = medianOf(slices[0])
-  if (slices.length > 1) measured.beside = medianOf(slices[1])
-  const common = { recordsPerRequest: 1, payloadBytes: RAW_BYTES }
+  const measured = medianMeasurement(slices[0])
+  if (slices.length > 1) measured.beside = medianMeasurement(slices[1])
+  const common = { recordsPerRequest: 1, payloadBytes: RAW_RECORD_BYTES }
   return [
     { path: `one JSON record per POST, synced, n=${IN_FLIGHT}`, measured: posts, ...common },
     {
@@ -50,7 +50,7 @@ export async function socketProduce(world: BenchWorld): Promise<Row[]> {
       ...common,
       against: 'POSTs',
       ratio: measured.requestsPerSecond / posts.requestsPerSecond,
-      target: TARGET,
+      target: TARGET_RATIO,
     },
   ]
 }

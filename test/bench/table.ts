@@ -1,6 +1,6 @@
 // Prints the benchmark results table, with one row per variant.
 
-import { isReached, type Row } from './bench-world.ts'
+import { meetsTargets, type BenchResultRow } from './bench-world.ts'
 
 const HEADINGS = [
   'benchmark',
@@ -18,7 +18,7 @@ const HEADINGS = [
   'cpu ×',
 ]
 const WIDTHS = [54, 11, 8, 9, 9, 6, 8, 7, 13, 22, 4, 8, 8]
-const LEFT = new Set([0, 8, 9])
+const LEFT_ALIGNED_COLUMNS = new Set([0, 8, 9])
 
 let isHeadPrinted = false
 
@@ -26,21 +26,21 @@ let isHeadPrinted = false
  * Prints the rows and returns true if a target was missed. With `--beside`, each row also shows the rate and the CPU
  * time per request relative to the other executable.
  */
-export function printRows(rows: readonly Row[]): boolean {
+export function printRows(rows: readonly BenchResultRow[]): boolean {
   if (!isHeadPrinted) console.log(lineOf(HEADINGS))
   isHeadPrinted = true
   let missed = false
   for (const row of rows) {
     console.log(lineOf(cellsOf(row)))
     if (row.note !== undefined) console.log(`    ${row.note}`)
-    missed = isReached(row) === false || missed
+    missed = meetsTargets(row) === false || missed
   }
   return missed
 }
 
-function cellsOf(row: Row): string[] {
+function cellsOf(row: BenchResultRow): string[] {
   const { requestsPerSecond, p50, p99, busy, cpuMicros } = row.measured
-  const reached = isReached(row)
+  const reached = meetsTargets(row)
   const { beside } = row.measured
   const targets = []
   if (row.target !== undefined) targets.push(`≥ ${row.target}`)
@@ -48,12 +48,12 @@ function cellsOf(row: Row): string[] {
     targets.push(`${name} ${measured.toFixed(measured < 0.1 ? 4 : 2)}≤${atMost}`)
   return [
     row.path,
-    count(requestsPerSecond * row.recordsPerRequest),
+    formatCount(requestsPerSecond * row.recordsPerRequest),
     ((requestsPerSecond * row.payloadBytes) / 1e6).toFixed(1),
-    known(p50, 3),
-    known(p99, 3),
+    formatIfFinite(p50, 3),
+    formatIfFinite(p99, 3),
     `${(busy * 100).toFixed(busy < 0.1 ? 1 : 0)}%`,
-    known(cpuMicros, cpuMicros < 100 ? 1 : 0),
+    formatIfFinite(cpuMicros, cpuMicros < 100 ? 1 : 0),
     row.ratio === undefined ? '' : row.ratio.toFixed(2),
     row.against ?? '',
     targets.join(' '),
@@ -64,11 +64,11 @@ function cellsOf(row: Row): string[] {
 }
 
 /** Formats a number, or returns an empty string if the benchmark did not measure it. */
-function known(value: number, digits: number): string {
+function formatIfFinite(value: number, digits: number): string {
   return Number.isFinite(value) ? value.toFixed(digits) : ''
 }
 
-function count(value: number): string {
+function formatCount(value: number): string {
   return value >= 1e6
     ? `${(value / 1e6).toFixed(2)} M`
     : value >= 1e4
@@ -77,6 +77,8 @@ function count(value: number): string {
 }
 
 function lineOf(cells: readonly string[]): string {
-  const padded = cells.map((cell, i) => (LEFT.has(i) ? cell.padEnd(WIDTHS[i]) : cell.padStart(WIDTHS[i])))
+  const padded = cells.map((cell, i) =>
+    LEFT_ALIGNED_COLUMNS.has(i) ? cell.padEnd(WIDTHS[i]) : cell.padStart(WIDTHS[i]),
+  )
   return padded.join(' ').trimEnd()
 }

@@ -1,7 +1,7 @@
 // Shared fixture for the client tests: a broker process that can be restarted on the same port, with access to its
 // stored records.
 
-import { BrokerProcess, scratchFolder } from '../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 
 export interface StoredRecord {
   partition: number
@@ -10,13 +10,13 @@ export interface StoredRecord {
   value: unknown
 }
 
-export class BrokerWorld {
+export class BrokerFixture {
   broker!: BrokerProcess
-  readonly #scratch = scratchFolder('client')
+  readonly #scratch = createScratchFolder('client')
   #port = 0
 
-  static async start(flags: readonly string[] = []): Promise<BrokerWorld> {
-    const world = new BrokerWorld()
+  static async start(flags: readonly string[] = []): Promise<BrokerFixture> {
+    const world = new BrokerFixture()
     await world.start(flags)
     return world
   }

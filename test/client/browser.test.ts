@@ -4,12 +4,12 @@
 import type { Browser } from 'playwright-core'
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder } from '../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { startChromium } from '../support/chromium.ts'
-import { builtClient } from './built-client.ts'
+import { ensureClientBuilt } from './built-client.ts'
 
 const ROOT = join(import.meta.dir, '../..')
-const scratch = scratchFolder('client-browser')
+const scratch = createScratchFolder('client-browser')
 const html =
   '<!doctype html><script type="module">import * as client from "/client.js"; globalThis.naru = client</script>'
 let server: Bun.Server<undefined>
@@ -17,7 +17,7 @@ let broker: BrokerProcess
 let browser: Browser
 
 beforeAll(async () => {
-  await builtClient()
+  await ensureClientBuilt()
   server = Bun.serve({
     port: 0,
     fetch: ({ url }) =>
@@ -38,7 +38,7 @@ afterAll(async () => {
 })
 
 /** Source of the function that runs in the browser page. */
-const script = `async ({ brokers, transports, compression, topic }) => {
+const PAGE_SCRIPT = `async ({ brokers, transports, compression, topic }) => {
   const { Producer, Consumer } = naru
   const producer = new Producer({ brokers, compression })
   for (let n = 0; n < 2_000; n++) await producer.add(topic, { key: 'k' + (n % 3), value: { n, text: '茶' }, tags: ['t'] })
@@ -66,7 +66,7 @@ test.each([
     await page.waitForFunction('globalThis.naru !== undefined')
     const topic = `page-${transport}`
     const asked = JSON.stringify({ brokers: broker.url, transports: [transport], compression, topic })
-    const { numbers, shared } = (await page.evaluate(`(${script})(${asked})`)) as Record<string, number[]>
+    const { numbers, shared } = (await page.evaluate(`(${PAGE_SCRIPT})(${asked})`)) as Record<string, number[]>
     expect(numbers).toEqual(Array.from({ length: 2_000 }, (_, n) => n))
     // An event stream is receive-only, so it cannot be used by a group member.
     expect(shared).toEqual(transport === 'events' ? [] : numbers)

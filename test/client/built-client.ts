@@ -3,6 +3,6 @@
 
 import { buildClient } from '../../scripts/client-package.ts'
 
-export async function builtClient(): Promise<void> {
+export async function ensureClientBuilt(): Promise<void> {
   if (process.env['NARU_CLIENT'] === undefined) await buildClient()
 }

@@ -3,10 +3,10 @@
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { Consumer, type ConsumerOptions, NaruError, Producer, type Transport } from '../../src/client/index.ts'
-import { until } from '../support/broker-process.ts'
-import { CutProxy } from '../support/cut-proxy.ts'
-import { BrokerWorld } from './broker-world.ts'
-import { FaultyProxy, isBatches } from './faulty-proxy.ts'
+import { pollUntilTrue } from '../support/broker-process.ts'
+import { DisconnectingProxy } from '../support/cut-proxy.ts'
+import { BrokerFixture } from './broker-world.ts'
+import { FaultyProxy, isBatchesRequest } from './faulty-proxy.ts'
 
 const TRANSPORTS: readonly (readonly [string, Transport, boolean])[] = [
   ['websocket', 'websocket', false],
@@ -15,28 +15,33 @@ const TRANSPORTS: readonly (readonly [string, Transport, boolean])[] = [
   ['a group over websocket', 'websocket', true],
   ['a group over poll', 'poll', true],
 ]
-const SEEN_MS_MAX = 10_000
+const WAIT_TIMEOUT_MS = 10_000
 
-let world: BrokerWorld
+let fixture: BrokerFixture
 let topicCount = 0
 
 beforeAll(async () => {
-  world = await BrokerWorld.start()
+  fixture = await BrokerFixture.start()
 })
 
-afterAll(() => world.end())
+afterAll(() => fixture.end())
 
-async function topicOf(values: readonly number[]): Promise<string> {
+async function createTopicWithValues(values: readonly number[]): Promise<string> {
   const topic = `called-${topicCount++}`
   const records = values.map((value) => ({ value }))
-  await world.broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
-  await world.broker.call('POST', `/v1/topics/${topic}/records`, { records })
+  await fixture.broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
+  await fixture.broker.call('POST', `/v1/topics/${topic}/records`, { records })
   return topic
 }
 
-function consuming(topic: string, transport: Transport, isGroup: boolean, more: Partial<ConsumerOptions>): Consumer {
+function createConsumer(
+  topic: string,
+  transport: Transport,
+  isGroup: boolean,
+  more: Partial<ConsumerOptions>,
+): Consumer {
   const group = isGroup ? { group: `of-${topic}` } : {}
-  return new Consumer({ brokers: world.url, topics: topic, transports: [transport], ...group, ...more })
+  return new Consumer({ brokers: fixture.url, topics: topic, transports: [transport], ...group, ...more })
 }
 
 /** Consumes until the loop ends. Returns the received values and the thrown error, if any. */
@@ -50,44 +55,47 @@ async function readAll(consumer: Consumer): Promise<{ values: unknown[]; thrown:
   }
 }
 
-async function membersOf(topic: string): Promise<number> {
-  const { members } = await world.broker.call<{ members: unknown[] }>('GET', `/v1/groups/of-${topic}`)
+async function countGroupMembers(topic: string): Promise<number> {
+  const { members } = await fixture.broker.call<{ members: unknown[] }>('GET', `/v1/groups/of-${topic}`)
   return members.length
 }
 
 describe.each(TRANSPORTS)('consumer callbacks: %s', (_, transport, isGroup) => {
   test('if parse throws, the consumer yields the preceding records and then throws that error', async () => {
-    const topic = await topicOf([1, 2, 13, 4])
+    const topic = await createTopicWithValues([1, 2, 13, 4])
     let joins = 0
     const unlucky = new Error('13')
     const parse = (json: string): unknown => {
       if (json === '13') throw unlucky
       return JSON.parse(json)
     }
-    const consumer = consuming(topic, transport, isGroup, { parse, onInterrupted: () => void joins++ })
+    const consumer = createConsumer(topic, transport, isGroup, { parse, onInterrupted: () => void joins++ })
     expect(await readAll(consumer)).toEqual({ values: [1, 2], thrown: unlucky })
     expect(joins).toBe(0)
     if (!isGroup) return
-    await until(Date.now() + SEEN_MS_MAX, async () => (await membersOf(topic)) === 0)
-    const next = await readAll(consuming(topic, transport, true, { parse }))
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await countGroupMembers(topic)) === 0)
+    const next = await readAll(createConsumer(topic, transport, true, { parse }))
     expect(next).toEqual({ values: [], thrown: unlucky })
   })
 
   test('if parse throws undefined for the first record, the consumer yields no records and rethrows it', async () => {
-    const topic = await topicOf([1])
+    const topic = await createTopicWithValues([1])
     const parse = (): unknown => {
       throw undefined
     }
-    expect(await readAll(consuming(topic, transport, isGroup, { parse }))).toEqual({ values: [], thrown: undefined })
+    expect(await readAll(createConsumer(topic, transport, isGroup, { parse }))).toEqual({
+      values: [],
+      thrown: undefined,
+    })
   })
 
   test.each([['throws', false] as const, ['rejects', true] as const])(
     'an onInterrupted callback that %s ends the consumer loop with its error',
     async (_name, isAsync) => {
-      const topic = await topicOf([1, 2])
+      const topic = await createTopicWithValues([1, 2])
       const thrown = new Error('thrown by onInterrupted')
       let isCut = false
-      const proxy = await CutProxy.start(world.broker.port)
+      const proxy = await DisconnectingProxy.start(fixture.broker.port)
       const consumer = new Consumer({
         brokers: `http://127.0.0.1:${proxy.port}`,
         topics: topic,
@@ -101,14 +109,14 @@ describe.each(TRANSPORTS)('consumer callbacks: %s', (_, transport, isGroup) => {
       })
       const reading = readAll(consumer)
       await consumer.opened
-      await until(Date.now() + SEEN_MS_MAX, async () => {
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
         if (!isCut) proxy.cutAll()
         return isCut
       })
       const { values, thrown: seen } = await reading
       expect(seen).toBe(thrown)
       expect([[], [1, 2]] as unknown[][]).toContainEqual(values)
-      if (isGroup) expect(await membersOf(topic)).toBe(0)
+      if (isGroup) expect(await countGroupMembers(topic)).toBe(0)
       proxy.stop()
     },
   )
@@ -116,11 +124,11 @@ describe.each(TRANSPORTS)('consumer callbacks: %s', (_, transport, isGroup) => {
 
 test('an onReset callback that throws or rejects ends the consumer loop with its error', async () => {
   for (const isAsync of [false, true]) {
-    const topic = await topicOf([1, 2, 3])
-    await world.broker.call('POST', `/v1/topics/${topic}/trim`, { partition: 0, beforeOffset: 2 })
+    const topic = await createTopicWithValues([1, 2, 3])
+    await fixture.broker.call('POST', `/v1/topics/${topic}/trim`, { partition: 0, beforeOffset: 2 })
     const thrown = new Error('thrown by onReset')
     const consumer = new Consumer({
-      brokers: world.url,
+      brokers: fixture.url,
       topics: topic,
       partition: 0,
       from: '1',
@@ -134,8 +142,8 @@ test('an onReset callback that throws or rejects ends the consumer loop with its
 })
 
 test('if onError throws, later batches are still sent and the next flush rethrows the error', async () => {
-  const topic = await topicOf([])
-  const proxy = new FaultyProxy(() => world.url)
+  const topic = await createTopicWithValues([])
+  const proxy = new FaultyProxy(() => fixture.url)
   const thrown = new Error('thrown by onError')
   const producer = new Producer({
     brokers: proxy.url,
@@ -146,7 +154,7 @@ test('if onError throws, later batches are still sent and the next flush rethrow
     },
   })
   await producer.send(topic, { value: 1 })
-  proxy.fault = (request) => (isBatches(request) ? { kind: 'lose-answer' } : null)
+  proxy.fault = (request) => (isBatchesRequest(request) ? { kind: 'lose-answer' } : null)
   const lost = await producer.send(topic, { value: 2 }).catch((error: unknown) => error)
   expect(lost).toBeInstanceOf(NaruError)
   proxy.fault = () => null

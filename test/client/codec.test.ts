@@ -3,13 +3,19 @@
 import { expect, test } from 'bun:test'
 import { crc32 } from 'node:zlib'
 import { fc } from '../fast-check.ts'
-import { clientCodec, gzipped } from '../../src/client/producer/codec.ts'
-import { nativeCrc32, tableCrc32 } from '../../src/client/producer/crc32.ts'
-import { admitBatch, BatchBuilder, identifyBatch, producerIdOf, RecordSpans } from '../../src/core/record/index.ts'
+import { createClientCodec, gzipBatch } from '../../src/client/producer/codec.ts'
+import { nativeCrc32, createTableCrc32 } from '../../src/client/producer/crc32.ts'
+import {
+  validateClientBatch,
+  BatchBuilder,
+  setProducerSequence,
+  producerIdOf,
+  RecordSpans,
+} from '../../src/core/record/index.ts'
 import { hostCodec } from '../../src/edge/host/index.ts'
 
 test('the table-based CRC-32 matches the native one, including when computed incrementally', () => {
-  const table = tableCrc32()
+  const table = createTableCrc32()
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 100 }), fc.uint8Array({ maxLength: 40 }), (a, b) => {
       expect(table(a)).toBe(crc32(a))
@@ -22,8 +28,8 @@ test('the client detects the native CRC-32 implementation under Bun', () => {
   expect(nativeCrc32()).not.toBeNull()
 })
 
-function batchOf(value: Uint8Array, count: number): Uint8Array {
-  const builder = new BatchBuilder(clientCodec())
+function buildBatch(value: Uint8Array, count: number): Uint8Array {
+  const builder = new BatchBuilder(createClientCodec())
   const spans = new RecordSpans()
   spans.value = value
   spans.valueEnd = value.length
@@ -32,20 +38,20 @@ function batchOf(value: Uint8Array, count: number): Uint8Array {
 }
 
 test('a batch remains valid after it is compressed and stamped with a producer id', async () => {
-  const plain = batchOf(
+  const plain = buildBatch(
     new Uint8Array(500).map((_, i) => i),
     20,
   )
-  const batch = await gzipped(plain, clientCodec())
+  const batch = await gzipBatch(plain, createClientCodec())
   expect(batch.length).toBeLessThan(plain.length / 4)
-  identifyBatch(batch, { producerId: 7, producerEpoch: 1, baseSequence: 3 }, clientCodec())
+  setProducerSequence(batch, { producerId: 7, producerEpoch: 1, baseSequence: 3 }, createClientCodec())
   expect(producerIdOf(batch, 0)).toBe(7)
-  expect(admitBatch(batch, 0, batch.length, hostCodec, 1_000)).toBeNull()
+  expect(validateClientBatch(batch, 0, batch.length, hostCodec, 1_000)).toBeNull()
 })
 
 test('leaves a batch uncompressed if it is incompressible or its compression ratio is too high', async () => {
-  const noise = batchOf(crypto.getRandomValues(new Uint8Array(1_000)), 1)
-  expect(await gzipped(noise, clientCodec())).toBe(noise)
-  const zeros = batchOf(new Uint8Array(500_000), 1)
-  expect(await gzipped(zeros, clientCodec())).toBe(zeros)
+  const noise = buildBatch(crypto.getRandomValues(new Uint8Array(1_000)), 1)
+  expect(await gzipBatch(noise, createClientCodec())).toBe(noise)
+  const zeros = buildBatch(new Uint8Array(500_000), 1)
+  expect(await gzipBatch(zeros, createClientCodec())).toBe(zeros)
 })

@@ -9,35 +9,35 @@ import {
   type ProducerOptions,
   type Transport,
 } from '../../src/client/index.ts'
-import { BrokerWorld } from './broker-world.ts'
+import { BrokerFixture } from './broker-world.ts'
 
 const PARTITIONS = 4
 const PRODUCERS = 6
-const EACH = 500
-const TOTAL = PRODUCERS * EACH
+const RECORDS_PER_PRODUCER = 500
+const TOTAL = PRODUCERS * RECORDS_PER_PRODUCER
 const KEYS = 5
 const TRANSPORTS: readonly Transport[] = ['websocket', 'events', 'poll']
 /** Option sets that make the producers build their batches differently. */
-const WAYS: readonly Partial<ProducerOptions>[] = [{}, { compression: 'gzip' }, { lingerMs: 0 }]
+const PRODUCER_VARIANTS: readonly Partial<ProducerOptions>[] = [{}, { compression: 'gzip' }, { lingerMs: 0 }]
 
-interface Sent {
+interface SentValue {
   readonly producer: number
   readonly n: number
 }
 
-let world: BrokerWorld
+let fixture: BrokerFixture
 
 beforeAll(async () => {
-  world = await BrokerWorld.start()
+  fixture = await BrokerFixture.start()
 })
-afterAll(() => world.end())
+afterAll(() => fixture.end())
 
 /** Runs all producers, each with its own keys and values. Returns the sent values by `partition/offset`. */
-async function produced(topic: string): Promise<Map<string, string>> {
+async function produceConcurrently(topic: string): Promise<Map<string, string>> {
   const places = new Map<string, string>()
   const one = async (producer: number): Promise<void> => {
-    const client = new Producer({ brokers: world.url, ...WAYS[producer % WAYS.length] })
-    const sends = Array.from({ length: EACH }, async (_, n) => {
+    const client = new Producer({ brokers: fixture.url, ...PRODUCER_VARIANTS[producer % PRODUCER_VARIANTS.length] })
+    const sends = Array.from({ length: RECORDS_PER_PRODUCER }, async (_, n) => {
       const { partition, offset } = await client.send(topic, { key: `${producer}-${n % KEYS}`, value: { producer, n } })
       const place = `${partition}/${offset}`
       expect(places.has(place)).toBe(false)
@@ -51,7 +51,7 @@ async function produced(topic: string): Promise<Map<string, string>> {
 }
 
 /** Collects records from the consumer until it has received `TOTAL` of them. */
-async function read(consumer: Consumer): Promise<ConsumedRecord[]> {
+async function readAllRecords(consumer: Consumer): Promise<ConsumedRecord[]> {
   const records: ConsumedRecord[] = []
   for await (const record of consumer) {
     records.push(record)
@@ -60,8 +60,8 @@ async function read(consumer: Consumer): Promise<ConsumedRecord[]> {
   return records
 }
 
-function textOf({ value }: ConsumedRecord): string {
-  const { producer, n } = value as Sent
+function formatValue({ value }: ConsumedRecord): string {
+  const { producer, n } = value as SentValue
   return `${producer} ${n}`
 }
 
@@ -71,30 +71,32 @@ function expectInOrder(records: readonly ConsumedRecord[]): void {
   for (const { partition, offset, key, value } of records) {
     expect(offset).toBe(offsets.get(partition) ?? 0)
     offsets.set(partition, offset + 1)
-    const { n } = value as Sent
+    const { n } = value as SentValue
     expect(n).toBeGreaterThan(counts.get(String(key)) ?? -1)
     counts.set(String(key), n)
   }
 }
 
 test('on every transport, each consumer reads all records from concurrent producers once and in order', async () => {
-  await world.broker.call('PUT', '/v1/topics/all', { partitions: PARTITIONS })
+  await fixture.broker.call('PUT', '/v1/topics/all', { partitions: PARTITIONS })
   // Each transport has one consumer that starts at `earliest` and one at `latest`. The two are equivalent while the
   // topic is empty.
   const consumers = TRANSPORTS.flatMap((transport) =>
     ['earliest', 'latest'].map((from) => {
-      return new Consumer({ brokers: world.url, topics: 'all', from, transports: [transport] })
+      return new Consumer({ brokers: fixture.url, topics: 'all', from, transports: [transport] })
     }),
   )
   await Promise.all(consumers.map((consumer) => consumer.open()))
-  const reading = consumers.map(read)
-  const places = await produced('all')
+  const reading = consumers.map(readAllRecords)
+  const places = await produceConcurrently('all')
   expect(places.size).toBe(TOTAL)
   for (const records of await Promise.all(reading)) {
     expectInOrder(records)
-    expect(new Map(records.map((record) => [`${record.partition}/${record.offset}`, textOf(record)]))).toEqual(places)
+    expect(new Map(records.map((record) => [`${record.partition}/${record.offset}`, formatValue(record)]))).toEqual(
+      places,
+    )
   }
-  const stored = await world.stored('all')
+  const stored = await fixture.stored('all')
   expect(new Map(stored.map(({ partition, offset, value }) => [`${partition}/${offset}`, value]))).toEqual(
     new Map(
       [...places].map(([place, text]) => {
@@ -106,25 +108,25 @@ test('on every transport, each consumer reads all records from concurrent produc
 }, 60_000)
 
 test('group members together receive each record exactly once while producers are running', async () => {
-  await world.broker.call('PUT', '/v1/topics/shared', { partitions: PARTITIONS })
+  await fixture.broker.call('PUT', '/v1/topics/shared', { partitions: PARTITIONS })
   const taken: string[] = []
   let whenAll!: () => void
   const all = new Promise<void>((resolve) => (whenAll = resolve))
   const members = (['websocket', 'poll', 'websocket', 'poll'] as const).map((transport) => {
-    return new Consumer({ brokers: world.url, topics: 'shared', group: 'sharers', transports: [transport] })
+    return new Consumer({ brokers: fixture.url, topics: 'shared', group: 'sharers', transports: [transport] })
   })
   await Promise.all(members.map((member) => member.open()))
   const running = members.map((member) =>
     member.run(async ({ records }) => {
-      taken.push(...records.map(textOf))
+      taken.push(...records.map(formatValue))
       if (taken.length >= TOTAL) whenAll()
     }),
   )
-  const places = await produced('shared')
+  const places = await produceConcurrently('shared')
   await all
   for (const member of members) await member.close()
   await Promise.all(running)
   expect(taken.toSorted()).toEqual([...places.values()].sort())
-  const { partitions } = await world.broker.call<{ partitions: { lag: number }[] }>('GET', '/v1/groups/sharers')
+  const { partitions } = await fixture.broker.call<{ partitions: { lag: number }[] }>('GET', '/v1/groups/sharers')
   expect(partitions.map(({ lag }) => lag)).toEqual(Array.from({ length: PARTITIONS }, () => 0))
 }, 60_000)

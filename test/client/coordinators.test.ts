@@ -3,19 +3,19 @@
 
 import { expect, test } from 'bun:test'
 import { Consumer, Producer, type Transport } from '../../src/client/index.ts'
-import { until } from '../support/broker-process.ts'
+import { pollUntilTrue } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
-import { FaultyProxy, isBatches } from './faulty-proxy.ts'
+import { FaultyProxy, isBatchesRequest } from './faulty-proxy.ts'
 
-const WITHIN_MS = 30_000
+const WAIT_TIMEOUT_MS = 30_000
 const PARTITIONS = 6
 
 interface Topic {
   readonly partitions: readonly { leader: number | null; isr: number[]; replicas: number[] }[]
 }
 
-async function replicated(cluster: ClusterProcesses, topic: string): Promise<void> {
-  await until(Date.now() + WITHIN_MS, async () => {
+async function waitForReplication(cluster: ClusterProcesses, topic: string): Promise<void> {
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     const { partitions } = await cluster.broker(cluster.up[0]).call<Topic>('GET', `/v1/topics/${topic}`)
     return partitions.every(({ leader, isr }) => leader !== null && isr.length === cluster.up.length)
   })
@@ -26,7 +26,7 @@ test.each([['websocket'], ['poll']] as [Transport][])(
   (transport) =>
     ClusterProcesses.run(3, async (cluster) => {
       await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: PARTITIONS })
-      await replicated(cluster, 't')
+      await waitForReplication(cluster, 't')
       const urls = [1, 2, 3].map((id) => cluster.urlOf(id))
       const producer = new Producer({ brokers: urls, lingerMs: 1 })
       let sent = 0
@@ -56,8 +56,8 @@ test.each([['websocket'], ['poll']] as [Transport][])(
         }
       })
       await send(300)
-      await until(Date.now() + WITHIN_MS, async () => seen.size === sent)
-      await replicated(cluster, '__groups')
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => seen.size === sent)
+      await waitForReplication(cluster, '__groups')
       const { partitions } = await cluster.broker(1).call<Topic>('GET', '/v1/topics/__groups')
       const leaders = new Set(partitions.map(({ leader }) => leader))
       expect(leaders.size).toBe(3)
@@ -65,13 +65,13 @@ test.each([['websocket'], ['poll']] as [Transport][])(
       for (const dead of [2, 3]) {
         await cluster.kill(dead)
         await send(60)
-        await until(Date.now() + WITHIN_MS, async () => seen.size === sent)
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => seen.size === sent)
         await cluster.startBroker(dead)
-        await replicated(cluster, 't')
-        await replicated(cluster, '__groups')
+        await waitForReplication(cluster, 't')
+        await waitForReplication(cluster, '__groups')
       }
       await send(60)
-      await until(Date.now() + WITHIN_MS, async () => seen.size === sent).catch(() => {})
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => seen.size === sent).catch(() => {})
       expect(seen.size).toBe(sent)
       expect([...usedTransports]).toEqual([transport])
       for (const consumer of consumers) consumer.close()
@@ -88,16 +88,16 @@ test(
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: PARTITIONS })
-      await replicated(cluster, 't')
+      await waitForReplication(cluster, 't')
       // Once all replicas are in sync, leadership moves to the first replica of each partition and stays there.
-      await until(Date.now() + WITHIN_MS, async () => {
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
         const { partitions } = await cluster.broker(1).call<Topic>('GET', '/v1/topics/t')
         return partitions.every(({ leader, replicas }) => leader === replicas[0])
       })
       const first = new FaultyProxy(() => cluster.urlOf(1))
       const batches: string[] = []
       first.fault = (request) => {
-        if (isBatches(request)) batches.push(new URL(request.url).pathname)
+        if (isBatchesRequest(request)) batches.push(new URL(request.url).pathname)
         return null
       }
       const producer = new Producer({ brokers: first.url, lingerMs: 0 })

@@ -1,9 +1,9 @@
 // An HTTP proxy between a client and its broker that injects faults into selected requests. It can reject a request,
 // delay it, drop its response or add a leader hint.
 
-import { problemOf } from '../../src/edge/wire/index.ts'
+import { refusalToProblem } from '../../src/edge/wire/index.ts'
 
-export type Fault =
+export type ProxyFault =
   | { kind: 'refuse'; response: Response }
   /** The broker executes the request, but the proxy drops the response. */
   | { kind: 'lose-answer' }
@@ -13,7 +13,7 @@ export type Fault =
 
 export class FaultyProxy {
   /** Selects the fault for a request. Returns null to forward the request unchanged. */
-  fault: (request: Request, nth: number) => Fault | null = () => null
+  fault: (request: Request, nth: number) => ProxyFault | null = () => null
   seen = 0
   /** The paths of the requests that succeeded at the broker. */
   readonly done = new Set<string>()
@@ -42,33 +42,35 @@ export class FaultyProxy {
     const { method, headers } = request
     // The broker may be killed while a request is in flight. Return a 502, so that the error does not fail the running
     // test.
-    const answer = await fetch(this.#brokerUrl() + pathname + search, { method, headers, body }).catch(noAnswer)
+    const answer = await fetch(this.#brokerUrl() + pathname + search, { method, headers, body }).catch(
+      badGatewayResponse,
+    )
     if (answer.ok) this.done.add(pathname)
     if (fault?.kind === 'name-leader') answer.headers.set('naru-leader', fault.url)
     if (fault?.kind !== 'lose-answer') return answer
     await answer.arrayBuffer()
-    return noAnswer()
+    return badGatewayResponse()
   }
 }
 
 /** Builds the 502 response that a proxy returns if its upstream is unreachable. */
-export function noAnswer(): Response {
+export function badGatewayResponse(): Response {
   return new Response('no answer from upstream', { status: 502 })
 }
 
 /** Builds the error response that a broker returns while it is shutting down. */
-export function shuttingDown(): Response {
-  return problemOf({ kind: 'closing' }).response()
+export function shuttingDownResponse(): Response {
+  return refusalToProblem({ kind: 'closing' }).response()
 }
 
-export function notLeader(address: string): Response {
-  return problemOf({ kind: 'not-leader', topic: 't', leader: { nodeId: 2, address } }).response()
+export function notLeaderResponse(address: string): Response {
+  return refusalToProblem({ kind: 'not-leader', topic: 't', leader: { nodeId: 2, address } }).response()
 }
 
-export function diskLow(): Response {
-  return problemOf({ kind: 'disk-low', freeBytes: 1_000, freeBytesMin: 10_000 }).response()
+export function diskLowResponse(): Response {
+  return refusalToProblem({ kind: 'disk-low', freeBytes: 1_000, freeBytesMin: 10_000 }).response()
 }
 
-export function isBatches(request: Request): boolean {
+export function isBatchesRequest(request: Request): boolean {
   return request.url.includes('/batches')
 }

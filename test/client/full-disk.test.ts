@@ -4,11 +4,11 @@
 import { afterAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { type NaruError, Producer } from '../../src/client/index.ts'
-import { BrokerProcess, until } from '../support/broker-process.ts'
+import { BrokerProcess, pollUntilTrue } from '../support/broker-process.ts'
 import { SmallVolume } from '../support/small-volume.ts'
 
 const BUFFER_BYTES = 256 * 1024
-const FILLING = 'f'.repeat(1_000)
+const PADDING = 'f'.repeat(1_000)
 
 const volume = new SmallVolume(48 << 20)
 let broker: BrokerProcess | null = null
@@ -34,14 +34,14 @@ test.skipIf(!volume.isMounted)(
     const send = (producer: Producer, count: number): void => {
       for (let i = 0; i < count; i++) {
         const n = next++
-        const sent = producer.send('t', { key: `k${n % 3}`, value: { n, filling: FILLING } })
+        const sent = producer.send('t', { key: `k${n % 3}`, value: { n, filling: PADDING } })
         sends.push(
           sent.then(
             () => void kept.push(n),
             (error: unknown) => void errors.push(error as NaruError),
           ),
         )
-        expect(producer.metrics.bufferedBytes).toBeLessThan(BUFFER_BYTES + 2 * FILLING.length)
+        expect(producer.metrics.bufferedBytes).toBeLessThan(BUFFER_BYTES + 2 * PADDING.length)
       }
     }
     send(patient, 500)
@@ -63,7 +63,7 @@ test.skipIf(!volume.isMounted)(
 
     // The producer with the long delivery timeout retries until space is freed.
     send(patient, 500)
-    await until(Date.now() + 20_000, async () => patient.metrics.retries > 0)
+    await pollUntilTrue(Date.now() + 20_000, async () => patient.metrics.retries > 0)
     volume.free()
     await Promise.all(sends)
     send(hasty, 500)

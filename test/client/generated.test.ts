@@ -5,9 +5,9 @@ import { createTopic, fetch_, fetchBatches, produce, produceBatches, stream } fr
 import { createClient } from '../../openapi/client/client/index.ts'
 import { BatchBuilder, RecordSpans } from '../../src/core/record/index.ts'
 import { hostCodec } from '../../src/edge/host/index.ts'
-import { BrokerProcess, scratchFolder } from '../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 
-const scratch = scratchFolder('generated')
+const scratch = createScratchFolder('generated')
 let broker: BrokerProcess
 
 beforeAll(async () => {

@@ -4,30 +4,30 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Consumer, Producer, type Transport } from '../../src/client/index.ts'
-import { until } from '../support/broker-process.ts'
-import { CutProxy } from '../support/cut-proxy.ts'
+import { pollUntilTrue } from '../support/broker-process.ts'
+import { DisconnectingProxy } from '../support/cut-proxy.ts'
 import { SimRandom } from '../sim/random.ts'
-import { BrokerWorld } from './broker-world.ts'
+import { BrokerFixture } from './broker-world.ts'
 
 const PARTITIONS = 8
 const MEMBERS_MAX = 8
 const CHURN_MS = 1_500
-const SETTLE_MS_MAX = 15_000
+const CATCH_UP_TIMEOUT_MS = 15_000
 
-let world: BrokerWorld
-let proxy: CutProxy
+let fixture: BrokerFixture
+let proxy: DisconnectingProxy
 
 beforeAll(async () => {
-  world = await BrokerWorld.start()
-  proxy = await CutProxy.start(world.broker.port)
+  fixture = await BrokerFixture.start()
+  proxy = await DisconnectingProxy.start(fixture.broker.port)
 })
 
 afterAll(async () => {
   proxy.stop()
-  await world.end()
+  await fixture.end()
 })
 
-class Crowd {
+class ConsumerPool {
   readonly #topic: string
   readonly #transports: readonly Transport[]
   readonly #members: { consumer: Consumer; done: Promise<void> }[] = []
@@ -97,10 +97,10 @@ test.each([
   'a group with constant joins and leaves processes every record over %s (connections dropped: %p)',
   async (transport, isCut) => {
     const topic = `churn-${transport}-${isCut}`
-    await world.broker.call('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS })
+    await fixture.broker.call('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS })
     const random = new SimRandom(11, topic)
-    const producer = new Producer({ brokers: world.url, lingerMs: 1 })
-    const crowd = new Crowd(topic, [transport])
+    const producer = new Producer({ brokers: fixture.url, lingerMs: 1 })
+    const crowd = new ConsumerPool(topic, [transport])
     const endMs = Date.now() + CHURN_MS
     let produced = 0
     while (Date.now() < endMs) {
@@ -112,7 +112,7 @@ test.each([
     }
     await producer.close()
     if (crowd.size === 0) crowd.join()
-    await until(Date.now() + SETTLE_MS_MAX, async () => crowd.dealtWith.size === produced)
+    await pollUntilTrue(Date.now() + CATCH_UP_TIMEOUT_MS, async () => crowd.dealtWith.size === produced)
     await crowd.end()
     expect(crowd.faults).toEqual([])
     expect(crowd.dealtWith.size).toBe(produced)

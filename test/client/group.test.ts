@@ -10,58 +10,58 @@ import {
   Producer,
   type Transport,
 } from '../../src/client/index.ts'
-import { until } from '../support/broker-process.ts'
-import { CutProxy } from '../support/cut-proxy.ts'
-import { BrokerWorld } from './broker-world.ts'
+import { pollUntilTrue } from '../support/broker-process.ts'
+import { DisconnectingProxy } from '../support/cut-proxy.ts'
+import { BrokerFixture } from './broker-world.ts'
 
-const SEEN_MS_MAX = 10_000
+const WAIT_TIMEOUT_MS = 10_000
 
-let world: BrokerWorld
+let fixture: BrokerFixture
 let producer: Producer
 let topicCount = 0
 
 beforeAll(async () => {
-  world = await BrokerWorld.start()
-  producer = new Producer({ brokers: world.url, lingerMs: 1 })
+  fixture = await BrokerFixture.start()
+  producer = new Producer({ brokers: fixture.url, lingerMs: 1 })
 })
 
 afterAll(async () => {
   await producer.close().catch(() => {})
-  await world.end()
+  await fixture.end()
 })
 
-interface Given {
+interface TopicAndGroup {
   topic: string
   group: string
 }
 
-async function newTopic(partitions: number): Promise<Given> {
+async function newTopic(partitions: number): Promise<TopicAndGroup> {
   const topic = `shared-${topicCount++}`
-  await world.broker.call('PUT', `/v1/topics/${topic}`, { partitions })
+  await fixture.broker.call('PUT', `/v1/topics/${topic}`, { partitions })
   return { topic, group: `of-${topic}` }
 }
 
-async function addNumbers(topic: string, from: number, to: number): Promise<void> {
+async function produceNumbers(topic: string, from: number, to: number): Promise<void> {
   for (let n = from; n < to; n++) await producer.add(topic, { key: `k${n}`, value: n })
   await producer.flush()
 }
 
-interface GroupPart {
+interface GroupPartition {
   partition: number
   member: string | null
   nextOffset: number | null
   lag: number | null
 }
 
-async function partsOf(group: string): Promise<GroupPart[]> {
-  return (await world.broker.call<{ partitions: GroupPart[] }>('GET', `/v1/groups/${group}`)).partitions
+async function fetchGroupPartitions(group: string): Promise<GroupPartition[]> {
+  return (await fixture.broker.call<{ partitions: GroupPartition[] }>('GET', `/v1/groups/${group}`)).partitions
 }
 
-async function lagOf(group: string): Promise<number> {
-  return (await partsOf(group)).reduce((sum, { lag }) => sum + (lag ?? Infinity), 0)
+async function fetchGroupLag(group: string): Promise<number> {
+  return (await fetchGroupPartitions(group)).reduce((sum, { lag }) => sum + (lag ?? Infinity), 0)
 }
 
-function upTo(count: number): number[] {
+function range(count: number): number[] {
   return Array.from({ length: count }, (_, n) => n)
 }
 
@@ -70,7 +70,7 @@ function sorted(numbers: Iterable<number>): number[] {
 }
 
 /** A running consumer that records its processed values and its rebalance events. */
-class Worker {
+class RecordingConsumer {
   readonly numbers: number[] = []
   readonly told: string[] = []
   readonly held = new Set<number>()
@@ -78,7 +78,7 @@ class Worker {
   readonly done: Promise<void>
 
   constructor(
-    { topic, group }: Given,
+    { topic, group }: TopicAndGroup,
     options: Partial<ConsumerOptions>,
     work: (n: number) => Promise<void> | void = () => {},
   ) {
@@ -88,7 +88,7 @@ class Worker {
       this.told.push(`${word} ${sorted(partitions).join(' ')}`)
     }
     this.consumer = new Consumer({
-      brokers: world.url,
+      brokers: fixture.url,
       topics: topic,
       group,
       onAssigned: note('assigned', (partition) => this.held.add(partition)),
@@ -112,8 +112,11 @@ class Worker {
   }
 }
 
-async function seen(count: number, ...workers: Worker[]): Promise<void> {
-  await until(Date.now() + SEEN_MS_MAX, async () => new Set(workers.flatMap(({ numbers }) => numbers)).size >= count)
+async function waitForRecords(count: number, ...workers: RecordingConsumer[]): Promise<void> {
+  await pollUntilTrue(
+    Date.now() + WAIT_TIMEOUT_MS,
+    async () => new Set(workers.flatMap(({ numbers }) => numbers)).size >= count,
+  )
 }
 
 describe.each([['websocket'], ['poll']] as [Transport][])('consumer group over %s', (transport) => {
@@ -121,86 +124,89 @@ describe.each([['websocket'], ['poll']] as [Transport][])('consumer group over %
 
   test('rebalances when a member joins or leaves, and processes no record twice', async () => {
     const given = await newTopic(4)
-    await addNumbers(given.topic, 0, 200)
-    const ann = new Worker(given, { transports })
-    await seen(200, ann)
+    await produceNumbers(given.topic, 0, 200)
+    const ann = new RecordingConsumer(given, { transports })
+    await waitForRecords(200, ann)
     expect(ann.told).toEqual(['assigned 0 1 2 3'])
-    const bob = new Worker(given, { transports })
-    await until(Date.now() + SEEN_MS_MAX, async () => bob.held.size === 2 && ann.held.size === 2)
-    await addNumbers(given.topic, 200, 400)
-    await seen(400, ann, bob)
+    const bob = new RecordingConsumer(given, { transports })
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => bob.held.size === 2 && ann.held.size === 2)
+    await produceNumbers(given.topic, 200, 400)
+    await waitForRecords(400, ann, bob)
     expect(bob.numbers.length).toBeGreaterThan(0)
     await ann.close()
-    await until(Date.now() + SEEN_MS_MAX, async () => bob.held.size === 4)
-    await addNumbers(given.topic, 400, 600)
-    await seen(600, ann, bob)
-    await until(Date.now() + SEEN_MS_MAX, async () => (await lagOf(given.group)) === 0)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => bob.held.size === 4)
+    await produceNumbers(given.topic, 400, 600)
+    await waitForRecords(600, ann, bob)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchGroupLag(given.group)) === 0)
     await bob.close()
-    expect(sorted([...ann.numbers, ...bob.numbers])).toEqual(upTo(600))
-    expect((await partsOf(given.group)).map(({ member }) => member)).toEqual([null, null, null, null])
+    expect(sorted([...ann.numbers, ...bob.numbers])).toEqual(range(600))
+    expect((await fetchGroupPartitions(given.group)).map(({ member }) => member)).toEqual([null, null, null, null])
   }, 30_000)
 
   test('close finishes and commits the current record but does not commit prefetched records', async () => {
     const given = await newTopic(1)
-    await addNumbers(given.topic, 0, 100)
-    const ann = new Worker(given, { transports }, async (n) => {
+    await produceNumbers(given.topic, 0, 100)
+    const ann = new RecordingConsumer(given, { transports }, async (n) => {
       if (n !== 10) return
       setTimeout(() => ann.consumer.close(), 10)
       await Bun.sleep(50)
     })
     await ann.done
-    expect(ann.numbers).toEqual(upTo(11))
-    const bob = new Worker(given, { transports })
-    await seen(100, ann, bob)
+    expect(ann.numbers).toEqual(range(11))
+    const bob = new RecordingConsumer(given, { transports })
+    await waitForRecords(100, ann, bob)
     await bob.close()
-    expect(bob.numbers).toEqual(upTo(100).slice(11))
+    expect(bob.numbers).toEqual(range(100).slice(11))
   })
 
   test('does not commit a record whose processing throws, so the next member starts at that record', async () => {
     const given = await newTopic(1)
-    await addNumbers(given.topic, 0, 10)
-    const ann = new Worker(given, { transports }, (n) => {
+    await produceNumbers(given.topic, 0, 10)
+    const ann = new RecordingConsumer(given, { transports }, (n) => {
       if (n === 4) throw new Error('four')
     })
     expect(await ann.done.catch((error: unknown) => String(error))).toBe('Error: four')
-    const bob = new Worker(given, { transports })
-    await seen(10, ann, bob)
+    const bob = new RecordingConsumer(given, { transports })
+    await waitForRecords(10, ann, bob)
     await bob.close()
     expect(bob.numbers).toEqual([4, 5, 6, 7, 8, 9])
   })
 
   test('if a partition is revoked mid-batch, commits the processed records and leaves the rest to the new owner', async () => {
     const given = await newTopic(2)
-    await addNumbers(given.topic, 0, 200)
+    await produceNumbers(given.topic, 0, 200)
     const gate = Promise.withResolvers<void>()
     let worked = 0
-    const ann = new Worker(given, { transports }, async () => {
+    const ann = new RecordingConsumer(given, { transports }, async () => {
       if (++worked === 20) await gate.promise
     })
-    await seen(19, ann)
-    const bob = new Worker(given, { transports })
-    await until(Date.now() + SEEN_MS_MAX, async () => (await partsOf(given.group)).length === 2)
+    await waitForRecords(19, ann)
+    const bob = new RecordingConsumer(given, { transports })
+    await pollUntilTrue(
+      Date.now() + WAIT_TIMEOUT_MS,
+      async () => (await fetchGroupPartitions(given.group)).length === 2,
+    )
     await Bun.sleep(100)
     expect(bob.numbers).toEqual([])
     gate.resolve()
-    await seen(200, ann, bob)
+    await waitForRecords(200, ann, bob)
     await Promise.all([ann.close(), bob.close()])
-    expect(sorted([...ann.numbers, ...bob.numbers])).toEqual(upTo(200))
+    expect(sorted([...ann.numbers, ...bob.numbers])).toEqual(range(200))
     // A WebSocket member learns of the revocation immediately. A polling member learns of it at its next poll.
     if (transport === 'websocket') expect(bob.numbers.length).toBeGreaterThan(50)
   }, 20_000)
 
   test('with at-most-once delivery, does not redeliver records after a member fails', async () => {
     const given = await newTopic(1)
-    await addNumbers(given.topic, 0, 100)
+    await produceNumbers(given.topic, 0, 100)
     const options = { transports, delivery: 'at-most-once', prefetchRecords: 10 } as const
-    const ann = new Worker(given, options, (n) => {
+    const ann = new RecordingConsumer(given, options, (n) => {
       if (n === 50) throw new Error('fifty')
     })
     await ann.done.catch(() => {})
-    await addNumbers(given.topic, 100, 101)
-    const bob = new Worker(given, options)
-    await until(Date.now() + SEEN_MS_MAX, async () => bob.numbers.includes(100))
+    await produceNumbers(given.topic, 100, 101)
+    const bob = new RecordingConsumer(given, options)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => bob.numbers.includes(100))
     await bob.close()
     expect(bob.numbers[0]).toBeGreaterThan(50)
     expect(ann.numbers.filter((n) => bob.numbers.includes(n))).toEqual([])
@@ -208,43 +214,44 @@ describe.each([['websocket'], ['poll']] as [Transport][])('consumer group over %
 
   test('delivers each record at least once and keeps committed offsets across broker kills and restarts', async () => {
     const given = await newTopic(2)
-    const ann = new Worker(given, { transports })
-    const bob = new Worker(given, { transports })
+    const ann = new RecordingConsumer(given, { transports })
+    const bob = new RecordingConsumer(given, { transports })
     for (let round = 0; round < 3; round++) {
-      await addNumbers(given.topic, round * 100, round * 100 + 100)
-      await seen((round + 1) * 100, ann, bob)
-      if (round === 1) await until(Date.now() + SEEN_MS_MAX, async () => (await lagOf(given.group)) === 0)
-      await world.broker.kill()
-      await world.start()
+      await produceNumbers(given.topic, round * 100, round * 100 + 100)
+      await waitForRecords((round + 1) * 100, ann, bob)
+      if (round === 1)
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchGroupLag(given.group)) === 0)
+      await fixture.broker.kill()
+      await fixture.start()
     }
-    await until(Date.now() + SEEN_MS_MAX, async () => (await lagOf(given.group)) === 0)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchGroupLag(given.group)) === 0)
     await Promise.all([ann.close(), bob.close()])
     const all = [...ann.numbers, ...bob.numbers]
-    expect(sorted(new Set(all))).toEqual(upTo(300))
+    expect(sorted(new Set(all))).toEqual(range(300))
     // All offsets were committed after the second round, so no record from that round was redelivered.
     expect(all.filter((n) => n < 200).length).toBeLessThanOrEqual(300)
   }, 30_000)
 
   test('a member that is removed from the group rejoins and resumes at the committed offset', async () => {
     const given = await newTopic(1)
-    await addNumbers(given.topic, 0, 10)
+    await produceNumbers(given.topic, 0, 10)
     const member = `slow-${transport}`
     const errors: unknown[] = []
     let isFirst = true
-    const ann = new Worker(
+    const ann = new RecordingConsumer(
       given,
       { transports, member, onInterrupted: (error) => void errors.push(error) },
       async (n) => {
         if (n !== 5 || !isFirst) return
         isFirst = false
-        await world.broker.call('DELETE', `/v1/groups/${given.group}/members/${member}`)
+        await fixture.broker.call('DELETE', `/v1/groups/${given.group}/members/${member}`)
         // Wait until the consumer has noticed its removal before this record finishes.
-        await until(Date.now() + SEEN_MS_MAX, async () => errors.length > 0 || transport === 'poll')
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => errors.length > 0 || transport === 'poll')
       },
     )
-    await until(Date.now() + SEEN_MS_MAX, async () => ann.numbers.includes(9))
-    await addNumbers(given.topic, 10, 20)
-    await seen(20, ann)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => ann.numbers.includes(9))
+    await produceNumbers(given.topic, 10, 20)
+    await waitForRecords(20, ann)
     await ann.close()
     expect(errors[0]).toMatchObject({ code: 'fenced' })
     expect(ann.told.slice(0, 3)).toEqual(['assigned 0', 'lost 0', 'assigned 0'])
@@ -252,9 +259,9 @@ describe.each([['websocket'], ['poll']] as [Transport][])('consumer group over %
 
   test('rejects a member with group-differs if its delivery mode conflicts with that of the group', async () => {
     const given = await newTopic(1)
-    const ann = new Worker(given, { transports })
+    const ann = new RecordingConsumer(given, { transports })
     await ann.consumer.opened
-    const bob = new Worker(given, { transports, delivery: 'at-most-once' })
+    const bob = new RecordingConsumer(given, { transports, delivery: 'at-most-once' })
     const error: unknown = await bob.done.catch((reason: unknown) => reason)
     expect(error).toBeInstanceOf(NaruError)
     expect(error).toMatchObject({ code: 'group-differs', retryable: false })
@@ -263,13 +270,13 @@ describe.each([['websocket'], ['poll']] as [Transport][])('consumer group over %
 
   test('a static member keeps its partitions if it restarts within the session timeout', async () => {
     const given = await newTopic(2)
-    const ann = new Worker(given, { transports, static: 'left' })
-    const bob = new Worker(given, { transports, static: 'right' })
-    await until(Date.now() + SEEN_MS_MAX, async () => ann.held.size === 1 && bob.held.size === 1)
+    const ann = new RecordingConsumer(given, { transports, static: 'left' })
+    const bob = new RecordingConsumer(given, { transports, static: 'right' })
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => ann.held.size === 1 && bob.held.size === 1)
     const held = [...ann.held]
     await ann.close()
-    const again = new Worker(given, { transports, static: 'left' })
-    await until(Date.now() + SEEN_MS_MAX, async () => again.held.size === 1)
+    const again = new RecordingConsumer(given, { transports, static: 'left' })
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => again.held.size === 1)
     expect([...again.held]).toEqual(held)
     expect(bob.held.size).toBe(1)
     await Promise.all([again.close(), bob.close()])
@@ -277,14 +284,14 @@ describe.each([['websocket'], ['poll']] as [Transport][])('consumer group over %
 
   test('batches() commits each batch when the next one is requested', async () => {
     const given = await newTopic(1)
-    await addNumbers(given.topic, 0, 10)
-    const consumer = new Consumer({ brokers: world.url, topics: given.topic, group: given.group, transports })
+    await produceNumbers(given.topic, 0, 10)
+    const consumer = new Consumer({ brokers: fixture.url, topics: given.topic, group: given.group, transports })
     const batches = consumer.batches()
     const { records } = (await batches.next()).value!
-    expect(records.map(({ value }) => value)).toEqual(upTo(10))
-    expect(await lagOf(given.group)).toBe(Infinity)
+    expect(records.map(({ value }) => value)).toEqual(range(10))
+    expect(await fetchGroupLag(given.group)).toBe(Infinity)
     const next = batches.next()
-    await until(Date.now() + SEEN_MS_MAX, async () => (await lagOf(given.group)) === 0)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchGroupLag(given.group)) === 0)
     consumer.close()
     expect((await next).done).toBe(true)
   })
@@ -292,16 +299,16 @@ describe.each([['websocket'], ['poll']] as [Transport][])('consumer group over %
 
 test('a paused consumer releases partitions that are reassigned to another member', async () => {
   const given = await newTopic(2)
-  await addNumbers(given.topic, 0, 100)
-  const ann = new Worker(given, {}, () => ann.consumer.pause())
-  await seen(1, ann)
-  const bob = new Worker(given, {})
-  await until(Date.now() + SEEN_MS_MAX, async () => bob.held.size === 1)
+  await produceNumbers(given.topic, 0, 100)
+  const ann = new RecordingConsumer(given, {}, () => ann.consumer.pause())
+  await waitForRecords(1, ann)
+  const bob = new RecordingConsumer(given, {})
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => bob.held.size === 1)
   ann.consumer.resume()
   await ann.close()
-  await until(Date.now() + SEEN_MS_MAX, async () => (await lagOf(given.group)) === 0)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchGroupLag(given.group)) === 0)
   await bob.close()
-  expect(sorted([...ann.numbers, ...bob.numbers])).toEqual(upTo(100))
+  expect(sorted([...ann.numbers, ...bob.numbers])).toEqual(range(100))
 })
 
 test.each([
@@ -313,13 +320,13 @@ test.each([
   'a consumer over %s is fenced when another joins with the same member name over %s',
   async (before, after) => {
     const given = await newTopic(1)
-    const ann = new Worker(given, { member: 'one', transports: [before] })
+    const ann = new RecordingConsumer(given, { member: 'one', transports: [before] })
     await ann.consumer.opened
-    const bob = new Worker(given, { member: 'one', transports: [after] })
+    const bob = new RecordingConsumer(given, { member: 'one', transports: [after] })
     const error: unknown = await ann.done.catch((reason: unknown) => reason)
     expect(error).toMatchObject({ code: 'fenced', problem: { replaced: true } })
-    await addNumbers(given.topic, 0, 1)
-    await seen(1, bob)
+    await produceNumbers(given.topic, 0, 1)
+    await waitForRecords(1, bob)
     await bob.close()
   },
 )
@@ -333,25 +340,25 @@ test.each([
   'a disconnected consumer over %s does not reclaim its member name from a replacement over %s',
   async (before, after) => {
     const given = await newTopic(1)
-    const broker = Number(new URL(world.url).port)
-    const wire = await CutProxy.start(broker)
+    const broker = Number(new URL(fixture.url).port)
+    const wire = await DisconnectingProxy.start(broker)
     // If the first transport cannot reconnect, the consumer tries the next one.
     const transports = before === after ? [before] : [before, after]
     let interruptions = 0
     const onInterrupted = (): void => void interruptions++
     const brokers = `http://127.0.0.1:${wire.port}`
-    const ann = new Worker(given, { member: 'one', brokers, transports, onInterrupted })
+    const ann = new RecordingConsumer(given, { member: 'one', brokers, transports, onInterrupted })
     await ann.consumer.opened
     wire.target = 0
     wire.cutAll()
-    const bob = new Worker(given, { member: 'one', transports: [after] })
+    const bob = new RecordingConsumer(given, { member: 'one', transports: [after] })
     await bob.consumer.opened
-    await until(Date.now() + SEEN_MS_MAX, async () => interruptions > 2)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => interruptions > 2)
     wire.target = broker
     const error: unknown = await Promise.race([ann.done, bob.done]).catch((reason: unknown) => reason)
     expect(error).toMatchObject({ code: 'fenced', problem: { replaced: true } })
-    await addNumbers(given.topic, 0, 1)
-    await seen(1, bob)
+    await produceNumbers(given.topic, 0, 1)
+    await waitForRecords(1, bob)
     await bob.close()
     wire.stop()
   },
@@ -363,7 +370,7 @@ test('a group member still receives a record that exceeds the WebSocket frame li
   await producer.send(given.topic, { value: 0 })
   await producer.send(given.topic, { value: large })
   await producer.send(given.topic, { value: 2 })
-  const consumer = new Consumer({ brokers: world.url, topics: given.topic, group: given.group })
+  const consumer = new Consumer({ brokers: fixture.url, topics: given.topic, group: given.group })
   const offsets: number[] = []
   let record: ConsumedRecord
   for await (record of consumer) if (offsets.push(record.offset) && record.offset === 2) break

@@ -3,24 +3,24 @@
 
 import { expect, test } from 'bun:test'
 import { Consumer, type ConsumerOptions, Producer, Worker } from '../../src/client/index.ts'
-import { until } from '../support/broker-process.ts'
+import { pollUntilTrue } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 
-const WITHIN_MS = 30_000
+const WAIT_TIMEOUT_MS = 30_000
 /**
  * Time allowed for a client to fail over. The other brokers take over after about 4 s, and a request timeout would take
  * three times this limit.
  */
-const GOES_ON_MS_MAX = 15_000
-const TEST_MS = 90_000
+const FAILOVER_TIMEOUT_MS = 15_000
+const TEST_TIMEOUT_MS = 90_000
 
 interface Topic {
   readonly partitions: readonly { leader: number | null; isr: number[] }[]
 }
 
 /** Waits until every broker is an in-sync replica of every partition of the topics. */
-async function replicated(cluster: ClusterProcesses, ...topics: string[]): Promise<void> {
-  await until(Date.now() + WITHIN_MS, async () => {
+async function waitForReplication(cluster: ClusterProcesses, ...topics: string[]): Promise<void> {
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     const found = await Promise.all(topics.map((topic) => cluster.broker(1).call<Topic>('GET', `/v1/topics/${topic}`)))
     return found.every(({ partitions }) =>
       partitions.every(({ leader, isr }) => leader !== null && isr.length === cluster.up.length),
@@ -29,7 +29,7 @@ async function replicated(cluster: ClusterProcesses, ...topics: string[]): Promi
 }
 
 /** Returns the id of the broker that coordinates the queue or group at `path`. */
-async function coordinatorOf(cluster: ClusterProcesses, path: string): Promise<number> {
+async function findCoordinator(cluster: ClusterProcesses, path: string): Promise<number> {
   const { headers } = await fetch(cluster.urlOf(1) + path)
   const leader = headers.get('naru-leader')
   return cluster.up.find((id) => cluster.urlOf(id) === leader) ?? 1
@@ -46,12 +46,12 @@ async function whileHanging(cluster: ClusterProcesses, id: number, run: () => Pr
 }
 
 /** Creates topic `t` with a queue `q` that dead-letters a record after one failed attempt. */
-async function queueOf(cluster: ClusterProcesses): Promise<{ queue: string; coordinator: number; other: number }> {
+async function createQueue(cluster: ClusterProcesses): Promise<{ queue: string; coordinator: number; other: number }> {
   const queue = '/v1/topics/t/queues/q'
   await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 1 })
   await cluster.broker(1).call('PUT', queue, { attemptsMax: 1 })
-  await replicated(cluster, 't', '__queues')
-  const coordinator = await coordinatorOf(cluster, queue)
+  await waitForReplication(cluster, 't', '__queues')
+  const coordinator = await findCoordinator(cluster, queue)
   return { queue, coordinator, other: cluster.up.find((id) => id !== coordinator)! }
 }
 
@@ -59,30 +59,30 @@ test(
   'a waiting worker receives records from another broker if the coordinator hangs',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
-      const { coordinator, other } = await queueOf(cluster)
+      const { coordinator, other } = await createQueue(cluster)
       const brokers = cluster.up.map((id) => cluster.urlOf(id))
       const done: unknown[] = []
       const worker = new Worker({ brokers, topic: 't', queue: 'q' })
       const running = worker.run(({ value }) => void done.push(value))
       await cluster.broker(other).call('POST', '/v1/topics/t/records', { value: 'before' })
-      await until(Date.now() + WITHIN_MS, async () => done.length === 1)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => done.length === 1)
       await whileHanging(cluster, coordinator, async () => {
-        const deadline = Date.now() + GOES_ON_MS_MAX
-        await produced(cluster.urlOf(other), 'after')
-        await until(deadline, async () => done.length === 2)
+        const deadline = Date.now() + FAILOVER_TIMEOUT_MS
+        await produceWithRetries(cluster.urlOf(other), 'after')
+        await pollUntilTrue(deadline, async () => done.length === 2)
       })
       await worker.close()
       await running
       expect(done).toEqual(['before', 'after'])
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
   'a worker acknowledges a finished record through another broker if the coordinator hangs',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
-      const { queue, coordinator, other } = await queueOf(cluster)
+      const { queue, coordinator, other } = await createQueue(cluster)
       const brokers = cluster.up.map((id) => cluster.urlOf(id))
       const begun = Promise.withResolvers<void>()
       const finish = Promise.withResolvers<void>()
@@ -96,7 +96,7 @@ test(
       await begun.promise
       await whileHanging(cluster, coordinator, async () => {
         finish.resolve()
-        await until(Date.now() + GOES_ON_MS_MAX, async () => {
+        await pollUntilTrue(Date.now() + FAILOVER_TIMEOUT_MS, async () => {
           const answer = await fetch(cluster.urlOf(other) + queue)
           if (!answer.ok) return false
           const { backlog, leased } = (await answer.json()) as { backlog: number | null; leased: number }
@@ -108,7 +108,7 @@ test(
       expect(failed).toEqual([])
       expect(await cluster.broker(other).call('GET', queue)).toMatchObject({ backlog: 0, leased: 0, dead: 0 })
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 const READERS: Readonly<Record<string, Partial<ConsumerOptions>>> = {
@@ -135,13 +135,13 @@ test(
       const haveSeen = async (value: string): Promise<boolean> => allOf(value).every((line) => seen.includes(line))
       const producer = new Producer({ brokers })
       await producer.send('t', { value: 'before' })
-      await until(Date.now() + WITHIN_MS, () => haveSeen('before'))
-      await replicated(cluster, 't', '__groups')
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () => haveSeen('before'))
+      await waitForReplication(cluster, 't', '__groups')
       const { partitions } = await cluster.broker(1).call<Topic>('GET', '/v1/topics/t')
       await whileHanging(cluster, partitions[0].leader!, async () => {
-        const deadline = Date.now() + GOES_ON_MS_MAX
+        const deadline = Date.now() + FAILOVER_TIMEOUT_MS
         const sent = producer.send('t', { value: 'after' })
-        await until(deadline, () => haveSeen('after'))
+        await pollUntilTrue(deadline, () => haveSeen('after'))
         await sent
       })
       for (const { consumer } of consumers) consumer.close()
@@ -152,12 +152,12 @@ test(
       const expected = [...allOf('before'), ...allOf('after')].filter(isOnce)
       expect(seen.filter(isOnce).toSorted()).toEqual(expected.toSorted())
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 /** Produces a value, retrying until it is acknowledged. An idempotency key prevents duplicates. */
-async function produced(url: string, value: string): Promise<void> {
-  await until(Date.now() + WITHIN_MS, async () => {
+async function produceWithRetries(url: string, value: string): Promise<void> {
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     const headers = { 'idempotency-key': `once-${value}`, 'content-type': 'application/json' }
     const init = { method: 'POST', headers, body: JSON.stringify({ value }) }
     return (await fetch(`${url}/v1/topics/t/records`, init)).ok

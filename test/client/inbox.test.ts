@@ -2,47 +2,47 @@
 // full.
 
 import { expect, test } from 'bun:test'
-import { Inbox, type Received } from '../../src/client/consumer/inbox.ts'
+import { PrefetchBuffer, type PrefetchItem } from '../../src/client/consumer/inbox.ts'
 
-function batchOf(count: number, bytes: number): Received {
+function buildReceivedBatch(count: number, bytes: number): PrefetchItem {
   const record = { topic: 't', partition: 0, offset: 0, timestamp: 0, appendedAt: 0, value: 0 }
   const batch = { topic: 't', records: Array.from({ length: count }, () => record), cursor: '0.1', caughtUp: false }
   return { kind: 'batch', batch, bytes, stamp: 0 }
 }
 
 test('the inbox reports its free capacity in records and bytes, and never a negative value', async () => {
-  const inbox = new Inbox({ records: 10, bytes: 100 }, null)
+  const inbox = new PrefetchBuffer({ records: 10, bytes: 100 }, null)
   const taken: [number, number][] = []
   inbox.onTaken = (records, bytes) => void taken.push([records, bytes])
-  inbox.push(batchOf(4, 50))
-  expect(inbox.room).toEqual({ records: 6, bytes: 50 })
-  inbox.push(batchOf(8, 90))
-  expect(inbox.room).toEqual({ records: 0, bytes: 0 })
+  inbox.push(buildReceivedBatch(4, 50))
+  expect(inbox.freeCapacity).toEqual({ records: 6, bytes: 50 })
+  inbox.push(buildReceivedBatch(8, 90))
+  expect(inbox.freeCapacity).toEqual({ records: 0, bytes: 0 })
   await inbox.take()
-  expect(inbox.room).toEqual({ records: 2, bytes: 10 })
+  expect(inbox.freeCapacity).toEqual({ records: 2, bytes: 10 })
   expect(taken).toEqual([[4, 50]])
 })
 
 test('a wait for inbox capacity resolves when a batch is taken or the signal is aborted', async () => {
-  const inbox = new Inbox({ records: 2, bytes: 100 }, null)
+  const inbox = new PrefetchBuffer({ records: 2, bytes: 100 }, null)
   const stopping = new AbortController()
-  await inbox.whenRoom(stopping.signal)
-  inbox.push(batchOf(2, 1))
+  await inbox.waitForCapacity(stopping.signal)
+  inbox.push(buildReceivedBatch(2, 1))
   let hasRoom = false
-  const waiting = inbox.whenRoom(stopping.signal).then(() => (hasRoom = true))
+  const waiting = inbox.waitForCapacity(stopping.signal).then(() => (hasRoom = true))
   await Promise.resolve()
   expect(hasRoom).toBe(false)
   await inbox.take()
   await waiting
-  inbox.push(batchOf(2, 1))
-  const stopped = inbox.whenRoom(stopping.signal)
+  inbox.push(buildReceivedBatch(2, 1))
+  const stopped = inbox.waitForCapacity(stopping.signal)
   stopping.abort()
   await stopped
 })
 
 test('an inbox that ends with an error delivers its buffered batches before it throws', async () => {
-  const inbox = new Inbox({ records: 2, bytes: 100 }, null)
-  inbox.push(batchOf(1, 1))
+  const inbox = new PrefetchBuffer({ records: 2, bytes: 100 }, null)
+  inbox.push(buildReceivedBatch(1, 1))
   inbox.end(new Error('over'))
   expect((await inbox.take())?.kind).toBe('batch')
   expect(inbox.take()).rejects.toThrow('over')

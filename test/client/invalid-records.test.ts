@@ -3,27 +3,27 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { NaruError, Producer, type ProducerRecord } from '../../src/client/index.ts'
-import { BrokerWorld } from './broker-world.ts'
+import { BrokerFixture } from './broker-world.ts'
 
-let world: BrokerWorld
+let fixture: BrokerFixture
 let topicCount = 0
 
 beforeAll(async () => {
-  world = await BrokerWorld.start()
+  fixture = await BrokerFixture.start()
 })
 
-afterAll(() => world.end())
+afterAll(() => fixture.end())
 
-async function producing(run: (producer: Producer, topic: string) => Promise<void>): Promise<string> {
+async function withProducer(run: (producer: Producer, topic: string) => Promise<void>): Promise<string> {
   const topic = `topic-${topicCount++}`
-  await world.broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
-  const producer = new Producer({ brokers: world.url, lingerMs: 1 })
+  await fixture.broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
+  const producer = new Producer({ brokers: fixture.url, lingerMs: 1 })
   await run(producer, topic)
   await producer.close()
   return topic
 }
 
-async function failureOf(promise: Promise<unknown>): Promise<NaruError> {
+async function expectNaruError(promise: Promise<unknown>): Promise<NaruError> {
   const error: unknown = await promise.then(
     () => null,
     (reason: unknown) => reason,
@@ -36,7 +36,7 @@ const cyclic: Record<string, unknown> = {}
 cyclic['self'] = cyclic
 
 /** Invalid records that untyped JavaScript can pass to `send`, including those that the HTTP API rejects. */
-const UNTYPED: unknown[] = [
+const ILL_TYPED_RECORDS: unknown[] = [
   null,
   undefined,
   7,
@@ -75,7 +75,7 @@ const UNTYPED: unknown[] = [
 test('send rejects each invalid record with invalid-record and still stores the valid ones', async () => {
   let deep: unknown = 0
   for (let level = 0; level < 300; level++) deep = [deep]
-  const topic = await producing(async (producer, into) => {
+  const topic = await withProducer(async (producer, into) => {
     await producer.send(into, { value: 'first' })
     const bad = [
       {},
@@ -93,30 +93,30 @@ test('send rejects each invalid record with invalid-record and still stores the 
       { json: '{' },
       { json: '1\n' },
       { json: new Uint8Array([0x22, 0xff, 0x22]) },
-      ...UNTYPED,
+      ...ILL_TYPED_RECORDS,
     ] as ProducerRecord[]
     for (const record of bad) {
-      const error = await failureOf(producer.send(into, record))
+      const error = await expectNaruError(producer.send(into, record))
       expect(error).toMatchObject({ code: 'invalid-record', outcome: 'none', retryable: false })
     }
     await producer.send(into, { value: 'last' })
   })
-  expect((await world.stored(topic)).map(({ value }) => value)).toEqual(['first', 'last'])
+  expect((await fixture.stored(topic)).map(({ value }) => value)).toEqual(['first', 'last'])
 })
 
-test.each(UNTYPED.map((record, i) => [i, record] as const))(
+test.each(ILL_TYPED_RECORDS.map((record, i) => [i, record] as const))(
   "if a producer's first record is invalid, rejects it and stores the next one (%i)",
   async (_, record) => {
-    const topic = await producing(async (producer, into) => {
+    const topic = await withProducer(async (producer, into) => {
       const [error, sent] = await Promise.all([
-        failureOf(producer.send(into, record as ProducerRecord)),
+        expectNaruError(producer.send(into, record as ProducerRecord)),
         producer.send(into, { value: 'next' }),
       ])
       expect(error).toMatchObject({ code: 'invalid-record', outcome: 'none', retryable: false })
       expect(sent.offset).toBe(0)
       expect(producer.metrics.bufferedBytes).toBe(0)
     })
-    expect(await world.stored(topic)).toMatchObject([{ value: 'next' }])
+    expect(await fixture.stored(topic)).toMatchObject([{ value: 'next' }])
   },
 )
 
@@ -131,11 +131,11 @@ test('stores keys and values given as buffers, views or typed arrays as raw byte
     new Uint8Array(new SharedArrayBuffer(1)).fill(0xff).buffer,
   ]
   const bytes = ['AAH+/w==', 'Af4=', '/v8=', '', 'AAH+/w==', '/w==']
-  const topic = await producing(async (producer, into) => {
+  const topic = await withProducer(async (producer, into) => {
     for (const shape of shapes) await producer.send(into, { key: shape, value: shape })
     await producer.send(into, { json: new TextEncoder().encode('{"a":1}').buffer })
   })
-  const stored = (await world.stored(topic)) as { keyBase64?: string; valueBase64?: string }[]
+  const stored = (await fixture.stored(topic)) as { keyBase64?: string; valueBase64?: string }[]
   expect(stored.slice(0, -1).map((one) => [one.keyBase64 ?? '', one.valueBase64 ?? ''])).toEqual(
     bytes.map((base64) => [base64, base64]),
   )

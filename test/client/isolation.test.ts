@@ -4,17 +4,17 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Consumer, type Transport } from '../../src/client/index.ts'
 import { binaryPath } from '../support/broker-process.ts'
-import { BrokerWorld } from './broker-world.ts'
+import { BrokerFixture } from './broker-world.ts'
 
 const TOPIC = 'mixed'
-const SEEN = ['plain', 'committed']
-const ALL = ['plain', 'aborted', 'committed', 'open', 'behind']
+const COMMITTED_VALUES = ['plain', 'committed']
+const ALL_VALUES = ['plain', 'aborted', 'committed', 'open', 'behind']
 
-let world: BrokerWorld
+let fixture: BrokerFixture
 
 beforeAll(async () => {
-  world = await BrokerWorld.start()
-  const { broker } = world
+  fixture = await BrokerFixture.start()
+  const { broker } = fixture
   await broker.call('PUT', `/v1/topics/${TOPIC}`, { partitions: 1 })
   const put = (value: string, transaction: string | null = null): Promise<unknown> =>
     broker.call('POST', `/v1/topics/${TOPIC}/records${transaction === null ? '' : `?transaction=${transaction}`}`, {
@@ -32,7 +32,7 @@ beforeAll(async () => {
   await put('behind')
 })
 
-afterAll(() => world.end())
+afterAll(() => fixture.end())
 
 test.each<[Transport, boolean]>([
   ['websocket', false],
@@ -42,11 +42,11 @@ test.each<[Transport, boolean]>([
   ['poll', true],
 ])('a consumer over %s reads uncommitted records only on request (group member: %p)', async (transport, isMember) => {
   for (const [isolation, expected] of [
-    ['committed', SEEN],
-    ['uncommitted', ALL],
+    ['committed', COMMITTED_VALUES],
+    ['uncommitted', ALL_VALUES],
   ] as const) {
     const consumer = new Consumer({
-      brokers: world.url,
+      brokers: fixture.url,
       topics: TOPIC,
       transports: [transport],
       isolation,
@@ -60,7 +60,7 @@ test.each<[Transport, boolean]>([
 
 test('naru consume prints only committed records unless --isolation uncommitted is passed', async () => {
   const consume = async (...flags: string[]): Promise<string[]> => {
-    const child = Bun.spawn([binaryPath(), 'consume', TOPIC, '--server', world.url, ...flags], { stdout: 'pipe' })
+    const child = Bun.spawn([binaryPath(), 'consume', TOPIC, '--server', fixture.url, ...flags], { stdout: 'pipe' })
     const text = await new Response(child.stdout).text()
     expect(await child.exited).toBe(0)
     return text
@@ -69,9 +69,9 @@ test('naru consume prints only committed records unless --isolation uncommitted 
       .map((line) => JSON.parse(line) as string)
   }
   const all = ['--isolation', 'uncommitted']
-  expect(await consume()).toEqual(SEEN)
-  expect(await consume(...all)).toEqual(ALL)
-  expect(await consume(...all, '--follow', '--limit', '5')).toEqual(ALL)
-  expect(await consume('--group', 'g')).toEqual(SEEN)
-  expect(await consume(...all, '--group', 'h')).toEqual(ALL)
+  expect(await consume()).toEqual(COMMITTED_VALUES)
+  expect(await consume(...all)).toEqual(ALL_VALUES)
+  expect(await consume(...all, '--follow', '--limit', '5')).toEqual(ALL_VALUES)
+  expect(await consume('--group', 'g')).toEqual(COMMITTED_VALUES)
+  expect(await consume(...all, '--group', 'h')).toEqual(ALL_VALUES)
 })

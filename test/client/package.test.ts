@@ -5,19 +5,19 @@ import { $ } from 'bun'
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder } from '../support/broker-process.ts'
-import { example, exampleOutput } from '../support/documented.ts'
-import { sh } from '../support/shell.ts'
-import { builtClient } from './built-client.ts'
-import { RUNTIMES } from './runtimes.ts'
+import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
+import { readDocExample, readDocExampleOutput } from '../support/documented.ts'
+import { runShellScript } from '../support/shell.ts'
+import { ensureClientBuilt } from './built-client.ts'
+import { CLIENT_RUNTIMES } from './runtimes.ts'
 
 const ROOT = join(import.meta.dir, '../..')
-const project = scratchFolder('package')
-const data = scratchFolder('package-data')
+const project = createScratchFolder('package')
+const data = createScratchFolder('package-data')
 let broker: BrokerProcess
 
 beforeAll(async () => {
-  await builtClient()
+  await ensureClientBuilt()
   mkdirSync(join(project.folder, 'node_modules'))
   symlinkSync(join(ROOT, 'dist/client'), join(project.folder, 'node_modules/naru-client'))
   writeFileSync(join(project.folder, 'package.json'), '{"type":"module"}')
@@ -30,17 +30,17 @@ afterAll(async () => {
   data.remove()
 })
 
-test.each([...RUNTIMES.entries()])(
+test.each([...CLIENT_RUNTIMES.entries()])(
   'the first example of the client guide prints the documented output (%i: %s)',
   async (index, runtime) => {
-    const code = example('client-example')
+    const code = readDocExample('client-example')
       .replace('http://localhost:7070', broker.url)
       .replaceAll("'orders'", `'orders-${index}'`)
     const file = `example-${index}.js`
     writeFileSync(join(project.folder, file), code)
     const { stdout, stderr, exitCode } = await $`${runtime} ${file}`.cwd(project.folder).quiet().nothrow()
     expect(stderr.toString()).toBe('')
-    expect(stdout.toString()).toBe(exampleOutput('client-example'))
+    expect(stdout.toString()).toBe(readDocExampleOutput('client-example'))
     expect(exitCode).toBe(0)
   },
   30_000,
@@ -49,7 +49,7 @@ test.each([...RUNTIMES.entries()])(
 test('the group consumer of the client guide receives a record', async () => {
   writeFileSync(
     join(project.folder, 'billing.js'),
-    example('group-client').replace('http://localhost:7070', broker.url),
+    readDocExample('group-client').replace('http://localhost:7070', broker.url),
   )
   await broker.call('POST', '/v1/topics/orders/records', { records: [{ key: 'ann', value: { item: 'tea' } }] })
   const billing = Bun.spawn(['node', 'billing.js'], { cwd: project.folder, stdout: 'pipe', stderr: 'inherit' })
@@ -60,24 +60,24 @@ test('the group consumer of the client guide receives a record', async () => {
 }, 20_000)
 
 test('the worker of the client guide retries a failed job', async () => {
-  const code = example('queue-worker').replace('http://localhost:7070', broker.url)
+  const code = readDocExample('queue-worker').replace('http://localhost:7070', broker.url)
   writeFileSync(join(project.folder, 'sending.js'), new Bun.Transpiler({ loader: 'ts' }).transformSync(code))
-  await sh(example('worker-setup').replaceAll('http://localhost:7070', broker.url), project.folder)
+  await runShellScript(readDocExample('worker-setup').replaceAll('http://localhost:7070', broker.url), project.folder)
   const sending = Bun.spawn(['node', 'sending.js'], { cwd: project.folder, stdout: 'pipe', stderr: 'inherit' })
   const { value } = await sending.stdout.getReader().read()
   sending.kill()
   await sending.exited
-  expect(Bun.stripANSI(new TextDecoder().decode(value))).toBe(exampleOutput('queue-worker'))
+  expect(Bun.stripANSI(new TextDecoder().decode(value))).toBe(readDocExampleOutput('queue-worker'))
 }, 20_000)
 
 /** Common module resolution modes: current Node, bundlers, and the legacy mode that predates `exports`. */
-const RESOLUTIONS = {
+const MODULE_RESOLUTIONS = {
   nodenext: { module: 'nodenext' },
   bundler: { module: 'esnext', moduleResolution: 'bundler' },
   node10: { module: 'esnext', moduleResolution: 'node10', ignoreDeprecations: '6.0' },
 }
 
-test.each(Object.keys(RESOLUTIONS) as (keyof typeof RESOLUTIONS)[])(
+test.each(Object.keys(MODULE_RESOLUTIONS) as (keyof typeof MODULE_RESOLUTIONS)[])(
   'the package types accept valid code and reject invalid code with module resolution %s',
   async (resolution) => {
     writeFileSync(
@@ -99,7 +99,7 @@ test.each(Object.keys(RESOLUTIONS) as (keyof typeof RESOLUTIONS)[])(
       noEmit: true,
       // Skip checking TypeScript's own DOM declarations, which would take most of the compile time.
       skipDefaultLibCheck: true,
-      ...RESOLUTIONS[resolution],
+      ...MODULE_RESOLUTIONS[resolution],
       target: 'es2022',
       lib: ['es2022', 'dom'],
       types: [],

@@ -4,30 +4,30 @@
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { NaruError, Producer, type ProducerOptions } from '../../src/client/index.ts'
 import { slotOfKey, SlotTable } from '../../src/core/record/index.ts'
-import { BrokerWorld, type StoredRecord } from './broker-world.ts'
-import { diskLow, FaultyProxy, isBatches, shuttingDown } from './faulty-proxy.ts'
+import { BrokerFixture, type StoredRecord } from './broker-world.ts'
+import { diskLowResponse, FaultyProxy, isBatchesRequest, shuttingDownResponse } from './faulty-proxy.ts'
 
-let world: BrokerWorld
+let fixture: BrokerFixture
 let proxy: FaultyProxy
 let topicCount = 0
 
 beforeAll(async () => {
-  world = await BrokerWorld.start()
-  proxy = new FaultyProxy(() => world.url)
+  fixture = await BrokerFixture.start()
+  proxy = new FaultyProxy(() => fixture.url)
 })
 
 afterAll(async () => {
   await proxy.end()
-  await world.end()
+  await fixture.end()
 })
 
 async function newTopic(partitions = 1): Promise<string> {
   const topic = `topic-${topicCount++}`
-  await world.broker.call('PUT', `/v1/topics/${topic}`, { partitions })
+  await fixture.broker.call('PUT', `/v1/topics/${topic}`, { partitions })
   return topic
 }
 
-async function producing<Answer>(
+async function withProducer<Answer>(
   options: Partial<ProducerOptions>,
   run: (producer: Producer) => Promise<Answer>,
 ): Promise<Answer> {
@@ -74,11 +74,11 @@ function expectKeysInOrder(stored: readonly StoredRecord[]): void {
   }
 }
 
-function upTo(count: number): number[] {
+function range(count: number): number[] {
   return Array.from({ length: count }, (_, n) => n)
 }
 
-async function failureOf(promise: Promise<unknown>): Promise<NaruError> {
+async function expectNaruError(promise: Promise<unknown>): Promise<NaruError> {
   const error: unknown = await promise.then(
     () => null,
     (reason: unknown) => reason,
@@ -97,9 +97,11 @@ describe('producing records', () => {
       { key: new Uint8Array([0xff]), value: new Uint8Array([1, 0xff]) },
       { key: 'ann', tombstone: true as const },
     ]
-    const sent = await producing({}, (producer) => Promise.all(records.map((record) => producer.send(topic, record))))
-    expect(sent.map(({ partition, offset }) => [partition, offset])).toEqual(upTo(5).map((n) => [0, n]))
-    expect(await world.stored(topic)).toMatchObject([
+    const sent = await withProducer({}, (producer) =>
+      Promise.all(records.map((record) => producer.send(topic, record))),
+    )
+    expect(sent.map(({ partition, offset }) => [partition, offset])).toEqual(range(5).map((n) => [0, n]))
+    expect(await fixture.stored(topic)).toMatchObject([
       records[0],
       { value: 'text' },
       { value: null, timestamp: 1_700_000_000_000 },
@@ -110,13 +112,13 @@ describe('producing records', () => {
 
   test('partitions records by key, spreads keyless records and honours an explicit partition', async () => {
     const topic = await newTopic(5)
-    await producing({ lingerMs: 0 }, async (producer) => {
+    await withProducer({ lingerMs: 0 }, async (producer) => {
       for (let n = 0; n < 40; n++) await producer.send(topic, { key: `key-${n}`, value: n })
       for (let n = 0; n < 10; n++) await producer.send(topic, { value: n })
       expect((await producer.send(topic, { value: 'there', partition: 3 })).partition).toBe(3)
     })
     const slots = new SlotTable([0, 1, 2, 3, 4])
-    const stored = await world.stored(topic)
+    const stored = await fixture.stored(topic)
     for (const { key, partition } of stored.filter((record) => record.key !== undefined)) {
       const bytes = new TextEncoder().encode(key)
       expect(partition).toBe(slots.partitionOf(slotOfKey(bytes, 0, bytes.length)))
@@ -128,32 +130,32 @@ describe('producing records', () => {
   test('compresses with gzip and accepts single records larger than batchBytes', async () => {
     const topic = await newTopic()
     const filling = 'abcdefghij'.repeat(1_000)
-    await producing({ compression: 'gzip', batchBytes: 2_000 }, async (producer) => {
-      await Promise.all(upTo(20).map((n) => producer.send(topic, { value: { n, filling } })))
+    await withProducer({ compression: 'gzip', batchBytes: 2_000 }, async (producer) => {
+      await Promise.all(range(20).map((n) => producer.send(topic, { value: { n, filling } })))
       expect(producer.metrics.bytesAcknowledged).toBeLessThan(20 * 1_000)
     })
-    expect(await world.stored(topic)).toMatchObject(upTo(20).map((n) => ({ value: { n, filling } })))
+    expect(await fixture.stored(topic)).toMatchObject(range(20).map((n) => ({ value: { n, filling } })))
   })
 
   test('creates a missing topic unless createTopics is false', async () => {
-    await producing({}, (producer) => producer.send('made-by-use', { value: 1 }))
-    expect(await world.stored('made-by-use')).toHaveLength(1)
-    const error = await producing({ createTopics: false }, (producer) =>
-      failureOf(producer.send('not-made', { value: 1 })),
+    await withProducer({}, (producer) => producer.send('made-by-use', { value: 1 }))
+    expect(await fixture.stored('made-by-use')).toHaveLength(1)
+    const error = await withProducer({ createTopics: false }, (producer) =>
+      expectNaruError(producer.send('not-made', { value: 1 })),
     )
     expect(error).toMatchObject({ code: 'unknown-topic', outcome: 'none' })
     expect(error.message).toContain('Topic "not-made" does not exist')
   })
 
   test('fails with unknown-topic if the broker has automatic topic creation disabled', async () => {
-    const strict = await BrokerWorld.start(['--auto-create-topics', 'false'])
+    const strict = await BrokerFixture.start(['--auto-create-topics', 'false'])
     try {
-      const error = await producing({ brokers: strict.url }, (producer) =>
-        failureOf(producer.send('mistyped', { value: 1 })),
+      const error = await withProducer({ brokers: strict.url }, (producer) =>
+        expectNaruError(producer.send('mistyped', { value: 1 })),
       )
       expect(error).toMatchObject({ code: 'unknown-topic', outcome: 'none' })
       await strict.broker.call('PUT', '/v1/topics/made', {})
-      await producing({ brokers: strict.url }, (producer) => producer.send('made', { value: 1 }))
+      await withProducer({ brokers: strict.url }, (producer) => producer.send('made', { value: 1 }))
       expect(await strict.stored('made')).toHaveLength(1)
     } finally {
       await strict.end()
@@ -164,15 +166,15 @@ describe('producing records', () => {
 describe('producer under request failures', () => {
   test('retries batches whose responses are lost and stores each record once and in order', async () => {
     const topic = await newTopic(2)
-    proxy.fault = (request, nth) => (isBatches(request) && nth % 3 === 0 ? { kind: 'lose-answer' } : null)
-    const kept = await producing({ batchBytes: 500 }, async (producer) => {
+    proxy.fault = (request, nth) => (isBatchesRequest(request) && nth % 3 === 0 ? { kind: 'lose-answer' } : null)
+    const kept = await withProducer({ batchBytes: 500 }, async (producer) => {
       const sent = await sendNumbers(producer, topic, 500)
       expect(producer.metrics.retries).toBeGreaterThan(0)
       return sent
     })
-    expect(kept).toEqual(upTo(500))
-    const stored = await world.stored(topic)
-    expect(numbersOf(stored).sort((a, b) => a - b)).toEqual(upTo(500))
+    expect(kept).toEqual(range(500))
+    const stored = await fixture.stored(topic)
+    expect(numbersOf(stored).sort((a, b) => a - b)).toEqual(range(500))
     expectKeysInOrder(stored)
   })
 
@@ -181,31 +183,31 @@ describe('producer under request failures', () => {
     const refused = new Set([2, 5, 6, 11, 17])
     let batches = 0
     proxy.fault = (request) => {
-      if (!isBatches(request)) return null
+      if (!isBatchesRequest(request)) return null
       batches++
       if (refused.has(batches)) {
-        const response = shuttingDown()
+        const response = shuttingDownResponse()
         response.headers.delete('retry-after')
         return { kind: 'refuse', response }
       }
       return batches % 4 === 0 ? { kind: 'delay', ms: 30 } : null
     }
-    const kept = await producing({ batchBytes: 500 }, (producer) => sendNumbers(producer, topic, 400, 20))
-    expect(kept).toEqual(upTo(400))
-    const stored = await world.stored(topic)
+    const kept = await withProducer({ batchBytes: 500 }, (producer) => sendNumbers(producer, topic, 400, 20))
+    expect(kept).toEqual(range(400))
+    const stored = await fixture.stored(topic)
     expect(stored).toHaveLength(400)
     expectKeysInOrder(stored)
   })
 
   test('waits for the Retry-After interval before retrying', async () => {
     const topic = await newTopic()
-    await producing({}, async (producer) => {
+    await withProducer({}, async (producer) => {
       await producer.send(topic, { value: 0 })
       let refusedAtMs = 0
       proxy.fault = (request) => {
-        if (!isBatches(request) || refusedAtMs > 0) return null
+        if (!isBatchesRequest(request) || refusedAtMs > 0) return null
         refusedAtMs = performance.now()
-        return { kind: 'refuse', response: shuttingDown() }
+        return { kind: 'refuse', response: shuttingDownResponse() }
       }
       await producer.send(topic, { value: 1 })
       expect(performance.now() - refusedAtMs).toBeGreaterThanOrEqual(950)
@@ -214,9 +216,9 @@ describe('producer under request failures', () => {
 
   test('still stores later batches after one batch is permanently rejected', async () => {
     const topic = await newTopic()
-    await world.broker.call('PATCH', `/v1/topics/${topic}`, { config: { recordBytesMax: 2_000 } })
-    await producing({ batchBytes: 1_000 }, async (producer) => {
-      const sends = upTo(60).map((n) =>
+    await fixture.broker.call('PATCH', `/v1/topics/${topic}`, { config: { recordBytesMax: 2_000 } })
+    await withProducer({ batchBytes: 1_000 }, async (producer) => {
+      const sends = range(60).map((n) =>
         producer.send(topic, { value: { n, filling: n === 20 ? 'x'.repeat(5_000) : '' } }).then(
           () => n,
           (error: NaruError) => error,
@@ -227,30 +229,33 @@ describe('producer under request failures', () => {
       expect(failed.length).toBeGreaterThan(0)
       for (const error of failed) expect(error).toMatchObject({ code: 'bad-batch', outcome: 'none' })
       const kept = outcomes.filter((outcome) => typeof outcome === 'number')
-      expect(numbersOf(await world.stored(topic))).toEqual(kept)
+      expect(numbersOf(await fixture.stored(topic))).toEqual(kept)
       expect(kept).toContain(59)
     })
   })
 
   test('without idempotence, reports an unknown outcome for a lost response instead of retrying', async () => {
     const topic = await newTopic()
-    await producing({ idempotence: false }, async (producer) => {
+    await withProducer({ idempotence: false }, async (producer) => {
       await producer.send(topic, { value: 0 })
       let isLost = false
       proxy.fault = (request) => {
-        if (!isBatches(request) || isLost) return null
+        if (!isBatchesRequest(request) || isLost) return null
         isLost = true
         return { kind: 'lose-answer' }
       }
-      expect(await failureOf(producer.send(topic, { value: 1 }))).toMatchObject({ outcome: 'unknown', retryable: true })
+      expect(await expectNaruError(producer.send(topic, { value: 1 }))).toMatchObject({
+        outcome: 'unknown',
+        retryable: true,
+      })
     })
-    expect(await world.stored(topic)).toHaveLength(2)
+    expect(await fixture.stored(topic)).toHaveLength(2)
   })
 
   test("bounds its buffer and reports the cause while the broker's disk is full, then recovers", async () => {
     const topic = await newTopic()
-    await producing({ bufferBytes: 20_000, deliveryTimeoutMs: 400 }, async (producer) => {
-      proxy.fault = (request) => (isBatches(request) ? { kind: 'refuse', response: diskLow() } : null)
+    await withProducer({ bufferBytes: 20_000, deliveryTimeoutMs: 400 }, async (producer) => {
+      proxy.fault = (request) => (isBatchesRequest(request) ? { kind: 'refuse', response: diskLowResponse() } : null)
       const errors: NaruError[] = []
       for (let n = 0; n < 500; n++) {
         const room = producer.add(topic, { value: { n, filling: 'x'.repeat(200) } })
@@ -258,19 +263,19 @@ describe('producer under request failures', () => {
         expect(producer.metrics.bufferedBytes).toBeLessThan(21_000)
         if (errors.length > 2) break
       }
-      const error = await failureOf(producer.flush())
+      const error = await expectNaruError(producer.flush())
       expect(error.outcome).toBe('none')
       expect(error.message).toMatch(/disk is nearly full|timed out waiting for buffer space/)
       proxy.fault = () => null
       await producer.send(topic, { value: 'space again' })
     })
-    expect((await world.stored(topic)).at(-1)!.value).toBe('space again')
+    expect((await fixture.stored(topic)).at(-1)!.value).toBe('space again')
   })
 
   test('add yields to the event loop, so that acknowledgements arrive before the buffer fills', async () => {
     const topic = await newTopic()
     const bufferBytes = 64 << 20
-    await producing({ brokers: world.url, batchBytes: 1_000, bufferBytes }, async (producer) => {
+    await withProducer({ brokers: fixture.url, batchBytes: 1_000, bufferBytes }, async (producer) => {
       const record = { value: new Uint8Array(800) }
       while (producer.metrics.batchesAcknowledged === 0) {
         const turn = producer.add(topic, record)
@@ -282,20 +287,20 @@ describe('producer under request failures', () => {
 
   test('rejects sends with buffer-full if the caller ignores backpressure', async () => {
     const topic = await newTopic()
-    await producing({ bufferBytes: 100_000 }, async (producer) => {
-      const sends = upTo(12_000).map((n) => producer.send(topic, { value: { n } }))
+    await withProducer({ bufferBytes: 100_000 }, async (producer) => {
+      const sends = range(12_000).map((n) => producer.send(topic, { value: { n } }))
       const refused = (await Promise.allSettled(sends)).filter(({ status }) => status === 'rejected')
       expect(refused.length).toBeGreaterThan(0)
       for (const { reason } of refused as PromiseRejectedResult[]) {
         expect(reason).toMatchObject({ code: 'buffer-full', outcome: 'none' })
       }
-      expect(await world.stored(topic)).toHaveLength(12_000 - refused.length)
+      expect(await fixture.stored(topic)).toHaveLength(12_000 - refused.length)
     })
   })
 
   test('fails with unreachable and a remedy if no broker is listening', async () => {
-    const error = await producing({ brokers: 'http://127.0.0.1:1', deliveryTimeoutMs: 300 }, (producer) =>
-      failureOf(producer.send('any', { value: 1 })),
+    const error = await withProducer({ brokers: 'http://127.0.0.1:1', deliveryTimeoutMs: 300 }, (producer) =>
+      expectNaruError(producer.send('any', { value: 1 })),
     )
     expect(error).toMatchObject({ code: 'unreachable', outcome: 'none', retryable: true })
     expect(error.message).toContain('Check that a broker is running and that the URL is correct.')
@@ -305,43 +310,43 @@ describe('producer under request failures', () => {
 describe('producer under broker failures', () => {
   test('stores each acknowledged record once and in order across repeated broker kills', async () => {
     const topic = await newTopic(3)
-    await producing({ brokers: world.url, batchBytes: 1_000 }, async (producer) => {
+    await withProducer({ brokers: fixture.url, batchBytes: 1_000 }, async (producer) => {
       const sending = sendNumbers(producer, topic, 3_000, 10)
       for (let round = 0; round < 3; round++) {
         await Bun.sleep(60)
-        await world.broker.kill()
-        await world.start()
+        await fixture.broker.kill()
+        await fixture.start()
       }
-      expect(await sending).toEqual(upTo(3_000))
+      expect(await sending).toEqual(range(3_000))
       expect(producer.metrics.retries).toBeGreaterThan(0)
     })
-    const stored = await world.stored(topic)
-    expect(numbersOf(stored).sort((a, b) => a - b)).toEqual(upTo(3_000))
+    const stored = await fixture.stored(topic)
+    expect(numbersOf(stored).sort((a, b) => a - b)).toEqual(range(3_000))
     expectKeysInOrder(stored)
   }, 30_000)
 
   test('stores each record once and in order if the broker is suspended for longer than the request timeout', async () => {
     const topic = await newTopic()
-    await producing({ brokers: world.url, requestTimeoutMs: 150, batchBytes: 500 }, async (producer) => {
+    await withProducer({ brokers: fixture.url, requestTimeoutMs: 150, batchBytes: 500 }, async (producer) => {
       const sending = sendNumbers(producer, topic, 300, 10)
       await Bun.sleep(10)
-      process.kill(world.broker.pid, 'SIGSTOP')
+      process.kill(fixture.broker.pid, 'SIGSTOP')
       await Bun.sleep(600)
-      process.kill(world.broker.pid, 'SIGCONT')
-      expect(await sending).toEqual(upTo(300))
+      process.kill(fixture.broker.pid, 'SIGCONT')
+      expect(await sending).toEqual(range(300))
     })
-    const stored = await world.stored(topic)
-    expect(numbersOf(stored).sort((a, b) => a - b)).toEqual(upTo(300))
+    const stored = await fixture.stored(topic)
+    expect(numbersOf(stored).sort((a, b) => a - b)).toEqual(range(300))
     expectKeysInOrder(stored)
   }, 20_000)
 })
 
 test('when a partition is retired, the producer fails the batch in flight to it and routes later records to other partitions', async () => {
   const topic = await newTopic(3)
-  await producing({}, async (producer) => {
+  await withProducer({}, async (producer) => {
     expect(await sendNumbers(producer, topic, 50)).toHaveLength(50)
-    await world.broker.call('POST', `/v1/topics/${topic}/partitions/1/retire`, { afterMs: 60_000 })
-    const before = (await world.stored(topic)).filter(({ partition }) => partition === 1).length
+    await fixture.broker.call('POST', `/v1/topics/${topic}/partitions/1/retire`, { afterMs: 60_000 })
+    const before = (await fixture.stored(topic)).filter(({ partition }) => partition === 1).length
     const failures: NaruError[] = []
     for (let n = 0; n < 21; n++) {
       const failure = await producer.send(topic, { key: `k${n % 7}`, value: { n } }).then(
@@ -355,7 +360,7 @@ test('when a partition is retired, the producer fails the batch in flight to it 
     expect(failures.map(({ code, outcome }) => [code, outcome])).toEqual(
       failures.map(() => ['partition-retiring', 'none']),
     )
-    const after = await world.stored(topic)
+    const after = await fixture.stored(topic)
     expect(after).toHaveLength(50 + 42 - failures.length)
     expect(after.filter(({ partition }) => partition === 1)).toHaveLength(before)
   })
@@ -364,14 +369,14 @@ test('when a partition is retired, the producer fails the batch in flight to it 
 describe('flushing and closing a producer', () => {
   test('flush and close store all added records, and send fails after close', async () => {
     const topic = await newTopic()
-    const producer = new Producer({ brokers: world.url, lingerMs: 60_000 })
+    const producer = new Producer({ brokers: fixture.url, lingerMs: 60_000 })
     for (let n = 0; n < 100; n++) await producer.add(topic, { value: { n } })
     await producer.flush()
-    expect(numbersOf(await world.stored(topic))).toEqual(upTo(100))
+    expect(numbersOf(await fixture.stored(topic))).toEqual(range(100))
     await producer.add(topic, { value: { n: 100 } })
     await producer.close()
-    expect(await world.stored(topic)).toHaveLength(101)
-    expect(await failureOf(producer.send(topic, { value: 1 }))).toMatchObject({ code: 'closed', outcome: 'none' })
+    expect(await fixture.stored(topic)).toHaveLength(101)
+    expect(await expectNaruError(producer.send(topic, { value: 1 }))).toMatchObject({ code: 'closed', outcome: 'none' })
     const { metrics } = producer
     expect(metrics).toMatchObject({
       recordsAccepted: 101,
@@ -394,7 +399,7 @@ describe('flushing and closing a producer', () => {
     const producer = new Producer({ brokers: proxy.url })
     await producer.send(topic, { value: 0 })
     proxy.fault = () => ({ kind: 'delay', ms: 1_000 })
-    const sent = failureOf(producer.send(topic, { value: 1 }))
+    const sent = expectNaruError(producer.send(topic, { value: 1 }))
     await producer.close({ timeoutMs: 50 })
     expect(await sent).toMatchObject({ code: 'closed', outcome: 'unknown' })
     proxy.fault = () => null

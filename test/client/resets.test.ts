@@ -6,14 +6,14 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Consumer, type ConsumerOptions, Producer, type Reset, type Transport } from '../../src/client/index.ts'
 import { batchBytesOf } from '../../src/core/record/index.ts'
-import { BrokerProcess, scratchFolder } from '../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 
-let scratch: ReturnType<typeof scratchFolder>
+let scratch: ReturnType<typeof createScratchFolder>
 let broker: BrokerProcess
 let topicCount = 0
 
 beforeAll(async () => {
-  scratch = scratchFolder('resets')
+  scratch = createScratchFolder('resets')
   broker = await BrokerProcess.start({ data: scratch.folder })
 })
 
@@ -23,7 +23,7 @@ afterAll(async () => {
 })
 
 /** Produces batches of ten records to each partition. The value of each record equals its offset. */
-async function addNumbers(topic: string, partitions: number, from: number, to: number): Promise<void> {
+async function produceNumbers(topic: string, partitions: number, from: number, to: number): Promise<void> {
   const producer = new Producer({ brokers: broker.url, lingerMs: 1 })
   for (let base = from; base < to; base += 10) {
     for (let n = base; n < base + 10; n++) {
@@ -39,13 +39,13 @@ async function newTopic(partitions: number, name = `gone-${topicCount++}`): Prom
   return name
 }
 
-interface Read {
+interface ConsumeResult {
   readonly values: Record<number, unknown[]>
   readonly resets: Reset[]
 }
 
 /** Consumes `count` records and closes the consumer. Returns the values by partition and the reported resets. */
-async function read(count: number, options: Omit<ConsumerOptions, 'brokers'>): Promise<Read> {
+async function consumeWithResets(count: number, options: Omit<ConsumerOptions, 'brokers'>): Promise<ConsumeResult> {
   const resets: Reset[] = []
   const values: Record<number, unknown[]> = {}
   const consumer = new Consumer({ brokers: broker.url, onReset: (reset) => void resets.push(reset), ...options })
@@ -57,21 +57,21 @@ async function read(count: number, options: Omit<ConsumerOptions, 'brokers'>): P
   return { values, resets }
 }
 
-function numbers(from: number, to: number): number[] {
+function range(from: number, to: number): number[] {
   return Array.from({ length: to - from }, (_, i) => from + i)
 }
 
-const told = (resets: readonly Reset[]): object[] => {
+const summarizeResets = (resets: readonly Reset[]): object[] => {
   const byPartition = resets.toSorted((a, b) => (a.partition ?? 0) - (b.partition ?? 0))
   return byPartition.map(({ partition, from, to, reason }) => ({ partition, from, to, reason }))
 }
 
-async function cursorBehind(topic: string, records: number): Promise<string> {
+async function cursorAfter(topic: string, records: number): Promise<string> {
   return (await broker.call<{ cursor: string }>('GET', `/v1/topics/${topic}/records?limit=${records}`)).cursor
 }
 
 /** Stops the broker, flips a bit in the second batch of a single-partition topic, and restarts the broker. */
-async function damageSecondBatch(topic: string): Promise<void> {
+async function corruptSecondBatch(topic: string): Promise<void> {
   const { topicId } = await broker.call<{ topicId: string }>('GET', `/v1/topics/${topic}`)
   await broker.stop()
   const folder = join(scratch.folder, 'topics', topicId, '0')
@@ -90,26 +90,26 @@ describe.each([['websocket'], ['events'], ['poll']] as [Transport][])('offset re
 
   test('reports a reset and reads from the first record if the topic was recreated', async () => {
     const topic = await newTopic(1)
-    await addNumbers(topic, 1, 0, 10)
-    const cursor = await cursorBehind(topic, 5)
+    await produceNumbers(topic, 1, 0, 10)
+    const cursor = await cursorAfter(topic, 5)
     await broker.call('DELETE', `/v1/topics/${topic}`)
     await newTopic(1, topic)
-    await addNumbers(topic, 1, 0, 20)
-    const { values, resets } = await read(20, { topics: topic, transports, cursor })
-    expect(values).toEqual({ 0: numbers(0, 20) })
-    expect(told(resets)).toEqual([{ partition: null, from: null, to: null, reason: 'topic-recreated' }])
+    await produceNumbers(topic, 1, 0, 20)
+    const { values, resets } = await consumeWithResets(20, { topics: topic, transports, cursor })
+    expect(values).toEqual({ 0: range(0, 20) })
+    expect(summarizeResets(resets)).toEqual([{ partition: null, from: null, to: null, reason: 'topic-recreated' }])
   })
 
   test('reports a separate reset for each trimmed partition', async () => {
     const topic = await newTopic(2)
-    await addNumbers(topic, 2, 0, 20)
+    await produceNumbers(topic, 2, 0, 20)
     for (const partition of [0, 1]) {
       await broker.call('POST', `/v1/topics/${topic}/trim`, { partition, beforeOffset: 10 })
     }
-    const { values, resets } = await read(20, { topics: topic, transports, cursor: '0.2_1.3' })
-    expect(values).toEqual({ 0: numbers(10, 20), 1: numbers(10, 20) })
+    const { values, resets } = await consumeWithResets(20, { topics: topic, transports, cursor: '0.2_1.3' })
+    expect(values).toEqual({ 0: range(10, 20), 1: range(10, 20) })
     const gone = { to: 10, reason: 'below-log-start' }
-    expect(told(resets)).toEqual([
+    expect(summarizeResets(resets)).toEqual([
       { partition: 0, from: 2, ...gone },
       { partition: 1, from: 3, ...gone },
     ])
@@ -117,11 +117,11 @@ describe.each([['websocket'], ['events'], ['poll']] as [Transport][])('offset re
 
   test('skips a corrupt batch and reports the skipped offsets', async () => {
     const topic = await newTopic(1)
-    await addNumbers(topic, 1, 0, 30)
-    await damageSecondBatch(topic)
-    const { values, resets } = await read(20, { topics: topic, transports })
-    expect(values).toEqual({ 0: [...numbers(0, 10), ...numbers(20, 30)] })
-    expect(told(resets)).toEqual([{ partition: 0, from: 10, to: 20, reason: 'damaged' }])
+    await produceNumbers(topic, 1, 0, 30)
+    await corruptSecondBatch(topic)
+    const { values, resets } = await consumeWithResets(20, { topics: topic, transports })
+    expect(values).toEqual({ 0: [...range(0, 10), ...range(20, 30)] })
+    expect(summarizeResets(resets)).toEqual([{ partition: 0, from: 10, to: 20, reason: 'damaged' }])
   })
 })
 
@@ -137,15 +137,15 @@ describe.each([['websocket'], ['poll']] as [Transport][])('offset resets in a gr
 
   test('reports a reset and resumes at the log start if the committed offset was trimmed', async () => {
     const topic = await newTopic(2)
-    await addNumbers(topic, 2, 0, 20)
+    await produceNumbers(topic, 2, 0, 20)
     const group = await groupAt(topic, [0, 1], 2)
     for (const partition of [0, 1]) {
       await broker.call('POST', `/v1/topics/${topic}/trim`, { partition, beforeOffset: 10 })
     }
-    const { values, resets } = await read(20, { topics: topic, transports, group })
-    expect(values).toEqual({ 0: numbers(10, 20), 1: numbers(10, 20) })
+    const { values, resets } = await consumeWithResets(20, { topics: topic, transports, group })
+    expect(values).toEqual({ 0: range(10, 20), 1: range(10, 20) })
     const gone = { from: 2, to: 10, reason: 'below-log-start' }
-    expect(told(resets)).toEqual([
+    expect(summarizeResets(resets)).toEqual([
       { partition: 0, ...gone },
       { partition: 1, ...gone },
     ])
@@ -153,20 +153,20 @@ describe.each([['websocket'], ['poll']] as [Transport][])('offset resets in a gr
 
   test('a group member skips a corrupt batch and reports the skipped offsets', async () => {
     const topic = await newTopic(1)
-    await addNumbers(topic, 1, 0, 30)
-    await damageSecondBatch(topic)
-    const { values, resets } = await read(20, { topics: topic, transports, group: `of-${topic}` })
-    expect(values).toEqual({ 0: [...numbers(0, 10), ...numbers(20, 30)] })
-    expect(told(resets)).toEqual([{ partition: 0, from: 10, to: 20, reason: 'damaged' }])
+    await produceNumbers(topic, 1, 0, 30)
+    await corruptSecondBatch(topic)
+    const { values, resets } = await consumeWithResets(20, { topics: topic, transports, group: `of-${topic}` })
+    expect(values).toEqual({ 0: [...range(0, 10), ...range(20, 30)] })
+    expect(summarizeResets(resets)).toEqual([{ partition: 0, from: 10, to: 20, reason: 'damaged' }])
   })
 
   test('with from: none, fails with below-log-start and leaves the group if the committed offset was trimmed', async () => {
     const topic = await newTopic(2)
-    await addNumbers(topic, 2, 0, 20)
+    await produceNumbers(topic, 2, 0, 20)
     const group = await groupAt(topic, [0, 1], 20)
     await groupAt(topic, [1], 2)
     await broker.call('POST', `/v1/topics/${topic}/trim`, { partition: 1, beforeOffset: 10 })
-    const reading = read(1, { topics: topic, transports, group, from: 'none' })
+    const reading = consumeWithResets(1, { topics: topic, transports, group, from: 'none' })
     expect(await reading.catch((error: unknown) => error)).toMatchObject({ code: 'below-log-start', retryable: false })
     const { members } = await broker.call<{ members: unknown[] }>('GET', `/v1/groups/${group}`)
     expect(members).toEqual([])

@@ -3,47 +3,50 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Consumer, type ConsumerOptions, NaruError, Producer, type ProducerOptions } from '../../src/client/index.ts'
-import { until } from '../support/broker-process.ts'
-import { BrokerWorld } from './broker-world.ts'
-import { type Fault, FaultyProxy } from './faulty-proxy.ts'
+import { pollUntilTrue } from '../support/broker-process.ts'
+import { BrokerFixture } from './broker-world.ts'
+import { type ProxyFault, FaultyProxy } from './faulty-proxy.ts'
 
-const SEEN_MS_MAX = 15_000
+const WAIT_TIMEOUT_MS = 15_000
 
-let world: BrokerWorld
+let fixture: BrokerFixture
 let proxy: FaultyProxy
 let producer: Producer
-let names = 0
+let topicCount = 0
 
 beforeAll(async () => {
-  world = await BrokerWorld.start()
-  proxy = new FaultyProxy(() => world.url)
-  producer = new Producer({ brokers: world.url })
+  fixture = await BrokerFixture.start()
+  proxy = new FaultyProxy(() => fixture.url)
+  producer = new Producer({ brokers: fixture.url })
 })
 
 afterAll(async () => {
   await producer.close()
   await proxy.end()
-  await world.end()
+  await fixture.end()
 })
 
 async function newTopic(partitions = 1): Promise<string> {
-  const topic = `topic-${names++}`
-  await world.broker.call('PUT', `/v1/topics/${topic}`, { partitions })
+  const topic = `topic-${topicCount++}`
+  await fixture.broker.call('PUT', `/v1/topics/${topic}`, { partitions })
   return topic
 }
 
 async function valuesIn(topic: string): Promise<unknown[]> {
-  return (await world.stored(topic)).map(({ value }) => value)
+  return (await fixture.stored(topic)).map(({ value }) => value)
 }
 
 /** Creates a producer whose transaction requests fail as `fault` specifies for each request number. */
-function faulty(fault: (nth: number) => Fault | null, options: Partial<ProducerOptions> = {}): Producer {
+function createFaultyProducer(
+  fault: (nth: number) => ProxyFault | null,
+  options: Partial<ProducerOptions> = {},
+): Producer {
   let seen = 0
   proxy.fault = ({ method, url }) => (method === 'POST' && url.endsWith('/v1/records') ? fault(seen++) : null)
   return new Producer({ brokers: proxy.url, ...options })
 }
 
-async function failure(promise: Promise<unknown>): Promise<NaruError> {
+async function expectNaruError(promise: Promise<unknown>): Promise<NaruError> {
   const error = await promise.then(
     () => null,
     (thrown: unknown) => thrown,
@@ -68,7 +71,7 @@ test('a transaction stores its records exactly as send would store them', async 
   })
   expect(count).toBe(5)
   const textOf = async (topic: string): Promise<string> => {
-    const answer = await fetch(`${world.url}/v1/topics/${topic}/records`, {
+    const answer = await fetch(`${fixture.url}/v1/topics/${topic}/records`, {
       headers: { accept: 'application/x-ndjson' },
     })
     return (await answer.text()).replaceAll(/"(appendedAt|timestamp)":"?[0-9T:.Z-]+"?/g, '')
@@ -77,13 +80,13 @@ test('a transaction stores its records exactly as send would store them', async 
 })
 
 test('a transaction creates missing topics unless createTopics is false', async () => {
-  const [a, b] = [`created-${names++}`, `created-${names++}`]
+  const [a, b] = [`created-${topicCount++}`, `created-${topicCount++}`]
   const add = (by: Producer): Promise<void> =>
     by.transaction((all) => {
       for (const topic of [a, b]) all.add(topic, { value: topic, partition: 0 })
     })
-  const careful = new Producer({ brokers: world.url, createTopics: false })
-  expect(await failure(add(careful))).toMatchObject({ code: 'unknown-topic', outcome: 'none' })
+  const careful = new Producer({ brokers: fixture.url, createTopics: false })
+  expect(await expectNaruError(add(careful))).toMatchObject({ code: 'unknown-topic', outcome: 'none' })
   await careful.close()
   await add(producer)
   expect([await valuesIn(a), await valuesIn(b)]).toEqual([[a], [b]])
@@ -100,20 +103,20 @@ test('a transaction writes nothing if its callback throws or one of its records 
     all.add(topic, { value: 1 })
     all.add(topic, { value: 2, partition: 7 })
   })
-  expect(await failure(refused)).toMatchObject({ code: 'unknown-partition', outcome: 'none' })
-  const small = new Producer({ brokers: world.url, bufferBytes: 1_000 })
+  expect(await expectNaruError(refused)).toMatchObject({ code: 'unknown-partition', outcome: 'none' })
+  const small = new Producer({ brokers: fixture.url, bufferBytes: 1_000 })
   const large = small.transaction((all) => {
     for (let n = 0; n < 100; n++) all.add(topic, { value: 'a text of some length' })
   })
-  expect(await failure(large)).toMatchObject({ code: 'body-too-large', outcome: 'none' })
+  expect(await expectNaruError(large)).toMatchObject({ code: 'body-too-large', outcome: 'none' })
   await small.close()
-  expect(await failure(small.transaction(() => {}))).toMatchObject({ code: 'closed' })
+  expect(await expectNaruError(small.transaction(() => {}))).toMatchObject({ code: 'closed' })
   expect(await valuesIn(topic)).toEqual([])
 })
 
 test('a transaction is retried until its outcome is known and is applied once', async () => {
   const topic = await newTopic()
-  const unlucky = faulty((nth) => {
+  const unlucky = createFaultyProducer((nth) => {
     if (nth % 3 === 0) return { kind: 'lose-answer' }
     return nth % 3 === 1 ? { kind: 'refuse', response: new Response('lost on the way', { status: 502 }) } : null
   })
@@ -125,30 +128,30 @@ test('a transaction is retried until its outcome is known and is applied once', 
 
 test('a transaction fails with an unknown outcome if no response arrives within the delivery timeout', async () => {
   const topic = await newTopic()
-  const unlucky = faulty(() => ({ kind: 'lose-answer' }), { deliveryTimeoutMs: 200 })
+  const unlucky = createFaultyProducer(() => ({ kind: 'lose-answer' }), { deliveryTimeoutMs: 200 })
   const lost = unlucky.transaction((all) => all.add(topic, { value: 1 }))
-  expect(await failure(lost)).toMatchObject({ code: 'delivery-timeout', outcome: 'unknown', retryable: true })
+  expect(await expectNaruError(lost)).toMatchObject({ code: 'delivery-timeout', outcome: 'unknown', retryable: true })
   expect(await valuesIn(topic)).toEqual([1])
   await unlucky.close()
 })
 
 // Consume-transform-produce with `Consumer.transact`.
 
-interface Doubling {
+interface RunningDoubler {
   readonly consumer: Consumer
   readonly done: Promise<void>
 }
 
 /** Starts a transactional consumer that reads numbers from `from` and writes each one, doubled, to `to`. */
-function doubles(
+function startDoubler(
   from: string,
   to: string,
   by: Producer,
   options: Partial<ConsumerOptions> = {},
   work: (n: number) => Promise<void> | void = () => {},
-): Doubling {
+): RunningDoubler {
   const group = `of-${from}`
-  const consumer = new Consumer({ brokers: world.url, topics: from, group, prefetchRecords: 20, ...options })
+  const consumer = new Consumer({ brokers: fixture.url, topics: from, group, prefetchRecords: 20, ...options })
   const done = consumer.transact(by, async ({ records }, all) => {
     for (const { value } of records) {
       await work(value as number)
@@ -158,17 +161,17 @@ function doubles(
   return { consumer, done }
 }
 
-async function filled(count: number, partitions: number): Promise<[string, string]> {
+async function createInputAndOutput(count: number, partitions: number): Promise<[string, string]> {
   const [from, to] = [await newTopic(partitions), await newTopic(2)]
   for (let n = 0; n < count; n++) await producer.add(from, { key: `k${n}`, value: n })
   await producer.flush()
   return [from, to]
 }
 
-async function hasRead(from: string): Promise<void> {
-  await until(Date.now() + SEEN_MS_MAX, async () => {
+async function waitForZeroLag(from: string): Promise<void> {
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     type Described = { partitions: { lag: number | null }[] }
-    const { partitions } = await world.broker.call<Described>('GET', `/v1/groups/of-${from}`)
+    const { partitions } = await fixture.broker.call<Described>('GET', `/v1/groups/of-${from}`)
     return partitions.length > 0 && partitions.every(({ lag }) => lag === 0)
   })
 }
@@ -179,14 +182,14 @@ async function expectEachOnce(to: string, count: number): Promise<void> {
 }
 
 test('transact processes each input once despite lost responses and a rebalance', async () => {
-  const [from, to] = await filled(200, 4)
-  const unlucky = faulty((nth) => (nth % 2 === 0 ? { kind: 'lose-answer' } : null))
-  const first = doubles(from, to, unlucky)
-  const second = doubles(from, to, unlucky)
-  await until(Date.now() + SEEN_MS_MAX, async () => (await valuesIn(to)).length > 50)
+  const [from, to] = await createInputAndOutput(200, 4)
+  const unlucky = createFaultyProducer((nth) => (nth % 2 === 0 ? { kind: 'lose-answer' } : null))
+  const first = startDoubler(from, to, unlucky)
+  const second = startDoubler(from, to, unlucky)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await valuesIn(to)).length > 50)
   first.consumer.close()
   await first.done
-  await hasRead(from)
+  await waitForZeroLag(from)
   second.consumer.close()
   await second.done
   await expectEachOnce(to, 200)
@@ -194,12 +197,12 @@ test('transact processes each input once despite lost responses and a rebalance'
 }, 30_000)
 
 test("transact resumes from the group's committed offsets after a transaction with an unknown outcome", async () => {
-  const [from, to] = await filled(60, 2)
+  const [from, to] = await createInputAndOutput(60, 2)
   const told: string[] = []
-  const unlucky = faulty((nth) => (nth < 3 ? { kind: 'lose-answer' } : null), { deliveryTimeoutMs: 150 })
+  const unlucky = createFaultyProducer((nth) => (nth < 3 ? { kind: 'lose-answer' } : null), { deliveryTimeoutMs: 150 })
   const onInterrupted = (error: unknown): void => void told.push(String(error))
-  const { consumer, done } = doubles(from, to, unlucky, { onInterrupted })
-  await hasRead(from)
+  const { consumer, done } = startDoubler(from, to, unlucky, { onInterrupted })
+  await waitForZeroLag(from)
   consumer.close()
   await done
   await expectEachOnce(to, 60)
@@ -208,49 +211,49 @@ test("transact resumes from the group's committed offsets after a transaction wi
 }, 30_000)
 
 test('transact rereads its input if the transaction is rejected because the member was removed', async () => {
-  const [from, to] = await filled(30, 1)
+  const [from, to] = await createInputAndOutput(30, 1)
   const kept = { isRemoved: false }
-  const { consumer, done } = doubles(from, to, producer, {}, async () => {
+  const { consumer, done } = startDoubler(from, to, producer, {}, async () => {
     if (kept.isRemoved) return
     kept.isRemoved = true
     type Described = { members: { member: string }[] }
-    const { members } = await world.broker.call<Described>('GET', `/v1/groups/of-${from}`)
-    await world.broker.call('DELETE', `/v1/groups/of-${from}/members/${members[0].member}`)
+    const { members } = await fixture.broker.call<Described>('GET', `/v1/groups/of-${from}`)
+    await fixture.broker.call('DELETE', `/v1/groups/of-${from}/members/${members[0].member}`)
   })
-  await hasRead(from)
+  await waitForZeroLag(from)
   consumer.close()
   await done
   await expectEachOnce(to, 30)
 }, 30_000)
 
 test('transact continues with the other input topics if one is deleted, and does not recreate it', async () => {
-  const [gone, to] = await filled(5, 1)
-  const [from] = await filled(5, 1)
+  const [gone, to] = await createInputAndOutput(5, 1)
+  const [from] = await createInputAndOutput(5, 1)
   let isDeleted = false
-  const { consumer, done } = doubles(from, to, producer, { topics: [gone, from] }, async () => {
+  const { consumer, done } = startDoubler(from, to, producer, { topics: [gone, from] }, async () => {
     if (isDeleted) return
     isDeleted = true
-    await world.broker.call('DELETE', `/v1/topics/${gone}`)
+    await fixture.broker.call('DELETE', `/v1/topics/${gone}`)
   })
-  await hasRead(from)
+  await waitForZeroLag(from)
   consumer.close()
   await done
   await expectEachOnce(to, 5)
-  expect((await fetch(`${world.url}/v1/topics/${gone}`)).status).toBe(404)
+  expect((await fetch(`${fixture.url}/v1/topics/${gone}`)).status).toBe(404)
 }, 30_000)
 
 test('a second transactional consumer with the same member name fences the first and commits each input once', async () => {
-  const [from, to] = await filled(20, 1)
+  const [from, to] = await createInputAndOutput(20, 1)
   let seen = 0
-  const late = faulty((nth) => (seen++, nth === 0 ? { kind: 'delay', ms: 300 } : null))
+  const late = createFaultyProducer((nth) => (seen++, nth === 0 ? { kind: 'delay', ms: 300 } : null))
   const member = 'worker'
-  const first = doubles(from, to, late, { member })
-  await until(Date.now() + SEEN_MS_MAX, async () => seen === 1)
+  const first = startDoubler(from, to, late, { member })
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => seen === 1)
   const interruptions: unknown[] = []
   const onInterrupted = (error: unknown): void => void interruptions.push(error)
-  const second = doubles(from, to, producer, { member, onInterrupted })
-  expect(await failure(first.done)).toMatchObject({ code: 'fenced', problem: { replaced: true } })
-  await hasRead(from)
+  const second = startDoubler(from, to, producer, { member, onInterrupted })
+  expect(await expectNaruError(first.done)).toMatchObject({ code: 'fenced', problem: { replaced: true } })
+  await waitForZeroLag(from)
   second.consumer.close()
   await second.done
   expect(interruptions).toEqual([])
@@ -260,21 +263,21 @@ test('a second transactional consumer with the same member name fences the first
 }, 30_000)
 
 test('transact rejects and commits nothing from the batch if its callback throws', async () => {
-  const [from, to] = await filled(10, 1)
-  const failing = doubles(from, to, producer, {}, (n) => {
+  const [from, to] = await createInputAndOutput(10, 1)
+  const failing = startDoubler(from, to, producer, {}, (n) => {
     if (n === 5) throw new Error('five')
   })
   expect(await failing.done.catch((error: unknown) => String(error))).toBe('Error: five')
   expect(await valuesIn(to)).toEqual([])
-  const next = doubles(from, to, producer)
-  await hasRead(from)
+  const next = startDoubler(from, to, producer)
+  await waitForZeroLag(from)
   next.consumer.close()
   await next.done
   await expectEachOnce(to, 10)
 }, 30_000)
 
 test('transact throws a TypeError for consumer options that are incompatible with exactly-once processing', async () => {
-  const common = { brokers: world.url, topics: 'none' }
+  const common = { brokers: fixture.url, topics: 'none' }
   for (const options of [
     {},
     { group: 'g', delivery: 'at-most-once' },

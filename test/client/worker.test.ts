@@ -2,62 +2,62 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { type Job, type NaruError, Producer, Worker } from '../../src/client/index.ts'
-import { until } from '../support/broker-process.ts'
-import { BrokerWorld } from './broker-world.ts'
-import { FaultyProxy, noAnswer } from './faulty-proxy.ts'
+import { pollUntilTrue } from '../support/broker-process.ts'
+import { BrokerFixture } from './broker-world.ts'
+import { FaultyProxy, badGatewayResponse } from './faulty-proxy.ts'
 
-const SEEN_MS_MAX = 20_000
+const WAIT_TIMEOUT_MS = 20_000
 
-let world: BrokerWorld
-let count = 0
+let fixture: BrokerFixture
+let topicCount = 0
 
 beforeAll(async () => {
-  world = await BrokerWorld.start()
+  fixture = await BrokerFixture.start()
 })
 
-afterAll(() => world.end())
+afterAll(() => fixture.end())
 
-const seen = (probe: () => boolean | Promise<boolean>): Promise<void> =>
-  until(Date.now() + SEEN_MS_MAX, async () => probe())
+const waitFor = (probe: () => boolean | Promise<boolean>): Promise<void> =>
+  pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => probe())
 
-async function queueOf(
+async function createQueueWithJobs(
   jobs: number,
   settings: object = {},
 ): Promise<{ brokers: string; topic: string; queue: string }> {
-  const topic = `jobs-${count++}`
-  await world.broker.call('PUT', `/v1/topics/${topic}`, { partitions: 3 })
-  await world.broker.call('PUT', `/v1/topics/${topic}/queues/q`, settings)
-  const producer = new Producer({ brokers: world.url })
+  const topic = `jobs-${topicCount++}`
+  await fixture.broker.call('PUT', `/v1/topics/${topic}`, { partitions: 3 })
+  await fixture.broker.call('PUT', `/v1/topics/${topic}/queues/q`, settings)
+  const producer = new Producer({ brokers: fixture.url })
   for (let n = 0; n < jobs; n++) await producer.add(topic, { value: n })
   await producer.close()
-  return { brokers: world.url, topic, queue: 'q' }
+  return { brokers: fixture.url, topic, queue: 'q' }
 }
 
-interface Counts {
+interface QueueCounts {
   backlog: number
   leased: number
   dead: number
 }
 
-const countsOf = ({ topic }: { topic: string }): Promise<Counts> =>
-  world.broker.call<Counts>('GET', `/v1/topics/${topic}/queues/q`)
+const fetchQueueCounts = ({ topic }: { topic: string }): Promise<QueueCounts> =>
+  fixture.broker.call<QueueCounts>('GET', `/v1/topics/${topic}/queues/q`)
 
 test('several workers complete every job across a broker kill and restart', async () => {
-  const queue = await queueOf(2_000)
+  const queue = await createQueueWithJobs(2_000)
   const done: number[] = []
   const workers = [20, 20, 1].map((concurrency) => new Worker({ ...queue, concurrency, leaseMs: 5_000 }))
   const running = workers.map((worker) => worker.run(({ value }) => void done.push(value as number)))
-  await seen(() => done.length > 300)
-  await world.broker.kill()
-  await world.start()
-  await seen(() => new Set(done).size === 2_000)
+  await waitFor(() => done.length > 300)
+  await fixture.broker.kill()
+  await fixture.start()
+  await waitFor(() => new Set(done).size === 2_000)
   await Promise.all(workers.map((worker) => worker.close()))
   await Promise.all(running)
-  expect(await countsOf(queue)).toMatchObject({ backlog: 0, leased: 0, dead: 0 })
+  expect(await fetchQueueCounts(queue)).toMatchObject({ backlog: 0, leased: 0, dead: 0 })
 })
 
 test('a job that throws is retried and then dead-lettered with the error message as its reason', async () => {
-  const queue = await queueOf(3, { attemptsMax: 2, backoffMs: [10] })
+  const queue = await createQueueWithJobs(3, { attemptsMax: 2, backoffMs: [10] })
   const tried: string[] = []
   const failed: unknown[] = []
   const worker = new Worker({
@@ -69,12 +69,12 @@ test('a job that throws is retried and then dead-lettered with the error message
     tried.push(`${String(value)}#${attempt}`)
     if (value === 1) throw new Error('no 1')
   })
-  await seen(async () => (await countsOf(queue)).dead === 1)
+  await waitFor(async () => (await fetchQueueCounts(queue)).dead === 1)
   await worker.close()
   await running
   expect(tried.toSorted()).toEqual(['0#1', '1#1', '1#2', '2#1'])
   expect(failed).toHaveLength(2)
-  const { records } = await world.broker.call<{ records: object[] }>(
+  const { records } = await fixture.broker.call<{ records: object[] }>(
     'GET',
     `/v1/topics/${queue.topic}/queues/q/records`,
   )
@@ -82,8 +82,8 @@ test('a job that throws is retried and then dead-lettered with the error message
 })
 
 test('a worker extends the lease of a long job and picks up a job whose lease has expired', async () => {
-  const queue = await queueOf(2, { backoffMs: [0] })
-  const abandoned = await world.broker.call<{ records: { value: number }[] }>(
+  const queue = await createQueueWithJobs(2, { backoffMs: [0] })
+  const abandoned = await fixture.broker.call<{ records: { value: number }[] }>(
     'POST',
     `/v1/topics/${queue.topic}/queues/q/receive?lease=1s`,
   )
@@ -93,15 +93,15 @@ test('a worker extends the lease of a long job and picks up a job whose lease ha
     await Bun.sleep(value === abandoned.records[0].value ? 0 : 1_500)
     tried.push(`${attempt} ${aborted}`)
   })
-  await seen(() => tried.length === 2)
+  await waitFor(() => tried.length === 2)
   await worker.close()
   await running
   expect(tried).toEqual(['2 false', '1 false'])
-  expect(await countsOf(queue)).toMatchObject({ leased: 0 })
+  expect(await fetchQueueCounts(queue)).toMatchObject({ leased: 0 })
 })
 
 test("a job's abort signal fires when its lease expires, even if no broker is reachable", async () => {
-  const queue = await queueOf(1)
+  const queue = await createQueueWithJobs(1)
   const worker = new Worker({ ...queue, leaseMs: 1_000 })
   const begun = Promise.withResolvers<AbortSignal>()
   let tries = 0
@@ -112,30 +112,30 @@ test("a job's abort signal fires when its lease expires, even if no broker is re
     return new Promise((resolve) => signal.addEventListener('abort', resolve))
   })
   const signal = await begun.promise
-  await world.broker.kill()
+  await fixture.broker.kill()
   try {
-    await seen(() => signal.aborted)
+    await waitFor(() => signal.aborted)
   } finally {
-    await world.start()
+    await fixture.start()
   }
   await worker.close()
   await running
 })
 
 test('run rejects with unknown-queue if the queue does not exist', async () => {
-  const { topic, brokers } = await queueOf(0)
+  const { topic, brokers } = await createQueueWithJobs(0)
   const running = new Worker({ brokers, topic, queue: 'other' }).run(() => {})
   expect(await running.catch((error: unknown) => (error as NaruError).code)).toBe('unknown-queue')
 })
 
 test('a finished job is acknowledged and not failed if the broker is down for longer than the lease', async () => {
-  const proxy = new FaultyProxy(() => world.url)
-  const queue = await queueOf(1, { attemptsMax: 1 })
+  const proxy = new FaultyProxy(() => fixture.url)
+  const queue = await createQueueWithJobs(1, { attemptsMax: 1 })
   let acks = 0
   let isAway = false
   proxy.fault = ({ url }) => {
     if (url.endsWith('/ack')) acks++
-    return isAway ? { kind: 'refuse', response: noAnswer() } : null
+    return isAway ? { kind: 'refuse', response: badGatewayResponse() } : null
   }
   const finish = Promise.withResolvers<void>()
   const failed: unknown[] = []
@@ -143,30 +143,30 @@ test('a finished job is acknowledged and not failed if the broker is down for lo
   const worker = new Worker({ ...queue, brokers: proxy.url, leaseMs: 5_000, onFailed })
   const running = worker.run(() => finish.promise)
   // The broker persists a lease only after a short delay. A successful extension shows that the lease is persisted.
-  await seen(() => proxy.done.has(`/v1/topics/${queue.topic}/queues/q/extend`))
+  await waitFor(() => proxy.done.has(`/v1/topics/${queue.topic}/queues/q/extend`))
   isAway = true
-  await world.broker.kill()
+  await fixture.broker.kill()
   finish.resolve()
   // With backoff, this many attempts take longer than the lease.
-  await seen(() => acks >= 11)
-  await world.start()
+  await waitFor(() => acks >= 11)
+  await fixture.start()
   isAway = false
-  await seen(async () => (await countsOf(queue)).leased === 0)
+  await waitFor(async () => (await fetchQueueCounts(queue)).leased === 0)
   await worker.close()
   await running
   expect(failed).toEqual([])
-  expect(await countsOf(queue)).toMatchObject({ backlog: 0, dead: 0 })
+  expect(await fetchQueueCounts(queue)).toMatchObject({ backlog: 0, dead: 0 })
   await proxy.end()
 }, 60_000)
 
-const reasonOf = async ({ topic }: { topic: string }): Promise<string> => {
+const fetchDeadLetterReason = async ({ topic }: { topic: string }): Promise<string> => {
   const path = `/v1/topics/${topic}/queues/q/records?state=dead`
-  const { records } = await world.broker.call<{ records: { reason: string }[] }>('GET', path)
+  const { records } = await fixture.broker.call<{ records: { reason: string }[] }>('GET', path)
   return records[0].reason
 }
 
 test('if onFailed throws, run rejects with that error and the record is still nacked', async () => {
-  const queue = await queueOf(1, { attemptsMax: 1 })
+  const queue = await createQueueWithJobs(1, { attemptsMax: 1 })
   const worker = new Worker({
     ...queue,
     onFailed: async () => {
@@ -178,18 +178,18 @@ test('if onFailed throws, run rejects with that error and the record is still na
     throw Object.create(null)
   })
   expect(await running.catch((error: unknown) => (error as Error).message)).toBe('the logger broke')
-  expect(await countsOf(queue)).toMatchObject({ dead: 1 })
-  expect(await reasonOf(queue)).toBe('a value was thrown that cannot be converted to a string')
+  expect(await fetchQueueCounts(queue)).toMatchObject({ dead: 1 })
+  expect(await fetchDeadLetterReason(queue)).toBe('a value was thrown that cannot be converted to a string')
 })
 
 test('a failure reason is truncated without leaving unpaired surrogates', async () => {
-  const queue = await queueOf(1, { attemptsMax: 1 })
+  const queue = await createQueueWithJobs(1, { attemptsMax: 1 })
   const worker = new Worker(queue)
   const running = worker.run(() => {
     throw new Error(`\uDE00\u{1F600}${'x'.repeat(196)}\u{1F600}`)
   })
-  await seen(async () => (await countsOf(queue)).dead === 1)
+  await waitFor(async () => (await fetchQueueCounts(queue)).dead === 1)
   await worker.close()
   await running
-  expect(await reasonOf(queue)).toBe(`\u{1F600}${'x'.repeat(196)}`)
+  expect(await fetchDeadLetterReason(queue)).toBe(`\u{1F600}${'x'.repeat(196)}`)
 })

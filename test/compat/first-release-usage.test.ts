@@ -4,19 +4,19 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { chmodSync, writeFileSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder } from '../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
-import { BEFORE_LEVELS, BEFORE_RECOVERY, releasedBinary } from '../support/released.ts'
+import { COMMIT_BEFORE_FEATURE_LEVELS, COMMIT_BEFORE_RECOVERY_LEVEL, releasedBinary } from '../support/released.ts'
 
-const scratch = scratchFolder('first-release')
+const scratch = createScratchFolder('first-release')
 const releases: Record<string, string> = {}
 let open: BrokerProcess
 let closed: BrokerProcess
 let authorization: string
 
 beforeAll(async () => {
-  releases['fcada91'] = await releasedBinary(BEFORE_LEVELS)
-  releases['0bb7eb0c'] = await releasedBinary(BEFORE_RECOVERY)
+  releases['fcada91'] = await releasedBinary(COMMIT_BEFORE_FEATURE_LEVELS)
+  releases['0bb7eb0c'] = await releasedBinary(COMMIT_BEFORE_RECOVERY_LEVEL)
   const key = (await Bun.$`${binaryPath()} key new`.text()).trim()
   const keyFile = join(scratch.folder, 'key')
   writeFileSync(keyFile, key, { mode: 0o600 })

@@ -3,9 +3,9 @@
 import { $ } from 'bun'
 import { test } from 'bun:test'
 import { join } from 'node:path'
-import { scratchFolder } from '../support/broker-process.ts'
-import { freePort } from '../support/free-port.ts'
-import { CAN_SET_CLOCK, clockAt } from '../support/set-clock.ts'
+import { createScratchFolder } from '../support/broker-process.ts'
+import { findFreePort } from '../support/free-port.ts'
+import { CAN_SET_CLOCK, fakeClockEnvironment } from '../support/set-clock.ts'
 import { SHAPES, spawnBrokers, tarballPath } from './golden/brokers.ts'
 import { expectContents, expectGroups, expectWorkContinues, type Manifest } from './golden/contents.ts'
 
@@ -15,14 +15,14 @@ const TWO_YEARS_MS = 2 * 365 * 24 * HOUR_MS
 
 /** Opens the folders `ageMs` after they were written. If clocks cannot be set, it opens them at their real age. */
 async function openAndCheck(size: string, end: string, ageMs: number): Promise<void> {
-  const { folder, remove } = scratchFolder('golden')
+  const { folder, remove } = createScratchFolder('golden')
   await $`tar -C ${folder} --no-same-owner -xzf ${tarballPath('0bb7eb0c', size, end)}`
   const writtenAt = Bun.file(join(folder, 'manifest.json')).lastModified
-  const environment = CAN_SET_CLOCK ? clockAt(writtenAt + ageMs) : {}
+  const environment = CAN_SET_CLOCK ? fakeClockEnvironment(writtenAt + ageMs) : {}
   const hasGroups = (CAN_SET_CLOCK ? ageMs : Date.now() - writtenAt) <= 24 * HOUR_MS
   const brokers = spawnBrokers(
     folder,
-    Array.from({ length: size === 'one' ? 1 : 3 }, () => freePort()),
+    Array.from({ length: size === 'one' ? 1 : 3 }, () => findFreePort()),
     environment,
   )
   try {

@@ -3,7 +3,7 @@
 // request is acknowledged.
 
 import { expect } from 'bun:test'
-import { until } from '../support/broker-process.ts'
+import { pollUntilTrue } from '../support/broker-process.ts'
 
 interface Fetched {
   records: { value: string; receipt: string }[]
@@ -180,7 +180,7 @@ export async function expectNothingLost(loads: readonly MixedLoad[]): Promise<vo
   for (const topic of TOPICS) {
     for (const load of loads) {
       const isComplete = async (): Promise<boolean> => (await load.read(topic)).length >= written(topic).length
-      await until(Date.now() + WITHIN_MS, isComplete, RETRY_MS).catch(() => {})
+      await pollUntilTrue(Date.now() + WITHIN_MS, isComplete, RETRY_MS).catch(() => {})
       expect({ [topic]: await load.read(topic) }).toEqual({ [topic]: written(topic) })
     }
   }
@@ -188,7 +188,7 @@ export async function expectNothingLost(loads: readonly MixedLoad[]): Promise<vo
     ...written('keyed').filter((value) => !loads.every(({ consumed }) => consumed.group.has(value))),
     ...written('jobs').filter((value) => !loads.some(({ consumed }) => consumed.queue.has(value))),
   ]
-  await until(Date.now() + WITHIN_MS, async () => {
+  await pollUntilTrue(Date.now() + WITHIN_MS, async () => {
     await Promise.all(loads.map((load) => load.consume()))
     return unconsumed().length === 0
   }).catch(() => {})

@@ -1,22 +1,22 @@
 // Tests a rolling upgrade of three brokers from the last release to this build while clients use every broker.
 
 import { expect, test } from 'bun:test'
-import { until } from '../support/broker-process.ts'
+import { pollUntilTrue } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
-import { BEFORE_RECOVERY, releasedBinary } from '../support/released.ts'
+import { COMMIT_BEFORE_RECOVERY_LEVEL, releasedBinary } from '../support/released.ts'
 import { expectNothingLost, MixedLoad, PARTITIONS, TOPICS } from './mixed-load.ts'
 
 const BROKERS = [1, 2, 3]
 const RELEASED_LEVEL = 5
 const WITHIN_MS = 90_000
 
-const released = await releasedBinary(BEFORE_RECOVERY)
+const released = await releasedBinary(COMMIT_BEFORE_RECOVERY_LEVEL)
 
 /** Makes broker N the leader of partition N - 1 of every topic, so that both versions lead and follow. */
 async function spreadLeaders(cluster: ClusterProcesses): Promise<void> {
   const broker = cluster.broker(1)
   for (const topic of TOPICS) {
-    await until(
+    await pollUntilTrue(
       Date.now() + WITHIN_MS,
       async () => {
         const { partitions } = await broker.call<{ partitions: { leader: number }[] }>('GET', `/v1/topics/${topic}`)
@@ -41,7 +41,7 @@ test('loses no acknowledged record under load during a rolling upgrade from 0bb7
     await cluster.settled(3)
     for (const topic of TOPICS) await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS })
     const queue = { from: 'earliest', attemptsMax: 100, backoffMs: [0] }
-    await until(Date.now() + WITHIN_MS, () =>
+    await pollUntilTrue(Date.now() + WITHIN_MS, () =>
       cluster
         .broker(1)
         .call('PUT', '/v1/topics/jobs/queues/work', queue)
@@ -54,7 +54,9 @@ test('loses no acknowledged record under load during a rolling upgrade from 0bb7
     const runRounds = async (): Promise<void> => {
       await spreadLeaders(cluster)
       const targets = loads.map(({ rounds }) => rounds + PARTITIONS + 1)
-      const progress = until(Date.now() + WITHIN_MS, async () => loads.every(({ rounds }, i) => rounds >= targets[i]))
+      const progress = pollUntilTrue(Date.now() + WITHIN_MS, async () =>
+        loads.every(({ rounds }, i) => rounds >= targets[i]),
+      )
       await Promise.race([progress, running])
     }
 
@@ -67,7 +69,7 @@ test('loses no acknowledged record under load during a rolling upgrade from 0bb7
       expect(await levelAt(id)).toBe(RELEASED_LEVEL)
     }
 
-    await until(
+    await pollUntilTrue(
       Date.now() + WITHIN_MS,
       () =>
         cluster

@@ -58,18 +58,18 @@ export class RawSocket {
   }
 
   /** Closes the connection abruptly. */
-  vanish(): void {
+  destroy(): void {
     this.#socket.destroy()
   }
 }
 
 /** Returns the status of the first response, or 0 if there was none. */
-export function statusOf(received: string): number {
+export function parseResponseStatus(received: string): number {
   const match = /^HTTP\/1\.1 (\d{3})/.exec(received.replace(/^HTTP\/1\.1 100 Continue\r\n\r\n/, ''))
   return match === null ? 0 : Number(match[1])
 }
 
-export const hasBody = (received: string): boolean => {
+export const hasCompleteBody = (received: string): boolean => {
   const head = received.indexOf('\r\n\r\n')
   if (head < 0) return false
   const length = /content-length: (\d+)/i.exec(received.slice(0, head))

@@ -2,13 +2,13 @@
 
 import { expect } from 'bun:test'
 import { z } from 'zod'
-import { until } from '../support/broker-process.ts'
-import { get, JSON_TYPE } from './client.ts'
-import type { Target } from './target.ts'
+import { pollUntilTrue } from '../support/broker-process.ts'
+import { sendGet, JSON_CONTENT_TYPE } from './client.ts'
+import type { ConformanceTarget } from './target.ts'
 
-const HEARD_MS_MAX = 10_000
+const RECEIVE_TIMEOUT_MS = 10_000
 
-export interface Message {
+export interface WebSocketTestMessage {
   readonly op: string
   readonly [member: string]: unknown
 }
@@ -21,7 +21,7 @@ interface Channel {
 }
 
 /** The WebSocket message schemas from the served AsyncAPI document. */
-export class SocketDocument {
+export class WebSocketSchemas {
   readonly #shapes: Readonly<Record<Direction, ReadonlyMap<string, z.ZodType>>>
 
   private constructor(channels: Readonly<Record<Direction, Channel>>, schemas: Readonly<Record<string, Schema>>) {
@@ -38,15 +38,15 @@ export class SocketDocument {
     this.#shapes = { said: shapesOf(channels.said), heard: shapesOf(channels.heard) }
   }
 
-  static async of(target: Target): Promise<SocketDocument> {
-    const { text } = await get(target, '/asyncapi.json')
+  static async of(target: ConformanceTarget): Promise<WebSocketSchemas> {
+    const { text } = await sendGet(target, '/asyncapi.json')
     // Drop `not`, which zod does not support. The document uses it to allow at most one key field per record.
     const readable = (name: string, value: unknown): unknown => (name === 'not' ? undefined : value)
     const { channels, components } = JSON.parse(text.replaceAll('#/components/schemas/', '#/$defs/'), readable) as {
       channels: Record<Direction, Channel>
       components: { schemas: Record<string, Schema> }
     }
-    return new SocketDocument(channels, components.schemas)
+    return new WebSocketSchemas(channels, components.schemas)
   }
 
   ops(direction: Direction): string[] {
@@ -54,7 +54,7 @@ export class SocketDocument {
   }
 
   /** Returns the message's schema violations, or an empty list if it is valid. */
-  faultsOf(direction: Direction, message: Message): readonly unknown[] {
+  validate(direction: Direction, message: WebSocketTestMessage): readonly unknown[] {
     const shape = this.#shapes[direction].get(message.op)
     if (shape === undefined) return [`${message.op} is not documented`]
     return shape.safeParse(message).error?.issues ?? []
@@ -66,20 +66,20 @@ function opOf({ properties }: Schema): string {
   return only ?? choices![0]
 }
 
-export class SocketClient {
-  readonly heard: Message[] = []
+export class ValidatingSocketClient {
+  readonly heard: WebSocketTestMessage[] = []
   /** The ops of all messages sent (`said`) and received (`heard`). */
   readonly seen = { said: new Set<string>(), heard: new Set<string>() }
   closeCode: number | null = null
   readonly #faults: unknown[] = []
-  readonly #document: SocketDocument
+  readonly #document: WebSocketSchemas
   readonly #socket: WebSocket
 
-  private constructor(port: number, document: SocketDocument) {
+  private constructor(port: number, document: WebSocketSchemas) {
     this.#document = document
     this.#socket = new WebSocket(`ws://127.0.0.1:${port}/v1/ws`, 'naru.v1.json')
     this.#socket.addEventListener('message', ({ data }) => {
-      const message = JSON.parse(String(data)) as Message
+      const message = JSON.parse(String(data)) as WebSocketTestMessage
       this.#check('heard', message)
       this.heard.push(message)
     })
@@ -89,8 +89,8 @@ export class SocketClient {
   }
 
   /** Connects and resolves after the `welcome` message has arrived. */
-  static async open(target: Target, port = target.port): Promise<SocketClient> {
-    const client = new SocketClient(port, await SocketDocument.of(target))
+  static async open(target: ConformanceTarget, port = target.port): Promise<ValidatingSocketClient> {
+    const client = new ValidatingSocketClient(port, await WebSocketSchemas.of(target))
     await client.next('welcome')
     return client
   }
@@ -99,31 +99,31 @@ export class SocketClient {
    * Connects to the group's coordinator, because a WebSocket can join a group only there. Creates the group if it does
    * not exist.
    */
-  static async openFor(target: Target, group: string): Promise<SocketClient> {
-    const init = { method: 'PUT', body: '{"offsets":[]}', headers: JSON_TYPE }
+  static async openAtCoordinator(target: ConformanceTarget, group: string): Promise<ValidatingSocketClient> {
+    const init = { method: 'PUT', body: '{"offsets":[]}', headers: JSON_CONTENT_TYPE }
     const answer = await target.fetch(`/v1/groups/${group}/offsets`, init)
     // The request fails with 409 if the group has members, but that response also comes from the coordinator.
     expect([200, 409]).toContain(answer.status)
     const { port } = new URL(answer.headers.get('naru-leader') ?? answer.url)
-    return SocketClient.open(target, Number(port))
+    return ValidatingSocketClient.open(target, Number(port))
   }
 
-  say(op: Message): void {
+  send(op: WebSocketTestMessage): void {
     this.#check('said', op)
     this.#socket.send(JSON.stringify(op))
   }
 
   /** Sends a message after asserting that it violates the document. */
-  sayWrong(value: Message): void {
-    expect([value, this.#document.faultsOf('said', value).length > 0]).toEqual([value, true])
+  sendInvalid(value: WebSocketTestMessage): void {
+    expect([value, this.#document.validate('said', value).length > 0]).toEqual([value, true])
     this.#socket.send(JSON.stringify(value))
   }
 
   /** Waits for the next matching message with this op and discards the messages before it. */
-  async next(op: string, fits: (message: Message) => boolean = () => true): Promise<Message> {
+  async next(op: string, fits: (message: WebSocketTestMessage) => boolean = () => true): Promise<WebSocketTestMessage> {
     const find = (): number => this.heard.findIndex((message) => message.op === op && fits(message))
     const isDone = (): Promise<boolean> => Promise.resolve(find() >= 0 || this.closeCode !== null)
-    await until(Date.now() + HEARD_MS_MAX, isDone).catch(() => {})
+    await pollUntilTrue(Date.now() + RECEIVE_TIMEOUT_MS, isDone).catch(() => {})
     const found = find()
     if (found < 0) throw new Error(`no ${op}, closed ${this.closeCode}, heard ${JSON.stringify(this.heard)}`)
     return this.heard.splice(0, found + 1).at(-1)!
@@ -135,9 +135,9 @@ export class SocketClient {
     expect(this.#faults).toEqual([])
   }
 
-  #check(direction: Direction, message: Message): void {
+  #check(direction: Direction, message: WebSocketTestMessage): void {
     this.seen[direction].add(message.op)
-    const issues = this.#document.faultsOf(direction, message)
+    const issues = this.#document.validate(direction, message)
     if (issues.length > 0) this.#faults.push({ direction, message, issues })
   }
 }

@@ -7,28 +7,40 @@ import { afterAll, beforeAll, describe } from 'bun:test'
 import { Broker } from '../../src/core/broker/index.ts'
 import { type Config, resolveConfig } from '../../src/edge/config.ts'
 import { hostClock, hostCodec, hostCronTimes, HostDisk, hostRandom } from '../../src/edge/host/index.ts'
-import { Gate, type KeyParts } from '../../src/edge/auth/index.ts'
-import { createApp, Door, Hosts, listen, RequestLog } from '../../src/edge/server/index.ts'
-import { EventLog, HttpCounts, LoopWatch, MetricsRegistry, watchBroker } from '../../src/edge/metrics/index.ts'
+import { RequestAuthenticator, type ParsedApiKey } from '../../src/edge/auth/index.ts'
+import {
+  createHttpApp,
+  HostOriginGuard,
+  HostAllowlist,
+  startHttpServer,
+  RequestLog,
+} from '../../src/edge/server/index.ts'
+import {
+  EventLog,
+  HttpRequestMetrics,
+  EventLoopMonitor,
+  MetricsRegistry,
+  registerBrokerMetrics,
+} from '../../src/edge/metrics/index.ts'
 import { startMonitoring } from '../../src/edge/node/monitoring.ts'
-import { Push } from '../../src/edge/push/index.ts'
-import { BrokerProcess, scratchFolder } from '../support/broker-process.ts'
+import { PushServer } from '../../src/edge/push/index.ts'
+import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 
-export const BODY_MS = 500
+export const BODY_TIMEOUT_MS = 500
 export const UPLOAD_IDLE_MS = 700
 export const ALLOWED_ORIGIN = 'https://pages.example'
 /** Host names that the broker is configured to accept. Handwritten raw requests use the Host `a`. */
 const TEST_HOSTS = ['a', 'naru.example', '*.naru.example', 'naru.*']
 
-export interface Target {
+export interface ConformanceTarget {
   readonly name: string
   /** The TCP port, or 0 for the in-process target, which has no socket. */
   readonly port: number
   fetch(path: string, init?: RequestInit): Promise<Response>
 }
 
-interface Started extends Target {
+interface RunningTarget extends ConformanceTarget {
   stop(): Promise<void>
 }
 
@@ -38,7 +50,7 @@ function config(folder: string): Config {
   const flags = {
     data: folder,
     port: '0',
-    bodyMs: String(BODY_MS),
+    bodyMs: String(BODY_TIMEOUT_MS),
     uploadIdleMs: String(UPLOAD_IDLE_MS),
     allowOrigins: ALLOWED_ORIGIN,
     hosts: TEST_HOSTS.join(','),
@@ -68,8 +80,8 @@ function startBroker(folder: string): Promise<Broker> {
   })
 }
 
-function pushOf(broker: Broker, gate: Gate): Push {
-  return new Push({
+function createPush(broker: Broker, gate: RequestAuthenticator): PushServer {
+  return new PushServer({
     broker,
     gate,
     clock: hostClock,
@@ -91,10 +103,10 @@ const fail = (error: unknown): never => {
  * Starts a broker that is called in process, without a socket. `adminKey` plays the role of the key in the admin key
  * file.
  */
-export async function inProcess(adminKey: KeyParts | null = null): Promise<Started> {
-  const scratch = scratchFolder('conformance')
+export async function startInProcessTarget(adminKey: ParsedApiKey | null = null): Promise<RunningTarget> {
+  const scratch = createScratchFolder('conformance')
   const broker = await startBroker(scratch.folder)
-  const gate = new Gate(broker, hostClock, adminKey)
+  const gate = new RequestAuthenticator(broker, hostClock, adminKey)
   const { requestBytesMax, bodyMs, uploadIdleMs, allowOrigins } = config(scratch.folder)
   const monitor = startMonitoring(
     broker,
@@ -102,17 +114,21 @@ export async function inProcess(adminKey: KeyParts | null = null): Promise<Start
     new EventLog(new MetricsRegistry(), () => {}),
     config(scratch.folder),
   )
-  const app = createApp(broker, {
+  const app = createHttpApp(broker, {
     clusterId: broker.identity.clusterId,
     nodeId: broker.identity.nodeId,
     version: 'test',
-    door: new Door({ hosts: new Hosts(TEST_HOSTS), allowedOrigins: allowOrigins, scheme: 'http' }),
+    hostOriginGuard: new HostOriginGuard({
+      hosts: new HostAllowlist(TEST_HOSTS),
+      allowedOrigins: allowOrigins,
+      scheme: 'http',
+    }),
     gate,
     uploads: { requestBytesMax, bodyMs, bodyBytesPerS: 64 * 1024, uploadIdleMs },
     lingerMs: 200,
     heartbeatMs: 15_000,
-    push: pushOf(broker, gate),
-    counts: { began() {}, finished() {}, refused() {} },
+    push: createPush(broker, gate),
+    counts: { recordStart() {}, recordCompletion() {}, recordError() {} },
     meter: new MetricsRegistry(),
     monitor,
     log: new RequestLog(1, quiet, { accessLog: 'off', slowRequestMs: 1 }),
@@ -122,7 +138,7 @@ export async function inProcess(adminKey: KeyParts | null = null): Promise<Start
   return {
     name: 'in process',
     port: 0,
-    fetch: async (path, init) => app.fetch(new Request(`http://localhost${path}`, withLength(init))),
+    fetch: async (path, init) => app.fetch(new Request(`http://localhost${path}`, withContentLength(init))),
     async stop() {
       monitor.end()
       await broker.close()
@@ -132,7 +148,7 @@ export async function inProcess(adminKey: KeyParts | null = null): Promise<Start
 }
 
 /** Adds the Content-Length header that a real client would send for a buffered body. */
-function withLength(init: RequestInit = {}): RequestInit {
+function withContentLength(init: RequestInit = {}): RequestInit {
   const { body } = init
   const bytes = typeof body === 'string' ? Buffer.byteLength(body) : body instanceof Uint8Array ? body.length : -1
   if (bytes < 0) return init
@@ -143,30 +159,30 @@ function withLength(init: RequestInit = {}): RequestInit {
   return { ...init, headers }
 }
 
-const alone = (): Promise<Started> => inProcess()
+const standalone = (): Promise<RunningTarget> => startInProcessTarget()
 
-async function onPort(): Promise<Started> {
-  const scratch = scratchFolder('conformance')
+async function onPort(): Promise<RunningTarget> {
+  const scratch = createScratchFolder('conformance')
   const broker = await startBroker(scratch.folder)
-  const gate = new Gate(broker, hostClock, null)
+  const gate = new RequestAuthenticator(broker, hostClock, null)
   const metrics = new MetricsRegistry()
   const events = { ...quiet, error: (event: string, fields?: unknown) => fail([event, fields]) }
-  const push = pushOf(broker, gate)
-  const server = listen(config(scratch.folder), {
+  const push = createPush(broker, gate)
+  const server = startHttpServer(config(scratch.folder), {
     websocket: push.websocket as Bun.WebSocketHandler<unknown>,
     peerPath: '/v1/peer',
     upgradePeer: () => null,
-    connectionRefusalOf: () => null,
+    checkConnection: () => null,
     certificates: null,
     preferNewest: () => {},
   })
-  watchBroker(metrics, broker, {
+  registerBrokerMetrics(metrics, broker, {
     version: 'test',
     commit: '',
     bun: Bun.version,
     rack: '',
     featureLevelNewest: 1,
-    namesMax: 10,
+    trackedNamesMax: 10,
   })
   const monitor = startMonitoring(broker, metrics, new EventLog(metrics, () => {}), config(scratch.folder))
   server.open(broker, {
@@ -174,16 +190,16 @@ async function onPort(): Promise<Started> {
     events,
     push,
     limits: {},
-    counts: new HttpCounts(metrics, new LoopWatch(metrics)),
+    counts: new HttpRequestMetrics(metrics, new EventLoopMonitor(metrics)),
     meter: metrics,
     monitor,
-    metrics: (accept) => metrics.page(accept),
+    metrics: (accept) => metrics.scrape(accept),
     certificates: null,
   })
   return {
     name: 'on a port',
     port: server.port,
-    fetch: (path, init) => fetch(server.url + path, plainText(init)),
+    fetch: (path, init) => fetch(server.url + path, withoutImplicitContentType(init)),
     async stop() {
       monitor.end()
       broker.stopTakingWork()
@@ -195,7 +211,7 @@ async function onPort(): Promise<Started> {
 
 const FLAGS = [
   '--body-ms',
-  String(BODY_MS),
+  String(BODY_TIMEOUT_MS),
   '--upload-idle-ms',
   String(UPLOAD_IDLE_MS),
   '--allow-origins',
@@ -204,13 +220,13 @@ const FLAGS = [
   TEST_HOSTS.join(','),
 ]
 
-async function executable(): Promise<Started> {
-  const scratch = scratchFolder('conformance')
+async function executable(): Promise<RunningTarget> {
+  const scratch = createScratchFolder('conformance')
   const broker = await BrokerProcess.start({ data: scratch.folder, flags: FLAGS })
   return {
     name: 'executable',
     port: broker.port,
-    fetch: (path, init) => fetch(broker.url + path, plainText(init)),
+    fetch: (path, init) => fetch(broker.url + path, withoutImplicitContentType(init)),
     async stop() {
       await broker.kill()
       scratch.remove()
@@ -223,7 +239,7 @@ const LOADING_MS_MAX = 20_000
 /**
  * Starts three brokers and rotates requests and sockets over them, so that most reach a broker that is not the leader.
  */
-async function cluster(): Promise<Started> {
+async function cluster(): Promise<RunningTarget> {
   const brokers = await ClusterProcesses.start(3, FLAGS)
   let turn = 0
   const next = (): number => (turn++ % 3) + 1
@@ -235,7 +251,7 @@ async function cluster(): Promise<Started> {
     async fetch(path, init) {
       const deadline = Date.now() + LOADING_MS_MAX
       for (;;) {
-        const response = await fetch(brokers.urlOf(next()) + path, plainText(init))
+        const response = await fetch(brokers.urlOf(next()) + path, withoutImplicitContentType(init))
         if (response.status !== 503 || init?.body instanceof ReadableStream || Date.now() > deadline) return response
         // Retry on `loading`, as a real client does. The broker may still be opening a thousand partitions from the
         // previous test.
@@ -247,14 +263,14 @@ async function cluster(): Promise<Started> {
   }
 }
 
-function plainText(init: RequestInit = {}): RequestInit {
+function withoutImplicitContentType(init: RequestInit = {}): RequestInit {
   return typeof init.body === 'string' && !new Headers(init.headers).has('content-type')
     ? { ...init, body: Buffer.from(init.body) }
     : init
 }
 
 /** Startup timeout. Three brokers can take a long time to form a quorum on a busy host. */
-const START_MS = 60_000
+const START_TIMEOUT_MS = 60_000
 
 const binary = process.env['NARU_BINARY'] ?? join(import.meta.dir, '../../dist/naru')
 /** True if `NARU_CONFORMANCE=cluster` is set, in which case all tests run only against a three-broker cluster. */
@@ -263,25 +279,25 @@ export const isClusterOnly = process.env['NARU_CONFORMANCE'] === 'cluster'
  * Test the executable if `NARU_BINARY` is set, because that is what users run. Otherwise run the sources in this
  * process, which is fastest.
  */
-const one = process.env['NARU_BINARY'] === undefined ? [alone, onPort] : [executable]
-const starts = isClusterOnly ? [cluster] : one
+const standaloneTargets = process.env['NARU_BINARY'] === undefined ? [standalone, onPort] : [executable]
+const targetFactories = isClusterOnly ? [cluster] : standaloneTargets
 
 /** Declares `tests` for a three-broker cluster if the executable has been built. */
-export function forCluster(tests: (target: () => Target) => void): void {
+export function describeOnCluster(tests: (target: () => ConformanceTarget) => void): void {
   if (existsSync(binary)) declare(cluster, tests)
 }
 
 /** Declares `tests` once for each target. */
-export function forEachTarget(tests: (target: () => Target) => void, { needsPort = false } = {}): void {
-  for (const start of starts) if (!needsPort || start !== alone) declare(start, tests)
+export function forEachTarget(tests: (target: () => ConformanceTarget) => void, { needsPort = false } = {}): void {
+  for (const start of targetFactories) if (!needsPort || start !== standalone) declare(start, tests)
 }
 
-function declare(start: () => Promise<Started>, tests: (target: () => Target) => void): void {
+function declare(start: () => Promise<RunningTarget>, tests: (target: () => ConformanceTarget) => void): void {
   describe(start.name, () => {
-    let target: Started
+    let target: RunningTarget
     beforeAll(async () => {
       target = await start()
-    }, START_MS)
+    }, START_TIMEOUT_MS)
     afterAll(() => target.stop())
     tests(() => target)
   })

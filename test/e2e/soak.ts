@@ -3,13 +3,18 @@
 import { parseArgs } from 'node:util'
 import { FAULT_KINDS } from './chaos/faults.ts'
 import { runChaos } from './chaos/run.ts'
-import { runArchive } from './soak/archive-run.ts'
-import { runCrashes } from './soak/crash-run.ts'
-import { type Fault, FAULTS, failoverTable, runFailovers } from './soak/failover-run.ts'
+import { runArchiveSoak } from './soak/archive-run.ts'
+import { runCrashSoak } from './soak/crash-run.ts'
+import {
+  type FailoverScenario,
+  FAILOVER_LATENCY_TARGETS,
+  formatFailoverTable,
+  runFailoverSoak,
+} from './soak/failover-run.ts'
 import { runGroupChurn } from './soak/group-run.ts'
-import { runQueues } from './soak/queue-run.ts'
-import { runSchedules } from './soak/schedule-run.ts'
-import { runTransactions } from './soak/transaction-run.ts'
+import { runQueueSoak } from './soak/queue-run.ts'
+import { runScheduleSoak } from './soak/schedule-run.ts'
+import { runTransactionSoak } from './soak/transaction-run.ts'
 
 const HELP = `Usage: scripts/soak [MODE] [OPTIONS]
 
@@ -36,7 +41,7 @@ Options:
   --fault NAME       With --failovers or --cluster: inject only this fault. May be repeated.
   --help             Print this help.
 
-Faults for --failovers: ${Object.keys(FAULTS).join(', ')}
+Faults for --failovers: ${Object.keys(FAILOVER_LATENCY_TARGETS).join(', ')}
 Faults for --cluster: ${FAULT_KINDS.join(', ')}
 
 Environment:
@@ -83,7 +88,7 @@ if (options.groups !== undefined) {
   process.exit(0)
 }
 if (options.transactions !== undefined) {
-  const figures = await runTransactions({
+  const figures = await runTransactionSoak({
     records: Number(options.transactions),
     seed,
     report: (line) => console.log(line),
@@ -94,7 +99,7 @@ if (options.transactions !== undefined) {
   process.exit(0)
 }
 if (options.schedules !== undefined) {
-  const figures = await runSchedules({
+  const figures = await runScheduleSoak({
     records: Number(options.schedules),
     spanMs: Number(options.minutes) * 60_000,
     seed,
@@ -104,7 +109,7 @@ if (options.schedules !== undefined) {
   process.exit(0)
 }
 if (options.archive !== undefined) {
-  const figures = await runArchive({
+  const figures = await runArchiveSoak({
     bytes: Number(options.archive) * 1e9,
     seed,
     report: (line) => console.log(line),
@@ -113,23 +118,23 @@ if (options.archive !== undefined) {
   process.exit(0)
 }
 if (options.queues !== undefined) {
-  const figures = await runQueues({ jobs: Number(options.queues), seed, report: (line) => console.log(line) })
+  const figures = await runQueueSoak({ jobs: Number(options.queues), seed, report: (line) => console.log(line) })
   console.log(
     `seed ${seed}: every job done or dead, none lost, none after its acknowledgement: ${JSON.stringify(figures)}`,
   )
   process.exit(0)
 }
 if (options.failovers !== undefined) {
-  const faults = options.fault as Fault[] | undefined
-  const unknown = faults?.find((fault) => !(fault in FAULTS))
+  const faults = options.fault as FailoverScenario[] | undefined
+  const unknown = faults?.find((fault) => !(fault in FAILOVER_LATENCY_TARGETS))
   if (unknown !== undefined) throw new Error(`--fault: there is no "${unknown}"`)
-  const figures = await runFailovers({
+  const figures = await runFailoverSoak({
     rounds: Number(options.failovers),
     ...(faults && { faults }),
     older: options.older,
     report: (line) => console.log(line),
   })
-  console.log(failoverTable(figures))
+  console.log(formatFailoverTable(figures))
   process.exit(0)
 }
 if (options.cluster !== undefined) {
@@ -150,7 +155,7 @@ if (options.cluster !== undefined) {
   }
   process.exit(0)
 }
-const figures = await runCrashes({
+const figures = await runCrashSoak({
   rounds: Number(options.rounds),
   seed,
   upMsMax: Number(options.up),

@@ -3,13 +3,13 @@
 import { expect, test } from 'bun:test'
 import type { Broker } from '../../src/core/broker/index.ts'
 import type { AccessCommand, AccessMode } from '../../src/core/cluster/index.ts'
-import { keyPartsOf, newKeyText } from '../../src/edge/auth/index.ts'
+import { parseApiKey, generateApiKey } from '../../src/edge/auth/index.ts'
 import { resolveConfig } from '../../src/edge/config.ts'
-import { settleAccess } from '../../src/edge/node/access.ts'
+import { initializeAccessMode } from '../../src/edge/node/access.ts'
 
-const KEY = keyPartsOf(newKeyText((bytes) => bytes.fill(1)))
-const OPEN = { host: '0.0.0.0' }
-const JOINS = { join: 'other:7070', clusterSecretFile: 'x' }
+const ADMIN_KEY = parseApiKey(generateApiKey((bytes) => bytes.fill(1)))
+const ALL_INTERFACES_FLAGS = { host: '0.0.0.0' }
+const JOIN_FLAGS = { join: 'other:7070', clusterSecretFile: 'x' }
 
 interface Case {
   readonly known?: AccessMode
@@ -35,33 +35,33 @@ const cases: readonly (Case & { what: string })[] = [
     what: 'an open cluster with topics does not start on all interfaces with only a key file',
     hasKey: true,
     topics: 1,
-    flags: OPEN,
+    flags: ALL_INTERFACES_FLAGS,
     becomes: /--access required/,
   },
   {
     what: '--access required enables authentication on a cluster with topics',
     hasKey: true,
     topics: 1,
-    flags: { ...OPEN, access: 'required' },
+    flags: { ...ALL_INTERFACES_FLAGS, access: 'required' },
     becomes: 'required',
     warns: 'keys-in-clear',
   },
   {
     what: 'a joining broker does not set the access mode',
     hasKey: true,
-    flags: JOINS,
+    flags: JOIN_FLAGS,
     becomes: null,
     warns: 'access-still-open',
   },
   {
     what: 'a broker with --access required cannot join an open cluster',
     hasKey: true,
-    flags: { ...JOINS, access: 'required' },
+    flags: { ...JOIN_FLAGS, access: 'required' },
     becomes: /being joined, which has open access/,
   },
   {
     what: 'joining an open cluster on all interfaces fails and explains how to enable authentication',
-    flags: { ...JOINS, ...OPEN },
+    flags: { ...JOIN_FLAGS, ...ALL_INTERFACES_FLAGS },
     becomes: /PUT \/v1\/access/,
   },
   { what: 'the stored access mode applies if no flag is passed', known: 'required', becomes: null },
@@ -73,23 +73,23 @@ const cases: readonly (Case & { what: string })[] = [
   },
   {
     what: 'listening on all interfaces requires a key file or --access open',
-    flags: OPEN,
+    flags: ALL_INTERFACES_FLAGS,
     becomes: /--admin-key-file/,
   },
   {
     what: '--access open on all interfaces starts with a warning',
-    flags: { ...OPEN, access: 'open' },
+    flags: { ...ALL_INTERFACES_FLAGS, access: 'open' },
     becomes: 'open',
     warns: 'open-to-everyone',
   },
   {
     what: 'open access on all interfaces cannot be combined with allowing every origin',
-    flags: { ...OPEN, access: 'open', allowOrigins: '*' },
+    flags: { ...ALL_INTERFACES_FLAGS, access: 'open', allowOrigins: '*' },
     becomes: /--allow-origins/,
   },
   {
     what: 'requiring keys on all interfaces without TLS logs a warning',
-    flags: OPEN,
+    flags: ALL_INTERFACES_FLAGS,
     hasKey: true,
     becomes: 'required',
     warns: 'keys-in-clear',
@@ -110,7 +110,7 @@ test.each(cases)('$what', async ({ known = null, topics = 0, hasKey, flags = {},
   }
   const broker = { image: { access: { mode: known }, topicCount: topics }, member } as unknown as Broker
   const events = { info() {}, warn: (event: string) => void warned.push(event), error() {} }
-  const settled = settleAccess(broker, resolved.config, hasKey === true ? KEY : null, events)
+  const settled = initializeAccessMode(broker, resolved.config, hasKey === true ? ADMIN_KEY : null, events)
   if (becomes instanceof RegExp) await expect(settled).rejects.toThrow(becomes)
   else await settled
   expect(decided).toEqual(typeof becomes === 'string' ? [becomes] : [])

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'bun:test'
-import { type Config, flagOf, resolveConfig, SETTINGS, variableOf } from '../../src/edge/config.ts'
+import { type Config, settingFlagName, resolveConfig, SETTINGS, settingEnvVarName } from '../../src/edge/config.ts'
 
-function resolved(
+function resolveOrThrow(
   flags: Record<string, unknown> = {},
   environment: Record<string, string> = {},
   file: Record<string, unknown> = {},
@@ -11,24 +11,24 @@ function resolved(
   return result.config
 }
 
-function problemsOf(flags: Record<string, unknown>, environment = {}, file = {}): string[] {
+function configErrors(flags: Record<string, unknown>, environment = {}, file = {}): string[] {
   const result = resolveConfig(flags, environment, file)
   return result.kind === 'invalid' ? result.problems : []
 }
 
 test('--join requires a cluster secret, and invalid --advertise and --node-id values are rejected', () => {
   const problem = '--join requires --cluster-secret-file'
-  expect(problemsOf({ join: 'a:7070' }, {}, {})).toEqual([problem])
-  expect(resolved({ join: 'a:7070,b:7070', clusterSecretFile: 's' }, {}, {}).join).toEqual(['a:7070', 'b:7070'])
-  expect(problemsOf({ advertise: 'broker-1' }, {}, {})).toHaveLength(1)
-  expect(problemsOf({ nodeId: '-1' }, {}, {})).toHaveLength(1)
+  expect(configErrors({ join: 'a:7070' }, {}, {})).toEqual([problem])
+  expect(resolveOrThrow({ join: 'a:7070,b:7070', clusterSecretFile: 's' }, {}, {}).join).toEqual(['a:7070', 'b:7070'])
+  expect(configErrors({ advertise: 'broker-1' }, {}, {})).toHaveLength(1)
+  expect(configErrors({ nodeId: '-1' }, {}, {})).toHaveLength(1)
 })
 
 describe('configuration sources', () => {
   test('a flag overrides the environment, which overrides the config file, which overrides the default', () => {
     const file = { port: 1, host: 'file', drainMs: 1 }
     const environment = { NARU_PORT: '2', NARU_HOST: 'environment' }
-    expect(resolved({ port: '3' }, environment, file)).toMatchObject({
+    expect(resolveOrThrow({ port: '3' }, environment, file)).toMatchObject({
       port: 3,
       host: 'environment',
       drainMs: 1,
@@ -37,19 +37,19 @@ describe('configuration sources', () => {
   })
 
   test('derives flag and environment variable names from the setting name', () => {
-    expect(flagOf('autoCreateTopics')).toBe('--auto-create-topics')
-    expect(variableOf('http2')).toBe('NARU_HTTP2')
-    expect(variableOf('requestBytesMax')).toBe('NARU_REQUEST_BYTES_MAX')
+    expect(settingFlagName('autoCreateTopics')).toBe('--auto-create-topics')
+    expect(settingEnvVarName('http2')).toBe('NARU_HTTP2')
+    expect(settingEnvVarName('requestBytesMax')).toBe('NARU_REQUEST_BYTES_MAX')
   })
 
   test('the resolved configuration is frozen', () => {
-    expect(Object.isFrozen(resolved())).toBe(true)
+    expect(Object.isFrozen(resolveOrThrow())).toBe(true)
   })
 })
 
 describe('configuration validation', () => {
   test('reports all invalid values at once, each under the flag, variable or file key that set it', () => {
-    const problems = problemsOf({ port: '65536', http2: 'maybe' }, { NARU_DRAIN_MS: 'soon' }, { uploadIdleMs: 1 })
+    const problems = configErrors({ port: '65536', http2: 'maybe' }, { NARU_DRAIN_MS: 'soon' }, { uploadIdleMs: 1 })
     expect(problems).toEqual([
       expect.stringContaining('--port'),
       expect.stringContaining('--http2'),
@@ -59,15 +59,15 @@ describe('configuration validation', () => {
   })
 
   test.each(['', ' ', '0x10', '1e3', '-1', '1.5', 'x', true, null])('rejects %j as a port', (port) => {
-    expect(problemsOf({}, {}, { port })).toEqual([expect.stringContaining('port')])
+    expect(configErrors({}, {}, { port })).toEqual([expect.stringContaining('port')])
   })
 
   test('rejects an unknown setting in the config file', () => {
-    expect(problemsOf({}, {}, { prot: 1 })).toEqual([expect.stringContaining('"prot"')])
+    expect(configErrors({}, {}, { prot: 1 })).toEqual([expect.stringContaining('"prot"')])
   })
 
   test('rejects --tls-cert without --tls-key', () => {
-    expect(problemsOf({ tlsCert: 'a.pem' })).toEqual([expect.stringContaining('--tls-key')])
+    expect(configErrors({ tlsCert: 'a.pem' })).toEqual([expect.stringContaining('--tls-key')])
   })
 })
 

@@ -2,80 +2,98 @@
 // must be parsed or rejected without an unexpected exception, must not gain access, and must not leak memory.
 
 import { expect, test } from 'bun:test'
-import { peerSubjects, PeerMessageRefused } from '../../src/core/ports/index.ts'
-import { forwardMessages } from '../../src/core/control/forward-codec.ts'
+import { peerSubjects, InvalidPeerMessageError } from '../../src/core/ports/index.ts'
+import { forwardMessageCodec } from '../../src/core/control/forward-codec.ts'
 import { OPEN_ACCESS } from '../../src/core/cluster/index.ts'
-import { Caller, Gate, keyPartsOf, Marks, newKeyText } from '../../src/edge/auth/index.ts'
-import { aliveFrame, Assembly } from '../../src/edge/peer/frames.ts'
-import { type Head, headBytes, readRequestMessage } from '../../src/edge/peer/requests/request-message.ts'
+import {
+  Caller,
+  RequestAuthenticator,
+  parseApiKey,
+  ForwardingSigner,
+  generateApiKey,
+} from '../../src/edge/auth/index.ts'
+import { KEEPALIVE_FRAME, PeerMessageAssembler } from '../../src/edge/peer/frames.ts'
+import {
+  type ForwardingHeader,
+  encodeForwardingHeader,
+  decodeForwardingMessage,
+} from '../../src/edge/peer/requests/request-message.ts'
 import { readJsonBody } from '../../src/edge/wire/index.ts'
 import { hostCodec } from '../../src/edge/host/index.ts'
-import { inProcess } from '../conformance/target.ts'
+import { startInProcessTarget } from '../conformance/target.ts'
 import { FUZZ_RUNS } from '../fast-check.ts'
 import { SimClock } from '../sim/clock.ts'
-import { TURN } from '../sim/turn.ts'
-import { Mutants } from './mutants.ts'
+import { ROTATION_SEED } from '../sim/turn.ts'
+import { InputMutator } from './mutants.ts'
 import { type FakeSocket, PushRig } from './push/push-rig.ts'
 
 const SECRET = 'correct horse battery staple'
-const GROWTH_BYTES_MAX = 64 * 1024 * 1024
-const adminText = newKeyText((bytes) => bytes.fill(7))
-const marks = new Marks(() => [SECRET])
+const HEAP_GROWTH_BYTES_MAX = 64 * 1024 * 1024
+const adminText = generateApiKey((bytes) => bytes.fill(7))
+const marks = new ForwardingSigner(() => [SECRET])
 const source = {
   image: { access: { ...OPEN_ACCESS, mode: 'required' as const }, featureLevel: 3 },
   member: { hasLease: true, catchUp: async () => {} },
   onAccess: () => {},
   nowMs: () => 0,
 }
-const gate = new Gate(source, new SimClock(), keyPartsOf(adminText), marks)
-const admin = gate.admit(`Bearer ${adminText}`) as Caller
+const gate = new RequestAuthenticator(source, new SimClock(), parseApiKey(adminText), marks)
+const admin = gate.authenticate(`Bearer ${adminText}`) as Caller
 const request = { method: 'GET', target: '/v1/topics' }
 const command = { id: 1, command: { kind: 'alter-topic', name: 'orders', config: { retentionMs: 1 } } } as const
-const ask: Head = { kind: 'ask', id: 1, method: 'GET', target: '/v1/groups/a', headers: [['a', 'b']], more: false }
+const peerRequestHead: ForwardingHeader = {
+  kind: 'ask',
+  id: 1,
+  method: 'GET',
+  target: '/v1/groups/a',
+  headers: [['a', 'b']],
+  more: false,
+}
 
-const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString('latin1')
+const decodeLatin1 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('latin1')
 /** The fuzz targets. `take` receives mutated copies of the valid input `good`. */
-const inputs: readonly [what: string, good: string | Uint8Array, take: (bytes: Uint8Array) => void][] = [
+const FUZZ_TARGETS: readonly [what: string, good: string | Uint8Array, take: (bytes: Uint8Array) => void][] = [
   [
     'a key',
     adminText,
     (bytes) => {
-      if (text(bytes) !== adminText && gate.admit(`Bearer ${text(bytes)}`) instanceof Caller) throw new Error('let in')
+      if (decodeLatin1(bytes) !== adminText && gate.authenticate(`Bearer ${decodeLatin1(bytes)}`) instanceof Caller)
+        throw new Error('let in')
     },
   ],
   [
     'a ticket',
-    gate.ticketOf(admin, ['orders'], 1_000),
+    gate.issueTicket(admin, ['orders'], 1_000),
     (bytes) => {
-      const admitted = gate.admitTicket(text(bytes))
+      const admitted = gate.authenticateTicket(decodeLatin1(bytes))
       if (admitted instanceof Caller && admitted.mayOnTopic('write', 'orders')) throw new Error('it may write')
     },
   ],
   [
     'a forwarding signature',
-    marks.markOf('key:abcdefghijkl', request),
+    marks.sign('key:abcdefghijkl', request),
     (bytes) => {
-      const identity = marks.identityOf(text(bytes), request)
+      const identity = marks.verify(decodeLatin1(bytes), request)
       if (identity !== null && identity !== 'key:abcdefghijkl') throw new Error(`taken for ${identity}`)
     },
   ],
-  ['a forwarded command', forwardMessages.encode(command), (bytes) => void forwardMessages.decode(bytes)],
+  ['a forwarded command', forwardMessageCodec.encode(command), (bytes) => void forwardMessageCodec.decode(bytes)],
   [
     'a request of a peer',
-    headBytes(ask),
+    encodeForwardingHeader(peerRequestHead),
     (bytes) => {
       try {
-        readRequestMessage(bytes)
+        decodeForwardingMessage(bytes)
       } catch (error) {
-        if (!(error instanceof PeerMessageRefused)) throw error
+        if (!(error instanceof InvalidPeerMessageError)) throw error
       }
     },
   ],
   [
     'a frame',
-    aliveFrame,
+    KEEPALIVE_FRAME,
     (bytes) => {
-      const taken = new Assembly().take(bytes)
+      const taken = new PeerMessageAssembler().addFrame(bytes)
       if (taken.kind === 'message' && !peerSubjects.includes(taken.subject))
         throw new Error(`taken for ${taken.subject}`)
     },
@@ -90,11 +108,11 @@ const inputs: readonly [what: string, good: string | Uint8Array, take: (bytes: U
 /**
  * Calls `take` with mutations of the valid inputs and checks heap growth. A failure reports the input that caused it.
  */
-async function tryAll(
+async function fuzzWithMutations(
   good: readonly string[] | readonly Uint8Array[],
   take: (bytes: Buffer) => unknown,
 ): Promise<void> {
-  const mutants = new Mutants(good, TURN)
+  const mutants = new InputMutator(good, ROTATION_SEED)
   Bun.gc(true)
   const before = process.memoryUsage().heapUsed
   for (let run = 0; run < FUZZ_RUNS; run++) {
@@ -103,14 +121,16 @@ async function tryAll(
       const taken = take(bytes)
       if (taken instanceof Promise) await taken
     } catch (error) {
-      throw new Error(`run ${run}: ${JSON.stringify(text(bytes))}`, { cause: error })
+      throw new Error(`run ${run}: ${JSON.stringify(decodeLatin1(bytes))}`, { cause: error })
     }
   }
   Bun.gc(true)
-  expect(process.memoryUsage().heapUsed - before).toBeLessThan(GROWTH_BYTES_MAX)
+  expect(process.memoryUsage().heapUsed - before).toBeLessThan(HEAP_GROWTH_BYTES_MAX)
 }
 
-test.each(inputs)('parses or safely rejects random mutations of %s', (_, good, take) => tryAll([good as string], take))
+test.each(FUZZ_TARGETS)('parses or safely rejects random mutations of %s', (_, good, take) =>
+  fuzzWithMutations([good as string], take),
+)
 
 const OPS = [
   '{"op":"subscribe","id":"a","topics":["orders"],"from":"earliest","tags":["x"],"credit":9}',
@@ -124,7 +144,7 @@ const OPS = [
   '{"op":"hello","id":"h","token":"naru_x"}',
   '{"op":"ping"}',
 ]
-const SAID_PER_SOCKET = 1_000
+const OPS_PER_SOCKET = 1_000
 
 test('mutated WebSocket ops never crash the broker or let a read-only key produce', async () => {
   const rig = new PushRig()
@@ -132,8 +152,8 @@ test('mutated WebSocket ops never crash the broker or let a read-only key produc
   const reader = Caller.fixed('key:abcdefghijkl', [{ actions: ['read'], topics: ['orders'] }], false)
   let socket: FakeSocket | null = null
   let said = 0
-  await tryAll(OPS, (bytes) => {
-    if (socket === null || socket.closed !== null || said++ % SAID_PER_SOCKET === 0) {
+  await fuzzWithMutations(OPS, (bytes) => {
+    if (socket === null || socket.closed !== null || said++ % OPS_PER_SOCKET === 0) {
       socket?.hangUp()
       socket = rig.connect(reader)
     }
@@ -144,7 +164,7 @@ test('mutated WebSocket ops never crash the broker or let a read-only key produc
   })
 })
 
-const ADDRESSES = [
+const REQUEST_LINES = [
   'GET /v1/topics/orders/records?from=0&limit=2&tags=a,b',
   'GET /v1/topics/orders/partitions/0/records/0',
   'GET /v1/records?topics=orders&from=earliest',
@@ -156,10 +176,10 @@ const ADDRESSES = [
   'PATCH /v1/topics/orders',
 ]
 const METHODS = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE']
-const FAILED: ReadonlySet<number> = new Set([500, 501, 502])
+const SERVER_ERROR_STATUSES: ReadonlySet<number> = new Set([500, 501, 502])
 
 test('mutated HTTP requests never cause an internal error or let a read-only key write', async () => {
-  const target = await inProcess(keyPartsOf(adminText))
+  const target = await startInProcessTarget(parseApiKey(adminText))
   try {
     const as = (key: string, method: string, path: string, body?: string): Promise<Response> =>
       target.fetch(path, {
@@ -172,8 +192,8 @@ test('mutated HTTP requests never cause an internal error or let a read-only key
     const grants = [{ actions: ['read'], topics: ['orders'] }]
     const made = await as(adminText, 'POST', '/v1/keys', JSON.stringify({ name: 'x', grants }))
     const { key } = (await made.json()) as { key: string }
-    await tryAll(ADDRESSES, async (bytes) => {
-      const [given, path = ''] = text(bytes).split(' ')
+    await fuzzWithMutations(REQUEST_LINES, async (bytes) => {
+      const [given, path = ''] = decodeLatin1(bytes).split(' ')
       // Bun treats an unknown method as GET.
       const method = METHODS.includes(given) ? given : 'GET'
       const headers = { authorization: `Bearer ${key}`, accept: path.slice(-20), range: path.slice(0, 9) }
@@ -187,7 +207,8 @@ test('mutated HTTP requests never cause an internal error or let a read-only key
       }
       await response.body?.cancel()
       const isChange = method !== 'GET' && method !== 'HEAD'
-      if (FAILED.has(response.status) || (isChange && response.ok)) throw new Error(`answered ${response.status}`)
+      if (SERVER_ERROR_STATUSES.has(response.status) || (isChange && response.ok))
+        throw new Error(`answered ${response.status}`)
     })
   } finally {
     await target.stop()

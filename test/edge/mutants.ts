@@ -3,9 +3,9 @@
 
 import { SimRandom } from '../sim/random.ts'
 
-const ADDED_MAX = 64
+const APPENDED_BYTES_MAX = 64
 
-export class Mutants {
+export class InputMutator {
   readonly #good: readonly Uint8Array[]
   readonly #random: SimRandom
   readonly #buffer: Buffer
@@ -13,7 +13,7 @@ export class Mutants {
   constructor(good: readonly string[] | readonly Uint8Array[], seed: number) {
     this.#good = good.map((one: string | Uint8Array) => Buffer.from(one as string))
     this.#random = new SimRandom(seed, 'mutants')
-    this.#buffer = Buffer.alloc(Math.max(...this.#good.map(({ length }) => length)) + ADDED_MAX)
+    this.#buffer = Buffer.alloc(Math.max(...this.#good.map(({ length }) => length)) + APPENDED_BYTES_MAX)
   }
 
   /** Returns the next mutated input. The buffer is valid only until the next call. */
@@ -21,7 +21,7 @@ export class Mutants {
     const random = this.#random
     const good = random.pick(this.#good)
     const kind = random.u32() % 8
-    let length = kind === 0 ? random.int(0, ADDED_MAX) : good.length
+    let length = kind === 0 ? random.int(0, APPENDED_BYTES_MAX) : good.length
     if (kind === 0) for (let i = 0; i < length; i++) this.#buffer[i] = random.u32()
     else this.#buffer.set(good)
     for (let changes = random.u32() % 4; changes > 0 && length > 0; changes--) {
@@ -31,7 +31,7 @@ export class Mutants {
     }
     if (kind === 1) length = random.int(0, length)
     if (kind === 2) {
-      for (const end = length + random.int(1, ADDED_MAX); length < end;) {
+      for (const end = length + random.int(1, APPENDED_BYTES_MAX); length < end;) {
         this.#buffer[length++] = good[random.u32() % good.length]
       }
     }

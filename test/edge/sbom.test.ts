@@ -1,9 +1,9 @@
 import { expect, test } from 'bun:test'
-import { librariesOf, platforms } from '../../scripts/sbom.ts'
+import { listLibraryComponents, listRuntimeComponents } from '../../scripts/sbom.ts'
 import { dependencies, devDependencies, packageManager } from '../../package.json'
 
 test('the SBOM lists every runtime dependency with its hash and no development dependency', () => {
-  const libraries = librariesOf()
+  const libraries = listLibraryComponents()
   const versions = new Map(libraries.map(({ name, version }) => [name, version]))
   for (const [name, version] of Object.entries(dependencies))
     expect([name, versions.get(name)]).toEqual([name, version])
@@ -11,8 +11,8 @@ test('the SBOM lists every runtime dependency with its hash and no development d
   // are not.
   expect(versions.has('tdigest') && versions.has('openapi3-ts')).toBe(true)
   for (const name of Object.keys(devDependencies)) expect([name, versions.has(name)]).toEqual([name, false])
-  const all = [...libraries, ...platforms()]
+  const all = [...libraries, ...listRuntimeComponents()]
   for (const { purl, hashes } of all) expect([purl, hashes[0].content.length]).toEqual([purl, 128])
   expect(new Set(all.map(({ purl }) => purl)).size).toBe(all.length)
-  expect(new Set(platforms().map(({ version }) => `bun@${version}`))).toEqual(new Set([packageManager]))
+  expect(new Set(listRuntimeComponents().map(({ version }) => `bun@${version}`))).toEqual(new Set([packageManager]))
 })

@@ -10,8 +10,8 @@ export interface ArchiveCall {
   readonly name: string
 }
 
-const PUT_MS = 20
-const CALL_MS = 5
+const PUT_LATENCY_MS = 20
+const CALL_LATENCY_MS = 5
 
 export class SimArchive implements Archive {
   readonly address = 'sim:archive'
@@ -21,8 +21,8 @@ export class SimArchive implements Archive {
   /**
    * Latency of a put. After this time the object exists and the caller, if it is still running, receives the result.
    */
-  putMs = PUT_MS
-  readMs = CALL_MS
+  putMs = PUT_LATENCY_MS
+  readMs = CALL_LATENCY_MS
   /** Returns the clock of the current process. */
   readonly #clock: () => SimClock
 
@@ -46,11 +46,11 @@ export class SimArchive implements Archive {
   }
 
   remove(name: string): Promise<void> {
-    return this.#answer('remove', name, CALL_MS, () => void this.objects.delete(name))
+    return this.#answer('remove', name, CALL_LATENCY_MS, () => void this.objects.delete(name))
   }
 
   list(prefix: string, after: string): Promise<readonly ListedObject[]> {
-    return this.#answer('list', prefix, CALL_MS, () =>
+    return this.#answer('list', prefix, CALL_LATENCY_MS, () =>
       [...this.objects]
         .filter(([name]) => name.startsWith(prefix) && name > after)
         .map(([name, { length }]) => ({ name, bytes: length }))

@@ -3,15 +3,15 @@
 
 import { drainMicrotasks } from 'bun:jsc'
 import type { Clock } from '../../src/core/ports/index.ts'
-import { World } from './world.ts'
+import { SimWorld } from './world.ts'
 
 const WALL_START_MS = Date.UTC(2026, 0, 1)
 
 /** Thrown if a promise is still pending and no events remain, so that it can never settle. */
-export class Stuck extends Error {}
+export class SimDeadlockError extends Error {}
 
 export class SimClock implements Clock {
-  readonly world: World
+  readonly world: SimWorld
   /** Offset of the wall clock from the monotonic clock. */
   wallOffsetMs = WALL_START_MS
   /** Speed relative to simulated time: 1.01 runs one percent fast. Set it before the process starts. */
@@ -22,7 +22,7 @@ export class SimClock implements Clock {
   /** Callbacks that became due during a stall, or null if the process is not stalled. */
   #stalled: (() => void)[] | null = null
 
-  constructor(world: World = new World()) {
+  constructor(world: SimWorld = new SimWorld()) {
     this.world = world
   }
 
@@ -46,7 +46,7 @@ export class SimClock implements Clock {
     }
   }
 
-  nextTurn(run: () => void): void {
+  yieldToEventLoop(run: () => void): void {
     this.after(0, run)
   }
 
@@ -102,7 +102,7 @@ export class SimClock implements Clock {
   }
 
   /**
-   * Runs the simulation until `promise` settles, and returns its value or throws its error. Throws `Stuck` if it can
+   * Runs the simulation until `promise` settles, and returns its value or throws its error. Throws `SimDeadlockError` if it can
    * never settle.
    */
   run<T>(promise: Promise<T>): T {
@@ -113,7 +113,7 @@ export class SimClock implements Clock {
     )
     drainMicrotasks()
     while (end.settled === undefined) {
-      if (!this.world.step()) throw new Stuck('nothing is due and the promise has not settled')
+      if (!this.world.step()) throw new SimDeadlockError('nothing is due and the promise has not settled')
       drainMicrotasks()
     }
     if ('error' in end.settled) throw end.settled.error

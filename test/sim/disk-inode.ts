@@ -1,14 +1,14 @@
 // A file on the simulated disk: its page cache contents, its durable contents, and the unsynced operations between
 // them.
 
-import type { Outcome } from './disk-outcome.ts'
+import type { PowerLossPolicy } from './disk-outcome.ts'
 
 const SECTOR_BYTES = 512
 
 type FileOperation = { kind: 'write'; position: number; bytes: Uint8Array } | { kind: 'truncate'; size: number }
 
 /** File contents with a logical size. Truncated bytes remain in the buffer, as they do on a real device. */
-class Content {
+class FileContent {
   bytes = new Uint8Array(0)
   size = 0
 
@@ -31,8 +31,8 @@ class Content {
     this.size = size
   }
 
-  copy(): Content {
-    const copy = new Content()
+  copy(): FileContent {
+    const copy = new FileContent()
     copy.bytes = this.bytes.slice()
     copy.size = this.size
     return copy
@@ -46,9 +46,9 @@ class Content {
   }
 }
 
-export class Inode {
-  cache = new Content()
-  durable = new Content()
+export class SimInode {
+  cache = new FileContent()
+  durable = new FileContent()
   unsynced: FileOperation[] = []
   /** The byte range in which reads fail with an I/O error. */
   refused = { from: Number.POSITIVE_INFINITY, end: Number.POSITIVE_INFINITY }
@@ -66,19 +66,19 @@ export class Inode {
   /** Replaces both the cached and the durable contents. */
   replace(bytes: Uint8Array): void {
     this.unsynced = []
-    this.durable = new Content()
+    this.durable = new FileContent()
     this.durable.write(bytes, 0)
     this.cache = this.durable.copy()
   }
 
-  losePower(outcome: Outcome): void {
-    for (const operation of this.unsynced) settle(this.durable, operation, outcome)
+  losePower(outcome: PowerLossPolicy): void {
+    for (const operation of this.unsynced) applyAfterPowerLoss(this.durable, operation, outcome)
     this.unsynced = []
     this.cache = this.durable.copy()
   }
 
-  copy(): Inode {
-    const copy = new Inode()
+  copy(): SimInode {
+    const copy = new SimInode()
     copy.cache = this.cache.copy()
     copy.durable = this.durable.copy()
     copy.unsynced = [...this.unsynced]
@@ -87,12 +87,12 @@ export class Inode {
   }
 }
 
-function apply(content: Content, operation: FileOperation): void {
+function apply(content: FileContent, operation: FileOperation): void {
   if (operation.kind === 'write') content.write(operation.bytes, operation.position)
   else content.truncate(operation.size)
 }
 
-function settle(content: Content, operation: FileOperation, outcome: Outcome): void {
+function applyAfterPowerLoss(content: FileContent, operation: FileOperation, outcome: PowerLossPolicy): void {
   if (operation.kind === 'truncate') {
     if (outcome.truncate() === 'kept') content.truncate(operation.size)
     return

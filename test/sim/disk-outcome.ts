@@ -2,20 +2,20 @@
 
 import type { SimRandom } from './random.ts'
 
-export type Fate = 'lost' | 'kept' | 'torn'
+export type UnsyncedWriteOutcome = 'lost' | 'kept' | 'torn'
 
 /** Decides the effect of a power loss on each unsynced operation. */
-export interface Outcome {
-  write(): Fate
+export interface PowerLossPolicy {
+  write(): UnsyncedWriteOutcome
   /** Decides whether a lost write still extends the file, and whether the extension contains zeros or stale bytes. */
   growth(): 'none' | 'zeros' | 'stale'
-  truncate(): Exclude<Fate, 'torn'>
-  name(): Exclude<Fate, 'torn'>
+  truncate(): Exclude<UnsyncedWriteOutcome, 'torn'>
+  name(): Exclude<UnsyncedWriteOutcome, 'torn'>
   /** Decides whether one sector of a torn write survives. */
-  sector(): Exclude<Fate, 'torn'>
+  sector(): Exclude<UnsyncedWriteOutcome, 'torn'>
 }
 
-export const allLost: Outcome = {
+export const loseAllUnsynced: PowerLossPolicy = {
   write: () => 'lost',
   growth: () => 'none',
   truncate: () => 'lost',
@@ -23,7 +23,7 @@ export const allLost: Outcome = {
   sector: () => 'lost',
 }
 
-export const allKept: Outcome = {
+export const keepAllUnsynced: PowerLossPolicy = {
   write: () => 'kept',
   growth: () => 'none',
   truncate: () => 'kept',
@@ -31,7 +31,7 @@ export const allKept: Outcome = {
   sector: () => 'kept',
 }
 
-export function randomOutcome(random: SimRandom): Outcome {
+export function randomPowerLossPolicy(random: SimRandom): PowerLossPolicy {
   const coin = () => (random.chance(0.5) ? ('kept' as const) : ('lost' as const))
   return {
     write: () => random.pick(['lost', 'kept', 'torn'] as const),

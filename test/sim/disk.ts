@@ -16,13 +16,19 @@
 import { concatBytes } from '../../src/core/base/index.ts'
 import { type Disk, DiskError, type DiskFile } from '../../src/core/ports/index.ts'
 import type { SimClock } from './clock.ts'
-import { Inode } from './disk-inode.ts'
-import type { Outcome } from './disk-outcome.ts'
+import { SimInode } from './disk-inode.ts'
+import type { PowerLossPolicy } from './disk-outcome.ts'
 
-export { allKept, allLost, type Fate, type Outcome, randomOutcome } from './disk-outcome.ts'
+export {
+  keepAllUnsynced,
+  loseAllUnsynced,
+  type UnsyncedWriteOutcome,
+  type PowerLossPolicy,
+  randomPowerLossPolicy,
+} from './disk-outcome.ts'
 
-const SYNC_MS = 0.2
-const READ_MS = 0.1
+const SYNC_LATENCY_MS = 0.2
+const READ_LATENCY_MS = 0.1
 
 export type DiskCallKind =
   | 'list'
@@ -44,14 +50,14 @@ export interface DiskCall {
 }
 
 const FOLDER = 'folder'
-type Names = Map<string, Inode | typeof FOLDER>
+type PathTable = Map<string, SimInode | typeof FOLDER>
 
-type NameChange =
-  | { readonly kind: 'create'; readonly path: string; readonly inode: Inode | typeof FOLDER }
-  | { readonly kind: 'rename'; readonly path: string; readonly from: string; readonly inode: Inode | typeof FOLDER }
+type DirectoryChange =
+  | { readonly kind: 'create'; readonly path: string; readonly inode: SimInode | typeof FOLDER }
+  | { readonly kind: 'rename'; readonly path: string; readonly from: string; readonly inode: SimInode | typeof FOLDER }
   | { readonly kind: 'remove'; readonly path: string }
 
-function changeNames(names: Names, change: NameChange): void {
+function applyDirectoryChange(names: PathTable, change: DirectoryChange): void {
   if (change.kind === 'create') {
     names.set(change.path, change.inode)
     return
@@ -92,9 +98,9 @@ export class SimDisk implements Disk {
   totalBytes: number
   readonly clock: SimClock
   readonly #options: SimDiskOptions
-  #names: Names = new Map()
-  #durableNames: Names = new Map()
-  #unsyncedNames: NameChange[] = []
+  #names: PathTable = new Map()
+  #durableNames: PathTable = new Map()
+  #unsyncedNames: DirectoryChange[] = []
   /** Snapshot of the disk at the moment of the crash, or null while the process runs. */
   #image: SimDisk | null = null
 
@@ -140,7 +146,7 @@ export class SimDisk implements Disk {
       if (mode !== 'create' || (folder !== '' && this.#names.get(folder) !== FOLDER)) {
         throw new DiskError('not-found', `no ${path}`)
       }
-      const made = new Inode()
+      const made = new SimInode()
       inode = made
       this.#change({ kind: 'create', path, inode: made })
     }
@@ -167,7 +173,7 @@ export class SimDisk implements Disk {
       return { inode: file.inode, operations: new Set(this.lies === 'sync' ? [] : file.inode.unsynced) }
     })
     this.called('sync', files.map((file) => file.path).join(' '))
-    await this.#wait(this.#options.syncMs?.() ?? SYNC_MS)
+    await this.#wait(this.#options.syncMs?.() ?? SYNC_LATENCY_MS)
     const isFailing = this.#isSyncFailing()
     for (const { inode, operations } of taken) {
       if (isFailing) inode.unsynced = inode.unsynced.filter((operation) => !operations.has(operation))
@@ -180,14 +186,14 @@ export class SimDisk implements Disk {
     // Include the removal of this folder or an ancestor, so that a later sync of the parent does not delete a recreated
     // folder.
     const isBelow = (path: string): boolean => folder === path || folder.startsWith(`${path}/`)
-    const isTaken = (change: NameChange): boolean =>
+    const isTaken = (change: DirectoryChange): boolean =>
       parentOf(change.path) === folder || (change.kind === 'remove' && isBelow(change.path))
     const taken = new Set(this.lies === 'sync-folder' ? [] : this.#unsyncedNames.filter(isTaken))
     this.called('sync-folder', folder)
-    await this.#wait(this.#options.syncMs?.() ?? SYNC_MS)
+    await this.#wait(this.#options.syncMs?.() ?? SYNC_LATENCY_MS)
     // The file system journals directory changes, so a failed folder sync leaves them pending instead of dropping them.
     if (this.#isSyncFailing()) throw new DiskError('io', 'sync: input/output error')
-    for (const change of taken) changeNames(this.#durableNames, change)
+    for (const change of taken) applyDirectoryChange(this.#durableNames, change)
     this.#unsyncedNames = this.#unsyncedNames.filter((change) => !taken.has(change))
   }
 
@@ -219,9 +225,10 @@ export class SimDisk implements Disk {
   }
 
   /** Simulates a power loss and returns the disk for the next process. */
-  powerLoss(outcome: Outcome): SimDisk {
+  powerLoss(outcome: PowerLossPolicy): SimDisk {
     const next = this.#next()
-    for (const change of next.#unsyncedNames) if (outcome.name() === 'kept') changeNames(next.#durableNames, change)
+    for (const change of next.#unsyncedNames)
+      if (outcome.name() === 'kept') applyDirectoryChange(next.#durableNames, change)
     next.#unsyncedNames = []
     for (const inode of new Set([...next.#names.values(), ...next.#durableNames.values()])) {
       if (inode !== FOLDER) inode.losePower(outcome)
@@ -293,7 +300,7 @@ export class SimDisk implements Disk {
   }
 
   readMs(): number {
-    return this.#options.readMs?.() ?? READ_MS
+    return this.#options.readMs?.() ?? READ_LATENCY_MS
   }
 
   #isSyncFailing(): boolean {
@@ -306,12 +313,12 @@ export class SimDisk implements Disk {
     await new Promise<void>((resolve) => this.clock.after(ms, resolve))
   }
 
-  #change(change: NameChange): void {
-    changeNames(this.#names, change)
+  #change(change: DirectoryChange): void {
+    applyDirectoryChange(this.#names, change)
     this.#unsyncedNames.push(change)
   }
 
-  #inode(path: string): Inode {
+  #inode(path: string): SimInode {
     const inode = this.#names.get(path)
     if (inode === undefined || inode === FOLDER) throw new Error(`no file ${path}`)
     return inode
@@ -327,8 +334,8 @@ export class SimDisk implements Disk {
     next.totalBytes = this.totalBytes
     next.lies = this.lies
     next.fileGeneration = this.fileGeneration
-    const copies = new Map<Inode, Inode>()
-    const copyOf = (inode: Inode | typeof FOLDER): Inode | typeof FOLDER => {
+    const copies = new Map<SimInode, SimInode>()
+    const copyOf = (inode: SimInode | typeof FOLDER): SimInode | typeof FOLDER => {
       if (inode === FOLDER) return FOLDER
       const copy = copies.get(inode) ?? inode.copy()
       copies.set(inode, copy)
@@ -345,11 +352,11 @@ export class SimDisk implements Disk {
 
 class SimFile implements DiskFile {
   readonly path: string
-  readonly inode: Inode
+  readonly inode: SimInode
   readonly #disk: SimDisk
   #isClosed = false
 
-  constructor(disk: SimDisk, path: string, inode: Inode) {
+  constructor(disk: SimDisk, path: string, inode: SimInode) {
     this.#disk = disk
     this.path = path
     this.inode = inode

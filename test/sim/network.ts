@@ -2,9 +2,9 @@
 // partitioned in one direction. Partitions apply when a message is sent, so messages already in flight still arrive.
 
 import type { SimRandom } from './random.ts'
-import type { World } from './world.ts'
+import type { SimWorld } from './world.ts'
 
-export interface NetworkRates {
+export interface PacketNetworkRates {
   loss: number
   repeat: number
   /** Minimum one-way delay. An exponentially distributed delay with mean `delayMsMean` is added to it. */
@@ -16,20 +16,20 @@ export interface NetworkRates {
   capacity: number
 }
 
-export class Network<Packet> {
-  rates: NetworkRates
+export class SimPacketNetwork<Packet> {
+  rates: PacketNetworkRates
   lost = 0
   repeated = 0
-  readonly #world: World
+  readonly #world: SimWorld
   readonly #random: SimRandom
   readonly #deliver: (from: number, to: number, packet: Packet) => void
   readonly #cuts = new Set<number>()
   readonly #links = new Map<number, { underWay: number; lastAt: number }>()
 
   constructor(
-    world: World,
+    world: SimWorld,
     random: SimRandom,
-    rates: NetworkRates,
+    rates: PacketNetworkRates,
     deliver: (from: number, to: number, packet: Packet) => void,
   ) {
     this.#world = world
@@ -39,11 +39,11 @@ export class Network<Packet> {
   }
 
   cut(from: number, to: number): void {
-    this.#cuts.add(keyOf(from, to))
+    this.#cuts.add(linkKey(from, to))
   }
 
   heal(from: number, to: number): void {
-    this.#cuts.delete(keyOf(from, to))
+    this.#cuts.delete(linkKey(from, to))
   }
 
   healAll(): void {
@@ -52,7 +52,7 @@ export class Network<Packet> {
 
   send(from: number, to: number, packet: Packet): void {
     const lost = this.#random.chance(this.rates.loss)
-    if (lost || this.#cuts.has(keyOf(from, to))) {
+    if (lost || this.#cuts.has(linkKey(from, to))) {
       this.lost++
       return
     }
@@ -81,12 +81,12 @@ export class Network<Packet> {
   }
 
   #linkOf(from: number, to: number): { underWay: number; lastAt: number } {
-    let link = this.#links.get(keyOf(from, to))
-    if (link === undefined) this.#links.set(keyOf(from, to), (link = { underWay: 0, lastAt: 0 }))
+    let link = this.#links.get(linkKey(from, to))
+    if (link === undefined) this.#links.set(linkKey(from, to), (link = { underWay: 0, lastAt: 0 }))
     return link
   }
 }
 
-function keyOf(from: number, to: number): number {
+function linkKey(from: number, to: number): number {
   return from * 1024 + to
 }

@@ -9,16 +9,16 @@ const ROOT = join(import.meta.dir, '../..')
 /**
  * Returns a number derived from the tree hash of HEAD, independent of the commit id. Returns 0 outside a Git checkout.
  */
-function treeNumber(): number {
+function gitTreeHashNumber(): number {
   const tree = Bun.spawnSync(['git', 'rev-parse', '--short=7', 'HEAD^{tree}'], { cwd: ROOT, stderr: 'ignore' })
   return tree.success ? Number.parseInt(tree.stdout.toString(), 16) : 0
 }
 
-export const TURN = Number(process.env['NARU_TURN'] ?? treeNumber())
+export const ROTATION_SEED = Number(process.env['NARU_TURN'] ?? gitTreeHashNumber())
 
 /** Returns `count` consecutive seeds for this source version. */
-export function seedsOfTurn(count: number): number[] {
-  const first = 1 + (TURN % 1_000_000)
+export function rotatingSeeds(count: number): number[] {
+  const first = 1 + (ROTATION_SEED % 1_000_000)
   return Array.from({ length: count }, (_, i) => first + i)
 }
 
@@ -26,14 +26,14 @@ export function seedsOfTurn(count: number): number[] {
  * Returns every `stride`th number from 1 to `last`. The first number depends on the source version, so that all numbers
  * are covered over time.
  */
-export function everyNth(stride: number, last: number): number[] {
-  const first = 1 + (TURN % stride)
+export function rotatingSample(stride: number, last: number): number[] {
+  const first = 1 + (ROTATION_SEED % stride)
   return Array.from({ length: Math.max(0, Math.ceil((last - first + 1) / stride)) }, (_, i) => first + i * stride)
 }
 
 const CALL_STRIDE = Number(process.env['NARU_CALL_STRIDE'] ?? 6)
 
 /** Returns the disk call numbers, up to `last`, at which this source version tests a crash. */
-export function callsOfTurn(last: number): number[] {
-  return everyNth(CALL_STRIDE, last)
+export function rotatingCrashPoints(last: number): number[] {
+  return rotatingSample(CALL_STRIDE, last)
 }

@@ -4,9 +4,9 @@
 import { writeSync } from 'node:fs'
 import { isMainThread, Worker, workerData } from 'node:worker_threads'
 
-const LOOK_MS = 200
+const CHECK_INTERVAL_MS = 200
 
-interface Watched {
+interface WatchdogWorkerData {
   /** Shared memory with the number of started seeds and the current seed. */
   readonly progress: Float64Array
   readonly seedSecondsMax: number
@@ -18,11 +18,11 @@ interface Watched {
  */
 export function watchSeeds(seedSecondsMax: number): (seed: number) => void {
   const progress = new Float64Array(new SharedArrayBuffer(2 * Float64Array.BYTES_PER_ELEMENT))
-  new Worker(import.meta.path, { workerData: { progress, seedSecondsMax } satisfies Watched }).unref()
+  new Worker(import.meta.path, { workerData: { progress, seedSecondsMax } satisfies WatchdogWorkerData }).unref()
   return (seed) => progress.set([progress[0] + 1, seed])
 }
 
-function watch({ progress, seedSecondsMax }: Watched): void {
+function watch({ progress, seedSecondsMax }: WatchdogWorkerData): void {
   let begun = -1
   let begunAtSeconds = 0
   setInterval(() => {
@@ -31,7 +31,7 @@ function watch({ progress, seedSecondsMax }: Watched): void {
     if (seconds - begunAtSeconds <= seedSecondsMax) return
     writeSync(1, `seed ${progress[1]}: has not ended after ${seedSecondsMax} s of processor\n`)
     process.kill(process.pid, 'SIGKILL')
-  }, LOOK_MS)
+  }, CHECK_INTERVAL_MS)
 }
 
-if (!isMainThread) watch(workerData as Watched)
+if (!isMainThread) watch(workerData as WatchdogWorkerData)

@@ -7,7 +7,7 @@ interface SimEvent {
   readonly run: () => void
 }
 
-export class World {
+export class SimWorld {
   /** Virtual milliseconds since the start of the simulation. */
   now = 0
   /** Number of events that have run. */

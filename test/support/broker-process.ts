@@ -6,10 +6,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
 const REPOSITORY = join(import.meta.dir, '../..')
-const READY_MS_MAX = 20_000
-const OUTPUT_CHARS_KEPT = 20_000
+const READY_TIMEOUT_MS = 20_000
+const CAPTURED_OUTPUT_CHARS_MAX = 20_000
 
-export interface BrokerStart {
+export interface BrokerProcessOptions {
   data: string
   flags?: readonly string[]
   /** The CPU core to pin the process to, if `taskset` is installed. */
@@ -50,7 +50,7 @@ export class BrokerProcess {
   }
 
   /** Starts a broker and resolves once it reports that it is ready. */
-  static async start(start: BrokerStart): Promise<BrokerProcess> {
+  static async start(start: BrokerProcessOptions): Promise<BrokerProcess> {
     const broker = BrokerProcess.spawn(start)
     try {
       await broker.ready(start.readyMs)
@@ -73,7 +73,7 @@ export class BrokerProcess {
     environment = {},
     outputFile,
     caFile,
-  }: BrokerStart): BrokerProcess {
+  }: BrokerProcessOptions): BrokerProcess {
     const pinned = core !== undefined && Bun.which('taskset') !== null ? ['taskset', '-c', String(core)] : []
     return new BrokerProcess(
       [...pinned, binary, 'serve', '--data', data, '--port', '0', ...flags],
@@ -104,7 +104,7 @@ export class BrokerProcess {
     return this.#child.exited
   }
 
-  async ready(readyMs = READY_MS_MAX): Promise<void> {
+  async ready(readyMs = READY_TIMEOUT_MS): Promise<void> {
     const deadline = Date.now() + readyMs
     const known = new Promise<void>((resolve) => {
       this.#portKnown = resolve
@@ -115,9 +115,17 @@ export class BrokerProcess {
       throw new Error(`the broker exited with ${code} before it was ready:\n${this.#output}`)
     })
     gone.catch(() => {})
-    await Promise.race([known, gone, failAt(deadline, () => `no port within ${readyMs} ms:\n${this.#output}`)])
-    const answers = until(deadline, async () => (await fetch(`${this.url}/readyz`, { ...this.#trust })).ok)
-    await Promise.race([answers, gone, failAt(deadline, () => `not ready within ${readyMs} ms:\n${this.#output}`)])
+    await Promise.race([
+      known,
+      gone,
+      rejectAtDeadline(deadline, () => `no port within ${readyMs} ms:\n${this.#output}`),
+    ])
+    const answers = pollUntilTrue(deadline, async () => (await fetch(`${this.url}/readyz`, { ...this.#trust })).ok)
+    await Promise.race([
+      answers,
+      gone,
+      rejectAtDeadline(deadline, () => `not ready within ${readyMs} ms:\n${this.#output}`),
+    ])
   }
 
   /** Sends SIGKILL and waits for the process to exit. */
@@ -127,9 +135,12 @@ export class BrokerProcess {
   }
 
   /** Sends SIGTERM and resolves to the exit code. Rejects if the process is still running after `withinMs`. */
-  async stop(withinMs = READY_MS_MAX): Promise<number> {
+  async stop(withinMs = READY_TIMEOUT_MS): Promise<number> {
     this.#child.kill('SIGTERM')
-    const late = failAt(Date.now() + withinMs, () => `still running ${withinMs} ms after SIGTERM:\n${this.#output}`)
+    const late = rejectAtDeadline(
+      Date.now() + withinMs,
+      () => `still running ${withinMs} ms after SIGTERM:\n${this.#output}`,
+    )
     return Promise.race([this.#child.exited, late])
   }
 
@@ -150,7 +161,7 @@ export class BrokerProcess {
     const decoder = new TextDecoder()
     for await (const chunk of stream) {
       if (this.#outputFile !== null) appendFileSync(this.#outputFile, chunk)
-      this.#output = (this.#output + decoder.decode(chunk, { stream: true })).slice(-OUTPUT_CHARS_KEPT)
+      this.#output = (this.#output + decoder.decode(chunk, { stream: true })).slice(-CAPTURED_OUTPUT_CHARS_MAX)
       if (this.#port === 0) this.#findPort()
     }
   }
@@ -171,7 +182,7 @@ export function binaryPath(): string {
 }
 
 /** Creates an empty temporary folder. Returns its path and a function that removes it. */
-export function scratchFolder(name: string): { folder: string; remove: () => void } {
+export function createScratchFolder(name: string): { folder: string; remove: () => void } {
   const folder = mkdtempSync(join(tmpdir(), `naru-${name}-`))
   return { folder, remove: () => rmSync(folder, { recursive: true, force: true }) }
 }
@@ -179,7 +190,7 @@ export function scratchFolder(name: string): { folder: string; remove: () => voi
 /**
  * Polls `probe` until it returns true, and throws once `deadline` has passed. An error from `probe` counts as false.
  */
-export async function until(deadline: number, probe: () => Promise<boolean>, everyMs = 10): Promise<void> {
+export async function pollUntilTrue(deadline: number, probe: () => Promise<boolean>, everyMs = 10): Promise<void> {
   for (;;) {
     if (await probe().catch(() => false)) return
     if (Date.now() > deadline) throw new Error(`not so before the deadline: ${probe.toString()}`)
@@ -187,7 +198,7 @@ export async function until(deadline: number, probe: () => Promise<boolean>, eve
   }
 }
 
-function failAt(deadline: number, message: () => string): Promise<never> {
+function rejectAtDeadline(deadline: number, message: () => string): Promise<never> {
   return new Promise((_, reject) => {
     const timer = setTimeout(() => reject(new Error(message())), deadline - Date.now())
     timer.unref()

@@ -13,22 +13,22 @@ import { batchBytesOf, RecordAttribute, RecordReader, RecordSpans } from '../../
 import { JournaledDisk } from '../../src/core/volume/index.ts'
 import { hostCodec } from '../../src/edge/host/index.ts'
 import { SimClock } from '../sim/clock.ts'
-import { type Outcome, SimDisk, type SimDiskOptions } from '../sim/disk.ts'
+import { type PowerLossPolicy, SimDisk, type SimDiskOptions } from '../sim/disk.ts'
 import { SimRandom } from '../sim/random.ts'
 
-export interface Given {
+export interface TestRecordInput {
   key?: string
   value: string
   isTombstone?: boolean
 }
 
-export interface Read {
+export interface DecodedTestRecord {
   offset: number
   key: string | null
   value: string
 }
 
-export interface RigOptions extends SimDiskOptions {
+export interface BrokerRigOptions extends SimDiskOptions {
   isJournaled?: boolean
   settings?: Partial<BrokerSettings>
   metadataSnapshotBytes?: number
@@ -38,12 +38,12 @@ export interface RigOptions extends SimDiskOptions {
   isFirst?: boolean
 }
 
-const JOURNAL = { filesMin: 1, bytesPerFileMax: 64 * 1024, halfBytes: 16 * 4096 }
+const JOURNAL_OPTIONS = { filesMin: 1, bytesPerFileMax: 64 * 1024, halfBytes: 16 * 4096 }
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
 /** The cluster options for the first broker of a cluster. */
-const FIRST = { peers: NO_PEERS, joins: false, address: 'http://1', rack: null, bootId: '1' }
+const FIRST_BROKER_CLUSTER_OPTIONS = { peers: NO_PEERS, joins: false, address: 'http://1', rack: null, bootId: '1' }
 
 const meter: Meter = {
   counter: () => ({ add: () => {} }),
@@ -58,12 +58,12 @@ export class BrokerRig {
   onHalt: (() => void) | null = null
   /** The names of the logged warning and error events, in order. */
   readonly complaints: string[] = []
-  readonly #options: RigOptions
+  readonly #options: BrokerRigOptions
   readonly #random: SimRandom
   /** The write-ahead journal between the broker and the disk, or null if journaling is off. */
   #journaled: JournaledDisk | null = null
 
-  constructor(options: RigOptions = {}) {
+  constructor(options: BrokerRigOptions = {}) {
     this.#options = options
     this.#random = new SimRandom(options.seed ?? 1, 'broker')
     this.disk = new SimDisk(new SimClock(), options)
@@ -108,7 +108,7 @@ export class BrokerRig {
         this.halts.push(`${why}: ${String(error)}`)
         this.onHalt?.()
       },
-      ...(isFirst && { cluster: FIRST }),
+      ...(isFirst && { cluster: FIRST_BROKER_CLUSTER_OPTIONS }),
       ...(metadataSnapshotBytes === undefined ? {} : { metadataSnapshotBytes }),
       ...(scheduleSnapshotBytes === undefined ? {} : { scheduleSnapshotBytes }),
     })
@@ -119,7 +119,7 @@ export class BrokerRig {
     this.#journaled = null
     if (this.#options.isJournaled !== true) return disk
     const world = { codec: hostCodec, random: this.#random, events }
-    return (this.#journaled = await JournaledDisk.open(disk, world, isSegmentPath, JOURNAL))
+    return (this.#journaled = await JournaledDisk.open(disk, world, isSegmentPath, JOURNAL_OPTIONS))
   }
 
   /** Shuts the broker down gracefully. */
@@ -135,7 +135,7 @@ export class BrokerRig {
   }
 
   /** Kills the broker and starts it again. If `outcome` is given, simulates a power loss with that outcome instead. */
-  crash(outcome: Outcome | null = null): this {
+  crash(outcome: PowerLossPolicy | null = null): this {
     this.disk = outcome === null ? this.disk.kill() : this.disk.powerLoss(outcome)
     return this.start()
   }
@@ -164,7 +164,7 @@ export class BrokerRig {
   // Producing.
 
   tryOpen(topic: string, fields: Partial<ProduceRequest> = {}): ProduceSession | ProduceRefusal {
-    const opened = this.broker.openProduce(produceRequest(topic, fields))
+    const opened = this.broker.openProduce(buildProduceRequest(topic, fields))
     return opened instanceof Promise ? this.run(opened) : opened
   }
 
@@ -187,22 +187,26 @@ export class BrokerRig {
     return session
   }
 
-  produce(topic: string, records: readonly (Given | string)[], fields: Partial<ProduceRequest> = {}): ProduceOutcome {
+  produce(
+    topic: string,
+    records: readonly (TestRecordInput | string)[],
+    fields: Partial<ProduceRequest> = {},
+  ): ProduceOutcome {
     const session = this.open(topic, fields)
-    add(session, records)
+    addRecordsToSession(session, records)
     return this.run(session.finish())
   }
 
   // Fetching.
 
   fetch(topic: string, fields: Partial<FetchRequest> = {}): FetchSession {
-    const session = this.run(this.broker.openFetch(fetchRequest(topic, fields)))
+    const session = this.run(this.broker.openFetch(buildFetchRequest(topic, fields)))
     if (!(session instanceof FetchSession)) throw new Error(JSON.stringify(session))
     return session
   }
 
   /** Returns all readable records of a topic, grouped by partition. */
-  records(topic: string): Read[][] {
+  records(topic: string): DecodedTestRecord[][] {
     return this.run(readAll(this.broker, topic))
   }
 
@@ -216,7 +220,7 @@ export class BrokerRig {
   }
 }
 
-export function produceRequest(topic: string, fields: Partial<ProduceRequest> = {}): ProduceRequest {
+export function buildProduceRequest(topic: string, fields: Partial<ProduceRequest> = {}): ProduceRequest {
   return {
     topic,
     partition: null,
@@ -231,7 +235,7 @@ export function produceRequest(topic: string, fields: Partial<ProduceRequest> = 
   }
 }
 
-export function fetchRequest(topic: string, fields: Partial<FetchRequest> = {}): FetchRequest {
+export function buildFetchRequest(topic: string, fields: Partial<FetchRequest> = {}): FetchRequest {
   return { topics: [topic], partition: null, start: { kind: 'earliest' }, until: null, clamp: false, ...fields }
 }
 
@@ -239,10 +243,10 @@ export function fetchRequest(topic: string, fields: Partial<FetchRequest> = {}):
  * Adds records to a produce session as the HTTP layer does. The key and value bytes are passed as the source that an
  * idempotent retry must match.
  */
-export function add(session: ProduceSession, records: readonly (Given | string)[]): void {
+export function addRecordsToSession(session: ProduceSession, records: readonly (TestRecordInput | string)[]): void {
   const spans = new RecordSpans()
   for (const given of records) {
-    const record: Given = typeof given === 'string' ? { value: given } : given
+    const record: TestRecordInput = typeof given === 'string' ? { value: given } : given
     spans.clear()
     const key = record.key === undefined ? '' : record.key
     const source = encoder.encode(key + record.value)
@@ -261,12 +265,12 @@ export function add(session: ProduceSession, records: readonly (Given | string)[
 }
 
 /** Builds a hashed idempotency key from any short text, as the HTTP layer does. */
-export function requestKey(text: string, bodySeed = 0n): { keyHash: Uint8Array; bodySeed: bigint } {
+export function buildIdempotencyKey(text: string, bodySeed = 0n): { keyHash: Uint8Array; bodySeed: bigint } {
   return { keyHash: hostCodec.sha256(encoder.encode(text)).slice(0, 16), bodySeed }
 }
 
-export function recordsIn(bytes: Uint8Array, from = 0): Read[] {
-  const records: Read[] = []
+export function decodeBatchRecords(bytes: Uint8Array, from = 0): DecodedTestRecord[] {
+  const records: DecodedTestRecord[] = []
   const reader = new RecordReader()
   for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
     if (!reader.open(bytes, at, hostCodec)) throw new Error('a read gave a bad batch')
@@ -283,8 +287,11 @@ export function recordsIn(bytes: Uint8Array, from = 0): Read[] {
 }
 
 /** Reads a fetch session to its end and returns the records by partition. Throws if a partition cannot be read. */
-export async function readOn(session: FetchSession, bytesMax = 1 << 20): Promise<Map<number, Read[]>> {
-  const read = new Map<number, Read[]>()
+export async function drainFetchSession(
+  session: FetchSession,
+  bytesMax = 1 << 20,
+): Promise<Map<number, DecodedTestRecord[]>> {
+  const read = new Map<number, DecodedTestRecord[]>()
   for (;;) {
     const next = session.next(bytesMax)
     const slice = next instanceof Promise ? await next : next
@@ -294,8 +301,10 @@ export async function readOn(session: FetchSession, bytesMax = 1 << 20): Promise
     }
     if (slice === null) break
     const { position } = slice
-    const { partition } = position.place
-    const within = recordsIn(slice.bytes, position.offset).filter(({ offset }) => offset < position.untilOffset)
+    const { partition } = position.reader
+    const within = decodeBatchRecords(slice.bytes, position.offset).filter(
+      ({ offset }) => offset < position.untilOffset,
+    )
     read.set(partition, [...(read.get(partition) ?? []), ...within])
     position.offset = slice.nextOffset
   }
@@ -304,9 +313,9 @@ export async function readOn(session: FetchSession, bytesMax = 1 << 20): Promise
   return read
 }
 
-async function readAll(broker: Broker, topic: string): Promise<Read[][]> {
-  const session = await broker.openFetch(fetchRequest(topic))
+async function readAll(broker: Broker, topic: string): Promise<DecodedTestRecord[][]> {
+  const session = await broker.openFetch(buildFetchRequest(topic))
   if (!(session instanceof FetchSession)) throw new Error(JSON.stringify(session))
-  const read = await readOn(session)
-  return session.positions.map(({ place }) => read.get(place.partition) ?? [])
+  const read = await drainFetchSession(session)
+  return session.positions.map(({ reader: place }) => read.get(place.partition) ?? [])
 }

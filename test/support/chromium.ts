@@ -3,17 +3,18 @@
 
 import { type Browser, chromium } from 'playwright-core'
 
-const NAMES = ['chromium', 'chromium-browser', 'google-chrome-stable', 'google-chrome']
+const BROWSER_EXECUTABLE_NAMES = ['chromium', 'chromium-browser', 'google-chrome-stable', 'google-chrome']
 
 /**
  * Starts a headless browser with a temporary profile that is deleted when the browser closes. `more` lists additional
  * command-line flags.
  */
 export async function startChromium(more: readonly string[] = []): Promise<Browser> {
-  const executablePath = process.env['CHROMIUM'] ?? NAMES.map((name) => Bun.which(name)).find((path) => path !== null)
+  const executablePath =
+    process.env['CHROMIUM'] ?? BROWSER_EXECUTABLE_NAMES.map((name) => Bun.which(name)).find((path) => path !== null)
   if (executablePath === undefined) {
     throw new Error(
-      `no browser here (${NAMES.join(', ')}): install one (Debian: apt-get install chromium), or name it in CHROMIUM`,
+      `no browser here (${BROWSER_EXECUTABLE_NAMES.join(', ')}): install one (Debian: apt-get install chromium), or name it in CHROMIUM`,
     )
   }
   return chromium.launch({

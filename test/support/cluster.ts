@@ -3,7 +3,7 @@
 
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder, until } from './broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from './broker-process.ts'
 
 interface ClusterStatus {
   controller: number | null
@@ -11,7 +11,7 @@ interface ClusterStatus {
   brokers: { id: number; state: string }[]
 }
 
-const WITHIN_MS = 15_000
+const SETTLE_TIMEOUT_MS = 15_000
 
 export class ClusterProcesses {
   readonly folder: string
@@ -29,7 +29,7 @@ export class ClusterProcesses {
     this.#caFile = caFile
     this.#flags = flags
     this.#environment = environment
-    const { folder, remove } = scratchFolder('cluster')
+    const { folder, remove } = createScratchFolder('cluster')
     this.folder = folder
     this.#remove = remove
     this.#secretFile = join(folder, 'secret')
@@ -144,7 +144,7 @@ export class ClusterProcesses {
   /** Waits until all running brokers agree on a running controller, and returns its id. */
   async controller(): Promise<number> {
     let agreed = 0
-    await until(Date.now() + WITHIN_MS, async () => {
+    await pollUntilTrue(Date.now() + SETTLE_TIMEOUT_MS, async () => {
       const said = await Promise.all(this.up.map((id) => this.status(id)))
       agreed = said[0].controller ?? 0
       return this.up.includes(agreed) && said.every(({ controller }) => controller === agreed)
@@ -154,7 +154,7 @@ export class ClusterProcesses {
 
   /** Waits until every running broker reports `voters` voters and lists all running brokers as live. */
   settled(voters: number): Promise<void> {
-    return until(Date.now() + WITHIN_MS, async () => {
+    return pollUntilTrue(Date.now() + SETTLE_TIMEOUT_MS, async () => {
       const said = await Promise.all(this.up.map((id) => this.status(id)))
       return said.every(
         (status) =>

@@ -3,7 +3,7 @@
 
 import { connect, createServer, type Server, type Socket } from 'node:net'
 
-export class CutProxy {
+export class DisconnectingProxy {
   /** The port to which new connections are forwarded. */
   target: number
   readonly #server: Server
@@ -14,10 +14,10 @@ export class CutProxy {
     this.target = target
   }
 
-  static async start(target: number): Promise<CutProxy> {
+  static async start(target: number): Promise<DisconnectingProxy> {
     const server = createServer()
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
-    const proxy = new CutProxy(server, target)
+    const proxy = new DisconnectingProxy(server, target)
     server.on('connection', (client) => proxy.#join(client))
     return proxy
   }

@@ -7,35 +7,35 @@ import { join } from 'node:path'
 const ROOT = join(import.meta.dir, '../..')
 
 /** The text of each page, by its path in the repository. */
-export const PAGES: ReadonlyMap<string, string> = new Map(
+export const DOCUMENTATION_PAGES: ReadonlyMap<string, string> = new Map(
   ['README.md', ...new Glob('docs/**/*.md').scanSync(ROOT)].map((page) => [
     page,
     readFileSync(join(ROOT, page), 'utf8'),
   ]),
 )
 
-function find(name: string): RegExpExecArray {
+function findMarkedSection(name: string): RegExpExecArray {
   const marked = new RegExp(`<!-- ${name} -->\\n([^]*?)\\n<!-- /${name} -->(?:\\n\\n\`\`\`text\\n([^]*?)\`\`\`)?`)
-  const found = [...PAGES.values()].map((text) => marked.exec(text)).filter((match) => match !== null)
+  const found = [...DOCUMENTATION_PAGES.values()].map((text) => marked.exec(text)).filter((match) => match !== null)
   if (found.length !== 1) throw new Error(`expected one page with the marker ${name}, found ${found.length}`)
   return found[0]
 }
 
 /** Returns the text between `<!-- name -->` and `<!-- /name -->`. */
-export function documented(name: string): string {
-  return find(name)[1]
+export function readMarkedDocSection(name: string): string {
+  return findMarkedSection(name)[1]
 }
 
 /** Returns the contents of the code block between the markers. */
-export function example(name: string): string {
-  const [, code] = /^```\w*\n([\s\S]*?)```$/.exec(documented(name).trim()) ?? []
+export function readDocExample(name: string): string {
+  const [, code] = /^```\w*\n([\s\S]*?)```$/.exec(readMarkedDocSection(name).trim()) ?? []
   if (code === undefined) throw new Error(`the marker ${name} does not enclose a single code block`)
   return code
 }
 
 /** Returns the contents of the text block that follows the example. */
-export function exampleOutput(name: string): string {
-  const output = find(name)[2]
+export function readDocExampleOutput(name: string): string {
+  const output = findMarkedSection(name)[2]
   if (output === undefined) throw new Error(`the example ${name} is not followed by its output`)
   return output
 }

@@ -4,26 +4,26 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 
-export type Mischief = 'none' | 'cut' | 'half' | 'twice' | 'late'
+export type ProxyFault = 'none' | 'cut' | 'half' | 'twice' | 'late'
 
-interface Passed {
+interface ProxiedRequest {
   readonly method: string
   readonly path: string
   readonly headers: Record<string, string>
 }
 
 /** The number of requests after which a late duplicate is replayed. */
-const LATE_BEHIND = 7
+const REPLAY_AFTER_REQUESTS = 7
 
 export class LossyProxy {
   /** The number of times that each fault was injected. */
   readonly done = { none: 0, cut: 0, half: 0, twice: 0, late: 0 }
   readonly #server: Server
   readonly #brokerUrl: () => Promise<string>
-  readonly #mischiefFor: (path: string) => Mischief
-  readonly #late: { passed: Passed; left: number }[] = []
+  readonly #mischiefFor: (path: string) => ProxyFault
+  readonly #late: { passed: ProxiedRequest; left: number }[] = []
 
-  private constructor(brokerUrl: () => Promise<string>, mischiefFor: (path: string) => Mischief) {
+  private constructor(brokerUrl: () => Promise<string>, mischiefFor: (path: string) => ProxyFault) {
     this.#brokerUrl = brokerUrl
     this.#mischiefFor = mischiefFor
     this.#server = createServer((request, response) => {
@@ -31,7 +31,7 @@ export class LossyProxy {
     })
   }
 
-  static async start(brokerUrl: () => Promise<string>, mischiefFor: (path: string) => Mischief): Promise<LossyProxy> {
+  static async start(brokerUrl: () => Promise<string>, mischiefFor: (path: string) => ProxyFault): Promise<LossyProxy> {
     const proxy = new LossyProxy(brokerUrl, mischiefFor)
     await new Promise<void>((resolve) => proxy.#server.listen(0, '127.0.0.1', resolve))
     return proxy
@@ -58,7 +58,7 @@ export class LossyProxy {
     const mischief = this.#mischiefFor(passed.path)
     this.done[mischief]++
     if (mischief === 'twice') await this.#send(passed, body)
-    if (mischief === 'late') this.#late.push({ passed, left: LATE_BEHIND })
+    if (mischief === 'late') this.#late.push({ passed, left: REPLAY_AFTER_REQUESTS })
     const answer = await this.#send(passed, body)
     await this.#repeatLate()
     if (mischief === 'cut') {
@@ -75,7 +75,7 @@ export class LossyProxy {
     response.write(bytes.subarray(0, bytes.length >> 1), () => response.destroy())
   }
 
-  async #send({ method, path, headers }: Passed, body: readonly Buffer[]): Promise<Response> {
+  async #send({ method, path, headers }: ProxiedRequest, body: readonly Buffer[]): Promise<Response> {
     const url = (await this.#brokerUrl()) + path
     return fetch(url, { method, headers, ...(body.length === 0 ? null : { body: Buffer.concat(body) }) })
   }

@@ -9,12 +9,12 @@ import type { BrokerProcess } from './broker-process.ts'
 
 const REPOSITORY = join(import.meta.dir, '../..')
 /** The build script, which has the same path in earlier commits. */
-const BUILD = 'scripts/build.ts'
+const BUILD_SCRIPT = 'scripts/build.ts'
 
 /** The last commit before feature levels were introduced. */
-export const BEFORE_LEVELS = 'fcada91cbcd742bcf370243809ca5d396973cf0e'
+export const COMMIT_BEFORE_FEATURE_LEVELS = 'fcada91cbcd742bcf370243809ca5d396973cf0e'
 /** The last release before feature level 6. */
-export const BEFORE_RECOVERY = '0bb7eb0c0b13fb29d619d1b82f53133f51a31ae7'
+export const COMMIT_BEFORE_RECOVERY_LEVEL = '0bb7eb0c0b13fb29d619d1b82f53133f51a31ae7'
 
 /**
  * Returns the path of the executable for `commit`, which is built once and cached under `.tools`. Fails if the git
@@ -29,7 +29,7 @@ export async function releasedBinary(commit: string): Promise<string> {
   try {
     await $`git -C ${REPOSITORY} archive ${commit} | tar -x -C ${sources}`.quiet()
     await $`bun install --frozen-lockfile --silent`.cwd(sources).quiet()
-    await $`bun ${BUILD}`.cwd(sources).quiet()
+    await $`bun ${BUILD_SCRIPT}`.cwd(sources).quiet()
     renameSync(join(sources, 'dist/naru'), binary)
   } finally {
     rmSync(sources, { recursive: true, force: true })
@@ -38,15 +38,15 @@ export async function releasedBinary(commit: string): Promise<string> {
 }
 
 /** Builds the current sources in `folder` with a different version number and returns the path of the executable. */
-export async function binaryOfVersion(version: string, folder: string): Promise<string> {
+export async function buildBinaryWithVersion(version: string, folder: string): Promise<string> {
   await Bun.write(join(folder, 'package.json'), JSON.stringify({ ...manifest, version }))
   await $`cp -R docs src scripts openapi tsconfig.json ${folder}`.cwd(REPOSITORY)
   await $`ln -s ${join(REPOSITORY, 'node_modules')} ${folder}`
-  await $`bun ${BUILD}`.cwd(folder).quiet()
+  await $`bun ${BUILD_SCRIPT}`.cwd(folder).quiet()
   return join(folder, 'dist/naru')
 }
 
-const HALTED_AS_IT_STOPPED =
+const HALT_DURING_SHUTDOWN_PATTERN =
   /"event":"stopping"[^]*"why":"the vote could not be saved","error":"Error: the state file is open"\}\s*$/
 
 /**
@@ -54,8 +54,8 @@ const HALTED_AS_IT_STOPPED =
  * release before feature levels halts if it receives a vote request during shutdown, because it has already closed its
  * Raft state file. All acknowledged data is synced by then.
  */
-export async function stopReleased(broker: BrokerProcess): Promise<void> {
+export async function stopReleasedBroker(broker: BrokerProcess): Promise<void> {
   const code = await broker.stop()
-  if (code === 0 || (code === 70 && HALTED_AS_IT_STOPPED.test(broker.output))) return
+  if (code === 0 || (code === 70 && HALT_DURING_SHUTDOWN_PATTERN.test(broker.output))) return
   throw new Error(`a broker exited with ${code}:\n${broker.output}`)
 }

@@ -1,6 +1,6 @@
 // Runs shell commands exactly as a reader would paste them from the documentation.
 
-const SCRIPT_MS_MAX = 60_000
+const SCRIPT_TIMEOUT_MS = 60_000
 
 export interface ShellResult {
   code: number
@@ -19,7 +19,7 @@ export class ShellRun {
    * the entire group.
    */
   constructor(script: string, folder: string, environment: Readonly<Record<string, string>> = {}) {
-    this.#child = Bun.spawn(['timeout', '-k', '1', String(SCRIPT_MS_MAX / 1000), 'bash', '-c', script], {
+    this.#child = Bun.spawn(['timeout', '-k', '1', String(SCRIPT_TIMEOUT_MS / 1000), 'bash', '-c', script], {
       cwd: folder,
       env: { ...process.env, ...environment },
       stdin: 'ignore',
@@ -50,7 +50,7 @@ export class ShellRun {
 }
 
 /** Runs a script and returns its standard output. Throws if the exit code is not 0. */
-export async function sh(
+export async function runShellScript(
   script: string,
   folder: string,
   environment: Readonly<Record<string, string>> = {},

@@ -2,7 +2,7 @@
 
 import { rmSync, statfsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { scratchFolder } from './broker-process.ts'
+import { createScratchFolder } from './broker-process.ts'
 
 export class SmallVolume {
   readonly folder: string
@@ -11,7 +11,7 @@ export class SmallVolume {
   readonly #remove: () => void
 
   constructor(bytes: number) {
-    const { folder, remove } = scratchFolder('volume')
+    const { folder, remove } = createScratchFolder('volume')
     this.folder = folder
     this.#remove = remove
     const command = ['mount', '-t', 'tmpfs', '-o', `size=${bytes}`, 'tmpfs', folder]

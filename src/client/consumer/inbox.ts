@@ -38,32 +38,32 @@ export interface Reset {
 }
 
 /** A callback that runs between two records, never while a record is being processed. */
-export type Interlude = () => void | Promise<void>
+export type BetweenRecordsCallback = () => void | Promise<void>
 
-export type Received =
+export type PrefetchItem =
   /** `stamp` identifies the partition assignment under which the batch was received. See `Membership`. */
   | { kind: 'batch'; batch: RecordBatch; bytes: number; stamp: number }
   | { kind: 'reset'; reset: Reset }
-  | { kind: 'interlude'; run: Interlude }
+  | { kind: 'interlude'; run: BetweenRecordsCallback }
 
 /** Maximum number of records and bytes to prefetch. */
-export interface InboxBounds {
+export interface PrefetchLimits {
   readonly records: number
   readonly bytes: number
 }
 
 /** Buffers items between the feed, which adds them, and the consumer loop, which takes one at a time. */
-export class Inbox {
-  readonly bounds: InboxBounds
+export class PrefetchBuffer {
+  readonly bounds: PrefetchLimits
   /** The cursor at which the next connection resumes. Null means the configured start position. */
   cursor: string | null
   /** Called with the size of each batch taken, so that the connection can renew that much credit. */
   onTaken: ((records: number, bytes: number) => void) | null = null
   #records = 0
   #bytes = 0
-  readonly #items = new Deque<Received>()
+  readonly #items = new Deque<PrefetchItem>()
   /** Callbacks to run before the next record is delivered. */
-  readonly #interludes = new Deque<Interlude>()
+  readonly #pendingCallbacks = new Deque<BetweenRecordsCallback>()
   #isPaused = false
   /** True while the consumer loop waits for a batch. */
   #isWaiting = false
@@ -72,7 +72,7 @@ export class Inbox {
   #wakeFeed: (() => void) | null = null
   #wakeIdle: (() => void) | null = null
 
-  constructor(bounds: InboxBounds, cursor: string | null) {
+  constructor(bounds: PrefetchLimits, cursor: string | null) {
     this.bounds = bounds
     this.cursor = cursor
   }
@@ -87,7 +87,7 @@ export class Inbox {
   }
 
   /** The remaining capacity, which is the amount that may be requested from the broker. */
-  get room(): InboxBounds {
+  get freeCapacity(): PrefetchLimits {
     return {
       records: Math.max(this.bounds.records - this.#records, 0),
       bytes: Math.max(this.bounds.bytes - this.#bytes, 0),
@@ -95,14 +95,14 @@ export class Inbox {
   }
 
   /** Adds an item. Does nothing after `end`, because a feed may keep running until its connection closes. */
-  push(item: Received): void {
+  push(item: PrefetchItem): void {
     if (this.#end !== null) return
     if (item.kind === 'batch') {
       this.#records += item.batch.records.length
       this.#bytes += item.bytes
-      this.#moved(item.batch.cursor)
+      this.#advanceCursor(item.batch.cursor)
     } else if (item.kind === 'reset') {
-      this.#moved(item.reset.cursor)
+      this.#advanceCursor(item.reset.cursor)
     }
     this.#items.push(item)
     this.#wakeTaker?.()
@@ -112,13 +112,13 @@ export class Inbox {
    * Advances the resume cursor. A partial response has an empty cursor, so the next connection resumes before that
    * response.
    */
-  #moved(cursor: string): void {
+  #advanceCursor(cursor: string): void {
     if (cursor !== '') this.cursor = cursor
   }
 
   /** Runs the callback as soon as no record is being processed. */
-  interrupt(interlude: Interlude): void {
-    this.#interludes.push(interlude)
+  interrupt(interlude: BetweenRecordsCallback): void {
+    this.#pendingCallbacks.push(interlude)
     this.#wakeTaker?.()
   }
 
@@ -134,21 +134,21 @@ export class Inbox {
 
   /** Whether all received records have been processed and the consumer loop is waiting for more. */
   get isIdle(): boolean {
-    return this.#isWaiting && this.#items.count === 0 && this.#interludes.count === 0
+    return this.#isWaiting && this.#items.count === 0 && this.#pendingCallbacks.count === 0
   }
 
   /** Whether delivery is paused or callbacks are pending, so that `runPendingCallbacks` must be called. */
   get isInterrupted(): boolean {
-    return this.#isPaused || this.#interludes.count > 0
+    return this.#isPaused || this.#pendingCallbacks.count > 0
   }
 
   /** Runs the pending callbacks, and waits while delivery is paused. Called between two records of a batch. */
-  async between(): Promise<void> {
+  async runPendingCallbacks(): Promise<void> {
     for (;;) {
-      const run = this.#interludes.shift()
+      const run = this.#pendingCallbacks.shift()
       if (run !== undefined) await run()
       else if (!this.#isPaused) return
-      else await this.#woken()
+      else await this.#waitForWakeup()
     }
   }
 
@@ -162,19 +162,19 @@ export class Inbox {
   }
 
   /** Resolves to the next item, or to null once the buffer is closed and empty. */
-  async take(): Promise<Received | null> {
+  async take(): Promise<PrefetchItem | null> {
     for (;;) {
-      const run = this.#interludes.shift()
+      const run = this.#pendingCallbacks.shift()
       if (run !== undefined) return { kind: 'interlude', run }
       const item = this.#isPaused ? undefined : this.#items.shift()
-      if (item !== undefined) return this.#taken(item)
+      if (item !== undefined) return this.#releaseCapacity(item)
       if (this.#end !== null && !this.#isPaused) {
         if (this.#end.isFailure) throw this.#end.error
         return null
       }
       this.#isWaiting = !this.#isPaused
       if (this.#isWaiting) this.#wakeIdle?.()
-      await this.#woken()
+      await this.#waitForWakeup()
       this.#isWaiting = false
     }
   }
@@ -197,7 +197,7 @@ export class Inbox {
   }
 
   /** Resolves when the buffer has free capacity. Used by transports without credit-based flow control. */
-  async whenRoom(signal: AbortSignal): Promise<void> {
+  async waitForCapacity(signal: AbortSignal): Promise<void> {
     while (!signal.aborted && (this.#records >= this.bounds.records || this.#bytes >= this.bounds.bytes)) {
       await new Promise<void>((resolve) => {
         const wake = (): void => {
@@ -211,12 +211,12 @@ export class Inbox {
     }
   }
 
-  async #woken(): Promise<void> {
+  async #waitForWakeup(): Promise<void> {
     await new Promise<void>((resolve) => (this.#wakeTaker = resolve))
     this.#wakeTaker = null
   }
 
-  #taken(item: Received): Received {
+  #releaseCapacity(item: PrefetchItem): PrefetchItem {
     if (item.kind !== 'batch') return item
     const { length } = item.batch.records
     this.#records -= length

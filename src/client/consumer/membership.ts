@@ -7,7 +7,7 @@
 import type { NaruError } from '../naru-error.ts'
 import type { ConsumedOffsets } from '../producer/transaction.ts'
 import { randomName } from '../random-name.ts'
-import type { Inbox, RecordBatch } from './inbox.ts'
+import type { PrefetchBuffer, RecordBatch } from './inbox.ts'
 
 /** A topic partition, as passed to `onAssigned`, `onRevoked` and `onLost`. */
 export interface GroupPartition {
@@ -16,17 +16,17 @@ export interface GroupPartition {
 }
 
 /** The position up to which a partition has been processed. */
-export interface DoneOffset extends GroupPartition {
+export interface ProcessedOffset extends GroupPartition {
   /** The offset of the next record to process. */
   readonly nextOffset: number
 }
 
 /** Processed positions that are waiting to be committed. */
-export interface Done {
+export interface PendingCommit {
   /** The cursor of the last batch, if all records up to it were processed. Otherwise null. */
   readonly cursor: string | null
   /** Per-partition offsets, used if only part of a batch was processed. */
-  readonly offsets: readonly DoneOffset[]
+  readonly offsets: readonly ProcessedOffset[]
 }
 
 /** Consumer options for consumer groups. */
@@ -76,13 +76,13 @@ export interface GroupOptions {
 }
 
 /** One uninterrupted assignment of a partition to this member. */
-interface Hold {
+interface PartitionAssignment {
   readonly place: GroupPartition
   /** Batches with a lower stamp belong to an earlier assignment or were discarded. */
   since: number
   isRevoked: boolean
   /** The offset after the last processed, uncommitted record, or -1 if there is none. */
-  doneOffset: number
+  processedOffset: number
 }
 
 /**
@@ -96,13 +96,13 @@ export class Membership {
   /** Whether processed offsets are committed by transactions instead of by the member. */
   isTransactional = false
   readonly #options: GroupOptions
-  readonly #inbox: Inbox
-  readonly #holds = new Map<string, Hold>()
+  readonly #inbox: PrefetchBuffer
+  readonly #assignments = new Map<string, PartitionAssignment>()
   /** Caches the last assignment lookup, because consecutive records usually belong to the same partition. */
-  #latest: Hold | null = null
-  #doneCursor: string | null = null
+  #lastLookup: PartitionAssignment | null = null
+  #processedCursor: string | null = null
   /** The assignments that have processed but uncommitted records. */
-  #doneHolds: Hold[] = []
+  #uncommittedAssignments: PartitionAssignment[] = []
   #stamp = 0
   /** Whether this member is registered in the group. Set by the feed. */
   isJoined = false
@@ -117,9 +117,9 @@ export class Membership {
    */
   latestGeneration: number | null = null
   /** Called after a record has been processed. */
-  onDone: (() => void) | null = null
+  onProcessed: (() => void) | null = null
 
-  constructor(group: string, options: GroupOptions, inbox: Inbox) {
+  constructor(group: string, options: GroupOptions, inbox: PrefetchBuffer) {
     this.group = group
     this.member = options.member ?? `consumer-${randomName()}`
     this.isAtMostOnce = options.delivery === 'at-most-once'
@@ -144,7 +144,7 @@ export class Membership {
    * Whether the user chose the member name. If so, another process may use the same name, whereas a generated name is
    * unique.
    */
-  get isNamed(): boolean {
+  get hasExplicitName(): boolean {
     return this.#options.member !== undefined
   }
 
@@ -154,8 +154,8 @@ export class Membership {
   }
 
   /** The currently assigned partitions, including those being revoked. */
-  get held(): readonly GroupPartition[] {
-    return [...this.#holds.values()].map(({ place }) => place)
+  get assignedPartitions(): readonly GroupPartition[] {
+    return [...this.#assignments.values()].map(({ place }) => place)
   }
 
   // --- called by the feed ---
@@ -169,10 +169,10 @@ export class Membership {
     const since = ++this.#stamp
     for (const { topic, partition } of partitions) {
       const place = { topic, partition }
-      this.#holds.set(keyOf(topic, partition), { place, since, isRevoked: false, doneOffset: -1 })
+      this.#assignments.set(keyOf(topic, partition), { place, since, isRevoked: false, processedOffset: -1 })
     }
-    this.#latest = null
-    this.#tell(this.#options.onAssigned, partitions)
+    this.#lastLookup = null
+    this.#scheduleCallback(this.#options.onAssigned, partitions)
   }
 
   /**
@@ -182,43 +182,47 @@ export class Membership {
   revoked(partitions: readonly GroupPartition[]): Promise<void> {
     this.#stamp++
     for (const { topic, partition } of partitions) {
-      const hold = this.#holdOf(topic, partition)
+      const hold = this.#findAssignment(topic, partition)
       if (hold !== null) hold.isRevoked = true
     }
     return new Promise((resolve) => {
-      const letGo = async (): Promise<void> => {
+      const release = async (): Promise<void> => {
         await this.#options.onRevoked?.(partitions)
         for (const { topic, partition } of partitions) {
-          if (this.#holdOf(topic, partition)?.isRevoked === true) this.#holds.delete(keyOf(topic, partition))
+          if (this.#findAssignment(topic, partition)?.isRevoked === true)
+            this.#assignments.delete(keyOf(topic, partition))
         }
-        this.#latest = null
+        this.#lastLookup = null
         resolve()
       }
       // With at-most-once delivery, buffered records are already committed and will not be resent, so deliver them
       // first.
-      if (this.isAtMostOnce) this.#inbox.push({ kind: 'interlude', run: letGo })
-      else this.#inbox.interrupt(letGo)
+      if (this.isAtMostOnce) this.#inbox.push({ kind: 'interlude', run: release })
+      else this.#inbox.interrupt(release)
     })
   }
 
   /** Called when all partitions are lost without a revocation. */
   lost(): void {
-    const partitions = this.held
+    const partitions = this.assignedPartitions
     if (partitions.length === 0) return
     this.#stamp++
-    this.#holds.clear()
-    this.#latest = null
-    this.takeDone()
-    this.#tell(this.#options.onLost, partitions)
+    this.#assignments.clear()
+    this.#lastLookup = null
+    this.takePendingCommit()
+    this.#scheduleCallback(this.#options.onLost, partitions)
   }
 
   /** Returns and clears the positions processed since the last call. Returns null if there are none. */
-  takeDone(): Done | null {
-    if (this.#doneCursor === null && this.#doneHolds.length === 0) return null
-    const offsets = this.#doneHolds.map(({ place, doneOffset }) => ({ ...place, nextOffset: doneOffset }))
-    const done = { cursor: this.#doneCursor, offsets }
-    this.#doneCursor = null
-    this.#forgetDoneHolds()
+  takePendingCommit(): PendingCommit | null {
+    if (this.#processedCursor === null && this.#uncommittedAssignments.length === 0) return null
+    const offsets = this.#uncommittedAssignments.map(({ place, processedOffset: processedOffset }) => ({
+      ...place,
+      nextOffset: processedOffset,
+    }))
+    const done = { cursor: this.#processedCursor, offsets }
+    this.#processedCursor = null
+    this.#clearProcessedOffsets()
     return done
   }
 
@@ -236,18 +240,18 @@ export class Membership {
    * Whether the record should be delivered to the application. If not, its batch is committed by offsets instead of by
    * its cursor.
    */
-  mayHand({ topic, partition }: GroupPartition, stamp: number): boolean {
+  shouldDeliver({ topic, partition }: GroupPartition, stamp: number): boolean {
     if (this.isAtMostOnce) return true
-    const hold = this.#holdOf(topic, partition)
+    const hold = this.#findAssignment(topic, partition)
     if (hold !== null && !hold.isRevoked && hold.since <= stamp) return true
     if (stamp === this.#stamp) this.#stamp++
     return false
   }
 
   /** Marks a record as processed. Called when the application requests the next record. */
-  dealtWith(record: GroupPartition & { readonly offset: number }, stamp: number): void {
-    if (!this.isAtMostOnce) this.#note(record, stamp)
-    this.onDone?.()
+  markProcessed(record: GroupPartition & { readonly offset: number }, stamp: number): void {
+    if (!this.isAtMostOnce) this.#recordOffset(record, stamp)
+    this.onProcessed?.()
   }
 
   /**
@@ -255,7 +259,7 @@ export class Membership {
    * the broker rejects the commit if another member has already committed the same records.
    */
   consumed({ records }: RecordBatch): ConsumedOffsets {
-    const offsets = new Map<string, DoneOffset & { readonly from: number }>()
+    const offsets = new Map<string, ProcessedOffset & { readonly from: number }>()
     for (const { topic, partition, offset } of records) {
       const key = keyOf(topic, partition)
       offsets.set(key, { topic, partition, from: offsets.get(key)?.from ?? offset, nextOffset: offset + 1 })
@@ -265,55 +269,55 @@ export class Membership {
   }
 
   /** Discards all received records. The next poll starts at the group's committed offsets. */
-  startOver(): void {
+  discardReceived(): void {
     const since = ++this.#stamp
-    for (const hold of this.#holds.values()) hold.since = since
+    for (const hold of this.#assignments.values()) hold.since = since
   }
 
   /**
    * Marks this batch and all earlier ones as processed. If records were skipped because of a rebalance, the batch has
    * an older stamp and is committed by offsets.
    */
-  dealtWithAll({ cursor, records }: RecordBatch, stamp: number): void {
+  markBatchProcessed({ cursor, records }: RecordBatch, stamp: number): void {
     if (this.isTransactional) return
     if (stamp !== this.#stamp) {
-      if (!this.isAtMostOnce) for (const record of records) this.#note(record, stamp)
+      if (!this.isAtMostOnce) for (const record of records) this.#recordOffset(record, stamp)
     } else if (cursor !== '' && !this.isAtMostOnce) {
-      this.#forgetDoneHolds()
-      this.#doneCursor = cursor
+      this.#clearProcessedOffsets()
+      this.#processedCursor = cursor
     }
-    this.onDone?.()
+    this.onProcessed?.()
   }
 
   /**
    * Advances the cursor to commit without delivering records. Called if all received records are processed and no
    * others precede the cursor.
    */
-  passed(cursor: string): void {
+  advanceCursor(cursor: string): void {
     if (this.isAtMostOnce || cursor === '') return
-    this.#doneCursor = cursor
-    this.onDone?.()
+    this.#processedCursor = cursor
+    this.onProcessed?.()
   }
 
-  #note({ topic, partition, offset }: GroupPartition & { readonly offset: number }, stamp: number): void {
-    const hold = this.#holdOf(topic, partition)
+  #recordOffset({ topic, partition, offset }: GroupPartition & { readonly offset: number }, stamp: number): void {
+    const hold = this.#findAssignment(topic, partition)
     if (hold === null || hold.since > stamp) return
-    if (hold.doneOffset < 0) this.#doneHolds.push(hold)
-    hold.doneOffset = offset + 1
+    if (hold.processedOffset < 0) this.#uncommittedAssignments.push(hold)
+    hold.processedOffset = offset + 1
   }
 
-  #forgetDoneHolds(): void {
-    for (const hold of this.#doneHolds) hold.doneOffset = -1
-    this.#doneHolds = []
+  #clearProcessedOffsets(): void {
+    for (const hold of this.#uncommittedAssignments) hold.processedOffset = -1
+    this.#uncommittedAssignments = []
   }
 
-  #holdOf(topic: string, partition: number): Hold | null {
-    const latest = this.#latest
+  #findAssignment(topic: string, partition: number): PartitionAssignment | null {
+    const latest = this.#lastLookup
     if (latest !== null && latest.place.partition === partition && latest.place.topic === topic) return latest
-    return (this.#latest = this.#holds.get(keyOf(topic, partition)) ?? null)
+    return (this.#lastLookup = this.#assignments.get(keyOf(topic, partition)) ?? null)
   }
 
-  #tell(callback: GroupOptions['onLost'], partitions: readonly GroupPartition[]): void {
+  #scheduleCallback(callback: GroupOptions['onLost'], partitions: readonly GroupPartition[]): void {
     if (callback !== undefined) this.#inbox.interrupt(() => callback(partitions))
   }
 }

@@ -30,21 +30,21 @@ export interface ConsumedRecord {
 }
 
 /** Converts a wire record to a `ConsumedRecord` in place, to avoid allocating a second object per record. */
-export function receivedRecord(wire: WireRecord, topic: string): ConsumedRecord {
+export function toConsumedRecord(wire: WireRecord, topic: string): ConsumedRecord {
   const record = wire as { topic?: string; key?: unknown; value?: unknown }
   record.topic = topic
   if (wire.keyBase64 !== undefined) {
-    record.key = bytesOf(wire.keyBase64)
+    record.key = decodeBase64(wire.keyBase64)
     delete wire.keyBase64
   }
   if (wire.valueBase64 !== undefined) {
-    record.value = bytesOf(wire.valueBase64)
+    record.value = decodeBase64(wire.valueBase64)
     delete wire.valueBase64
   }
   return record as ConsumedRecord
 }
 
-function bytesOf(base64: string): Uint8Array {
+function decodeBase64(base64: string): Uint8Array {
   const text = atob(base64)
   const bytes = new Uint8Array(text.length)
   for (let i = 0; i < text.length; i++) bytes[i] = text.charCodeAt(i)

@@ -1,7 +1,13 @@
 // Parses broker messages with a user-supplied parser for record values. Each value is replaced by an index while
 // `JSON.parse` reads the rest, so that the user's parser receives the value exactly as stored.
 
-import { jsonWords, skipJsonName, skipJsonSpace, skipJsonString, skipJsonValue } from '../../core/record/index.ts'
+import {
+  createJsonWordView,
+  skipJsonName,
+  skipJsonSpace,
+  skipJsonString,
+  skipJsonValue,
+} from '../../core/record/index.ts'
 
 export type ParseValue = (json: string) => unknown
 
@@ -22,17 +28,17 @@ export class UnreadableValue {
 }
 
 /** Parses a message like `JSON.parse`, but uses `parse` for the values in its `records`. */
-export function parsedApart(text: string, parse: ParseValue): unknown {
-  const apart = new ValuesApart(text)
+export function parseWithValueParser(text: string, parse: ParseValue): unknown {
+  const apart = new ValueExtractor(text)
   const message = JSON.parse(apart.rest) as { records?: { value?: unknown }[] }
   if (apart.values.length === 0) return message
   for (const record of message.records!) {
-    if (record.value !== undefined) record.value = valueOf(apart.values[record.value as number], parse)
+    if (record.value !== undefined) record.value = tryParseValue(apart.values[record.value as number], parse)
   }
   return message
 }
 
-function valueOf(text: string, parse: ParseValue): unknown {
+function tryParseValue(text: string, parse: ParseValue): unknown {
   try {
     return parse(text)
   } catch (error) {
@@ -40,7 +46,7 @@ function valueOf(text: string, parse: ParseValue): unknown {
   }
 }
 
-class ValuesApart {
+class ValueExtractor {
   readonly values: string[] = []
   /** The message text with each record value replaced by its index in `values`. */
   rest = ''
@@ -55,28 +61,28 @@ class ValuesApart {
   constructor(text: string) {
     this.#text = text
     this.#bytes = encoder.encode(text)
-    this.#words = jsonWords(this.#bytes)
+    this.#words = createJsonWordView(this.#bytes)
     this.#isAscii = this.#bytes.length === text.length
-    this.#space()
+    this.#skipWhitespace()
     if (this.#isAt(OPEN_OBJECT)) {
-      this.#members((name) => (name === 'records' && this.#isAt(OPEN_ARRAY) ? this.#records() : this.#skip()))
+      this.#forEachField((name) => (name === 'records' && this.#isAt(OPEN_ARRAY) ? this.#records() : this.#skip()))
     }
     this.rest += this.#slice(this.#copiedTo, this.#bytes.length)
   }
 
   #records(): void {
     this.#at++
-    this.#space()
+    this.#skipWhitespace()
     while (this.#isAt(OPEN_OBJECT)) {
-      this.#members((name) => (name === 'value' ? this.#cut() : this.#skip()))
-      this.#space()
+      this.#forEachField((name) => (name === 'value' ? this.#extractValue() : this.#skip()))
+      this.#skipWhitespace()
       if (this.#isAt(COMMA)) this.#at++
-      this.#space()
+      this.#skipWhitespace()
     }
     this.#close(CLOSE_ARRAY)
   }
 
-  #cut(): void {
+  #extractValue(): void {
     const start = this.#at
     this.#skip()
     this.rest += this.#slice(this.#copiedTo, start) + String(this.values.length)
@@ -85,18 +91,18 @@ class ValuesApart {
   }
 
   /** Calls `read` for each field of the object at the current position. `read` must advance past the field's value. */
-  #members(read: (name: string) => void): void {
+  #forEachField(read: (name: string) => void): void {
     this.#at++
-    this.#space()
+    this.#skipWhitespace()
     while (!this.#isAt(CLOSE_OBJECT)) {
       const nameStart = this.#at + 1
-      const nameEnd = this.#checked(skipJsonString(this.#bytes, this.#at, this.#bytes.length, this.#words)) - 1
-      this.#at = this.#checked(skipJsonName(this.#bytes, this.#at, this.#bytes.length, this.#words))
-      this.#space()
+      const nameEnd = this.#requireValid(skipJsonString(this.#bytes, this.#at, this.#bytes.length, this.#words)) - 1
+      this.#at = this.#requireValid(skipJsonName(this.#bytes, this.#at, this.#bytes.length, this.#words))
+      this.#skipWhitespace()
       read(this.#slice(nameStart, nameEnd))
-      this.#space()
+      this.#skipWhitespace()
       if (this.#isAt(COMMA)) this.#at++
-      this.#space()
+      this.#skipWhitespace()
     }
     this.#close(CLOSE_OBJECT)
   }
@@ -105,12 +111,12 @@ class ValuesApart {
     return this.#bytes[this.#at] === byte
   }
 
-  #space(): void {
+  #skipWhitespace(): void {
     this.#at = skipJsonSpace(this.#bytes, this.#at, this.#bytes.length)
   }
 
   #skip(): void {
-    this.#at = this.#checked(skipJsonValue(this.#bytes, this.#at, this.#bytes.length, this.#words))
+    this.#at = this.#requireValid(skipJsonValue(this.#bytes, this.#at, this.#bytes.length, this.#words))
   }
 
   #close(byte: number): void {
@@ -118,7 +124,7 @@ class ValuesApart {
     this.#at++
   }
 
-  #checked(at: number): number {
+  #requireValid(at: number): number {
     if (at < 0) throw new SyntaxError('the response from the broker is not valid JSON')
     return at
   }

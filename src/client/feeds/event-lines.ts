@@ -6,7 +6,7 @@ const DATA = 'data:'
  * Yields the data of each event until the body ends or `signal` aborts. An abort cancels the reader directly, because
  * `fetch` on Node 20 references the request's signal weakly and ignores it after a garbage collection.
  */
-export async function* eventData(
+export async function* readEventData(
   body: ReadableStream<Uint8Array>,
   signal: AbortSignal,
 ): AsyncGenerator<string, void, undefined> {

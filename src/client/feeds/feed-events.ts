@@ -5,30 +5,30 @@
 // process, and it does not report why a stream was rejected.
 
 import type { Event } from '../../../openapi/client/index.ts'
-import { answerOf } from '../brokers.ts'
+import { toBrokerResponse } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
-import { eventData } from './event-lines.ts'
-import { deliver, type FeedContext, placeOf } from './feed.ts'
+import { readEventData } from './event-lines.ts'
+import { bufferBatch, type FeedContext, resumePosition } from './feed.ts'
 
 /** Idle timeout of the stream. The broker sends an event at least every 15 s. */
-const SILENCE_MS_MAX = 40_000
+const IDLE_TIMEOUT_MS = 40_000
 /** Timeout for the first event. A proxy that buffers entire responses would never deliver it. */
-const OPENING_MS_MAX = 10_000
+const FIRST_EVENT_TIMEOUT_MS = 10_000
 
-export async function followEvents(context: FeedContext, signal: AbortSignal): Promise<void> {
+export async function runEventStreamFeed(context: FeedContext, signal: AbortSignal): Promise<void> {
   const leaving = new AbortController()
   const leave = (): void => leaving.abort()
   signal.addEventListener('abort', leave)
   const watch = context.brokers.watch(leave)
-  let silence = setTimeout(leave, OPENING_MS_MAX)
+  let silence = setTimeout(leave, FIRST_EVENT_TIMEOUT_MS)
   try {
-    const body = await bodyOf(context, leaving.signal)
-    for await (const data of eventData(body, leaving.signal)) {
-      watch?.heard()
+    const body = await openStream(context, leaving.signal)
+    for await (const data of readEventData(body, leaving.signal)) {
+      watch?.recordActivity()
       clearTimeout(silence)
-      take(context, context.read(data) as Event, data.length)
-      await context.inbox.whenRoom(leaving.signal)
-      silence = setTimeout(leave, SILENCE_MS_MAX)
+      handleEvent(context, context.read(data) as Event, data.length)
+      await context.inbox.waitForCapacity(leaving.signal)
+      silence = setTimeout(leave, IDLE_TIMEOUT_MS)
     }
   } finally {
     watch?.end()
@@ -38,11 +38,11 @@ export async function followEvents(context: FeedContext, signal: AbortSignal): P
   }
 }
 
-async function bodyOf(context: FeedContext, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {
+async function openStream(context: FeedContext, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {
   const { brokers, topics, partition, tags, isolation } = context
-  const place = { ...placeOf(context), ...(tags === null ? null : { tag: tags }), ...isolation }
+  const place = { ...resumePosition(context), ...(tags === null ? null : { tag: tags }), ...isolation }
   const isOne = topics.length === 1
-  const answer = await answerOf(
+  const answer = await toBrokerResponse(
     brokers.client().get<{ 200: ReadableStream<Uint8Array> }>({
       url:
         partition !== null
@@ -58,18 +58,18 @@ async function bodyOf(context: FeedContext, signal: AbortSignal): Promise<Readab
     }),
   )
   if (answer.kind === 'refused') throw NaruError.of(answer.problem)
-  if (answer.kind === 'lost') throw brokers.lost(answer.error)
+  if (answer.kind === 'lost') throw brokers.unreachableError(answer.error)
   // The open stream continues. The next connection goes to the leader.
-  brokers.goTo(answer.leaderUrl)
+  brokers.switchToLeader(answer.leaderUrl)
   return answer.data
 }
 
-function take(context: FeedContext, event: Event, bytes: number): void {
+function handleEvent(context: FeedContext, event: Event, bytes: number): void {
   switch (event.type) {
     case 'position':
-      return context.opened(event.cursor)
+      return context.onConnected(event.cursor)
     case 'records':
-      return deliver(context, event, bytes)
+      return bufferBatch(context, event, bytes)
     case 'reset': {
       const { topic, partition, from, to, reason, cursor } = event
       return context.inbox.push({ kind: 'reset', reset: { topic, partition, from, to, reason, cursor } })

@@ -1,43 +1,43 @@
 // Receives records by long polling, which works on networks that block WebSockets and event streams.
 
 import type { Fetched } from '../../../openapi/client/index.ts'
-import type { Answer } from '../brokers.ts'
+import type { BrokerResponse } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
-import { deliver, type FeedContext, placeOf, tellResets } from './feed.ts'
+import { bufferBatch, type FeedContext, resumePosition, bufferResets } from './feed.ts'
 
-const WAIT_S = 20
+const POLL_WAIT_S = 20
 
-export async function followPolls(context: FeedContext, signal: AbortSignal): Promise<void> {
+export async function runLongPollFeed(context: FeedContext, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
-    await context.inbox.whenRoom(signal)
+    await context.inbox.waitForCapacity(signal)
     if (!signal.aborted) await pollOnce(context, signal)
   }
 }
 
 /** Sends a single fetch request, for example to read a record that is too large for a WebSocket frame. */
 export async function pollOnce(context: FeedContext, signal: AbortSignal): Promise<void> {
-  const answer = await ask(context, signal)
-  if (answer.kind === 'lost') throw context.brokers.lost(answer.error)
+  const answer = await fetchRecords(context, signal)
+  if (answer.kind === 'lost') throw context.brokers.unreachableError(answer.error)
   if (answer.kind === 'refused') throw NaruError.of(answer.problem)
-  context.brokers.goTo(answer.leaderUrl)
-  take(context, answer.data)
+  context.brokers.switchToLeader(answer.leaderUrl)
+  bufferResponse(context, answer.data)
 }
 
 /** Sends one fetch. `clamp` skips past deleted records, as the other transports do. */
-async function ask(context: FeedContext, signal: AbortSignal): Promise<Answer<Fetched>> {
+async function fetchRecords(context: FeedContext, signal: AbortSignal): Promise<BrokerResponse<Fetched>> {
   const { brokers, topics, partition, tags, isolation, inbox, requestTimeoutMs } = context
   const query = {
-    ...placeOf(context),
+    ...resumePosition(context),
     ...(tags === null ? null : { tag: tags }),
     ...isolation,
     clamp: true,
     limit: inbox.bounds.records,
     // The first request only resolves the start position, so it does not wait.
-    ...(inbox.cursor === null ? null : { wait: `${WAIT_S}s` }),
+    ...(inbox.cursor === null ? null : { wait: `${POLL_WAIT_S}s` }),
   }
   const isOne = topics.length === 1
   // Read the body as text, because the user may have supplied a custom JSON parser.
-  const answer = await brokers.ask(requestTimeoutMs + WAIT_S * 1000, signal, (client, limited) =>
+  const answer = await brokers.request(requestTimeoutMs + POLL_WAIT_S * 1000, signal, (client, limited) =>
     client.get<{ 200: string }>({
       url:
         partition !== null
@@ -56,10 +56,10 @@ async function ask(context: FeedContext, signal: AbortSignal): Promise<Answer<Fe
 }
 
 /** Adds a fetch response to the prefetch buffer: its resets, its records by topic, and the next cursor. */
-function take(context: FeedContext, { records, cursor, caughtUp, partitions, resets }: Fetched): void {
+function bufferResponse(context: FeedContext, { records, cursor, caughtUp, partitions, resets }: Fetched): void {
   const before = context.inbox.cursor ?? ''
-  context.opened(context.inbox.cursor)
-  tellResets(context, resets, before)
+  context.onConnected(context.inbox.cursor)
+  bufferResets(context, resets, before)
   for (let start = 0; start < records.length;) {
     const topic = records[start].topic ?? context.topics[0]
     let end = start + 1
@@ -73,10 +73,10 @@ function take(context: FeedContext, { records, cursor, caughtUp, partitions, res
       cursor: isLast ? cursor : before,
       caughtUp: isLast && caughtUp,
     }
-    deliver(context, part, JSON.stringify(part.records).length)
+    bufferBatch(context, part, JSON.stringify(part.records).length)
     start = end
   }
-  context.passed(cursor)
+  context.onCursorAdvanced(cursor)
   const problem = partitions.find((partition) => partition.problem !== undefined)?.problem
   if (problem !== undefined && records.length === 0) throw NaruError.of(problem)
 }

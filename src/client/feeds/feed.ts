@@ -2,16 +2,16 @@
 // connection and stores its cursor in the prefetch buffer, from which the next feed resumes.
 
 import type { Fetched, Record as WireRecord } from '../../../openapi/client/index.ts'
-import type { Brokers } from '../brokers.ts'
-import type { Inbox } from '../consumer/inbox.ts'
+import type { BrokerSelector } from '../brokers.ts'
+import type { PrefetchBuffer } from '../consumer/inbox.ts'
 import type { Membership } from '../consumer/membership.ts'
-import { receivedRecord } from '../consumer/received.ts'
+import { toConsumedRecord } from '../consumer/received.ts'
 import { UnreadableValue } from '../consumer/values-apart.ts'
 
 /** The consumer's state and callbacks that a feed uses. */
 export interface FeedContext {
-  readonly brokers: Brokers
-  readonly inbox: Inbox
+  readonly brokers: BrokerSelector
+  readonly inbox: PrefetchBuffer
   readonly topics: readonly string[]
   /** The partition to read, or null for all partitions. */
   readonly partition: number | null
@@ -23,7 +23,7 @@ export interface FeedContext {
   /** The group member state. Null if the consumer is not in a group. */
   readonly membership: Membership | null
   /** Resolves when the consumer loop has stopped and has finished processing its last item. */
-  readonly taken: Promise<void>
+  readonly consumerStopped: Promise<void>
   readonly requestTimeoutMs: number
   /** Parses a message from the broker. */
   read(text: string): unknown
@@ -31,16 +31,16 @@ export interface FeedContext {
    * Called after connecting, with the start cursor. The cursor is null for a group member, because the group stores the
    * offsets.
    */
-  opened(cursor: string | null): void
+  onConnected(cursor: string | null): void
   /** Called when the cursor advances without any records being delivered. */
-  passed(cursor: string): void
+  onCursorAdvanced(cursor: string): void
 }
 
 /** Runs one connection, and resolves or throws when it ends. A non-retryable `NaruError` stops the consumer. */
-export type Feed = (context: FeedContext, signal: AbortSignal) => Promise<void>
+export type RecordFeed = (context: FeedContext, signal: AbortSignal) => Promise<void>
 
 /** Thrown if a record is too large for a WebSocket frame and must be fetched over HTTP. */
-export class FrameTooSmall extends Error {}
+export class FrameTooSmallError extends Error {}
 
 /** A batch of records from one topic, in the form common to all transports. */
 export interface ReceivedRecords {
@@ -54,16 +54,16 @@ export interface ReceivedRecords {
  * Adds a batch to the prefetch buffer. If the user's parser threw on a record, only the preceding records are added,
  * and the consumer loop then throws that error.
  */
-export function deliver({ inbox, membership }: FeedContext, received: ReceivedRecords, bytes: number): void {
+export function bufferBatch({ inbox, membership }: FeedContext, received: ReceivedRecords, bytes: number): void {
   const { topic, cursor, caughtUp } = received
   const stamp = membership?.stamp ?? 0
   const badAt = received.records.findIndex(({ value }) => value instanceof UnreadableValue)
   if (badAt < 0) {
-    const records = received.records.map((record) => receivedRecord(record, topic))
+    const records = received.records.map((record) => toConsumedRecord(record, topic))
     return inbox.push({ kind: 'batch', batch: { topic, records, cursor, caughtUp }, bytes, stamp })
   }
   if (badAt > 0) {
-    const records = received.records.slice(0, badAt).map((record) => receivedRecord(record, topic))
+    const records = received.records.slice(0, badAt).map((record) => toConsumedRecord(record, topic))
     // A partial batch has no cursor. A group member commits it by offsets, and other consumers resume before the batch.
     const before = membership === null ? (inbox.cursor ?? '') : ''
     inbox.push({ kind: 'batch', batch: { topic, records, cursor: before, caughtUp: false }, bytes, stamp })
@@ -75,11 +75,11 @@ export function deliver({ inbox, membership }: FeedContext, received: ReceivedRe
  * Adds the offset resets of a response to the prefetch buffer. They precede its records, so they carry the previous
  * cursor.
  */
-export function tellResets({ inbox }: FeedContext, resets: Fetched['resets'] = [], cursor: string): void {
+export function bufferResets({ inbox }: FeedContext, resets: Fetched['resets'] = [], cursor: string): void {
   for (const reset of resets) inbox.push({ kind: 'reset', reset: { ...reset, cursor } })
 }
 
 /** Returns the resume position as the `cursor` or `from` parameter of a fetch or subscription. */
-export function placeOf({ inbox, from }: FeedContext): { cursor: string } | { from: string } {
+export function resumePosition({ inbox, from }: FeedContext): { cursor: string } | { from: string } {
   return inbox.cursor === null ? { from } : { cursor: inbox.cursor }
 }

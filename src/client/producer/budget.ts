@@ -1,6 +1,6 @@
 // Tracks the producer buffer space used by records that are not yet acknowledged or failed.
 
-export class Budget {
+export class ProducerBufferBudget {
   usedBytes = 0
   readonly #bytesMax: number
 
@@ -12,7 +12,7 @@ export class Budget {
    * Whether another record can be buffered. The last record may exceed the limit, so that a record larger than the
    * buffer does not wait forever.
    */
-  get hasRoom(): boolean {
+  get hasCapacity(): boolean {
     return this.usedBytes < this.#bytesMax
   }
 }

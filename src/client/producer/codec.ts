@@ -6,12 +6,12 @@ import {
   metaBytesOf,
   withCompressedRecords,
 } from '../../core/record/index.ts'
-import { nativeCrc32, tableCrc32 } from './crc32.ts'
+import { nativeCrc32, createTableCrc32 } from './crc32.ts'
 
 type Copy = (this: Uint8Array, into: Uint8Array, at: number, start: number, end: number) => unknown
 
-export function clientCodec(): BatchWriterCodec {
-  const crc32 = nativeCrc32() ?? tableCrc32()
+export function createClientCodec(): BatchWriterCodec {
+  const crc32 = nativeCrc32() ?? createTableCrc32()
   const { Buffer } = globalThis as { Buffer?: { prototype: { copy: Copy } } }
   const nativeCopy = Buffer?.prototype.copy
   if (nativeCopy === undefined) {
@@ -25,7 +25,7 @@ export function canCompress(): boolean {
 }
 
 /** Returns the batch with its records gzip-compressed, or unchanged if compression would not make it smaller. */
-export async function gzipped(batch: Uint8Array, codec: BatchWriterCodec): Promise<Uint8Array> {
+export async function gzipBatch(batch: Uint8Array, codec: BatchWriterCodec): Promise<Uint8Array> {
   const records = batch.subarray(BATCH_HEADER_BYTES + metaBytesOf(batch, 0)) as Uint8Array<ArrayBuffer>
   const stream = new Blob([records]).stream().pipeThrough(new CompressionStream('gzip'))
   return withCompressedRecords(batch, new Uint8Array(await new Response(stream).arrayBuffer()), codec)

@@ -13,8 +13,8 @@ export function nativeCrc32(): Crc32 | null {
 }
 
 /** Builds the lookup tables (16 KiB in total) and returns a CRC-32 function that uses them. */
-export function tableCrc32(): Crc32 {
-  const tables = tablesOf()
+export function createTableCrc32(): Crc32 {
+  const tables = buildTables()
   const table = (slice: number): Int32Array => tables.subarray(slice * 256, slice * 256 + 256)
   const [t0, t1, t2, t3, t4, t5, t6, t7] = [0, 1, 2, 3, 4, 5, 6, 7].map(table) as Eight
   const [t8, t9, t10, t11, t12, t13, t14, t15] = [8, 9, 10, 11, 12, 13, 14, 15].map(table) as Eight
@@ -48,7 +48,7 @@ export function tableCrc32(): Crc32 {
 type Eight = [Int32Array, Int32Array, Int32Array, Int32Array, Int32Array, Int32Array, Int32Array, Int32Array]
 
 /** Table n gives the CRC of a byte that is followed by n zero bytes. */
-function tablesOf(): Int32Array {
+function buildTables(): Int32Array {
   const tables = new Int32Array(SLICES * 256)
   for (let byte = 0; byte < 256; byte++) {
     let crc = byte

@@ -5,8 +5,8 @@ import { cancelScheduled, produce, type ProduceBody } from '../../../openapi/cli
 import { NaruError } from '../naru-error.ts'
 import { randomName } from '../random-name.ts'
 import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
-import { membersOf } from './record-text.ts'
-import { type RequestContext, settled } from './settled-request.ts'
+import { recordJsonFields } from './record-text.ts'
+import { type RetriedRequestContext, sendWithRetries } from './settled-request.ts'
 
 /** A record for {@link Producer.schedule}. Set exactly one of `delayMs` and `deliverAt`. */
 export interface DelayedRecord extends Omit<ProducerRecord, 'partition'> {
@@ -33,16 +33,16 @@ export interface ScheduledRecord {
 
 const encoder = new TextEncoder()
 
-export async function schedule(
+export async function scheduleDelayedRecord(
   topic: string,
   record: DelayedRecord,
-  context: RequestContext & { readonly encoder: RecordEncoder },
+  context: RetriedRequestContext & { readonly encoder: RecordEncoder },
 ): Promise<ScheduledRecord> {
   const { delayMs, deliverAt, scheduleId: id = randomName() } = record
   const time = JSON.stringify({ scheduleId: id, delayMs, deliverAt }).slice(0, -1)
-  const body = encoder.encode(`${time}${membersOf(record, context.encoder.encode(record, true))}}`)
+  const body = encoder.encode(`${time}${recordJsonFields(record, context.encoder.encode(record, true))}}`)
   try {
-    const { scheduled = [] } = await settled(context, 'request', (signal) =>
+    const { scheduled = [] } = await sendWithRetries(context, 'request', (signal) =>
       produce({
         client: context.brokers.client(),
         path: { topic },
@@ -62,8 +62,8 @@ export async function schedule(
 }
 
 /** Cancels a delayed record. Resolves once the record is guaranteed not to be delivered. */
-export async function cancel(topic: string, id: string, context: RequestContext): Promise<void> {
-  await settled(context, 'request', (signal) =>
+export async function cancelDelayedRecord(topic: string, id: string, context: RetriedRequestContext): Promise<void> {
+  await sendWithRetries(context, 'request', (signal) =>
     cancelScheduled({ client: context.brokers.client(), path: { topic, scheduled: id }, signal }),
   )
 }

@@ -3,7 +3,7 @@
 import type { NaruError } from '../naru-error.ts'
 
 /** The base offset and append time of an acknowledged batch. */
-export interface Kept {
+export interface BatchAcknowledgement {
   /** The offset of the first record, or -1 if unknown. */
   readonly baseOffset: number
   readonly appendedAt: number
@@ -16,7 +16,7 @@ export class PendingBatch {
   /** The time at which the batch fails with a delivery timeout. */
   readonly deadlineMs: number
   /** Whether earlier batches were still waiting to be sent when this one was opened. */
-  readonly isBehind: boolean
+  readonly hasBacklog: boolean
   recordCount = 0
   /** The number of bytes that the batch counts against the producer buffer. */
   costBytes = 0
@@ -29,31 +29,31 @@ export class PendingBatch {
   /** True if an attempt had an unknown outcome, so the batch may have been appended. */
   isUncertain = false
   /** True if the batch contains a record from `add`, in which case `flush` must report a failure. */
-  hasUnwatched = false
+  hasUnawaitedRecords = false
   /** Resolves when the broker acknowledges the batch, or rejects with a `NaruError`. */
-  readonly kept: Promise<Kept>
+  readonly acknowledged: Promise<BatchAcknowledgement>
   /** Resolves when the batch has succeeded or failed. Never rejects. */
   readonly settled: Promise<void>
-  #keep!: (kept: Kept) => void
+  #resolve!: (acknowledged: BatchAcknowledgement) => void
   #fail!: (error: NaruError) => void
 
-  constructor(topic: string, partition: number, deadlineMs: number, isBehind: boolean) {
+  constructor(topic: string, partition: number, deadlineMs: number, hasBacklog: boolean) {
     this.topic = topic
     this.partition = partition
     this.deadlineMs = deadlineMs
-    this.isBehind = isBehind
-    this.kept = new Promise<Kept>((resolve, reject) => {
-      this.#keep = resolve
+    this.hasBacklog = hasBacklog
+    this.acknowledged = new Promise<BatchAcknowledgement>((resolve, reject) => {
+      this.#resolve = resolve
       this.#fail = reject
     })
-    this.settled = this.kept.then(
+    this.settled = this.acknowledged.then(
       () => {},
       () => {},
     )
   }
 
-  succeed(kept: Kept): void {
-    this.#keep(kept)
+  succeed(acknowledged: BatchAcknowledgement): void {
+    this.#resolve(acknowledged)
   }
 
   fail(error: NaruError): void {

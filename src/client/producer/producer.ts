@@ -11,18 +11,18 @@
 import { createProducer } from '../../../openapi/client/index.ts'
 import { limits } from '../../core/base/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
-import { Brokers, type Key } from '../brokers.ts'
+import { BrokerSelector, type Key } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
-import { Stop } from '../stop.ts'
-import { Budget } from './budget.ts'
-import { canCompress, clientCodec } from './codec.ts'
-import type { Identity, LaneSettings } from './lane.ts'
-import { cancel, type DelayedRecord, schedule, type ScheduledRecord } from './later.ts'
+import { StopController } from '../stop.ts'
+import { ProducerBufferBudget } from './budget.ts'
+import { canCompress, createClientCodec } from './codec.ts'
+import type { ClientProducerIdentity, SendQueueSettings } from './lane.ts'
+import { cancelDelayedRecord, type DelayedRecord, scheduleDelayedRecord, type ScheduledRecord } from './later.ts'
 import type { PendingBatch } from './pending-batch.ts'
 import { type ProducerRecord, RecordEncoder } from './record-encoder.ts'
-import { TopicLanes, type TopicContext, Waiting } from './topic-lanes.ts'
-import { committed, Transaction, type TransactionContext } from './transaction.ts'
-import { turn } from './turn.ts'
+import { TopicSendQueues, type TopicProducerContext, WaitingRecord } from './topic-lanes.ts'
+import { commitClientTransaction, Transaction, type TransactionContext } from './transaction.ts'
+import { yieldToEventLoop } from './turn.ts'
 
 /** Options for {@link Producer}. */
 export interface ProducerOptions {
@@ -115,7 +115,7 @@ const BUFFER_BYTES = 32 * 1024 * KIB
  * Maximum records per topic that may wait for buffer space or metadata. This bounds memory if the caller does not await
  * `send`.
  */
-const WAITING_MAX = 10_000
+const WAITING_RECORDS_MAX = 10_000
 
 /**
  * Sends records to topics, in batches per partition. By default it retries failed requests, stores each record exactly
@@ -128,39 +128,39 @@ const WAITING_MAX = 10_000
  */
 export class Producer {
   readonly #options: ProducerOptions
-  readonly #context: TopicContext
-  readonly #topics = new Map<string, TopicLanes>()
-  readonly #stopping = new Stop()
-  readonly #budget: Budget
+  readonly #context: TopicProducerContext
+  readonly #topics = new Map<string, TopicSendQueues>()
+  readonly #stopping = new StopController()
+  readonly #budget: ProducerBufferBudget
   readonly #transactions: TransactionContext
   /** Transactions whose commit is in flight. */
   readonly #committing = new Set<Promise<void>>()
-  #firstIdentity: Promise<Identity | null> | null = null
+  #firstIdentity: Promise<ClientProducerIdentity | null> | null = null
   /** Caches the last topic lookup, because consecutive records usually go to the same topic. */
-  #latestTopic: TopicLanes | null = null
+  #latestTopic: TopicSendQueues | null = null
   /**
    * The first failure of a record added since the last flush, or an error thrown by `onError`. The next flush throws
    * it.
    */
   #failure: unknown = null
   #isClosed = false
-  #recordsTaken = 0
-  #recordsKept = 0
+  #recordsAccepted = 0
+  #recordsAcknowledged = 0
   #recordsFailed = 0
-  #bytesKept = 0
-  #batchesKept = 0
+  #bytesAcknowledged = 0
+  #batchesAcknowledged = 0
   #requests = 0
-  #repeats = 0
+  #retries = 0
 
   /** @throws {TypeError} If an option is invalid. */
   constructor(options: ProducerOptions) {
     this.#options = options
-    this.#budget = new Budget(options.bufferBytes ?? BUFFER_BYTES)
-    const settings = settingsOf(options)
+    this.#budget = new ProducerBufferBudget(options.bufferBytes ?? BUFFER_BYTES)
+    const settings = resolveSettings(options)
     this.#context = {
       settings,
-      codec: clientCodec(),
-      brokers: new Brokers(options.brokers, options.key),
+      codec: createClientCodec(),
+      brokers: new BrokerSelector(options.brokers, options.key),
       encoder: new RecordEncoder(),
       stopping: this.#stopping,
       createsTopics: options.createTopics ?? true,
@@ -168,13 +168,13 @@ export class Producer {
       budget: this.#budget,
       identity: () => this.#identity(),
       freshIdentity: () => this.#freshIdentity(),
-      sent: (_, isRepeat) => this.#counted(isRepeat),
+      sent: (_, isRepeat) => this.#countRequest(isRepeat),
       settled: (batch, error) => this.#settled(batch, error),
     }
     this.#transactions = {
       ...this.#context,
       bytesMax: options.bufferBytes ?? BUFFER_BYTES,
-      requested: (isRepeat) => this.#counted(isRepeat),
+      requested: (isRepeat) => this.#countRequest(isRepeat),
     }
   }
 
@@ -187,8 +187,8 @@ export class Producer {
   async send(topic: string, record: ProducerRecord): Promise<Sent> {
     this.#checkOpen()
     const taken = this.#topic(topic).take(record)
-    const { batch, ordinal } = taken === null ? await this.#wait(topic, record) : this.#placeOf(taken)
-    const { baseOffset, appendedAt } = await batch.kept
+    const { batch, ordinal } = taken === null ? await this.#wait(topic, record) : this.#acceptRecord(taken)
+    const { baseOffset, appendedAt } = await batch.acknowledged
     return { topic, partition: batch.partition, offset: baseOffset < 0 ? -1 : baseOffset + ordinal, appendedAt }
   }
 
@@ -206,16 +206,16 @@ export class Producer {
     const batch = this.#topic(topic).take(record)
     if (batch === null) {
       return this.#wait(topic, record).then(
-        (place) => void (place.batch.hasUnwatched = true),
+        (place) => void (place.batch.hasUnawaitedRecords = true),
         (error: unknown) => {
           if (error instanceof NaruError && error.code !== 'invalid-record') this.#failure ??= error
           throw error
         },
       )
     }
-    this.#recordsTaken++
-    batch.hasUnwatched = true
-    return batch.isBehind && batch.recordCount === 1 ? turn() : undefined
+    this.#recordsAccepted++
+    batch.hasUnawaitedRecords = true
+    return batch.hasBacklog && batch.recordCount === 1 ? yieldToEventLoop() : undefined
   }
 
   /**
@@ -253,12 +253,12 @@ export class Producer {
   }
 
   async #commit(body: Uint8Array, { recordCount, topics }: Transaction): Promise<void> {
-    this.#recordsTaken += recordCount
-    const committing = committed(body, topics, this.#transactions)
+    this.#recordsAccepted += recordCount
+    const committing = commitClientTransaction(body, topics, this.#transactions)
     this.#committing.add(committing)
     try {
       await committing
-      this.#recordsKept += recordCount
+      this.#recordsAcknowledged += recordCount
     } catch (error) {
       this.#recordsFailed += recordCount
       throw error
@@ -275,7 +275,7 @@ export class Producer {
    */
   schedule(topic: string, record: DelayedRecord): Promise<ScheduledRecord> {
     this.#checkOpen()
-    return schedule(topic, record, this.#transactions)
+    return scheduleDelayedRecord(topic, record, this.#transactions)
   }
 
   /**
@@ -285,7 +285,7 @@ export class Producer {
    */
   cancel(topic: string, id: string): Promise<void> {
     this.#checkOpen()
-    return cancel(topic, id, this.#transactions)
+    return cancelDelayedRecord(topic, id, this.#transactions)
   }
 
   /**
@@ -308,89 +308,93 @@ export class Producer {
   /** A snapshot of the producer's counters. */
   get metrics(): ProducerMetrics {
     return {
-      recordsAccepted: this.#recordsTaken,
-      recordsAcknowledged: this.#recordsKept,
+      recordsAccepted: this.#recordsAccepted,
+      recordsAcknowledged: this.#recordsAcknowledged,
       recordsFailed: this.#recordsFailed,
-      bytesAcknowledged: this.#bytesKept,
-      batchesAcknowledged: this.#batchesKept,
+      bytesAcknowledged: this.#bytesAcknowledged,
+      batchesAcknowledged: this.#batchesAcknowledged,
       requests: this.#requests,
-      retries: this.#repeats,
+      retries: this.#retries,
       bufferedBytes: this.#budget.usedBytes,
-      recordsTaken: this.#recordsTaken,
-      recordsKept: this.#recordsKept,
-      bytesKept: this.#bytesKept,
-      batchesKept: this.#batchesKept,
-      repeats: this.#repeats,
+      recordsTaken: this.#recordsAccepted,
+      recordsKept: this.#recordsAcknowledged,
+      bytesKept: this.#bytesAcknowledged,
+      batchesKept: this.#batchesAcknowledged,
+      repeats: this.#retries,
     }
   }
 
   #stop(): void {
     this.#stopping.abort(new Error('the producer is closed'))
-    for (const topic of this.#topics.values()) topic.refuseAll(closed())
+    for (const topic of this.#topics.values()) topic.refuseAll(closedError())
   }
 
   #checkOpen(): void {
-    if (this.#isClosed) throw closed()
+    if (this.#isClosed) throw closedError()
   }
 
-  #topic(name: string): TopicLanes {
+  #topic(name: string): TopicSendQueues {
     if (this.#latestTopic !== null && this.#latestTopic.name === name) return this.#latestTopic
     let topic = this.#topics.get(name)
     if (topic === undefined) {
-      topic = new TopicLanes(name, this.#context)
+      topic = new TopicSendQueues(name, this.#context)
       this.#topics.set(name, topic)
     }
     this.#latestTopic = topic
     return topic
   }
 
-  #placeOf(batch: PendingBatch): Place {
-    this.#recordsTaken++
+  #acceptRecord(batch: PendingBatch): BatchPosition {
+    this.#recordsAccepted++
     return { batch, ordinal: batch.recordCount - 1 }
   }
 
-  #wait(topicName: string, record: ProducerRecord): Promise<Place> {
+  #wait(topicName: string, record: ProducerRecord): Promise<BatchPosition> {
     const topic = this.#topic(topicName)
-    if (topic.waitingCount >= WAITING_MAX) {
-      const message = `${WAITING_MAX} records are already waiting. Await the result of send() or add() before sending more.`
+    if (topic.waitingCount >= WAITING_RECORDS_MAX) {
+      const message = `${WAITING_RECORDS_MAX} records are already waiting. Await the result of send() or add() before sending more.`
       throw new NaruError('buffer-full', `The producer buffer is full: ${message}`, {
         outcome: 'none',
         retryable: true,
       })
     }
     const deadlineMs = Date.now() + this.#context.settings.deliveryTimeoutMs
-    return new Promise<Place>((resolve, reject) => {
-      const waiting = new Waiting(record, deadlineMs, (batch) => resolve(this.#placeOf(batch)), reject)
+    return new Promise<BatchPosition>((resolve, reject) => {
+      const waiting = new WaitingRecord(record, deadlineMs, (batch) => resolve(this.#acceptRecord(batch)), reject)
       topic.wait(waiting)
     })
   }
 
-  #counted(isRepeat: boolean): void {
+  #countRequest(isRepeat: boolean): void {
     this.#requests++
-    if (isRepeat) this.#repeats++
+    if (isRepeat) this.#retries++
   }
 
   /** Releases the buffer space of a settled batch, updates the counters and resumes waiting records. */
   #settled(batch: PendingBatch, error: NaruError | null): void {
     this.#budget.usedBytes -= batch.costBytes
     if (error === null) {
-      this.#recordsKept += batch.recordCount
-      this.#bytesKept += batch.bytes.length
-      this.#batchesKept++
+      this.#recordsAcknowledged += batch.recordCount
+      this.#bytesAcknowledged += batch.bytes.length
+      this.#batchesAcknowledged++
     } else {
       this.#recordsFailed += batch.recordCount
       this.#failed(batch, error)
     }
-    if (this.#budget.hasRoom) for (const topic of this.#topics.values()) topic.resume()
+    if (this.#budget.hasCapacity) for (const topic of this.#topics.values()) topic.resume()
   }
 
   /**
    * Reports a failed batch to the application, and invalidates the topic metadata if the error shows that it is stale.
    */
-  #failed({ topic, partition, recordCount, hasUnwatched }: PendingBatch, error: NaruError): void {
-    if (hasUnwatched) this.#failure ??= error
+  #failed(
+    { topic, partition, recordCount, hasUnawaitedRecords: hasUnawaitedRecords }: PendingBatch,
+    error: NaruError,
+  ): void {
+    if (hasUnawaitedRecords) this.#failure ??= error
     if (error.code === 'unknown-topic') this.#topics.get(topic)?.forget()
-    if (error.code === 'unknown-partition' || error.code === 'partition-retiring') this.#topics.get(topic)?.lookAgain()
+    if (error.code === 'unknown-partition' || error.code === 'partition-retiring')
+      this.#topics.get(topic)?.invalidateMetadata()
     try {
       this.#options.onError?.(error, { topic, partition, recordCount })
     } catch (thrown) {
@@ -400,39 +404,39 @@ export class Producer {
   }
 
   /** Requests the producer id once and caches it. Failures are not cached. */
-  #identity(): Promise<Identity | null> {
+  #identity(): Promise<ClientProducerIdentity | null> {
     this.#firstIdentity ??= this.#freshIdentity()
     this.#firstIdentity.catch(() => (this.#firstIdentity = null))
     return this.#firstIdentity
   }
 
-  async #freshIdentity(): Promise<Identity | null> {
+  async #freshIdentity(): Promise<ClientProducerIdentity | null> {
     if (this.#options.idempotence === false || this.#options.acks === '0') return null
     const { brokers, settings, stopping } = this.#context
     const deadlineMs = Date.now() + settings.deliveryTimeoutMs
     const backoff = new Backoff(50, 2_000)
     for (;;) {
-      const answer = await brokers.ask(settings.requestTimeoutMs, stopping, (client, signal) =>
+      const answer = await brokers.request(settings.requestTimeoutMs, stopping, (client, signal) =>
         createProducer({ client, signal }),
       )
       if (answer.kind === 'done') return answer.data
       const waitMs = backoff.next(answer.kind === 'refused' ? answer.retryAfterMs : 0)
       const isFinal = answer.kind === 'refused' && !answer.problem.retryable
       if (isFinal || stopping.aborted || Date.now() + waitMs > deadlineMs) {
-        throw answer.kind === 'lost' ? brokers.lost(answer.error) : NaruError.of(answer.problem)
+        throw answer.kind === 'lost' ? brokers.unreachableError(answer.error) : NaruError.of(answer.problem)
       }
       await sleep(waitMs, stopping)
     }
   }
 }
 
-interface Place {
+interface BatchPosition {
   readonly batch: PendingBatch
   /** The index of the record within its batch. */
   readonly ordinal: number
 }
 
-function settingsOf(options: ProducerOptions): LaneSettings {
+function resolveSettings(options: ProducerOptions): SendQueueSettings {
   const batchBytes = options.batchBytes ?? 256 * KIB
   const lingerMs = options.lingerMs ?? 5
   const inFlightMax = options.inFlightMax ?? limits.PRODUCER_BATCHES_KEPT
@@ -465,7 +469,7 @@ function settingsOf(options: ProducerOptions): LaneSettings {
   }
 }
 
-function closed(): NaruError {
+function closedError(): NaruError {
   return new NaruError('closed', 'The producer is closed. Create a new Producer to send more records.', {
     outcome: 'none',
     retryable: false,

@@ -8,12 +8,12 @@ import {
   RecordAttribute,
   RecordSpans,
   skipJsonValue,
-  surrogateFault,
-  tagFault,
-  timestampFault,
-  ttlFault,
+  validateSurrogatePairs,
+  validateRecordTag,
+  validateRecordTimestamp,
+  validateRecordTtl,
 } from '../../core/record/index.ts'
-import { textOf } from '../brokers.ts'
+import { thrownMessage } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 
 /** Binary data, which is stored unchanged. */
@@ -66,19 +66,19 @@ export class RecordEncoder {
    * that throws, becomes a `NaruError` with code `invalid-record`. Scheduling fields are allowed only if `isDelayed` is
    * set.
    */
-  encode(record: ProducerRecord, isLater = false): RecordSpans {
+  encode(record: ProducerRecord, isDelayed = false): RecordSpans {
     try {
-      return this.#encode(record, isLater)
+      return this.#encode(record, isDelayed)
     } catch (error) {
-      throw error instanceof NaruError ? error : invalid(textOf(error), error)
+      throw error instanceof NaruError ? error : invalidRecordError(thrownMessage(error), error)
     }
   }
 
-  #encode(record: ProducerRecord, isLater: boolean): RecordSpans {
+  #encode(record: ProducerRecord, isDelayed: boolean): RecordSpans {
     if (typeof record !== 'object' || record === null)
-      throw invalid('the record must be an object, such as { value: 1 }')
-    if (!isLater && ('delayMs' in record || 'deliverAt' in record || 'scheduleId' in record)) {
-      throw invalid('delayMs, deliverAt and scheduleId are supported only by schedule()')
+      throw invalidRecordError('the record must be an object, such as { value: 1 }')
+    if (!isDelayed && ('delayMs' in record || 'deliverAt' in record || 'scheduleId' in record)) {
+      throw invalidRecordError('delayMs, deliverAt and scheduleId are supported only by schedule()')
     }
     const { spans } = this
     spans.clear()
@@ -89,18 +89,18 @@ export class RecordEncoder {
     if (headers !== undefined) this.#headers(headers)
     if (tags !== undefined) spans.tags = checkedTags(tags)
     if (timestamp !== undefined) {
-      const fault = timestampFault(timestamp)
-      if (fault !== null) throw invalid(fault)
+      const fault = validateRecordTimestamp(timestamp)
+      if (fault !== null) throw invalidRecordError(fault)
       spans.timestamp = timestamp
     }
     if (ttlMs !== undefined) {
-      const fault = ttlFault(ttlMs)
-      if (fault !== null) throw invalid(fault)
+      const fault = validateRecordTtl(ttlMs)
+      if (fault !== null) throw invalidRecordError(fault)
       spans.ttlMs = ttlMs
     }
     if (spans.payloadBytes > limits.RECORD_BYTES_MAX) {
       const sizes = `the key, value and headers total ${spans.payloadBytes} bytes, but the limit is ${limits.RECORD_BYTES_MAX}`
-      throw invalid(`${sizes}. Store large payloads externally and send a reference.`)
+      throw invalidRecordError(`${sizes}. Store large payloads externally and send a reference.`)
     }
     return spans
   }
@@ -108,13 +108,13 @@ export class RecordEncoder {
   #value({ key, value, json, tombstone }: ProducerRecord): void {
     const { spans } = this
     if (tombstone !== undefined) {
-      if (tombstone !== true) throw invalid('tombstone must be true or omitted')
+      if (tombstone !== true) throw invalidRecordError('tombstone must be true or omitted')
       if (key === undefined || value !== undefined || json !== undefined)
-        throw invalid('a tombstone must have a key and no value')
+        throw invalidRecordError('a tombstone must have a key and no value')
       spans.attributes = RecordAttribute.tombstone
     } else if (json !== undefined) {
-      if (value !== undefined) throw invalid('value and json cannot be used together')
-      this.#readyJson(json)
+      if (value !== undefined) throw invalidRecordError('value and json cannot be used together')
+      this.#serializedJson(json)
     } else {
       const bytes = bytesOf(value)
       if (bytes === null) return this.#json(value)
@@ -132,31 +132,31 @@ export class RecordEncoder {
       spans.keyEnd = this.#used
     } else {
       const bytes = bytesOf(key)
-      if (bytes === null) throw invalid('key must be a string or bytes')
+      if (bytes === null) throw invalidRecordError('key must be a string or bytes')
       spans.key = bytes
       spans.keyStart = 0
       spans.keyEnd = bytes.length
     }
     if (spans.keyEnd - spans.keyStart > limits.KEY_BYTES_MAX) {
-      throw invalid(`the key is longer than ${limits.KEY_BYTES_MAX} bytes`)
+      throw invalidRecordError(`the key is longer than ${limits.KEY_BYTES_MAX} bytes`)
     }
   }
 
   #json(value: unknown): void {
     const { spans } = this
     const text = JSON.stringify(value) as string | undefined
-    if (text === undefined) throw invalid('the record must have value, json or tombstone: true')
-    if (text.includes(EMPTY_OBJECT)) checkNothingIsLost(value)
+    if (text === undefined) throw invalidRecordError('the record must have value, json or tombstone: true')
+    if (text.includes(EMPTY_OBJECT)) checkSerializable(value)
     const at = this.#text(text)
     spans.value = this.#memory
     spans.valueStart = at
     spans.valueEnd = this.#used
     spans.attributes = RecordAttribute.json
     if (text.length > SHALLOW_CHARS && typeof value === 'object' && skipJsonValue(this.#memory, at, this.#used) < 0)
-      throw invalid(`the value is nested deeper than ${limits.JSON_DEPTH_MAX} levels`)
+      throw invalidRecordError(`the value is nested deeper than ${limits.JSON_DEPTH_MAX} levels`)
   }
 
-  #readyJson(json: string | Bytes): void {
+  #serializedJson(json: string | Bytes): void {
     const { spans } = this
     if (typeof json === 'string') {
       const at = this.#text(json)
@@ -165,23 +165,24 @@ export class RecordEncoder {
       spans.valueEnd = this.#used
     } else {
       const given = bytesOf(json)
-      if (given === null) throw invalid('json must be a string or bytes; use value for other types')
+      if (given === null) throw invalidRecordError('json must be a string or bytes; use value for other types')
       spans.value = given
       spans.valueEnd = given.length
     }
     spans.attributes = RecordAttribute.json
     const bytes = spans.value.subarray(spans.valueStart, spans.valueEnd)
-    if (bytes.includes(LINE_FEED) || bytes.includes(CARRIAGE_RETURN)) throw invalid('json must not contain line breaks')
-    if (!isUtf8(bytes) || !isJson(bytes, 0, bytes.length)) throw invalid('json does not contain valid JSON')
+    if (bytes.includes(LINE_FEED) || bytes.includes(CARRIAGE_RETURN))
+      throw invalidRecordError('json must not contain line breaks')
+    if (!isUtf8(bytes) || !isJson(bytes, 0, bytes.length)) throw invalidRecordError('json does not contain valid JSON')
   }
 
   #headers(headers: Readonly<Record<string, string>>): void {
-    if (kindOf(headers) !== 'Object') throw invalid('headers must be an object with string values')
+    if (kindOf(headers) !== 'Object') throw invalidRecordError('headers must be an object with string values')
     const { spans } = this
     const start = this.#used
     for (const [name, value] of Object.entries(headers)) {
       if (name === '' || typeof value !== 'string')
-        throw invalid('each header must have a non-empty name and a string value')
+        throw invalidRecordError('each header must have a non-empty name and a string value')
       this.#lengthAndText(name)
       this.#lengthAndText(value)
       spans.headerCount++
@@ -190,7 +191,7 @@ export class RecordEncoder {
     spans.headersStart = start
     spans.headersEnd = this.#used
     if (spans.headerCount > limits.RECORD_HEADERS_MAX || this.#used - start > limits.RECORD_HEADERS_BYTES_MAX) {
-      throw invalid(
+      throw invalidRecordError(
         `a record can have at most ${limits.RECORD_HEADERS_MAX} headers, totaling at most ` +
           `${limits.RECORD_HEADERS_BYTES_MAX} bytes`,
       )
@@ -236,12 +237,13 @@ function isUtf8(bytes: Uint8Array): boolean {
 }
 
 function checkedTags(tags: readonly string[]): readonly string[] {
-  if (!Array.isArray(tags)) throw invalid('tags must be an array of strings')
+  if (!Array.isArray(tags)) throw invalidRecordError('tags must be an array of strings')
   if (tags.length === 0) return NO_TAGS
-  if (tags.length > limits.BATCH_TAGS_MAX) throw invalid(`a record can have at most ${limits.BATCH_TAGS_MAX} tags`)
+  if (tags.length > limits.BATCH_TAGS_MAX)
+    throw invalidRecordError(`a record can have at most ${limits.BATCH_TAGS_MAX} tags`)
   for (const tag of tags) {
-    const fault = typeof tag === 'string' ? tagFault(tag) : 'each tag must be a string'
-    if (fault !== null) throw invalid(fault)
+    const fault = typeof tag === 'string' ? validateRecordTag(tag) : 'each tag must be a string'
+    if (fault !== null) throw invalidRecordError(fault)
   }
   return tags
 }
@@ -258,22 +260,22 @@ function bytesOf(value: unknown): Uint8Array | null {
 /** Rejects text that has an unpaired surrogate or exceeds the record size limit, before memory is reserved for it. */
 function checkText(text: string): void {
   if (text.length > limits.RECORD_BYTES_MAX)
-    throw invalid(`a string in the record is longer than ${limits.RECORD_BYTES_MAX} bytes`)
-  const fault = surrogateFault(text)
-  if (fault !== null) throw invalid(fault)
+    throw invalidRecordError(`a string in the record is longer than ${limits.RECORD_BYTES_MAX} bytes`)
+  const fault = validateSurrogatePairs(text)
+  if (fault !== null) throw invalidRecordError(fault)
 }
 
 /**
  * Throws if the value contains, at any depth, an object that `JSON.stringify` silently turns into `{}`, such as a Map,
  * Blob or ArrayBuffer. Called only if the serialized text contains `{}`.
  */
-function checkNothingIsLost(value: unknown): void {
+function checkSerializable(value: unknown): void {
   JSON.stringify(value, (_, part: unknown) => {
     if (typeof part !== 'object' || part === null || Array.isArray(part)) return part
     const kind = kindOf(part)
     const isEmpty = kind !== 'Object' && !BOXED.has(kind) && Object.keys(part).length === 0
     if (isEmpty)
-      throw invalid(
+      throw invalidRecordError(
         `the value contains a ${kind}, which cannot be serialized as JSON. Convert it to a plain object, array, ` +
           'string or bytes.',
       )
@@ -286,7 +288,7 @@ function kindOf(value: unknown): string {
   return Object.prototype.toString.call(value).slice('[object '.length, -1)
 }
 
-function invalid(message: string, cause?: unknown): NaruError {
+function invalidRecordError(message: string, cause?: unknown): NaruError {
   const about = { outcome: 'none', retryable: false, cause } as const
   return new NaruError('invalid-record', `Invalid record: ${message}`, about)
 }

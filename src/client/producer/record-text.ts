@@ -5,27 +5,27 @@ import type { ProducerRecord } from './record-encoder.ts'
 
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 /** Number of bytes converted to a string per call during base64 encoding. */
-const PIECE_BYTES = 8 * 1024
+const BASE64_CHUNK_BYTES = 8 * 1024
 
 /** Returns the JSON fields of a record, each preceded by a comma. `spans` holds the validated, encoded record. */
-export function membersOf({ key, headers, timestamp, ttlMs }: ProducerRecord, spans: RecordSpans): string {
+export function recordJsonFields({ key, headers, timestamp, ttlMs }: ProducerRecord, spans: RecordSpans): string {
   let text = ''
   if (typeof key === 'string') text += `,"key":${JSON.stringify(key)}`
-  else if (key !== undefined) text += `,"keyBase64":"${base64Of(spans.key.subarray(spans.keyStart, spans.keyEnd))}"`
+  else if (key !== undefined) text += `,"keyBase64":"${encodeBase64(spans.key.subarray(spans.keyStart, spans.keyEnd))}"`
   const value = spans.value.subarray(spans.valueStart, spans.valueEnd)
   if (spans.attributes === RecordAttribute.tombstone) text += ',"tombstone":true'
   else if (spans.attributes === RecordAttribute.json) text += `,"value":${decoder.decode(value)}`
-  else text += `,"valueBase64":"${base64Of(value)}"`
+  else text += `,"valueBase64":"${encodeBase64(value)}"`
   if (headers !== undefined) text += `,"headers":${JSON.stringify(headers)}`
   if (spans.tags.length > 0) text += `,"tags":${JSON.stringify(spans.tags)}`
   if (timestamp !== undefined) text += `,"timestamp":${timestamp}`
   return ttlMs === undefined ? text : `${text},"ttlMs":${ttlMs}`
 }
 
-function base64Of(bytes: Uint8Array): string {
+function encodeBase64(bytes: Uint8Array): string {
   let text = ''
-  for (let at = 0; at < bytes.length; at += PIECE_BYTES) {
-    text += String.fromCharCode(...bytes.subarray(at, at + PIECE_BYTES))
+  for (let at = 0; at < bytes.length; at += BASE64_CHUNK_BYTES) {
+    text += String.fromCharCode(...bytes.subarray(at, at + BASE64_CHUNK_BYTES))
   }
   return btoa(text)
 }

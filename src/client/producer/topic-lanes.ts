@@ -5,26 +5,26 @@ import { getTopic, produce, type Topic } from '../../../openapi/client/index.ts'
 import { Deque } from '../../core/base/index.ts'
 import { slotOfKey, SlotTable } from '../../core/record/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
-import { type Answer, answerOf } from '../brokers.ts'
+import { type BrokerResponse, toBrokerResponse } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
-import { withinMs } from '../within.ts'
-import type { Budget } from './budget.ts'
-import { type Identity, Lane, type LaneContext } from './lane.ts'
+import { withRequestTimeout } from '../within.ts'
+import type { ProducerBufferBudget } from './budget.ts'
+import { type ClientProducerIdentity, PartitionSendQueue, type SendQueueContext } from './lane.ts'
 import type { PendingBatch } from './pending-batch.ts'
 import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
 
 /** State and callbacks shared by all topics of a producer. */
-export interface TopicContext extends LaneContext {
+export interface TopicProducerContext extends SendQueueContext {
   readonly encoder: RecordEncoder
-  readonly budget: Budget
+  readonly budget: ProducerBufferBudget
   readonly createsTopics: boolean
   /** How long the partition metadata of a topic is cached. */
   readonly metadataMs: number
-  identity(): Promise<Identity | null>
+  identity(): Promise<ClientProducerIdentity | null>
 }
 
 /** A record that is waiting for topic metadata or buffer space. */
-export class Waiting {
+export class WaitingRecord {
   readonly record: ProducerRecord
   readonly deadlineMs: number
   /** Resolves when the record has been added to a batch or rejected. */
@@ -58,36 +58,36 @@ export class Waiting {
 }
 
 /** Per-record overhead that counts against the buffer limit, in addition to the payload. */
-const RECORD_COST_BYTES = 48
+const RECORD_OVERHEAD_BYTES = 48
 
 /** The cached partition metadata of a topic. */
-interface Route {
+interface TopicMetadata {
   readonly partitions: readonly number[]
   /** The leader URL of each partition. Null if the broker is standalone. */
   readonly leaderUrls: ReadonlyMap<number, string | null>
   readonly slots: SlotTable
-  readonly identity: Identity | null
+  readonly identity: ClientProducerIdentity | null
   readonly loadedAtMs: number
 }
 
 /** Routes the records of one topic to per-partition send queues, which are created on demand. */
-export class TopicLanes {
+export class TopicSendQueues {
   readonly name: string
-  readonly #context: TopicContext
-  readonly #budget: Budget
+  readonly #context: TopicProducerContext
+  readonly #budget: ProducerBufferBudget
   readonly #encoder: RecordEncoder
-  readonly #lanes = new Map<number, Lane>()
+  readonly #queues = new Map<number, PartitionSendQueue>()
   /** Send queues of deleted partitions that still have unsettled batches. */
-  #forgotten: readonly Lane[] = []
-  readonly #waiting = new Deque<Waiting>()
+  #retiredQueues: readonly PartitionSendQueue[] = []
+  readonly #waiting = new Deque<WaitingRecord>()
   #expiry: ReturnType<typeof setTimeout> | null = null
-  #route: Route | null = null
+  #route: TopicMetadata | null = null
   #isLoading = false
-  #isAnother = false
+  #wasDeleted = false
   /** The send queue that receives keyless records until its batch is closed. */
-  #sticky: Lane | null = null
+  #sticky: PartitionSendQueue | null = null
 
-  constructor(name: string, context: TopicContext) {
+  constructor(name: string, context: TopicProducerContext) {
     this.name = name
     this.#context = context
     this.#budget = context.budget
@@ -96,7 +96,7 @@ export class TopicLanes {
 
   /** All batches whose outcome is not yet known. */
   get batches(): readonly PendingBatch[] {
-    return [...this.#lanes.values(), ...this.#forgotten].flatMap((lane) => lane.batches)
+    return [...this.#queues.values(), ...this.#retiredQueues].flatMap((lane) => lane.batches)
   }
 
   get waitingCount(): number {
@@ -104,18 +104,18 @@ export class TopicLanes {
   }
 
   /** The newest waiting record. */
-  get lastWaiting(): Waiting | undefined {
+  get lastWaiting(): WaitingRecord | undefined {
     return this.#waiting.last()
   }
 
   /** Adds a record to a batch and returns the batch. Returns null if the record must wait. Throws if it is invalid. */
   take(record: ProducerRecord): PendingBatch | null {
-    if (this.#route === null || this.#waiting.count > 0 || !this.#budget.hasRoom) return null
-    return this.#place(record, this.#route)
+    if (this.#route === null || this.#waiting.count > 0 || !this.#budget.hasCapacity) return null
+    return this.#addToBatch(record, this.#route)
   }
 
   /** Queues a record until metadata and buffer space are available, or until its deadline passes. */
-  wait(waiting: Waiting): void {
+  wait(waiting: WaitingRecord): void {
     this.#waiting.push(waiting)
     this.#expiry ??= setTimeout(() => this.#expire(), Math.max(waiting.deadlineMs - Date.now(), 0))
     if (this.#route === null) void this.#load()
@@ -123,10 +123,10 @@ export class TopicLanes {
 
   /** Moves waiting records into batches while the buffer has space. */
   resume(): void {
-    while (this.#route !== null && this.#waiting.count > 0 && this.#budget.hasRoom) {
+    while (this.#route !== null && this.#waiting.count > 0 && this.#budget.hasCapacity) {
       const waiting = this.#waiting.shift()!
       try {
-        waiting.placed(this.#place(waiting.record, this.#route))
+        waiting.placed(this.#addToBatch(waiting.record, this.#route))
       } catch (error) {
         if (!(error instanceof NaruError)) throw error
         waiting.refuse(error)
@@ -140,11 +140,11 @@ export class TopicLanes {
 
   /** Closes the open batches of all partitions, for a flush. */
   finish(): void {
-    for (const lane of this.#lanes.values()) lane.finish()
+    for (const lane of this.#queues.values()) lane.finish()
   }
 
   /** Invalidates the partition metadata, so that it is reloaded before the next record is sent. */
-  lookAgain(): void {
+  invalidateMetadata(): void {
     this.#route = null
   }
 
@@ -152,9 +152,9 @@ export class TopicLanes {
   forget(): void {
     this.finish()
     this.#route = null
-    this.#isAnother = true
-    this.#forgotten = [...this.#lanes.values(), ...this.#forgotten].filter((lane) => lane.batches.length > 0)
-    this.#lanes.clear()
+    this.#wasDeleted = true
+    this.#retiredQueues = [...this.#queues.values(), ...this.#retiredQueues].filter((lane) => lane.batches.length > 0)
+    this.#queues.clear()
     this.#sticky = null
   }
 
@@ -165,20 +165,20 @@ export class TopicLanes {
   }
 
   /** Selects a partition and adds the record to its open batch. Throws if the record is invalid. */
-  #place(record: ProducerRecord, route: Route): PendingBatch {
+  #addToBatch(record: ProducerRecord, route: TopicMetadata): PendingBatch {
     const spans = this.#encoder.encode(record)
     const nowMs = Date.now()
     const { partition } = record
-    let lane: Lane
+    let lane: PartitionSendQueue
     if (partition !== undefined) {
-      if (!route.partitions.includes(partition)) throw noPartition(this.name, partition, route)
-      lane = this.#lane(partition, route)
+      if (!route.partitions.includes(partition)) throw unknownPartitionError(this.name, partition, route)
+      lane = this.#queueFor(partition, route)
     } else if (spans.keyStart >= 0) {
-      lane = this.#lane(route.slots.partitionOf(slotOfKey(spans.key, spans.keyStart, spans.keyEnd)), route)
+      lane = this.#queueFor(route.slots.partitionOf(slotOfKey(spans.key, spans.keyStart, spans.keyEnd)), route)
     } else {
-      lane = this.#stickyLane(route)
+      lane = this.#stickyQueue(route)
     }
-    const costBytes = spans.payloadBytes + RECORD_COST_BYTES
+    const costBytes = spans.payloadBytes + RECORD_OVERHEAD_BYTES
     const batch = lane.add(spans, nowMs)
     batch.costBytes += costBytes
     this.#budget.usedBytes += costBytes
@@ -186,11 +186,11 @@ export class TopicLanes {
     return batch
   }
 
-  #lane(partition: number, { identity, leaderUrls }: Route): Lane {
-    let lane = this.#lanes.get(partition)
+  #queueFor(partition: number, { identity, leaderUrls }: TopicMetadata): PartitionSendQueue {
+    let lane = this.#queues.get(partition)
     if (lane === undefined) {
-      lane = new Lane(this.#context, this.name, partition, identity, leaderUrls.get(partition) ?? null)
-      this.#lanes.set(partition, lane)
+      lane = new PartitionSendQueue(this.#context, this.name, partition, identity, leaderUrls.get(partition) ?? null)
+      this.#queues.set(partition, lane)
     }
     return lane
   }
@@ -199,15 +199,15 @@ export class TopicLanes {
    * Sticky partitioning: keyless records go to one partition until its batch is closed, and then to the next, so that
    * batches fill up.
    */
-  #stickyLane(route: Route): Lane {
+  #stickyQueue(route: TopicMetadata): PartitionSendQueue {
     const { partitions } = route
-    const isThere = this.#sticky !== null && partitions.includes(this.#sticky.partition)
-    if (this.#sticky !== null && isThere && this.#sticky.isGathering) return this.#sticky
+    const isActive = this.#sticky !== null && partitions.includes(this.#sticky.partition)
+    if (this.#sticky !== null && isActive && this.#sticky.hasOpenBatch) return this.#sticky
     const at =
       this.#sticky === null
         ? Math.floor(Math.random() * partitions.length)
         : partitions.indexOf(this.#sticky.partition) + 1
-    this.#sticky = this.#lane(partitions[at % partitions.length], route)
+    this.#sticky = this.#queueFor(partitions[at % partitions.length], route)
     return this.#sticky
   }
 
@@ -216,15 +216,15 @@ export class TopicLanes {
     if (this.#isLoading) return
     this.#isLoading = true
     try {
-      const topic = await this.#topic()
+      const topic = await this.#fetchMetadata()
       const identity =
-        this.#route?.identity ?? (await (this.#isAnother ? this.#context.freshIdentity() : this.#context.identity()))
+        this.#route?.identity ?? (await (this.#wasDeleted ? this.#context.freshIdentity() : this.#context.identity()))
       const partitions = topic.partitions.filter(({ state }) => state === 'active').map(({ partition }) => partition)
       const { brokers } = this.#context
       const leaderUrls = new Map(
-        topic.partitions.map(({ partition, leaderUrl }) => [partition, brokers.reachable(leaderUrl)] as const),
+        topic.partitions.map(({ partition, leaderUrl }) => [partition, brokers.usableLeaderUrl(leaderUrl)] as const),
       )
-      for (const lane of this.#lanes.values()) lane.ledAt(leaderUrls.get(lane.partition) ?? null)
+      for (const lane of this.#queues.values()) lane.setLeaderUrl(leaderUrls.get(lane.partition) ?? null)
       this.#route = { partitions, leaderUrls, slots: new SlotTable(partitions), identity, loadedAtMs: Date.now() }
     } catch (error) {
       if (!(error instanceof NaruError)) throw error
@@ -238,32 +238,32 @@ export class TopicLanes {
   }
 
   /** Fetches the topic metadata. Retries across brokers until it succeeds or no record is waiting for it. */
-  async #topic(): Promise<Topic> {
+  async #fetchMetadata(): Promise<Topic> {
     const { brokers, settings, stopping } = this.#context
     const backoff = new Backoff(50, 2_000)
     for (;;) {
       const url = brokers.url
-      const ask = (signal: AbortSignal) => this.#ask(url, signal)
-      const answer = await withinMs(settings.requestTimeoutMs, stopping, ask, brokers.watched(url))
+      const ask = (signal: AbortSignal) => this.#requestMetadata(url, signal)
+      const answer = await withRequestTimeout(settings.requestTimeoutMs, stopping, ask, brokers.urlToMonitor(url))
       if (answer.kind === 'done') return answer.data
-      if (answer.kind === 'lost') brokers.failed(url)
+      if (answer.kind === 'lost') brokers.markFailed(url)
       if (answer.kind === 'refused' && !answer.problem.retryable) throw NaruError.of(answer.problem)
       await sleep(backoff.next(answer.kind === 'refused' ? answer.retryAfterMs : 0), stopping)
       // Stop retrying once the deadlines of all waiting records have passed.
       if (stopping.aborted || (this.#waiting.count === 0 && this.#route === null)) {
-        throw answer.kind === 'lost' ? brokers.lost(answer.error) : NaruError.of(answer.problem)
+        throw answer.kind === 'lost' ? brokers.unreachableError(answer.error) : NaruError.of(answer.problem)
       }
     }
   }
 
-  async #ask(url: string, signal: AbortSignal): Promise<Answer<Topic>> {
+  async #requestMetadata(url: string, signal: AbortSignal): Promise<BrokerResponse<Topic>> {
     const asked = { client: this.#context.brokers.client(url), path: { topic: this.name }, signal }
-    const answer = await answerOf<Topic>(getTopic(asked))
+    const answer = await toBrokerResponse<Topic>(getTopic(asked))
     const isMissing = answer.kind === 'refused' && answer.problem.code === 'unknown-topic'
     if (!isMissing || !this.#context.createsTopics) return answer
     // The broker decides whether producing creates a topic, and with which settings.
-    const created = await answerOf(produce({ ...asked, body: { records: [] } }))
-    return created.kind === 'done' ? answerOf<Topic>(getTopic(asked)) : created
+    const created = await toBrokerResponse(produce({ ...asked, body: { records: [] } }))
+    return created.kind === 'done' ? toBrokerResponse<Topic>(getTopic(asked)) : created
   }
 
   #expire(): void {
@@ -275,12 +275,12 @@ export class TopicLanes {
         return
       }
       this.#waiting.shift()
-      first.refuse(tooLate(this.name, this.#route === null))
+      first.refuse(waitTimeoutError(this.name, this.#route === null))
     }
   }
 }
 
-function tooLate(topic: string, isUnknown: boolean): NaruError {
+function waitTimeoutError(topic: string, isUnknown: boolean): NaruError {
   const why = isUnknown
     ? `could not fetch the metadata of topic "${topic}". Check that a broker is running and that the URL is correct.`
     : 'timed out waiting for buffer space. Produce more slowly or increase bufferBytes.'
@@ -290,7 +290,7 @@ function tooLate(topic: string, isUnknown: boolean): NaruError {
   })
 }
 
-function noPartition(topic: string, partition: number, { partitions }: Route): NaruError {
+function unknownPartitionError(topic: string, partition: number, { partitions }: TopicMetadata): NaruError {
   const message =
     `Invalid record: topic "${topic}" has no active partition ${partition} (active partitions: ` +
     `${partitions.join(', ')})`

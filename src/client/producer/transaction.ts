@@ -7,8 +7,8 @@ import type { RecordSpans } from '../../core/record/index.ts'
 import { NaruError } from '../naru-error.ts'
 import { randomName } from '../random-name.ts'
 import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
-import { membersOf } from './record-text.ts'
-import { type RequestContext, settled } from './settled-request.ts'
+import { recordJsonFields } from './record-text.ts'
+import { type RetriedRequestContext, sendWithRetries } from './settled-request.ts'
 
 /**
  * Consumer group offsets to commit in a transaction, given as `offsets` or as the `cursor` of a poll response. If the
@@ -16,7 +16,7 @@ import { type RequestContext, settled } from './settled-request.ts'
  */
 export type ConsumedOffsets = TransactionOffsets
 
-export interface TransactionContext extends RequestContext {
+export interface TransactionContext extends RetriedRequestContext {
   readonly encoder: RecordEncoder
   /** Maximum size of the buffered records of one transaction. */
   readonly bytesMax: number
@@ -33,7 +33,7 @@ export class Transaction {
   #records: string[] = []
   #chars = 0
   #offsets: ConsumedOffsets | null = null
-  #isOver = false
+  #hasEnded = false
 
   constructor(context: TransactionContext) {
     this.#context = context
@@ -81,14 +81,14 @@ export class Transaction {
    * should not.
    */
   end(): Uint8Array | null {
-    this.#isOver = true
+    this.#hasEnded = true
     if (this.#records.length === 0 && this.#offsets === null) return null
     const offsets = this.#offsets === null ? '' : `,"offsets":${JSON.stringify(this.#offsets)}`
     return encoder.encode(`{"records":[${this.#records.join(',')}]${offsets}}`)
   }
 
   #checkOpen(): void {
-    if (!this.#isOver) return
+    if (!this.#hasEnded) return
     const message = 'The transaction has ended. Add all records and offsets before the callback returns.'
     throw new NaruError('closed', message, { outcome: 'none', retryable: false })
   }
@@ -98,7 +98,7 @@ export class Transaction {
  * Commits a transaction, and creates any of `topics` that do not exist. Rejects if the broker rejects the commit or its
  * outcome is still unknown at the delivery timeout.
  */
-export async function committed(
+export async function commitClientTransaction(
   body: Uint8Array,
   topics: ReadonlySet<string>,
   context: TransactionContext,
@@ -107,17 +107,17 @@ export async function committed(
   const missing = new Set(context.createsTopics ? topics : [])
   for (;;) {
     try {
-      return await committedUnder(key, body, context)
+      return await commitWithKey(key, body, context)
     } catch (error) {
       const topic = missingTopicIn(error)
       if (topic === null || !missing.delete(topic)) throw error
-      await create(topic, context)
+      await autoCreateTopic(topic, context)
     }
   }
 }
 
-async function committedUnder(key: string, body: Uint8Array, context: TransactionContext): Promise<void> {
-  await settled(context, 'transaction', (signal) =>
+async function commitWithKey(key: string, body: Uint8Array, context: TransactionContext): Promise<void> {
+  await sendWithRetries(context, 'transaction', (signal) =>
     produceTopics({
       client: context.brokers.client(),
       headers: { 'Idempotency-Key': key },
@@ -143,8 +143,8 @@ function missingTopicIn(error: unknown): string | null {
  * Creates a topic with an empty produce request. The broker decides whether auto-creation is allowed and which settings
  * apply.
  */
-async function create(topic: string, context: TransactionContext): Promise<void> {
-  await settled(context, 'topic creation', (signal) =>
+async function autoCreateTopic(topic: string, context: TransactionContext): Promise<void> {
+  await sendWithRetries(context, 'topic creation', (signal) =>
     produce({ client: context.brokers.client(), path: { topic }, body: { records: [] }, signal }),
   )
 }
@@ -153,5 +153,5 @@ async function create(topic: string, context: TransactionContext): Promise<void>
 function recordText(topic: string, record: ProducerRecord, spans: RecordSpans): string {
   const { partition } = record
   const to = partition === undefined ? '' : `,"partition":${JSON.stringify(partition)}`
-  return `{"topic":${JSON.stringify(topic)}${to}${membersOf(record, spans)}}`
+  return `{"topic":${JSON.stringify(topic)}${to}${recordJsonFields(record, spans)}}`
 }

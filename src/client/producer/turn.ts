@@ -1,7 +1,7 @@
 // Yields to the event loop so that responses can be handled. Avoids timers, which browsers delay by several
 // milliseconds.
 
-export function turn(): Promise<void> {
+export function yieldToEventLoop(): Promise<void> {
   const { setImmediate } = globalThis as { setImmediate?: (run: () => void) => unknown }
   return new Promise((resolve) => {
     if (setImmediate !== undefined) {

@@ -1,13 +1,13 @@
 // The worker's view of one record's lease. The lease is lost if the broker reports so, or if it is not extended in
 // time.
 
-export class Lease {
+export class WorkerLease {
   readonly #lost = new AbortController()
   #timer: ReturnType<typeof setTimeout> | undefined
 
   /** Starts a lease that expires after `leaseMs`. */
   constructor(leaseMs: number) {
-    this.extended(leaseMs)
+    this.extend(leaseMs)
   }
 
   /** An abort signal that fires when the lease is lost. */
@@ -16,7 +16,7 @@ export class Lease {
   }
 
   /** Resets the lease to expire `leaseMs` from now. */
-  extended(leaseMs: number): void {
+  extend(leaseMs: number): void {
     clearTimeout(this.#timer)
     this.#timer = setTimeout(() => this.lose(), leaseMs)
   }

@@ -3,15 +3,15 @@
 
 import type { Received } from '../../../openapi/client/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
-import { type Answer, Brokers, type Key } from '../brokers.ts'
-import { type ParseValue, parsedApart } from '../consumer/values-apart.ts'
+import { type BrokerResponse, BrokerSelector, type Key } from '../brokers.ts'
+import { type ParseValue, parseWithValueParser } from '../consumer/values-apart.ts'
 import { NaruError } from '../naru-error.ts'
-import { Stop, type StopSignal } from '../stop.ts'
+import { StopController, type StopSignal } from '../stop.ts'
 
-const REQUEST_MS = 30_000
+const REQUEST_TIMEOUT_MS = 30_000
 const WAIT_S = 20
 /** Maximum number of receipts that the broker accepts in one request. */
-export const RECEIPTS_MAX = 1_000
+export const RECEIPTS_PER_REQUEST_MAX = 1_000
 
 export interface QueueCallsOptions {
   /** One or more broker URLs. The worker fails over between them. */
@@ -26,22 +26,22 @@ export interface QueueCallsOptions {
   readonly parse?: ParseValue
 }
 
-export class QueueCalls {
-  readonly #brokers: Brokers
+export class QueueApiClient {
+  readonly #brokers: BrokerSelector
   readonly #path: string
   readonly #read: (text: string) => unknown
 
   constructor({ brokers, key, topic, queue, parse }: QueueCallsOptions) {
-    this.#brokers = new Brokers(brokers, key)
+    this.#brokers = new BrokerSelector(brokers, key)
     this.#path = `/v1/topics/${encodeURIComponent(topic)}/queues/${encodeURIComponent(queue)}`
-    this.#read = parse === undefined ? JSON.parse : (text) => parsedApart(text, parse)
+    this.#read = parse === undefined ? JSON.parse : (text) => parseWithValueParser(text, parse)
   }
 
   /** Long-polls for records. Returns an empty list if the poll times out or `stopping` aborts. */
   async receive(limit: number, leaseMs: number, stopping: StopSignal): Promise<Received['records']> {
     const query = { limit, lease: `${leaseMs}ms`, wait: `${WAIT_S}s` }
-    const answer = await this.#ask('/receive', { query }, REQUEST_MS + WAIT_S * 1_000, stopping)
-    return answer === null ? [] : (answer as Received).records
+    const response = await this.#request('/receive', { query }, REQUEST_TIMEOUT_MS + WAIT_S * 1_000, stopping)
+    return response === null ? [] : (response as Received).records
   }
 
   /**
@@ -49,13 +49,13 @@ export class QueueCalls {
    * until one responds or `shouldGiveUp` returns true.
    */
   async settle(
-    what: 'ack' | 'nack' | 'extend',
+    operation: 'ack' | 'nack' | 'extend',
     body: { receipts: string[] },
-    isOfNoUse: () => boolean,
+    shouldGiveUp: () => boolean,
   ): Promise<string[]> {
     const init = { body, headers: { 'content-type': 'application/json' } }
     try {
-      await this.#ask(`/${what}`, init, REQUEST_MS, new Stop(), isOfNoUse)
+      await this.#request(`/${operation}`, init, REQUEST_TIMEOUT_MS, new StopController(), shouldGiveUp)
       return []
     } catch (error) {
       if (!(error instanceof NaruError) || error.code !== 'lease-lost') throw error
@@ -67,34 +67,35 @@ export class QueueCalls {
    * Sends a request, and retries it until it succeeds or fails with a non-retryable error. Returns null if `stopping`
    * aborts.
    */
-  async #ask(
+  async #request(
     path: string,
     init: object,
     timeoutMs: number,
     stopping: StopSignal,
-    isOfNoUse = (): boolean => false,
+    shouldGiveUp = (): boolean => false,
   ): Promise<unknown> {
     const backoff = new Backoff(50, 2_000)
     while (!stopping.aborted) {
       const { url } = this.#brokers
-      const answer = await this.#askOnce(path, init, timeoutMs, stopping)
-      if (answer.kind === 'done') {
-        this.#brokers.goTo(answer.leaderUrl)
-        return this.#read(answer.data)
+      const response = await this.#requestOnce(path, init, timeoutMs, stopping)
+      if (response.kind === 'done') {
+        this.#brokers.switchToLeader(response.leaderUrl)
+        return this.#read(response.data)
       }
       if (stopping.aborted) break
-      const failure = answer.kind === 'lost' ? this.#brokers.lost(answer.error) : NaruError.of(answer.problem)
-      if (!failure.retryable || isOfNoUse()) throw failure
-      if (this.#brokers.follow(failure)) continue
+      const failure =
+        response.kind === 'lost' ? this.#brokers.unreachableError(response.error) : NaruError.of(response.problem)
+      if (!failure.retryable || shouldGiveUp()) throw failure
+      if (this.#brokers.followLeaderHint(failure)) continue
       // Another broker may be able to serve the request.
-      this.#brokers.failed(url)
-      await sleep(backoff.next(answer.kind === 'refused' ? answer.retryAfterMs : 0), stopping)
+      this.#brokers.markFailed(url)
+      await sleep(backoff.next(response.kind === 'refused' ? response.retryAfterMs : 0), stopping)
     }
     return null
   }
 
-  #askOnce(path: string, init: object, timeoutMs: number, stopping: StopSignal): Promise<Answer<string>> {
-    return this.#brokers.ask(timeoutMs, stopping, (client, signal) =>
+  #requestOnce(path: string, init: object, timeoutMs: number, stopping: StopSignal): Promise<BrokerResponse<string>> {
+    return this.#brokers.request(timeoutMs, stopping, (client, signal) =>
       client.post<{ 200: string }>({ url: this.#path + path, ...init, parseAs: 'text', signal }),
     )
   }

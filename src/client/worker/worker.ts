@@ -6,12 +6,12 @@
 // the reason, retried later, and dead-lettered after the queue's maximum attempts. Leases are extended while the
 // handler runs. If the worker crashes, its jobs are redelivered to other workers.
 
-import { type ConsumedRecord, receivedRecord } from '../consumer/received.ts'
+import { type ConsumedRecord, toConsumedRecord } from '../consumer/received.ts'
 import { UnreadableValue } from '../consumer/values-apart.ts'
-import { Stop } from '../stop.ts'
-import { textOf } from '../brokers.ts'
-import { Lease } from './lease.ts'
-import { QueueCalls, type QueueCallsOptions, RECEIPTS_MAX } from './queue-calls.ts'
+import { StopController } from '../stop.ts'
+import { thrownMessage } from '../brokers.ts'
+import { WorkerLease } from './lease.ts'
+import { QueueApiClient, type QueueCallsOptions, RECEIPTS_PER_REQUEST_MAX } from './queue-calls.ts'
 
 /** Options for {@link Worker}. */
 export interface WorkerOptions extends QueueCallsOptions {
@@ -45,7 +45,7 @@ export type Work = (record: Job, signal: AbortSignal) => unknown
 const REASON_CHARS_MAX = 200
 
 /** A pending acknowledgement and the callbacks that report its result. */
-interface Ack {
+interface PendingAck {
   readonly receipt: string
   readonly settled: (isLost: boolean) => void
   readonly failed: (error: unknown) => void
@@ -65,15 +65,15 @@ interface Thrown {
  */
 export class Worker {
   readonly #options: WorkerOptions
-  readonly #calls: QueueCalls
+  readonly #calls: QueueApiClient
   readonly #concurrency: number
   readonly #leaseMs: number
   /** Stops the receive loop. Jobs in progress continue. */
-  readonly #closing = new Stop()
+  readonly #closing = new StopController()
   /** The leases of the jobs in progress, by receipt. */
-  readonly #inHand = new Map<string, Lease>()
+  readonly #leases = new Map<string, WorkerLease>()
   readonly #working = new Set<Promise<void>>()
-  readonly #acks: Ack[] = []
+  readonly #acks: PendingAck[] = []
   #isAcking = false
   /** The first error thrown by `onFailed`. */
   #thrown: Thrown | null = null
@@ -82,11 +82,13 @@ export class Worker {
   /** @throws {TypeError} If `brokers` or `concurrency` is invalid. */
   constructor(options: WorkerOptions) {
     const { concurrency = 1, leaseMs = 30_000 } = options
-    if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > RECEIPTS_MAX) {
-      throw new TypeError(`concurrency must be an integer between 1 and ${RECEIPTS_MAX}, got ${concurrency}`)
+    if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > RECEIPTS_PER_REQUEST_MAX) {
+      throw new TypeError(
+        `concurrency must be an integer between 1 and ${RECEIPTS_PER_REQUEST_MAX}, got ${concurrency}`,
+      )
     }
     this.#options = options
-    this.#calls = new QueueCalls(options)
+    this.#calls = new QueueApiClient(options)
     this.#concurrency = concurrency
     this.#leaseMs = leaseMs
   }
@@ -104,7 +106,7 @@ export class Worker {
 
   /** Stops receiving jobs, and resolves when the jobs in progress have finished. */
   async close(): Promise<void> {
-    this.#takeNoMore()
+    this.#stopReceiving()
     await this.#running?.catch(() => {})
   }
 
@@ -120,32 +122,32 @@ export class Worker {
           continue
         }
         for (const record of await this.#calls.receive(free, this.#leaseMs, this.#closing)) {
-          const working = this.#do(record.receipt!, receivedRecord(record, this.#options.topic) as Job, work)
+          const working = this.#processJob(record.receipt!, toConsumedRecord(record, this.#options.topic) as Job, work)
           this.#working.add(working)
           void working.finally(() => this.#working.delete(working))
         }
       }
     } finally {
-      this.#takeNoMore()
+      this.#stopReceiving()
       await Promise.all(this.#working)
       clearInterval(extending)
     }
     if (this.#thrown !== null) throw this.#thrown.error
   }
 
-  #takeNoMore(): void {
+  #stopReceiving(): void {
     this.#closing.abort(new Error('the worker was closed'))
   }
 
   /** Runs one job and settles it. Never rejects: a failure is reported to `onFailed` and the record is redelivered. */
-  async #do(receipt: string, record: Job, work: Work): Promise<void> {
-    const lease = new Lease(this.#leaseMs)
-    this.#inHand.set(receipt, lease)
-    const failure = await failureOf(work, record, lease.signal)
+  async #processJob(receipt: string, record: Job, work: Work): Promise<void> {
+    const lease = new WorkerLease(this.#leaseMs)
+    this.#leases.set(receipt, lease)
+    const failure = await runHandler(work, record, lease.signal)
     if (failure === null) await this.#finish(receipt, record)
-    else await Promise.all([this.#tell(failure.error, record), this.#nack(receipt, failure.error)])
+    else await Promise.all([this.#reportFailure(failure.error, record), this.#nack(receipt, failure.error)])
     lease.end()
-    this.#inHand.delete(receipt)
+    this.#leases.delete(receipt)
   }
 
   /** Acknowledges a completed job. If the acknowledgement fails, the error is reported but no nack is sent. */
@@ -154,31 +156,31 @@ export class Worker {
       if (await this.#ack(receipt))
         throw new Error('the lease expired before the job was acknowledged, so the job may be redelivered')
     } catch (error) {
-      await this.#tell(error, record)
+      await this.#reportFailure(error, record)
     }
   }
 
-  async #tell(error: unknown, record: Job): Promise<void> {
+  async #reportFailure(error: unknown, record: Job): Promise<void> {
     try {
       await this.#options.onFailed?.(error, record)
     } catch (thrown) {
       this.#thrown ??= { error: thrown }
-      this.#takeNoMore()
+      this.#stopReceiving()
     }
   }
 
   async #nack(receipt: string, error: unknown): Promise<void> {
-    const reason = textOf(error).slice(0, REASON_CHARS_MAX)
+    const reason = thrownMessage(error).slice(0, REASON_CHARS_MAX)
     // Remove unpaired surrogates, which truncation here or in the original message may have left.
     const body = { receipts: [receipt], reason: reason.replace(/\p{Surrogate}/gu, '') }
-    await this.#calls.settle('nack', body, this.#isOver()).catch(() => {})
+    await this.#calls.settle('nack', body, this.#giveUpPredicate()).catch(() => {})
   }
 
   /**
    * Returns a predicate for abandoning retries. It is true once the worker is closed and one lease duration has passed
    * since this call.
    */
-  #isOver(): () => boolean {
+  #giveUpPredicate(): () => boolean {
     const untilMs = Date.now() + this.#leaseMs
     return () => this.#closing.aborted && Date.now() >= untilMs
   }
@@ -197,10 +199,10 @@ export class Worker {
   async #sendAcks(): Promise<void> {
     this.#isAcking = true
     while (this.#acks.length > 0) {
-      const acks = this.#acks.splice(0, RECEIPTS_MAX)
+      const acks = this.#acks.splice(0, RECEIPTS_PER_REQUEST_MAX)
       try {
         const receipts = acks.map(({ receipt }) => receipt)
-        const lost = new Set(await this.#calls.settle('ack', { receipts }, this.#isOver()))
+        const lost = new Set(await this.#calls.settle('ack', { receipts }, this.#giveUpPredicate()))
         for (const { receipt, settled } of acks) settled(lost.has(receipt))
       } catch (error) {
         for (const { failed } of acks) failed(error)
@@ -210,7 +212,7 @@ export class Worker {
   }
 
   async #extend(): Promise<void> {
-    const receipts = [...this.#inHand.keys()]
+    const receipts = [...this.#leases.keys()]
     if (receipts.length === 0) return
     const body = { receipts, leaseMs: this.#leaseMs }
     const untilMs = Date.now() + this.#leaseMs
@@ -218,15 +220,15 @@ export class Worker {
     // No broker responded, so the local lease timers will expire.
     if (lost === null) return
     for (const receipt of receipts) {
-      const lease = this.#inHand.get(receipt)
+      const lease = this.#leases.get(receipt)
       if (lost.includes(receipt)) lease?.lose()
-      else lease?.extended(this.#leaseMs)
+      else lease?.extend(this.#leaseMs)
     }
   }
 }
 
 /** Runs the job handler. Returns the thrown error, or null on success. */
-async function failureOf(work: Work, record: Job, signal: AbortSignal): Promise<Thrown | null> {
+async function runHandler(work: Work, record: Job, signal: AbortSignal): Promise<Thrown | null> {
   try {
     if (record.value instanceof UnreadableValue) throw record.value.error
     await work(record, signal)

@@ -5,7 +5,7 @@
 // `*`, or `*` alone, which matches every name. Internal topics (prefix `__`) match no pattern and require the cluster
 // action `operate`.
 
-import { isInternalName, isName } from '../base/index.ts'
+import { isInternalName, isValidResourceName } from '../base/index.ts'
 
 export const TOPIC_ACTIONS = ['describe', 'read', 'write', 'create', 'alter', 'delete'] as const
 export const GROUP_ACTIONS = ['describe', 'consume', 'alter', 'delete'] as const
@@ -29,47 +29,49 @@ export interface Grant {
 }
 
 export const GRANTS_MAX = 64
-export const PATTERNS_MAX = 256
+export const GRANT_PATTERNS_MAX = 256
 
 /** Full permissions. They apply to the admin key from the key file, and to every client if access is open. */
 export const ALL_GRANTS: readonly Grant[] = [{ actions: ACTIONS, topics: ['*'], groups: ['*'], cluster: true }]
 
-export function mayOnTopic(grants: readonly Grant[], action: TopicAction, topic: string): boolean {
-  if (isInternalName(topic)) return mayOnCluster(grants, 'operate')
+export function isTopicActionAllowed(grants: readonly Grant[], action: TopicAction, topic: string): boolean {
+  if (isInternalName(topic)) return isClusterActionAllowed(grants, 'operate')
   return grants.some(
     ({ actions, topics }) => topics !== undefined && covers(actions, action, TOPIC_ACTIONS) && matches(topics, topic),
   )
 }
 
-export function mayOnGroup(grants: readonly Grant[], action: GroupAction, group: string): boolean {
+export function isGroupActionAllowed(grants: readonly Grant[], action: GroupAction, group: string): boolean {
   return grants.some(
     ({ actions, groups }) => groups !== undefined && covers(actions, action, GROUP_ACTIONS) && matches(groups, group),
   )
 }
 
-export function mayOnCluster(grants: readonly Grant[], action: ClusterAction): boolean {
+export function isClusterActionAllowed(grants: readonly Grant[], action: ClusterAction): boolean {
   return grants.some(({ actions, cluster }) => cluster === true && actions.includes(action))
 }
 
 /** Returns true if the grants allow `action` on at least one topic pattern. */
-export function mayOnSomeTopic(grants: readonly Grant[], action: TopicAction): boolean {
+export function isAllowedOnAnyTopic(grants: readonly Grant[], action: TopicAction): boolean {
   return grants.some(({ actions, topics = [] }) => topics.length > 0 && covers(actions, action, TOPIC_ACTIONS))
 }
 
 /** Returns true if `actions` include `action`. Any action on a topic or group implies `describe`. */
-function covers(actions: readonly Action[], action: Action, ofResource: readonly Action[]): boolean {
-  return actions.includes(action) || (action === 'describe' && actions.some((granted) => ofResource.includes(granted)))
+function covers(actions: readonly Action[], action: Action, resourceActions: readonly Action[]): boolean {
+  return (
+    actions.includes(action) || (action === 'describe' && actions.some((granted) => resourceActions.includes(granted)))
+  )
 }
 
 function matches(patterns: readonly string[], name: string): boolean {
   return patterns.some((pattern) => (pattern.endsWith('*') ? name.startsWith(pattern.slice(0, -1)) : name === pattern))
 }
 
-export function isOneOf<Known extends Action>(known: readonly Known[], action: Action): action is Known {
+export function isActionIn<Known extends Action>(known: readonly Known[], action: Action): action is Known {
   return (known as readonly Action[]).includes(action)
 }
 
-export interface GrantFault {
+export interface GrantValidationError {
   /** JSON pointer relative to the list of grants, such as `/0/topics/1`. */
   readonly pointer: string
   readonly message: string
@@ -79,23 +81,23 @@ export interface GrantFault {
  * Validates structurally correct grants. Reports exceeded limits, invalid patterns, and actions that have no effect
  * because the grant names no resource for them.
  */
-export function grantFaults(grants: readonly Grant[]): GrantFault[] {
-  const faults: GrantFault[] = []
+export function validateGrants(grants: readonly Grant[]): GrantValidationError[] {
+  const faults: GrantValidationError[] = []
   if (grants.length > GRANTS_MAX) faults.push({ pointer: '', message: `at most ${GRANTS_MAX} grants are allowed` })
   for (const [at, { actions, topics, groups, cluster }] of grants.entries()) {
     for (const [kind, patterns = []] of [['topics', topics] as const, ['groups', groups] as const]) {
-      if (patterns.length > PATTERNS_MAX)
-        faults.push({ pointer: `/${at}/${kind}`, message: `at most ${PATTERNS_MAX} patterns are allowed` })
+      if (patterns.length > GRANT_PATTERNS_MAX)
+        faults.push({ pointer: `/${at}/${kind}`, message: `at most ${GRANT_PATTERNS_MAX} patterns are allowed` })
       for (const [i, pattern] of patterns.entries()) {
-        const message = patternFault(pattern, kind)
+        const message = validatePattern(pattern, kind)
         if (message !== null) faults.push({ pointer: `/${at}/${kind}/${i}`, message })
       }
     }
     for (const [i, action] of actions.entries()) {
       const needs = [
-        ...(isOneOf(TOPIC_ACTIONS, action) ? [{ name: 'topics', isThere: topics !== undefined }] : []),
-        ...(isOneOf(GROUP_ACTIONS, action) ? [{ name: 'groups', isThere: groups !== undefined }] : []),
-        ...(isOneOf(CLUSTER_ACTIONS, action) ? [{ name: 'cluster: true', isThere: cluster === true }] : []),
+        ...(isActionIn(TOPIC_ACTIONS, action) ? [{ name: 'topics', isThere: topics !== undefined }] : []),
+        ...(isActionIn(GROUP_ACTIONS, action) ? [{ name: 'groups', isThere: groups !== undefined }] : []),
+        ...(isActionIn(CLUSTER_ACTIONS, action) ? [{ name: 'cluster: true', isThere: cluster === true }] : []),
       ]
       if (needs.some(({ isThere }) => isThere)) continue
       const message = `a grant with the action ${action} must also have ${needs.map(({ name }) => name).join(' or ')}`
@@ -105,17 +107,17 @@ export function grantFaults(grants: readonly Grant[]): GrantFault[] {
   return faults
 }
 
-function patternFault(pattern: string, kind: 'topics' | 'groups'): string | null {
+function validatePattern(pattern: string, kind: 'topics' | 'groups'): string | null {
   const name = pattern.endsWith('*') ? pattern.slice(0, -1) : pattern
   if (name !== '' && !/^[A-Za-z0-9._-]{1,249}$/.test(name)) return 'must be a name, a prefix followed by *, or * alone'
-  if (!pattern.endsWith('*') && !isName(name)) return 'must be a name, a prefix followed by *, or * alone'
+  if (!pattern.endsWith('*') && !isValidResourceName(name)) return 'must be a name, a prefix followed by *, or * alone'
   return kind === 'topics' && isInternalName(name)
     ? 'internal topics cannot be granted by name; they require the operate permission'
     : null
 }
 
 /** Returns true if a stored or received value is a well-formed list of grants within the limits. */
-export function isGrants(value: unknown): value is readonly Grant[] {
+export function isGrantList(value: unknown): value is readonly Grant[] {
   return Array.isArray(value) && value.length <= GRANTS_MAX && value.every(isGrant)
 }
 
@@ -133,5 +135,5 @@ function isGrant(value: unknown): value is Grant {
 
 function isPatterns(value: unknown): boolean {
   if (value === undefined) return true
-  return Array.isArray(value) && value.length <= PATTERNS_MAX && value.every((one) => typeof one === 'string')
+  return Array.isArray(value) && value.length <= GRANT_PATTERNS_MAX && value.every((one) => typeof one === 'string')
 }

@@ -8,9 +8,11 @@ export type Quota = Readonly<Partial<Record<(typeof QUOTAS)[number], number>>>
 /** Returns true if a stored or received value is a valid quota. */
 export function isQuota(value: unknown): value is Quota {
   if (typeof value !== 'object' || value === null) return false
-  return Object.entries(value).every(([name, most]) => (QUOTAS as readonly string[]).includes(name) && isWithin(most))
+  return Object.entries(value).every(
+    ([name, most]) => (QUOTAS as readonly string[]).includes(name) && isValidQuotaValue(most),
+  )
 }
 
-function isWithin(most: unknown): boolean {
+function isValidQuotaValue(most: unknown): boolean {
   return Number.isSafeInteger(most) && Number(most) >= 1 && Number(most) <= QUOTA_MAX
 }

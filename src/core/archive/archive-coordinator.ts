@@ -2,37 +2,42 @@
 // coordinator deletes objects from storage, and only those that the committed state marks as dead.
 
 import type { ArchiveCommand, ArchiveReply } from './machine/commands.ts'
-import { ArchiveMachine, type ArchivedStart, type ArchivedTopics } from './machine/archive-machine.ts'
-import { type ArchiveRecord, archiveRecords } from './machine/records.ts'
+import { ArchiveMachine, type ArchivedStartOffset, type ArchiveTopicLookup } from './machine/archive-machine.ts'
+import { type ArchiveRecord, archiveRecordCodec } from './machine/records.ts'
 import { ARCHIVE_TOPIC } from '../cluster/index.ts'
-import type { Timed, Timers } from '../timers/index.ts'
+import type { Expirable, Timers } from '../timers/index.ts'
 import { ArchiveError, type Clock, type Events } from '../ports/index.ts'
-import { Coordinator, type CoordinatorRefusal, type NotCoordinator, type JournalPen } from '../coordinator/index.ts'
+import {
+  Coordinator,
+  type CoordinatorRefusal,
+  type NotCoordinatorRefusal,
+  type StateBatchEncoder,
+} from '../coordinator/index.ts'
 import type { Replica } from '../replicas/index.ts'
 import type { ArchiveStore } from './archive-store.ts'
 
 /** Interval between sweeps for dead objects. */
-const SWEEP_MS = 10_000
+const SWEEP_INTERVAL_MS = 10_000
 
 export interface ArchiveCoordinatorContext {
   readonly clock: Clock
   readonly events: Events
   readonly timers: Timers
-  readonly pen: JournalPen
+  readonly pen: StateBatchEncoder
   /**
    * Null if this broker has no archive storage. Dead objects then remain until a broker with storage becomes the
    * coordinator.
    */
   readonly store: ArchiveStore | null
-  readonly topics: ArchivedTopics
-  readonly notCoordinator: (partition: number) => NotCoordinator
+  readonly topics: ArchiveTopicLookup
+  readonly notCoordinator: (partition: number) => NotCoordinatorRefusal
   readonly hasLease: () => boolean
   /** Checks whether this cluster owns the storage and may write to it. Rejects with `ArchiveError`. */
   isOurs(): Promise<boolean>
   isStillOurs(): Promise<boolean>
 }
 
-export class ArchiveCoordinator implements Timed {
+export class ArchiveCoordinator implements Expirable {
   /** The partition of `__archive` that this coordinator leads. */
   readonly partition: number
   readonly #context: ArchiveCoordinatorContext
@@ -54,12 +59,12 @@ export class ArchiveCoordinator implements Timed {
       clock,
       timers,
       events,
-      pen,
+      batchEncoder: pen,
       hasLease,
       create: () => (this.#machine = new ArchiveMachine(topics)),
-      records: archiveRecords,
+      records: archiveRecordCodec,
       onView: () => {},
-      onLoaded: () => this.#later(),
+      onLoaded: () => this.#scheduleSweep(),
       onEnded: () => {},
       notCoordinator: () => notCoordinator(replica.partition),
     })
@@ -71,7 +76,7 @@ export class ArchiveCoordinator implements Timed {
   }
 
   /** Returns the start offsets of partitions that begin in the middle of an object. */
-  starts(): Iterable<ArchivedStart> {
+  starts(): Iterable<ArchivedStartOffset> {
     return this.#machine?.starts() ?? []
   }
 
@@ -87,7 +92,7 @@ export class ArchiveCoordinator implements Timed {
         // The store has already logged the error, and the next sweep retries.
         if (!(error instanceof ArchiveError)) throw error
       })
-      .finally(() => this.#later())
+      .finally(() => this.#scheduleSweep())
   }
 
   async close(): Promise<void> {
@@ -95,9 +100,9 @@ export class ArchiveCoordinator implements Timed {
     await this.#sweeping
   }
 
-  #later(): void {
+  #scheduleSweep(): void {
     const { timers } = this.#context
-    if (!this.#coordinator.hasEnded) timers.at(timers.nowMs() + SWEEP_MS, this)
+    if (!this.#coordinator.hasEnded) timers.at(timers.nowMs() + SWEEP_INTERVAL_MS, this)
   }
 
   /**

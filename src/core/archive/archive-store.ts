@@ -2,7 +2,7 @@
 // that operators can see it and uploads can back off.
 
 import { Budget } from '../base/index.ts'
-import { RECORDS_PREFIX } from './machine/names.ts'
+import { RECORD_OBJECT_PREFIX } from './machine/names.ts'
 import type { Timers } from '../timers/index.ts'
 import {
   type Archive,
@@ -15,28 +15,28 @@ import {
 } from '../ports/index.ts'
 
 /** Maximum number of concurrent reads. Further reads are queued. */
-const READS_AT_ONCE = 8
+const CONCURRENT_READS_MAX = 8
 /** Timeout of one storage call, long enough to transfer a 32 MiB object over a slow link. */
-const CALL_MS = 60_000
+const CALL_TIMEOUT_MS = 60_000
 /**
  * Maximum attempts per read before the caller receives the error. The delays between attempts grow and add up to 1.3 s.
  */
-const READ_TRIES = 4
-const READ_AGAIN_MS = 100
+const READ_ATTEMPTS_MAX = 4
+const READ_RETRY_DELAY_MS = 100
 /**
  * A recorded error expires after this time if other calls succeed. An operation that is still needed is retried within
  * a minute, which renews its error.
  */
-const LAPSE_MS = 150_000
+const ERROR_EXPIRY_MS = 150_000
 
 type Operation = 'put' | 'get' | 'delete' | 'list'
 const OPERATIONS: readonly Operation[] = ['put', 'get', 'delete', 'list']
 /** Errors are tracked per kind of operation, because a full storage still serves reads and may accept small objects. */
-type Work = Operation | 'upload' | 'check'
+type OperationCategory = Operation | 'upload' | 'check'
 const RESULTS = ['ok', 'failed'] as const
 
 /** The current error of the archive storage. */
-export interface ArchiveProblem {
+export interface ArchiveStorageFailure {
   readonly code: ArchiveError['code']
   readonly why: string
   /** Wall-clock time at which the storage started failing. */
@@ -55,8 +55,11 @@ export class ArchiveStore {
   readonly address: string
   readonly #context: ArchiveStoreContext
   /** Current errors by kind of operation, the most recent last. */
-  readonly #problems = new Map<Work, { readonly problem: ArchiveProblem; readonly lapsesMs: number }>()
-  readonly #reads = new Budget('reads of the archive', READS_AT_ONCE)
+  readonly #problems = new Map<
+    OperationCategory,
+    { readonly problem: ArchiveStorageFailure; readonly lapsesMs: number }
+  >()
+  readonly #reads = new Budget('reads of the archive', CONCURRENT_READS_MAX)
   /** Callbacks that each abort a pending call or a retry delay. */
   readonly #calls = new Set<(error: ArchiveError) => void>()
   #isClosed = false
@@ -81,17 +84,21 @@ export class ArchiveStore {
     return this.#isClosed
   }
 
-  get problem(): ArchiveProblem | null {
+  get problem(): ArchiveStorageFailure | null {
     return [...this.#problems.values()].at(-1)?.problem ?? null
   }
 
   /** Records the result of reading back an uploaded object. `fault` is null if the object is intact. */
-  checked(fault: string | null): void {
-    this.#settle('check', fault === null ? null : new ArchiveError('unavailable', fault))
+  recordReadBackResult(fault: string | null): void {
+    this.#recordResult('check', fault === null ? null : new ArchiveError('unavailable', fault))
   }
 
   async put(name: string, bytes: Uint8Array): Promise<void> {
-    await this.#call('put', (archive) => archive.put(name, bytes), name.startsWith(RECORDS_PREFIX) ? 'upload' : 'put')
+    await this.#call(
+      'put',
+      (archive) => archive.put(name, bytes),
+      name.startsWith(RECORD_OBJECT_PREFIX) ? 'upload' : 'put',
+    )
     this.#writtenBytes.add(bytes.length)
   }
 
@@ -112,12 +119,12 @@ export class ArchiveStore {
           const bytes = await this.#call('get', (archive) => archive.read(name, start, end))
           this.#readBytes.add(bytes.length)
           if (bytes.length >= bytesMin) return bytes
-          if (tries === READ_TRIES) throw new ArchiveError('not-found', `${name} is shorter than expected`)
+          if (tries === READ_ATTEMPTS_MAX) throw new ArchiveError('not-found', `${name} is shorter than expected`)
         } catch (error) {
-          const isPassing = error instanceof ArchiveError && error.code === 'unavailable' && !this.#isClosed
-          if (!isPassing || tries === READ_TRIES) throw error
+          const isTransient = error instanceof ArchiveError && error.code === 'unavailable' && !this.#isClosed
+          if (!isTransient || tries === READ_ATTEMPTS_MAX) throw error
         }
-        await this.#pause(READ_AGAIN_MS * 3 ** (tries - 1))
+        await this.#pause(READ_RETRY_DELAY_MS * 3 ** (tries - 1))
       }
     } finally {
       this.#reads.release(1)
@@ -135,43 +142,43 @@ export class ArchiveStore {
   /** Aborts all pending calls. As after a crash, the storage may still execute requests that were already sent. */
   close(): void {
     this.#isClosed = true
-    for (const end of this.#calls) end(closed())
+    for (const end of this.#calls) end(storeClosedError())
   }
 
-  async #call<T>(op: Operation, run: (archive: Archive) => Promise<T>, work: Work = op): Promise<T> {
-    if (this.#isClosed) throw closed()
+  async #call<T>(op: Operation, run: (archive: Archive) => Promise<T>, work: OperationCategory = op): Promise<T> {
+    if (this.#isClosed) throw storeClosedError()
     const { timers, archive } = this.#context
     const startedMs = timers.nowMs()
     const note = (result: (typeof RESULTS)[number]): void =>
       this.#seconds.get(`${op} ${result}`)!.observe((timers.nowMs() - startedMs) / 1_000)
     try {
-      const answer = await this.#withinTime(run(archive))
+      const result = await this.#withTimeout(run(archive))
       note('ok')
-      this.#settle(work, null)
-      return answer
+      this.#recordResult(work, null)
+      return result
     } catch (error) {
       // `not-found` is a valid response, so the storage itself is healthy.
       if (error instanceof ArchiveError && error.code === 'not-found') {
         note('ok')
-        this.#settle(work, null)
+        this.#recordResult(work, null)
       } else {
         note('failed')
-        this.#settle(work, error)
+        this.#recordResult(work, error)
       }
       throw error
     }
   }
 
-  #withinTime<T>(answer: Promise<T>): Promise<T> {
+  #withTimeout<T>(result: Promise<T>): Promise<T> {
     const { timers } = this.#context
     return new Promise((resolve, reject) => {
       const expire = (): void => {
         this.#calls.delete(reject)
-        reject(new ArchiveError('unavailable', `the request timed out after ${CALL_MS / 1_000} s`))
+        reject(new ArchiveError('unavailable', `the request timed out after ${CALL_TIMEOUT_MS / 1_000} s`))
       }
-      const timer = timers.at(timers.nowMs() + CALL_MS, { expire })
+      const timer = timers.at(timers.nowMs() + CALL_TIMEOUT_MS, { expire })
       this.#calls.add(reject)
-      answer.then(resolve, reject).finally(() => {
+      result.then(resolve, reject).finally(() => {
         timers.cancel(timer)
         this.#calls.delete(reject)
       })
@@ -179,7 +186,7 @@ export class ArchiveStore {
   }
 
   /** Records the result of an operation. Logs the first failure, and logs recovery when no errors remain. */
-  #settle(work: Work, error: unknown): void {
+  #recordResult(work: OperationCategory, error: unknown): void {
     const { events, timers } = this.#context
     if (error === null && this.#problems.size === 0) return
     if (error !== null && !(error instanceof ArchiveError)) throw error
@@ -193,7 +200,7 @@ export class ArchiveStore {
     const { code, message: why } = error
     if (before?.code !== code) events.warn('archive-unavailable', { archive: this.address, code, why })
     const problem = { code, why, sinceMs: before?.sinceMs ?? this.#context.nowMs() }
-    this.#problems.set(work, { problem, lapsesMs: timers.nowMs() + LAPSE_MS })
+    this.#problems.set(work, { problem, lapsesMs: timers.nowMs() + ERROR_EXPIRY_MS })
   }
 
   #pause(ms: number): Promise<void> {
@@ -209,6 +216,6 @@ export class ArchiveStore {
   }
 }
 
-function closed(): ArchiveError {
+function storeClosedError(): ArchiveError {
   return new ArchiveError('unavailable', 'the request was cancelled because the broker is stopping')
 }

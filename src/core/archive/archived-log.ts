@@ -6,14 +6,14 @@
 // is contiguous with the local log: if archiving was disabled and retention has passed the end of the archive, the
 // older records are unreachable.
 
-import type { Lent, Uses } from '../base/index.ts'
+import type { Lent, BorrowedBytesCallback } from '../base/index.ts'
 import type { ArchivedLogCommand, ArchivedLogReply } from './machine/commands.ts'
-import type { ArchivedName } from './machine/names.ts'
+import type { ArchivedPartitionId } from './machine/names.ts'
 import type { ArchivedPart } from './machine/records.ts'
 import type { TopicConfig } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { Lending, CoordinatorRefusal } from '../contracts/index.ts'
-import type { PartReader } from './part-reader.ts'
+import type { PartitionReadResult, CoordinatorRefusal } from '../contracts/index.ts'
+import type { ArchivedPartReader } from './part-reader.ts'
 import type { ArchiveTier, Replica } from '../replicas/index.ts'
 
 /** The properties of the local log that its archive depends on. */
@@ -28,34 +28,34 @@ export type ArchiveRetention = Pick<TopicConfig, 'archiveRetentionMs' | 'archive
 export interface ArchivedLogContext {
   readonly timers: Timers
   /** Null if this broker has no archive storage and therefore cannot read archived records. */
-  readonly parts: PartReader | null
+  readonly parts: ArchivedPartReader | null
   readonly ask: (command: ArchivedLogCommand) => Promise<ArchivedLogReply | CoordinatorRefusal>
   /** Waits for a free load slot and resolves to a function that releases it. */
   turn(): Promise<() => void>
 }
 
-const AGAIN_MS = 500
+const LOAD_RETRY_INTERVAL_MS = 500
 /** How long a read waits for the archive metadata to load. */
-const KNOWN_MS = 5_000
+const METADATA_WAIT_MS = 5_000
 const UNAVAILABLE = { kind: 'archive-unavailable' } as const
 
-/** Returns the `ArchivedLog` that `Archives` attached to the replica, or null if the partition has no archive. */
+/** Returns the `ArchivedLog` that `ArchiveService` attached to the replica, or null if the partition has no archive. */
 export function archivedLogOf({ archive }: Replica): ArchivedLog | null {
   return archive instanceof ArchivedLog ? archive : null
 }
 
 export class ArchivedLog implements ArchiveTier {
-  readonly name: ArchivedName
+  readonly name: ArchivedPartitionId
   readonly #context: ArchivedLogContext
   readonly #local: LocalLog
-  #isKnown = false
+  #isLoaded = false
   #isEnded = false
   #startOffset = 0
   /** The archived parts, contiguous and in offset order. */
   #parts: ArchivedPart[] = []
   #loading: Promise<void>
 
-  constructor(name: ArchivedName, local: LocalLog, context: ArchivedLogContext) {
+  constructor(name: ArchivedPartitionId, local: LocalLog, context: ArchivedLogContext) {
     this.name = name
     this.#local = local
     this.#context = context
@@ -64,7 +64,7 @@ export class ArchivedLog implements ArchiveTier {
 
   /** Whether the archive metadata has been loaded. */
   get isKnown(): boolean {
-    return this.#isKnown
+    return this.#isLoaded
   }
 
   get parts(): readonly ArchivedPart[] {
@@ -78,36 +78,36 @@ export class ArchivedLog implements ArchiveTier {
 
   /** The start offset of the partition, including its archived records. */
   get startOffset(): number {
-    return this.#adjoins ? this.#startOffset : this.#local.localStartOffset
+    return this.#isContiguous ? this.#startOffset : this.#local.localStartOffset
   }
 
   /** Whether the archive is contiguous with the local log. Also true while the metadata is not loaded. */
   get mayAdjoin(): boolean {
-    return !this.#isKnown || this.#adjoins
+    return !this.#isLoaded || this.#isContiguous
   }
 
-  get #adjoins(): boolean {
+  get #isContiguous(): boolean {
     return this.#parts.length > 0 && this.endOffset >= this.#local.localStartOffset
   }
 
   /** Waits up to `METADATA_WAIT_MS` for the archive metadata and resolves to whether it is loaded. */
   async known(): Promise<boolean> {
-    if (this.#isKnown) return true
+    if (this.#isLoaded) return true
     const { timers } = this.#context
     await new Promise<void>((resolve) => {
-      const timer = timers.at(timers.nowMs() + KNOWN_MS, { expire: resolve })
+      const timer = timers.at(timers.nowMs() + METADATA_WAIT_MS, { expire: resolve })
       void this.#loading.then(() => {
         timers.cancel(timer)
         resolve()
       })
     })
-    return this.#isKnown
+    return this.#isLoaded
   }
 
   /** Reloads the metadata after the coordinator's state turned out to differ from this leader's copy. */
   reload(): void {
-    if (!this.#isKnown) return
-    this.#isKnown = false
+    if (!this.#isLoaded) return
+    this.#isLoaded = false
     this.#loading = this.#load()
   }
 
@@ -123,7 +123,7 @@ export class ArchivedLog implements ArchiveTier {
    */
   async raiseStart(startOffset: number): Promise<boolean> {
     if (!(await this.known())) return false
-    return startOffset <= this.#startOffset || this.#tellStart(startOffset)
+    return startOffset <= this.#startOffset || this.#commitStartOffset(startOffset)
   }
 
   /**
@@ -131,14 +131,14 @@ export class ArchivedLog implements ArchiveTier {
    * coordinator starts an empty archive at the base offset of the upload, but some of those records may have been
    * trimmed since they were read.
    */
-  async keepStart(baseOffset: number): Promise<boolean> {
-    return this.#startOffset <= baseOffset || this.#tellStart(this.#startOffset)
+  async preserveStartOffset(baseOffset: number): Promise<boolean> {
+    return this.#startOffset <= baseOffset || this.#commitStartOffset(this.#startOffset)
   }
 
   /**
    * Sends the start offset to the coordinator even if nothing is archived yet, because an upload may be in progress.
    */
-  async #tellStart(startOffset: number): Promise<boolean> {
+  async #commitStartOffset(startOffset: number): Promise<boolean> {
     for (;;) {
       const { leaderEpoch } = this.#local
       const reply = await this.#context.ask({ kind: 'raise-archive', ...this.name, leaderEpoch, startOffset })
@@ -176,7 +176,7 @@ export class ArchivedLog implements ArchiveTier {
    * Passes complete batches to `use` as borrowed bytes, starting with the batch that contains `from`. `from` must be
    * below the local log start.
    */
-  async lend(from: number, bytesMax: number, use: Uses<Uint8Array>): Promise<Lending> {
+  async lend(from: number, bytesMax: number, use: BorrowedBytesCallback<Uint8Array>): Promise<PartitionReadResult> {
     if (!(await this.known()) || this.#context.parts === null) return UNAVAILABLE
     const part = this.#partAt(from)
     if (part === null || from < this.startOffset) return { kind: 'below-start', startOffset: this.startOffset }
@@ -198,8 +198,8 @@ export class ArchivedLog implements ArchiveTier {
     if (local > this.#local.localStartOffset) return local
     if (!(await this.known())) return null
     const part = this.#parts.find(({ lastAppendedAt }) => lastAppendedAt >= ms)
-    const isHere = part === undefined || part.baseOffset >= this.#local.localStartOffset
-    if (isHere || !this.#adjoins) return local
+    const isLocal = part === undefined || part.baseOffset >= this.#local.localStartOffset
+    if (isLocal || !this.#isContiguous) return local
     const found = (await this.#context.parts?.offsetAtTime(this.name, part, ms)) ?? null
     return found === null ? null : Math.max(found, this.startOffset)
   }
@@ -257,7 +257,7 @@ export class ArchivedLog implements ArchiveTier {
   async #load(): Promise<void> {
     const { timers } = this.#context
     while (!this.#isEnded && !(await this.#tryLoad())) {
-      await new Promise<void>((resolve) => timers.at(timers.nowMs() + AGAIN_MS, { expire: resolve }))
+      await new Promise<void>((resolve) => timers.at(timers.nowMs() + LOAD_RETRY_INTERVAL_MS, { expire: resolve }))
     }
   }
 
@@ -272,7 +272,7 @@ export class ArchivedLog implements ArchiveTier {
         if (reply.isMore) continue
         this.#parts = parts
         this.#startOffset = reply.startOffset
-        this.#isKnown = true
+        this.#isLoaded = true
         return true
       }
     } finally {

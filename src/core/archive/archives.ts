@@ -6,10 +6,10 @@
 // broker without storage still leads and coordinates, but it never deletes unarchived records and rejects reads that
 // need the storage.
 
-import { Budget, inSlices, isInternalName, type TopicId } from '../base/index.ts'
-import { archivedKey, type ArchivedName } from './machine/names.ts'
+import { Budget, forEachTimeSliced, isInternalName, type TopicId } from '../base/index.ts'
+import { archivedPartitionKey, type ArchivedPartitionId } from './machine/names.ts'
 import type { ArchivedLogCommand, ArchivedLogReply } from './machine/commands.ts'
-import type { ArchivedTopics } from './machine/archive-machine.ts'
+import type { ArchiveTopicLookup } from './machine/archive-machine.ts'
 import {
   ARCHIVE_LEVEL,
   ARCHIVE_TOPIC,
@@ -21,26 +21,26 @@ import {
 } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Archive, Clock, Codec, Events, Meter, Random } from '../ports/index.ts'
-import { Coordinators, type CoordinatorsContext, JournalPen } from '../coordinator/index.ts'
-import type { CoordinatorRefusal, NotCoordinator, Turns } from '../contracts/index.ts'
-import type { Groups } from '../groups/index.ts'
+import { CoordinatorRegistry, type CoordinatorRegistryContext, StateBatchEncoder } from '../coordinator/index.ts'
+import type { CoordinatorRefusal, NotCoordinatorRefusal, ReaderScheduler } from '../contracts/index.ts'
+import type { GroupService } from '../groups/index.ts'
 import { TopicRoute } from '../replicas/index.ts'
 import { ArchiveCoordinator } from './archive-coordinator.ts'
-import { type ArchiveProblem, ArchiveStore } from './archive-store.ts'
+import { type ArchiveStorageFailure, ArchiveStore } from './archive-store.ts'
 import { ArchivedLog, type ArchivedLogContext } from './archived-log.ts'
-import { Backup } from './backup.ts'
+import { MetadataBackup } from './backup.ts'
 import { BlockCache } from './block-cache.ts'
-import { Ownership } from './ownership.ts'
-import { PartReader } from './part-reader.ts'
-import { Restore, type RestoreAsk, type RestoreProgress } from './restore.ts'
-import { measureUnarchived, type Unarchived } from './unarchived.ts'
-import { type PendingUploads, Uploads } from './uploads.ts'
-import { type ArchivedReplica, Upkeep } from './upkeep.ts'
-import { type VerifiedObjects, verifyObjects } from './verify.ts'
+import { ArchiveOwnership } from './ownership.ts'
+import { ArchivedPartReader } from './part-reader.ts'
+import { ArchiveRestore, type ArchiveRestoreRequest, type RestoreProgress } from './restore.ts'
+import { measureUnarchived, type UnarchivedBacklog } from './unarchived.ts'
+import { type PendingUploads, ArchiveUploader } from './uploads.ts'
+import { type ArchivedReplica, ArchiveRetentionTask } from './upkeep.ts'
+import { type ArchiveVerifyResult, verifyArchivedObjects } from './verify.ts'
 import type { ArchiveCommandSender } from './peer-commands.ts'
 
 /** The archive storage of this broker and the size of its block cache. */
-export interface ArchiveOptions {
+export interface ArchiveStorageOptions {
   readonly archive: Archive
   readonly cacheBytes: number
 }
@@ -56,14 +56,14 @@ export type ArchiveState = (typeof ARCHIVE_STATES)[number]
 export interface ArchiveStatus {
   readonly address: string
   readonly state: ArchiveState
-  readonly problem: ArchiveProblem | null
-  readonly ownership: Ownership['fault']
+  readonly problem: ArchiveStorageFailure | null
+  readonly ownership: ArchiveOwnership['fault']
   readonly pending: PendingUploads
 }
 
-export interface ArchivesOptions extends CoordinatorsContext {
+export interface ArchiveServiceOptions extends CoordinatorRegistryContext {
   /** Null if no archive storage is configured. */
-  readonly storage: ArchiveOptions | null
+  readonly storage: ArchiveStorageOptions | null
   readonly clusterId: string
   readonly clock: Clock
   readonly codec: Codec
@@ -72,11 +72,11 @@ export interface ArchivesOptions extends CoordinatorsContext {
   readonly meter: Meter
   readonly timers: Timers
   /** Schedules archive reads across event-loop ticks. */
-  readonly turns: Turns
-  readonly topics: ArchivedTopics
+  readonly turns: ReaderScheduler
+  readonly topics: ArchiveTopicLookup
   readonly askOther: ArchiveCommandSender
   readonly hasLease: () => boolean
-  readonly groups: Groups
+  readonly groups: GroupService
   readonly isController: () => boolean
   /** Returns the bytes that this broker has appended as leader since it started. */
   readonly producedBytes: () => number
@@ -87,29 +87,29 @@ export interface ArchivesOptions extends CoordinatorsContext {
  * Maximum number of partitions that load their archive metadata concurrently. The limit matters because the replies are
  * sent together.
  */
-const LOADS_AT_ONCE = 8
+const CONCURRENT_LOADS_MAX = 8
 /** How long a restore request waits before it returns the current progress. The restore continues in the background. */
-const RESTORE_MS = 5_000
+const RESTORE_RESPONSE_WAIT_MS = 5_000
 /** How long a stopping broker waits for pending storage calls. */
-const CLOSE_MS = 2_000
-const NOTHING: ArchivedLogReply = { kind: 'archive-read', startOffset: 0, parts: [], isMore: false }
+const CLOSE_TIMEOUT_MS = 2_000
+const EMPTY_ARCHIVE_REPLY: ArchivedLogReply = { kind: 'archive-read', startOffset: 0, parts: [], isMore: false }
 
-export class Archives {
+export class ArchiveService {
   /** Null if this broker has no archive storage. */
   readonly store: ArchiveStore | null
-  readonly #options: ArchivesOptions
-  readonly #coordinators: Coordinators<ArchiveCoordinator>
+  readonly #options: ArchiveServiceOptions
+  readonly #coordinators: CoordinatorRegistry<ArchiveCoordinator>
   readonly #logs: ArchivedLogContext
-  readonly #loads = new Budget('loads of what is archived', LOADS_AT_ONCE)
-  readonly #uploads: Uploads | null
-  readonly #upkeep: Upkeep
-  readonly #ownership: Ownership | null
-  readonly #backup: Backup | null
-  #restore: Restore | null = null
+  readonly #loads = new Budget('loads of what is archived', CONCURRENT_LOADS_MAX)
+  readonly #uploads: ArchiveUploader | null
+  readonly #upkeep: ArchiveRetentionTask
+  readonly #ownership: ArchiveOwnership | null
+  readonly #backup: MetadataBackup | null
+  #restore: ArchiveRestore | null = null
   /** Whether this broker has led a partition that may be archived since it started. */
   #hasArchived = false
 
-  constructor(options: ArchivesOptions) {
+  constructor(options: ArchiveServiceOptions) {
     const { storage, clock, codec, timers, events, meter, random } = options
     this.#options = options
     const nowMs = (): number => clock.now()
@@ -119,18 +119,18 @@ export class Archives {
       meter.gauge('naru_budget_used_bytes', () => cache.usedBytes, { pool: 'archive' })
       meter.gauge('naru_budget_limit_bytes', () => cache.limitBytes, { pool: 'archive' })
     }
-    const ask = (command: ArchivedLogCommand): ReturnType<ArchivedLogContext['ask']> => this.#ask(command)
+    const ask = (command: ArchivedLogCommand): ReturnType<ArchivedLogContext['ask']> => this.#callCoordinator(command)
     const isStillOurs = (): Promise<boolean> => this.#ownership!.isStillOurs()
-    const parts = cache && new PartReader(cache, codec, events, isStillOurs)
-    this.#logs = { timers, ask, parts, turn: () => this.#turn() }
+    const parts = cache && new ArchivedPartReader(cache, codec, events, isStillOurs)
+    this.#logs = { timers, ask, parts, turn: () => this.#acquireLoadSlot() }
     const image = (): ClusterImage => options.routes.image
     const { store } = this
     const { clusterId, groups, isController } = options
-    this.#ownership = store && new Ownership({ store, clusterId, timers, events, image })
+    this.#ownership = store && new ArchiveOwnership({ store, clusterId, timers, events, image })
     const isOurs = (): Promise<boolean> => this.#ownership!.isOurs()
     this.#backup =
       store &&
-      new Backup({
+      new MetadataBackup({
         store,
         clock,
         codec,
@@ -141,20 +141,24 @@ export class Archives {
         isStillOurs,
         archived: () => this.#coordinators.all(),
         leadsArchivedPartition: () => this.#leadsArchivedPartition(),
-        createArchiveTopic: () => this.#coordinators.make(),
+        createArchiveTopic: () => this.#coordinators.ensureTopic(),
       })
     const context = {
       ...options,
       store: this.store,
       isOurs,
       isStillOurs,
-      pen: new JournalPen(codec, clock),
-      notCoordinator: (partition: number): NotCoordinator => this.#coordinators.notCoordinator(partition),
+      pen: new StateBatchEncoder(codec, clock),
+      notCoordinator: (partition: number): NotCoordinatorRefusal => this.#coordinators.notCoordinator(partition),
     }
-    this.#coordinators = new Coordinators(options, ARCHIVE_TOPIC, (replica) => new ArchiveCoordinator(replica, context))
+    this.#coordinators = new CoordinatorRegistry(
+      options,
+      ARCHIVE_TOPIC,
+      (replica) => new ArchiveCoordinator(replica, context),
+    )
     this.#uploads =
       this.store &&
-      new Uploads({
+      new ArchiveUploader({
         store: this.store,
         clock,
         codec,
@@ -163,7 +167,7 @@ export class Archives {
         ask,
         isOurs,
         isStillOurs,
-        archived: () => this.#archived(),
+        archived: () => this.#archivedReplicas(),
         producedBytes: options.producedBytes,
       })
     const uploads = this.#uploads
@@ -175,7 +179,13 @@ export class Archives {
       }
     }
     const wasOurs = (): boolean => this.#ownership!.fault === null
-    this.#upkeep = new Upkeep({ clock, timers, isOurs, wasOurs, archived: () => this.#archived() })
+    this.#upkeep = new ArchiveRetentionTask({
+      clock,
+      timers,
+      isOurs,
+      wasOurs,
+      archived: () => this.#archivedReplicas(),
+    })
   }
 
   start(): void {
@@ -193,13 +203,13 @@ export class Archives {
   }
 
   /** Measures the unarchived records of the partitions that this broker leads. */
-  unarchived(): Promise<Unarchived> {
-    return measureUnarchived(this.#archived(), this.#options.clock)
+  unarchived(): Promise<UnarchivedBacklog> {
+    return measureUnarchived(this.#archivedReplicas(), this.#options.clock)
   }
 
   #leadsArchivedPartition(): boolean {
     if (!this.#hasArchived || this.#restore?.progress.state === 'running') return false
-    for (const { config } of this.#archived()) if (isArchived(config)) return true
+    for (const { config } of this.#archivedReplicas()) if (isArchived(config)) return true
     return false
   }
 
@@ -218,29 +228,29 @@ export class Archives {
     let isLacking = false
     if (this.store !== null || !this.#hasArchived) return isLacking
     const { clock, routes } = this.#options
-    await inSlices(clock, routes.image.topics(), ({ id }) => {
-      for (const { config } of this.#archivedOf(id)) isLacking ||= isArchived(config)
+    await forEachTimeSliced(clock, routes.image.topics(), ({ id }) => {
+      for (const { config } of this.#archivedReplicasOf(id)) isLacking ||= isArchived(config)
     })
     return isLacking
   }
 
   /** Verifies one page of a partition's archived objects by reading them back. Rejects with `ArchiveError`. */
-  async verify(name: ArchivedName, from: number): Promise<VerifiedObjects | 'no-storage' | 'loading'> {
+  async verify(name: ArchivedPartitionId, from: number): Promise<ArchiveVerifyResult | 'no-storage' | 'loading'> {
     const { clock, codec, timers } = this.#options
     if (this.store === null) return 'no-storage'
     const context = { store: this.store, clock, codec, timers, ask: this.#logs.ask }
-    return (await verifyObjects(context, name, from)) ?? 'loading'
+    return (await verifyArchivedObjects(context, name, from)) ?? 'loading'
   }
 
   /**
    * Starts restoring from the archive of a lost cluster, or returns the progress of an existing restore. Returns null
    * if this broker has no storage.
    */
-  async restore(ask: RestoreAsk): Promise<Readonly<RestoreProgress> | null> {
+  async restore(ask: ArchiveRestoreRequest): Promise<Readonly<RestoreProgress> | null> {
     const { clock, codec, timers, clusterId, groups, routes, submit } = this.#options
     if (this.store === null) return null
     if (this.#restore === null || this.#restore.progress.state === 'refused') {
-      this.#restore = new Restore(
+      this.#restore = new ArchiveRestore(
         {
           store: this.store,
           clock,
@@ -251,19 +261,21 @@ export class Archives {
           submit,
           ownership: this.#ownership!,
           image: () => routes.image,
-          ask: (command) => this.#ask(command),
+          ask: (command) => this.#callCoordinator(command),
         },
         ask,
       )
     }
-    const pause = new Promise<void>((resolve) => timers.at(timers.nowMs() + RESTORE_MS, { expire: resolve }))
+    const pause = new Promise<void>((resolve) =>
+      timers.at(timers.nowMs() + RESTORE_RESPONSE_WAIT_MS, { expire: resolve }),
+    )
     await Promise.race([this.#restore.ended, pause])
     return this.#restore.progress
   }
 
   /** Called when a topic is created or its settings or leaders change. */
   topicChanged(name: string): void {
-    if (name === ARCHIVE_TOPIC) this.#coordinators.follow()
+    if (name === ARCHIVE_TOPIC) this.#coordinators.syncWithMetadata()
     if (isInternalName(name)) return
     const route = this.#options.routes.routeOf(name)
     if (!(route instanceof TopicRoute) || !mayBeArchived(route.topic.config, route.config)) return
@@ -281,11 +293,11 @@ export class Archives {
    * Resolves when all uploads and storage calls have ended. Must be called while timers still run, because that work
    * depends on them.
    */
-  async leaveStorage(): Promise<void> {
+  async closeStorage(): Promise<void> {
     const { store } = this
     if (store === null) return
     const { timers } = this.#options
-    const timer = timers.at(timers.nowMs() + CLOSE_MS, { expire: () => store.close() })
+    const timer = timers.at(timers.nowMs() + CLOSE_TIMEOUT_MS, { expire: () => store.close() })
     await Promise.all([this.#uploads?.close(), this.#upkeep.close(), this.#backup?.close()])
     timers.cancel(timer)
     store.close()
@@ -297,31 +309,31 @@ export class Archives {
   }
 
   /** Runs a command on a local coordinator without forwarding it. Also serves commands from other brokers. */
-  async askHere(command: ArchivedLogCommand): Promise<ArchivedLogReply | CoordinatorRefusal> {
-    const mayMake = command.kind === 'begin-upload' || command.kind === 'adopt-parts'
-    const found = await this.#coordinators.of(archivedKey(command), mayMake)
-    if (found === null) return NOTHING
+  async handleLocally(command: ArchivedLogCommand): Promise<ArchivedLogReply | CoordinatorRefusal> {
+    const createIfMissing = command.kind === 'begin-upload' || command.kind === 'adopt-parts'
+    const found = await this.#coordinators.of(archivedPartitionKey(command), createIfMissing)
+    if (found === null) return EMPTY_ARCHIVE_REPLY
     return found instanceof ArchiveCoordinator ? ((await found.submit(command)) as ArchivedLogReply) : found
   }
 
-  async #ask(command: ArchivedLogCommand): Promise<ArchivedLogReply | CoordinatorRefusal> {
-    if (this.#options.routes.image.featureLevel < ARCHIVE_LEVEL) return NOTHING
-    const here = await this.askHere(command)
+  async #callCoordinator(command: ArchivedLogCommand): Promise<ArchivedLogReply | CoordinatorRefusal> {
+    if (this.#options.routes.image.featureLevel < ARCHIVE_LEVEL) return EMPTY_ARCHIVE_REPLY
+    const here = await this.handleLocally(command)
     return here.kind === 'not-coordinator' ? this.#options.askOther(here, command) : here
   }
 
-  async #turn(): Promise<() => void> {
+  async #acquireLoadSlot(): Promise<() => void> {
     if (!this.#loads.tryTake(1)) await this.#loads.wait(1).taken
     return () => this.#loads.release(1)
   }
 
-  *#archived(): Iterable<ArchivedReplica> {
+  *#archivedReplicas(): Iterable<ArchivedReplica> {
     const { image } = this.#options.routes
     if (image.featureLevel < ARCHIVE_LEVEL) return
-    for (const { id } of image.topics()) yield* this.#archivedOf(id)
+    for (const { id } of image.topics()) yield* this.#archivedReplicasOf(id)
   }
 
-  *#archivedOf(topicId: TopicId): Iterable<ArchivedReplica> {
+  *#archivedReplicasOf(topicId: TopicId): Iterable<ArchivedReplica> {
     const route = this.#options.routes.route(topicId)
     if (route === null) return
     const { config } = route

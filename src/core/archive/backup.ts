@@ -6,38 +6,38 @@
 //   starts/<n>   Start offsets that fall inside an object, written by the archive coordinator.
 //   seen         The time at which the cluster was last alive, written by the controller.
 
-import { inSlices, type TopicId } from '../base/index.ts'
-import { ARCHIVE_TOPIC, backupOf, type ClusterImage, clusterRecords } from '../cluster/index.ts'
-import type { Timed, Timers } from '../timers/index.ts'
+import { forEachTimeSliced, type TopicId } from '../base/index.ts'
+import { ARCHIVE_TOPIC, topicBackupRecords, type ClusterImage, clusterRecordCodec } from '../cluster/index.ts'
+import type { Expirable, Timers } from '../timers/index.ts'
 import { ArchiveError, type Clock, type Codec } from '../ports/index.ts'
-import type { GroupCoordinator, Groups } from '../groups/index.ts'
+import type { GroupCoordinator, GroupService } from '../groups/index.ts'
 import type { ArchiveCoordinator } from './archive-coordinator.ts'
 import type { ArchiveStore } from './archive-store.ts'
-import { joinLines } from './line-objects.ts'
+import { encodeLineObject } from './line-objects.ts'
 
-export const CLUSTER_OBJECT = 'cluster'
-export const SEEN_OBJECT = 'seen'
-export const GROUPS_PREFIX = 'groups/'
-export const STARTS_PREFIX = 'starts/'
+export const CLUSTER_METADATA_OBJECT_NAME = 'cluster'
+export const LAST_SEEN_OBJECT_NAME = 'seen'
+export const GROUP_OFFSETS_OBJECT_PREFIX = 'groups/'
+export const START_OFFSETS_OBJECT_PREFIX = 'starts/'
 /** Backup interval. It allows time for a tick and the writes, so that every change is archived within a minute. */
-const EVERY_MS = 50_000
+const BACKUP_INTERVAL_MS = 50_000
 const TICK_MS = 2_000
 const CREATE_RETRY_MS = 10_000
 
 /** One committed group offset, stored as a line of `groups/<n>`. */
-export interface BackedPosition {
+export interface BackedUpGroupOffset {
   readonly group: string
   readonly topicId: TopicId
   readonly partition: number
   readonly nextOffset: number
 }
 
-export interface BackupContext {
+export interface MetadataBackupContext {
   readonly store: ArchiveStore
   readonly clock: Clock
   readonly codec: Codec
   readonly timers: Timers
-  readonly groups: Pick<Groups, 'coordinators'>
+  readonly groups: Pick<GroupService, 'coordinators'>
   readonly archived: () => Iterable<Pick<ArchiveCoordinator, 'partition' | 'starts'>>
   readonly image: () => ClusterImage
   readonly isController: () => boolean
@@ -50,8 +50,8 @@ export interface BackupContext {
 
 const encoder = new TextEncoder()
 
-export class Backup implements Timed {
-  readonly #context: BackupContext
+export class MetadataBackup implements Expirable {
+  readonly #context: MetadataBackupContext
   /** Checksum of the last content written to each object, by object name. */
   readonly #written = new Map<string, number>()
   #image: ClusterImage | null = null
@@ -61,9 +61,9 @@ export class Backup implements Timed {
   #createDueMs = 0
   #isClosed = false
 
-  constructor(context: BackupContext) {
+  constructor(context: MetadataBackupContext) {
     this.#context = context
-    this.#dueMs = context.image().topicNamed(ARCHIVE_TOPIC) === null ? 0 : context.timers.nowMs() + EVERY_MS
+    this.#dueMs = context.image().topicNamed(ARCHIVE_TOPIC) === null ? 0 : context.timers.nowMs() + BACKUP_INTERVAL_MS
   }
 
   start(): void {
@@ -91,14 +91,14 @@ export class Backup implements Timed {
     const image = this.#context.image()
     if (image.topicNamed(ARCHIVE_TOPIC) === null) return this.#startArchiving()
     const isDue = timers.nowMs() >= this.#dueMs
-    if (isDue) this.#dueMs = timers.nowMs() + EVERY_MS
+    if (isDue) this.#dueMs = timers.nowMs() + BACKUP_INTERVAL_MS
     // Every new partition allocates an epoch, so a changed `nextEpoch` reveals new partitions.
     const isUrgent = isController() && image.nextEpoch !== this.#image?.nextEpoch
     if (!(isDue || isUrgent) || !(await isStillOurs())) return
     if (isDue) await this.#writePositions()
     if (this.#isClosed || !isController()) return
-    if (image !== this.#image) await this.#put(CLUSTER_OBJECT, await encodedOf(image, clock))
-    await store.put(SEEN_OBJECT, encoder.encode(`${clock.now()}\n`))
+    if (image !== this.#image) await this.#put(CLUSTER_METADATA_OBJECT_NAME, await encodeClusterMetadata(image, clock))
+    await store.put(LAST_SEEN_OBJECT_NAME, encoder.encode(`${clock.now()}\n`))
     this.#image = image
   }
 
@@ -117,17 +117,20 @@ export class Backup implements Timed {
     for (const coordinator of this.#context.groups.coordinators.all()) {
       // Skip a coordinator that is still loading, because its offsets are incomplete.
       if (this.#isClosed || !('view' in (await coordinator.view()))) continue
-      await this.#put(`${GROUPS_PREFIX}${coordinator.partition}`, positionsOf(coordinator.committed()))
+      await this.#put(
+        `${GROUP_OFFSETS_OBJECT_PREFIX}${coordinator.partition}`,
+        encodeGroupOffsets(coordinator.committed()),
+      )
     }
     for (const coordinator of this.#context.archived()) {
       const starts = Array.from(coordinator.starts(), (start) => encoder.encode(JSON.stringify(start)))
-      if (starts.length > 0) await this.#put(`${STARTS_PREFIX}${coordinator.partition}`, starts)
+      if (starts.length > 0) await this.#put(`${START_OFFSETS_OBJECT_PREFIX}${coordinator.partition}`, starts)
     }
   }
 
   async #put(name: string, lines: Iterable<Uint8Array>): Promise<void> {
     const { store, clock, codec } = this.#context
-    const bytes = await joinLines(lines, clock, codec)
+    const bytes = await encodeLineObject(lines, clock, codec)
     const crc = codec.crc32(bytes)
     if (this.#written.get(name) === crc) return
     await store.put(name, bytes)
@@ -135,18 +138,22 @@ export class Backup implements Timed {
   }
 }
 
-async function encodedOf(image: ClusterImage, clock: Clock): Promise<Uint8Array[]> {
+async function encodeClusterMetadata(image: ClusterImage, clock: Clock): Promise<Uint8Array[]> {
   const lines: Uint8Array[] = []
-  await inSlices(clock, backupOf(image), (record) => void lines.push(clusterRecords.encode(record)))
+  await forEachTimeSliced(
+    clock,
+    topicBackupRecords(image),
+    (record) => void lines.push(clusterRecordCodec.encode(record)),
+  )
   return lines
 }
 
 type Committed = ReturnType<GroupCoordinator['committed']>
 
-function* positionsOf(committed: Committed): Iterable<Uint8Array> {
+function* encodeGroupOffsets(committed: Committed): Iterable<Uint8Array> {
   for (const { group, offsets } of committed) {
     for (const { topicId, partition, nextOffset } of offsets) {
-      yield encoder.encode(JSON.stringify({ group, topicId, partition, nextOffset } satisfies BackedPosition))
+      yield encoder.encode(JSON.stringify({ group, topicId, partition, nextOffset } satisfies BackedUpGroupOffset))
     }
   }
 }

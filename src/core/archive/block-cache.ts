@@ -5,16 +5,16 @@
 import { Budget } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
 import { ArchiveError, type Counter, type Meter } from '../ports/index.ts'
-import type { Turns } from '../contracts/index.ts'
+import type { ReaderScheduler } from '../contracts/index.ts'
 import type { ArchiveStore } from './archive-store.ts'
 
 /** Number of blocks to prefetch for a sequential reader. */
-const BLOCKS_AHEAD = 4
+const READ_AHEAD_BLOCKS = 4
 /**
  * If a block takes longer than this to load, reads of it fail until it arrives. Waiting readers would otherwise hold
  * response memory that all other requests share.
  */
-const LATE_MS = 10_000
+const BLOCK_LOAD_TIMEOUT_MS = 10_000
 
 interface Block {
   bytes: Promise<Uint8Array>
@@ -25,7 +25,7 @@ interface Block {
 export class BlockCache {
   readonly limitBytes: number
   readonly #store: ArchiveStore
-  readonly #turns: Turns
+  readonly #turns: ReaderScheduler
   readonly #timers: Timers
   /** Cached blocks by object name and start position, least recently used first. */
   readonly #blocks = new Map<string, Block>()
@@ -38,7 +38,7 @@ export class BlockCache {
   readonly #hits: Counter
   readonly #misses: Counter
 
-  constructor(store: ArchiveStore, turns: Turns, timers: Timers, limitBytes: number, meter: Meter) {
+  constructor(store: ArchiveStore, turns: ReaderScheduler, timers: Timers, limitBytes: number, meter: Meter) {
     this.#store = store
     this.#turns = turns
     this.#timers = timers
@@ -58,10 +58,10 @@ export class BlockCache {
    * followed by the end of the last one. Rejects with `ArchiveError` if the read fails or the object is too short.
    */
   async read(object: string, blocks: readonly number[], number: number): Promise<Uint8Array> {
-    const readsOn = number === 0 || this.#blocks.has(keyOf(object, blocks[number - 1]))
+    const isSequential = number === 0 || this.#blocks.has(keyOf(object, blocks[number - 1]))
     const loading = this.#block(object, blocks, number)
-    const ahead = Math.min(number + BLOCKS_AHEAD, blocks.length - 2)
-    for (let next = number + 1; readsOn && next <= ahead; next++) this.#readAhead(object, blocks, next)
+    const ahead = Math.min(number + READ_AHEAD_BLOCKS, blocks.length - 2)
+    for (let next = number + 1; isSequential && next <= ahead; next++) this.#readAhead(object, blocks, next)
     const bytes = await loading
     await this.#turns.next()
     return bytes
@@ -100,7 +100,7 @@ export class BlockCache {
     const reading = taken.then(() => this.#store.readAll(object, start, end))
     const late = Promise.withResolvers<never>()
     const expire = (): void => late.reject(new ArchiveError('unavailable', `${object} is late`))
-    const timer = this.#timers.at(this.#timers.nowMs() + LATE_MS, { expire })
+    const timer = this.#timers.at(this.#timers.nowMs() + BLOCK_LOAD_TIMEOUT_MS, { expire })
     const block: Block = { bytes: Promise.race([reading, late.promise]), size: 0 }
     this.#misses.add(1)
     this.#blocks.set(key, block)
@@ -112,18 +112,18 @@ export class BlockCache {
       this.#loadedBytes += block.size
       if (size === 0) this.#drop(key, block)
       this.#loading.release(end - start)
-      this.#makeRoom()
+      this.#evictToLimit()
     }
     reading.then(
       () => settle(end - start),
       () => settle(0),
     )
-    this.#makeRoom()
+    this.#evictToLimit()
     return block.bytes
   }
 
   /** Evicts blocks until the cache is within its limit. In-flight blocks stay, because readers are waiting for them. */
-  #makeRoom(): void {
+  #evictToLimit(): void {
     for (const [key, block] of this.#blocks) {
       if (this.usedBytes <= this.limitBytes) return
       if (block.size > 0) this.#drop(key, block)

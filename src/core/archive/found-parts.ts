@@ -2,11 +2,11 @@
 // abandoned uploads and parts awaiting deletion. All contain committed records, because only committed records are
 // uploaded.
 
-import { type ArchivedName, readObjectName } from './machine/names.ts'
+import { type ArchivedPartitionId, parseArchivedObjectName } from './machine/names.ts'
 import type { ArchivedPart } from './machine/records.ts'
 
-export interface FoundPart {
-  readonly of: ArchivedName
+export interface ListedArchivePart {
+  readonly of: ArchivedPartitionId
   readonly object: string
   /** Null if the object is corrupt or cannot be read. */
   readonly part: ArchivedPart | null
@@ -21,7 +21,7 @@ interface Link {
 }
 
 /** Returns the longest contiguous sequence of parts that ends at the highest offset. */
-export function chainOf(found: readonly FoundPart[]): ArchivedPart[] {
+export function findContiguousParts(found: readonly ListedArchivePart[]): ArchivedPart[] {
   const parts = found.flatMap(({ part }) => (part === null ? [] : [part]))
   parts.sort((a, b) => a.baseOffset - b.baseOffset)
   /** For each end offset, the chain with the lowest start offset. */
@@ -44,8 +44,8 @@ export function chainOf(found: readonly FoundPart[]): ArchivedPart[] {
  * objects are separated from the chain by a corrupt or missing object. They are unreachable, but may be the only
  * remaining copy of their records.
  */
-export function besideChain(
-  found: readonly FoundPart[],
+export function classifyUnchainedObjects(
+  found: readonly ListedArchivePart[],
   chain: readonly ArchivedPart[],
 ): { readonly spare: readonly string[]; readonly cutOff: readonly string[] } {
   const attempts = new Set(chain.map(({ attempt }) => attempt))
@@ -54,7 +54,7 @@ export function besideChain(
   const spare: string[] = []
   const cutOff: string[] = []
   for (const { object } of found) {
-    const { baseOffset, attempt } = readObjectName(object)!
+    const { baseOffset, attempt } = parseArchivedObjectName(object)!
     if (attempts.has(attempt)) continue
     const isCovered = baseOffset >= start && baseOffset < end
     ;(isCovered ? spare : cutOff).push(object)

@@ -2,7 +2,7 @@
 // followed by the CRC-32 of all preceding bytes as eight hexadecimal digits. A bare `end`, written by earlier versions,
 // is also accepted.
 
-import { concatBytes, Slices } from '../base/index.ts'
+import { concatBytes, TimeSlicer } from '../base/index.ts'
 import type { Clock, Codec } from '../ports/index.ts'
 import type { ArchiveStore } from './archive-store.ts'
 
@@ -15,8 +15,8 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
 /** Encodes lines as an object with a checksum trailer. The lines must not contain line breaks. */
-export async function joinLines(lines: Iterable<Uint8Array>, clock: Clock, codec: Codec): Promise<Uint8Array> {
-  const slices = new Slices(clock)
+export async function encodeLineObject(lines: Iterable<Uint8Array>, clock: Clock, codec: Codec): Promise<Uint8Array> {
+  const slices = new TimeSlicer(clock)
   const all = [...lines]
   const bytes = new Uint8Array(all.reduce((sum, { length }) => sum + length + 1, END_BYTES))
   let at = 0
@@ -29,12 +29,12 @@ export async function joinLines(lines: Iterable<Uint8Array>, clock: Clock, codec
     pauseAt = at + STEP_BYTES
     await slices.pause()
   }
-  bytes.set(encoder.encode(`${endOf(bytes.subarray(0, at), codec)}\n`), at)
+  bytes.set(encoder.encode(`${formatTrailer(bytes.subarray(0, at), codec)}\n`), at)
   return bytes
 }
 
 /** Reads the lines of an object. Returns null if it is truncated or corrupt. Rejects with `ArchiveError`. */
-export async function readLines(store: ArchiveStore, name: string, codec: Codec): Promise<Uint8Array[] | null> {
+export async function readLineObject(store: ArchiveStore, name: string, codec: Codec): Promise<Uint8Array[] | null> {
   const pieces: Uint8Array[] = []
   for (let at = 0; ; at += READ_BYTES) {
     const piece = await store.read(name, at, at + READ_BYTES)
@@ -52,9 +52,9 @@ export async function readLines(store: ArchiveStore, name: string, codec: Codec)
   const last = lines.pop()
   if (last === undefined) return null
   const end = decoder.decode(last)
-  return end === 'end' || end === endOf(bytes.subarray(0, -last.length - 1), codec) ? lines : null
+  return end === 'end' || end === formatTrailer(bytes.subarray(0, -last.length - 1), codec) ? lines : null
 }
 
-function endOf(lines: Uint8Array, codec: Codec): string {
+function formatTrailer(lines: Uint8Array, codec: Codec): string {
   return `end ${codec.crc32(lines).toString(16).padStart(8, '0')}`
 }

@@ -2,7 +2,7 @@
 // archived. If it names another cluster, or is missing although archiving has started, the broker does not write or
 // delete objects and does not delete local segments that it has archived.
 
-import { OWNER_OBJECT } from './machine/names.ts'
+import { OWNER_OBJECT_NAME } from './machine/names.ts'
 import { isRecoveryOf } from '../base/index.ts'
 import { ARCHIVE_TOPIC, type ClusterImage } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
@@ -10,9 +10,9 @@ import { ArchiveError, type Events } from '../ports/index.ts'
 import type { ArchiveStore } from './archive-store.ts'
 
 /** How long a successful ownership check is cached. */
-const KNOWN_MS = 60_000
+const OWNERSHIP_CACHE_MS = 60_000
 
-export interface OwnershipContext {
+export interface ArchiveOwnershipContext {
   readonly store: ArchiveStore
   readonly clusterId: string
   readonly timers: Timers
@@ -20,13 +20,13 @@ export interface OwnershipContext {
   readonly image: () => ClusterImage
 }
 
-export class Ownership {
+export class ArchiveOwnership {
   /** Null if the latest check found that this cluster owns the storage. */
   fault: 'foreign' | 'emptied' | null = null
-  readonly #context: OwnershipContext
+  readonly #context: ArchiveOwnershipContext
   #knownUntilMs = 0
 
-  constructor(context: OwnershipContext) {
+  constructor(context: ArchiveOwnershipContext) {
     this.#context = context
   }
 
@@ -43,7 +43,7 @@ export class Ownership {
     }
     const before = this.fault
     this.fault = owner === clusterId ? null : owner === null ? 'emptied' : 'foreign'
-    if (this.fault === null) this.#knownUntilMs = timers.nowMs() + KNOWN_MS
+    if (this.fault === null) this.#knownUntilMs = timers.nowMs() + OWNERSHIP_CACHE_MS
     else if (before !== this.fault) {
       events.error('archive-not-ours', { archive: store.address, why: this.fault, owner })
     }
@@ -65,8 +65,8 @@ export class Ownership {
   /** Returns the id of the cluster that owns the storage, or null if there is no owner. */
   async owner(): Promise<string | null> {
     try {
-      const text = new TextDecoder().decode(await this.#context.store.read(OWNER_OBJECT, 0, 100))
-      if (!text.endsWith('\n')) throw new ArchiveError('unavailable', `the object "${OWNER_OBJECT}" is incomplete`)
+      const text = new TextDecoder().decode(await this.#context.store.read(OWNER_OBJECT_NAME, 0, 100))
+      if (!text.endsWith('\n')) throw new ArchiveError('unavailable', `the object "${OWNER_OBJECT_NAME}" is incomplete`)
       return text.trim()
     } catch (error) {
       if (error instanceof ArchiveError && error.code === 'not-found') return null
@@ -76,6 +76,6 @@ export class Ownership {
 
   #write(): Promise<void> {
     const { store, clusterId } = this.#context
-    return store.put(OWNER_OBJECT, new TextEncoder().encode(`${clusterId}\n`))
+    return store.put(OWNER_OBJECT_NAME, new TextEncoder().encode(`${clusterId}\n`))
   }
 }

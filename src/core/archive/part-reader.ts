@@ -2,18 +2,18 @@
 // more, in case it was corrupted in transit. If it fails again, the read reports corruption and the next readable
 // offset.
 
-import { type ArchivedName, objectName } from './machine/names.ts'
+import { type ArchivedPartitionId, formatArchivedObjectName } from './machine/names.ts'
 import type { ArchivedPart } from './machine/records.ts'
-import { ObjectIndex } from './machine/archived-object.ts'
+import { ArchivedObjectIndex } from './machine/archived-object.ts'
 import type { ReadFailure } from '../log/index.ts'
 import { ArchiveError, type Codec, type Events } from '../ports/index.ts'
 import {
   appendedAtOf,
   baseOffsetOf,
   batchBytesOf,
-  frameFault,
-  isBodyGood,
-  isLeaderHeaderGood,
+  validateBatchFrame,
+  isBatchBodyIntact,
+  isLeaderHeaderIntact,
   lastOffsetOf,
 } from '../record/index.ts'
 import type { BlockCache } from './block-cache.ts'
@@ -23,7 +23,7 @@ const ROW_GAP_BYTES = 64 * 1024
 /** Maximum number of cached indexes. Each takes about 10 KiB. */
 const INDEXES_MAX = 256
 
-export type PartRead =
+export type ArchivedPartReadResult =
   | { readonly kind: 'batches'; readonly bytes: Uint8Array; readonly nextOffset: number }
   | Extract<ReadFailure, { kind: 'damaged' }>
   | { readonly kind: 'archive-unavailable' }
@@ -32,15 +32,15 @@ export type PartRead =
  * The byte range of the selected batches, `below` if all batches end below the requested offset, or `bad` if they are
  * corrupt.
  */
-type Cut = { readonly start: number; readonly end: number; readonly nextOffset: number } | 'below' | 'bad'
+type BatchSelection = { readonly start: number; readonly end: number; readonly nextOffset: number } | 'below' | 'bad'
 
-export class PartReader {
+export class ArchivedPartReader {
   readonly #cache: BlockCache
   readonly #codec: Codec
   readonly #events: Events
   readonly #isStillOurs: () => Promise<boolean>
   /** Cached indexes by object name, least recently used first. */
-  readonly #indexes = new Map<string, ObjectIndex>()
+  readonly #indexes = new Map<string, ArchivedObjectIndex>()
 
   /** `isStillOurs` checks that this cluster still owns the storage (see `ArchiveOwnership`). */
   constructor(cache: BlockCache, codec: Codec, events: Events, isStillOurs: () => Promise<boolean>) {
@@ -54,14 +54,19 @@ export class PartReader {
    * Reads complete batches, starting with the one that contains `from`, which must be in `part`. The batches come from
    * a single block, so they are not copied.
    */
-  async read(name: ArchivedName, part: ArchivedPart, from: number, bytesMax: number): Promise<PartRead> {
-    return this.#twice(name, part, from, async (index, object) => {
-      const { position } = index.placeOf(from)
+  async read(
+    name: ArchivedPartitionId,
+    part: ArchivedPart,
+    from: number,
+    bytesMax: number,
+  ): Promise<ArchivedPartReadResult> {
+    return this.#readWithRetry(name, part, from, async (index, object) => {
+      const { position } = index.findByOffset(from)
       const { blocks } = index
       for (let number = blocks.findLastIndex((begin) => begin <= position); number < blocks.length - 1; number++) {
         const block = await this.#cache.read(object, blocks, number)
         const bytes = block.subarray(Math.max(0, position - blocks[number]))
-        const cut = this.#cut(bytes, from, bytesMax)
+        const cut = this.#selectBatches(bytes, from, bytesMax)
         if (cut === 'bad') return null
         if (cut === 'below') continue
         return { kind: 'batches', bytes: bytes.subarray(cut.start, cut.end), nextOffset: cut.nextOffset }
@@ -74,10 +79,10 @@ export class PartReader {
    * Returns the base offset of the part's first batch appended at or after `ms`, or the offset of any corruption before
    * it. Returns null if the storage is unavailable.
    */
-  async offsetAtTime(name: ArchivedName, part: ArchivedPart, ms: number): Promise<number | null> {
+  async offsetAtTime(name: ArchivedPartitionId, part: ArchivedPart, ms: number): Promise<number | null> {
     let found = part.baseOffset
-    const { kind } = await this.#twice(name, part, part.baseOffset, async (index) => {
-      for (let { offset } = index.placeBefore(ms); offset < part.nextOffset;) {
+    const { kind } = await this.#readWithRetry(name, part, part.baseOffset, async (index) => {
+      for (let { offset } = index.findBeforeTime(ms); offset < part.nextOffset;) {
         const read = await this.read(name, part, Math.max(offset, part.baseOffset), ROW_GAP_BYTES)
         if (read.kind !== 'batches') return read
         const { bytes } = read
@@ -93,14 +98,14 @@ export class PartReader {
   }
 
   /** Calls `run`, and retries once with the caches cleared if it resolves to null, which signals corruption. */
-  async #twice(
-    name: ArchivedName,
+  async #readWithRetry(
+    name: ArchivedPartitionId,
     part: ArchivedPart,
     from: number,
-    run: (index: ObjectIndex, object: string) => Promise<PartRead | null>,
-  ): Promise<PartRead> {
-    const object = objectName(name, part.baseOffset, part.attempt)
-    let index: ObjectIndex | null = null
+    run: (index: ArchivedObjectIndex, object: string) => Promise<ArchivedPartReadResult | null>,
+  ): Promise<ArchivedPartReadResult> {
+    const object = formatArchivedObjectName(name, part.baseOffset, part.attempt)
+    let index: ArchivedObjectIndex | null = null
     let why = 'its bytes fail their checksum'
     try {
       for (let tries = 0; tries < 2; tries++) {
@@ -117,7 +122,7 @@ export class PartReader {
       why = error.message
     }
     this.#events.error('archive-damaged', { object, offset: from, why })
-    return { kind: 'damaged', offset: from, nextReadableOffset: index?.nextBehind(from) ?? part.nextOffset }
+    return { kind: 'damaged', offset: from, nextReadableOffset: index?.nextOffsetAfter(from) ?? part.nextOffset }
   }
 
   async #hasStorage(): Promise<boolean> {
@@ -135,12 +140,12 @@ export class PartReader {
   }
 
   /** Returns the cached index of an object, loading it if necessary. Returns null if it is corrupt. */
-  async #indexOf(object: string, part: ArchivedPart): Promise<ObjectIndex | null> {
+  async #indexOf(object: string, part: ArchivedPart): Promise<ArchivedObjectIndex | null> {
     const known = this.#indexes.get(object)
     this.#indexes.delete(object)
     const { batchesBytes: start, bytes: end } = part
     const bytes = known === undefined ? await this.#cache.read(object, [start, end], 0) : null
-    const index = known ?? ObjectIndex.read(bytes!, part, this.#codec)
+    const index = known ?? ArchivedObjectIndex.read(bytes!, part, this.#codec)
     if (index === null) return null
     this.#indexes.set(object, index)
     for (const [oldest] of this.#indexes) {
@@ -151,17 +156,17 @@ export class PartReader {
   }
 
   /** Selects complete, valid batches from `bytes`, starting with the one that contains `from`. */
-  #cut(bytes: Uint8Array, from: number, bytesMax: number): Cut {
+  #selectBatches(bytes: Uint8Array, from: number, bytesMax: number): BatchSelection {
     let start = -1
     let at = 0
     let nextOffset = from
     while (at < bytes.length) {
-      if (frameFault(bytes, at, bytes.length) !== null || !isLeaderHeaderGood(bytes, at)) break
+      if (validateBatchFrame(bytes, at, bytes.length) !== null || !isLeaderHeaderIntact(bytes, at)) break
       const size = batchBytesOf(bytes, at)
       if (start < 0 && lastOffsetOf(bytes, at) >= from) start = at
       if (start >= 0) {
         if (at > start && at + size - start > bytesMax) break
-        if (!isBodyGood(bytes, at, this.#codec)) break
+        if (!isBatchBodyIntact(bytes, at, this.#codec)) break
         nextOffset = lastOffsetOf(bytes, at) + 1
       }
       at += size

@@ -3,12 +3,12 @@
 import type { ReplyChecks } from '../coordinator/index.ts'
 import { messageChecks } from '../remote/index.ts'
 import type { ArchivedLogReply } from './machine/commands.ts'
-import { isPart } from './machine/records.ts'
+import { isArchivedPart } from './machine/records.ts'
 
 const { isBoolean, isCount, listOf } = messageChecks
 
 export const ARCHIVE_REPLIES: ReplyChecks<ArchivedLogReply> = {
-  'archive-read': { startOffset: isCount, parts: listOf(isPart, 1_000), isMore: isBoolean },
+  'archive-read': { startOffset: isCount, parts: listOf(isArchivedPart, 1_000), isMore: isBoolean },
   'upload-begun': {},
   'part-added': {},
   'archive-raised': { isMore: isBoolean },

@@ -11,37 +11,49 @@
 // storage.
 
 import { isInternalName, limits, type TopicId } from '../base/index.ts'
-import { archivedKey, type ArchivedName, OWNER_OBJECT, readObjectName, RECORDS_PREFIX } from './machine/names.ts'
+import {
+  archivedPartitionKey,
+  type ArchivedPartitionId,
+  OWNER_OBJECT_NAME,
+  parseArchivedObjectName,
+  RECORD_OBJECT_PREFIX,
+} from './machine/names.ts'
 import type { ArchivedLogCommand, ArchivedLogReply } from './machine/commands.ts'
 import type { ArchivedPart } from './machine/records.ts'
-import type { ArchivedStart } from './machine/archive-machine.ts'
-import { readEnd, TAIL_BYTES } from './machine/archived-object.ts'
+import type { ArchivedStartOffset } from './machine/archive-machine.ts'
+import { parseObjectTail, OBJECT_TAIL_BYTES } from './machine/archived-object.ts'
 import {
   ARCHIVE_LEVEL,
   type ClusterImage,
-  lostCluster,
+  parseTopicBackup,
   type LostCluster,
   type LostTopic,
   type TopicCommand,
   type TopicReply,
 } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
-import { storedChecks, storedValue, UnreadableRecord } from '../machine/index.ts'
+import { storedFieldValidators, parseStoredJson, UnreadableRecordError } from '../machine/index.ts'
 import { ArchiveError, type Clock, type Codec, type ListedObject } from '../ports/index.ts'
-import type { Groups } from '../groups/index.ts'
+import type { GroupService } from '../groups/index.ts'
 import type { ArchiveStore } from './archive-store.ts'
-import { type BackedPosition, CLUSTER_OBJECT, GROUPS_PREFIX, SEEN_OBJECT, STARTS_PREFIX } from './backup.ts'
-import { besideChain, chainOf, type FoundPart } from './found-parts.ts'
-import { readLines } from './line-objects.ts'
-import type { Ownership } from './ownership.ts'
+import {
+  type BackedUpGroupOffset,
+  CLUSTER_METADATA_OBJECT_NAME,
+  GROUP_OFFSETS_OBJECT_PREFIX,
+  LAST_SEEN_OBJECT_NAME,
+  START_OFFSETS_OBJECT_PREFIX,
+} from './backup.ts'
+import { classifyUnchainedObjects, findContiguousParts, type ListedArchivePart } from './found-parts.ts'
+import { readLineObject } from './line-objects.ts'
+import type { ArchiveOwnership } from './ownership.ts'
 
 /** A cluster counts as lost if it has not updated `seen` for this long. A live cluster updates it every minute. */
-const SEEN_MS = 3 * 60_000
+const CLUSTER_LIVENESS_TIMEOUT_MS = 3 * 60_000
 /** Added to the highest known epoch, because leaders may have used epochs that the backup does not include. */
-const EPOCHS_MORE = 10_000
-const ADOPTED_AT_ONCE = 100
-const TRIES = 60
-const AGAIN_MS = 500
+const EPOCH_SAFETY_MARGIN = 10_000
+const PARTS_PER_ADOPTION_MAX = 100
+const COMMAND_ATTEMPTS_MAX = 60
+const COMMAND_RETRY_INTERVAL_MS = 500
 /** Transient storage errors are retried with a delay that doubles each time: 15.5 s of waiting in total. */
 const STORAGE_TRIES = 6
 const STORAGE_RETRY_DELAY_MS = 500
@@ -52,18 +64,18 @@ const LINES_OBJECT = /^(groups|starts)\/\d+$/
 /** A producer id that is never assigned to a real producer. */
 const NO_PRODUCER = 0
 
-const { isWhole, isText } = storedChecks
-const START = { topicId: isText, partition: isWhole, startOffset: isWhole }
-const POSITION = { group: isText, topicId: isText, partition: isWhole, nextOffset: isWhole }
+const { isWhole, isText } = storedFieldValidators
+const START_CHECKS = { topicId: isText, partition: isWhole, startOffset: isWhole }
+const POSITION_CHECKS = { group: isText, topicId: isText, partition: isWhole, nextOffset: isWhole }
 
-export interface RestoreAsk {
+export interface ArchiveRestoreRequest {
   /** Restore even if the cluster that owns the archive may still be running. */
   readonly takeOver: boolean
   /** Restore even if corrupt or missing objects make other objects unreachable. */
   readonly acceptDataLoss: boolean
 }
 
-export type RestoreWhy =
+export type RestoreFailureReason =
   | 'no-storage'
   | 'nothing-archived'
   | 'level-too-low'
@@ -77,7 +89,7 @@ export type RestoreWhy =
 /** The state and the counters of an archive restore. */
 export interface RestoreProgress {
   state: 'running' | 'done' | 'refused'
-  why: RestoreWhy | null
+  why: RestoreFailureReason | null
   /** Human-readable reason for a failed restore. */
   detail: string
   objects: number
@@ -105,23 +117,23 @@ export interface RestoreContext {
   readonly codec: Codec
   readonly timers: Timers
   readonly clusterId: string
-  readonly groups: Pick<Groups, 'hold' | 'settle'>
+  readonly groups: Pick<GroupService, 'hold' | 'settle'>
   readonly image: () => ClusterImage
   readonly ask: (command: ArchivedLogCommand) => Promise<ArchivedLogReply | { readonly kind: string }>
   readonly submit: (command: TopicCommand) => Promise<TopicReply | { readonly kind: string }>
-  readonly ownership: Pick<Ownership, 'owner' | 'take'>
+  readonly ownership: Pick<ArchiveOwnership, 'owner' | 'take'>
 }
 
-class Refused extends Error {
+class RestoreError extends Error {
   constructor(
-    readonly why: RestoreWhy,
+    readonly why: RestoreFailureReason,
     detail: string,
   ) {
     super(detail)
   }
 }
 
-export class Restore {
+export class ArchiveRestore {
   readonly progress: RestoreProgress = {
     state: 'running',
     why: null,
@@ -139,7 +151,7 @@ export class Restore {
   /** Resolves when the restore has succeeded or failed. */
   readonly ended: Promise<void>
   readonly #context: RestoreContext
-  readonly #ask: RestoreAsk
+  readonly #request: ArchiveRestoreRequest
   /** The archive end offset of each partition. */
   readonly #ends = new Map<string, number>()
   /**
@@ -150,9 +162,9 @@ export class Restore {
   #epoch = 1
   #commits: number
 
-  constructor(context: RestoreContext, ask: RestoreAsk) {
+  constructor(context: RestoreContext, ask: ArchiveRestoreRequest) {
     this.#context = context
-    this.#ask = ask
+    this.#request = ask
     this.#commits = context.clock.now()
     this.ended = this.#run()
   }
@@ -160,15 +172,16 @@ export class Restore {
   async #run(): Promise<void> {
     const { progress } = this
     try {
-      const lost = await this.#lost()
+      const lost = await this.#readLostCluster()
       await this.#adoptAll(lost)
       await this.#raiseStarts()
-      for (const topic of lost.topics) await this.#makeTopic(topic)
-      await this.#placeGroups()
-      await this.#retry(`write ${OWNER_OBJECT}`, () => this.#context.ownership.take())
+      for (const topic of lost.topics) await this.#restoreTopic(topic)
+      await this.#restoreGroupOffsets()
+      await this.#retry(`write ${OWNER_OBJECT_NAME}`, () => this.#context.ownership.take())
       progress.state = 'done'
     } catch (error) {
-      const why = error instanceof Refused ? error.why : error instanceof UnreadableRecord ? 'damaged' : 'storage'
+      const why =
+        error instanceof RestoreError ? error.why : error instanceof UnreadableRecordError ? 'damaged' : 'storage'
       if (why === 'storage' && !(error instanceof ArchiveError)) throw error
       progress.why = why
       progress.detail = error instanceof Error ? error.message : ''
@@ -176,65 +189,70 @@ export class Restore {
     }
   }
 
-  async #lost(): Promise<LostCluster> {
+  async #readLostCluster(): Promise<LostCluster> {
     const { store, codec, clusterId, image } = this.#context
     if (image().featureLevel < ARCHIVE_LEVEL) {
-      throw new Refused('level-too-low', 'the feature level is too low. Run `naru cluster upgrade` first')
+      throw new RestoreError('level-too-low', 'the feature level is too low. Run `naru cluster upgrade` first')
     }
-    const owner = await this.#retry(`read ${OWNER_OBJECT}`, () => this.#context.ownership.owner())
-    if (owner === clusterId) throw new Refused('is-ours', 'this cluster already owns the archive')
-    const lines = await this.#retry(`read ${CLUSTER_OBJECT}`, () => readLines(store, CLUSTER_OBJECT, codec)).catch(
-      (error: unknown) => {
-        nullIfMissing(error)
-        throw new Refused('nothing-archived', `the archive has no cluster metadata (object "${CLUSTER_OBJECT}")`)
-      },
-    )
-    if (lines === null) throw new Refused('damaged', `object ${CLUSTER_OBJECT} is corrupt`)
+    const owner = await this.#retry(`read ${OWNER_OBJECT_NAME}`, () => this.#context.ownership.owner())
+    if (owner === clusterId) throw new RestoreError('is-ours', 'this cluster already owns the archive')
+    const lines = await this.#retry(`read ${CLUSTER_METADATA_OBJECT_NAME}`, () =>
+      readLineObject(store, CLUSTER_METADATA_OBJECT_NAME, codec),
+    ).catch((error: unknown) => {
+      nullIfMissing(error)
+      throw new RestoreError(
+        'nothing-archived',
+        `the archive has no cluster metadata (object "${CLUSTER_METADATA_OBJECT_NAME}")`,
+      )
+    })
+    if (lines === null) throw new RestoreError('damaged', `object ${CLUSTER_METADATA_OBJECT_NAME} is corrupt`)
     await this.#checkSeen(owner)
-    const lost = lostCluster(lines)
+    const lost = parseTopicBackup(lines)
     const known = new Map(lost.topics.map((topic) => [topic.name, topic]))
     for (const { id, name } of image().topics()) {
       const topic = known.get(name)
       // Topics created by an interrupted restore are allowed.
       if (isInternalName(name) || (topic !== undefined && (topic.id === id || !keepsId(topic)))) continue
-      throw notEmpty(name)
+      throw topicExistsError(name)
     }
-    this.#epoch = lost.nextEpoch + EPOCHS_MORE
+    this.#epoch = lost.nextEpoch + EPOCH_SAFETY_MARGIN
     return lost
   }
 
   /** Throws if the old cluster may still be running, unless `takeOver` is set. */
   async #checkSeen(owner: string | null): Promise<void> {
     const { store, clock } = this.#context
-    const seen = await this.#retry(`read ${SEEN_OBJECT}`, () => store.read(SEEN_OBJECT, 0, 100)).catch(nullIfMissing)
+    const seen = await this.#retry(`read ${LAST_SEEN_OBJECT_NAME}`, () =>
+      store.read(LAST_SEEN_OBJECT_NAME, 0, 100),
+    ).catch(nullIfMissing)
     const seenAt = seen === null ? null : Number(new TextDecoder().decode(seen))
     if (seenAt !== null && !Number.isSafeInteger(seenAt))
-      throw new Refused('damaged', `object ${SEEN_OBJECT} does not contain a valid timestamp`)
+      throw new RestoreError('damaged', `object ${LAST_SEEN_OBJECT_NAME} does not contain a valid timestamp`)
     this.progress.seenAt = seenAt
-    if (this.#ask.takeOver) return
+    if (this.#request.takeOver) return
     if (seenAt === null) {
-      throw new Refused(
+      throw new RestoreError(
         'still-written',
         `cluster ${owner} may still be using the archive. If it is lost, pass --take-over`,
       )
     }
-    if (clock.now() - seenAt >= SEEN_MS) return
+    if (clock.now() - seenAt >= CLUSTER_LIVENESS_TIMEOUT_MS) return
     const why = `cluster ${owner} wrote to the archive ${Math.round((clock.now() - seenAt) / 1_000)} s ago`
-    throw new Refused('still-written', `${why}. If it is lost, pass --take-over or retry in three minutes`)
+    throw new RestoreError('still-written', `${why}. If it is lost, pass --take-over or retry in three minutes`)
   }
 
   // --- records -------------------------------------------------------------------------------------------------------
 
   async #adoptAll(lost: LostCluster): Promise<void> {
     const topics = new Map(lost.topics.map((topic) => [topic.id, topic]))
-    let found: FoundPart[] = []
-    let name: ArchivedName | null = null
+    let found: ListedArchivePart[] = []
+    let name: ArchivedPartitionId | null = null
     const finish = async (): Promise<void> => {
       if (name === null) return
       const topic = topics.get(name.topicId)
       if (topic?.removed.includes(name.partition) === false) await this.#adopt(topic.name, name, found)
       else if (topic !== undefined || lost.deleted.has(name.topicId)) {
-        await this.#tell(
+        await this.#registerParts(
           name,
           [],
           found.map(({ object }) => object),
@@ -242,10 +260,10 @@ export class Restore {
       } else this.progress.unknownObjects += found.length
       found = []
     }
-    for await (const page of this.#pages(RECORDS_PREFIX)) {
-      for (const object of await Promise.all(page.map((one) => this.#find(one)))) {
+    for await (const page of this.#pages(RECORD_OBJECT_PREFIX)) {
+      for (const object of await Promise.all(page.map((one) => this.#inspectObject(one)))) {
         if (object === null) continue
-        if (name !== null && archivedKey(name) !== archivedKey(object.of)) await finish()
+        if (name !== null && archivedPartitionKey(name) !== archivedPartitionKey(object.of)) await finish()
         name = object.of
         found.push(object)
       }
@@ -257,30 +275,30 @@ export class Restore {
    * Reads the metadata of a listed object. `part` is null if the object is corrupt or unreadable. Returns null if it is
    * not a record object.
    */
-  async #find({ name, bytes }: ListedObject): Promise<FoundPart | null> {
+  async #inspectObject({ name, bytes }: ListedObject): Promise<ListedArchivePart | null> {
     const { store, codec } = this.#context
-    const read = readObjectName(name)
+    const read = parseArchivedObjectName(name)
     if (read === null) return null
     const { topicId, partition, attempt } = read
     const of = { topicId, partition }
-    const tail = await this.#readObject(name, () => store.readAll(name, Math.max(0, bytes - TAIL_BYTES), bytes))
+    const tail = await this.#readObject(name, () => store.readAll(name, Math.max(0, bytes - OBJECT_TAIL_BYTES), bytes))
     if (tail instanceof ArchiveError) return { of, object: name, part: null, readError: tail.message }
     this.progress.objects++
-    return { of, object: name, part: readEnd(tail, bytes, attempt, codec) }
+    return { of, object: name, part: parseObjectTail(tail, bytes, attempt, codec) }
   }
 
-  async #adopt(topic: string, name: ArchivedName, found: readonly FoundPart[]): Promise<void> {
+  async #adopt(topic: string, name: ArchivedPartitionId, found: readonly ListedArchivePart[]): Promise<void> {
     const { progress } = this
-    const parts = chainOf(found)
-    const { spare, cutOff } = besideChain(found, parts)
+    const parts = findContiguousParts(found)
+    const { spare, cutOff } = classifyUnchainedObjects(found, parts)
     const bad = found.filter(({ part, object }) => part === null && cutOff.includes(object))
-    if (cutOff.length > 0 && !this.#ask.acceptDataLoss) {
+    if (cutOff.length > 0 && !this.#request.acceptDataLoss) {
       const [from, to] = [parts[0]?.baseOffset ?? 0, parts.at(-1)?.nextOffset ?? 0]
       const rest = from === to ? 'no records are readable' : `only offsets ${from} to ${to - 1} are readable`
       const [first] = bad
       const cause =
         first === undefined ? `an object next to ${cutOff[0]} is missing` : describeBad(first.object, first.readError)
-      throw new Refused(
+      throw new RestoreError(
         'damaged',
         `${cause}. In partition ${name.partition} of topic "${topic}", ${rest}. ${SKIP_ADVICE}`,
       )
@@ -290,31 +308,35 @@ export class Restore {
     for (const { bytes, lastAppendedAt, epoch } of parts) {
       progress.bytes += bytes
       progress.lastRecordAt = Math.max(progress.lastRecordAt ?? 0, lastAppendedAt)
-      this.#epoch = Math.max(this.#epoch, epoch + EPOCHS_MORE)
+      this.#epoch = Math.max(this.#epoch, epoch + EPOCH_SAFETY_MARGIN)
     }
-    this.#ends.set(archivedKey(name), parts.at(-1)?.nextOffset ?? 0)
+    this.#ends.set(archivedPartitionKey(name), parts.at(-1)?.nextOffset ?? 0)
     this.#partitionCounts.set(name.topicId, Math.max(this.#partitionCounts.get(name.topicId) ?? 0, name.partition + 1))
-    await this.#tell(name, parts, spare)
+    await this.#registerParts(name, parts, spare)
   }
 
-  async #tell(name: ArchivedName, parts: readonly ArchivedPart[], dead: readonly string[]): Promise<void> {
-    for (let at = 0; at < Math.max(parts.length, dead.length); at += ADOPTED_AT_ONCE) {
-      const end = at + ADOPTED_AT_ONCE
+  async #registerParts(
+    name: ArchivedPartitionId,
+    parts: readonly ArchivedPart[],
+    dead: readonly string[],
+  ): Promise<void> {
+    for (let at = 0; at < Math.max(parts.length, dead.length); at += PARTS_PER_ADOPTION_MAX) {
+      const end = at + PARTS_PER_ADOPTION_MAX
       const command = { kind: 'adopt-parts', ...name, parts: parts.slice(at, end), dead: dead.slice(at, end) } as const
-      await this.#until('part-added', () => this.#context.ask(command))
+      await this.#retryUntil('part-added', () => this.#context.ask(command))
     }
   }
 
   /** Restores the start offsets. Must run before the partitions have leaders. */
   async #raiseStarts(): Promise<void> {
-    for await (const lines of this.#linesOf(STARTS_PREFIX)) {
+    for await (const lines of this.#linesOf(START_OFFSETS_OBJECT_PREFIX)) {
       for (const line of lines) {
-        const start = storedValue('start', line, START) as ArchivedStart
-        const end = this.#ends.get(archivedKey(start)) ?? 0
+        const start = parseStoredJson('start', line, START_CHECKS) as ArchivedStartOffset
+        const end = this.#ends.get(archivedPartitionKey(start)) ?? 0
         if (end === 0) continue
         const startOffset = Math.min(start.startOffset, end)
         const command = { ...start, kind: 'raise-archive', leaderEpoch: 0, startOffset } as const
-        await this.#until('archive-raised', () => this.#context.ask(command))
+        await this.#retryUntil('archive-raised', () => this.#context.ask(command))
       }
     }
   }
@@ -324,10 +346,10 @@ export class Restore {
     for await (const page of this.#pages(prefix)) {
       for (const { name } of page) {
         if (!LINES_OBJECT.test(name)) continue
-        const lines = await this.#readObject(name, () => readLines(store, name, codec))
+        const lines = await this.#readObject(name, () => readLineObject(store, name, codec))
         if (Array.isArray(lines)) yield lines
-        else if (this.#ask.acceptDataLoss) this.#noteSkipped(name)
-        else throw new Refused('damaged', `${describeBad(name, lines?.message)}. ${SKIP_ADVICE}`)
+        else if (this.#request.acceptDataLoss) this.#noteSkipped(name)
+        else throw new RestoreError('damaged', `${describeBad(name, lines?.message)}. ${SKIP_ADVICE}`)
       }
     }
   }
@@ -360,7 +382,7 @@ export class Restore {
       throw error
     }
     const isStorageUp = (): Promise<boolean> =>
-      store.read(CLUSTER_OBJECT, 0, 1).then(
+      store.read(CLUSTER_METADATA_OBJECT_NAME, 0, 1).then(
         () => true,
         (error: unknown) => {
           keepError(error)
@@ -395,45 +417,45 @@ export class Restore {
 
   // --- topics and groups ---------------------------------------------------------------------------------------------
 
-  async #makeTopic(topic: LostTopic): Promise<void> {
+  async #restoreTopic(topic: LostTopic): Promise<void> {
     const { image, submit } = this.#context
     const { id, name, removed, retiring, replicationFactor, config } = topic
     const partitionCount = Math.max(topic.partitionCount, this.#partitionCounts.get(id) ?? 0)
     const begins = Array.from(
       { length: partitionCount },
-      (_, partition) => this.#ends.get(archivedKey({ topicId: id, partition })) ?? 0,
+      (_, partition) => this.#ends.get(archivedPartitionKey({ topicId: id, partition })) ?? 0,
     )
     if (!keepsId(topic) && begins.every((begin) => begin === 0)) {
       this.progress.emptyTopics++
       if (image().topicNamed(name) !== null) return
       const partitions = partitionCount - removed.length - retiring.length
       const command = { kind: 'create-topic', name, partitions, replicationFactor, config } as const
-      return this.#until('created', () => submit(command))
+      return this.#retryUntil('created', () => submit(command))
     }
     this.progress.topics++
     // Restore group offsets for partitions without archived records too. Otherwise groups could skip the next records
     // produced.
     for (const [partition, begin] of begins.entries()) {
-      if (!removed.includes(partition)) this.#ends.set(archivedKey({ topicId: id, partition }), begin)
+      if (!removed.includes(partition)) this.#ends.set(archivedPartitionKey({ topicId: id, partition }), begin)
     }
     if (image().topicById(id) !== null) return
     // The topic was archived under the lost cluster's defaults, which may differ from this cluster's.
     const archived = { ...config, archive: config.archive ?? (config.cleanup === 'compact' ? 'off' : 'copy') }
     const restored = { ...topic, partitionCount, config: archived, begins, epochAtLeast: this.#epoch }
-    await this.#until('created', async () => {
+    await this.#retryUntil('created', async () => {
       const reply = await submit({ kind: 'restore-topic', ...restored })
       // A producer may have just auto-created a topic with this name.
-      if ('topic' in reply && reply.kind === 'exists' && reply.topic.id !== id) throw notEmpty(name)
+      if ('topic' in reply && reply.kind === 'exists' && reply.topic.id !== id) throw topicExistsError(name)
       return reply
     })
   }
 
-  async #placeGroups(): Promise<void> {
-    for await (const lines of this.#linesOf(GROUPS_PREFIX)) {
-      const positions = new Map<string, BackedPosition[]>()
+  async #restoreGroupOffsets(): Promise<void> {
+    for await (const lines of this.#linesOf(GROUP_OFFSETS_OBJECT_PREFIX)) {
+      const positions = new Map<string, BackedUpGroupOffset[]>()
       for (const line of lines) {
-        const position = storedValue('position', line, POSITION) as BackedPosition
-        const end = this.#ends.get(archivedKey(position))
+        const position = parseStoredJson('position', line, POSITION_CHECKS) as BackedUpGroupOffset
+        const end = this.#ends.get(archivedPartitionKey(position))
         if (end === undefined) continue
         const nextOffset = Math.min(position.nextOffset, end)
         positions.set(position.group, [...(positions.get(position.group) ?? []), { ...position, nextOffset }])
@@ -446,7 +468,7 @@ export class Restore {
   }
 
   /** Commits group offsets through the transactional path, which reaches the group's coordinator on any broker. */
-  async #commit(group: string, positions: readonly BackedPosition[]): Promise<void> {
+  async #commit(group: string, positions: readonly BackedUpGroupOffset[]): Promise<void> {
     const { groups } = this.#context
     for (let at = 0; at < positions.length; at += limits.COMMIT_OFFSETS_MAX) {
       const offsets = positions
@@ -455,8 +477,8 @@ export class Restore {
       // Each chunk uses a distinct transaction, even if the restore is being repeated.
       const of = { producerId: NO_PRODUCER, producerEpoch: this.#commits++ }
       const transaction = { ...of, coordinator: 0 }
-      await this.#until('held', () => groups.hold({ group, member: null, generation: null, offsets, transaction }))
-      await this.#until('settled', () => groups.settle({ group, ...of, isCommitted: true }))
+      await this.#retryUntil('held', () => groups.hold({ group, member: null, generation: null, offsets, transaction }))
+      await this.#retryUntil('settled', () => groups.settle({ group, ...of, isCommitted: true }))
     }
   }
 
@@ -464,14 +486,14 @@ export class Restore {
    * Retries a request until its reply has the kind `wanted`, for example while a coordinator loads or the controller is
    * unavailable.
    */
-  async #until(wanted: string, ask: () => Promise<{ readonly kind: string }>): Promise<void> {
+  async #retryUntil(wanted: string, ask: () => Promise<{ readonly kind: string }>): Promise<void> {
     const { timers } = this.#context
     for (let tries = 1; ; tries++) {
       const { kind } = await ask()
       if (kind === wanted || (wanted === 'created' && kind === 'exists')) return
-      if (tries === TRIES)
-        throw new Refused('busy', `the cluster kept rejecting the restored state (${kind}). Retry the restore`)
-      await new Promise<void>((resolve) => timers.at(timers.nowMs() + AGAIN_MS, { expire: resolve }))
+      if (tries === COMMAND_ATTEMPTS_MAX)
+        throw new RestoreError('busy', `the cluster kept rejecting the restored state (${kind}). Retry the restore`)
+      await new Promise<void>((resolve) => timers.at(timers.nowMs() + COMMAND_RETRY_INTERVAL_MS, { expire: resolve }))
     }
   }
 }
@@ -485,8 +507,8 @@ function describeBad(object: string, readError: string | undefined): string {
   return readError === undefined ? `object ${object} is corrupt` : `object ${object} cannot be read (${readError})`
 }
 
-function notEmpty(topic: string): Refused {
-  return new Refused(
+function topicExistsError(topic: string): RestoreError {
+  return new RestoreError(
     'not-empty',
     `topic "${topic}" already exists in this cluster. Stop its producers, delete it and retry`,
   )

@@ -1,14 +1,14 @@
 // Measures the committed records that are not in the archive yet, including those in the active segment. These are the
 // records that a restore would lose if every broker were lost now.
 
-import { Slices } from '../base/index.ts'
+import { TimeSlicer } from '../base/index.ts'
 import { isArchived } from '../cluster/index.ts'
 import type { Clock } from '../ports/index.ts'
 import { appendedAtOf } from '../record/index.ts'
 import type { Replica } from '../replicas/index.ts'
 import type { ArchivedReplica } from './upkeep.ts'
 
-export interface Unarchived {
+export interface UnarchivedBacklog {
   /** Counts offsets, so transaction markers and aborted records are included. */
   readonly records: number
   /** Age of the oldest unarchived record, or 0 if there is none. */
@@ -18,8 +18,8 @@ export interface Unarchived {
 /** Caches the append time of each leader's first unarchived batch, so that repeated calls do not read the disk. */
 const firstBatches = new WeakMap<Replica, { readonly offset: number; readonly appendedAt: number }>()
 
-export async function measureUnarchived(leaders: Iterable<ArchivedReplica>, clock: Clock): Promise<Unarchived> {
-  const slices = new Slices(clock)
+export async function measureUnarchived(leaders: Iterable<ArchivedReplica>, clock: Clock): Promise<UnarchivedBacklog> {
+  const slices = new TimeSlicer(clock)
   let records = 0
   let oldestMs = 0
   for (const { replica, config } of leaders) {

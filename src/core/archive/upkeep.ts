@@ -2,7 +2,7 @@
 // applies time and size retention to the archive.
 
 import type { TopicConfig } from '../cluster/index.ts'
-import type { Timed, Timers } from '../timers/index.ts'
+import type { Expirable, Timers } from '../timers/index.ts'
 import { ArchiveError, type Clock } from '../ports/index.ts'
 import type { Replica } from '../replicas/index.ts'
 import { archivedLogOf } from './archived-log.ts'
@@ -15,7 +15,7 @@ export interface ArchivedReplica {
   readonly config: Readonly<TopicConfig>
 }
 
-export interface UpkeepContext {
+export interface ArchiveRetentionContext {
   readonly clock: Clock
   readonly timers: Timers
   archived(): Iterable<ArchivedReplica>
@@ -25,12 +25,12 @@ export interface UpkeepContext {
   wasOurs(): boolean
 }
 
-export class Upkeep implements Timed {
-  readonly #context: UpkeepContext
+export class ArchiveRetentionTask implements Expirable {
+  readonly #context: ArchiveRetentionContext
   #running: Promise<void> = Promise.resolve()
   #isClosed = false
 
-  constructor(context: UpkeepContext) {
+  constructor(context: ArchiveRetentionContext) {
     this.#context = context
   }
 
@@ -56,7 +56,7 @@ export class Upkeep implements Timed {
     for (const { replica, config } of all) {
       const archive = archivedLogOf(replica)!
       // If the storage was emptied or belongs to another cluster, local segments must not be deleted.
-      replica.archivedTo(isOurs ? archive.endOffset : 0)
+      replica.markArchived(isOurs ? archive.endOffset : 0)
       if (!isOurs || this.#isClosed || replica.isRemoved) continue
       const start = archive.retainedStart(config, (stamp) => clock.now() - replica.wallMsOf(stamp))
       if (start > archive.startOffset) await archive.raiseStart(start)

@@ -10,12 +10,12 @@
 //
 // After any failure, the next attempt uses a new name, and the coordinator deletes the object of the failed attempt.
 
-import { letters, Slices } from '../base/index.ts'
+import { toBase32Letters, TimeSlicer } from '../base/index.ts'
 import type { ArchivedPart } from './machine/records.ts'
-import { ObjectBuilder } from './machine/archived-object.ts'
-import { objectName } from './machine/names.ts'
+import { ArchivedObjectBuilder } from './machine/archived-object.ts'
+import { formatArchivedObjectName } from './machine/names.ts'
 import { isArchived } from '../cluster/index.ts'
-import type { Timed, Timers } from '../timers/index.ts'
+import type { Expirable, Timers } from '../timers/index.ts'
 import { ArchiveError, type Clock, type Codec, type Random } from '../ports/index.ts'
 import { baseOffsetOf, batchBytesOf } from '../record/index.ts'
 import type { Replica, ArchiveTier } from '../replicas/index.ts'
@@ -25,7 +25,7 @@ import type { ArchivedReplica } from './upkeep.ts'
 
 const TICK_MS = 1_000
 /** Maximum number of concurrent uploads. Each buffers one object in memory. */
-const UPLOADS_AT_ONCE = 2
+const CONCURRENT_UPLOADS_MAX = 2
 /** Bytes to process between yields to the event loop. */
 const STEP_BYTES = 1024 * 1024
 /**
@@ -38,10 +38,10 @@ const BUSY_UPLOAD_BYTES = 8 * 1024 * 1024
 const BACKLOG_BYTES = 1024 * 1024 * 1024
 const READ_BACK_BYTES = 4 * 1024 * 1024
 /** Initial backoff after a storage failure. It doubles with each consecutive failure. */
-const AGAIN_MS_MIN = 1_000
-const AGAIN_MS_MAX = 60_000
+const BACKOFF_MS_MIN = 1_000
+const BACKOFF_MS_MAX = 60_000
 
-export interface UploadsContext {
+export interface ArchiveUploaderContext {
   readonly store: ArchiveStore
   readonly clock: Clock
   readonly codec: Codec
@@ -63,12 +63,12 @@ export interface PendingUploads {
   readonly oldestMs: number
 }
 
-export class Uploads implements Timed {
-  readonly #context: UploadsContext
+export class ArchiveUploader implements Expirable {
+  readonly #context: ArchiveUploaderContext
   readonly #running = new Map<Replica, Promise<void>>()
   /** For each partition with unarchived sealed segments, the time at which it started waiting. */
   readonly #dueSinceMs = new Map<Replica, number>()
-  #againMs = AGAIN_MS_MIN
+  #backoffMs = BACKOFF_MS_MIN
   #notBeforeMs = 0
   #producedBytes = 0
   #isBusy = false
@@ -76,7 +76,7 @@ export class Uploads implements Timed {
   #pacedMs = 0
   #isClosed = false
 
-  constructor(context: UploadsContext) {
+  constructor(context: ArchiveUploaderContext) {
     this.#context = context
   }
 
@@ -101,11 +101,11 @@ export class Uploads implements Timed {
 
   expire(): void {
     if (this.#isClosed) return
-    this.#lookAtDue()
+    this.#updateBacklog()
     const producedBytes = this.#context.producedBytes()
     this.#isBusy = producedBytes - this.#producedBytes > BUSY_BYTES && this.pending.bytes < BACKLOG_BYTES
     this.#producedBytes = producedBytes
-    this.#beginSome()
+    this.#startDueUploads()
     this.start()
   }
 
@@ -115,7 +115,7 @@ export class Uploads implements Timed {
     await Promise.all(this.#running.values())
   }
 
-  #lookAtDue(): void {
+  #updateBacklog(): void {
     const nowMs = this.#context.timers.nowMs()
     const before = new Map(this.#dueSinceMs)
     this.#dueSinceMs.clear()
@@ -125,17 +125,17 @@ export class Uploads implements Timed {
     }
   }
 
-  #beginSome(): void {
+  #startDueUploads(): void {
     const nowMs = this.#context.timers.nowMs()
     if (this.#isClosed || nowMs < this.#notBeforeMs || (this.#isBusy && nowMs < this.#pacedMs)) return
     for (const { replica, config } of this.#context.archived()) {
-      if (this.#running.size >= UPLOADS_AT_ONCE) return
+      if (this.#running.size >= CONCURRENT_UPLOADS_MAX) return
       if (!isArchived(config)) continue
       const archive = archivedLogOf(replica)
       if (archive === null || this.#running.has(replica) || !isDue(replica, archive)) continue
       const running = this.#upload(replica, archive).finally(() => {
         this.#running.delete(replica)
-        this.#beginSome()
+        this.#startDueUploads()
       })
       this.#running.set(replica, running)
     }
@@ -143,20 +143,20 @@ export class Uploads implements Timed {
 
   async #upload(replica: Replica, archive: ArchivedLog): Promise<void> {
     try {
-      if (!(await this.#context.isOurs())) return this.#wait()
+      if (!(await this.#context.isOurs())) return this.#backOff()
       const isDone = await this.#uploadNext(replica, archive)
-      if (isDone) this.#againMs = AGAIN_MS_MIN
-      else this.#wait()
+      if (isDone) this.#backoffMs = BACKOFF_MS_MIN
+      else this.#backOff()
     } catch (error) {
       // The store has already logged the error.
       if (!(error instanceof ArchiveError)) throw error
-      this.#wait()
+      this.#backOff()
     }
   }
 
-  #wait(): void {
-    this.#notBeforeMs = this.#context.timers.nowMs() + this.#againMs
-    this.#againMs = Math.min(this.#againMs * 2, AGAIN_MS_MAX)
+  #backOff(): void {
+    this.#notBeforeMs = this.#context.timers.nowMs() + this.#backoffMs
+    this.#backoffMs = Math.min(this.#backoffMs * 2, BACKOFF_MS_MAX)
   }
 
   /** Uploads the next object of a partition. Returns false if the upload must be retried after a backoff. */
@@ -165,11 +165,11 @@ export class Uploads implements Timed {
     const { leaderEpoch, localStartOffset } = replica
     // Archiving was disabled for a while, so the archive is no longer contiguous with the local log. Discard it.
     if (archive.endOffset < localStartOffset && !(await archive.raiseStart(localStartOffset))) return false
-    const builder = await this.#gather(replica, nextOffsetOf(replica, archive))
+    const builder = await this.#buildObject(replica, nextOffsetOf(replica, archive))
     if (builder === null) return false
     const letterBytes = new Uint8Array(8)
     random.fill(letterBytes)
-    const { bytes, part } = builder.finish(`${leaderEpoch}-${letters(letterBytes)}`)
+    const { bytes, part } = builder.finish(`${leaderEpoch}-${toBase32Letters(letterBytes)}`)
     // Unthrottled uploads do not accumulate delay. Otherwise a large backlog could later stall uploads for hours.
     const fromMs = Math.max(this.#isBusy ? this.#pacedMs : 0, timers.nowMs())
     this.#pacedMs = fromMs + (bytes.length / BUSY_UPLOAD_BYTES) * 1_000
@@ -177,33 +177,33 @@ export class Uploads implements Timed {
     const begun = await ask({ kind: 'begin-upload', ...archive.name, leaderEpoch, baseOffset, attempt })
     if (begun.kind === 'not-next') archive.reload()
     if (begun.kind !== 'upload-begun') return false
-    const object = objectName(archive.name, baseOffset, attempt)
+    const object = formatArchivedObjectName(archive.name, baseOffset, attempt)
     await store.put(object, bytes)
     // If the archive disk was unmounted, the object may have been written to the empty mount point, so check ownership
     // again.
-    if (!(await this.#isThere(object, bytes)) || !(await this.#context.isStillOurs())) return false
-    return (await archive.keepStart(baseOffset)) && this.#add(replica, archive, part)
+    if (!(await this.#verifyUpload(object, bytes)) || !(await this.#context.isStillOurs())) return false
+    return (await archive.preserveStartOffset(baseOffset)) && this.#add(replica, archive, part)
   }
 
   /**
    * Reads local batches into a new object. Returns null if the log is unreadable at `from` or this broker is no longer
    * the leader.
    */
-  async #gather(replica: Replica, from: number): Promise<ObjectBuilder | null> {
+  async #buildObject(replica: Replica, from: number): Promise<ArchivedObjectBuilder | null> {
     const { codec, clock } = this.#context
     const { archivableEnd } = replica
-    const builder = new ObjectBuilder(codec, from, replica.localBytesBetween(from, archivableEnd))
-    const slices = new Slices(clock)
+    const builder = new ArchivedObjectBuilder(codec, from, replica.localBytesBetween(from, archivableEnd))
+    const slices = new TimeSlicer(clock)
     const add = (bytes: Uint8Array): undefined => {
       // Batches after the last sealed segment belong to the next object.
       let end = 0
       while (end < bytes.length && baseOffsetOf(bytes, end) < archivableEnd) end += batchBytesOf(bytes, end)
       builder.add(bytes.subarray(0, end))
     }
-    while (builder.nextOffset < archivableEnd && builder.roomBytes > 0) {
+    while (builder.nextOffset < archivableEnd && builder.remainingBytes > 0) {
       if (this.#isClosed || replica.isRemoved) return null
       const before = builder.nextOffset
-      const lending = replica.lendLocal(before, Math.min(STEP_BYTES, builder.roomBytes), add)
+      const lending = replica.lendLocal(before, Math.min(STEP_BYTES, builder.remainingBytes), add)
       const lent = lending instanceof Promise ? await lending : lending
       if (lent.kind !== 'lent' || builder.nextOffset === before) return null
       await slices.pause()
@@ -211,18 +211,18 @@ export class Uploads implements Timed {
     return builder
   }
 
-  async #isThere(object: string, bytes: Uint8Array): Promise<boolean> {
-    const fault = await this.#faultOf(object, bytes).catch((error: unknown) => {
+  async #verifyUpload(object: string, bytes: Uint8Array): Promise<boolean> {
+    const fault = await this.#findMismatch(object, bytes).catch((error: unknown) => {
       if (error instanceof ArchiveError && error.code === 'not-found') return 'is missing or incomplete'
       throw error
     })
-    this.#context.store.checked(fault === null ? null : `the uploaded object ${object} ${fault}`)
+    this.#context.store.recordReadBackResult(fault === null ? null : `the uploaded object ${object} ${fault}`)
     return fault === null
   }
 
-  async #faultOf(object: string, bytes: Uint8Array): Promise<string | null> {
+  async #findMismatch(object: string, bytes: Uint8Array): Promise<string | null> {
     const { store, codec, clock } = this.#context
-    const slices = new Slices(clock)
+    const slices = new TimeSlicer(clock)
     for (let at = 0; at < bytes.length; at += READ_BACK_BYTES) {
       const end = Math.min(at + READ_BACK_BYTES, bytes.length)
       const found = await store.readAll(object, at, end)
@@ -239,12 +239,12 @@ export class Uploads implements Timed {
       const added = await this.#context.ask({ kind: 'add-part', ...archive.name, leaderEpoch, part })
       if (added.kind === 'part-added') {
         archive.added(part)
-        replica.archivedTo(archive.endOffset)
+        replica.markArchived(archive.endOffset)
         return true
       }
       if (added.kind === 'not-begun' || added.kind === 'stale-leader') return false
       const { timers } = this.#context
-      await new Promise<void>((resolve) => timers.at(timers.nowMs() + AGAIN_MS_MIN, { expire: resolve }))
+      await new Promise<void>((resolve) => timers.at(timers.nowMs() + BACKOFF_MS_MIN, { expire: resolve }))
     }
     return false
   }

@@ -1,9 +1,9 @@
 // Verifies the archive of a partition by reading every object in full, and reports the corrupt objects.
 
-import { Slices } from '../base/index.ts'
-import { type ArchivedName, objectName } from './machine/names.ts'
+import { TimeSlicer } from '../base/index.ts'
+import { type ArchivedPartitionId, formatArchivedObjectName } from './machine/names.ts'
 import type { ArchivedPart } from './machine/records.ts'
-import { ObjectIndex } from './machine/archived-object.ts'
+import { ArchivedObjectIndex } from './machine/archived-object.ts'
 import type { Timers } from '../timers/index.ts'
 import { ArchiveError, type Clock, type Codec } from '../ports/index.ts'
 import type { ArchivedLogContext } from './archived-log.ts'
@@ -11,9 +11,9 @@ import type { ArchiveStore } from './archive-store.ts'
 
 const READ_BYTES = 4 * 1024 * 1024
 /** Time after which a call returns a partial result, from which the caller continues. */
-const ANSWER_MS = 5_000
+const VERIFY_TIME_LIMIT_MS = 5_000
 
-export interface VerifiedObjects {
+export interface ArchiveVerifyResult {
   readonly objects: number
   readonly bytes: number
   readonly damaged: readonly string[]
@@ -21,7 +21,7 @@ export interface VerifiedObjects {
   readonly nextOffset: number | null
 }
 
-export interface VerifyContext {
+export interface ArchiveVerifyContext {
   readonly store: ArchiveStore
   readonly clock: Clock
   readonly codec: Codec
@@ -33,21 +33,21 @@ export interface VerifyContext {
  * Verifies the archived objects starting at offset `from`. Returns null if the coordinator is unavailable. Rejects with
  * `ArchiveError`.
  */
-export async function verifyObjects(
-  context: VerifyContext,
-  name: ArchivedName,
+export async function verifyArchivedObjects(
+  context: ArchiveVerifyContext,
+  name: ArchivedPartitionId,
   from: number,
-): Promise<VerifiedObjects | null> {
+): Promise<ArchiveVerifyResult | null> {
   const { timers, ask } = context
-  const untilMs = timers.nowMs() + ANSWER_MS
+  const untilMs = timers.nowMs() + VERIFY_TIME_LIMIT_MS
   const reply = await ask({ kind: 'read-archive', ...name, from })
   if (reply.kind !== 'archive-read') return null
   const damaged: string[] = []
   let objects = 0
   let bytes = 0
   for (const part of reply.parts) {
-    const object = objectName(name, part.baseOffset, part.attempt)
-    if (!(await isGood(context, object, part))) damaged.push(object)
+    const object = formatArchivedObjectName(name, part.baseOffset, part.attempt)
+    if (!(await isObjectIntact(context, object, part))) damaged.push(object)
     objects++
     bytes += part.bytes
     const isLast = part === reply.parts.at(-1) && !reply.isMore
@@ -56,15 +56,21 @@ export async function verifyObjects(
   return { objects, bytes, damaged, nextOffset: reply.isMore ? reply.parts.at(-1)!.nextOffset : null }
 }
 
-async function isGood({ store, codec, clock }: VerifyContext, object: string, part: ArchivedPart): Promise<boolean> {
-  const slices = new Slices(clock)
+async function isObjectIntact(
+  { store, codec, clock }: ArchiveVerifyContext,
+  object: string,
+  part: ArchivedPart,
+): Promise<boolean> {
+  const slices = new TimeSlicer(clock)
   try {
     let crc = 0
     for (let at = 0; at < part.batchesBytes; at += READ_BYTES) {
       crc = codec.crc32(await store.readAll(object, at, Math.min(at + READ_BYTES, part.batchesBytes)), crc)
       await slices.pause()
     }
-    return ObjectIndex.read(await store.readAll(object, part.batchesBytes, part.bytes), part, codec)?.crc === crc
+    return (
+      ArchivedObjectIndex.read(await store.readAll(object, part.batchesBytes, part.bytes), part, codec)?.crc === crc
+    )
   } catch (error) {
     if (error instanceof ArchiveError && error.code === 'not-found') return false
     throw error

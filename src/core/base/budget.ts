@@ -9,9 +9,9 @@ import { Deque } from './deque.ts'
 export class Budget {
   readonly name: string
   readonly limit: number
-  readonly #waiting = new Deque<BudgetTurn>()
+  readonly #waiting = new Deque<BudgetWaiter>()
   /** The single caller that already holds an amount and is waiting for more. */
-  #growing: BudgetTurn | null = null
+  #growing: BudgetWaiter | null = null
   #used = 0
 
   constructor(name: string, limit: number) {
@@ -52,56 +52,56 @@ export class Budget {
   release(amount: number): void {
     assert(amount <= this.#used, `${this.name}: more is released than was taken`)
     this.#used -= amount
-    this.#letIn()
+    this.#admitWaiters()
   }
 
   /** Waits in FIFO order until `amount` is acquired or the caller cancels. The caller enforces any deadline. */
-  wait(amount: number): BudgetTurn {
-    const turn = new BudgetTurn(amount, () => this.#letIn())
-    this.#waiting.push(turn)
-    this.#letIn()
-    return turn
+  wait(amount: number): BudgetWaiter {
+    const waiter = new BudgetWaiter(amount, () => this.#admitWaiters())
+    this.#waiting.push(waiter)
+    this.#admitWaiters()
+    return waiter
   }
 
   /**
    * Waits for an additional amount, ahead of waiters that hold nothing. Returns null if another caller is already
    * waiting to grow. Several such callers could deadlock, so all but one must release their amounts.
    */
-  waitToGrow(held: number, amount: number): BudgetTurn | null {
+  waitToGrow(held: number, amount: number): BudgetWaiter | null {
     if (this.#growing !== null) return null
-    const turn = new BudgetTurn(amount, () => this.#letIn(), held)
-    this.#growing = turn
-    this.#letIn()
-    return turn
+    const waiter = new BudgetWaiter(amount, () => this.#admitWaiters(), held)
+    this.#growing = waiter
+    this.#admitWaiters()
+    return waiter
   }
 
   #fits(amount: number, held = 0): boolean {
     return this.#used === held || this.#used + amount <= this.limit
   }
 
-  #letIn(): void {
+  #admitWaiters(): void {
     if (this.#growing !== null) {
-      const { isOver, amount, held } = this.#growing
-      if (!isOver && !this.#fits(amount, held)) return
-      this.#enter(this.#growing)
+      const { isSettled: isSettled, amount, held } = this.#growing
+      if (!isSettled && !this.#fits(amount, held)) return
+      this.#admit(this.#growing)
       this.#growing = null
     }
-    for (let turn = this.#waiting.first(); turn !== undefined; turn = this.#waiting.first()) {
-      if (!turn.isOver && !this.#fits(turn.amount)) return
+    for (let waiter = this.#waiting.first(); waiter !== undefined; waiter = this.#waiting.first()) {
+      if (!waiter.isSettled && !this.#fits(waiter.amount)) return
       this.#waiting.shift()
-      this.#enter(turn)
+      this.#admit(waiter)
     }
   }
 
-  #enter(turn: BudgetTurn): void {
-    if (turn.isOver) return
-    this.#used += turn.amount
-    turn.settle(true)
+  #admit(waiter: BudgetWaiter): void {
+    if (waiter.isSettled) return
+    this.#used += waiter.amount
+    waiter.settle(true)
   }
 }
 
 /** One caller's entry in the wait queue of a budget. */
-class BudgetTurn {
+class BudgetWaiter {
   readonly amount: number
   /** The amount that the caller already holds. */
   readonly held: number
@@ -109,7 +109,7 @@ class BudgetTurn {
   readonly taken: Promise<boolean>
   readonly #onEnd: () => void
   readonly #resolve: (isTaken: boolean) => void
-  #isOver = false
+  #isSettled = false
 
   constructor(amount: number, onEnd: () => void, held = 0) {
     this.amount = amount
@@ -120,20 +120,20 @@ class BudgetTurn {
     this.#resolve = resolve
   }
 
-  get isOver(): boolean {
-    return this.#isOver
+  get isSettled(): boolean {
+    return this.#isSettled
   }
 
   /** Cancels the wait and lets the budget consider the next waiter. Does nothing if the amount is already acquired. */
   end(): void {
-    if (this.#isOver) return
+    if (this.#isSettled) return
     this.settle(false)
     this.#onEnd()
   }
 
   /** Completes the wait. For internal use by the budget. */
   settle(isTaken: boolean): void {
-    this.#isOver = true
+    this.#isSettled = true
     this.#resolve(isTaken)
   }
 }

@@ -48,18 +48,18 @@ export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
 }
 
 /** Returns the combined length of `parts` in bytes. */
-export function lengthOf(parts: readonly Uint8Array[]): number {
+export function totalByteLength(parts: readonly Uint8Array[]): number {
   let length = 0
   for (const part of parts) length += part.length
   return length
 }
 
 export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
-  const whole = new Uint8Array(lengthOf(parts))
+  const joined = new Uint8Array(totalByteLength(parts))
   let at = 0
   for (const part of parts) {
-    whole.set(part, at)
+    joined.set(part, at)
     at += part.length
   }
-  return whole
+  return joined
 }

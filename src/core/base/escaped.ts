@@ -5,11 +5,11 @@
 const UNSAFE = /[\p{Cc}\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/gu
 
 /** Replaces each unsafe character with its JSON escape (`\u001b`), so that JSON text keeps its meaning. */
-export function escaped(text: string): string {
+export function escapeControlChars(text: string): string {
   return text.replace(UNSAFE, (unsafe) => `\\u${unsafe.charCodeAt(0).toString(16).padStart(4, '0')}`)
 }
 
 /** Escapes unsafe characters in multi-line text and preserves the line breaks. */
-export function escapedLines(text: string): string {
-  return text.split('\n').map(escaped).join('\n')
+export function escapeControlCharsPerLine(text: string): string {
+  return text.split('\n').map(escapeControlChars).join('\n')
 }

@@ -12,12 +12,12 @@ export type TopicId = string & { readonly [brand]: 'TopicId' }
 const ALPHABET = 'abcdefghijklmnopqrstuvwxyz234567'
 const TOPIC_ID = /^[a-z2-7]{20}$/
 
-export function topicIdOf(random: Uint8Array): TopicId {
-  return letters(random.subarray(0, 20)) as TopicId
+export function topicIdFromRandomBytes(random: Uint8Array): TopicId {
+  return toBase32Letters(random.subarray(0, 20)) as TopicId
 }
 
 /** Maps the low five bits of each random byte to a base32 character ([a-z2-7]). */
-export function letters(random: Uint8Array): string {
+export function toBase32Letters(random: Uint8Array): string {
   let text = ''
   for (const byte of random) text += ALPHABET[byte & 31]
   return text
@@ -30,7 +30,7 @@ export function isTopicId(text: string): text is TopicId {
 const NAME = /^[A-Za-z0-9._-]{1,249}$/
 
 /** Returns true if `text` is a valid topic, group or member name. */
-export function isName(text: string): boolean {
+export function isValidResourceName(text: string): boolean {
   return NAME.test(text) && text !== '.' && text !== '..'
 }
 

@@ -3,7 +3,7 @@ export { Budget } from './budget.ts'
 export {
   concatBytes,
   equalBytes,
-  lengthOf,
+  totalByteLength,
   readI64,
   readU16,
   readU32,
@@ -14,14 +14,21 @@ export {
 } from './bytes.ts'
 export { isRecoveredClusterId, isRecoveryOf, recoveredClusterId } from './cluster-id.ts'
 export { Deque } from './deque.ts'
-export { escaped, escapedLines } from './escaped.ts'
-export { isInternalName, isName, isTopicId, letters, type TopicId, topicIdOf } from './ids.ts'
-export type { Lent, Uses } from './lent.ts'
+export { escapeControlChars, escapeControlCharsPerLine } from './escaped.ts'
+export {
+  isInternalName,
+  isValidResourceName,
+  isTopicId,
+  toBase32Letters,
+  type TopicId,
+  topicIdFromRandomBytes,
+} from './ids.ts'
+export type { Lent, BorrowedBytesCallback } from './lent.ts'
 export * as limits from './limits.ts'
-export { type MapWork, PersistentMap } from './persistent-map.ts'
-export { isPlanted, type Plant, plant } from './plants.ts'
-export { Serial } from './serial.ts'
+export { type MapWorkCounter, PersistentMap } from './persistent-map.ts'
+export { isBugInjected, type InjectedBug, injectBug } from './plants.ts'
+export { SerialExecutor } from './serial.ts'
 export { TimingWheel, type TimingWheelHandle } from './timing-wheel.ts'
-export type { Ending, TransactionId, TransactionRefusal } from './transaction.ts'
+export type { TransactionEndCause, TransactionId, TransactionRefusal } from './transaction.ts'
 export { readVarint, unzigzag, varintBytes, varintEnd, writeVarint, zigzag } from './varint.ts'
-export { inSlices, Slices } from './slices.ts'
+export { forEachTimeSliced, TimeSlicer } from './slices.ts'

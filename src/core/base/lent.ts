@@ -8,4 +8,4 @@ declare const lent: unique symbol
 export type Lent<T> = T & { readonly [lent]: 'until the callback returns' }
 
 /** A synchronous callback that receives borrowed bytes. It must copy any bytes that it retains. */
-export type Uses<T> = (bytes: Lent<T>, nextOffset: number) => undefined
+export type BorrowedBytesCallback<T> = (bytes: Lent<T>, nextOffset: number) => undefined

@@ -32,28 +32,28 @@ interface Branch<Value> {
 type Node<Value> = Leaf<Value> | Collision<Value> | Branch<Value>
 
 /** Counts the nodes that updates create and comparisons visit, so that tests can check how the cost scales. */
-export interface MapWork {
+export interface MapWorkCounter {
   nodes: number
 }
 
 export class PersistentMap<Value extends {} | null> {
   readonly size: number
   readonly #root: Node<Value> | null
-  readonly #work: MapWork | null
+  readonly #work: MapWorkCounter | null
 
-  private constructor(root: Node<Value> | null, size: number, work: MapWork | null) {
+  private constructor(root: Node<Value> | null, size: number, work: MapWorkCounter | null) {
     this.#root = root
     this.size = size
     this.#work = work
   }
 
   /** Creates an empty map. All versions derived from it share the `work` counter. */
-  static empty<Value extends {} | null>(work: MapWork | null = null): PersistentMap<Value> {
+  static empty<Value extends {} | null>(work: MapWorkCounter | null = null): PersistentMap<Value> {
     return new PersistentMap<Value>(null, 0, work)
   }
 
   get(key: string): Value | undefined {
-    return this.#root === null ? undefined : found(this.#root, hashOf(key), key, 0)
+    return this.#root === null ? undefined : lookUp(this.#root, hashOf(key), key, 0)
   }
 
   has(key: string): boolean {
@@ -86,14 +86,14 @@ export class PersistentMap<Value extends {} | null> {
    * Calls `visit` for each key that was added, removed or changed (by identity) since `before`. A missing value is
    * passed as undefined.
    */
-  differencesFrom(before: PersistentMap<Value>, visit: Differ<Value>): void {
+  forEachDifference(before: PersistentMap<Value>, visit: DiffVisitor<Value>): void {
     compare(this.#root, before.#root, 0, visit, this.#work)
   }
 }
 
-type Differ<Value> = (key: string, now: Value | undefined, before: Value | undefined) => void
+type DiffVisitor<Value> = (key: string, now: Value | undefined, before: Value | undefined) => void
 
-function found<Value>(from: Node<Value>, hash: number, key: string, fromShift: number): Value | undefined {
+function lookUp<Value>(from: Node<Value>, hash: number, key: string, fromShift: number): Value | undefined {
   let node = from
   for (let shift = fromShift; node.kind === 'branch'; shift += BITS) {
     const bit = 1 << ((hash >>> shift) & MASK)
@@ -104,7 +104,12 @@ function found<Value>(from: Node<Value>, hash: number, key: string, fromShift: n
   return node.leaves.find((leaf) => leaf.key === key)?.value
 }
 
-function withLeaf<Value>(node: Node<Value>, leaf: Leaf<Value>, shift: number, work: MapWork | null): Node<Value> {
+function withLeaf<Value>(
+  node: Node<Value>,
+  leaf: Leaf<Value>,
+  shift: number,
+  work: MapWorkCounter | null,
+): Node<Value> {
   if (work !== null) work.nodes++
   if (node.kind === 'branch') {
     const bit = 1 << ((leaf.hash >>> shift) & MASK)
@@ -135,7 +140,7 @@ function withoutKey<Value>(
   hash: number,
   key: string,
   shift: number,
-  work: MapWork | null,
+  work: MapWorkCounter | null,
 ): Node<Value> | null {
   if (work !== null) work.nodes++
   if (node.kind === 'leaf') return null
@@ -166,8 +171,8 @@ function compare<Value>(
   now: Node<Value> | null,
   before: Node<Value> | null,
   shift: number,
-  visit: Differ<Value>,
-  work: MapWork | null,
+  visit: DiffVisitor<Value>,
+  work: MapWorkCounter | null,
 ): void {
   if (now === before) return
   if (work !== null) work.nodes++
@@ -180,11 +185,11 @@ function compare<Value>(
   }
   // At least one side is not a branch and so has few keys. Compare key by key.
   for (const { hash, key, value } of now === null ? [] : leavesOf(now)) {
-    const known = before === null ? undefined : found(before, hash, key, shift)
+    const known = before === null ? undefined : lookUp(before, hash, key, shift)
     if (known !== value) visit(key, value, known)
   }
   for (const { hash, key, value } of before === null ? [] : leavesOf(before)) {
-    if (now === null || found(now, hash, key, shift) === undefined) visit(key, undefined, value)
+    if (now === null || lookUp(now, hash, key, shift) === undefined) visit(key, undefined, value)
   }
 }
 

@@ -2,7 +2,7 @@
 // have occurred in other systems. Each injection site is guarded by `NARU_PLANTS && isBugInjected(…)`, so the build
 // removes both the check and the bug from the executable.
 
-export type Plant =
+export type InjectedBug =
   /** A follower reports a log end offset that it has not synced. */
   | 'count-unsynced'
   /** A follower truncates to its high watermark instead of the point where the logs diverge (KIP-101). */
@@ -78,13 +78,13 @@ export type Plant =
   /** A new leader reports the end of the log before it knows the commit point. */
   | 'report-unknown-end'
 
-let planted: Plant | null = null
+let injectedBug: InjectedBug | null = null
 
 /** Injects a bug into every broker in this process. Pass null to disable injection. */
-export function plant(mistake: Plant | null): void {
-  planted = mistake
+export function injectBug(bug: InjectedBug | null): void {
+  injectedBug = bug
 }
 
-export function isPlanted(mistake: Plant): boolean {
-  return planted === mistake
+export function isBugInjected(bug: InjectedBug): boolean {
+  return injectedBug === bug
 }

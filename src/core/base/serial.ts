@@ -1,7 +1,7 @@
 // Runs asynchronous jobs one at a time, in submission order. A failed job rejects only its own promise, and later jobs
 // still run.
 
-export class Serial {
+export class SerialExecutor {
   #last: Promise<unknown> = Promise.resolve()
 
   /**
@@ -10,7 +10,7 @@ export class Serial {
    */
   run<T>(job: () => T | Promise<T>): Promise<T> {
     const ran = this.#last.then(job)
-    this.#last = ran.then(ended, ended)
+    this.#last = ran.then(ignoreOutcome, ignoreOutcome)
     return ran
   }
 
@@ -20,4 +20,4 @@ export class Serial {
   }
 }
 
-function ended(): void {}
+function ignoreOutcome(): void {}

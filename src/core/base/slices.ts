@@ -8,32 +8,32 @@
  */
 const SLICE_MS = 2
 
-export interface TurnClock {
+export interface YieldingClock {
   monotonic(): number
-  nextTurn(run: () => void): void
+  yieldToEventLoop(run: () => void): void
 }
 
-export class Slices {
-  readonly #clock: TurnClock
+export class TimeSlicer {
+  readonly #clock: YieldingClock
   #endMs: number
-  #turn: Promise<void> | null = null
+  #pendingYield: Promise<void> | null = null
 
-  constructor(clock: TurnClock) {
+  constructor(clock: YieldingClock) {
     this.#clock = clock
     this.#endMs = clock.monotonic() + SLICE_MS
   }
 
   /** Returns a promise that yields to the event loop if the time slice is used up, and undefined otherwise. */
   pause(): Promise<void> | undefined {
-    if (this.#turn === null && this.#clock.monotonic() < this.#endMs) return undefined
-    this.#turn ??= new Promise((resolve) => {
-      this.#clock.nextTurn(() => {
-        this.#turn = null
+    if (this.#pendingYield === null && this.#clock.monotonic() < this.#endMs) return undefined
+    this.#pendingYield ??= new Promise((resolve) => {
+      this.#clock.yieldToEventLoop(() => {
+        this.#pendingYield = null
         this.#endMs = this.#clock.monotonic() + SLICE_MS
         resolve()
       })
     })
-    return this.#turn
+    return this.#pendingYield
   }
 }
 
@@ -41,12 +41,12 @@ export class Slices {
  * Visits all items and yields to the event loop between time slices. The collection may change meanwhile if its
  * iterator allows that.
  */
-export async function inSlices<Item>(
-  clock: TurnClock,
+export async function forEachTimeSliced<Item>(
+  clock: YieldingClock,
   items: Iterable<Item>,
   visit: (item: Item) => void,
 ): Promise<void> {
-  const slices = new Slices(clock)
+  const slices = new TimeSlicer(clock)
   for (const item of items) {
     visit(item)
     const turn = slices.pause()

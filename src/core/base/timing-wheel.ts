@@ -39,7 +39,7 @@ class Wheel<Item> {
   high = 0
 
   constructor() {
-    for (let slot = 0; slot < SLOTS; slot++) this.heads.push(circle())
+    for (let slot = 0; slot < SLOTS; slot++) this.heads.push(createSentinel())
   }
 
   add(slot: number, handle: TimingWheelHandle<Item>): void {
@@ -71,7 +71,7 @@ export class TimingWheel<Item> {
   #nowMs: number
   #count = 0
   readonly #wheels: Wheel<Item>[] = []
-  readonly #overdue: Head<Item> = circle()
+  readonly #overdue: Head<Item> = createSentinel()
 
   constructor(nowMs: number) {
     this.#nowMs = Math.floor(nowMs)
@@ -84,7 +84,7 @@ export class TimingWheel<Item> {
   add(deadlineMs: number, item: Item): TimingWheelHandle<Item> {
     assert(deadlineMs < Number.MAX_SAFE_INTEGER, 'a deadline is a time')
     const handle = new TimingWheelHandle(Math.ceil(deadlineMs), item)
-    this.#place(handle)
+    this.#insert(handle)
     this.#count++
     return handle
   }
@@ -100,7 +100,7 @@ export class TimingWheel<Item> {
   /** Advances to `nowMs` and returns the expired items, earliest deadline first. Time never moves backwards. */
   advance(nowMs: number): Item[] {
     const due: Item[] = []
-    this.#take(this.#overdue, due)
+    this.#drainInto(this.#overdue, due)
     const target = Math.floor(nowMs)
     for (;;) {
       const level = this.#lowestLevel()
@@ -109,8 +109,8 @@ export class TimingWheel<Item> {
       const slotStartMs = this.#slotStart(level, slot)
       if (slotStartMs > target) break
       this.#nowMs = slotStartMs
-      this.#empty(level, slot)
-      this.#take(this.#overdue, due)
+      this.#cascade(level, slot)
+      this.#drainInto(this.#overdue, due)
     }
     if (target > this.#nowMs) this.#nowMs = target
     return due
@@ -140,7 +140,7 @@ export class TimingWheel<Item> {
     return Math.floor(this.#nowMs / turnMs) * turnMs + slot * slotMs
   }
 
-  #place(handle: TimingWheelHandle<Item>): void {
+  #insert(handle: TimingWheelHandle<Item>): void {
     if (handle.deadlineMs <= this.#nowMs) {
       append(this.#overdue, handle)
       return
@@ -161,7 +161,7 @@ export class TimingWheel<Item> {
   }
 
   /** Moves the items of a slot that time has reached to lower wheels or to the overdue list. */
-  #empty(level: number, slot: number): void {
+  #cascade(level: number, slot: number): void {
     const wheel = this.#wheels[level]
     const head = wheel.heads[slot]
     let handle = head.next!
@@ -170,12 +170,12 @@ export class TimingWheel<Item> {
     wheel.clear(slot)
     while (handle !== head) {
       const next = handle.next!
-      this.#place(handle as TimingWheelHandle<Item>)
+      this.#insert(handle as TimingWheelHandle<Item>)
       handle = next
     }
   }
 
-  #take(head: Head<Item>, due: Item[]): void {
+  #drainInto(head: Head<Item>, due: Item[]): void {
     for (let handle = head.next!; handle !== head; handle = head.next!) {
       unlink(handle)
       this.#count--
@@ -184,7 +184,7 @@ export class TimingWheel<Item> {
   }
 }
 
-function circle<Item>(): Head<Item> {
+function createSentinel<Item>(): Head<Item> {
   const head: Head<Item> = new TimingWheelHandle<Item | null>(0, null)
   head.next = head
   head.previous = head

@@ -13,13 +13,13 @@ export interface TransactionId {
  * The cause of a transaction's end: its producer, a successor that took over its name or consumed partitions, its
  * timeout, an operator, or the loss of the broker that ran it.
  */
-export type Ending = 'holder' | 'successor' | 'time-out' | 'operator' | 'broker-gone'
+export type TransactionEndCause = 'holder' | 'successor' | 'time-out' | 'operator' | 'broker-gone'
 
 export type TransactionRefusal =
   | { readonly kind: 'unknown-transaction' }
   /** A newer transaction has begun with the same name. */
   | { readonly kind: 'transaction-fenced'; readonly currentEpoch: number }
-  | { readonly kind: 'transaction-ended'; readonly isCommitted: boolean; readonly by: Ending | null }
+  | { readonly kind: 'transaction-ended'; readonly isCommitted: boolean; readonly by: TransactionEndCause | null }
   /** The transaction ended so long ago that its outcome is no longer retained. */
   | { readonly kind: 'transaction-expired' }
   | { readonly kind: 'too-many-transactions'; readonly transactionsMax: number }

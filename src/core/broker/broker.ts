@@ -1,35 +1,35 @@
 // The broker's public interface for the edge layer and for tests: a facade over the components that start.ts creates.
 
-import { inSlices, type TopicId } from '../base/index.ts'
+import { forEachTimeSliced, type TopicId } from '../base/index.ts'
 import { type ClusterImage, RECOVERY_LEVEL, type TopicCommand, type TopicImage } from '../cluster/index.ts'
-import type { ClusterMember, MetadataReply, NewProducer } from '../control/index.ts'
+import type { ClusterMember, MetadataReply, ProducerIdResult } from '../control/index.ts'
 import type { PartitionStatus } from '../partition/index.ts'
 import type { Codec } from '../ports/index.ts'
 import type { DataFolderIdentity } from '../volume/index.ts'
-import type { Archives } from '../archive/index.ts'
+import type { ArchiveService } from '../archive/index.ts'
 import type {
   FetchRequest,
-  Waiting,
+  WaitManager,
   FetchRefusal,
-  PlaceRefusal,
+  RoutingRefusal,
   ProduceRefusal,
-  PartitionsRefusal,
+  PartitionLimitRefusal,
 } from '../contracts/index.ts'
 import type { FetchSession } from '../fetch/index.ts'
-import type { Groups } from '../groups/index.ts'
+import type { GroupService } from '../groups/index.ts'
 import type { GroupRetries } from '../redelivery/index.ts'
-import type { Queues } from '../queues/index.ts'
+import type { QueueService } from '../queues/index.ts'
 import type { Schedules } from '../schedules/index.ts'
-import type { Builders, ProduceOutcome, ProduceRequest, ProduceSession } from '../produce/index.ts'
-import { type TopicRoute, type TopicStats, topicStats, type Traffic } from '../replicas/index.ts'
+import type { BatchBuilderPool, ProduceOutcome, ProduceRequest, ProduceSession } from '../produce/index.ts'
+import { type TopicRoute, type TopicStats, computeTopicStats, type BrokerThroughputMetrics } from '../replicas/index.ts'
 import type { ReplicationStatus } from '../replication/index.ts'
-import type { Repairs } from '../repair/index.ts'
-import { type BrokerOptions, type BrokerParts, startParts } from './start.ts'
-import { type BrokerStatus, statusOf } from './status.ts'
+import type { ReplicaRepairManager } from '../repair/index.ts'
+import { type BrokerOptions, type BrokerComponents, startBrokerComponents } from './start.ts'
+import { type BrokerStatus, collectBrokerStatus } from './status.ts'
 import type { Transactions } from '../transactions/index.ts'
 
 /** A local partition replica that contains batches with an invalid checksum. */
-export interface DamagedPartition {
+export interface CorruptPartition {
   readonly topic: string
   readonly partition: number
   /** The first unreadable offset. */
@@ -43,27 +43,27 @@ export interface DamagedPartition {
 
 export class Broker {
   readonly codec: Codec
-  readonly waiting: Waiting
-  readonly traffic: Traffic
-  readonly groups: Groups
+  readonly waiting: WaitManager
+  readonly traffic: BrokerThroughputMetrics
+  readonly groups: GroupService
   /** Retries the records that group members failed to process. */
   readonly retries: GroupRetries
-  readonly queues: Queues
+  readonly queues: QueueService
   readonly schedules: Schedules
   readonly transactions: Transactions
-  readonly archives: Archives
-  readonly repairs: Repairs
+  readonly archives: ArchiveService
+  readonly repairs: ReplicaRepairManager
   readonly member: ClusterMember
   readonly identity: DataFolderIdentity
-  readonly builders: Builders
+  readonly builders: BatchBuilderPool
   readonly partitionsMax: number
   /** True if the broker is standalone: it is the only broker of its cluster and accepts no others. */
-  readonly isAlone: boolean
+  readonly isStandalone: boolean
   /** Whether producing to a nonexistent topic creates the topic. */
   readonly autoCreates: boolean
-  readonly #parts: BrokerParts
+  readonly #parts: BrokerComponents
 
-  private constructor({ codec, cluster, settings }: BrokerOptions, parts: BrokerParts) {
+  private constructor({ codec, cluster, settings }: BrokerOptions, parts: BrokerComponents) {
     this.codec = codec
     this.waiting = parts.waiting
     this.traffic = parts.traffic
@@ -78,13 +78,13 @@ export class Broker {
     this.identity = parts.identity
     this.builders = parts.producePath.builders
     this.partitionsMax = parts.topicCommands.partitionsMax
-    this.isAlone = cluster === undefined
+    this.isStandalone = cluster === undefined
     this.autoCreates = settings.autoCreateTopics
     this.#parts = parts
   }
 
   static async start(options: BrokerOptions): Promise<Broker> {
-    return new Broker(options, await startParts(options))
+    return new Broker(options, await startBrokerComponents(options))
   }
 
   get image(): ClusterImage {
@@ -92,17 +92,17 @@ export class Broker {
   }
 
   /** Sets the callback that runs after each access control change has been applied to the metadata image. */
-  set onAccess(told: () => void) {
-    this.#parts.metadata.onAccess = told
+  set onAccess(listener: () => void) {
+    this.#parts.metadata.onAccess = listener
   }
 
   get status(): BrokerStatus {
-    return statusOf(this.#parts)
+    return collectBrokerStatus(this.#parts)
   }
 
   /** Returns the topic's statistics for the partitions that this broker leads and serves. */
   statsOf({ id, name }: TopicImage): TopicStats {
-    return topicStats(name, this.#parts.routes.route(id), this.traffic)
+    return computeTopicStats(name, this.#parts.routes.route(id), this.traffic)
   }
 
   /** Updates the per-topic throughput rates. Called every few seconds. */
@@ -111,8 +111,8 @@ export class Broker {
   }
 
   /** Lists the local replicas that contain batches with an invalid checksum. */
-  damaged(): DamagedPartition[] {
-    const found: DamagedPartition[] = []
+  corruptPartitions(): CorruptPartition[] {
+    const found: CorruptPartition[] = []
     for (const { live, topic, partition, isLastCopy, repair } of this.#parts.replicas.unusable()) {
       if (live.damage === null) continue
       const { offset, nextReadableOffset } = live.damage
@@ -124,7 +124,7 @@ export class Broker {
 
   /** Iterates over a large collection, such as all topics, and yields to the event loop periodically. */
   inSlices<Item>(items: Iterable<Item>, visit: (item: Item) => void): Promise<void> {
-    return inSlices(this.#parts.clock, items, visit)
+    return forEachTimeSliced(this.#parts.clock, items, visit)
   }
 
   /** Computes the replication status of all local replicas, yielding to the event loop periodically. */
@@ -141,8 +141,8 @@ export class Broker {
   }
 
   /** Transfers leadership to other brokers, if possible, before shutdown. Requests are still served meanwhile. */
-  giveUpLeads(): Promise<void> {
-    return this.member.giveUpLeads()
+  transferLeaderships(): Promise<void> {
+    return this.member.resignLeaderships()
   }
 
   /** Starts rejecting new requests and wakes all waiting requests. */
@@ -161,7 +161,7 @@ export class Broker {
     this.#parts.scrubber?.close()
     this.repairs.close()
     await maintenance.close()
-    await this.archives.leaveStorage()
+    await this.archives.closeStorage()
     await this.member.close()
     timers.close()
     await metadata.close()
@@ -176,17 +176,17 @@ export class Broker {
   }
 
   /** Submits a topic command. Resolves once it is committed and applied to the local replicas. */
-  submit(command: TopicCommand): Promise<MetadataReply | PartitionsRefusal> {
+  submit(command: TopicCommand): Promise<MetadataReply | PartitionLimitRefusal> {
     return this.#parts.topicCommands.submit(command)
   }
 
   /** Allocates a producer id for an idempotent producer. */
-  async newProducer(): Promise<NewProducer> {
+  async newProducer(): Promise<ProducerIdResult> {
     const { lifecycle, producerIds } = this.#parts
     return lifecycle.phase === 'ready' ? producerIds.next() : { kind: 'closing' }
   }
 
-  routeOf(topic: string): TopicRoute | PlaceRefusal {
+  routeOf(topic: string): TopicRoute | RoutingRefusal {
     return this.#parts.routes.dataRouteOf(topic)
   }
 
@@ -194,8 +194,8 @@ export class Broker {
     return this.#parts.routes.dataRoute(topicId)
   }
 
-  pictureOf(topic: TopicImage): TopicRoute {
-    return this.#parts.routes.pictureOf(topic)
+  metadataRouteOf(topic: TopicImage): TopicRoute {
+    return this.#parts.routes.metadataRouteOf(topic)
   }
 
   /**
@@ -203,12 +203,12 @@ export class Broker {
    * forwarded.
    */
   get spansBrokers(): boolean {
-    return this.#parts.routes.spans
+    return this.#parts.routes.forwardsPerPartition
   }
 
   /** Returns null if this broker leads all the requested partitions. Otherwise returns the routing error. */
-  elsewhere(topics: readonly string[], partition: number | null): PlaceRefusal | null {
-    return this.#parts.routes.elsewhere(topics, partition)
+  checkLocalLeadership(topics: readonly string[], partition: number | null): RoutingRefusal | null {
+    return this.#parts.routes.checkLocalLeadership(topics, partition)
   }
 
   /**

@@ -7,55 +7,62 @@
 import { limits } from '../base/index.ts'
 import { type InternalTopic, RECOVERY_LEVEL, type TopicDefaults } from '../cluster/index.ts'
 import {
-  type BrokerCluster,
-  CleanStop,
+  type BrokerClusterOptions,
+  CleanShutdownMarker,
   ClusterMember,
-  Metadata,
-  ProducerIds,
-  type RaisePolicy,
+  MetadataService,
+  ProducerIdAllocator,
+  type FeatureUpgradePolicy,
 } from '../control/index.ts'
 import { Timers } from '../timers/index.ts'
-import { type LogContext, RecentWrites } from '../log/index.ts'
+import { type LogContext, RecentWritesCache } from '../log/index.ts'
 import {
   type Clock,
   type Codec,
-  type CronTimes,
+  type CronEvaluator,
   type Disk,
   type Events,
   type Meter,
-  NO_CRON_TIMES,
+  NO_CRON_EVALUATOR,
   NO_PEERS,
   type Random,
 } from '../ports/index.ts'
 import { replicaIdOf } from '../raft/index.ts'
-import { DataFolder, type DataFolderIdentity, DiskSpace, GroupCommit } from '../volume/index.ts'
-import { type ArchiveOptions, Archives, ARCHIVE_PROTOCOL } from '../archive/index.ts'
+import { DataFolder, type DataFolderIdentity, DiskSpaceMonitor, GroupCommit } from '../volume/index.ts'
+import { type ArchiveStorageOptions, ArchiveService, ARCHIVE_PROTOCOL } from '../archive/index.ts'
 import { FetchPath } from '../fetch/index.ts'
-import { HISTORY, Turns, Waiting } from '../contracts/index.ts'
-import { Groups, GROUP_PROTOCOL } from '../groups/index.ts'
-import { AppendWindows, Locator, PlacePeers, ThereKeys, ThereReads, ThereTrims } from '../remote/index.ts'
-import { ServedPlaces } from './peer-handlers/served-places.ts'
-import { ProducePath } from '../produce/index.ts'
-import { Repairs, Scrubber, type ScrubSettings } from '../repair/index.ts'
+import { ARCHIVE_READER_PACING, ReaderScheduler, WaitManager } from '../contracts/index.ts'
+import { GroupService, GROUP_PROTOCOL } from '../groups/index.ts'
 import {
-  Maintenance,
+  AppendWindows,
+  LeaderLocator,
+  PeerDataTransport,
+  RemoteIdempotencyKeys,
+  RemoteFetchManager,
+  RemotePartitionAdmin,
+} from '../remote/index.ts'
+import { PeerRequestHandler } from './peer-handlers/served-places.ts'
+import { ProducePath } from '../produce/index.ts'
+import { ReplicaRepairManager, Scrubber, type ScrubSettings } from '../repair/index.ts'
+import {
+  ReplicaMaintenance,
   PartitionQuota,
   TOPICS_FOLDER,
-  Replicas,
-  type FolderState,
+  ReplicaManager,
+  type DataFolderState,
   StartHistory,
   TopicRoutes,
-  Traffic,
+  BrokerThroughputMetrics,
 } from '../replicas/index.ts'
 import { GroupRetries } from '../redelivery/index.ts'
-import { topicsOf, Queues, QUEUE_PROTOCOL } from '../queues/index.ts'
+import { createQueueTopicLookup, QueueService, QUEUE_PROTOCOL } from '../queues/index.ts'
 import { Schedules, SCHEDULE_PROTOCOL } from '../schedules/index.ts'
-import { Replication } from '../replication/index.ts'
-import { Lifecycle } from './status.ts'
+import { ReplicationManager } from '../replication/index.ts'
+import { BrokerLifecycle } from './status.ts'
 import { SteadyClock } from './steady-clock.ts'
 import { TopicCommands } from './topic-commands.ts'
 import { EndTeller, LostEnds, LateTransaction, Transactions, TRANSACTION_PROTOCOL } from '../transactions/index.ts'
-import { PeerCommands } from '../coordinator/index.ts'
+import { PeerCommandRegistry } from '../coordinator/index.ts'
 
 export interface BrokerOptions {
   disk: Disk
@@ -65,10 +72,10 @@ export interface BrokerOptions {
   meter: Meter
   events: Events
   /** Evaluates cron expressions. If absent, schedules can repeat only at fixed intervals. */
-  cronTimes?: CronTimes
+  cronTimes?: CronEvaluator
   settings: BrokerSettings
   /** The cluster configuration. Absent for a standalone broker. */
-  cluster?: BrokerCluster
+  cluster?: BrokerClusterOptions
   /**
    * Terminates the process after a failed sync, or in any other state in which the broker could acknowledge data that
    * is not stored. Returns only in tests.
@@ -98,41 +105,41 @@ export interface BrokerSettings {
   /** The background scrub is off if this is absent. */
   scrub?: ScrubSettings
   /** The object storage to which closed segments are copied. If absent, archiving is disabled. */
-  archive?: ArchiveOptions
+  archive?: ArchiveStorageOptions
   /** Controls when the feature level is raised automatically. Defaults to `lone`. */
-  raisePolicy?: RaisePolicy
+  raisePolicy?: FeatureUpgradePolicy
 }
 
 /** The components of a running broker. */
-export interface BrokerParts {
+export interface BrokerComponents {
   readonly identity: DataFolderIdentity
-  readonly lifecycle: Lifecycle
+  readonly lifecycle: BrokerLifecycle
   readonly clock: SteadyClock
   readonly timers: Timers
-  readonly space: DiskSpace
+  readonly space: DiskSpaceMonitor
   readonly commits: GroupCommit
-  readonly waiting: Waiting
-  readonly traffic: Traffic
-  readonly metadata: Metadata
+  readonly waiting: WaitManager
+  readonly traffic: BrokerThroughputMetrics
+  readonly metadata: MetadataService
   readonly member: ClusterMember
-  readonly producerIds: ProducerIds
-  readonly replicas: Replicas
-  readonly replication: Replication
-  readonly maintenance: Maintenance
-  readonly repairs: Repairs
+  readonly producerIds: ProducerIdAllocator
+  readonly replicas: ReplicaManager
+  readonly replication: ReplicationManager
+  readonly maintenance: ReplicaMaintenance
+  readonly repairs: ReplicaRepairManager
   readonly scrubber: Scrubber | null
   readonly routes: TopicRoutes
   readonly topicCommands: TopicCommands
   readonly producePath: ProducePath
   readonly fetchPath: FetchPath
-  readonly groups: Groups
-  readonly queues: Queues
+  readonly groups: GroupService
+  readonly queues: QueueService
   readonly retries: GroupRetries
   readonly schedules: Schedules
   readonly transactions: Transactions
-  readonly archives: Archives
+  readonly archives: ArchiveService
   /** Records whether the broker shut down cleanly. Null on a standalone broker. */
-  readonly cleanStop: CleanStop | null
+  readonly cleanStop: CleanShutdownMarker | null
   /** Records broker starts, to detect a rolled-back data folder. Null on a standalone broker. */
   readonly starts: StartHistory | null
 }
@@ -143,30 +150,30 @@ const METADATA_SNAPSHOT_BYTES = 16 << 20
 /** Replaying this many bytes of the log takes about a third of a second. */
 const SCHEDULE_SNAPSHOT_BYTES = 32 << 20
 
-export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
+export async function startBrokerComponents(options: BrokerOptions): Promise<BrokerComponents> {
   const { disk, codec, events, random, settings, cluster, halt } = options
   const { topicDefaults } = settings
   const clock = new SteadyClock(options.clock, events)
   const timers = new Timers(options.clock)
-  const space = new DiskSpace(disk, events)
+  const space = new DiskSpaceMonitor(disk, events)
   const commits = new GroupCommit(disk, options.clock, options.meter, halt)
-  const waiting = new Waiting(options.clock, timers, commits)
-  const traffic = new Traffic()
-  const lifecycle = new Lifecycle()
+  const waiting = new WaitManager(options.clock, timers, commits)
+  const traffic = new BrokerThroughputMetrics()
+  const lifecycle = new BrokerLifecycle()
   const isReady = (): boolean => lifecycle.phase === 'ready'
-  const isAlone = cluster === undefined
+  const isStandalone = cluster === undefined
   const peers = cluster?.peers ?? NO_PEERS
 
   const folder = await DataFolder.open({ disk, codec, random, events }, {}, settings.foreignFiles)
   const { identity } = folder
   const { nodeId } = identity
-  const recent = new RecentWrites(limits.RECENT_BYTES_MAX)
-  meterBudget(options.meter, 'recent-writes', recent.limitBytes, () => recent.usedBytes)
-  const world: LogContext = { disk, codec, clock, events, commits, space, recent }
+  const recent = new RecentWritesCache(limits.RECENT_BYTES_MAX)
+  registerBudgetMetrics(options.meter, 'recent-writes', recent.limitBytes, () => recent.usedBytes)
+  const logContext: LogContext = { disk, codec, clock, events, commits, space, recent }
   const joins = cluster?.joins ?? false
   const isUsed = folder.isUsed || disk.list(TOPICS_FOLDER).length > 0
-  const metadata = await Metadata.open({
-    world,
+  const metadata = await MetadataService.open({
+    world: logContext,
     random,
     nodeId,
     replica: replicaIdOf(nodeId, identity.directoryId),
@@ -179,7 +186,7 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
   })
   const { raisePolicy = 'lone' } = settings
   const quorum = { identity, cluster: cluster ?? null, peers, metadata, random, events, forms: !joins && !isUsed }
-  const cleanStop = cluster === undefined ? null : new CleanStop(disk, cluster.bootId ?? null)
+  const cleanStop = cluster === undefined ? null : new CleanShutdownMarker(disk, cluster.bootId ?? null)
   const uncleanFlush = cleanStop?.wasClean === false ? (topicDefaults.config.flush ?? 'group') : null
   if (uncleanFlush !== null)
     events.warn('unclean-start', { why: 'the host crashed or lost power while the broker was running' })
@@ -187,23 +194,23 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     ...quorum,
     timers,
     raisePolicy,
-    damaged: () => replicas.unfit(),
+    damaged: () => replicas.ineligibleReplicas(),
     uncleanFlush,
   })
-  const starts = isAlone ? null : new StartHistory(world, member.incarnationId)
+  const starts = isStandalone ? null : new StartHistory(logContext, member.incarnationId)
   if (starts?.exists === true) await starts.recordStart()
   await member.register()
   if (metadata.image.featureLevel >= RECOVERY_LEVEL) await starts?.recordStart()
   const previous = metadata.image.broker(nodeId)?.previousIncarnationId
   const isNew = !isUsed && previous === undefined
-  const folderState: FolderState = starts === null || isNew ? 'current' : starts.judge(previous)
+  const folderState: DataFolderState = starts === null || isNew ? 'current' : starts.classifyFolder(previous)
   if (folderState === 'rolled-back') events.warn('data-folder-rolled-back', { nodeId })
   await cleanStop?.begin()
   await folder.markUsed()
 
   const { forwarding } = member
-  const producerIds = new ProducerIds({ forwarding, metadata, isAlone })
-  const replication = new Replication({
+  const producerIds = new ProducerIdAllocator({ forwarding, metadata, isAlone: isStandalone })
+  const replication = new ReplicationManager({
     nodeId,
     peers,
     timers,
@@ -213,16 +220,18 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     forwarding,
     commits,
     image: () => metadata.image,
-    held: () => replicas.held(),
-    heldOf: (topicId, partition) => replicas.heldOf(topicId, partition),
-    onSure: (held) => {
-      replicas.show(held).catch((error: unknown) => halt('a partition that this broker leads is unusable', error))
+    localPartitions: () => replicas.localPartitions(),
+    localPartition: (topicId, partition) => replicas.localPartition(topicId, partition),
+    onLogConfirmed: (held) => {
+      replicas
+        .activateLeader(held)
+        .catch((error: unknown) => halt('a partition that this broker leads is unusable', error))
     },
     catchUpBytesPerS: settings.replicationBytesPerS ?? 0,
     hasLease: () => member.hasLease,
   })
   const { meter } = options
-  const repairs = new Repairs({
+  const repairs = new ReplicaRepairManager({
     nodeId,
     peers,
     clock,
@@ -231,16 +240,16 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     meter,
     halt,
     image: () => metadata.image,
-    heldOf: (topicId, partition) => replicas.heldOf(topicId, partition),
+    heldOf: (topicId, partition) => replicas.localPartition(topicId, partition),
   })
-  const replicas: Replicas = new Replicas({
+  const replicas: ReplicaManager = new ReplicaManager({
     onDamaged: (held) => repairs.onDamaged(held),
     nodeId,
     traffic,
-    world,
+    world: logContext,
     space,
     topicDefaults: topicDefaults.config,
-    onAdvance: (replica) => waiting.wake(replica.room),
+    onAdvance: (replica) => waiting.wake(replica.waitList),
     hasLease: () => member.hasLease,
     leadsNow: async (topicId, partition) => {
       if ((await member.catchUp()) !== null) return false
@@ -264,7 +273,7 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     folderState,
     replication,
   })
-  const routes = new TopicRoutes({ nodeId, isAlone, topicDefaults, replicas, metadata })
+  const routes = new TopicRoutes({ nodeId, isStandalone: isStandalone, topicDefaults, replicas, metadata })
   const quota = new PartitionQuota(settings.partitionsMax ?? limits.PARTITIONS_MAX, topicDefaults)
   const topicCommands = new TopicCommands({
     hasArchive: settings.archive !== undefined,
@@ -276,10 +285,10 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     routes,
     forwarding,
   })
-  const placePeers = new PlacePeers({ nodeId, peers, clock: options.clock, timers, random })
-  const locator = new Locator(nodeId, () => metadata.image)
-  const there = { peers: placePeers, locator, timers, waiting, windows: new AppendWindows() }
-  const reads = new ThereReads(there)
+  const peerTransport = new PeerDataTransport({ nodeId, peers, clock: options.clock, timers, random })
+  const locator = new LeaderLocator(nodeId, () => metadata.image)
+  const remoteDeps = { peers: peerTransport, locator, timers, waiting, windows: new AppendWindows() }
+  const reads = new RemoteFetchManager(remoteDeps)
   const fetchPath = new FetchPath({
     waiting,
     codec,
@@ -288,7 +297,7 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     reads,
     timers,
     isReady,
-    trims: new ThereTrims(there),
+    trims: new RemotePartitionAdmin(remoteDeps),
     hasLease: () => member.hasLease,
   })
   const producePath = new ProducePath({
@@ -301,8 +310,8 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     autoCreates: settings.autoCreateTopics,
     isReady,
     routes,
-    pipes: there,
-    keys: new ThereKeys(there),
+    pipes: remoteDeps,
+    keys: new RemoteIdempotencyKeys(remoteDeps),
     submit: (command) => topicCommands.submit(command),
     refusalIn: async (transaction) => {
       return transaction === null || transaction instanceof LateTransaction
@@ -311,10 +320,10 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     },
     joinTransaction: (transaction, topicId, partition) => transactions.join(transaction, [{ topicId, partition }], []),
   })
-  const commands = new PeerCommands(placePeers)
+  const commands = new PeerCommandRegistry(peerTransport)
   const isUpToDate = async (): Promise<boolean> => (await member.catchUp()) === null
   const internal = { isUpToDate, openInternal: (topic: InternalTopic) => topicCommands.openInternal(topic) }
-  const groups: Groups = new Groups({
+  const groups: GroupService = new GroupService({
     nodeId,
     routes,
     fetchPath,
@@ -355,25 +364,25 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
       codec,
       timers,
       routes,
-      pipes: there,
+      pipes: remoteDeps,
       isUpToDate,
       settleGroup: async (group, end) => (await groups.settle({ group, ...end })).kind === 'settled',
     }),
   })
 
-  const archives: Archives = new Archives({
+  const archives: ArchiveService = new ArchiveService({
     clock,
     codec,
     events,
     random,
     timers,
     routes,
-    askOther: commands.register(ARCHIVE_PROTOCOL, (command) => archives.askHere(command)),
+    askOther: commands.register(ARCHIVE_PROTOCOL, (command) => archives.handleLocally(command)),
     meter: options.meter,
     storage: settings.archive ?? null,
-    turns: new Turns(clock, commits, HISTORY),
+    turns: new ReaderScheduler(clock, commits, ARCHIVE_READER_PACING),
     clusterId: identity.clusterId,
-    topics: topicsOf(routes),
+    topics: createQueueTopicLookup(routes),
     groups,
     isController: () => member.controller === nodeId,
     producedBytes: () => traffic.producedBytes,
@@ -386,11 +395,11 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     ...coordinated,
     producePath,
     askOther: commands.register(SCHEDULE_PROTOCOL, (command) => schedules.keepHere(command)),
-    pipes: there,
+    pipes: remoteDeps,
     meter: options.meter,
     disk,
     snapshotBytes: options.scheduleSnapshotBytes ?? SCHEDULE_SNAPSHOT_BYTES,
-    cronTimes: options.cronTimes ?? NO_CRON_TIMES,
+    cronTimes: options.cronTimes ?? NO_CRON_EVALUATOR,
     ...internal,
   })
 
@@ -400,7 +409,7 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
    */
   const createTopicOfCopies = (name: string): Promise<unknown> =>
     topicCommands.submit({ kind: 'create-topic', name, config: { cleanup: 'delete' } })
-  const queues: Queues = new Queues({
+  const queues: QueueService = new QueueService({
     schedules,
     routes,
     fetchPath,
@@ -432,21 +441,21 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
     createTopic: createTopicOfCopies,
   })
 
-  const served = new ServedPlaces({
-    peers: placePeers,
+  const peerRequestHandler = new PeerRequestHandler({
+    peers: peerTransport,
     routes,
     host: producePath,
     timers,
     waiting,
     fetchPath,
     isReady,
-    keysUnderWay: producePath.keysUnderWay,
+    keysUnderWay: producePath.keyLocks,
     commands,
-    nextTurn: (run) => options.clock.nextTurn(run),
+    yieldToEventLoop: (run) => options.clock.yieldToEventLoop(run),
     onFailure: (error) => events.error('place-failed', { error: String(error) }),
   })
-  placePeers.serveWith(served)
-  watchPlaces(options.meter, placePeers, reads, served)
+  peerTransport.serveWith(peerRequestHandler)
+  registerPeerMetrics(options.meter, peerTransport, reads, peerRequestHandler)
 
   metadata.onBrokers = () => transactions.brokersChanged()
   metadata.startFollowing(async (delta) => {
@@ -456,18 +465,26 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
   repairs.start()
   await replicas.load(metadata.image)
   replication.start()
-  const maintenance = new Maintenance(clock, timers, space, replicas, halt)
+  const maintenance = new ReplicaMaintenance(clock, timers, space, replicas, halt)
   maintenance.start()
   const scrubber =
     settings.scrub === undefined
       ? null
-      : new Scrubber(settings.scrub, { clock, timers, random, events, meter, halt, held: () => replicas.held() })
+      : new Scrubber(settings.scrub, {
+          clock,
+          timers,
+          random,
+          events,
+          meter,
+          halt,
+          held: () => replicas.localPartitions(),
+        })
   scrubber?.start()
   groups.start()
   queues.start()
   schedules.start()
   transactions.start()
-  new LostEnds({ clock, codec, timers, events, routes, transactions, held: () => replicas.held() }).start()
+  new LostEnds({ clock, codec, timers, events, routes, transactions, held: () => replicas.localPartitions() }).start()
   archives.start()
   member.start()
   lifecycle.phase = 'ready'
@@ -505,14 +522,19 @@ export async function startParts(options: BrokerOptions): Promise<BrokerParts> {
   }
 }
 
-function watchPlaces(meter: Meter, peers: PlacePeers, reads: ThereReads, served: ServedPlaces): void {
-  meter.gauge('naru_place_asked', () => peers.askedCount)
-  meter.gauge('naru_place_reads_served', () => served.readCount)
-  meterBudget(meter, 'place-reads', reads.limitBytes, () => reads.usedBytes)
-  meterBudget(meter, 'place-appends', limits.PLACE_SERVED_BYTES_MAX, () => served.usedBytes)
+function registerPeerMetrics(
+  meter: Meter,
+  peers: PeerDataTransport,
+  reads: RemoteFetchManager,
+  peerRequestHandler: PeerRequestHandler,
+): void {
+  meter.gauge('naru_place_asked', () => peers.pendingRequestCount)
+  meter.gauge('naru_place_reads_served', () => peerRequestHandler.readCount)
+  registerBudgetMetrics(meter, 'place-reads', reads.limitBytes, () => reads.usedBytes)
+  registerBudgetMetrics(meter, 'place-appends', limits.PLACE_SERVED_BYTES_MAX, () => peerRequestHandler.usedBytes)
 }
 
-function meterBudget(meter: Meter, pool: string, limitBytes: number, usedBytes: () => number): void {
+function registerBudgetMetrics(meter: Meter, pool: string, limitBytes: number, usedBytes: () => number): void {
   meter.gauge('naru_budget_used_bytes', usedBytes, { pool })
   meter.gauge('naru_budget_limit_bytes', () => limitBytes, { pool })
 }

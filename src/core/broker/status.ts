@@ -1,37 +1,37 @@
 // The current status of a broker, collected on demand for readiness checks and metrics.
 
-import type { Metadata } from '../control/index.ts'
-import type { DiskSpace } from '../volume/index.ts'
-import type { Waiting } from '../contracts/index.ts'
-import type { Replicas } from '../replicas/index.ts'
+import type { MetadataService } from '../control/index.ts'
+import type { DiskSpaceMonitor } from '../volume/index.ts'
+import type { WaitManager } from '../contracts/index.ts'
+import type { ReplicaManager } from '../replicas/index.ts'
 
 /** The broker's lifecycle phase. All components share one instance. */
-export class Lifecycle {
+export class BrokerLifecycle {
   phase: 'starting' | 'ready' | 'closing' = 'starting'
 }
 
 export interface BrokerStatus {
-  phase: Lifecycle['phase']
+  phase: BrokerLifecycle['phase']
   leaderEpoch: number
   topics: number
   readonly partitions: number
   /** Number of fetches that are waiting for records. */
   waiters: number
-  disk: Pick<DiskSpace, 'level' | 'isLow' | 'freeBytes' | 'totalBytes' | 'freeBytesMin' | 'freeBytesAgain'>
+  disk: Pick<DiskSpaceMonitor, 'level' | 'isLow' | 'freeBytes' | 'totalBytes' | 'freeBytesMin' | 'resumeAtFreeBytes'>
   /** The state of the metadata quorum. Null until the quorum is open. */
   raft: { readonly term: number; readonly commitIndex: number } | null
 }
 
 /** The components from which the status is collected. */
 interface StatusSources {
-  readonly lifecycle: Lifecycle
-  readonly metadata: Metadata
-  readonly replicas: Replicas
-  readonly waiting: Waiting
-  readonly space: DiskSpace
+  readonly lifecycle: BrokerLifecycle
+  readonly metadata: MetadataService
+  readonly replicas: ReplicaManager
+  readonly waiting: WaitManager
+  readonly space: DiskSpaceMonitor
 }
 
-export function statusOf({ lifecycle, metadata, replicas, waiting, space }: StatusSources): BrokerStatus {
+export function collectBrokerStatus({ lifecycle, metadata, replicas, waiting, space }: StatusSources): BrokerStatus {
   return {
     phase: lifecycle.phase,
     leaderEpoch: metadata.leaderEpoch,

@@ -10,42 +10,42 @@
 import type { Clock, Events } from '../ports/index.ts'
 
 /** Maximum deviation of a reading from its expected value. */
-const TOLERANCE_MS = 1_000
+const JUMP_TOLERANCE_MS = 1_000
 /** After a jump, the wall clock is accepted once its new offset has been stable for this long. */
-const STABLE_MS = 30_000
+const JUMP_ACCEPT_AFTER_MS = 30_000
 /** How often the accepted offset is updated to track gradual clock adjustments. */
-const FOLLOW_MS = 10_000
+const DRIFT_UPDATE_INTERVAL_MS = 10_000
 
 export class SteadyClock implements Clock {
   readonly #clock: Clock
   readonly #events: Events
   /** The last accepted offset of wall time from monotonic time. The next field is the time of acceptance. */
-  #course: number
-  #courseAtMs: number
+  #offsetMs: number
+  #offsetAcceptedAtMs: number
   /** The offset after a clock jump, and when it was first seen. Null if the wall clock is currently accepted. */
   #jump: { course: number; sinceMs: number } | null = null
 
   constructor(clock: Clock, events: Events) {
     this.#clock = clock
     this.#events = events
-    this.#courseAtMs = clock.monotonic()
-    this.#course = clock.now() - this.#courseAtMs
+    this.#offsetAcceptedAtMs = clock.monotonic()
+    this.#offsetMs = clock.now() - this.#offsetAcceptedAtMs
   }
 
   now(): number {
     const wallMs = this.#clock.now()
     const monotonicMs = this.#clock.monotonic()
     const course = wallMs - monotonicMs
-    if (Math.abs(course - this.#course) <= TOLERANCE_MS) {
+    if (Math.abs(course - this.#offsetMs) <= JUMP_TOLERANCE_MS) {
       this.#jump = null
-      if (monotonicMs - this.#courseAtMs >= FOLLOW_MS) this.#follow(course, monotonicMs)
+      if (monotonicMs - this.#offsetAcceptedAtMs >= DRIFT_UPDATE_INTERVAL_MS) this.#acceptOffset(course, monotonicMs)
       return wallMs
     }
-    if (this.#isFollowed(course, monotonicMs)) {
-      this.#follow(course, monotonicMs)
+    if (this.#isJumpStable(course, monotonicMs)) {
+      this.#acceptOffset(course, monotonicMs)
       return wallMs
     }
-    return Math.floor(monotonicMs + this.#course)
+    return Math.floor(monotonicMs + this.#offsetMs)
   }
 
   monotonic(): number {
@@ -56,26 +56,26 @@ export class SteadyClock implements Clock {
     return this.#clock.wakeAt(monotonicMs, wake)
   }
 
-  nextTurn(run: () => void): void {
-    this.#clock.nextTurn(run)
+  yieldToEventLoop(run: () => void): void {
+    this.#clock.yieldToEventLoop(run)
   }
 
-  #follow(course: number, monotonicMs: number): void {
-    this.#course = course
-    this.#courseAtMs = monotonicMs
+  #acceptOffset(course: number, monotonicMs: number): void {
+    this.#offsetMs = course
+    this.#offsetAcceptedAtMs = monotonicMs
     this.#jump = null
   }
 
   /** Records a clock jump, and returns true once the new offset has been stable for long enough. */
-  #isFollowed(course: number, monotonicMs: number): boolean {
+  #isJumpStable(course: number, monotonicMs: number): boolean {
     const jump = this.#jump
-    const byMs = Math.round(course - this.#course)
-    if (jump === null || Math.abs(course - jump.course) > TOLERANCE_MS) {
+    const byMs = Math.round(course - this.#offsetMs)
+    if (jump === null || Math.abs(course - jump.course) > JUMP_TOLERANCE_MS) {
       this.#jump = { course, sinceMs: monotonicMs }
-      this.#events.warn('clock-jumped', { byMs, believedInMs: STABLE_MS })
+      this.#events.warn('clock-jumped', { byMs, believedInMs: JUMP_ACCEPT_AFTER_MS })
       return false
     }
-    if (monotonicMs - jump.sinceMs < STABLE_MS) return false
+    if (monotonicMs - jump.sinceMs < JUMP_ACCEPT_AFTER_MS) return false
     this.#events.info('clock-followed', { byMs })
     return true
   }

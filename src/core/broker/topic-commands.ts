@@ -2,19 +2,19 @@
 // low on disk space or at its partition limit. All other commands are forwarded to the controller.
 
 import type { InternalTopic, TopicCommand } from '../cluster/index.ts'
-import type { ClusterMember, Metadata, MetadataReply } from '../control/index.ts'
-import type { DiskSpace } from '../volume/index.ts'
-import type { InternalRoute } from '../coordinator/index.ts'
+import type { ClusterMember, MetadataService, MetadataReply } from '../control/index.ts'
+import type { DiskSpaceMonitor } from '../volume/index.ts'
+import type { InternalTopicRouteResult } from '../coordinator/index.ts'
 import {
-  type OpenPartitions,
+  type OpenPartitionCounts,
   type PartitionQuota,
-  type Replicas,
+  type ReplicaManager,
   TopicRoute,
   type TopicRoutes,
 } from '../replicas/index.ts'
-import type { PartitionsRefusal } from '../contracts/index.ts'
+import type { PartitionLimitRefusal } from '../contracts/index.ts'
 
-const NO_STORAGE = {
+const NO_ARCHIVE_STORAGE_ERROR = {
   kind: 'invalid-topic',
   errors: [
     {
@@ -30,17 +30,17 @@ interface TopicCommandsContext {
   readonly hasArchive: boolean
   /** Returns true between the end of startup and the start of shutdown. */
   isReady(): boolean
-  readonly space: Pick<DiskSpace, 'isLow'>
+  readonly space: Pick<DiskSpaceMonitor, 'isLow'>
   readonly quota: PartitionQuota
-  readonly metadata: Pick<Metadata, 'image' | 'followed'>
-  readonly replicas: Pick<Replicas, 'count' | 'countOf'>
+  readonly metadata: Pick<MetadataService, 'image' | 'followed'>
+  readonly replicas: Pick<ReplicaManager, 'count' | 'countOf'>
   readonly routes: TopicRoutes
   readonly forwarding: ClusterMember['forwarding']
 }
 
 export class TopicCommands {
   readonly #context: TopicCommandsContext
-  readonly #open: OpenPartitions
+  readonly #open: OpenPartitionCounts
 
   constructor(context: TopicCommandsContext) {
     this.#context = context
@@ -62,17 +62,17 @@ export class TopicCommands {
   }
 
   /** Submits a command. Resolves once it is committed and applied to the local replicas. */
-  async submit(command: TopicCommand): Promise<MetadataReply | PartitionsRefusal> {
+  async submit(command: TopicCommand): Promise<MetadataReply | PartitionLimitRefusal> {
     const { space, quota, metadata, forwarding } = this.#context
     if (!this.#context.isReady()) return { kind: 'closing' }
-    if (!this.#context.hasArchive && isArchiving(command)) return NO_STORAGE
-    if (space.isLow && this.#makesPartitions(command)) return { kind: 'no-space' }
+    if (!this.#context.hasArchive && enablesArchiving(command)) return NO_ARCHIVE_STORAGE_ERROR
+    if (space.isLow && this.#createsPartitions(command)) return { kind: 'no-space' }
     const forward = (): Promise<MetadataReply> => forwarding.submit(command)
     return quota.submit(command, metadata.image, this.#open, forward, () => metadata.followed)
   }
 
   /** Returns the route of an internal topic, and creates the topic on first use. */
-  async openInternal(name: InternalTopic): Promise<InternalRoute> {
+  async openInternal(name: InternalTopic): Promise<InternalTopicRouteResult> {
     const reply = await this.submit({ kind: 'create-internal-topic', name })
     if (reply.kind === 'closing' || reply.kind === 'no-space' || reply.kind === 'unknown-outcome') return reply
     if (reply.kind === 'no-controller') return { kind: 'loading' }
@@ -80,13 +80,13 @@ export class TopicCommands {
     return route instanceof TopicRoute ? route : { kind: 'loading' }
   }
 
-  #makesPartitions(command: TopicCommand): boolean {
+  #createsPartitions(command: TopicCommand): boolean {
     if (command.kind === 'create-topic' || command.kind === 'create-internal-topic')
       return this.#context.metadata.image.topicNamed(command.name) === null
     return command.kind === 'add-partitions'
   }
 }
 
-function isArchiving(command: TopicCommand): boolean {
+function enablesArchiving(command: TopicCommand): boolean {
   return (command.kind === 'create-topic' || command.kind === 'alter-topic') && command.config?.['archive'] === 'copy'
 }

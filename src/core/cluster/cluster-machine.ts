@@ -1,49 +1,49 @@
 // The cluster metadata state machine. It decides commands against the current image and applies records to
 // `ClusterState`.
 
-import { assert, type MapWork, type TopicId, unreachable } from '../base/index.ts'
-import { type Decision, type Machine, NO_TIMERS, type TimerChange } from '../machine/index.ts'
+import { assert, type MapWorkCounter, type TopicId, unreachable } from '../base/index.ts'
+import { type Decision, type StateMachine, NO_TIMERS, type TimerChange } from '../machine/index.ts'
 import { decideAccess } from './access.ts'
-import { decideFence, decideHeartbeat, decideRegister, sessionOf } from './brokers/brokers.ts'
-import { decideDrain, decideDrainStep, decideForget, drainsOn } from './brokers/draining.ts'
-import { decideGrowReplicas, growsSoon } from './brokers/growth.ts'
-import { decideProducerIds, type ProducerIdPrefix } from './brokers/producer-ids.ts'
+import { decideFenceBroker, decideHeartbeat, decideRegisterBroker, brokerSessionTimer } from './brokers/brokers.ts'
+import { decideDrainBroker, decideDrainStep, decideForgetBroker, drainStepTimer } from './brokers/draining.ts'
+import { decideGrowReplicas, growReplicasTimer } from './brokers/growth.ts'
+import { decideAllocateProducerIds, type ProducerIdPrefix } from './brokers/producer-ids.ts'
 import { ClusterState } from './cluster-state.ts'
 import type { ClusterCommand, ClusterReply } from './commands.ts'
-import { decideRaiseLevel, levelOf } from './feature-level.ts'
+import { decideRaiseFeatureLevel, requiredFeatureLevel } from './feature-level.ts'
 import type { BrokerImage, ClusterImage } from './image.ts'
 import { decideAlterPartition } from './placement/alter-partition.ts'
 import { decideRestoreLeaders, restoreLeadersTimer } from './placement/leader-restore.ts'
 import {
-  balancesSoon,
-  decideBalance,
-  decideBalanceByItself,
-  decideLeaveLeads,
+  autoBalanceTimer,
+  decideBalanceLeaders,
+  decideAutoBalance,
+  decideResignLeaderships,
   decideMoveLeader,
   decideReassign,
-  decideRecover,
+  decideRecoverPartition,
 } from './placement/reassignment.ts'
 import { decideBalanceReplicas } from './placement/replica-balance.ts'
-import { asTopicAsks } from './placement/replication-factor.ts'
+import { clearReplicaCountOverride } from './placement/replication-factor.ts'
 import type { ClusterRecord } from './records.ts'
-import { recordsOf } from './snapshot.ts'
-import { decideCreateInternal } from './topics/internal-topics.ts'
+import { clusterSnapshotRecords } from './snapshot.ts'
+import { decideCreateInternalTopic } from './topics/internal-topics.ts'
 import { decideRestoreTopic } from './topics/restoring.ts'
 import {
   decideRemovePartition,
   decideRetirePartition,
-  removalOf,
-  retiringTopic,
+  partitionRemovalTimer,
+  withRetiringPartition,
   withoutPartition,
 } from './topics/retirement.ts'
 import {
-  createdTopic,
+  topicImageFromRecord,
   decideAddPartitions,
   decideAlterTopic,
   decideCreateTopic,
   decideDeleteTopic,
-  grownTopic,
-  placedTopic,
+  withAddedPartitions,
+  applyReplicaAssignment,
   type TopicDefaults,
 } from './topics/topics.ts'
 
@@ -56,10 +56,10 @@ export interface ClusterMachineOptions {
   /** Shared by all state machine instances of this process. */
   producerIdPrefix: ProducerIdPrefix
   /** Counts map operations, so that tests can measure the cost of a change. */
-  work?: MapWork
+  work?: MapWorkCounter
 }
 
-export class ClusterMachine implements Machine<ClusterCommand, ClusterRecord, ClusterReply, ClusterImage> {
+export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecord, ClusterReply, ClusterImage> {
   readonly #options: ClusterMachineOptions
   readonly #state: ClusterState
 
@@ -72,7 +72,7 @@ export class ClusterMachine implements Machine<ClusterCommand, ClusterRecord, Cl
     const decision = this.#decide(command, now)
     const level = this.#state.featureLevel
     assert(
-      decision.records.every((record) => levelOf(record) <= level),
+      decision.records.every((record) => requiredFeatureLevel(record) <= level),
       'no record is of a level above that in force',
     )
     return decision
@@ -86,7 +86,7 @@ export class ClusterMachine implements Machine<ClusterCommand, ClusterRecord, Cl
       case 'restore-topic':
         return decideRestoreTopic(image, command)
       case 'create-internal-topic':
-        return decideCreateInternal(image, command, now, this.#options.newTopicId)
+        return decideCreateInternalTopic(image, command, now, this.#options.newTopicId)
       case 'alter-topic':
         return decideAlterTopic(image, command, this.#options.defaults)
       case 'add-partitions':
@@ -98,13 +98,13 @@ export class ClusterMachine implements Machine<ClusterCommand, ClusterRecord, Cl
       case 'remove-partition':
         return decideRemovePartition(image, command, now)
       case 'allocate-producer-ids':
-        return decideProducerIds(image, command, this.#options.producerIdPrefix)
+        return decideAllocateProducerIds(image, command, this.#options.producerIdPrefix)
       case 'register-broker':
-        return decideRegister(image, command)
+        return decideRegisterBroker(image, command)
       case 'broker-heartbeat':
         return decideHeartbeat(image, command)
       case 'fence-broker':
-        return decideFence(image, command, this.#options.nodeId)
+        return decideFenceBroker(image, command, this.#options.nodeId)
       case 'grow-replicas':
         return decideGrowReplicas(image)
       case 'alter-partition':
@@ -114,25 +114,25 @@ export class ClusterMachine implements Machine<ClusterCommand, ClusterRecord, Cl
       case 'move-leader':
         return decideMoveLeader(image, command)
       case 'recover-partition':
-        return decideRecover(image, command)
+        return decideRecoverPartition(image, command)
       case 'balance-leaders':
-        return decideBalance(image, command)
+        return decideBalanceLeaders(image, command)
       case 'balance-replicas':
         return decideBalanceReplicas(image, command)
       case 'balance-by-itself':
-        return decideBalanceByItself(image)
+        return decideAutoBalance(image)
       case 'restore-leaders':
         return decideRestoreLeaders(image, command)
       case 'leave-leads':
-        return decideLeaveLeads(image, command)
+        return decideResignLeaderships(image, command)
       case 'drain-broker':
-        return decideDrain(image, command)
+        return decideDrainBroker(image, command)
       case 'drain-step':
         return decideDrainStep(image, command)
       case 'forget-broker':
-        return decideForget(image, command)
+        return decideForgetBroker(image, command)
       case 'raise-feature-level':
-        return decideRaiseLevel(image, command, now)
+        return decideRaiseFeatureLevel(image, command, now)
       case 'create-key':
       case 'alter-key':
       case 'rotate-key':
@@ -147,14 +147,14 @@ export class ClusterMachine implements Machine<ClusterCommand, ClusterRecord, Cl
   }
 
   /**
-   * Applies a record and returns the resulting timer changes. Throws `InapplicableRecord`, before any change, if the
+   * Applies a record and returns the resulting timer changes. Throws `InapplicableRecordError`, before any change, if the
    * record does not fit the state.
    */
   apply(record: ClusterRecord): readonly TimerChange<ClusterCommand>[] {
     const state = this.#state
     switch (record.kind) {
       case 'topic-created':
-        state.createTopic(createdTopic(record))
+        state.createTopic(topicImageFromRecord(record))
         return NO_TIMERS
       case 'topic-altered':
         state.reconfigureTopic(record.id, record.config)
@@ -164,12 +164,12 @@ export class ClusterMachine implements Machine<ClusterCommand, ClusterRecord, Cl
         state.changeTopic(id, (topic) => ({
           ...topic,
           replicationFactor,
-          partitions: topic.partitions.map(asTopicAsks),
+          partitions: topic.partitions.map(clearReplicaCountOverride),
         }))
-        return [growsSoon]
+        return [growReplicasTimer]
       }
       case 'partitions-added':
-        state.changeTopic(record.id, (topic) => grownTopic(topic, record.partitionCount))
+        state.changeTopic(record.id, (topic) => withAddedPartitions(topic, record.partitionCount))
         return NO_TIMERS
       case 'topic-deleted':
         state.deleteTopic(record)
@@ -179,8 +179,8 @@ export class ClusterMachine implements Machine<ClusterCommand, ClusterRecord, Cl
         return NO_TIMERS
       case 'partitions-placed':
       case 'partitions-assigned':
-        state.changeTopic(record.id, (topic) => placedTopic(topic, record))
-        state.drawEpoch(record.epoch)
+        state.changeTopic(record.id, (topic) => applyReplicaAssignment(topic, record))
+        state.markEpochUsed(record.epoch)
         return NO_TIMERS
       case 'partition-changed':
       case 'replicas-changed':
@@ -188,30 +188,32 @@ export class ClusterMachine implements Machine<ClusterCommand, ClusterRecord, Cl
         return NO_TIMERS
       case 'broker-draining': {
         const { nodeId, drains } = state.drainBroker(record)
-        if (drains === 'replicas') return [drainsOn(nodeId)]
-        const stops = { timer: drainsOn(nodeId).timer, afterMs: null }
-        return drains === undefined ? [stops, growsSoon, restoreLeadersTimer(nodeId)] : [stops, growsSoon]
+        if (drains === 'replicas') return [drainStepTimer(nodeId)]
+        const stops = { timer: drainStepTimer(nodeId).timer, afterMs: null }
+        return drains === undefined
+          ? [stops, growReplicasTimer, restoreLeadersTimer(nodeId)]
+          : [stops, growReplicasTimer]
       }
       case 'broker-forgotten':
         state.forgetBroker(record.nodeId)
-        return [{ timer: drainsOn(record.nodeId).timer, afterMs: null }, growsSoon]
+        return [{ timer: drainStepTimer(record.nodeId).timer, afterMs: null }, growReplicasTimer]
       case 'replicas-lost':
         state.loseReplicas(record)
         return NO_TIMERS
       case 'partition-retiring':
-        state.changeTopic(record.id, (topic) => retiringTopic(topic, record))
-        return [removalOf(record.id, record.partition, 0)]
+        state.changeTopic(record.id, (topic) => withRetiringPartition(topic, record))
+        return [partitionRemovalTimer(record.id, record.partition, 0)]
       case 'partition-removed':
         state.changeTopic(record.id, (topic) => withoutPartition(topic, record.partition))
         return NO_TIMERS
       case 'broker-registered':
-        return timersOf(state.registerBroker(record), state.featureLevel)
+        return brokerTimers(state.registerBroker(record), state.featureLevel)
       case 'broker-fenced':
-        return timersOf(state.setFenced(record.nodeId, true, record.epoch), state.featureLevel)
+        return brokerTimers(state.setFenced(record.nodeId, true, record.epoch), state.featureLevel)
       case 'broker-unfenced':
-        return timersOf(state.setFenced(record.nodeId, false, record.epoch), state.featureLevel)
+        return brokerTimers(state.setFenced(record.nodeId, false, record.epoch), state.featureLevel)
       case 'epochs-drawn':
-        state.drawEpoch(record.nextEpoch - 1)
+        state.markEpochUsed(record.nextEpoch - 1)
         return NO_TIMERS
       case 'key-put':
       case 'key-removed':
@@ -221,7 +223,7 @@ export class ClusterMachine implements Machine<ClusterCommand, ClusterRecord, Cl
       case 'feature-level-raised':
         state.raiseLevel(record.level)
         // The session timeout is shorter from level 2 on, so restart all sessions.
-        return [...state.image.liveBrokers()].map((broker) => sessionOf(broker, state.featureLevel))
+        return [...state.image.liveBrokers()].map((broker) => brokerSessionTimer(broker, state.featureLevel))
       default:
         return unreachable(record)
     }
@@ -232,11 +234,13 @@ export class ClusterMachine implements Machine<ClusterCommand, ClusterRecord, Cl
   }
 
   snapshot(): Iterable<ClusterRecord> {
-    return recordsOf(this.view())
+    return clusterSnapshotRecords(this.view())
   }
 }
 
-function timersOf(broker: BrokerImage, featureLevel: number): readonly TimerChange<ClusterCommand>[] {
-  const session = sessionOf(broker, featureLevel)
-  return broker.isFenced ? [session] : [session, growsSoon, balancesSoon, restoreLeadersTimer(broker.nodeId)]
+function brokerTimers(broker: BrokerImage, featureLevel: number): readonly TimerChange<ClusterCommand>[] {
+  const session = brokerSessionTimer(broker, featureLevel)
+  return broker.isFenced
+    ? [session]
+    : [session, growReplicasTimer, autoBalanceTimer, restoreLeadersTimer(broker.nodeId)]
 }

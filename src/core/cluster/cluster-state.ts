@@ -2,25 +2,25 @@
 // cost of a change does not depend on the number of topics, and existing images never change.
 //
 // Each method applies one record and makes no decisions. No version writes a record that refers to a missing topic,
-// partition or broker. Such a record throws `InapplicableRecord` and leaves the state unchanged.
+// partition or broker. Such a record throws `InapplicableRecordError` and leaves the state unchanged.
 
-import { Deque, type MapWork, PersistentMap, type TopicId } from '../base/index.ts'
-import { InapplicableRecord } from '../machine/index.ts'
-import { type AccessImage, accessAfter, OPEN_ACCESS } from './access/access-image.ts'
+import { Deque, type MapWorkCounter, PersistentMap, type TopicId } from '../base/index.ts'
+import { InapplicableRecordError } from '../machine/index.ts'
+import { type AccessImage, applyAccessRecord, OPEN_ACCESS } from './access/access-image.ts'
 import type { AccessRecord } from './access/access-records.ts'
 import { prefixOfProducerId } from './producer-id-prefix.ts'
-import { type BrokerImage, ClusterImage, type Deletion, type PartitionImage, type TopicImage } from './image.ts'
+import { type BrokerImage, ClusterImage, type TopicDeletion, type PartitionImage, type TopicImage } from './image.ts'
 import {
-  elected,
-  type Electorate,
+  electLeader,
+  type ElectionContext,
   minInSyncReplicas,
-  REPLICAS_LEVEL,
-  withMinimum,
-  withoutInSync,
-  withoutLead,
-  withoutReplicaData,
+  REPLICATION_FEATURE_LEVEL,
+  clearElrIfMinIsrMet,
+  removeFromIsr,
+  transferLeadershipFrom,
+  markReplicaLost,
 } from './placement/in-sync.ts'
-import { withLeader, withoutLeader } from './placement/partitions.ts'
+import { reinstateLeader, clearFencedLeader } from './placement/partitions.ts'
 import {
   type BrokerDraining,
   type BrokerRegistered,
@@ -28,7 +28,7 @@ import {
   type ReplicasChanged,
   type ReplicasLost,
   type TopicDeleted,
-  unknownMembersOf,
+  unknownRecordFields,
 } from './records.ts'
 import type { TopicConfigPatch } from './topic-config.ts'
 
@@ -36,17 +36,17 @@ import type { TopicConfigPatch } from './topic-config.ts'
  * Limits on the age and number of retained topic deletions. A topic folder that is found after its deletion has expired
  * is set aside instead of removed.
  */
-const DELETIONS_KEPT_MS = 30 * 24 * 60 * 60_000
-const DELETIONS_KEPT = 10_000
+const DELETION_RETENTION_MS = 30 * 24 * 60 * 60_000
+const RETAINED_DELETIONS_MAX = 10_000
 
 export class ClusterState {
   /** Topics by topic id. */
   #topics: PersistentMap<TopicImage>
   #topicByName: PersistentMap<TopicImage>
   /** Deletions by topic id. */
-  #deletions: PersistentMap<Deletion>
+  #deletions: PersistentMap<TopicDeletion>
   /** The same deletions in expiry order, oldest first. */
-  readonly #deletionsInOrder = new Deque<Deletion>()
+  readonly #deletionsInOrder = new Deque<TopicDeletion>()
   #deletedAtByName: PersistentMap<number>
   /**
    * The end of the allocated producer ids per prefix. Like `#brokers`, this map is small and is copied on each change.
@@ -59,7 +59,7 @@ export class ClusterState {
   #image: ClusterImage | null = null
 
   /** `work` counts map operations, so that tests can measure the cost of a change. */
-  constructor(work: MapWork | null) {
+  constructor(work: MapWorkCounter | null) {
     this.#topics = PersistentMap.empty(work)
     this.#topicByName = PersistentMap.empty(work)
     this.#deletions = PersistentMap.empty(work)
@@ -91,29 +91,29 @@ export class ClusterState {
   createTopic(topic: TopicImage): void {
     const named = this.#topicByName.get(topic.name)
     if (named !== undefined && named.id !== topic.id) {
-      throw new InapplicableRecord(`the name ${topic.name} belongs to the topic ${named.id}`)
+      throw new InapplicableRecordError(`the name ${topic.name} belongs to the topic ${named.id}`)
     }
     this.#put(topic)
   }
 
   changeTopic(id: TopicId, changed: (topic: TopicImage) => TopicImage): void {
     const topic = this.#topics.get(id)
-    if (topic === undefined) throw new InapplicableRecord(`topic ${id} does not exist`)
+    if (topic === undefined) throw new InapplicableRecordError(`topic ${id} does not exist`)
     this.#put(changed(topic))
   }
 
   reconfigureTopic(id: TopicId, config: TopicConfigPatch): void {
     this.changeTopic(id, (topic) => {
       const changed = { ...topic, config }
-      if (this.#featureLevel < REPLICAS_LEVEL) return changed
-      const partitions = topic.partitions.map((one) => withMinimum(one, minInSyncReplicas(changed, one)))
+      if (this.#featureLevel < REPLICATION_FEATURE_LEVEL) return changed
+      const partitions = topic.partitions.map((one) => clearElrIfMinIsrMet(one, minInSyncReplicas(changed, one)))
       return { ...changed, partitions }
     })
   }
 
   /** Records a deletion, even if the topic does not exist: a snapshot contains deletions without the deleted topics. */
   deleteTopic({ id, name, deletedAt }: TopicDeleted): void {
-    this.#changed()
+    this.#invalidateImage()
     this.#topics = this.#topics.without(id)
     if (this.#topicByName.get(name)?.id === id) this.#topicByName = this.#topicByName.without(name)
     if (this.#deletions.has(id)) return
@@ -121,14 +121,14 @@ export class ClusterState {
     this.#deletions = this.#deletions.with(id, deletion)
     this.#deletionsInOrder.push(deletion)
     this.#deletedAtByName = this.#deletedAtByName.with(name, deletedAt)
-    this.#forgetDeletions(deletedAt)
+    this.#expireDeletions(deletedAt)
   }
 
-  #forgetDeletions(now: number): void {
+  #expireDeletions(now: number): void {
     for (;;) {
       const oldest = this.#deletionsInOrder.first()
       if (oldest === undefined) return
-      if (oldest.deletedAt >= now - DELETIONS_KEPT_MS && this.#deletions.size <= DELETIONS_KEPT) return
+      if (oldest.deletedAt >= now - DELETION_RETENTION_MS && this.#deletions.size <= RETAINED_DELETIONS_MAX) return
       this.#deletionsInOrder.shift()
       this.#deletions = this.#deletions.without(oldest.id)
       if (this.#deletedAtByName.get(oldest.name) === oldest.deletedAt) {
@@ -139,17 +139,17 @@ export class ClusterState {
 
   changePartition(record: PartitionChanged | ReplicasChanged): void {
     const { kind: _, id, partition, ...members } = record
-    const extra = unknownMembersOf(record)
+    const extra = unknownRecordFields(record)
     const known = Object.fromEntries(Object.entries(members).filter(([name]) => extra?.[name] === undefined))
     const change = { ...known, ...(extra && { extra }) }
     this.changeTopic(id, (topic) => {
       // Removed partitions leave gaps, so the partition number may differ from the array index.
       const isLikely = topic.partitions[partition]?.partition === partition
       const at = isLikely ? partition : topic.partitions.findIndex((one) => one.partition === partition)
-      if (at < 0) throw new InapplicableRecord(`partition ${partition} of topic ${id} does not exist`)
+      if (at < 0) throw new InapplicableRecordError(`partition ${partition} of topic ${id} does not exist`)
       return { ...topic, partitions: topic.partitions.with(at, { ...topic.partitions[at], ...change }) }
     })
-    this.drawEpoch(Math.max(record.leaderEpoch, record.partitionEpoch))
+    this.markEpochUsed(Math.max(record.leaderEpoch, record.partitionEpoch))
   }
 
   loseReplicas({ nodeId, epoch, partitions }: ReplicasLost): void {
@@ -157,81 +157,83 @@ export class ClusterState {
       this.changeTopic(topicId, (topic) => ({
         ...topic,
         partitions: topic.partitions.map((one) =>
-          one.partition === partition ? withoutReplicaData(one, nodeId, this.#electorate(topic, one, epoch)) : one,
+          one.partition === partition ? markReplicaLost(one, nodeId, this.#electionContext(topic, one, epoch)) : one,
         ),
       }))
     }
-    this.drawEpoch(epoch)
+    this.markEpochUsed(epoch)
   }
 
   // --- brokers -------------------------------------------------------------------------------------------------------
 
   registerBroker(record: BrokerRegistered): BrokerImage {
     const { nodeId, incarnationId, previousIncarnationId, directoryId, rack, address, brokerEpoch } = record
-    const extra = unknownMembersOf(record)
+    const extra = unknownRecordFields(record)
     const drains = this.#brokers.get(nodeId)?.drains
     const broker = { nodeId, incarnationId, directoryId, rack, address, brokerEpoch, isFenced: true }
     const previous = previousIncarnationId === undefined ? null : { previousIncarnationId }
     this.#putBroker({ ...broker, ...previous, ...(drains && { drains }), ...(extra && { extra }) })
     // A restart ends all leaderships of the previous process, even if the broker is re-elected immediately.
-    if (!record.isFenced && this.#featureLevel >= REPLICAS_LEVEL) this.setFenced(nodeId, true, brokerEpoch)
+    if (!record.isFenced && this.#featureLevel >= REPLICATION_FEATURE_LEVEL) this.setFenced(nodeId, true, brokerEpoch)
     return this.setFenced(nodeId, record.isFenced, brokerEpoch)
   }
 
   setFenced(nodeId: number, isFenced: boolean, epoch: number): BrokerImage {
     const known = this.#brokers.get(nodeId)
-    if (known === undefined) throw new InapplicableRecord(`broker ${nodeId} does not exist`)
-    this.drawEpoch(epoch)
+    if (known === undefined) throw new InapplicableRecordError(`broker ${nodeId} does not exist`)
+    this.markEpochUsed(epoch)
     const broker = { ...known, isFenced }
     this.#putBroker(broker)
     this.#changePartitions((partition, topic) => {
-      if (this.#featureLevel < REPLICAS_LEVEL) {
-        return isFenced ? withoutLeader(partition, nodeId, epoch) : withLeader(partition, nodeId, epoch)
+      if (this.#featureLevel < REPLICATION_FEATURE_LEVEL) {
+        return isFenced ? clearFencedLeader(partition, nodeId, epoch) : reinstateLeader(partition, nodeId, epoch)
       }
-      const electorate = this.#electorate(topic, partition, epoch)
-      return isFenced ? withoutInSync(partition, nodeId, electorate) : elected(partition, electorate)
+      const electorate = this.#electionContext(topic, partition, epoch)
+      return isFenced ? removeFromIsr(partition, nodeId, electorate) : electLeader(partition, electorate)
     })
     return broker
   }
 
   drainBroker({ nodeId, drains, epoch }: BrokerDraining): BrokerImage {
     const known = this.#brokers.get(nodeId)
-    if (known === undefined) throw new InapplicableRecord(`broker ${nodeId} does not exist`)
-    this.drawEpoch(epoch)
+    if (known === undefined) throw new InapplicableRecordError(`broker ${nodeId} does not exist`)
+    this.markEpochUsed(epoch)
     const { drains: _, ...rest } = known
     const broker = { ...rest, ...(drains !== 'none' && { drains }) }
     this.#putBroker(broker)
     if (drains !== 'none') {
-      this.#changePartitions((one, topic) => withoutLead(one, nodeId, this.#electorate(topic, one, epoch)))
+      this.#changePartitions((one, topic) =>
+        transferLeadershipFrom(one, nodeId, this.#electionContext(topic, one, epoch)),
+      )
     }
     return broker
   }
 
   /** Removes a broker. Earlier records must already have removed it from all partitions. */
   forgetBroker(nodeId: number): void {
-    this.#changed()
+    this.#invalidateImage()
     const brokers = new Map(this.#brokers)
     brokers.delete(nodeId)
     this.#brokers = brokers
   }
 
   #putBroker(broker: BrokerImage): void {
-    this.#changed()
+    this.#invalidateImage()
     this.#brokers = new Map(this.#brokers).set(broker.nodeId, broker)
   }
 
   // --- cluster-wide state --------------------------------------------------------------------------------------------
 
   allocateProducerIds(nextProducerId: number): void {
-    this.#changed()
+    this.#invalidateImage()
     const prefix = prefixOfProducerId(nextProducerId - 1)
     const end = Math.max(this.#producerIdEnds.get(prefix) ?? 0, nextProducerId)
     this.#producerIdEnds = new Map(this.#producerIdEnds).set(prefix, end)
   }
 
   /** Marks `epoch` as used, so that all later epochs are higher. */
-  drawEpoch(epoch: number): void {
-    this.#changed()
+  markEpochUsed(epoch: number): void {
+    this.#invalidateImage()
     this.#nextEpoch = Math.max(this.#nextEpoch, epoch + 1)
   }
 
@@ -240,33 +242,33 @@ export class ClusterState {
    * brokers from every ISR.
    */
   raiseLevel(level: number): void {
-    this.#changed()
-    const isFirst = this.#featureLevel < REPLICAS_LEVEL && level >= REPLICAS_LEVEL
+    this.#invalidateImage()
+    const isFirst = this.#featureLevel < REPLICATION_FEATURE_LEVEL && level >= REPLICATION_FEATURE_LEVEL
     this.#featureLevel = Math.max(this.#featureLevel, level)
     if (!isFirst) return
     const epoch = this.#nextEpoch
     this.#changePartitions((partition, topic) => {
-      const electorate = this.#electorate(topic, partition, epoch)
+      const electorate = this.#electionContext(topic, partition, epoch)
       return partition.isr
         .filter((nodeId) => !electorate.isLive(nodeId))
-        .reduce((left, nodeId) => withoutInSync(left, nodeId, electorate), partition)
+        .reduce((left, nodeId) => removeFromIsr(left, nodeId, electorate), partition)
     })
-    this.drawEpoch(epoch)
+    this.markEpochUsed(epoch)
   }
 
   changeAccess(record: AccessRecord): void {
-    this.#changed()
-    this.#access = accessAfter(this.#access, record)
+    this.#invalidateImage()
+    this.#access = applyAccessRecord(this.#access, record)
   }
 
   // --- helpers -------------------------------------------------------------------------------------------------------
 
-  #changed(): void {
+  #invalidateImage(): void {
     this.#image = null
   }
 
   #put(topic: TopicImage): void {
-    this.#changed()
+    this.#invalidateImage()
     this.#topics = this.#topics.with(topic.id, topic)
     this.#topicByName = this.#topicByName.with(topic.name, topic)
   }
@@ -279,7 +281,7 @@ export class ClusterState {
     }
   }
 
-  #electorate(topic: TopicImage, partition: PartitionImage, epoch: number): Electorate {
+  #electionContext(topic: TopicImage, partition: PartitionImage, epoch: number): ElectionContext {
     return {
       epoch,
       minInSync: minInSyncReplicas(topic, partition),

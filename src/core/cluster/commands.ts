@@ -10,14 +10,14 @@ import type { InternalTopic } from './internal-names.ts'
 import type { InvalidField } from './topic-config-check.ts'
 
 /** Topic settings as sent by a client, before validation. */
-export type GivenConfig = Readonly<Record<string, unknown>>
+export type UnvalidatedTopicConfig = Readonly<Record<string, unknown>>
 
 export interface CreateTopic {
   kind: 'create-topic'
   name: string
   partitions?: number
   replicationFactor?: number
-  config?: GivenConfig
+  config?: UnvalidatedTopicConfig
   /** True if a produce request triggered the creation. Automatic creation is rejected for a recently deleted name. */
   isAuto?: boolean
 }
@@ -46,7 +46,7 @@ export interface AlterTopic {
   kind: 'alter-topic'
   name: string
   /** Settings to merge into the topic's configuration. A null value resets a setting to its default. */
-  config: GivenConfig
+  config: UnvalidatedTopicConfig
   /**
    * The new replication factor (feature level 2). Replicas are added or removed to match it, up to the number of
    * brokers.
@@ -126,10 +126,10 @@ export interface BrokerHeartbeat {
   isStopping: boolean
   featureLevel?: number
   /** The broker's corrupt replicas. Ignored below feature level 2. */
-  damaged?: readonly DamagedReplica[]
+  damaged?: readonly CorruptReplica[]
 }
 
-export interface DamagedReplica extends PartitionName {
+export interface CorruptReplica extends PartitionName {
   /** The replica is partly readable, so it stays if no other replica is eligible. From feature level 6 on. */
   readonly keepIfLast?: boolean
 }
@@ -147,7 +147,7 @@ export interface GrowReplicas {
 }
 
 /** Sent by a controller timer to balance leadership automatically. */
-export interface BalanceByItself {
+export interface AutoBalanceLeaders {
   kind: 'balance-by-itself'
 }
 
@@ -161,7 +161,7 @@ export interface RestoreLeaders {
  * The highest feature level that a registered broker supports. `level` is null until the broker has reported it to the
  * controller.
  */
-export interface BrokerLevel {
+export interface BrokerFeatureLevel {
   nodeId: number
   brokerEpoch: number
   level: number | null
@@ -171,7 +171,7 @@ export interface BrokerLevel {
 export interface RaiseFeatureLevel {
   kind: 'raise-feature-level'
   level: number
-  able: readonly BrokerLevel[]
+  able: readonly BrokerFeatureLevel[]
 }
 
 /**
@@ -197,12 +197,12 @@ export interface AlterPartition {
 /**
  * A no-op that serves as a read barrier. Its reply is ordered after every command that completed before it was sent.
  */
-export interface Look {
+export interface ReadBarrierCommand {
   kind: 'look'
 }
 
 export type BrokerCommand =
-  | BalanceByItself
+  | AutoBalanceLeaders
   | RestoreLeaders
   | DrainStep
   | RegisterBroker
@@ -211,7 +211,7 @@ export type BrokerCommand =
   | GrowReplicas
   | RaiseFeatureLevel
   | AlterPartition
-  | Look
+  | ReadBarrierCommand
 
 export type ClusterCommand = TopicCommand | BrokerCommand | OperatorCommand | AccessCommand | RemovePartition
 
@@ -257,7 +257,7 @@ export type BrokerReply =
    * The level is below the current one or above the controller's newest, or the brokers in `unable` are not known to
    * support it.
    */
-  | { kind: 'level-refused'; level: number; was: number; newest: number; unable: readonly BrokerLevel[] }
+  | { kind: 'level-refused'; level: number; was: number; newest: number; unable: readonly BrokerFeatureLevel[] }
   /** Contains the current partition state. The next command must use its partition epoch. */
   | { kind: 'partition-altered'; partition: PartitionImage }
   /** The partition has a different leader or epoch. The sender must wait for its own metadata to catch up. */

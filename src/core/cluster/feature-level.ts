@@ -10,7 +10,7 @@
 // ignored needs a new kind, and therefore a new level.
 
 import type { Decision } from '../machine/index.ts'
-import type { BrokerLevel, BrokerReply, ClusterCommand, RaiseFeatureLevel } from './commands.ts'
+import type { BrokerFeatureLevel, BrokerReply, ClusterCommand, RaiseFeatureLevel } from './commands.ts'
 import type { ClusterImage } from './image.ts'
 import { ACCESS_LEVEL } from './access/access-records.ts'
 import { type ClusterRecord, NEWEST_FEATURE_LEVEL } from './records.ts'
@@ -32,7 +32,7 @@ const LEVEL_OF_KIND: Partial<Record<ClusterRecord['kind'], number>> = {
 }
 
 /** The level a cluster must have reached for this record to be written. */
-export function levelOf(record: ClusterRecord): number {
+export function requiredFeatureLevel(record: ClusterRecord): number {
   return LEVEL_OF_KIND[record.kind] ?? 0
 }
 
@@ -40,14 +40,14 @@ export function levelOf(record: ClusterRecord): number {
  * Raises the feature level. `able` lists the levels that the brokers have reported. If a registered broker is not known
  * to support the level, or has registered again since its report, nothing changes and the reply lists those brokers.
  */
-export function decideRaiseLevel(
+export function decideRaiseFeatureLevel(
   image: ClusterImage,
   { level, able }: RaiseFeatureLevel,
   now: number,
 ): Decision<ClusterRecord, BrokerReply, ClusterCommand> {
   const was = image.featureLevel
   if (level === was) return { records: [], reply: { kind: 'level-raised', level, was } }
-  const unable = brokersUnableTo(image, level, able)
+  const unable = brokersWithoutLevelSupport(image, level, able)
   if (level < was || level > NEWEST_FEATURE_LEVEL || unable.length > 0) {
     return { records: [], reply: { kind: 'level-refused', level, was, newest: NEWEST_FEATURE_LEVEL, unable } }
   }
@@ -61,10 +61,14 @@ export function decideRaiseLevel(
  * Returns the registered brokers, including fenced ones, that have not reported support for `level` under their current
  * broker epoch.
  */
-export function brokersUnableTo(image: ClusterImage, level: number, heard: readonly BrokerLevel[]): BrokerLevel[] {
-  const unable: BrokerLevel[] = []
+export function brokersWithoutLevelSupport(
+  image: ClusterImage,
+  level: number,
+  reported: readonly BrokerFeatureLevel[],
+): BrokerFeatureLevel[] {
+  const unable: BrokerFeatureLevel[] = []
   for (const { nodeId, brokerEpoch } of image.brokers()) {
-    const known = heard.find((one) => one.nodeId === nodeId && one.brokerEpoch === brokerEpoch)
+    const known = reported.find((one) => one.nodeId === nodeId && one.brokerEpoch === brokerEpoch)
     if (known === undefined || known.level === null || known.level < level) {
       unable.push({ nodeId, brokerEpoch, level: known?.level ?? null })
     }

@@ -5,7 +5,7 @@ import { isInternalName, PersistentMap, type TopicId } from '../base/index.ts'
 import { type AccessImage, OPEN_ACCESS } from './access/access-image.ts'
 import { prefixOfProducerId } from './producer-id-prefix.ts'
 import { INTERNAL_TOPICS } from './internal-names.ts'
-import type { UnknownMembers } from './records.ts'
+import type { UnknownRecordFields } from './records.ts'
 import type { TopicConfigPatch } from './topic-config.ts'
 
 export interface PartitionImage {
@@ -13,7 +13,7 @@ export interface PartitionImage {
   /** A retiring partition accepts no new records and stays readable until it is removed. */
   readonly state: 'active' | 'retiring'
   /** Set only if the partition is retiring. */
-  readonly retirement?: Retirement
+  readonly retirement?: PartitionRetirement
   /** Node ids of the assigned replicas. The first is the preferred leader. */
   readonly replicas: readonly number[]
   /** The replica count that an operator chose for this partition. It overrides the topic's `replicationFactor`. */
@@ -40,10 +40,10 @@ export interface PartitionImage {
   readonly leaderEpoch: number
   /** Increases with every change to the partition's replicas, ISR or leader. */
   readonly partitionEpoch: number
-  readonly extra?: UnknownMembers
+  readonly extra?: UnknownRecordFields
 }
 
-export interface Retirement {
+export interface PartitionRetirement {
   /** The time at which the partition stopped accepting records. */
   readonly retiredAt: number
   readonly removeAt: number
@@ -69,7 +69,7 @@ export interface BrokerImage {
    * not drained.
    */
   readonly drains?: 'leaders' | 'replicas'
-  readonly extra?: UnknownMembers
+  readonly extra?: UnknownRecordFields
 }
 
 export interface TopicImage {
@@ -86,11 +86,11 @@ export interface TopicImage {
   /** The initial offset of each partition's log, indexed by partition. If absent, all logs began at 0. */
   readonly begins?: readonly number[]
   /** Fields written by a newer version, preserved unchanged. */
-  readonly extra?: UnknownMembers
+  readonly extra?: UnknownRecordFields
 }
 
 /** A committed topic deletion. It allows a broker to remove any folder with this topic id, whenever it finds one. */
-export interface Deletion {
+export interface TopicDeletion {
   readonly id: TopicId
   readonly name: string
   readonly deletedAt: number
@@ -102,12 +102,12 @@ export interface ClusterDelta {
   removed: readonly TopicId[]
 }
 
-export interface ClusterParts {
+export interface ClusterImageParts {
   /** Topics by topic id. */
   topics: PersistentMap<TopicImage>
   topicByName: PersistentMap<TopicImage>
   /** Deletions by topic id. */
-  deletions: PersistentMap<Deletion>
+  deletions: PersistentMap<TopicDeletion>
   deletedAtByName: PersistentMap<number>
   /** Maps each producer id prefix to the end (exclusive) of its allocated ids. */
   producerIdEnds: ReadonlyMap<number, number>
@@ -119,12 +119,12 @@ export interface ClusterParts {
 }
 
 export class ClusterImage {
-  readonly #parts: ClusterParts
+  readonly #parts: ClusterImageParts
   #names: readonly string[] | null = null
   #internalNames: readonly string[] | null = null
 
   /** The maps in `parts` must never change. `ClusterState` replaces them instead. */
-  constructor(parts: ClusterParts) {
+  constructor(parts: ClusterImageParts) {
     this.#parts = parts
   }
 
@@ -163,7 +163,7 @@ export class ClusterImage {
   }
 
   /** Whether any broker's metadata has changed since the image `before`. */
-  hasOtherBrokersThan(before: ClusterImage): boolean {
+  haveBrokersChangedSince(before: ClusterImage): boolean {
     return this.#parts.brokers !== before.#parts.brokers
   }
 
@@ -210,7 +210,7 @@ export class ClusterImage {
   }
 
   /** Returns the retained deletions in expiry order, oldest first. */
-  deletions(): Iterable<Deletion> {
+  deletions(): Iterable<TopicDeletion> {
     return [...this.#parts.deletions.values()].sort((a, b) => a.deletedAt - b.deletedAt)
   }
 
@@ -223,7 +223,7 @@ export class ClusterImage {
     const removed: TopicId[] = []
     // The feature level determines which brokers host replicas, so a new level affects every topic.
     if (this.featureLevel !== before.featureLevel) changed.push(...this.topics())
-    this.#parts.topics.differencesFrom(before.#parts.topics, (_, now, was) => {
+    this.#parts.topics.forEachDifference(before.#parts.topics, (_, now, was) => {
       if (now !== undefined && this.featureLevel === before.featureLevel) changed.push(now)
       else if (now === undefined && was !== undefined) removed.push(was.id)
     })

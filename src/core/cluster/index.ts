@@ -1,8 +1,8 @@
 export type {
-  DamagedReplica,
+  CorruptReplica,
   AlterPartition,
   BrokerCommand,
-  BrokerLevel,
+  BrokerFeatureLevel,
   BrokerReply,
   ClusterCommand,
   ClusterReply,
@@ -11,15 +11,20 @@ export type {
   TopicRefusal,
   TopicReply,
 } from './commands.ts'
-export { type AccessCommand, type AccessReply, type AccessWhy, OVERLAP_MS_MAX } from './access.ts'
+export {
+  type AccessCommand,
+  type AccessReply,
+  type AccessRefusalReason,
+  KEY_ROTATION_OVERLAP_MS_MAX,
+} from './access.ts'
 export {
   type AccessImage,
   ADMIN_PRINCIPAL,
-  ANONYMOUS,
+  ANONYMOUS_PRINCIPAL,
   grantsOf,
   type KeyImage,
   OPEN_ACCESS,
-  TOKEN_PRINCIPAL,
+  TOKEN_PRINCIPAL_PREFIX,
 } from './access/access-image.ts'
 export {
   ACCESS_LEVEL,
@@ -30,22 +35,22 @@ export {
   isKeyName,
   isPrincipal,
 } from './access/access-records.ts'
-export { isVacant, SESSION_MS } from './brokers/brokers.ts'
-export { decideForget } from './brokers/draining.ts'
+export { isBrokerVacant, BROKER_SESSION_TIMEOUT_MS } from './brokers/brokers.ts'
+export { decideForgetBroker } from './brokers/draining.ts'
 export { ProducerIdPrefix } from './brokers/producer-ids.ts'
 export { describeSurvival, soleSurvivorRecords, type TopicSurvival } from './brokers/sole-survivor.ts'
 export { ClusterMachine, type ClusterMachineOptions } from './cluster-machine.ts'
-export type { Drains, NamedPartition, OperationWhy, OperatorCommand, OperatorReply } from './operations.ts'
+export type { DrainMode, NamedPartition, OperationRefusalReason, OperatorCommand, OperatorReply } from './operations.ts'
 export {
-  healthOf,
-  isCountedOn,
-  isLastCountedOn,
+  partitionHealth,
+  isEligibleReplica,
+  isLastEligibleReplica,
   minInSyncReplicas,
   type PartitionHealth,
-  REPLICAS_LEVEL,
+  REPLICATION_FEATURE_LEVEL,
 } from './placement/in-sync.ts'
-export { FACTOR_NEEDS_LEVEL } from './placement/replication-factor.ts'
-export { brokersUnableTo } from './feature-level.ts'
+export { REPLICATION_FACTOR_LEVEL_MESSAGE } from './placement/replication-factor.ts'
+export { brokersWithoutLevelSupport } from './feature-level.ts'
 export {
   type BrokerImage,
   type ClusterDelta,
@@ -57,19 +62,19 @@ export {
 export {
   ARCHIVE_LEVEL,
   type ClusterRecord,
-  clusterRecords,
+  clusterRecordCodec,
   CURSOR_SPANS_LEVEL,
-  GROUP_BEGUN_LEVEL,
-  KEEP_ELSEWHERE_LEVEL,
+  GROUP_START_TIME_LEVEL,
+  REMOTE_SCHEDULING_LEVEL,
   NEWEST_FEATURE_LEVEL,
   RECOVERY_LEVEL,
-  HOLDERS_LEVEL,
-  OUTCOME_ROWS_LEVEL,
-  OWNERS_LEVEL,
+  PRINCIPAL_BINDING_LEVEL,
+  OUTCOME_STREAK_LEVEL,
+  MEMBER_OWNERSHIP_LEVEL,
   type PartitionName,
   QUEUE_ORDER_LEVEL,
   QUEUES_LEVEL,
-  RUNNERS_LEVEL,
+  TRANSACTION_RUNNER_LEVEL,
   SCHEDULES_LEVEL,
   TRANSACTIONS_LEVEL,
   SHARED_HEADERS_LEVEL,
@@ -85,10 +90,10 @@ export {
   TRANSACTIONS_TOPIC,
 } from './internal-names.ts'
 export { isArchived, mayBeArchived } from './topics/archiving.ts'
-export { backupOf, lostCluster, type LostCluster, type LostTopic } from './topics/restoring.ts'
+export { topicBackupRecords, parseTopicBackup, type LostCluster, type LostTopic } from './topics/restoring.ts'
 export { checkTopicConfig, type InvalidField, isStoredTopicConfig } from './topic-config-check.ts'
 export {
-  minInSyncReplicasInForce,
+  effectiveMinInSyncReplicas,
   type ResolvedTopicConfig,
   resolveTopicConfig,
   TOPIC_CONFIG_KEYS,

@@ -50,7 +50,7 @@ export interface BalanceReplicas {
  * Sent by a broker that is about to stop. Transfers its leaderships where possible, while it keeps serving the other
  * partitions.
  */
-export interface LeaveLeads {
+export interface ResignLeaderships {
   kind: 'leave-leads'
   nodeId: number
 }
@@ -59,12 +59,12 @@ export interface LeaveLeads {
  * With `leaders`, the broker leads only partitions that no other broker can lead. With `replicas`, its replicas also
  * move to other brokers. `none` ends the drain.
  */
-export type Drains = 'none' | 'leaders' | 'replicas'
+export type DrainMode = 'none' | 'leaders' | 'replicas'
 
 export interface DrainBroker {
   kind: 'drain-broker'
   nodeId: number
-  drains: Drains
+  drains: DrainMode
 }
 
 /** Sent by a controller timer to move the next replicas off a draining broker. */
@@ -100,7 +100,7 @@ export type OperatorCommand =
   | RecoverPartition
   | BalanceLeaders
   | BalanceReplicas
-  | LeaveLeads
+  | ResignLeaderships
   | DrainBroker
   | ForgetBroker
 
@@ -114,7 +114,7 @@ export interface LeaderMove extends NamedPartition {
   to: number
 }
 
-export type OperationWhy =
+export type OperationRefusalReason =
   /** The cluster is below feature level 2. */
   | 'level-too-low'
   | 'unknown-partition'
@@ -140,12 +140,12 @@ export type OperatorReply =
    * command to make them.
    */
   | { kind: 'leaders-balanced' | 'replicas-balanced'; moves: readonly LeaderMove[]; left: number }
-  | { kind: 'draining'; nodeId: number; drains: Drains }
+  | { kind: 'draining'; nodeId: number; drains: DrainMode }
   /** `left` counts the partitions that still refer to the broker. Repeat the command until it is 0. */
   | { kind: 'forgotten'; nodeId: number; left: number }
   | {
       kind: 'operation-refused'
-      why: OperationWhy
+      why: OperationRefusalReason
       nodeIds: readonly number[]
       partitions: readonly NamedPartition[]
     }

@@ -4,20 +4,20 @@
 // Older data folders count from 1 without a prefix. Their ids are below the smallest prefixed id and remain valid.
 
 const IDS_PER_PREFIX = 2 ** 24
-export const PREFIXES = 2 ** 29
+export const PRODUCER_ID_PREFIX_COUNT = 2 ** 29
 /** The smallest prefix that can be allocated. */
-export const PREFIX_MIN = 2 ** 16
-const UNPREFIXED_END = PREFIX_MIN * IDS_PER_PREFIX
+export const PRODUCER_ID_PREFIX_MIN = 2 ** 16
+const UNPREFIXED_END = PRODUCER_ID_PREFIX_MIN * IDS_PER_PREFIX
 
 /** Returns the prefix of a producer id, or 0 if it has none. */
 export function prefixOfProducerId(producerId: number): number {
   return producerId < UNPREFIXED_END ? 0 : Math.floor(producerId / IDS_PER_PREFIX)
 }
 
-export function firstIdOf(prefix: number): number {
+export function firstProducerIdOfPrefix(prefix: number): number {
   return prefix * IDS_PER_PREFIX
 }
 
-export function endOfPrefix(prefix: number): number {
+export function producerIdEndOfPrefix(prefix: number): number {
   return (prefix + 1) * IDS_PER_PREFIX
 }

@@ -6,10 +6,10 @@
 // An unknown field is optional: it is preserved in the image's `extra` and written back to snapshots. Only kinds whose
 // image has `extra` may gain fields: topic-created, partition-changed, replicas-changed and broker-registered.
 
-import { isName, isTopicId, type TopicId } from '../base/index.ts'
-import { UnreadableRecord } from '../machine/index.ts'
+import { isValidResourceName, isTopicId, type TopicId } from '../base/index.ts'
+import { UnreadableRecordError } from '../machine/index.ts'
 import { isStoredTopicConfig } from './topic-config-check.ts'
-import { ACCESS_MEMBERS, type AccessRecord } from './access/access-records.ts'
+import { ACCESS_RECORD_VALIDATORS, type AccessRecord } from './access/access-records.ts'
 import type { TopicConfigPatch } from './topic-config.ts'
 
 /** The highest feature level that this version supports. See feature-level.ts. */
@@ -33,34 +33,34 @@ export const SCHEDULES_LEVEL = 4
 export const QUEUE_ORDER_LEVEL = 4
 
 /** The feature level that binds each group member to the principal that joined it. */
-export const OWNERS_LEVEL = 4
+export const MEMBER_OWNERSHIP_LEVEL = 4
 
 /** The feature level that allows a batch to carry a time to live for its records. */
 export const TTL_LEVEL = 5
 
 /** The feature level that lets a broker forward scheduled records to a coordinator on another broker. */
-export const KEEP_ELSEWHERE_LEVEL = 5
+export const REMOTE_SCHEDULING_LEVEL = 5
 
 /** The feature level that binds a resource issued to a principal, such as a producer id, to that principal. */
-export const HOLDERS_LEVEL = 5
+export const PRINCIPAL_BINDING_LEVEL = 5
 
 /** The feature level at which a group stores the time when it started consuming. */
-export const GROUP_BEGUN_LEVEL = 5
+export const GROUP_START_TIME_LEVEL = 5
 
 /** The feature level at which a single-request transaction records the broker that runs it. */
-export const RUNNERS_LEVEL = 5
+export const TRANSACTION_RUNNER_LEVEL = 5
 
 /** The feature level at which a poll cursor includes the start of its batch. */
 export const CURSOR_SPANS_LEVEL = 5
 
 /** The feature level that counts a producer id's consecutive transactions with the same outcome. */
-export const OUTCOME_ROWS_LEVEL = 5
+export const OUTCOME_STREAK_LEVEL = 5
 
 /** The feature level that allows a batch to carry headers shared by all of its records. */
 export const SHARED_HEADERS_LEVEL = 5
 
 /** Maximum number of partitions that a topic can ever create. Key routing stores partition numbers in 16 bits. */
-export const PARTITIONS_EVER_MAX = 65_535
+export const LIFETIME_PARTITIONS_MAX = 65_535
 
 export type ClusterRecord =
   | TopicCreated
@@ -81,7 +81,7 @@ export type ClusterRecord =
   | BrokerRegistered
   | BrokerFenced
   | BrokerUnfenced
-  | EpochsDrawn
+  | EpochsReserved
   | FeatureLevelRaised
   | AccessRecord
 
@@ -267,7 +267,7 @@ export interface BrokerUnfenced {
   epoch: number
 }
 
-export interface EpochsDrawn {
+export interface EpochsReserved {
   kind: 'epochs-drawn'
   /** All lower epochs have been used. */
   nextEpoch: number
@@ -281,62 +281,70 @@ export interface FeatureLevelRaised {
 }
 
 /** Record fields that a newer version wrote and that this version does not recognize. */
-export type UnknownMembers = Readonly<Record<string, unknown>>
+export type UnknownRecordFields = Readonly<Record<string, unknown>>
 
 type Check = (value: unknown) => boolean
-type MembersOf<Rec> = { readonly [Member in Exclude<keyof Rec, 'kind'>]: Check }
+type FieldValidators<Rec> = { readonly [Member in Exclude<keyof Rec, 'kind'>]: Check }
 
 const isId: Check = (value) => typeof value === 'string' && isTopicId(value)
-const isTopicName: Check = (value) => typeof value === 'string' && isName(value)
-const isWhole: Check = (value) => Number.isSafeInteger(value) && Number(value) >= 0
+const isTopicName: Check = (value) => typeof value === 'string' && isValidResourceName(value)
+const isNonNegativeInteger: Check = (value) => Number.isSafeInteger(value) && Number(value) >= 0
 const isPositive: Check = (value) => Number.isSafeInteger(value) && Number(value) > 0
 const isPositiveIfAny: Check = (value) => value === undefined || isPositive(value)
 const isText: Check = (value) => typeof value === 'string'
 const isTextOrNull: Check = (value) => value === null || isText(value)
 /** The upper bound matters because applying the record creates every partition. Partition numbers fit in 16 bits. */
-const isPartitionCount: Check = (value) => isPositive(value) && Number(value) <= PARTITIONS_EVER_MAX
+const isPartitionCount: Check = (value) => isPositive(value) && Number(value) <= LIFETIME_PARTITIONS_MAX
 const isNodes: Check = (value) => Array.isArray(value) && value.every(isPositive)
 const isNodeOrNull: Check = (value) => value === null || isPositive(value)
 const isPartitionNames: Check = (value) =>
-  Array.isArray(value) && value.every((one) => isId(one?.topicId) && isWhole(one?.partition))
+  Array.isArray(value) && value.every((one) => isId(one?.topicId) && isNonNegativeInteger(one?.partition))
 const isAssignment: Check = (value) =>
   Array.isArray(value) && value.every((nodes) => isNodes(nodes) && nodes.length > 0)
 
-const MEMBERS: { readonly [Kind in ClusterRecord['kind']]: MembersOf<Extract<ClusterRecord, { kind: Kind }>> } = {
+const RECORD_VALIDATORS: {
+  readonly [Kind in ClusterRecord['kind']]: FieldValidators<Extract<ClusterRecord, { kind: Kind }>>
+} = {
   'topic-created': {
     id: isId,
     name: isTopicName,
     partitionCount: isPartitionCount,
     replicationFactor: isPositive,
     config: isStoredTopicConfig,
-    createdAt: isWhole,
-    begins: (value) => value === undefined || (Array.isArray(value) && value.every(isWhole)),
+    createdAt: isNonNegativeInteger,
+    begins: (value) => value === undefined || (Array.isArray(value) && value.every(isNonNegativeInteger)),
   },
   'topic-altered': { id: isId, config: isStoredTopicConfig },
   'replication-factor-changed': { id: isId, replicationFactor: isPositive },
   'partitions-added': { id: isId, partitionCount: isPartitionCount },
-  'topic-deleted': { id: isId, name: isTopicName, deletedAt: isWhole },
+  'topic-deleted': { id: isId, name: isTopicName, deletedAt: isNonNegativeInteger },
   'producer-ids-allocated': { nextProducerId: isPositive },
   'partitions-placed': {
     id: isId,
-    first: isWhole,
+    first: isNonNegativeInteger,
     replicas: isAssignment,
     epoch: isPositive,
   },
-  'partitions-assigned': { id: isId, first: isWhole, replicas: isAssignment, fenced: isNodes, epoch: isPositive },
+  'partitions-assigned': {
+    id: isId,
+    first: isNonNegativeInteger,
+    replicas: isAssignment,
+    fenced: isNodes,
+    epoch: isPositive,
+  },
   'partition-changed': {
     id: isId,
-    partition: isWhole,
+    partition: isNonNegativeInteger,
     replicas: isNodes,
     adding: isNodes,
     isr: isNodes,
     leader: isNodeOrNull,
-    leaderEpoch: isWhole,
-    partitionEpoch: isWhole,
+    leaderEpoch: isNonNegativeInteger,
+    partitionEpoch: isNonNegativeInteger,
   },
   'replicas-changed': {
     id: isId,
-    partition: isWhole,
+    partition: isNonNegativeInteger,
     replicas: isNodes,
     replicasWanted: isPositiveIfAny,
     adding: isNodes,
@@ -346,8 +354,8 @@ const MEMBERS: { readonly [Kind in ClusterRecord['kind']]: MembersOf<Extract<Clu
     leader: isNodeOrNull,
     lastKnownLeader: isNodeOrNull,
     lossAcceptedEpoch: isPositiveIfAny,
-    leaderEpoch: isWhole,
-    partitionEpoch: isWhole,
+    leaderEpoch: isNonNegativeInteger,
+    partitionEpoch: isNonNegativeInteger,
   },
   'replicas-lost': { nodeId: isPositive, epoch: isPositive, partitions: isPartitionNames },
   'broker-draining': {
@@ -356,8 +364,13 @@ const MEMBERS: { readonly [Kind in ClusterRecord['kind']]: MembersOf<Extract<Clu
     epoch: isPositive,
   },
   'broker-forgotten': { nodeId: isPositive },
-  'partition-retiring': { id: isId, partition: isWhole, retiredAt: isWhole, removeAt: isWhole },
-  'partition-removed': { id: isId, partition: isWhole },
+  'partition-retiring': {
+    id: isId,
+    partition: isNonNegativeInteger,
+    retiredAt: isNonNegativeInteger,
+    removeAt: isNonNegativeInteger,
+  },
+  'partition-removed': { id: isId, partition: isNonNegativeInteger },
   'broker-registered': {
     nodeId: isPositive,
     incarnationId: isText,
@@ -371,38 +384,38 @@ const MEMBERS: { readonly [Kind in ClusterRecord['kind']]: MembersOf<Extract<Clu
   'broker-fenced': { nodeId: isPositive, epoch: isPositive },
   'broker-unfenced': { nodeId: isPositive, epoch: isPositive },
   'epochs-drawn': { nextEpoch: isPositive },
-  'feature-level-raised': { level: isPositive, raisedAt: isWhole },
-  ...ACCESS_MEMBERS,
+  'feature-level-raised': { level: isPositive, raisedAt: isNonNegativeInteger },
+  ...ACCESS_RECORD_VALIDATORS,
 }
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
 
-export const clusterRecords = {
+export const clusterRecordCodec = {
   encode(record: ClusterRecord): Uint8Array {
     return encoder.encode(JSON.stringify(record))
   },
 
-  /** Parses and validates a record. Throws `UnreadableRecord` if it is invalid or unsupported. */
+  /** Parses and validates a record. Throws `UnreadableRecordError` if it is invalid or unsupported. */
   decode(bytes: Uint8Array): ClusterRecord {
     const value = parsed(bytes)
     if (typeof value !== 'object' || value === null || !('kind' in value))
-      throw new UnreadableRecord('the kind field is missing')
+      throw new UnreadableRecordError('the kind field is missing')
     const { kind, ...rest } = value
-    if (typeof kind !== 'string' || !Object.hasOwn(MEMBERS, kind)) {
-      throw new UnreadableRecord(`kind ${JSON.stringify(kind)} is not known to this version`)
+    if (typeof kind !== 'string' || !Object.hasOwn(RECORD_VALIDATORS, kind)) {
+      throw new UnreadableRecordError(`kind ${JSON.stringify(kind)} is not known to this version`)
     }
-    const members: Readonly<Record<string, Check>> = MEMBERS[kind as ClusterRecord['kind']]
+    const members: Readonly<Record<string, Check>> = RECORD_VALIDATORS[kind as ClusterRecord['kind']]
     const given: Readonly<Record<string, unknown>> = rest
     for (const [member, isGood] of Object.entries(members)) {
-      const isThere = Object.hasOwn(given, member)
-      if (!isGood(isThere ? given[member] : undefined)) {
-        throw new UnreadableRecord(`field ${member} of ${kind} is invalid or unsupported by this version`)
+      const isPresent = Object.hasOwn(given, member)
+      if (!isGood(isPresent ? given[member] : undefined)) {
+        throw new UnreadableRecordError(`field ${member} of ${kind} is invalid or unsupported by this version`)
       }
     }
     const record = value as ClusterRecord
     if (record.kind === 'feature-level-raised' && record.level > NEWEST_FEATURE_LEVEL) {
-      throw new UnreadableRecord(
+      throw new UnreadableRecordError(
         `the cluster is at feature level ${record.level}, but this version supports only levels up to ` +
           `${NEWEST_FEATURE_LEVEL}. Upgrade Naru on this broker`,
       )
@@ -412,8 +425,8 @@ export const clusterRecords = {
 }
 
 /** Returns the fields of a record that this version does not recognize, or undefined if there are none. */
-export function unknownMembersOf(record: ClusterRecord): UnknownMembers | undefined {
-  const known: Readonly<Record<string, Check>> = MEMBERS[record.kind]
+export function unknownRecordFields(record: ClusterRecord): UnknownRecordFields | undefined {
+  const known: Readonly<Record<string, Check>> = RECORD_VALIDATORS[record.kind]
   const unknown = Object.entries(record).filter(([name]) => name !== 'kind' && !Object.hasOwn(known, name))
   return unknown.length === 0 ? undefined : Object.fromEntries(unknown)
 }
@@ -422,6 +435,6 @@ function parsed(bytes: Uint8Array): unknown {
   try {
     return JSON.parse(decoder.decode(bytes))
   } catch {
-    throw new UnreadableRecord('invalid JSON')
+    throw new UnreadableRecordError('invalid JSON')
   }
 }

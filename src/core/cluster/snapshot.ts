@@ -2,18 +2,18 @@
 // one codec.
 
 import type { TopicId } from '../base/index.ts'
-import { accessRecordsOf } from './access/access-image.ts'
+import { accessSnapshotRecords } from './access/access-image.ts'
 import type { ClusterImage, PartitionImage, TopicImage } from './image.ts'
-import { replicasChanged } from './placement/alter-partition.ts'
-import { REPLICAS_LEVEL } from './placement/in-sync.ts'
+import { replicasChangedRecord } from './placement/alter-partition.ts'
+import { REPLICATION_FEATURE_LEVEL } from './placement/in-sync.ts'
 import type { ClusterRecord } from './records.ts'
 
 /** Yields the snapshot records. The image is immutable, so the caller may iterate across event-loop ticks. */
-export function* recordsOf(image: ClusterImage): Iterable<ClusterRecord> {
+export function* clusterSnapshotRecords(image: ClusterImage): Iterable<ClusterRecord> {
   const { featureLevel } = image
   // The level comes first, so that an older version reports it as the reason that it cannot read the snapshot.
   if (featureLevel > 0) yield { kind: 'feature-level-raised', level: featureLevel, raisedAt: 0 }
-  yield* accessRecordsOf(image.access)
+  yield* accessSnapshotRecords(image.access)
   for (const nextProducerId of image.producerIdEnds.values()) yield { kind: 'producer-ids-allocated', nextProducerId }
   yield { kind: 'epochs-drawn', nextEpoch: image.nextEpoch }
   for (const { extra, drains, ...broker } of image.brokers()) {
@@ -29,13 +29,15 @@ function* recordsOfTopic(topic: TopicImage, featureLevel: number): Iterable<Clus
   const { id, name, partitions, nextPartition, replicationFactor, config, createdAt, begins, extra } = topic
   const created = { id, name, partitionCount: nextPartition, replicationFactor, config, createdAt }
   yield { kind: 'topic-created', ...created, ...(begins && { begins }), ...extra }
-  const there = new Set(partitions.map(({ partition }) => partition))
+  const existing = new Set(partitions.map(({ partition }) => partition))
   for (let partition = 0; partition < nextPartition; partition++) {
-    if (!there.has(partition)) yield { kind: 'partition-removed', id, partition }
+    if (!existing.has(partition)) yield { kind: 'partition-removed', id, partition }
   }
   for (const one of partitions) {
     const { retirement, partition } = one
-    yield featureLevel < REPLICAS_LEVEL ? partitionChanged(id, one) : { ...replicasChanged(id, one), ...one.extra }
+    yield featureLevel < REPLICATION_FEATURE_LEVEL
+      ? partitionChanged(id, one)
+      : { ...replicasChangedRecord(id, one), ...one.extra }
     if (retirement !== undefined) yield { kind: 'partition-retiring', id, partition, ...retirement }
   }
 }

@@ -9,7 +9,7 @@ export interface InvalidField {
   message: string
 }
 
-export interface CheckedPatch {
+export interface ValidatedConfigPatch {
   /** The settings that passed validation. */
   patch: TopicConfigPatch
   /** Keys given as null. */
@@ -21,7 +21,7 @@ export function checkTopicConfig(
   given: Readonly<Record<string, unknown>>,
   at: string,
   mayClear: boolean,
-): CheckedPatch {
+): ValidatedConfigPatch {
   const patch: Partial<Record<TopicConfigKey, unknown>> = {}
   const cleared: TopicConfigKey[] = []
   const errors: InvalidField[] = []
@@ -36,7 +36,7 @@ export function checkTopicConfig(
     } else if (value === null && mayClear) {
       cleared.push(key)
     } else {
-      const fault = faultOf(key, value)
+      const fault = validateSetting(key, value)
       if (fault === null) patch[key] = value
       else errors.push({ pointer, ...fault })
     }
@@ -62,7 +62,7 @@ function isTopicConfigKey(key: string): key is TopicConfigKey {
   return Object.hasOwn(TOPIC_SETTINGS, key)
 }
 
-function faultOf(key: TopicConfigKey, value: unknown): Omit<InvalidField, 'pointer'> | null {
+function validateSetting(key: TopicConfigKey, value: unknown): Omit<InvalidField, 'pointer'> | null {
   const setting = TOPIC_SETTINGS[key]
   if (setting.kind === 'choice') {
     const choices: readonly unknown[] = setting.choices

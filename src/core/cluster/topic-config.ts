@@ -252,7 +252,7 @@ export function resolveTopicConfig(
  * Returns the effective `minInSyncReplicas`. The built-in default is capped by the replica count, but an explicit value
  * is not.
  */
-export function minInSyncReplicasInForce(resolved: ResolvedTopicConfig, replicasInForce: number): number {
+export function effectiveMinInSyncReplicas(resolved: ResolvedTopicConfig, replicasInForce: number): number {
   const wanted = resolved.config.minInSyncReplicas
   return resolved.sources.minInSyncReplicas === 'default' ? Math.min(wanted, replicasInForce) : wanted
 }

@@ -5,7 +5,7 @@ export type CoordinatorRefusal =
   /** The coordinator is loading its log, or an append was rolled back. The caller should retry. */
   | { kind: 'coordinator-loading' }
   /** This broker is not the coordinator. */
-  | NotCoordinator
+  | NotCoordinatorRefusal
   /** The state machine cannot apply a stored record. The coordinator stays offline until an operator intervenes. */
   | { kind: 'coordinator-offline'; topic: string; partition: number; why: string }
   | { kind: 'closing' }
@@ -15,7 +15,7 @@ export type CoordinatorRefusal =
   | { kind: 'unknown-outcome' }
 
 /** The error returned by a broker that is not the coordinator. `leader` is null if the coordinator is unknown. */
-export interface NotCoordinator {
+export interface NotCoordinatorRefusal {
   readonly kind: 'not-coordinator'
   readonly leader: { readonly nodeId: number; readonly address: string } | null
 }

@@ -2,7 +2,7 @@
 
 import { type TopicId, unreachable } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
-import type { Place } from './place.ts'
+import type { PartitionReader } from './place.ts'
 import type { FetchRefusal } from './refusal.ts'
 
 export interface FetchRequest {
@@ -32,7 +32,7 @@ export interface ReadMode {
   readonly isUncommitted: boolean
 }
 
-export function modeOf({ isNearest = false, isUncommitted = false }: Partial<ReadMode>): ReadMode {
+export function resolveReadMode({ isNearest = false, isUncommitted = false }: Partial<ReadMode>): ReadMode {
   return { isNearest, isUncommitted }
 }
 
@@ -70,7 +70,7 @@ export interface CursorEntry {
 export interface FetchPosition extends ReadMode {
   readonly topic: TopicImage
   /** The partition reader. It is replaced when the partition's leader changes. */
-  place: Place
+  reader: PartitionReader
   offset: number
   /**
    * The offset and epoch that the client had reached before this fetch. The replica may not have that record yet. See
@@ -84,7 +84,7 @@ export interface FetchPosition extends ReadMode {
   /** The error that stopped reads from this partition. Other partitions are unaffected. */
   problem: FetchRefusal | null
   /** Set if the position was moved away from the requested offset. Cleared by `FetchSession.takeJumps`. */
-  jump: Jump | null
+  jump: OffsetJump | null
 }
 
 /**
@@ -92,18 +92,18 @@ export interface FetchPosition extends ReadMode {
  * truncated below that record, the epoch's end offset changes and the cursor is rejected. A lagging replica or a
  * deposed leader must therefore not substitute its own epoch.
  */
-export function epochBehind({
-  place,
+export function lastReadEpoch({
+  reader: place,
   offset,
   readBefore,
-}: Pick<FetchPosition, 'place' | 'offset' | 'readBefore'>): number | null {
+}: Pick<FetchPosition, 'reader' | 'offset' | 'readBefore'>): number | null {
   const epoch = offset > place.startOffset ? place.epochAt(offset - 1) : -1
   if (epoch >= 0) return epoch
   return readBefore?.offset === offset ? readBefore.epoch : null
 }
 
 /** Describes a move from an unreadable offset to the nearest readable one. */
-export interface Jump {
+export interface OffsetJump {
   readonly topic: string
   /** Null if the topic was recreated, which affects all partitions. Both offsets are then null too. */
   readonly partition: number | null
@@ -113,7 +113,7 @@ export interface Jump {
 }
 
 /** Returns the nearest readable offset after a read at `offset` failed, or null if there is none. */
-export function nearestOffset(refusal: FetchRefusal, offset: number): number | null {
+export function nearestReadableOffset(refusal: FetchRefusal, offset: number): number | null {
   switch (refusal.kind) {
     case 'below-start':
       return refusal.logStartOffset

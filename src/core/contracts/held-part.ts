@@ -1,11 +1,11 @@
 // The result of looking up an Idempotency-Key in one partition, local or remote.
 
-import type { HeldKey } from '../partition/index.ts'
+import type { IdempotencyKeyState } from '../partition/index.ts'
 
 /** The committed records that one partition stores under an Idempotency-Key. */
-export interface HeldPart {
+export interface StoredKeyPart {
   readonly partition: number
-  readonly held: HeldKey
+  readonly held: IdempotencyKeyState
   /** The wall-clock append time of the first record. */
   readonly firstAppendedMs: number
 }

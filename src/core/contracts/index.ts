@@ -1,29 +1,29 @@
-export type { CoordinatorRefusal, NotCoordinator } from './coordinator-refusal.ts'
+export type { CoordinatorRefusal, NotCoordinatorRefusal } from './coordinator-refusal.ts'
 export {
   type CursorEntry,
-  epochBehind,
+  lastReadEpoch,
   type FetchPosition,
   type FetchRequest,
   type FetchStart,
   type FetchUntil,
-  type Jump,
-  modeOf,
-  nearestOffset,
+  type OffsetJump,
+  resolveReadMode,
+  nearestReadableOffset,
   type ReadMode,
 } from './fetch-request.ts'
-export type { HeldPart } from './held-part.ts'
-export type { AppendPlace, Lending, Offered, Place } from './place.ts'
+export type { StoredKeyPart } from './held-part.ts'
+export type { PartitionWriter, PartitionReadResult, PartitionAppendResult, PartitionReader } from './place.ts'
 export {
   type FetchRefusal,
-  joinResults,
+  mergePartitionResults,
   type PartitionResult,
-  type PartitionsRefusal,
-  type PlaceRefusal,
+  type PartitionLimitRefusal,
+  type RoutingRefusal,
   type ProduceRefusal,
-  produceRefusalOf,
+  toProduceRefusal,
   type ReplicaRefusal,
 } from './refusal.ts'
 export type { TransactionHandle } from './transaction-handle.ts'
 export type { TransactionsRefusal } from './transactions-refusal.ts'
-export { HISTORY, Turns } from './turns.ts'
-export { Waiting, WaitingRoom, type Wake } from './waiting.ts'
+export { ARCHIVE_READER_PACING, ReaderScheduler } from './turns.ts'
+export { WaitManager, WaitList, type WakeReason } from './waiting.ts'

@@ -2,27 +2,27 @@
 // replica on this broker. A remote one is backed by a streaming fetch or an append pipe to its leader (see remote/).
 // Fetch sessions and produce requests use both kinds in the same way.
 
-import type { TopicId, Uses } from '../base/index.ts'
+import type { TopicId, BorrowedBytesCallback } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
-import type { LogLending } from '../log/index.ts'
-import type { Appended, AppendRefusal, CommitFate, CommitWaiter } from '../partition/index.ts'
-import type { WaitingRoom } from './waiting.ts'
-import type { FetchRefusal, PlaceRefusal, ProduceRefusal, ReplicaRefusal } from './refusal.ts'
+import type { BorrowedLogReadResult } from '../log/index.ts'
+import type { AppendSuccess, AppendRefusal, CommitOutcome, CommitWaiter } from '../partition/index.ts'
+import type { WaitList } from './waiting.ts'
+import type { FetchRefusal, RoutingRefusal, ProduceRefusal, ReplicaRefusal } from './refusal.ts'
 
 /**
  * The result of a partition read. `archive-unavailable` means that the records are archived and the object storage is
  * not returning them.
  */
-export type Lending = LogLending | { readonly kind: 'archive-unavailable' }
+export type PartitionReadResult = BorrowedLogReadResult | { readonly kind: 'archive-unavailable' }
 
 /** Read access to a local or remote partition. */
-export interface Place {
+export interface PartitionReader {
   readonly topicId: TopicId
   readonly partition: number
   /** The id of the broker whose replica is read, or null if none has been found yet. */
   readonly servedBy: number | null
   /** The wait list for readers. They are woken when more records are readable or the partition is removed. */
-  readonly room: WaitingRoom
+  readonly waitList: WaitList
   readonly startOffset: number
   /** All records below this offset are committed. */
   readonly highWatermark: number
@@ -31,7 +31,7 @@ export interface Place {
   /** All records below this offset are archived and immutable. 0 if this broker knows of no archived records. */
   readonly sealedEnd: number
   /** Whether the start position is resolved. For a remote partition, this requires a response from the leader. */
-  readonly isPlaced: boolean
+  readonly isPositioned: boolean
   /** True if the partition or its topic was deleted, or its leader changed. */
   readonly isRemoved: boolean
   /** True if the partition's retirement has completed. */
@@ -42,13 +42,13 @@ export interface Place {
    */
   readableEnd(isUncommitted: boolean): number
   /** Returns the error that explains why the partition is no longer readable, or null if it is readable. */
-  removal(topic: TopicImage): PlaceRefusal | null
+  removal(topic: TopicImage): RoutingRefusal | null
   /** Returns the error that the leader reported for this offset, or null if there is none. */
   problemAt(offset: number): FetchRefusal | null
   /** Returns the error for a request that timed out while waiting for in-flight data. */
-  late(): FetchRefusal
+  timeoutRefusal(): FetchRefusal
   /** Whether `lend` can return the batch at this offset. For a remote partition, the batch must have arrived. */
-  isAtHand(offset: number): boolean
+  isAvailable(offset: number): boolean
   /** Whether data may be in flight, in which case a reader at this offset is not necessarily at the end. */
   isPending(offset: number): boolean
   /** Returns the leader epoch of the record at `offset`, or a negative number if it is unknown. */
@@ -61,9 +61,14 @@ export interface Place {
    * Passes complete batches to `use` as borrowed bytes, starting with the batch that contains `from`. The call may be
    * synchronous or asynchronous. Empty batches replace records that are hidden from readers.
    */
-  lend(from: number, bytesMax: number, use: Uses<Uint8Array>, isUncommitted: boolean): Lending | Promise<Lending>
+  lend(
+    from: number,
+    bytesMax: number,
+    use: BorrowedBytesCallback<Uint8Array>,
+    isUncommitted: boolean,
+  ): PartitionReadResult | Promise<PartitionReadResult>
   /** Creates a reader of the same partition for another session, starting at `offset`. */
-  fork(topic: TopicImage, offset: number): Place
+  fork(topic: TopicImage, offset: number): PartitionReader
   /** Releases the reader when its session ends. */
   leave(): void
 }
@@ -72,37 +77,37 @@ export interface Place {
  * The result of appending a batch. `kept` means appended and acknowledged as requested. `appended` means that the
  * commit is still pending.
  */
-export type Offered =
-  | Appended
+export type PartitionAppendResult =
+  | AppendSuccess
   | AppendRefusal
   | ReplicaRefusal
   | { kind: 'kept'; baseOffset: number; lastOffset: number; count: number; appendedAt: number }
   | { kind: 'refused'; refusal: ProduceRefusal }
 
 /** Write access to a local or remote partition for one produce request. */
-export interface AppendPlace {
+export interface PartitionWriter {
   readonly partition: number
   /** True if the partition is a local replica, so that this broker's free disk space matters. */
-  readonly isHere: boolean
+  readonly isLocal: boolean
   /**
    * The wait list on which a batch waits for its predecessor in the producer's sequence. For a remote partition, the
    * leader does the waiting.
    */
-  readonly room: WaitingRoom
+  readonly waitList: WaitList
   /**
    * Appends a batch. A remote writer returns a promise. Several appends may be in flight, and they are applied in
    * order.
    */
-  append(batch: Uint8Array, expectOffset: number | null): Offered | Promise<Offered>
+  append(batch: Uint8Array, expectOffset: number | null): PartitionAppendResult | Promise<PartitionAppendResult>
   /** Whether an appended batch has reached the durability that `acks` requires. */
   isAcknowledged(lastOffset: number, acks: 'all' | '1' | '0'): boolean
   /** Notifies `waiter` of the outcome of a batch that has not yet reached the durability that `acks` requires. */
-  tellAcknowledged(waiter: CommitWaiter, acks: 'all' | '1' | '0'): void
+  notifyWhenAcknowledged(waiter: CommitWaiter, acks: 'all' | '1' | '0'): void
   forget(waiter: CommitWaiter, acks: 'all' | '1' | '0'): void
   /** Resolves when all batches appended so far are committed or have failed. */
   settled(): Promise<void>
   /** Returns the error for a batch that was appended but not committed. */
-  refusalOf(fate: Exclude<CommitFate, 'committed'>): ProduceRefusal
+  refusalOf(fate: Exclude<CommitOutcome, 'committed'>): ProduceRefusal
   /** Releases the writer when its request ends. */
   end(): void
 }

@@ -4,10 +4,10 @@
 
 import type { TopicImage } from '../cluster/index.ts'
 import type { AppendRefusal } from '../partition/index.ts'
-import type { BatchFault } from '../record/index.ts'
+import type { BatchValidationError } from '../record/index.ts'
 import type { TransactionsRefusal } from './transactions-refusal.ts'
 
-export interface PartitionsRefusal {
+export interface PartitionLimitRefusal {
   kind: 'too-many-partitions'
   /** Number of partitions that are open or being created on this broker. */
   partitions: number
@@ -15,7 +15,7 @@ export interface PartitionsRefusal {
   partitionsMax: number
 }
 
-export type PlaceRefusal =
+export type RoutingRefusal =
   | { kind: 'unknown-topic'; topic: string; recentlyDeleted: boolean }
   | { kind: 'unknown-partition'; topic: string; partition: number; partitionCount: number }
   | { kind: 'internal-topic'; topic: string }
@@ -33,17 +33,17 @@ export type PlaceRefusal =
   | { kind: 'several-leaders'; topic: string }
 
 export type ProduceRefusal =
-  | PlaceRefusal
+  | RoutingRefusal
   /** The topic does not exist, and the caller is not allowed to create it. */
   | { kind: 'may-not-create'; topic: string }
   | { kind: 'too-many-topics'; topicsMax: number }
-  | PartitionsRefusal
+  | PartitionLimitRefusal
   | { kind: 'record-too-large'; bytes: number; bytesMax: number; record: number }
   /** The topic is compacted, and a record without a key could never be superseded. */
   | { kind: 'key-required'; topic: string; record: number }
   /** The record has a TTL, but the topic is compacted or the cluster's feature level does not support TTLs. */
   | { kind: 'ttl-unsupported'; topic: string; record: number; reason: 'compacted' | 'feature-level' }
-  | { kind: 'bad-batch'; fault: BatchFault; batch: number }
+  | { kind: 'bad-batch'; fault: BatchValidationError; batch: number }
   /** The request has more batches than the broker tracks per producer, so a retry could not be deduplicated. */
   | { kind: 'too-many-batches'; batches: number; batchesMax: number }
   /** There are too few in-sync replicas for `acks=all`. */
@@ -77,7 +77,7 @@ export interface PartitionResult {
 }
 
 export type FetchRefusal =
-  | PlaceRefusal
+  | RoutingRefusal
   /** The cursor refers to an earlier topic with the same name, which has been deleted. */
   | { kind: 'topic-recreated'; topic: string }
   /**
@@ -103,7 +103,7 @@ export interface ReplicaRefusal {
   kind: 'topic-removed' | 'partition-removed' | 'lead-ended' | 'closing'
 }
 
-export function produceRefusalOf(
+export function toProduceRefusal(
   refusal: AppendRefusal | ReplicaRefusal,
   { name: topic, partitions }: TopicImage,
   partition: number,
@@ -133,7 +133,7 @@ export function produceRefusalOf(
 }
 
 /** Merges two results of the same request for the same partition. */
-export function joinResults(a: PartitionResult, b: PartitionResult): PartitionResult {
+export function mergePartitionResults(a: PartitionResult, b: PartitionResult): PartitionResult {
   return {
     partition: a.partition,
     baseOffset: Math.min(a.baseOffset, b.baseOffset),

@@ -7,7 +7,7 @@ import type { Clock } from '../ports/index.ts'
 import type { GroupCommit } from '../volume/index.ts'
 
 /** Controls how much time readers yield to producers. */
-export interface Pace {
+export interface ReaderPacing {
   /**
    * The time slice that all readers share between pauses. The last reader may overrun it. 0 allows one step of one
    * reader.
@@ -22,24 +22,24 @@ export interface Pace {
 }
 
 /** Pacing for readers that have a large backlog and may need to keep up with producers. */
-export const BEHIND: Pace = { workMs: 1, restMs: 1, quietMs: 0 }
+export const CATCH_UP_READER_PACING: ReaderPacing = { workMs: 1, restMs: 1, quietMs: 0 }
 /** Pacing for archive readers, which have a lower priority than tail readers and get about a tenth of the time. */
-export const HISTORY: Pace = { workMs: 0, restMs: 4, quietMs: 20 }
+export const ARCHIVE_READER_PACING: ReaderPacing = { workMs: 0, restMs: 4, quietMs: 20 }
 
-export class Turns {
-  readonly #clock: Pick<Clock, 'monotonic' | 'nextTurn' | 'wakeAt'>
+export class ReaderScheduler {
+  readonly #clock: Pick<Clock, 'monotonic' | 'yieldToEventLoop' | 'wakeAt'>
   readonly #commits: Pick<GroupCommit, 'quietSinceMs' | 'afterRound'>
-  readonly #pace: Pace
+  readonly #pace: ReaderPacing
   /** The waiting readers, in FIFO order. */
-  readonly #line: (() => void)[] = []
-  #isPlanned = false
+  readonly #queue: (() => void)[] = []
+  #isScheduled = false
   /** The monotonic time at which the current time slice ends. */
-  #endMs = 0
+  #sliceEndMs = 0
 
   constructor(
-    clock: Pick<Clock, 'monotonic' | 'nextTurn' | 'wakeAt'>,
+    clock: Pick<Clock, 'monotonic' | 'yieldToEventLoop' | 'wakeAt'>,
     commits: Pick<GroupCommit, 'quietSinceMs' | 'afterRound'>,
-    pace: Pace,
+    pace: ReaderPacing,
   ) {
     this.#clock = clock
     this.#commits = commits
@@ -49,25 +49,25 @@ export class Turns {
   /** Resolves when the calling reader may run. */
   next(): Promise<void> {
     return new Promise((resolve) => {
-      this.#line.push(resolve)
-      if (!this.#isPlanned) this.#plan()
+      this.#queue.push(resolve)
+      if (!this.#isScheduled) this.#scheduleNext()
     })
   }
 
   /** Schedules the next reader in a new tick, so that the previous reader finishes its step first. */
-  #plan(): void {
-    this.#isPlanned = this.#line.length > 0
-    if (this.#isPlanned) this.#clock.nextTurn(() => this.#goOn())
+  #scheduleNext(): void {
+    this.#isScheduled = this.#queue.length > 0
+    if (this.#isScheduled) this.#clock.yieldToEventLoop(() => this.#runOrPause())
   }
 
-  #goOn(): void {
+  #runOrPause(): void {
     const { workMs, restMs, quietMs } = this.#pace
     const nowMs = this.#clock.monotonic()
-    if (nowMs < this.#endMs || nowMs >= this.#commits.quietSinceMs + quietMs) return this.#call()
+    if (nowMs < this.#sliceEndMs || nowMs >= this.#commits.quietSinceMs + quietMs) return this.#runNext()
     this.#clock.wakeAt(nowMs + restMs, () => {
       this.#afterAppend(quietMs, () => {
-        this.#endMs = this.#clock.monotonic() + workMs
-        this.#call()
+        this.#sliceEndMs = this.#clock.monotonic() + workMs
+        this.#runNext()
       })
     })
   }
@@ -81,15 +81,15 @@ export class Turns {
     const end = (): void => {
       cancelWake()
       leave()
-      this.#clock.nextTurn(run)
+      this.#clock.yieldToEventLoop(run)
     }
     const sinceMs = Math.min(this.#commits.quietSinceMs, this.#clock.monotonic())
     const cancelWake = this.#clock.wakeAt(sinceMs + quietMs, end)
     const leave = this.#commits.afterRound(end)
   }
 
-  #call(): void {
-    this.#line.shift()!()
-    this.#plan()
+  #runNext(): void {
+    this.#queue.shift()!()
+    this.#scheduleNext()
   }
 }

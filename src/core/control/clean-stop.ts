@@ -6,13 +6,13 @@
 // This matters only for topics with `flush: os`, which acknowledge unsynced writes, and only if another replica can
 // take over.
 
-import { isPlanted } from '../base/index.ts'
+import { isBugInjected } from '../base/index.ts'
 import { type Disk, DiskError } from '../ports/index.ts'
 
 const PATH = 'running'
 const BYTES_MAX = 256
 
-export class CleanStop {
+export class CleanShutdownMarker {
   readonly #disk: Disk
   readonly #bootId: string | null
   /** Whether all writes of the previous process have survived. */
@@ -22,7 +22,7 @@ export class CleanStop {
   constructor(disk: Disk, bootId: string | null) {
     this.#disk = disk
     this.#bootId = bootId
-    const isCounted = NARU_PLANTS && isPlanted('count-unclean-clean')
+    const isCounted = NARU_PLANTS && isBugInjected('count-unclean-clean')
     this.wasClean = isCounted || !disk.exists(PATH) || (bootId !== null && this.#stored() === bootId)
   }
 

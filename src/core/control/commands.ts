@@ -2,16 +2,16 @@
 // commands change the voters or the feature level, and the controller handles them outside the metadata state machine.
 
 import type { BrokerReply, ClusterCommand, ClusterReply } from '../cluster/index.ts'
-import type { Decided } from './metadata.ts'
+import type { ControllerDecision } from './metadata.ts'
 
 export type QuorumCommand =
   { readonly kind: 'add-voter'; readonly nodeId: number } | { readonly kind: 'remove-voter'; readonly nodeId: number }
 
 export type QuorumReply =
   | { readonly kind: 'voters'; readonly voters: readonly number[] }
-  | { readonly kind: 'voters-refused'; readonly nodeId: number; readonly why: VotersWhy }
+  | { readonly kind: 'voters-refused'; readonly nodeId: number; readonly why: VoterChangeRefusalReason }
 
-export type VotersWhy =
+export type VoterChangeRefusalReason =
   | 'unknown-broker'
   | 'already-voter'
   | 'not-a-voter'
@@ -30,6 +30,7 @@ export interface UpgradeCluster {
 
 export type UpgradeReply = Extract<BrokerReply, { kind: 'level-raised' | 'level-refused' }>
 
-export type Command = ClusterCommand | QuorumCommand | UpgradeCluster
-export type Reply = ClusterReply | QuorumReply
-export type Answer = Exclude<Decided, { kind: 'decided' }> | { kind: 'decided'; reply: Reply; end: number }
+export type ControllerCommand = ClusterCommand | QuorumCommand | UpgradeCluster
+export type ControllerReply = ClusterReply | QuorumReply
+export type ControllerResponse =
+  Exclude<ControllerDecision, { kind: 'decided' }> | { kind: 'decided'; reply: ControllerReply; end: number }

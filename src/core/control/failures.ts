@@ -6,19 +6,19 @@
 //
 // Brokers are fenced this way only from feature level 2 on, when another replica can take over.
 
-import { type ClusterCommand, type ClusterImage, RECOVERY_LEVEL, REPLICAS_LEVEL } from '../cluster/index.ts'
+import { type ClusterCommand, type ClusterImage, RECOVERY_LEVEL, REPLICATION_FEATURE_LEVEL } from '../cluster/index.ts'
 import type { Events, Peers } from '../ports/index.ts'
 import type { Timers } from '../timers/index.ts'
 
 /** Delay between probes. A process that is restarting on the same address also refuses connections briefly. */
-const AGAIN_MS = 100
-const REFUSALS = 2
+const PROBE_INTERVAL_MS = 100
+const CONSECUTIVE_REFUSALS = 2
 /** The first probes may reach a killed process whose sockets the operating system has not closed yet. */
 const PROBES_MAX = 6
 
-export interface FailuresContext {
+export interface FailureDetectorDeps {
   readonly nodeId: number
-  readonly peers: Pick<Peers, 'isRefused'>
+  readonly peers: Pick<Peers, 'refusesConnections'>
   readonly metadata: {
     readonly image: ClusterImage
     readonly isController: boolean
@@ -31,26 +31,26 @@ export interface FailuresContext {
   readonly events: Events
 }
 
-export class Failures {
-  readonly #context: FailuresContext
-  readonly #asking = new Set<number>()
+export class BrokerFailureDetector {
+  readonly #context: FailureDetectorDeps
+  readonly #probing = new Set<number>()
 
-  constructor(context: FailuresContext) {
+  constructor(context: FailureDetectorDeps) {
     this.#context = context
   }
 
   /**
    * Checks all live brokers. Called when this broker becomes the controller, because it ignored earlier link failures.
    */
-  lookAtAll(): void {
-    for (const { nodeId } of this.#context.metadata.image.liveBrokers()) this.look(nodeId)
+  checkAllBrokers(): void {
+    for (const { nodeId } of this.#context.metadata.image.liveBrokers()) this.checkBroker(nodeId)
   }
 
   /** Probes a broker after its link broke. Does nothing unless that broker or the local one is the controller. */
-  look(nodeId: number): void {
-    if (nodeId === this.#context.nodeId || this.#asking.has(nodeId) || !this.#concerns(nodeId)) return
-    this.#asking.add(nodeId)
-    void this.#findOut(nodeId).finally(() => this.#asking.delete(nodeId))
+  checkBroker(nodeId: number): void {
+    if (nodeId === this.#context.nodeId || this.#probing.has(nodeId) || !this.#shouldProbe(nodeId)) return
+    this.#probing.add(nodeId)
+    void this.#probeAndFence(nodeId).finally(() => this.#probing.delete(nodeId))
   }
 
   /**
@@ -76,17 +76,21 @@ export class Failures {
     return true
   }
 
-  #concerns(nodeId: number): boolean {
+  #shouldProbe(nodeId: number): boolean {
     const { metadata } = this.#context
     if (metadata.controller === nodeId) return true
     const { image } = metadata
-    return metadata.isController && image.featureLevel >= REPLICAS_LEVEL && image.broker(nodeId)?.isFenced === false
+    return (
+      metadata.isController &&
+      image.featureLevel >= REPLICATION_FEATURE_LEVEL &&
+      image.broker(nodeId)?.isFenced === false
+    )
   }
 
-  async #findOut(nodeId: number): Promise<void> {
+  async #probeAndFence(nodeId: number): Promise<void> {
     const { metadata, events } = this.#context
     const broker = metadata.image.broker(nodeId)
-    if (!(await this.#isDead(nodeId)) || !this.#concerns(nodeId)) return
+    if (!(await this.#isDead(nodeId)) || !this.#shouldProbe(nodeId)) return
     events.warn('broker-dead', { nodeId, why: 'connections to the broker are refused' })
     if (metadata.controller === nodeId) return metadata.controllerGone(nodeId)
     // Use the broker epoch from before the probes, so that a restarted process is not fenced.
@@ -97,8 +101,8 @@ export class Failures {
   async #isDead(nodeId: number): Promise<boolean> {
     let refusals = 0
     for (let probes = 0; probes < PROBES_MAX; probes++) {
-      refusals = (await this.#context.peers.isRefused(nodeId)) ? refusals + 1 : 0
-      if (refusals === REFUSALS) return true
+      refusals = (await this.#context.peers.refusesConnections(nodeId)) ? refusals + 1 : 0
+      if (refusals === CONSECUTIVE_REFUSALS) return true
       await this.#wait()
     }
     return false
@@ -106,6 +110,6 @@ export class Failures {
 
   #wait(): Promise<void> {
     const { timers } = this.#context
-    return new Promise((resolve) => timers.at(timers.nowMs() + AGAIN_MS, { expire: () => resolve() }))
+    return new Promise((resolve) => timers.at(timers.nowMs() + PROBE_INTERVAL_MS, { expire: () => resolve() }))
   }
 }

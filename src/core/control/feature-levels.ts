@@ -4,17 +4,17 @@
 // The reports are soft state of the controller. A new controller receives them from all live brokers within one
 // heartbeat interval. A broker that is down has not reported, so it blocks an upgrade until it returns or is removed.
 
-import type { Answer, UpgradeCluster, UpgradeReply } from './commands.ts'
+import type { ControllerResponse, UpgradeCluster, UpgradeReply } from './commands.ts'
 import {
-  type BrokerLevel,
-  brokersUnableTo,
+  type BrokerFeatureLevel,
+  brokersWithoutLevelSupport,
   type ClusterCommand,
   type ClusterImage,
   type ClusterReply,
   NEWEST_FEATURE_LEVEL,
 } from '../cluster/index.ts'
 import type { Events } from '../ports/index.ts'
-import type { Metadata } from './metadata.ts'
+import type { MetadataService } from './metadata.ts'
 import type { Timers } from '../timers/index.ts'
 
 /**
@@ -22,25 +22,25 @@ import type { Timers } from '../timers/index.ts'
  * it, at startup. `auto` also raises it once all brokers have supported it for `AUTO_UPGRADE_DELAY_MS`. `hold` never
  * does.
  */
-export type RaisePolicy = 'lone' | 'auto' | 'hold'
+export type FeatureUpgradePolicy = 'lone' | 'auto' | 'hold'
 
 /** With `auto`, every registered broker must have been able to read the level for this long. */
-const SETTLED_MS = 60 * 60_000
+const AUTO_UPGRADE_DELAY_MS = 60 * 60_000
 
-interface Heard extends BrokerLevel {
+interface LevelReport extends BrokerFeatureLevel {
   readonly sinceMs: number
 }
 
-export class FeatureLevels {
-  readonly #metadata: Metadata
+export class FeatureLevelManager {
+  readonly #metadata: MetadataService
   readonly #timers: Timers
   readonly #events: Events
-  readonly #policy: RaisePolicy
+  readonly #policy: FeatureUpgradePolicy
   /** The latest report of each broker, by node id. */
-  readonly #heard = new Map<number, Heard>()
+  readonly #reports = new Map<number, LevelReport>()
   #isRaising = false
 
-  constructor(metadata: Metadata, timers: Timers, events: Events, policy: RaisePolicy) {
+  constructor(metadata: MetadataService, timers: Timers, events: Events, policy: FeatureUpgradePolicy) {
     this.#metadata = metadata
     this.#timers = timers
     this.#events = events
@@ -50,18 +50,18 @@ export class FeatureLevels {
   /** Records the level in a registration or heartbeat. The controller calls it for every decided command. */
   heard(command: ClusterCommand, reply: ClusterReply): void {
     if (command.kind === 'register-broker' && reply.kind === 'registered') {
-      this.#hear(command.nodeId, reply.brokerEpoch, command.featureLevel ?? 0)
+      this.#recordReport(command.nodeId, reply.brokerEpoch, command.featureLevel ?? 0)
     }
     if (command.kind === 'broker-heartbeat' && reply.kind === 'heard') {
-      this.#hear(command.nodeId, command.brokerEpoch, command.featureLevel ?? 0)
+      this.#recordReport(command.nodeId, command.brokerEpoch, command.featureLevel ?? 0)
     }
   }
 
   /** Raises the level or returns the brokers that block it. A dry run changes nothing. Runs on the controller. */
-  async decide({ level: asked, isDryRun }: UpgradeCluster): Promise<Answer> {
+  async decide({ level: asked, isDryRun }: UpgradeCluster): Promise<ControllerResponse> {
     const { image } = this.#metadata
     const level = asked ?? NEWEST_FEATURE_LEVEL
-    const able = [...this.#heard.values()].map(({ nodeId, brokerEpoch, level: known }) => ({
+    const able = [...this.#reports.values()].map(({ nodeId, brokerEpoch, level: known }) => ({
       nodeId,
       brokerEpoch,
       level: known,
@@ -74,7 +74,7 @@ export class FeatureLevels {
       return answer
     }
     const was = image.featureLevel
-    const unable = brokersUnableTo(image, level, able)
+    const unable = brokersWithoutLevelSupport(image, level, able)
     const isPossible = level >= was && level <= NEWEST_FEATURE_LEVEL && unable.length === 0
     const reply: UpgradeReply = isPossible
       ? { kind: 'level-raised', level, was }
@@ -86,7 +86,7 @@ export class FeatureLevels {
    * Whether a broker that has just registered should raise the level: it formed the cluster (even if others have just
    * joined), or it is the only registered broker.
    */
-  raisesAlone(image: ClusterImage, nodeId: number, forms: boolean): boolean {
+  shouldRaiseAtStartup(image: ClusterImage, nodeId: number, forms: boolean): boolean {
     if (this.#policy === 'hold' || image.featureLevel >= NEWEST_FEATURE_LEVEL) return false
     return forms || [...image.brokers()].every((broker) => broker.nodeId === nodeId)
   }
@@ -95,12 +95,14 @@ export class FeatureLevels {
    * Called periodically. With the `auto` policy, the controller raises the level once all brokers have supported it for
    * long enough.
    */
-  async settle(): Promise<void> {
+  async maybeAutoUpgrade(): Promise<void> {
     const { image, isController } = this.#metadata
     if (this.#policy !== 'auto' || !isController || this.#isRaising) return
     if (image.featureLevel >= NEWEST_FEATURE_LEVEL) return
-    const settled = [...this.#heard.values()].filter(({ sinceMs }) => this.#timers.nowMs() - sinceMs >= SETTLED_MS)
-    if (brokersUnableTo(image, NEWEST_FEATURE_LEVEL, settled).length > 0) return
+    const settled = [...this.#reports.values()].filter(
+      ({ sinceMs }) => this.#timers.nowMs() - sinceMs >= AUTO_UPGRADE_DELAY_MS,
+    )
+    if (brokersWithoutLevelSupport(image, NEWEST_FEATURE_LEVEL, settled).length > 0) return
     this.#isRaising = true
     try {
       await this.decide({ kind: 'upgrade-cluster', isDryRun: false })
@@ -109,10 +111,10 @@ export class FeatureLevels {
     }
   }
 
-  #hear(nodeId: number, brokerEpoch: number, level: number): void {
-    const known = this.#heard.get(nodeId)
+  #recordReport(nodeId: number, brokerEpoch: number, level: number): void {
+    const known = this.#reports.get(nodeId)
     const isSame = known !== undefined && known.level === level
     // A restart resets the `auto` delay only if the supported level has changed.
-    this.#heard.set(nodeId, { nodeId, brokerEpoch, level, sinceMs: isSame ? known.sinceMs : this.#timers.nowMs() })
+    this.#reports.set(nodeId, { nodeId, brokerEpoch, level, sinceMs: isSame ? known.sinceMs : this.#timers.nowMs() })
   }
 }

@@ -5,8 +5,8 @@
 // only well-formed commands. An unrecognized kind, as sent by a newer version, is `unknown` and gets no response. A
 // known kind with an invalid field is `malformed` and closes the sender's channel.
 
-import { isName, isTopicId, limits } from '../base/index.ts'
-import { isGrants, isQuota } from '../access/index.ts'
+import { isValidResourceName, isTopicId, limits } from '../base/index.ts'
+import { isGrantList, isQuota } from '../access/index.ts'
 import {
   INTERNAL_TOPICS,
   isAccessMode,
@@ -15,23 +15,25 @@ import {
   isKeyName,
   isPrincipal,
   isStoredTopicConfig,
-  OVERLAP_MS_MAX,
+  KEY_ROTATION_OVERLAP_MS_MAX,
 } from '../cluster/index.ts'
-import type { Answer, Command } from './commands.ts'
+import type { ControllerResponse, ControllerCommand } from './commands.ts'
 
-export type ForwardMessage = { readonly id: number } & ({ readonly command: Command } | { readonly answer: Answer })
+export type ForwardMessage = { readonly id: number } & (
+  { readonly command: ControllerCommand } | { readonly answer: ControllerResponse }
+)
 
-export type Decoded =
+export type ForwardDecodeResult =
   { kind: 'message'; message: ForwardMessage } | { kind: 'unknown' } | { kind: 'malformed'; why: string }
 
 type Check = (value: unknown) => boolean
-type Shape = Readonly<Record<string, Check>>
+type Schema = Readonly<Record<string, Check>>
 
 const NODE_ID_MAX = 1_000_000
 const TEXT_CHARS_MAX = 512
 const LEVEL_MAX = 1_000_000
 /** Maximum number of fields in a topic configuration. The state machine validates their names and values later. */
-const CONFIG_MEMBERS_MAX = 64
+const CONFIG_FIELDS_MAX = 64
 const PARTITION_MAX = 65_535
 /** Maximum epoch of a restored cluster, which leaves half of the epoch range for the new cluster. */
 const EPOCH_MAX = 0x7fff_ffff
@@ -40,7 +42,7 @@ const REPLICAS_MAX = 64
 /** Maximum number of moves in a balancing plan. */
 const MOVES_MAX = 1_000
 
-const whole =
+const integerBetween =
   (min: number, max: number): Check =>
   (value) =>
     Number.isSafeInteger(value) && Number(value) >= min && Number(value) <= max
@@ -63,30 +65,30 @@ const oneOf =
 const anything: Check = () => true
 const isBoolean: Check = (value) => typeof value === 'boolean'
 const isNumber: Check = (value) => typeof value === 'number'
-const isCount = whole(0, Number.MAX_SAFE_INTEGER)
-const isNodeId = whole(1, NODE_ID_MAX)
+const isCount = integerBetween(0, Number.MAX_SAFE_INTEGER)
+const isNodeId = integerBetween(1, NODE_ID_MAX)
 const isText: Check = (value) => typeof value === 'string' && value.length <= TEXT_CHARS_MAX
 const isId: Check = (value) => typeof value === 'string' && isTopicId(value)
-const isTopicName: Check = (value) => typeof value === 'string' && isName(value)
-const isConfig: Check = (value) => isObject(value) && Object.keys(value).length <= CONFIG_MEMBERS_MAX
+const isTopicName: Check = (value) => typeof value === 'string' && isValidResourceName(value)
+const isConfig: Check = (value) => isObject(value) && Object.keys(value).length <= CONFIG_FIELDS_MAX
 /**
  * Validates a broker address, which peers later connect to: an origin with an optional path, or empty for a standalone
  * broker.
  */
 const isAddress: Check = (value) => isText(value) && /^$|^https?:\/\/[\w.:[\]-]+(?:\/[!-~]*)?$/.test(String(value))
-const shaped =
-  (shape: Shape): Check =>
+const objectWith =
+  (shape: Schema): Check =>
   (value) =>
     isObject(value) && Object.entries(shape).every(([member, isGood]) => isGood(value[member]))
 
 const isDrains = oneOf('none', 'leaders', 'replicas')
-const named = { name: isText, partition: whole(0, PARTITION_MAX) }
+const named = { name: isText, partition: integerBetween(0, PARTITION_MAX) }
 
 /**
  * Field validators for each command. Out-of-range partition counts, names and settings pass here, so that `decide` can
  * reject them with a message for the client.
  */
-const COMMANDS: { readonly [Kind in Exclude<Command['kind'], LocalKind>]: Shape } = {
+const COMMANDS: { readonly [Kind in Exclude<ControllerCommand['kind'], LocalCommandKind>]: Schema } = {
   'create-topic': {
     name: isText,
     partitions: optional(isNumber),
@@ -97,15 +99,15 @@ const COMMANDS: { readonly [Kind in Exclude<Command['kind'], LocalKind>]: Shape 
   'restore-topic': {
     id: isId,
     name: isTopicName,
-    partitionCount: whole(1, PARTITION_MAX + 1),
-    replicationFactor: whole(1, 64),
+    partitionCount: integerBetween(1, PARTITION_MAX + 1),
+    replicationFactor: integerBetween(1, 64),
     config: isStoredTopicConfig,
     createdAt: isCount,
-    epochAtLeast: whole(1, EPOCH_MAX),
+    epochAtLeast: integerBetween(1, EPOCH_MAX),
     begins: listOf(isCount, PARTITION_MAX + 1),
-    removed: listOf(whole(0, PARTITION_MAX), PARTITION_MAX),
+    removed: listOf(integerBetween(0, PARTITION_MAX), PARTITION_MAX),
     retiring: listOf(
-      shaped({ partition: whole(0, PARTITION_MAX), retiredAt: isCount, removeAt: isCount }),
+      objectWith({ partition: integerBetween(0, PARTITION_MAX), retiredAt: isCount, removeAt: isCount }),
       limits.PARTITIONS_PER_TOPIC_MAX,
     ),
   },
@@ -114,7 +116,7 @@ const COMMANDS: { readonly [Kind in Exclude<Command['kind'], LocalKind>]: Shape 
   'delete-topic': { name: isText },
   'add-partitions': { name: isText, count: isNumber },
   'retire-partition': { name: isText, partition: isNumber, afterMs: isNumber },
-  'allocate-producer-ids': { count: whole(1, 1_000_000) },
+  'allocate-producer-ids': { count: integerBetween(1, 1_000_000) },
   'register-broker': {
     nodeId: isNodeId,
     incarnationId: isId,
@@ -123,7 +125,7 @@ const COMMANDS: { readonly [Kind in Exclude<Command['kind'], LocalKind>]: Shape 
     address: isAddress,
     isCaughtUp: isBoolean,
     epochAtLeast: isCount,
-    featureLevel: optional(whole(0, LEVEL_MAX)),
+    featureLevel: optional(integerBetween(0, LEVEL_MAX)),
     uncleanFlush: optional(oneOf('group', 'os')),
   },
   'broker-heartbeat': {
@@ -131,16 +133,19 @@ const COMMANDS: { readonly [Kind in Exclude<Command['kind'], LocalKind>]: Shape 
     brokerEpoch: isCount,
     isCaughtUp: isBoolean,
     isStopping: isBoolean,
-    featureLevel: optional(whole(0, LEVEL_MAX)),
+    featureLevel: optional(integerBetween(0, LEVEL_MAX)),
     damaged: optional(
-      listOf(shaped({ topicId: isId, partition: whole(0, PARTITION_MAX), keepIfLast: optional(isBoolean) }), 1_000),
+      listOf(
+        objectWith({ topicId: isId, partition: integerBetween(0, PARTITION_MAX), keepIfLast: optional(isBoolean) }),
+        1_000,
+      ),
     ),
   },
   'alter-partition': {
     nodeId: isNodeId,
     brokerEpoch: isCount,
     topicId: isId,
-    partition: whole(0, PARTITION_MAX),
+    partition: integerBetween(0, PARTITION_MAX),
     leaderEpoch: isCount,
     partitionEpoch: isCount,
     isr: listOf(isNodeId, REPLICAS_MAX),
@@ -159,7 +164,7 @@ const COMMANDS: { readonly [Kind in Exclude<Command['kind'], LocalKind>]: Shape 
     id: isKeyId,
     hash: isKeyHash,
     name: isKeyName,
-    grants: isGrants,
+    grants: isGrantList,
     expiresAt: nullable(isCount),
     quota: optional(isQuota),
   },
@@ -167,26 +172,31 @@ const COMMANDS: { readonly [Kind in Exclude<Command['kind'], LocalKind>]: Shape 
     by: isPrincipal,
     id: isKeyId,
     name: optional(isKeyName),
-    grants: optional(isGrants),
+    grants: optional(isGrantList),
     expiresAt: optional(nullable(isCount)),
     quota: optional(isQuota),
   },
-  'rotate-key': { by: isPrincipal, id: isKeyId, hash: isKeyHash, overlapMs: whole(0, OVERLAP_MS_MAX) },
+  'rotate-key': {
+    by: isPrincipal,
+    id: isKeyId,
+    hash: isKeyHash,
+    overlapMs: integerBetween(0, KEY_ROTATION_OVERLAP_MS_MAX),
+  },
   'remove-key': { by: isPrincipal, id: isKeyId },
   'set-access': {
     by: isPrincipal,
     mode: optional(isAccessMode),
-    anonymous: optional(isGrants),
+    anonymous: optional(isGrantList),
     isFirst: optional(isBoolean),
   },
   look: {},
   'add-voter': { nodeId: isNodeId },
   'remove-voter': { nodeId: isNodeId },
-  'upgrade-cluster': { level: optional(whole(0, LEVEL_MAX)), isDryRun: isBoolean },
+  'upgrade-cluster': { level: optional(integerBetween(0, LEVEL_MAX)), isDryRun: isBoolean },
 }
 
 /** Command kinds that only the controller itself issues. They are never accepted from a peer. */
-export type LocalKind =
+export type LocalCommandKind =
   | 'fence-broker'
   | 'grow-replicas'
   | 'drain-step'
@@ -195,13 +205,13 @@ export type LocalKind =
   | 'remove-partition'
   | 'raise-feature-level'
 
-const isNamed = { topic: isText, partition: whole(0, PARTITION_MAX) }
+const isNamed = { topic: isText, partition: integerBetween(0, PARTITION_MAX) }
 const balanced = {
-  moves: listOf(shaped({ ...isNamed, from: nullable(isNodeId), to: isNodeId }), MOVES_MAX),
+  moves: listOf(objectWith({ ...isNamed, from: nullable(isNodeId), to: isNodeId }), MOVES_MAX),
   left: isCount,
 }
-const isPartition = shaped({
-  partition: whole(0, PARTITION_MAX),
+const isPartition = objectWith({
+  partition: integerBetween(0, PARTITION_MAX),
   state: oneOf('active', 'retiring'),
   replicas: listOf(isNodeId, REPLICAS_MAX),
   adding: listOf(isNodeId, REPLICAS_MAX),
@@ -212,46 +222,46 @@ const isPartition = shaped({
   lastKnownLeader: optional(nullable(isNodeId)),
   leaderEpoch: isCount,
   partitionEpoch: isCount,
-  retirement: optional(shaped({ retiredAt: isCount, removeAt: isCount })),
+  retirement: optional(objectWith({ retiredAt: isCount, removeAt: isCount })),
 })
-const isTopic = shaped({
+const isTopic = objectWith({
   id: isId,
   name: isTopicName,
   partitions: listOf(isPartition, limits.PARTITIONS_PER_TOPIC_MAX),
-  nextPartition: whole(0, PARTITION_MAX + 1),
-  replicationFactor: whole(1, 64),
+  nextPartition: integerBetween(0, PARTITION_MAX + 1),
+  replicationFactor: integerBetween(1, 64),
   config: isConfig,
   createdAt: isCount,
 })
-const isLevel = shaped({ nodeId: isNodeId, brokerEpoch: isCount, level: nullable(isCount) })
+const isLevel = objectWith({ nodeId: isNodeId, brokerEpoch: isCount, level: nullable(isCount) })
 
-const isKey = shaped({
+const isKey = objectWith({
   id: isKeyId,
   name: isKeyName,
-  secrets: listOf(shaped({ hash: isKeyHash, until: nullable(isCount) }), 2),
-  grants: isGrants,
+  secrets: listOf(objectWith({ hash: isKeyHash, until: nullable(isCount) }), 2),
+  grants: isGrantList,
   expiresAt: nullable(isCount),
   createdAt: isCount,
   createdBy: isPrincipal,
   quota: optional(isQuota),
 })
 
-const REPLIES: { readonly [Kind in Extract<Answer, { kind: 'decided' }>['reply']['kind']]: Shape } = {
+const REPLIES: { readonly [Kind in Extract<ControllerResponse, { kind: 'decided' }>['reply']['kind']]: Schema } = {
   created: { topic: isTopic },
   exists: { topic: isTopic },
   altered: { topic: isTopic },
   grown: { topic: isTopic },
   retiring: { topic: isTopic },
   deleted: { topic: isTopic },
-  'producer-ids': { firstId: isCount, count: whole(1, 1_000_000) },
+  'producer-ids': { firstId: isCount, count: integerBetween(1, 1_000_000) },
   'invalid-name': { name: isText },
   'internal-name': { name: isText },
   'invalid-topic': {
-    errors: listOf(shaped({ pointer: isText, code: oneOf('unknown', 'type', 'bounds'), message: anything }), 1_000),
+    errors: listOf(objectWith({ pointer: isText, code: oneOf('unknown', 'type', 'bounds'), message: anything }), 1_000),
   },
   'unknown-topic': { name: isText },
   'recently-deleted': { name: isText, deletedAt: isCount, allowedAt: isCount },
-  'exists-differently': { topic: isTopic, differences: listOf(shaped({ pointer: isText }), 1_000) },
+  'exists-differently': { topic: isTopic, differences: listOf(objectWith({ pointer: isText }), 1_000) },
   'too-many-topics': { topicsMax: isCount },
   'no-live-broker': {},
   'cannot-shrink': { topic: isTopic, given: isNumber },
@@ -277,11 +287,11 @@ const REPLIES: { readonly [Kind in Extract<Answer, { kind: 'decided' }>['reply']
   'operation-refused': {
     why: isText,
     nodeIds: listOf(isNodeId, MOVES_MAX),
-    partitions: listOf(shaped(isNamed), MOVES_MAX),
+    partitions: listOf(objectWith(isNamed), MOVES_MAX),
   },
   key: { key: isKey },
   'key-gone': { id: isKeyId },
-  access: { mode: isAccessMode, anonymous: isGrants },
+  access: { mode: isAccessMode, anonymous: isGrantList },
   'access-refused': {
     why: oneOf(
       ...(['not-allowed', 'unknown-key', 'bad-grants'] as const),
@@ -310,12 +320,12 @@ const REFUSED_WHY = oneOf('not-controller', 'closing', 'no-space', 'busy')
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
 
-export const forwardMessages = {
+export const forwardMessageCodec = {
   encode(message: ForwardMessage): Uint8Array {
     return encoder.encode(JSON.stringify(message))
   },
 
-  decode(bytes: Uint8Array): Decoded {
+  decode(bytes: Uint8Array): ForwardDecodeResult {
     let value: unknown
     try {
       value = JSON.parse(decoder.decode(bytes))
@@ -325,13 +335,13 @@ export const forwardMessages = {
     if (!isObject(value) || !isCount(value['id'])) return malformed('the id field is missing')
     const { id } = value as { id: number }
     if ('command' in value) {
-      const command = checked(value['command'], COMMANDS)
+      const command = validateByKind(value['command'], COMMANDS)
       return typeof command === 'string'
-        ? refusedAs(command)
-        : { kind: 'message', message: { id, command: command as unknown as Command } }
+        ? toDecodeFailure(command)
+        : { kind: 'message', message: { id, command: command as unknown as ControllerCommand } }
     }
-    const answer = checkedAnswer(value['answer'])
-    return typeof answer === 'string' ? refusedAs(answer) : { kind: 'message', message: { id, answer } }
+    const answer = validateResponse(value['answer'])
+    return typeof answer === 'string' ? toDecodeFailure(answer) : { kind: 'message', message: { id, answer } }
   },
 }
 
@@ -339,7 +349,7 @@ export const forwardMessages = {
  * Validates `value` and returns it. Otherwise returns the name of the invalid field, or an empty string for an unknown
  * kind.
  */
-function checked(value: unknown, shapes: Readonly<Record<string, Shape>>): Record<string, unknown> | string {
+function validateByKind(value: unknown, shapes: Readonly<Record<string, Schema>>): Record<string, unknown> | string {
   if (!isObject(value) || typeof value['kind'] !== 'string') return 'kind'
   const { kind } = value
   if (!Object.hasOwn(shapes, kind)) return ''
@@ -349,19 +359,19 @@ function checked(value: unknown, shapes: Readonly<Record<string, Shape>>): Recor
   return value
 }
 
-function checkedAnswer(answer: unknown): Answer | string {
+function validateResponse(answer: unknown): ControllerResponse | string {
   if (!isObject(answer)) return 'answer'
   switch (answer['kind']) {
     case 'unknown-outcome':
       return { kind: 'unknown-outcome' }
     case 'refused':
-      return REFUSED_WHY(answer['why']) ? (answer as unknown as Answer) : 'why of refused'
+      return REFUSED_WHY(answer['why']) ? (answer as unknown as ControllerResponse) : 'why of refused'
     case 'decided': {
-      const reply = checked(answer['reply'], REPLIES)
+      const reply = validateByKind(answer['reply'], REPLIES)
       if (typeof reply === 'string') return reply
       if (!isCount(answer['end'])) return 'end of decided'
       if (isObject(reply['topic'])) completePartitions(reply['topic'])
-      return answer as unknown as Answer
+      return answer as unknown as ControllerResponse
     }
     default:
       return ''
@@ -374,11 +384,11 @@ function completePartitions(topic: Record<string, unknown>): void {
   topic['partitions'] = partitions.map((one) => ({ removing: [], elr: [], lastKnownLeader: null, ...one }))
 }
 
-function refusedAs(member: string): Decoded {
+function toDecodeFailure(member: string): ForwardDecodeResult {
   return member === '' ? { kind: 'unknown' } : malformed(`${member} is invalid or unsupported by this version`)
 }
 
-function malformed(why: string): Decoded {
+function malformed(why: string): ForwardDecodeResult {
   return { kind: 'malformed', why }
 }
 

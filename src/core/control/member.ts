@@ -5,16 +5,16 @@ import type { AccessCommand, AccessReply, OperatorCommand, OperatorReply, Partit
 import type { Events, Peers, Random } from '../ports/index.ts'
 import { StartRefused } from '../quorum/index.ts'
 import type { DataFolderIdentity } from '../volume/index.ts'
-import { Failures } from './failures.ts'
-import { FeatureLevels, type RaisePolicy } from './feature-levels.ts'
+import { BrokerFailureDetector } from './failures.ts'
+import { FeatureLevelManager, type FeatureUpgradePolicy } from './feature-levels.ts'
 import type { QuorumCommand, QuorumReply, UpgradeCluster, UpgradeReply } from './commands.ts'
-import { Forwarding } from './forwarding.ts'
-import type { Metadata, MetadataRefusal } from './metadata.ts'
-import { Registration } from './registration.ts'
+import { CommandForwarder } from './forwarding.ts'
+import type { MetadataService, MetadataRefusal } from './metadata.ts'
+import { BrokerRegistration } from './registration.ts'
 import type { Timers } from '../timers/index.ts'
-import { Quorum } from './voters.ts'
+import { VoterManager } from './voters.ts'
 
-export interface BrokerCluster {
+export interface BrokerClusterOptions {
   peers: Peers
   /**
    * If true, a broker with a new data folder waits to be added to an existing cluster. Otherwise it forms a new one.
@@ -27,47 +27,47 @@ export interface BrokerCluster {
   bootId?: string | null
 }
 
-export interface ClusterMemberWorld {
+export interface ClusterMemberDeps {
   readonly identity: DataFolderIdentity
   /** Null for a standalone broker. */
-  readonly cluster: BrokerCluster | null
+  readonly cluster: BrokerClusterOptions | null
   readonly peers: Peers
-  readonly metadata: Metadata
+  readonly metadata: MetadataService
   readonly timers: Timers
   readonly random: Random
   readonly events: Events
   /** Whether this start forms a new cluster, because the data folder is new and joins no other cluster. */
   readonly forms: boolean
   /** Controls when the feature level is raised automatically. */
-  readonly raisePolicy: RaisePolicy
+  readonly raisePolicy: FeatureUpgradePolicy
   /** Lists the partitions whose local replica is unusable, so that the controller elects other leaders. */
   readonly damaged: () => Iterable<PartitionName>
   /** See `RegisterBroker`. */
   readonly uncleanFlush: 'group' | 'os' | null
 }
 
-const REGISTER_AGAIN_MS = 200
+const REGISTER_RETRY_INTERVAL_MS = 200
 /** Maximum time that a shutdown waits for leadership transfers. */
-const GIVE_UP_MS = 3_000
+const RESIGN_TIMEOUT_MS = 3_000
 
 export class ClusterMember {
-  readonly forwarding: Forwarding
-  readonly #quorum: Quorum
-  readonly #levels: FeatureLevels
-  readonly #world: ClusterMemberWorld
-  readonly #registration: Registration
+  readonly forwarding: CommandForwarder
+  readonly #quorum: VoterManager
+  readonly #levels: FeatureLevelManager
+  readonly #deps: ClusterMemberDeps
+  readonly #registration: BrokerRegistration
 
-  constructor(world: ClusterMemberWorld) {
+  constructor(world: ClusterMemberDeps) {
     const { identity, cluster, peers, metadata, timers, random, events, raisePolicy, damaged, uncleanFlush } = world
     const { nodeId, directoryId } = identity
-    this.#world = world
-    this.#quorum = new Quorum(metadata, timers, events)
-    this.#levels = new FeatureLevels(metadata, timers, events, raisePolicy)
+    this.#deps = world
+    this.#quorum = new VoterManager(metadata, timers, events)
+    this.#levels = new FeatureLevelManager(metadata, timers, events, raisePolicy)
     const deciders = { quorum: this.#quorum, levels: this.#levels }
-    const failures = new Failures({ nodeId, peers, metadata, timers, events })
-    metadata.onDeciding = () => failures.lookAtAll()
-    this.forwarding = new Forwarding({ nodeId, peers, timers, random, metadata, failures, ...deciders })
-    this.#registration = new Registration({
+    const failures = new BrokerFailureDetector({ nodeId, peers, metadata, timers, events })
+    metadata.onDeciding = () => failures.checkAllBrokers()
+    this.forwarding = new CommandForwarder({ nodeId, peers, timers, random, metadata, failures, ...deciders })
+    this.#registration = new BrokerRegistration({
       nodeId,
       directoryId,
       site: { address: cluster?.address ?? '', rack: cluster?.rack ?? null },
@@ -88,12 +88,12 @@ export class ClusterMember {
 
   /** Whether this broker may currently serve requests as a partition leader. Always true for a standalone broker. */
   get hasLease(): boolean {
-    return this.#world.cluster === null || this.#registration.hasLease
+    return this.#deps.cluster === null || this.#registration.hasLease
   }
 
   /** The node id of the last known controller, or null if none is known. */
   get controller(): number | null {
-    return this.#world.metadata.controller
+    return this.#deps.metadata.controller
   }
 
   get voters(): readonly number[] {
@@ -105,7 +105,7 @@ export class ClusterMember {
    * call. Otherwise resolves to the refusal.
    */
   async catchUp(): Promise<MetadataRefusal | null> {
-    if (this.#world.cluster === null) return null
+    if (this.#deps.cluster === null) return null
     const reply = await this.forwarding.submit({ kind: 'look' })
     if (reply.kind === 'no-controller' || reply.kind === 'closing') return reply
     return reply.kind === 'done' ? null : { kind: 'no-controller' }
@@ -136,13 +136,13 @@ export class ClusterMember {
    * epoch.
    */
   async register(): Promise<void> {
-    const { cluster, events, timers } = this.#world
+    const { cluster, events, timers } = this.#deps
     let awaitsReplacement = false
     for (let isWaiting = false; ; isWaiting = true) {
       const reply = await this.#registration.register()
-      const { unreadable } = this.#world.metadata
+      const { unreadable } = this.#deps.metadata
       if (unreadable !== null) throw unreadable
-      if (reply.kind === 'registered' && this.#registration.isCaughtUp) return this.#raiseAlone()
+      if (reply.kind === 'registered' && this.#registration.isCaughtUp) return this.#raiseLevelAtStartup()
       if (reply.kind === 'level-too-low') throw new StartRefused(levelTooLow(reply.knows, reply.level))
       if (reply.kind === 'epoch-out-of-bounds') throw new StartRefused(epochOutOfBounds(reply))
       if (reply.kind === 'foreign-directory') {
@@ -159,14 +159,14 @@ export class ClusterMember {
       }
       if (!isWaiting) events.warn('waiting-for-controller', { why: reply.kind })
       await new Promise<void>((resolve) => {
-        timers.at(timers.nowMs() + REGISTER_AGAIN_MS, { expire: resolve })
+        timers.at(timers.nowMs() + REGISTER_RETRY_INTERVAL_MS, { expire: resolve })
       })
     }
   }
 
-  async #raiseAlone(): Promise<void> {
-    const { identity, metadata, forms } = this.#world
-    if (!this.#levels.raisesAlone(metadata.image, identity.nodeId, forms)) return
+  async #raiseLevelAtStartup(): Promise<void> {
+    const { identity, metadata, forms } = this.#deps
+    if (!this.#levels.shouldRaiseAtStartup(metadata.image, identity.nodeId, forms)) return
     // This fails if another broker is registering or the disk is full. An operator or a later start then raises the
     // level.
     await this.upgrade({ kind: 'upgrade-cluster', isDryRun: false })
@@ -174,7 +174,7 @@ export class ClusterMember {
 
   /** Starts sending heartbeats, unless the broker is standalone. */
   start(): void {
-    if (this.#world.cluster !== null) this.#registration.start()
+    if (this.#deps.cluster !== null) this.#registration.start()
   }
 
   /**
@@ -182,18 +182,18 @@ export class ClusterMember {
    * It keeps the partitions that no other broker can lead. Resolves when the local replicas have applied the change, or
    * after a timeout.
    */
-  async giveUpLeads(): Promise<void> {
-    const { cluster, timers } = this.#world
+  async resignLeaderships(): Promise<void> {
+    const { cluster, timers } = this.#deps
     if (cluster === null) return
     let isLate = false
     const late = new Promise<void>((resolve) => {
-      timers.at(timers.nowMs() + GIVE_UP_MS, { expire: () => resolve() })
+      timers.at(timers.nowMs() + RESIGN_TIMEOUT_MS, { expire: () => resolve() })
     }).then(() => void (isLate = true))
-    await Promise.race([late, this.#giveUpLeads(() => isLate)])
+    await Promise.race([late, this.#resignLeaderships(() => isLate)])
   }
 
-  async #giveUpLeads(isLate: () => boolean): Promise<void> {
-    const { metadata, identity } = this.#world
+  async #resignLeaderships(isLate: () => boolean): Promise<void> {
+    const { metadata, identity } = this.#deps
     await metadata.handOver()
     while (!isLate()) {
       const reply = await this.operate({ kind: 'leave-leads', nodeId: identity.nodeId })
@@ -202,7 +202,7 @@ export class ClusterMember {
   }
 
   async close(): Promise<void> {
-    if (this.#world.cluster !== null) await this.#registration.close()
+    if (this.#deps.cluster !== null) await this.#registration.close()
     this.forwarding.close()
   }
 }

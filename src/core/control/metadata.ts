@@ -3,14 +3,14 @@
 // the latest image, one change at a time. After `followed` resolves, they match the image that was current when it was
 // read, or a later one.
 
-import { topicIdOf } from '../base/index.ts'
+import { topicIdFromRandomBytes } from '../base/index.ts'
 import {
   type ClusterCommand,
   type ClusterDelta,
   type ClusterImage,
   ClusterMachine,
   type ClusterRecord,
-  clusterRecords,
+  clusterRecordCodec,
   type ClusterReply,
   EMPTY_CLUSTER,
   ProducerIdPrefix,
@@ -19,9 +19,9 @@ import {
   type TopicReply,
 } from '../cluster/index.ts'
 import type { LogContext } from '../log/index.ts'
-import { Runtime, StoredRecordFault, type Submitted, unkeyed } from '../machine/index.ts'
+import { StateMachineRuntime, StoredRecordError, type SubmitResult, createUnkeyedCodec } from '../machine/index.ts'
 import type { Clock, Peers, Random } from '../ports/index.ts'
-import { RaftJournal, StartRefused } from '../quorum/index.ts'
+import { RaftStateLog, StartRefused } from '../quorum/index.ts'
 import { nodeIdOf, type RaftDriver, type RaftOptions, type ReplicaId } from '../raft/index.ts'
 import { UNUSABLE_FOLDER_ADVICE } from '../volume/index.ts'
 
@@ -57,21 +57,21 @@ export interface MetadataSetup {
   readonly options?: RaftOptions
 }
 
-type Undecided = 'not-controller' | 'closing' | 'no-space' | 'busy'
+type RefusalReason = 'not-controller' | 'closing' | 'no-space' | 'busy'
 
-export type Decided =
+export type ControllerDecision =
   /** The command is committed, and all of its records are below offset `end` of the metadata log. */
   | { kind: 'decided'; reply: ClusterReply; end: number }
   /** The command had no effect. */
-  | { kind: 'refused'; why: Undecided }
+  | { kind: 'refused'; why: RefusalReason }
   | { kind: 'unknown-outcome' }
 
 /** Maximum time that closing waits for an unresponsive quorum. */
-const CLOSE_MS = 2_000
+const CLOSE_TIMEOUT_MS = 2_000
 
-export class Metadata {
-  readonly #journal: RaftJournal
-  #runtime!: Runtime<ClusterCommand, ClusterRecord, ClusterReply, ClusterImage>
+export class MetadataService {
+  readonly #journal: RaftStateLog
+  #runtime!: StateMachineRuntime<ClusterCommand, ClusterRecord, ClusterReply, ClusterImage>
   #image: ClusterImage = EMPTY_CLUSTER
   #follow: ((delta: ClusterDelta) => Promise<void>) | null = null
   #followed: Promise<void> = Promise.resolve()
@@ -85,7 +85,7 @@ export class Metadata {
   readonly #clock: Clock
   readonly #halt: (why: string, error: unknown) => void
   #unreadable: StartRefused | null = null
-  #decides = false
+  #wasController = false
   /** Called when the access control state changes. */
   onAccess: (() => void) | null = null
   /** Called when a broker's registration, fencing or drain state changes. */
@@ -93,7 +93,7 @@ export class Metadata {
   /** Called each time this broker becomes the controller, after it has applied all committed records. */
   onDeciding: (() => void) | null = null
 
-  private constructor(journal: RaftJournal, clock: Clock, halt: (why: string, error: unknown) => void) {
+  private constructor(journal: RaftStateLog, clock: Clock, halt: (why: string, error: unknown) => void) {
     this.#journal = journal
     this.#clock = clock
     this.#halt = halt
@@ -103,13 +103,13 @@ export class Metadata {
    * Loads the image. A standalone broker loads all committed records, and a cluster member loads those that it knows to
    * be committed. Rejects with `StartRefused` if a stored record cannot be applied.
    */
-  static async open(setup: MetadataSetup): Promise<Metadata> {
+  static async open(setup: MetadataSetup): Promise<MetadataService> {
     const { world, random, nodeId, defaults, snapshotBytes, halt, ...quorum } = setup
-    const journal = await RaftJournal.open({ folder: METADATA_FOLDER, context: world, random, halt, ...quorum })
-    const metadata = new Metadata(journal, world.clock, halt)
+    const journal = await RaftStateLog.open({ folder: METADATA_FOLDER, context: world, random, halt, ...quorum })
+    const metadata = new MetadataService(journal, world.clock, halt)
     const idBytes = new Uint8Array(20)
     const producerIdPrefix = new ProducerIdPrefix(() => random.u32())
-    const opening = Runtime.open<ClusterCommand, ClusterRecord, ClusterReply, ClusterImage>({
+    const opening = StateMachineRuntime.open<ClusterCommand, ClusterRecord, ClusterReply, ClusterImage>({
       create: () =>
         new ClusterMachine({
           nodeId,
@@ -117,10 +117,10 @@ export class Metadata {
           producerIdPrefix,
           newTopicId: () => {
             random.fill(idBytes)
-            return topicIdOf(idBytes)
+            return topicIdFromRandomBytes(idBytes)
           },
         }),
-      records: unkeyed(clusterRecords),
+      records: createUnkeyedCodec(clusterRecordCodec),
       journal,
       clock: world.clock,
       snapshotBytes,
@@ -130,7 +130,7 @@ export class Metadata {
         world.events.error('command-failed', { topic: METADATA_FOLDER, partition: 0, why: String(error) }),
     })
     metadata.#runtime = await opening.catch((error: unknown) => {
-      throw refusalOf(error) ?? error
+      throw toStartupError(error) ?? error
     })
     metadata.#image = metadata.#runtime.committedView
     return metadata
@@ -145,7 +145,7 @@ export class Metadata {
   }
 
   #onFailed(error: unknown): void {
-    this.#unreadable = refusalOf(error)
+    this.#unreadable = toStartupError(error)
     if (this.#unreadable === null) this.#halt('failed to reload the metadata', error)
     else if (this.#follow !== null) this.#halt('failed to apply the metadata log', this.#unreadable.message)
   }
@@ -181,8 +181,8 @@ export class Metadata {
   }
 
   /** Sets the listener that is called when the controller changes. */
-  onController(told: (nodeId: number) => void): void {
-    this.#journal.onLeader = (leader) => told(nodeIdOf(leader))
+  onController(listener: (nodeId: number) => void): void {
+    this.#journal.onLeader = (leader) => listener(nodeIdOf(leader))
   }
 
   /** The node id of the last known controller, or null if none is known. */
@@ -198,7 +198,7 @@ export class Metadata {
 
   /** Reports that the controller's process has exited, so that an election starts without waiting for the timeout. */
   controllerGone(nodeId: number): void {
-    this.quorum.gone(nodeId)
+    this.quorum.reportProcessExit(nodeId)
   }
 
   /**
@@ -215,7 +215,7 @@ export class Metadata {
   }
 
   /** Decides a command locally. Returns a refusal if this broker is not the controller. */
-  async decide(command: ClusterCommand): Promise<Decided> {
+  async decide(command: ClusterCommand): Promise<ControllerDecision> {
     const deciding = this.#runtime.submit(command)
     const end = this.#journal.endOffset
     const submitted = await deciding
@@ -230,7 +230,7 @@ export class Metadata {
     }
   }
 
-  #whyRefused(reason: Extract<Submitted<never>, { kind: 'refused' }>['reason']): Undecided {
+  #whyRefused(reason: Extract<SubmitResult<never>, { kind: 'refused' }>['reason']): RefusalReason {
     switch (reason) {
       case 'closed':
         return 'closing'
@@ -261,7 +261,7 @@ export class Metadata {
   /** Waits for in-flight commands, up to a timeout, then transfers the controller role and closes the log. */
   async close(): Promise<void> {
     const closed = this.#runtime.close()
-    const cancel = this.#clock.wakeAt(this.#clock.monotonic() + CLOSE_MS, () => this.#journal.giveUp())
+    const cancel = this.#clock.wakeAt(this.#clock.monotonic() + CLOSE_TIMEOUT_MS, () => this.#journal.giveUp())
     await closed
     cancel()
     await this.#followed
@@ -273,7 +273,7 @@ export class Metadata {
   #onCommitted(image: ClusterImage, end: number): void {
     this.#end = end
     if (image !== this.#image) this.#followImage(image)
-    this.#noteDeciding()
+    this.#notifyIfElected()
     if (this.#waiting.length === 0) return
     const waiting = this.#waiting
     this.#waiting = waiting.filter((waiter) => waiter.end > end)
@@ -284,11 +284,11 @@ export class Metadata {
    * Calls `onDeciding` if this broker has become the controller. No listener is set while the runtime opens, so the
    * first call follows the next commit, which is the broker's own registration.
    */
-  #noteDeciding(): void {
+  #notifyIfElected(): void {
     const { onDeciding } = this
-    if (onDeciding === null || this.isController === this.#decides) return
-    this.#decides = !this.#decides
-    if (this.#decides) onDeciding()
+    if (onDeciding === null || this.isController === this.#wasController) return
+    this.#wasController = !this.#wasController
+    if (this.#wasController) onDeciding()
   }
 
   #followImage(image: ClusterImage): void {
@@ -296,7 +296,7 @@ export class Metadata {
     this.#image = image
     if (image.featureLevel >= RECOVERY_LEVEL) this.quorum.reportToWitnesses()
     if (image.access !== before.access) this.onAccess?.()
-    if (image.hasOtherBrokersThan(before)) this.onBrokers?.()
+    if (image.haveBrokersChangedSince(before)) this.onBrokers?.()
     if (this.#follow === null || this.#isFollowDue) return
     this.#isFollowDue = true
     this.#followed = this.#followed
@@ -315,8 +315,8 @@ export class Metadata {
 /**
  * Converts a stored record error into a startup error with advice for the operator. Returns null for any other error.
  */
-function refusalOf(error: unknown): StartRefused | null {
-  if (!(error instanceof StoredRecordFault)) return null
+function toStartupError(error: unknown): StartRefused | null {
+  if (!(error instanceof StoredRecordError)) return null
   return new StartRefused(
     `cannot load the metadata in this data directory: ${error.message}. Start the broker with the newest ` +
       `version of Naru that has opened this directory or, ${UNUSABLE_FOLDER_ADVICE}`,

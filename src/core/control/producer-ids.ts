@@ -2,26 +2,26 @@
 // checks that the id in a produce request has been allocated.
 
 import type { ClusterImage } from '../cluster/index.ts'
-import type { Forwarding } from './forwarding.ts'
+import type { CommandForwarder } from './forwarding.ts'
 import type { MetadataReply } from './metadata.ts'
 
-const BLOCK_IDS = 1_000
+const IDS_PER_BLOCK = 1_000
 /** The epoch of an id that is not bound to a principal. The HTTP layer uses other epochs to identify an owner. */
-const EPOCH = 0
+const UNOWNED_PRODUCER_EPOCH = 0
 
-export type NewProducer = { producerId: number; producerEpoch: number } | MetadataReply
+export type ProducerIdResult = { producerId: number; producerEpoch: number } | MetadataReply
 
 /** `not-known` means that another broker may have issued the id and no controller is available to confirm it. */
-export type Grant = 'granted' | 'not-granted' | 'not-known'
+export type ProducerIdStatus = 'granted' | 'not-granted' | 'not-known'
 
 interface ProducerIdsContext {
-  readonly forwarding: Pick<Forwarding, 'submit'>
+  readonly forwarding: Pick<CommandForwarder, 'submit'>
   readonly metadata: { readonly image: ClusterImage }
   /** True for a standalone broker, whose image always contains every allocation. */
   readonly isAlone: boolean
 }
 
-export class ProducerIds {
+export class ProducerIdAllocator {
   readonly #context: ProducerIdsContext
   #nextId = 0
   #endId = 0
@@ -31,9 +31,9 @@ export class ProducerIds {
     this.#context = context
   }
 
-  async next(): Promise<NewProducer> {
+  async next(): Promise<ProducerIdResult> {
     while (this.#nextId >= this.#endId) {
-      this.#block ??= this.#context.forwarding.submit({ kind: 'allocate-producer-ids', count: BLOCK_IDS })
+      this.#block ??= this.#context.forwarding.submit({ kind: 'allocate-producer-ids', count: IDS_PER_BLOCK })
       const block = this.#block
       const reply = await block
       if (this.#block === block) {
@@ -45,7 +45,7 @@ export class ProducerIds {
       }
       if (reply.kind !== 'producer-ids') return reply
     }
-    return { producerId: this.#nextId++, producerEpoch: EPOCH }
+    return { producerId: this.#nextId++, producerEpoch: UNOWNED_PRODUCER_EPOCH }
   }
 
   /**
@@ -54,14 +54,14 @@ export class ProducerIds {
    * date. Unissued ids of this broker's own block are rejected. Other brokers' blocks are accepted in full, because
    * their progress is unknown.
    */
-  grantOf(producerId: number): Grant | Promise<Grant> {
+  checkIssued(producerId: number): ProducerIdStatus | Promise<ProducerIdStatus> {
     if (producerId >= this.#nextId && producerId < this.#endId) return 'not-granted'
     const { metadata, isAlone } = this.#context
     if (metadata.image.isProducerId(producerId)) return 'granted'
-    return isAlone ? 'not-granted' : this.#grantByNow(producerId)
+    return isAlone ? 'not-granted' : this.#checkAfterCatchUp(producerId)
   }
 
-  async #grantByNow(producerId: number): Promise<Grant> {
+  async #checkAfterCatchUp(producerId: number): Promise<ProducerIdStatus> {
     const { forwarding, metadata } = this.#context
     const looked = await forwarding.submit({ kind: 'look' })
     if (metadata.image.isProducerId(producerId)) return 'granted'

@@ -5,17 +5,17 @@
 // them. The metadata is replaced last, in one atomic step. After an interruption, the folder is therefore either fully
 // recovered, or waits for voters that reject it until the recovery is run again.
 
-import { recoveredClusterId, topicIdOf } from '../base/index.ts'
+import { recoveredClusterId, topicIdFromRandomBytes } from '../base/index.ts'
 import {
   ClusterMachine,
-  clusterRecords,
+  clusterRecordCodec,
   describeSurvival,
   ProducerIdPrefix,
   soleSurvivorRecords,
   type TopicSurvival,
 } from '../cluster/index.ts'
 import type { LogContext } from '../log/index.ts'
-import { InapplicableRecord, unkeyed, UnreadableRecord } from '../machine/index.ts'
+import { InapplicableRecordError, createUnkeyedCodec, UnreadableRecordError } from '../machine/index.ts'
 import type { Random } from '../ports/index.ts'
 import { OfflineMetadata, StartRefused } from '../quorum/index.ts'
 import { nodeIdOf, replicaIdOf } from '../raft/index.ts'
@@ -73,7 +73,7 @@ export async function recoverQuorum(options: QuorumRecoveryOptions): Promise<Quo
     await folder.replaceClusterId(report.newClusterId)
     for (const name of peerFiles) disk.remove(name)
     await disk.syncFolder('')
-    const codec = unkeyed(clusterRecords)
+    const codec = createUnkeyedCodec(clusterRecordCodec)
     await metadata.replaceAsSoleVoter(Iterator.from(machine.snapshot()).map((record) => codec.encode(record)))
     return report
   } finally {
@@ -89,11 +89,11 @@ async function loadMachine(metadata: OfflineMetadata, nodeId: number, random: Ra
     newTopicId: () => randomId(random),
     producerIdPrefix: new ProducerIdPrefix(() => random.u32()),
   })
-  const records = unkeyed(clusterRecords)
+  const records = createUnkeyedCodec(clusterRecordCodec)
   try {
     await metadata.read((record) => void machine.apply(records.decode(record)))
   } catch (error) {
-    if (!(error instanceof UnreadableRecord || error instanceof InapplicableRecord)) throw error
+    if (!(error instanceof UnreadableRecordError || error instanceof InapplicableRecordError)) throw error
     throw new StartRefused(
       `the metadata cannot be read: ${error.message}; use the newest version of naru that has run on this folder`,
     )
@@ -101,8 +101,8 @@ async function loadMachine(metadata: OfflineMetadata, nodeId: number, random: Ra
   return machine
 }
 
-function randomId(random: Random): ReturnType<typeof topicIdOf> {
+function randomId(random: Random): ReturnType<typeof topicIdFromRandomBytes> {
   const bytes = new Uint8Array(20)
   random.fill(bytes)
-  return topicIdOf(bytes)
+  return topicIdFromRandomBytes(bytes)
 }

@@ -5,30 +5,30 @@
 // expires before the session can. A leader that checks its lease therefore never serves requests at the same time as
 // its successor, unless a clock is faulty.
 
-import { isPlanted, topicIdOf } from '../base/index.ts'
+import { isBugInjected, topicIdFromRandomBytes } from '../base/index.ts'
 import {
   type BrokerReply,
   NEWEST_FEATURE_LEVEL,
-  isCountedOn,
+  isEligibleReplica,
   type PartitionName,
-  REPLICAS_LEVEL,
-  SESSION_MS,
+  REPLICATION_FEATURE_LEVEL,
+  BROKER_SESSION_TIMEOUT_MS,
 } from '../cluster/index.ts'
 import type { Random } from '../ports/index.ts'
-import type { FeatureLevels } from './feature-levels.ts'
-import type { Forwarding } from './forwarding.ts'
-import type { Metadata, MetadataRefusal } from './metadata.ts'
+import type { FeatureLevelManager } from './feature-levels.ts'
+import type { CommandForwarder } from './forwarding.ts'
+import type { MetadataService, MetadataRefusal } from './metadata.ts'
 import type { Timers } from '../timers/index.ts'
-import type { Quorum } from './voters.ts'
+import type { VoterManager } from './voters.ts'
 
-export interface RegistrationWorld {
+export interface BrokerRegistrationDeps {
   readonly nodeId: number
   readonly directoryId: string
   readonly site: { readonly address: string; readonly rack: string | null }
-  readonly metadata: Metadata
-  readonly forwarding: Forwarding
-  readonly quorum: Quorum
-  readonly levels: FeatureLevels
+  readonly metadata: MetadataService
+  readonly forwarding: CommandForwarder
+  readonly quorum: VoterManager
+  readonly levels: FeatureLevelManager
   readonly timers: Timers
   readonly random: Random
   /** Lists the partitions whose local replica is unusable. */
@@ -40,51 +40,51 @@ export interface RegistrationWorld {
  * Heartbeat interval below feature level 2, which has no failover. It is well below the lease duration, so that a
  * leader has a lease when the cluster reaches level 2.
  */
-const HEARTBEAT_ALONE_MS = 1_000
+const LEGACY_HEARTBEAT_INTERVAL_MS = 1_000
 /** Several heartbeats fit in `BROKER_SESSION_TIMEOUT_MS`, so losing one is harmless. */
-const HEARTBEAT_MS = 500
+const HEARTBEAT_INTERVAL_MS = 500
 /** Maximum time to wait for a heartbeat response before scheduling the next heartbeat. */
-const ANSWER_MS = 1_000
-const LEASE_MS = SESSION_MS - 1_000
+const HEARTBEAT_TIMEOUT_MS = 1_000
+const LEASE_MS = BROKER_SESSION_TIMEOUT_MS - 1_000
 /** A shorter interval for a fenced broker or a failed heartbeat, so that the broker can lead again soon. */
-const FENCED_MS = 200
+const FENCED_HEARTBEAT_INTERVAL_MS = 200
 /** Maximum number of corrupt replicas in one heartbeat. Later heartbeats report the rest. */
-const DAMAGED_MAX = 1_000
+const CORRUPT_REPLICAS_MAX = 1_000
 /** Maximum time to wait for the controller to acknowledge a shutdown. */
-const FAREWELL_MS = 500
+const SHUTDOWN_NOTICE_TIMEOUT_MS = 500
 
-export class Registration {
-  readonly #world: RegistrationWorld
+export class BrokerRegistration {
+  readonly #deps: BrokerRegistrationDeps
   /** Identifies this process. */
   readonly incarnationId: string
   #brokerEpoch = 0
   #isClosed = false
   #leaseEndMs = 0
   /** The response to the most recent heartbeat. */
-  #answered: Promise<unknown> = Promise.resolve()
+  #lastResponse: Promise<unknown> = Promise.resolve()
 
-  constructor(world: RegistrationWorld) {
-    this.#world = world
+  constructor(world: BrokerRegistrationDeps) {
+    this.#deps = world
     const bytes = new Uint8Array(20)
     world.random.fill(bytes)
-    this.incarnationId = topicIdOf(bytes)
+    this.incarnationId = topicIdFromRandomBytes(bytes)
   }
 
   /** Whether the local image includes this broker's registration, and therefore all earlier records. */
   get isCaughtUp(): boolean {
-    const { metadata, nodeId } = this.#world
+    const { metadata, nodeId } = this.#deps
     return this.#brokerEpoch > 0 && metadata.image.broker(nodeId)?.brokerEpoch === this.#brokerEpoch
   }
 
   /** Whether this broker may serve requests as a partition leader. */
   get hasLease(): boolean {
-    const { metadata, timers } = this.#world
-    if (NARU_PLANTS && isPlanted('ignore-lease')) return true
-    return metadata.image.featureLevel < REPLICAS_LEVEL || timers.nowMs() < this.#leaseEndMs
+    const { metadata, timers } = this.#deps
+    if (NARU_PLANTS && isBugInjected('ignore-lease')) return true
+    return metadata.image.featureLevel < REPLICATION_FEATURE_LEVEL || timers.nowMs() < this.#leaseEndMs
   }
 
   async register(): Promise<BrokerReply | MetadataRefusal> {
-    const { nodeId, directoryId, site, metadata, forwarding, uncleanFlush } = this.#world
+    const { nodeId, directoryId, site, metadata, forwarding, uncleanFlush } = this.#deps
     const reply = await forwarding.submit({
       kind: 'register-broker',
       nodeId,
@@ -103,30 +103,32 @@ export class Registration {
 
   /** Starts sending heartbeats. */
   start(): void {
-    void this.#beat()
+    void this.#heartbeatLoop()
   }
 
-  async #beat(): Promise<void> {
+  async #heartbeatLoop(): Promise<void> {
     if (this.#isClosed) return
-    const { timers, quorum, levels, metadata } = this.#world
+    const { timers, quorum, levels, metadata } = this.#deps
     const sentMs = timers.nowMs()
     const answered = this.#heartbeat(false)
-    this.#answered = answered
-    const reply = await this.#within(ANSWER_MS, answered)
+    this.#lastResponse = answered
+    const reply = await this.#withTimeout(HEARTBEAT_TIMEOUT_MS, answered)
     if (this.#isClosed) return
     if (reply?.kind === 'stale-broker') await this.register()
     const isWell = reply?.kind === 'heard' && !reply.isFenced
     if (isWell) this.#leaseEndMs = sentMs + LEASE_MS
     void quorum.grow()
-    void levels.settle()
-    const replicates = metadata.image.featureLevel >= REPLICAS_LEVEL
-    const heartbeatMs = replicates ? HEARTBEAT_MS : HEARTBEAT_ALONE_MS
-    timers.at(timers.nowMs() + (isWell ? heartbeatMs : FENCED_MS), { expire: () => void this.#beat() })
+    void levels.maybeAutoUpgrade()
+    const replicates = metadata.image.featureLevel >= REPLICATION_FEATURE_LEVEL
+    const heartbeatMs = replicates ? HEARTBEAT_INTERVAL_MS : LEGACY_HEARTBEAT_INTERVAL_MS
+    timers.at(timers.nowMs() + (isWell ? heartbeatMs : FENCED_HEARTBEAT_INTERVAL_MS), {
+      expire: () => void this.#heartbeatLoop(),
+    })
   }
 
   /** Awaits `promise`, or returns null after `ms`. */
-  #within<Value>(ms: number, promise: Promise<Value>): Promise<Value | null> {
-    const { timers } = this.#world
+  #withTimeout<Value>(ms: number, promise: Promise<Value>): Promise<Value | null> {
+    const { timers } = this.#deps
     return new Promise((resolve) => {
       const late = timers.at(timers.nowMs() + ms, { expire: () => resolve(null) })
       void promise.then((value) => {
@@ -137,9 +139,9 @@ export class Registration {
   }
 
   #heartbeat(isStopping: boolean): Promise<BrokerReply | MetadataRefusal> {
-    const { nodeId, forwarding } = this.#world
+    const { nodeId, forwarding } = this.#deps
     const { isCaughtUp } = this
-    const damaged = this.#damaged()
+    const damaged = this.#corruptReplicas()
     return forwarding.submit({
       kind: 'broker-heartbeat',
       nodeId,
@@ -152,15 +154,16 @@ export class Registration {
   }
 
   /** Returns the unusable local replicas that the metadata still lists as leader, in sync or eligible. */
-  #damaged(): readonly PartitionName[] {
-    const { metadata, nodeId } = this.#world
-    if (metadata.image.featureLevel < REPLICAS_LEVEL || (NARU_PLANTS && isPlanted('hide-damage'))) return []
+  #corruptReplicas(): readonly PartitionName[] {
+    const { metadata, nodeId } = this.#deps
+    if (metadata.image.featureLevel < REPLICATION_FEATURE_LEVEL || (NARU_PLANTS && isBugInjected('hide-damage')))
+      return []
     const named: PartitionName[] = []
-    for (const name of this.#world.damaged()) {
-      if (named.length === DAMAGED_MAX) break
+    for (const name of this.#deps.damaged()) {
+      if (named.length === CORRUPT_REPLICAS_MAX) break
       const topic = metadata.image.topicById(name.topicId)
       const partition = topic?.partitions.find((one) => one.partition === name.partition)
-      if (partition !== undefined && isCountedOn(partition, nodeId)) named.push(name)
+      if (partition !== undefined && isEligibleReplica(partition, nodeId)) named.push(name)
     }
     return named
   }
@@ -173,7 +176,7 @@ export class Registration {
   async close(): Promise<void> {
     this.#isClosed = true
     this.#leaseEndMs = 0
-    const farewell = this.#answered.then(() => this.#heartbeat(true))
-    await this.#within(FAREWELL_MS, farewell)
+    const farewell = this.#lastResponse.then(() => this.#heartbeat(true))
+    await this.#withTimeout(SHUTDOWN_NOTICE_TIMEOUT_MS, farewell)
   }
 }

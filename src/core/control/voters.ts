@@ -1,19 +1,19 @@
 // Changes the voters of the metadata quorum one at a time, either on an operator's command or automatically according
 // to voter-placement.ts. The controller does not undo an operator's change, but tracks those changes only in memory.
 
-import type { Answer, QuorumCommand, VotersWhy } from './commands.ts'
+import type { ControllerResponse, QuorumCommand, VoterChangeRefusalReason } from './commands.ts'
 import type { ClusterImage } from '../cluster/index.ts'
 import type { Events } from '../ports/index.ts'
 import { nodeIdOf, type ReplicaId, replicaIdOf } from '../raft/index.ts'
-import type { Metadata } from './metadata.ts'
+import type { MetadataService } from './metadata.ts'
 import type { Timers } from '../timers/index.ts'
 import { nextVoterChange, targetVoterCount, type VoterChange } from './voter-placement.ts'
 
 /** Maximum time to wait for a voter change to commit. It takes one round trip unless a required voter is down. */
-const COMMIT_MS = 5_000
+const COMMIT_TIMEOUT_MS = 5_000
 
-export class Quorum {
-  readonly #metadata: Metadata
+export class VoterManager {
+  readonly #metadata: MetadataService
   readonly #timers: Timers
   readonly #events: Events
   #isGrowing = false
@@ -25,7 +25,7 @@ export class Quorum {
   /** After an operator adds a voter, none is moved or removed automatically until the number of brokers changes. */
   #brokerCountAtManualAdd: number | null = null
 
-  constructor(metadata: Metadata, timers: Timers, events: Events) {
+  constructor(metadata: MetadataService, timers: Timers, events: Events) {
     this.#metadata = metadata
     this.#timers = timers
     this.#events = events
@@ -36,7 +36,7 @@ export class Quorum {
   }
 
   /** Executes an operator's command. */
-  decide(command: QuorumCommand): Promise<Answer> {
+  decide(command: QuorumCommand): Promise<ControllerResponse> {
     const { kind, nodeId } = command
     const { image } = this.#metadata
     return this.#change(command, () => {
@@ -46,9 +46,9 @@ export class Quorum {
     })
   }
 
-  async #change({ kind, nodeId }: VoterChange, onProposed: () => void): Promise<Answer> {
+  async #change({ kind, nodeId }: VoterChange, onProposed: () => void): Promise<ControllerResponse> {
     const { image, quorum } = this.#metadata
-    const refused = (why: VotersWhy): Answer => ({
+    const refused = (why: VoterChangeRefusalReason): ControllerResponse => ({
       kind: 'decided',
       reply: { kind: 'voters-refused', nodeId, why },
       end: 0,
@@ -60,7 +60,7 @@ export class Quorum {
       case 'proposed': {
         onProposed()
         const end = changed.index + 1
-        const isCommitted = await Promise.race([this.#metadata.reached(end).then(() => true), this.#late()])
+        const isCommitted = await Promise.race([this.#metadata.reached(end).then(() => true), this.#commitTimeout()])
         if (!isCommitted) return { kind: 'unknown-outcome' }
         this.#events.info('voters-changed', { nodeId, change: kind })
         return { kind: 'decided', reply: { kind: 'voters', voters: this.voters }, end }
@@ -106,9 +106,9 @@ export class Quorum {
     return this.#metadata.quorum.raft?.voters.find((voter) => nodeIdOf(voter) === nodeId) ?? null
   }
 
-  #late(): Promise<false> {
+  #commitTimeout(): Promise<false> {
     return new Promise((resolve) => {
-      this.#timers.at(this.#timers.nowMs() + COMMIT_MS, { expire: () => resolve(false) })
+      this.#timers.at(this.#timers.nowMs() + COMMIT_TIMEOUT_MS, { expire: () => resolve(false) })
     })
   }
 }

@@ -6,13 +6,13 @@
 // `not-coordinator` if leadership has moved. The coordinator validates client-supplied names and numbers.
 
 import { assert, isTopicId } from '../base/index.ts'
-import type { CoordinatorRefusal, NotCoordinator } from '../contracts/index.ts'
-import { type Checks, storedValue, UnreadableRecord } from '../machine/index.ts'
-import { PeerMessageRefused } from '../ports/index.ts'
-import { type CommandReply, messageChecks, type PlacePeers, type Shape } from '../remote/index.ts'
+import type { CoordinatorRefusal, NotCoordinatorRefusal } from '../contracts/index.ts'
+import { type StoredFieldValidators, parseStoredJson, UnreadableRecordError } from '../machine/index.ts'
+import { InvalidPeerMessageError } from '../ports/index.ts'
+import { type CommandReply, messageChecks, type PeerDataTransport, type MessageSchema } from '../remote/index.ts'
 
 /** Timeout for a remote command. A coordinator that is still loading may take longer than this to reply. */
-const ANSWER_MS = 15_000
+const COMMAND_TIMEOUT_MS = 15_000
 
 export interface PeerCommand {
   readonly kind: string
@@ -21,12 +21,12 @@ export interface PeerCommand {
 }
 
 /** The field validators for each kind of reply. */
-export type ReplyChecks<Reply extends CommandReply> = { readonly [Kind in Reply['kind']]?: Shape }
+export type ReplyChecks<Reply extends CommandReply> = { readonly [Kind in Reply['kind']]?: MessageSchema }
 
 /** The commands and replies that the coordinators of one feature exchange with other brokers. */
 export interface PeerProtocol<Command extends PeerCommand> {
   /** Field checks by command kind. A command with any other field is malformed. */
-  readonly commands: { readonly [Kind in Command['kind']]: Checks }
+  readonly commands: { readonly [Kind in Command['kind']]: StoredFieldValidators }
   /** Field validators for the replies, excluding `CoordinatorRefusal`, which every coordinator may return. */
   readonly replies: ReplyChecks<CommandReply>
   /** Converts a command to the form that is sent, if the two differ. */
@@ -34,10 +34,11 @@ export interface PeerProtocol<Command extends PeerCommand> {
 }
 
 /** Sends a command to a coordinator on another broker, without retrying. */
-export type AskOther<Commands extends PeerCommand, Replies extends Record<Commands['kind'], CommandReply>> = <
-  Command extends Commands,
->(
-  elsewhere: NotCoordinator,
+export type RemoteCoordinatorCall<
+  Commands extends PeerCommand,
+  Replies extends Record<Commands['kind'], CommandReply>,
+> = <Command extends Commands>(
+  remoteCoordinator: NotCoordinatorRefusal,
   command: Command,
 ) => Promise<Replies[Command['kind']]>
 
@@ -45,11 +46,11 @@ export type AskOther<Commands extends PeerCommand, Replies extends Record<Comman
  * Handles a command from another broker. If the coordinator is not local, it returns an error and does not forward the
  * command.
  */
-type AskHere<Command extends PeerCommand> = (command: Command) => Promise<CommandReply>
+type LocalCommandHandler<Command extends PeerCommand> = (command: Command) => Promise<CommandReply>
 
 const { isCount, isPartition, isText, nullable, shaped } = messageChecks
 
-const COORDINATOR_REFUSALS: { readonly [Kind in CoordinatorRefusal['kind']]: Shape } = {
+const COORDINATOR_REFUSALS: { readonly [Kind in CoordinatorRefusal['kind']]: MessageSchema } = {
   'coordinator-loading': {},
   'not-coordinator': { leader: nullable(shaped({ nodeId: isCount, address: isText })) },
   'coordinator-offline': { topic: isText, partition: isPartition, why: isText },
@@ -61,16 +62,19 @@ const COORDINATOR_REFUSALS: { readonly [Kind in CoordinatorRefusal['kind']]: Sha
 
 const encoder = new TextEncoder()
 
-export function isTopicField(value: unknown): boolean {
+export function isTopicIdField(value: unknown): boolean {
   return typeof value === 'string' && isTopicId(value)
 }
 
 /** The registry of the commands that a broker sends and handles. Each feature registers its protocol at startup. */
-export class PeerCommands {
-  readonly #peers: PlacePeers
-  readonly #handlers = new Map<string, { readonly checks: Checks; readonly handle: AskHere<never> }>()
+export class PeerCommandRegistry {
+  readonly #peers: PeerDataTransport
+  readonly #handlers = new Map<
+    string,
+    { readonly checks: StoredFieldValidators; readonly handle: LocalCommandHandler<never> }
+  >()
 
-  constructor(peers: PlacePeers) {
+  constructor(peers: PeerDataTransport) {
     this.#peers = peers
     peers.acceptReplies(COORDINATOR_REFUSALS)
   }
@@ -78,26 +82,26 @@ export class PeerCommands {
   /** Routes the incoming commands of `protocol` to `handle`. Returns the function that sends them to another broker. */
   register<Commands extends PeerCommand, Replies extends Record<Commands['kind'], CommandReply>>(
     protocol: PeerProtocol<Commands>,
-    handle: AskHere<NoInfer<Commands>>,
-  ): AskOther<Commands, Replies> {
-    for (const [kind, checks] of Object.entries<Checks>(protocol.commands)) {
+    handle: LocalCommandHandler<NoInfer<Commands>>,
+  ): RemoteCoordinatorCall<Commands, Replies> {
+    for (const [kind, checks] of Object.entries<StoredFieldValidators>(protocol.commands)) {
       assert(!this.#handlers.has(kind), `the command ${kind} is registered twice`)
       this.#handlers.set(kind, { checks, handle })
     }
-    this.#peers.acceptReplies(protocol.replies as Record<string, Shape>)
-    return async <Command extends Commands>(elsewhere: NotCoordinator, command: Command) =>
-      (await this.#send(elsewhere, protocol.normalize?.(command) ?? command)) as Replies[Command['kind']]
+    this.#peers.acceptReplies(protocol.replies as Record<string, MessageSchema>)
+    return async <Command extends Commands>(remoteCoordinator: NotCoordinatorRefusal, command: Command) =>
+      (await this.#send(remoteCoordinator, protocol.normalize?.(command) ?? command)) as Replies[Command['kind']]
   }
 
-  /** Decodes a command and returns a function that runs its handler. Throws `PeerMessageRefused` if it is malformed. */
+  /** Decodes a command and returns a function that runs its handler. Throws `InvalidPeerMessageError` if it is malformed. */
   decode(kind: string, bytes: Uint8Array): () => Promise<CommandReply> {
     const handler = this.#handlers.get(kind)
-    if (handler === undefined) throw new PeerMessageRefused(`unknown coordinator command ${JSON.stringify(kind)}`)
+    if (handler === undefined) throw new InvalidPeerMessageError(`unknown coordinator command ${JSON.stringify(kind)}`)
     try {
-      const command = { kind, ...storedValue(kind, bytes, handler.checks) }
+      const command = { kind, ...parseStoredJson(kind, bytes, handler.checks) }
       return () => handler.handle(command as never)
     } catch (error) {
-      if (error instanceof UnreadableRecord) throw new PeerMessageRefused(error.message)
+      if (error instanceof UnreadableRecordError) throw new InvalidPeerMessageError(error.message)
       throw error
     }
   }
@@ -106,12 +110,12 @@ export class PeerCommands {
    * Sends one command. Returns `unknown-outcome` if no reply arrives, in which case the caller may retry at the current
    * coordinator.
    */
-  async #send(elsewhere: NotCoordinator, { kind, ...fields }: PeerCommand): Promise<CommandReply> {
-    const to = elsewhere.leader?.nodeId
-    if (to === undefined || !this.#peers.isUp(to)) return elsewhere
+  async #send(remoteCoordinator: NotCoordinatorRefusal, { kind, ...fields }: PeerCommand): Promise<CommandReply> {
+    const to = remoteCoordinator.leader?.nodeId
+    if (to === undefined || !this.#peers.isUp(to)) return remoteCoordinator
     const bytes = encoder.encode(JSON.stringify(fields))
-    const answerMs = ANSWER_MS + (fields.waitMs ?? 0)
-    const answer = await this.#peers.answer(to, answerMs, (id) => ({ kind: 'command', id, command: kind }), bytes)
-    return answer?.kind === 'reply' ? answer.reply : { kind: 'unknown-outcome' }
+    const timeoutMs = COMMAND_TIMEOUT_MS + (fields.waitMs ?? 0)
+    const response = await this.#peers.request(to, timeoutMs, (id) => ({ kind: 'command', id, command: kind }), bytes)
+    return response?.kind === 'reply' ? response.reply : { kind: 'unknown-outcome' }
   }
 }

@@ -1,29 +1,29 @@
 // Runs the commands that other brokers send to local coordinators, within a memory limit.
 
 import { limits } from '../base/index.ts'
-import type { CommandItem, PlacePeers, CommandReply } from '../remote/index.ts'
-import type { PeerCommands } from './coordinator-commands.ts'
+import type { CommandItem, PeerDataTransport, CommandReply } from '../remote/index.ts'
+import type { PeerCommandRegistry } from './coordinator-commands.ts'
 import type { CoordinatorRefusal } from '../contracts/index.ts'
 
 /** Maximum length of the `why` text in a reply. */
-const WHY_CHARS_MAX = 1_000
+const REASON_CHARS_MAX = 1_000
 
-export interface ServedCommandsContext {
-  readonly peers: PlacePeers
-  readonly commands: PeerCommands
+export interface RemoteCommandHandlerContext {
+  readonly peers: PeerDataTransport
+  readonly commands: PeerCommandRegistry
   readonly onFailure: (error: unknown) => void
 }
 
 /** Runs coordinator commands from other brokers and tracks the memory that they use. */
-export class ServedCommands {
-  readonly #context: ServedCommandsContext
+export class RemoteCommandHandler {
+  readonly #context: RemoteCommandHandlerContext
   #usedBytes = 0
 
-  constructor(context: ServedCommandsContext) {
+  constructor(context: RemoteCommandHandlerContext) {
     this.#context = context
   }
 
-  take(from: number, { id, command: kind }: CommandItem, bytes: Uint8Array): void {
+  handleCommand(from: number, { id, command: kind }: CommandItem, bytes: Uint8Array): void {
     const { peers, commands, onFailure } = this.#context
     const run = commands.decode(kind, bytes)
     const { length } = bytes
@@ -39,6 +39,6 @@ export class ServedCommands {
 
   async #replyTo(run: () => Promise<CommandReply>): Promise<CommandReply & { why?: string }> {
     const reply: CommandReply & { why?: string } = await run()
-    return reply.why === undefined ? reply : { ...reply, why: reply.why.slice(0, WHY_CHARS_MAX) }
+    return reply.why === undefined ? reply : { ...reply, why: reply.why.slice(0, REASON_CHARS_MAX) }
   }
 }

@@ -5,25 +5,25 @@
 // Replies reflect only committed state, and calls wait during loading. If leadership is lost or a stored record cannot
 // be applied, all further calls fail. The owner creates a new coordinator when this broker leads the partition again.
 
-import { type Machine, type RecordCodec, Runtime } from '../machine/index.ts'
+import { type StateMachine, type RecordCodec, StateMachineRuntime } from '../machine/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Disk, Events } from '../ports/index.ts'
 import type { Replica } from '../replicas/index.ts'
-import type { CoordinatorRefusal, NotCoordinator } from '../contracts/index.ts'
-import type { JournalPen } from './journal-pen.ts'
-import { MachineSnapshots, renewalMs } from './machine-snapshots.ts'
-import { PartitionJournal } from './partition-journal.ts'
+import type { CoordinatorRefusal, NotCoordinatorRefusal } from '../contracts/index.ts'
+import type { StateBatchEncoder } from './journal-pen.ts'
+import { StateSnapshotStore, snapshotRenewalIntervalMs } from './machine-snapshots.ts'
+import { PartitionStateLog } from './partition-journal.ts'
 
-export type { CoordinatorRefusal, NotCoordinator } from '../contracts/index.ts'
+export type { CoordinatorRefusal, NotCoordinatorRefusal } from '../contracts/index.ts'
 
 /** The error returned after the lease has expired, when another broker may already be the coordinator. */
-const NOBODY_YET: NotCoordinator = { kind: 'not-coordinator', leader: null }
+const UNKNOWN_COORDINATOR: NotCoordinatorRefusal = { kind: 'not-coordinator', leader: null }
 
 /** How long a caller waits for a commit, which can stall if followers are unavailable. */
-const ANSWER_MS = 10_000
+const COMMIT_TIMEOUT_MS = 10_000
 
 /** How long `close` waits for followers, which may never return. */
-const CLOSE_MS = 1_000
+const CLOSE_TIMEOUT_MS = 1_000
 
 /** The state machine, dependencies and callbacks of a coordinator. */
 export interface CoordinatorOptions<Command, Rec, Reply, View> {
@@ -34,11 +34,11 @@ export interface CoordinatorOptions<Command, Rec, Reply, View> {
   readonly clock: Clock
   readonly timers: Timers
   readonly events: Events
-  readonly pen: JournalPen
+  readonly batchEncoder: StateBatchEncoder
   /** Enables snapshots, for state machines with long logs. Without it, each load replays the full log. */
   readonly snapshots?: { readonly disk: Disk; readonly everyBytes: number }
   /** Creates an empty state machine. Called once per load. */
-  readonly create: () => Machine<Command, Rec, Reply, View>
+  readonly create: () => StateMachine<Command, Rec, Reply, View>
   readonly records: RecordCodec<Rec>
   /** Receives each committed view, in order. */
   readonly onView: (view: View) => void
@@ -47,7 +47,7 @@ export interface CoordinatorOptions<Command, Rec, Reply, View> {
   /** Called when leadership is lost or the state machine fails. The owner must then complete its waiting calls. */
   readonly onEnded: () => void
   /** Builds the error that identifies the partition's current leader. */
-  readonly notCoordinator: () => NotCoordinator
+  readonly notCoordinator: () => NotCoordinatorRefusal
   /**
    * Whether the leader lease is valid, so that no other broker can be the leader. Calls that write nothing require it.
    */
@@ -56,37 +56,39 @@ export interface CoordinatorOptions<Command, Rec, Reply, View> {
 
 export class Coordinator<Command, Rec, Reply, View> {
   readonly #options: CoordinatorOptions<Command, Rec, Reply, View>
-  readonly #journal: PartitionJournal
+  readonly #stateLog: PartitionStateLog
   /** Resolves to the loaded runtime, or to null if loading failed. */
-  readonly #opened: Promise<Runtime<Command, Rec, Reply, View> | null>
+  readonly #opened: Promise<StateMachineRuntime<Command, Rec, Reply, View> | null>
   #isLoaded = false
   /** The reason why the coordinator stopped, or null while it is running. */
-  #end: 'closing' | 'lead-ended' | null = null
+  #stopReason: 'closing' | 'lead-ended' | null = null
   /** The error message if the state machine failed to apply a record. */
   #failure: string | null = null
 
   constructor(options: CoordinatorOptions<Command, Rec, Reply, View>) {
     this.#options = options
-    const { replica, pen, snapshots, clock, events, hasLease } = options
+    const { replica, batchEncoder: pen, snapshots, clock, events, hasLease } = options
     const stored =
-      snapshots === undefined ? null : new MachineSnapshots({ disk: snapshots.disk, clock, events, pen }, replica)
-    this.#journal = new PartitionJournal(replica, pen, hasLease, () => this.#leadEnded(), stored)
+      snapshots === undefined
+        ? null
+        : new StateSnapshotStore({ disk: snapshots.disk, clock, events, batchEncoder: pen }, replica)
+    this.#stateLog = new PartitionStateLog(replica, pen, hasLease, () => this.#onLeadershipLost(), stored)
     this.#opened = this.#open()
   }
 
   /** Loads the state machine from the log. If a record cannot be applied, only this coordinator goes offline. */
-  async #open(): Promise<Runtime<Command, Rec, Reply, View> | null> {
+  async #open(): Promise<StateMachineRuntime<Command, Rec, Reply, View> | null> {
     const { create, records, clock, onView, onLoaded, events, topic, replica } = this.#options
     try {
-      const runtime = await Runtime.open<Command, Rec, Reply, View>({
+      const runtime = await StateMachineRuntime.open<Command, Rec, Reply, View>({
         create,
         records,
-        journal: this.#journal,
+        journal: this.#stateLog,
         clock,
         snapshotBytes: this.#options.snapshots?.everyBytes ?? Number.POSITIVE_INFINITY,
-        snapshotMs: renewalMs(replica),
+        snapshotMs: snapshotRenewalIntervalMs(replica),
         onCommitted: onView,
-        onFailed: (error) => this.#failed(error),
+        onFailed: (error) => this.#goOffline(error),
         onUndecided: (error) => {
           events.error('command-failed', { topic, partition: replica.partition, why: String(error) })
         },
@@ -96,27 +98,27 @@ export class Coordinator<Command, Rec, Reply, View> {
       onLoaded()
       return runtime
     } catch (error) {
-      this.#failed(error)
+      this.#goOffline(error)
       return null
     }
   }
 
   /** Whether the coordinator has stopped because leadership was lost or the broker is closing. */
   get hasEnded(): boolean {
-    return this.#end !== null
+    return this.#stopReason !== null
   }
 
   /** Waits for the runtime to load. Resolves to null if loading times out or has failed. */
-  #loaded(): Promise<Runtime<Command, Rec, Reply, View> | null> {
-    return this.#isLoaded ? this.#opened : this.#options.timers.within(ANSWER_MS, this.#opened)
+  #waitUntilLoaded(): Promise<StateMachineRuntime<Command, Rec, Reply, View> | null> {
+    return this.#isLoaded ? this.#opened : this.#options.timers.within(COMMIT_TIMEOUT_MS, this.#opened)
   }
 
   /** Submits a command. Resolves to the reply once it is committed, or to `unknown-outcome` after a timeout. */
   async submit(command: Command): Promise<Reply | CoordinatorRefusal> {
-    const runtime = await this.#loaded()
+    const runtime = await this.#waitUntilLoaded()
     const refusal = this.#refusal
     if (refusal !== null || runtime === null) return refusal ?? { kind: 'coordinator-loading' }
-    const submitted = await this.#options.timers.within(ANSWER_MS, runtime.submit(command))
+    const submitted = await this.#options.timers.within(COMMIT_TIMEOUT_MS, runtime.submit(command))
     if (submitted === null) return { kind: 'unknown-outcome' }
     switch (submitted.kind) {
       case 'committed':
@@ -127,7 +129,7 @@ export class Coordinator<Command, Rec, Reply, View> {
         return this.#refusal ?? { kind: submitted.reason === 'closed' ? 'closing' : 'coordinator-loading' }
       case 'lost':
         if (submitted.outcome === 'unknown') return { kind: 'unknown-outcome' }
-        return this.#refusal ?? (this.#options.hasLease() ? { kind: 'no-space' } : NOBODY_YET)
+        return this.#refusal ?? (this.#options.hasLease() ? { kind: 'no-space' } : UNKNOWN_COORDINATOR)
     }
   }
 
@@ -135,21 +137,21 @@ export class Coordinator<Command, Rec, Reply, View> {
    * Read barrier. Resolves to null once everything applied so far is committed and this broker is confirmed as the
    * leader. Otherwise resolves to the error.
    */
-  async sure(): Promise<CoordinatorRefusal | null> {
-    const runtime = await this.#loaded()
+  async confirmLeadership(): Promise<CoordinatorRefusal | null> {
+    const runtime = await this.#waitUntilLoaded()
     const refusal = this.#refusal
     if (refusal !== null || runtime === null) return refusal ?? { kind: 'coordinator-loading' }
     const read = await this.#options.timers.within(
-      ANSWER_MS,
+      COMMIT_TIMEOUT_MS,
       runtime.read(() => null),
     )
-    return read?.kind === 'committed' ? null : (this.#refusal ?? NOBODY_YET)
+    return read?.kind === 'committed' ? null : (this.#refusal ?? UNKNOWN_COORDINATOR)
   }
 
   /** Returns the committed view of the state machine. */
   async view(): Promise<{ view: View } | CoordinatorRefusal> {
-    const runtime = await this.#loaded()
-    const refusal = this.#refusal ?? (this.#options.hasLease() ? null : NOBODY_YET)
+    const runtime = await this.#waitUntilLoaded()
+    const refusal = this.#refusal ?? (this.#options.hasLease() ? null : UNKNOWN_COORDINATOR)
     if (refusal !== null || runtime === null) return refusal ?? { kind: 'coordinator-loading' }
     return { view: runtime.committedView }
   }
@@ -160,7 +162,7 @@ export class Coordinator<Command, Rec, Reply, View> {
    */
   async timerTimes(): Promise<(timer: string) => number | null> {
     const { clock } = this.#options
-    const runtime = await this.#loaded()
+    const runtime = await this.#waitUntilLoaded()
     const offMs = clock.now() - clock.monotonic()
     return (timer) => {
       const dueMs = runtime?.dueMs(timer) ?? null
@@ -174,20 +176,20 @@ export class Coordinator<Command, Rec, Reply, View> {
    */
   async close(): Promise<void> {
     const { clock } = this.#options
-    this.#end ??= 'closing'
+    this.#stopReason ??= 'closing'
     // The timeout also covers loading, which waits for followers to commit the records found in the log.
-    const cancel = clock.wakeAt(clock.monotonic() + CLOSE_MS, () => this.#journal.endLead())
+    const cancel = clock.wakeAt(clock.monotonic() + CLOSE_TIMEOUT_MS, () => this.#stateLog.endLead())
     const runtime = await this.#opened
     await runtime?.close()
     cancel()
-    this.#journal.close()
+    this.#stateLog.close()
   }
 
   /** The error with which calls are currently rejected, or null if they are accepted. */
   get #refusal(): CoordinatorRefusal | null {
     const { topic, replica, notCoordinator } = this.#options
-    if (this.#end === 'closing') return { kind: 'closing' }
-    if (this.#end === 'lead-ended') return notCoordinator()
+    if (this.#stopReason === 'closing') return { kind: 'closing' }
+    if (this.#stopReason === 'lead-ended') return notCoordinator()
     if (this.#failure === null) return null
     return { kind: 'coordinator-offline', topic, partition: replica.partition, why: this.#failure }
   }
@@ -196,13 +198,13 @@ export class Coordinator<Command, Rec, Reply, View> {
    * Handles loss of leadership. Pending calls fail with an unknown outcome, because the next leader may still commit
    * their records.
    */
-  #leadEnded(): void {
-    if (this.#end !== null) return
-    this.#end = 'lead-ended'
-    if (!this.#isLoaded) this.#journal.endLead()
+  #onLeadershipLost(): void {
+    if (this.#stopReason !== null) return
+    this.#stopReason = 'lead-ended'
+    if (!this.#isLoaded) this.#stateLog.endLead()
     void this.#opened.then((runtime) => {
       const closed = runtime?.close()
-      this.#journal.endLead()
+      this.#stateLog.endLead()
       return closed
     })
     this.#options.onEnded()
@@ -211,9 +213,9 @@ export class Coordinator<Command, Rec, Reply, View> {
   /**
    * Takes the coordinator offline after a stored record could not be applied. A reload would fail at the same record.
    */
-  #failed(error: unknown): void {
+  #goOffline(error: unknown): void {
     const { events, topic, replica, offlineEvent, onEnded } = this.#options
-    if (this.#end !== null) return
+    if (this.#stopReason !== null) return
     this.#failure = String(error)
     events.error(offlineEvent, { topic, partition: replica.partition, why: this.#failure })
     onEnded()

@@ -4,43 +4,43 @@
 
 import type { InternalTopic } from '../cluster/index.ts'
 import { slotOfKey } from '../record/index.ts'
-import { type FollowedReplica, type Replica, TopicRoute, type TopicRoutes } from '../replicas/index.ts'
-import type { CoordinatorRefusal, NotCoordinator } from './coordinator.ts'
+import { type FollowerReplica, type Replica, TopicRoute, type TopicRoutes } from '../replicas/index.ts'
+import type { CoordinatorRefusal, NotCoordinatorRefusal } from './coordinator.ts'
 
 /** The broker services that coordinators depend on. */
-export interface CoordinatorsContext {
+export interface CoordinatorRegistryContext {
   readonly routes: TopicRoutes
   /** Creates the internal topic if it does not exist, and waits until it is open. */
-  openInternal(topic: InternalTopic): Promise<InternalRoute>
+  openInternal(topic: InternalTopic): Promise<InternalTopicRouteResult>
   /** Whether this broker's metadata includes every change that was acknowledged before the call. */
   isUpToDate(): Promise<boolean>
 }
 
-export type InternalRoute = TopicRoute | { kind: 'closing' | 'no-space' | 'unknown-outcome' | 'loading' }
+export type InternalTopicRouteResult = TopicRoute | { kind: 'closing' | 'no-space' | 'unknown-outcome' | 'loading' }
 
 /** A coordinator, or a feature's wrapper around one, that exists while this broker leads its partition. */
-export interface OnLedPartition {
+export interface ClosableCoordinator {
   close(): Promise<void>
 }
 
 /**
  * A locally led partition and its coordinator. Each new leader epoch has a new replica object and a new coordinator.
  */
-interface Led<C> {
+interface LocalCoordinator<C> {
   readonly replica: Replica
   readonly coordinator: C
 }
 
 /** The leader of one partition of the topic. `leader` is null if there is none. */
-interface Lead {
-  readonly leader: NotCoordinator['leader'] | 'here'
+interface PartitionLeader {
+  readonly leader: NotCoordinatorRefusal['leader'] | 'here'
 }
 
-const HERE: Lead = { leader: 'here' }
+const LOCAL_LEADER: PartitionLeader = { leader: 'here' }
 const encoder = new TextEncoder()
 
-export class Coordinators<C extends OnLedPartition> {
-  readonly #context: CoordinatorsContext
+export class CoordinatorRegistry<C extends ClosableCoordinator> {
+  readonly #context: CoordinatorRegistryContext
   readonly #topic: InternalTopic
   /** Creates the coordinator when this broker becomes the leader of a partition. */
   readonly #open: (replica: Replica) => C
@@ -48,13 +48,13 @@ export class Coordinators<C extends OnLedPartition> {
    * The coordinators by partition. After losing leadership, a coordinator returns `not-coordinator` until the next
    * metadata update removes it.
    */
-  readonly #led = new Map<number, Led<C>>()
+  readonly #localCoordinators = new Map<number, LocalCoordinator<C>>()
   /** Set while the topic is being created. */
-  #making: Promise<CoordinatorRefusal | null> | null = null
+  #topicCreation: Promise<CoordinatorRefusal | null> | null = null
   #hasStarted = false
   #isClosing = false
 
-  constructor(context: CoordinatorsContext, topic: InternalTopic, open: (replica: Replica) => C) {
+  constructor(context: CoordinatorRegistryContext, topic: InternalTopic, open: (replica: Replica) => C) {
     this.#context = context
     this.#topic = topic
     this.#open = open
@@ -66,36 +66,36 @@ export class Coordinators<C extends OnLedPartition> {
    */
   start(): void {
     this.#hasStarted = true
-    this.follow()
+    this.syncWithMetadata()
   }
 
   /** Opens and closes coordinators to match the metadata. Called when the topic or its leaders change. */
-  follow(): void {
+  syncWithMetadata(): void {
     if (!this.#hasStarted || this.#isClosing) return
     const found = this.#context.routes.routeOf(this.#topic)
     const route = found instanceof TopicRoute ? found : null
-    for (const [partition, { replica, coordinator }] of this.#led) {
+    for (const [partition, { replica, coordinator }] of this.#localCoordinators) {
       if (route?.replica(partition) === replica) continue
-      this.#led.delete(partition)
+      this.#localCoordinators.delete(partition)
       void coordinator.close()
     }
     for (const replica of route?.replicas ?? []) {
-      if (this.#led.has(replica.partition)) continue
-      this.#led.set(replica.partition, { replica, coordinator: this.#open(replica) })
+      if (this.#localCoordinators.has(replica.partition)) continue
+      this.#localCoordinators.set(replica.partition, { replica, coordinator: this.#open(replica) })
     }
   }
 
   /** The coordinators that are open on this broker. */
   *all(): Iterable<C> {
-    for (const { coordinator } of this.#led.values()) yield coordinator
+    for (const { coordinator } of this.#localCoordinators.values()) yield coordinator
   }
 
   /** Yields this broker's in-sync follower replicas of the topic. */
-  *followed(): Iterable<FollowedReplica> {
+  *followed(): Iterable<FollowerReplica> {
     const { routes } = this.#context
     const topic = routes.image.topicNamed(this.#topic)
     for (const { partition } of topic?.partitions ?? []) {
-      const followed = routes.followed(topic!.id, partition)
+      const followed = routes.followerReplica(topic!.id, partition)
       if (followed !== null) yield followed
     }
   }
@@ -104,16 +104,16 @@ export class Coordinators<C extends OnLedPartition> {
    * Returns the local coordinator for a name, or an error. Returns null if the internal topic does not exist and
    * `createIfMissing` is false, in which case the name cannot exist.
    */
-  async of(name: string, mayMake: boolean): Promise<C | CoordinatorRefusal | null> {
+  async of(name: string, createIfMissing: boolean): Promise<C | CoordinatorRefusal | null> {
     if (this.#isClosing) return { kind: 'closing' }
-    const coordinator = this.led(name)
+    const coordinator = this.localCoordinator(name)
     if (coordinator !== null) return coordinator
-    if (!this.#isThere && !mayMake) {
+    if (!this.#topicExists && !createIfMissing) {
       // Another broker may have just created the topic.
       if (!(await this.#context.isUpToDate())) return { kind: 'coordinator-loading' }
-      if (!this.#isThere) return null
+      if (!this.#topicExists) return null
     }
-    const refusal = await this.make()
+    const refusal = await this.ensureTopic()
     if (refusal !== null) return refusal
     return this.at(this.partitionOf(name) ?? 0)
   }
@@ -121,38 +121,38 @@ export class Coordinators<C extends OnLedPartition> {
   /** Returns the local coordinator of a partition, or an error if it is remote or not ready. */
   async at(partition: number): Promise<C | CoordinatorRefusal> {
     if (this.#isClosing) return { kind: 'closing' }
-    const coordinator = this.#ledAt(partition)
+    const coordinator = this.#localCoordinatorAt(partition)
     if (coordinator !== null) return coordinator
-    const { leader } = this.#leadOf(partition)
+    const { leader } = this.#leaderOf(partition)
     if (leader !== 'here') return { kind: 'not-coordinator', leader }
     // The metadata names this broker as the leader, but the replica is still opening or becoming the leader.
     await this.#context.routes.opened
-    this.follow()
-    return this.#ledAt(partition) ?? { kind: 'coordinator-loading' }
+    this.syncWithMetadata()
+    return this.#localCoordinatorAt(partition) ?? { kind: 'coordinator-loading' }
   }
 
   /** Returns the coordinator for a name, or null if this broker does not lead its partition or has not opened it. */
-  led(name: string): C | null {
+  localCoordinator(name: string): C | null {
     const partition = this.partitionOf(name)
-    return partition === null ? null : this.#ledAt(partition)
+    return partition === null ? null : this.#localCoordinatorAt(partition)
   }
 
-  #ledAt(partition: number): C | null {
-    return this.#led.get(partition)?.coordinator ?? null
+  #localCoordinatorAt(partition: number): C | null {
+    return this.#localCoordinators.get(partition)?.coordinator ?? null
   }
 
   /** Returns the error for a name that has no local coordinator. */
   refusalOf(name: string): CoordinatorRefusal {
-    return this.elsewhere(name) ?? { kind: 'coordinator-loading' }
+    return this.remoteCoordinator(name) ?? { kind: 'coordinator-loading' }
   }
 
   /**
    * Returns the error that identifies the name's remote coordinator. Returns null if this broker is the coordinator or
    * the topic does not exist.
    */
-  elsewhere(name: string): NotCoordinator | null {
+  remoteCoordinator(name: string): NotCoordinatorRefusal | null {
     const partition = this.partitionOf(name)
-    const { leader } = partition === null ? HERE : this.#leadOf(partition)
+    const { leader } = partition === null ? LOCAL_LEADER : this.#leaderOf(partition)
     return leader === 'here' ? null : { kind: 'not-coordinator', leader }
   }
 
@@ -160,18 +160,18 @@ export class Coordinators<C extends OnLedPartition> {
    * Yields each partition of the topic, with its leader if that is another broker. Yields nothing if the topic does not
    * exist.
    */
-  *partitions(): Iterable<{ readonly partition: number; readonly elsewhere: NotCoordinator | null }> {
+  *partitions(): Iterable<{ readonly partition: number; readonly remoteCoordinator: NotCoordinatorRefusal | null }> {
     for (const { partition } of this.#context.routes.image.topicNamed(this.#topic)?.partitions ?? []) {
-      const { leader } = this.#leadOf(partition)
-      yield { partition, elsewhere: leader === 'here' ? null : { kind: 'not-coordinator', leader } }
+      const { leader } = this.#leaderOf(partition)
+      yield { partition, remoteCoordinator: leader === 'here' ? null : { kind: 'not-coordinator', leader } }
     }
   }
 
   /** Returns the addresses of the other brokers that run coordinators, or an error if a partition has no leader. */
-  others(): { readonly addresses: readonly string[] } | NotCoordinator {
+  remoteAddresses(): { readonly addresses: readonly string[] } | NotCoordinatorRefusal {
     const addresses = new Set<string>()
     for (const { partition } of this.#context.routes.image.topicNamed(this.#topic)?.partitions ?? []) {
-      const { leader } = this.#leadOf(partition)
+      const { leader } = this.#leaderOf(partition)
       if (leader === null) return { kind: 'not-coordinator', leader }
       if (leader !== 'here') addresses.add(leader.address)
     }
@@ -179,31 +179,31 @@ export class Coordinators<C extends OnLedPartition> {
   }
 
   /** Creates the internal topic if it does not exist. Resolves to null on success. */
-  async make(): Promise<CoordinatorRefusal | null> {
+  async ensureTopic(): Promise<CoordinatorRefusal | null> {
     if (this.#isClosing) return { kind: 'closing' }
-    return this.#isThere && this.#making === null ? null : this.#make()
+    return this.#topicExists && this.#topicCreation === null ? null : this.#createTopic()
   }
 
-  get #isThere(): boolean {
+  get #topicExists(): boolean {
     return this.#context.routes.image.topicNamed(this.#topic) !== null
   }
 
   /** Builds the error that a coordinator returns after it has lost leadership. */
-  notCoordinator(partition: number): NotCoordinator {
-    const { leader } = this.#leadOf(partition)
+  notCoordinator(partition: number): NotCoordinatorRefusal {
+    const { leader } = this.#leaderOf(partition)
     return { kind: 'not-coordinator', leader: leader === 'here' ? null : leader }
   }
 
   /** Resolves when every coordinator has closed. */
   async close(): Promise<void> {
     this.#isClosing = true
-    await this.#making
+    await this.#topicCreation
     await Promise.all([...this.all()].map((coordinator) => coordinator.close()))
   }
 
-  #leadOf(partition: number): Lead {
-    const other = this.#context.routes.elsewhere([this.#topic], partition)
-    if (other === null) return HERE
+  #leaderOf(partition: number): PartitionLeader {
+    const other = this.#context.routes.checkLocalLeadership([this.#topic], partition)
+    if (other === null) return LOCAL_LEADER
     return { leader: other.kind === 'not-leader' ? other.leader : null }
   }
 
@@ -216,16 +216,16 @@ export class Coordinators<C extends OnLedPartition> {
   }
 
   /** Requests topic creation from the controller. Concurrent calls share one request. */
-  #make(): Promise<CoordinatorRefusal | null> {
-    this.#making ??= this.#openMade().finally(() => {
-      this.#making = null
+  #createTopic(): Promise<CoordinatorRefusal | null> {
+    this.#topicCreation ??= this.#createAndOpenTopic().finally(() => {
+      this.#topicCreation = null
     })
-    return this.#making
+    return this.#topicCreation
   }
 
-  async #openMade(): Promise<CoordinatorRefusal | null> {
+  async #createAndOpenTopic(): Promise<CoordinatorRefusal | null> {
     const route = await this.#context.openInternal(this.#topic)
-    this.follow()
+    this.syncWithMetadata()
     if (route instanceof TopicRoute) return null
     if (route.kind !== 'loading') return { kind: route.kind }
     // Other brokers may lead all of the topic's partitions.

@@ -2,39 +2,39 @@
 // state machine stays in memory: one is periodically built from the last snapshot and the newer records, saved and
 // discarded.
 
-import type { Timed, Timers } from '../timers/index.ts'
+import type { Expirable, Timers } from '../timers/index.ts'
 import type { RecordCodec, StoredRecord } from '../machine/index.ts'
-import type { FollowedReplica } from '../replicas/index.ts'
-import { MachineSnapshots, type MachineSnapshotsContext, renewalMs } from './machine-snapshots.ts'
-import { readJournal } from './partition-journal.ts'
+import type { FollowerReplica } from '../replicas/index.ts'
+import { StateSnapshotStore, type StateSnapshotStoreContext, snapshotRenewalIntervalMs } from './machine-snapshots.ts'
+import { readStateLog } from './partition-journal.ts'
 
-const LOOK_MS = 5_000
+const SNAPSHOT_CHECK_INTERVAL_MS = 5_000
 
-/** The part of `Machine` that is needed to take a snapshot. */
-interface SavedMachine<Rec> {
+/** The part of `StateMachine` that is needed to take a snapshot. */
+interface SnapshotSource<Rec> {
   apply(record: Rec, offset: number): unknown
   snapshot(): Iterable<Rec>
 }
 
-export interface FollowedSnapshotsContext<Rec> extends MachineSnapshotsContext {
+export interface FollowerSnapshotterContext<Rec> extends StateSnapshotStoreContext {
   readonly timers: Timers
   /** Log growth that triggers a new snapshot. */
   readonly snapshotBytes: number
-  readonly followed: () => Iterable<FollowedReplica>
-  readonly create: () => SavedMachine<Rec>
+  readonly followed: () => Iterable<FollowerReplica>
+  readonly create: () => SnapshotSource<Rec>
   readonly records: RecordCodec<Rec>
 }
 
-export class FollowedSnapshots<Rec> implements Timed {
-  readonly #context: FollowedSnapshotsContext<Rec>
+export class FollowerSnapshotter<Rec> implements Expirable {
+  readonly #context: FollowerSnapshotterContext<Rec>
 
-  constructor(context: FollowedSnapshotsContext<Rec>) {
+  constructor(context: FollowerSnapshotterContext<Rec>) {
     this.#context = context
   }
 
   start(): void {
     const { timers } = this.#context
-    timers.at(timers.nowMs() + LOOK_MS, this)
+    timers.at(timers.nowMs() + SNAPSHOT_CHECK_INTERVAL_MS, this)
   }
 
   expire(): void {
@@ -52,23 +52,23 @@ export class FollowedSnapshots<Rec> implements Timed {
     }
   }
 
-  async #saveIfDue(replica: FollowedReplica): Promise<void> {
-    const { create, records, pen, clock, snapshotBytes } = this.#context
+  async #saveIfDue(replica: FollowerReplica): Promise<void> {
+    const { create, records, batchEncoder: pen, clock, snapshotBytes } = this.#context
     if (replica.hasEnded || replica.bytes < snapshotBytes) return
-    const snapshots = new MachineSnapshots(this.#context, replica)
+    const snapshots = new StateSnapshotStore(this.#context, replica)
     const { nextOffset = replica.startOffset, bytes = 0, savedAt = Infinity } = snapshots.newest ?? {}
-    const isOld = clock.now() - savedAt >= renewalMs(replica) && replica.highWatermark > nextOffset
+    const isOld = clock.now() - savedAt >= snapshotRenewalIntervalMs(replica) && replica.highWatermark > nextOffset
     if (!isOld && replica.bytesBetween(nextOffset, replica.highWatermark) < Math.max(snapshotBytes, bytes)) return
     const machine = create()
     const end = replica.highWatermark
     const from = await snapshots.read((stored) => void machine.apply(records.decode(stored), 0))
-    await readJournal(replica, pen.codec, from ?? replica.startOffset, end, (stored, offset) => {
+    await readStateLog(replica, pen.codec, from ?? replica.startOffset, end, (stored, offset) => {
       machine.apply(records.decode(stored), offset)
     })
-    await snapshots.save(end, encodedEach(machine.snapshot(), records))
+    await snapshots.save(end, encodeRecords(machine.snapshot(), records))
   }
 }
 
-function* encodedEach<Rec>(all: Iterable<Rec>, records: RecordCodec<Rec>): Iterable<StoredRecord> {
+function* encodeRecords<Rec>(all: Iterable<Rec>, records: RecordCodec<Rec>): Iterable<StoredRecord> {
   for (const record of all) yield records.encode(record)
 }

@@ -1,13 +1,13 @@
 export {
-  type AskOther,
-  isTopicField,
-  PeerCommands,
+  type RemoteCoordinatorCall,
+  isTopicIdField,
+  PeerCommandRegistry,
   type PeerProtocol,
   type ReplyChecks,
 } from './coordinator-commands.ts'
-export { ServedCommands, type ServedCommandsContext } from './coordinator-peers.ts'
-export { Coordinator, type CoordinatorRefusal, type NotCoordinator } from './coordinator.ts'
-export { Coordinators, type CoordinatorsContext, type InternalRoute } from './coordinators.ts'
-export { FollowedSnapshots } from './followed-snapshots.ts'
-export { JournalPen } from './journal-pen.ts'
-export { LowestOffsets, type Needed, type NeededAsk, neededAt } from './needed.ts'
+export { RemoteCommandHandler, type RemoteCommandHandlerContext } from './coordinator-peers.ts'
+export { Coordinator, type CoordinatorRefusal, type NotCoordinatorRefusal } from './coordinator.ts'
+export { CoordinatorRegistry, type CoordinatorRegistryContext, type InternalTopicRouteResult } from './coordinators.ts'
+export { FollowerSnapshotter } from './followed-snapshots.ts'
+export { StateBatchEncoder } from './journal-pen.ts'
+export { LowestOffsets, type RequiredOffsets, type RequiredOffsetsRequest, queryRequiredOffsets } from './needed.ts'

@@ -2,13 +2,13 @@
 // and used synchronously.
 
 import { assert } from '../base/index.ts'
-import type { StoredRecord, VisitStored } from '../machine/index.ts'
+import type { StoredRecord, StoredRunVisitor } from '../machine/index.ts'
 import type { Clock, Codec } from '../ports/index.ts'
 import { BatchBuilder, RecordAttribute, RecordSpans } from '../record/index.ts'
 
 const NO_BYTES = new Uint8Array(0)
 
-export class JournalPen {
+export class StateBatchEncoder {
   readonly codec: Codec
   readonly #clock: Clock
   readonly #builder: BatchBuilder
@@ -21,9 +21,9 @@ export class JournalPen {
   }
 
   /** Encodes all records of one decision as a single batch. The runtime limits their size, so they always fit. */
-  batchOf(records: readonly StoredRecord[]): Uint8Array {
+  encodeBatch(records: readonly StoredRecord[]): Uint8Array {
     const now = this.#clock.now()
-    const add: VisitStored = (key, keyEnd, value, valueStart, valueEnd) =>
+    const add: StoredRunVisitor = (key, keyEnd, value, valueStart, valueEnd) =>
       this.#add(now, 0, key, keyEnd, value, valueStart, valueEnd)
     for (const { key, value, run, isBinary = false } of records) {
       const attributes = value === null ? RecordAttribute.tombstone : isBinary ? 0 : RecordAttribute.json

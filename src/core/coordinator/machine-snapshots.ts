@@ -12,7 +12,7 @@
 // deleted after the snapshot would otherwise survive forever. Snapshots are therefore renewed before they reach that
 // age.
 
-import { limits, Slices } from '../base/index.ts'
+import { limits, TimeSlicer } from '../base/index.ts'
 import type { StoredRecord } from '../machine/index.ts'
 import { type Clock, type Disk, DiskError, type DiskFile, type Events } from '../ports/index.ts'
 import {
@@ -23,37 +23,37 @@ import {
   batchBytesOf,
   leaderEpochOf,
   RecordReader,
-  storedFault,
+  validateStoredBatch,
 } from '../record/index.ts'
-import type { ReadReplica } from '../replicas/index.ts'
-import type { JournalPen } from './journal-pen.ts'
+import type { ReadableReplica } from '../replicas/index.ts'
+import type { StateBatchEncoder } from './journal-pen.ts'
 
-const SUFFIX = '.machine'
-const WRITTEN_SUFFIX = '.new'
-const NAME = /^\d{20}\.machine(\.new)?$/
+const SNAPSHOT_SUFFIX = '.machine'
+const TEMPORARY_SUFFIX = '.new'
+const SNAPSHOT_NAME_PATTERN = /^\d{20}\.machine(\.new)?$/
 /** Target size of a snapshot batch. The last record may exceed it. */
 const BATCH_BYTES = 256 * 1024
-const END: StoredRecord = { key: null, value: null }
+const END_MARKER_RECORD: StoredRecord = { key: null, value: null }
 
 const RENEWAL_MS_MIN = 60 * 60_000
 
 /** Returns the age at which a snapshot should be replaced if the log has grown. */
-export function renewalMs({ deleteRetentionMs }: { readonly deleteRetentionMs: number }): number {
+export function snapshotRenewalIntervalMs({ deleteRetentionMs }: { readonly deleteRetentionMs: number }): number {
   return Math.max(deleteRetentionMs / 4, RENEWAL_MS_MIN)
 }
 
-export interface MachineSnapshotsContext {
+export interface StateSnapshotStoreContext {
   readonly disk: Disk
   readonly clock: Clock
   readonly events: Events
-  readonly pen: JournalPen
+  readonly batchEncoder: StateBatchEncoder
 }
 
-export class MachineSnapshots {
-  readonly #context: MachineSnapshotsContext
-  readonly #replica: ReadReplica
+export class StateSnapshotStore {
+  readonly #context: StateSnapshotStoreContext
+  readonly #replica: ReadableReplica
 
-  constructor(context: MachineSnapshotsContext, replica: ReadReplica) {
+  constructor(context: StateSnapshotStoreContext, replica: ReadableReplica) {
     this.#context = context
     this.#replica = replica
   }
@@ -66,11 +66,11 @@ export class MachineSnapshots {
     const { disk, events } = this.#context
     const { folder } = this.#replica
     for (const name of disk.list(folder).toReversed()) {
-      if (!isSaved(name)) continue
+      if (!isCompleteSnapshotName(name)) continue
       const file = disk.open(`${folder}/${name}`, 'read')
       try {
         const nextOffset = offsetOf(name)
-        if (await this.#isGood(file, nextOffset)) {
+        if (await this.#isValid(file, nextOffset)) {
           if (this.#isOutdated(nextOffset, savedAtOf(file))) return null
           await this.#readRecords(file, visit)
           return nextOffset
@@ -87,7 +87,7 @@ export class MachineSnapshots {
   get newest(): { readonly nextOffset: number; readonly bytes: number; readonly savedAt: number } | null {
     const { disk } = this.#context
     const { folder } = this.#replica
-    const name = disk.list(folder).findLast((one) => isSaved(one))
+    const name = disk.list(folder).findLast((one) => isCompleteSnapshotName(one))
     if (name === undefined) return null
     const file = disk.open(`${folder}/${name}`, 'read')
     const bytes = file.size()
@@ -103,8 +103,8 @@ export class MachineSnapshots {
   async save(nextOffset: number, records: Iterable<StoredRecord>): Promise<'saved' | 'disk-full'> {
     const { disk } = this.#context
     const { folder } = this.#replica
-    const name = String(nextOffset).padStart(20, '0') + SUFFIX
-    const path = `${folder}/${name}${WRITTEN_SUFFIX}`
+    const name = String(nextOffset).padStart(20, '0') + SNAPSHOT_SUFFIX
+    const path = `${folder}/${name}${TEMPORARY_SUFFIX}`
     try {
       const file = disk.open(path, 'create')
       await this.#write(file, nextOffset, records).finally(() => file.close())
@@ -116,18 +116,19 @@ export class MachineSnapshots {
       disk.remove(path)
       return 'disk-full'
     }
-    for (const other of disk.list(folder)) if (NAME.test(other) && other < name) disk.remove(`${folder}/${other}`)
+    for (const other of disk.list(folder))
+      if (SNAPSHOT_NAME_PATTERN.test(other) && other < name) disk.remove(`${folder}/${other}`)
     return 'saved'
   }
 
   async #write(file: DiskFile, nextOffset: number, records: Iterable<StoredRecord>): Promise<void> {
-    const { pen, clock } = this.#context
+    const { batchEncoder: pen, clock } = this.#context
     const epoch = this.#replica.epochAt(nextOffset - 1)
-    const slices = new Slices(clock)
+    const slices = new TimeSlicer(clock)
     const savedAt = clock.now()
     let position = 0
     const put = (some: readonly StoredRecord[]): void => {
-      const batch = pen.batchOf(some)
+      const batch = pen.encodeBatch(some)
       assignLeaderHeader(batch, 0, nextOffset, savedAt, epoch)
       file.write(batch, position)
       position += batch.length
@@ -147,7 +148,7 @@ export class MachineSnapshots {
       await slices.pause()
     }
     if (some.length > 0) put(some)
-    put([END])
+    put([END_MARKER_RECORD])
   }
 
   /** Whether compaction may already have removed tombstones that were written after the snapshot. */
@@ -157,28 +158,28 @@ export class MachineSnapshots {
   }
 
   /** Whether the file is intact and the log still contains the record after which the snapshot was taken. */
-  async #isGood(file: DiskFile, nextOffset: number): Promise<boolean> {
+  async #isValid(file: DiskFile, nextOffset: number): Promise<boolean> {
     const reader = new RecordReader()
     let epoch = -1
     let isEnded = false
-    const isWhole = await this.#eachBatch(file, (batch) => {
+    const isIntact = await this.#eachBatch(file, (batch) => {
       epoch = baseOffsetOf(batch, 0) === nextOffset ? leaderEpochOf(batch, 0) : -1
-      isEnded = reader.open(batch, 0, this.#context.pen.codec) && (reader.next()?.keyStart ?? 0) < 0
+      isEnded = reader.open(batch, 0, this.#context.batchEncoder.codec) && (reader.next()?.keyStart ?? 0) < 0
     })
     const end = this.#replica.endOffsetOfEpoch(epoch)
-    return isWhole && isEnded && end?.epoch === epoch && end.endOffset >= nextOffset
+    return isIntact && isEnded && end?.epoch === epoch && end.endOffset >= nextOffset
   }
 
   async #readRecords(file: DiskFile, visit: (record: StoredRecord) => void): Promise<void> {
     const reader = new RecordReader()
-    const isWhole = await this.#eachBatch(file, (batch) => {
-      if (!reader.open(batch, 0, this.#context.pen.codec)) return
+    const isIntact = await this.#eachBatch(file, (batch) => {
+      if (!reader.open(batch, 0, this.#context.batchEncoder.codec)) return
       for (let record = reader.next(); record !== null && record.keyStart >= 0; record = reader.next()) {
         const { key, keyStart, keyEnd, value, valueStart, valueEnd } = record
         visit({ key: key.slice(keyStart, keyEnd), value: value.slice(valueStart, valueEnd) })
       }
     })
-    if (!isWhole) throw new Error(`${file.path} is no longer readable`)
+    if (!isIntact) throw new Error(`${file.path} is no longer readable`)
   }
 
   async #eachBatch(file: DiskFile, visit: (batch: Uint8Array) => void): Promise<boolean> {
@@ -195,8 +196,8 @@ export class MachineSnapshots {
    * truncated.
    */
   async #readBatches(file: DiskFile, visit: (batch: Uint8Array) => void): Promise<boolean> {
-    const { pen, clock } = this.#context
-    const slices = new Slices(clock)
+    const { batchEncoder: pen, clock } = this.#context
+    const slices = new TimeSlicer(clock)
     const size = file.size()
     let bytes = new Uint8Array(BATCH_BYTES * 2)
     for (let position = 0; position < size;) {
@@ -206,7 +207,7 @@ export class MachineSnapshots {
         bytes = new Uint8Array(batchBytes)
         count = await file.readCold(bytes, position)
       }
-      if (storedFault(bytes, 0, count, pen.codec) !== null) return false
+      if (validateStoredBatch(bytes, 0, count, pen.codec) !== null) return false
       visit(bytes.subarray(0, batchBytes))
       position += batchBytes
       await slices.pause()
@@ -227,10 +228,10 @@ function savedAtOf(file: DiskFile): number {
   }
 }
 
-function isSaved(name: string): boolean {
-  return NAME.test(name) && !name.endsWith(WRITTEN_SUFFIX)
+function isCompleteSnapshotName(name: string): boolean {
+  return SNAPSHOT_NAME_PATTERN.test(name) && !name.endsWith(TEMPORARY_SUFFIX)
 }
 
 function offsetOf(name: string): number {
-  return Number(name.slice(0, -SUFFIX.length))
+  return Number(name.slice(0, -SNAPSHOT_SUFFIX.length))
 }

@@ -5,16 +5,16 @@ import type { TopicId } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { TopicRoutes } from '../replicas/index.ts'
 import type { CoordinatorRefusal } from '../contracts/index.ts'
-import type { Coordinators, OnLedPartition } from './coordinators.ts'
+import type { CoordinatorRegistry, ClosableCoordinator } from './coordinators.ts'
 
-export interface NeededAsk {
+export interface RequiredOffsetsRequest {
   readonly by: 'groups' | 'queues'
   /** The partition of the internal topic whose coordinator is queried. */
   readonly coordinator: number
   readonly topicId: TopicId
 }
 
-export interface Needed {
+export interface RequiredOffsets {
   readonly kind: 'needed'
   /**
    * The lowest required offset of each partition. A partition is omitted if no group or queue of this coordinator needs
@@ -28,11 +28,13 @@ export interface Needed {
 /**
  * Queries the coordinator named in the request for its required offsets. Returns an error if it is not on this broker.
  */
-export async function neededAt(
-  coordinators: Coordinators<OnLedPartition & { needed(topic: TopicImage): Promise<Needed | CoordinatorRefusal> }>,
+export async function queryRequiredOffsets(
+  coordinators: CoordinatorRegistry<
+    ClosableCoordinator & { needed(topic: TopicImage): Promise<RequiredOffsets | CoordinatorRefusal> }
+  >,
   { image }: TopicRoutes,
-  { coordinator: partition, topicId }: NeededAsk,
-): Promise<Needed | CoordinatorRefusal> {
+  { coordinator: partition, topicId }: RequiredOffsetsRequest,
+): Promise<RequiredOffsets | CoordinatorRefusal> {
   const topic = image.topicById(topicId)
   const coordinator = await coordinators.at(partition)
   if ('kind' in coordinator) return coordinator

@@ -3,31 +3,31 @@
 // retains the latest record of each key, so replaying the compacted log yields the same state. Snapshots only shorten
 // the replay.
 
-import { isPlanted } from '../base/index.ts'
+import { isBugInjected } from '../base/index.ts'
 import {
-  type Journal,
-  type JournalAppended,
-  type JournalListener,
-  type JournalRefusal,
+  type StateLog,
+  type StateLogAppended,
+  type StateLogListener,
+  type StateLogRefusal,
   type StoredRecord,
-  UnreadableRecord,
+  UnreadableRecordError,
 } from '../machine/index.ts'
-import { baseOffsetOf, isControl, lastOffsetOf, RecordAttribute, RecordReader } from '../record/index.ts'
+import { baseOffsetOf, isControlBatch, lastOffsetOf, RecordAttribute, RecordReader } from '../record/index.ts'
 import type { Codec } from '../ports/index.ts'
-import type { VisitBatch } from '../log/index.ts'
-import type { ReadReplica, Replica } from '../replicas/index.ts'
-import type { JournalPen } from './journal-pen.ts'
-import type { MachineSnapshots } from './machine-snapshots.ts'
+import type { BatchVisitor } from '../log/index.ts'
+import type { ReadableReplica, Replica } from '../replicas/index.ts'
+import type { StateBatchEncoder } from './journal-pen.ts'
+import type { StateSnapshotStore } from './machine-snapshots.ts'
 
-export class PartitionJournal implements Journal {
+export class PartitionStateLog implements StateLog {
   /** False once leadership is lost. The same replica object never leads again. */
   #isLeading = true
   readonly #hasLease: () => boolean
   readonly #onLeadEnded: () => void
   readonly #replica: Replica
-  readonly #pen: JournalPen
-  readonly #snapshots: MachineSnapshots | null
-  #listener: JournalListener | null = null
+  readonly #batchEncoder: StateBatchEncoder
+  readonly #snapshots: StateSnapshotStore | null
+  #listener: StateLogListener | null = null
   /**
    * The end offset and the committed offset last reported to the listener. The replica can be ahead of them within one
    * tick.
@@ -38,26 +38,26 @@ export class PartitionJournal implements Journal {
   /** Pass null for `snapshots` if the log is short enough to replay in full. */
   constructor(
     replica: Replica,
-    pen: JournalPen,
+    batchEncoder: StateBatchEncoder,
     hasLease: () => boolean,
     onLeadEnded: () => void,
-    snapshots: MachineSnapshots | null = null,
+    snapshots: StateSnapshotStore | null = null,
   ) {
     this.#hasLease = hasLease
     this.#onLeadEnded = onLeadEnded
     this.#replica = replica
-    this.#pen = pen
+    this.#batchEncoder = batchEncoder
     this.#snapshots = snapshots
     this.#endOffset = replica.endOffset
     this.#committedEnd = replica.highWatermark
-    replica.onMove = () => this.#moved()
+    replica.onMove = () => this.#onReplicaChanged()
   }
 
   get isLeading(): boolean {
     return this.#isLeading
   }
 
-  get isSole(): boolean {
+  get isOnlyReplica(): boolean {
     return !this.#replica.isReplicated && this.#hasLease()
   }
 
@@ -77,12 +77,12 @@ export class PartitionJournal implements Journal {
     return this.#hasLease() ? null : Promise.resolve(false)
   }
 
-  listen(listener: JournalListener): void {
+  listen(listener: StateLogListener): void {
     this.#listener = listener
   }
 
-  append(records: readonly StoredRecord[]): JournalAppended | JournalRefusal {
-    const appended = this.#replica.append(this.#pen.batchOf(records), null)
+  append(records: readonly StoredRecord[]): StateLogAppended | StateLogRefusal {
+    const appended = this.#replica.append(this.#batchEncoder.encodeBatch(records), null)
     switch (appended.kind) {
       case 'appended':
         this.#endOffset = appended.lastOffset + 1
@@ -101,7 +101,7 @@ export class PartitionJournal implements Journal {
   }
 
   read(from: number, upTo: number, visit: (record: StoredRecord, offset: number) => void): Promise<void> {
-    return readJournal(this.#replica, this.#pen.codec, from, upTo, visit)
+    return readStateLog(this.#replica, this.#batchEncoder.codec, from, upTo, visit)
   }
 
   /** Saves a snapshot without truncating the log. */
@@ -111,7 +111,7 @@ export class PartitionJournal implements Journal {
 
   /** Reports all uncommitted records as lost. Their outcome is unknown, because the next leader may commit them. */
   endLead(): void {
-    if (NARU_PLANTS && isPlanted('answer-after-lead')) this.#listener?.onCommitted(this.#endOffset)
+    if (NARU_PLANTS && isBugInjected('answer-after-lead')) this.#listener?.onCommitted(this.#endOffset)
     this.#endOffset = this.#committedEnd
     this.#listener?.onLost(this.#committedEnd, 'unknown')
     this.close()
@@ -124,7 +124,7 @@ export class PartitionJournal implements Journal {
   }
 
   /** Called when the high watermark advances, the log is truncated or leadership is lost. */
-  #moved(): void {
+  #onReplicaChanged(): void {
     if (this.#replica.isRemoved) {
       this.#isLeading = false
       this.#onLeadEnded()
@@ -143,8 +143,8 @@ export class PartitionJournal implements Journal {
 }
 
 /** Reads the state machine records between two offsets from a leader or follower replica. */
-export async function readJournal(
-  replica: ReadReplica,
+export async function readStateLog(
+  replica: ReadableReplica,
   codec: Codec,
   from: number,
   upTo: number,
@@ -153,15 +153,15 @@ export async function readJournal(
   const reader = new RecordReader()
   let nextOffset = from
   let hasGap = false
-  const visitBatch: VisitBatch = (bytes, at) => {
+  const visitBatch: BatchVisitor = (bytes, at) => {
     // The scan skips corrupt batches. Records must be applied in order, so nothing after a gap is used.
     hasGap ||= baseOffsetOf(bytes, at) > Math.max(nextOffset, replica.startOffset)
     if (hasGap) return
     nextOffset = lastOffsetOf(bytes, at) + 1
-    if (isControl(bytes, at)) return
+    if (isControlBatch(bytes, at)) return
     // The checksum is valid, so a newer version wrote this batch or an older one wrote it incorrectly. Replay cannot
     // continue.
-    if (!reader.open(bytes, at, codec)) throw new UnreadableRecord('the batch cannot be decoded')
+    if (!reader.open(bytes, at, codec)) throw new UnreadableRecordError('the batch cannot be decoded')
     for (let record = reader.next(); record !== null; record = reader.next()) {
       if (record.offset < from || record.offset >= upTo) continue
       const { key, keyStart, keyEnd, value, valueStart, valueEnd } = record

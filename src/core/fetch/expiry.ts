@@ -3,24 +3,29 @@
 // archived batches.
 
 import type { Codec } from '../ports/index.ts'
-import { shownBatches } from '../partition/index.ts'
+import { maskHiddenBatches } from '../partition/index.ts'
 import { appendedAtOf, hasTtl, ttlMsOf } from '../record/index.ts'
-import type { Place } from '../contracts/index.ts'
+import type { PartitionReader } from '../contracts/index.ts'
 
 /** Whether the TTL of the batch at byte position `at` has expired. */
-export function isExpired(batches: Uint8Array, at: number, place: Pick<Place, 'wallMsOf'>, nowMs: number): boolean {
+export function isBatchExpired(
+  batches: Uint8Array,
+  at: number,
+  reader: Pick<PartitionReader, 'wallMsOf'>,
+  nowMs: number,
+): boolean {
   const ttlMs = ttlMsOf(batches, at)
-  return ttlMs > 0 && place.wallMsOf(appendedAtOf(batches, at)) + ttlMs <= nowMs
+  return ttlMs > 0 && reader.wallMsOf(appendedAtOf(batches, at)) + ttlMs <= nowMs
 }
 
 /** Returns a copy in which expired batches are empty, or the same bytes if none has expired. */
-export function withoutExpired(
+export function hideExpiredBatches(
   batches: Uint8Array,
-  place: Pick<Place, 'wallMsOf'>,
+  reader: Pick<PartitionReader, 'wallMsOf'>,
   nowMs: number,
   codec: Codec,
 ): Uint8Array {
   if (!hasTtl(batches)) return batches
-  const isHidden = (bytes: Uint8Array, at: number): boolean => isExpired(bytes, at, place, nowMs)
-  return shownBatches(batches, isHidden, codec, (bytes) => new Uint8Array(bytes))
+  const isHidden = (bytes: Uint8Array, at: number): boolean => isBatchExpired(bytes, at, reader, nowMs)
+  return maskHiddenBatches(batches, isHidden, codec, (bytes) => new Uint8Array(bytes))
 }

@@ -3,33 +3,39 @@
 import { isInternalName, type TopicId } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { CommitFate, PartitionStatus } from '../partition/index.ts'
+import type { CommitOutcome, PartitionStatus } from '../partition/index.ts'
 import type { Clock, Codec } from '../ports/index.ts'
 import {
   type FetchRefusal,
-  type Place,
-  epochBehind,
+  type PartitionReader,
+  lastReadEpoch,
   type FetchPosition,
   type FetchRequest,
-  modeOf,
-  type Waiting,
+  resolveReadMode,
+  type WaitManager,
 } from '../contracts/index.ts'
 import { type Replica, TopicRoute, type TopicRoutes } from '../replicas/index.ts'
-import type { ThereReads, ThereTrims } from '../remote/index.ts'
-import { type Bounds, positionAt, positionAtStart, positionIn, positionsOf } from './positions.ts'
+import type { RemoteFetchManager, RemotePartitionAdmin } from '../remote/index.ts'
+import {
+  type FetchBounds,
+  createRemotePosition,
+  createStartPosition,
+  resolvePartitionPosition,
+  resolvePositions,
+} from './positions.ts'
 import { type FetchHost, FetchSession } from './session.ts'
 
 /** How long a trim waits for followers. It is shorter than the timeout of a broker that forwarded the trim. */
-const TRIM_MS = 8_000
+const TRIM_TIMEOUT_MS = 8_000
 
 interface FetchPathContext {
-  readonly waiting: Waiting
+  readonly waiting: WaitManager
   readonly codec: Codec
   readonly clock: Pick<Clock, 'now'>
   readonly routes: TopicRoutes
   /** Opens fetches from partitions that other brokers lead. */
-  readonly reads: ThereReads
-  readonly trims: ThereTrims
+  readonly reads: RemoteFetchManager
+  readonly trims: RemotePartitionAdmin
   readonly timers: Timers
   hasLease(): boolean
   /** Returns true between the end of startup and the start of shutdown. */
@@ -37,7 +43,7 @@ interface FetchPathContext {
 }
 
 export class FetchPath implements FetchHost {
-  readonly waiting: Waiting
+  readonly waiting: WaitManager
   readonly codec: Codec
   readonly #context: FetchPathContext
 
@@ -63,27 +69,27 @@ export class FetchPath implements FetchHost {
     return this.#context.routes.dataRoute(topicId)
   }
 
-  placeAt(position: FetchPosition): Place | null {
-    const { topic, place: before, offset } = position
+  reopenReader(position: FetchPosition): PartitionReader | null {
+    const { topic, reader: before, offset } = position
     const { routes, reads } = this.#context
-    if (!routes.spans) return null
+    if (!routes.forwardsPerPartition) return null
     const { partition } = before
     const replica = routes.dataRoute(topic.id)?.replica(partition) ?? null
     if (replica !== null && !replica.isRemoved) return replica
-    const followed = position.isNearest ? routes.followed(topic.id, partition) : null
+    const followed = position.isNearest ? routes.followerReplica(topic.id, partition) : null
     if (followed !== null) return followed
-    return reads.openAt(topic, partition, { offset, epoch: epochBehind(position) }, modeOf(position))
+    return reads.openAt(topic, partition, { offset, epoch: lastReadEpoch(position) }, resolveReadMode(position))
   }
 
   async positionIn(route: TopicRoute, partition: number, request: FetchRequest): Promise<FetchPosition | FetchRefusal> {
-    return positionIn(route, partition, request, this.#context)
+    return resolvePartitionPosition(route, partition, request, this.#context)
   }
 
-  newPosition(topic: TopicImage, partition: number, bounds: Bounds): FetchPosition {
+  newPosition(topic: TopicImage, partition: number, bounds: FetchBounds): FetchPosition {
     const { reads, routes } = this.#context
-    const followed = bounds.isNearest ? routes.followed(topic.id, partition) : null
-    if (followed !== null) return positionAtStart(topic, followed, bounds)
-    return positionAt(topic, reads.begin(topic, partition, modeOf(bounds)), bounds)
+    const followed = bounds.isNearest ? routes.followerReplica(topic.id, partition) : null
+    if (followed !== null) return createStartPosition(topic, followed, bounds)
+    return createRemotePosition(topic, reads.openAtStart(topic, partition, resolveReadMode(bounds)), bounds)
   }
 
   async open(request: FetchRequest): Promise<FetchSession | FetchRefusal> {
@@ -94,7 +100,7 @@ export class FetchPath implements FetchHost {
       if (!(route instanceof TopicRoute)) return route
       routes.push(route)
     }
-    const positions = await positionsOf(routes, request, this.#context)
+    const positions = await resolvePositions(routes, request, this.#context)
     if ('kind' in positions) return positions
     const picksUpNew = request.partition === null && request.until === null
     return new FetchSession(this, positions, routes, picksUpNew)
@@ -113,32 +119,34 @@ export class FetchPath implements FetchHost {
     if (route.has(partition) && route.replica(partition) === null) {
       return this.#context.trims.trim(route.topic, partition, beforeOffset)
     }
-    return this.trimHere(route, partition, beforeOffset)
+    return this.trimLocal(route, partition, beforeOffset)
   }
 
   /** Returns the status of each partition of a topic, omitting partitions whose leader is unavailable. */
   async statuses(topic: TopicImage): Promise<ReadonlyMap<number, PartitionStatus>> {
     const { routes, trims } = this.#context
     // Wait for the log start offset, which may have to be loaded from the archive.
-    for (const { starting } of routes.route(topic.id)?.replicas ?? []) await starting
-    const here = (partition: number): PartitionStatus | null =>
+    for (const { startOffsetLoad: startOffsetLoad } of routes.route(topic.id)?.replicas ?? []) await startOffsetLoad
+    const localStatus = (partition: number): PartitionStatus | null =>
       routes.route(topic.id)?.replica(partition)?.status ?? null
-    const statuses = new Map(routes.spans ? await trims.statuses(topic, (partition) => here(partition) === null) : [])
+    const statuses = new Map(
+      routes.forwardsPerPartition ? await trims.statuses(topic, (partition) => localStatus(partition) === null) : [],
+    )
     for (const { partition } of topic.partitions) {
-      const status = here(partition)
+      const status = localStatus(partition)
       if (status !== null) statuses.set(partition, status)
     }
     return statuses
   }
 
   /** Trims a partition that this broker leads. */
-  async trimHere(
+  async trimLocal(
     route: TopicRoute,
     partition: number,
     beforeOffset: number,
   ): Promise<FetchRefusal | { logStartOffset: number }> {
     const replica = route.replica(partition)
-    if (replica === null) return route.missing(partition)
+    if (replica === null) return route.missingPartitionRefusal(partition)
     const { highWatermark } = replica
     if (beforeOffset > highWatermark) {
       if (replica.isEndUnknown) return { kind: 'loading' }
@@ -149,7 +157,7 @@ export class FetchPath implements FetchHost {
     const trimmed = await replica.trim(beforeOffset)
     if (trimmed === 'closed') return replica.removal(route.topic) ?? { kind: 'closing' }
     const { startOffset: logStartOffset } = replica
-    if (trimmed === 'trimmed' && (await this.#isTrimmedAll(replica, beforeOffset))) return { logStartOffset }
+    if (trimmed === 'trimmed' && (await this.#isTrimmedOnIsr(replica, beforeOffset))) return { logStartOffset }
     return { kind: 'trim-unconfirmed', topic: route.topic.name, partition, logStartOffset }
   }
 
@@ -157,7 +165,7 @@ export class FetchPath implements FetchHost {
    * Waits until every in-sync replica has a log start offset of at least `beforeOffset`. Returns false on timeout. An
    * unresponsive replica eventually leaves the ISR.
    */
-  #isTrimmedAll(replica: Replica, beforeOffset: number): boolean | Promise<boolean> {
+  #isTrimmedOnIsr(replica: Replica, beforeOffset: number): boolean | Promise<boolean> {
     // A former leader cannot confirm the trim, and the next leader may still have the records.
     if (!replica.isLeading) return false
     if (!replica.isReplicated || beforeOffset === 0) return true
@@ -167,13 +175,13 @@ export class FetchPath implements FetchHost {
         replica.forgetTrimmed(waiter)
         resolve(false)
       }
-      const late = timers.at(timers.nowMs() + TRIM_MS, { expire })
-      const settle = (fate: CommitFate): void => {
-        timers.cancel(late)
-        resolve(fate === 'committed')
+      const timeout = timers.at(timers.nowMs() + TRIM_TIMEOUT_MS, { expire })
+      const settle = (outcome: CommitOutcome): void => {
+        timers.cancel(timeout)
+        resolve(outcome === 'committed')
       }
       const waiter = { lastOffset: beforeOffset - 1, settle }
-      replica.tellTrimmed(waiter)
+      replica.notifyWhenTrimmed(waiter)
     })
   }
 }

@@ -1,5 +1,12 @@
-export { isExpired } from './expiry.ts'
+export { isBatchExpired } from './expiry.ts'
 export { FetchPath } from './fetch-path.ts'
-export { positionOf } from './positions.ts'
-export { boundBy, type FetchHost, FetchSession, type FetchSlice, refusalOfRead, type Taken } from './session.ts'
-export { type AgedUnread, type Unread, UnreadTimes } from './unread-times.ts'
+export { resolveReplicaPosition } from './positions.ts'
+export {
+  applyTimeBound,
+  type FetchHost,
+  FetchSession,
+  type FetchSlice,
+  toFetchRefusal,
+  type FetchReadOutcome,
+} from './session.ts'
+export { type TimedUnreadPosition, type GroupUnreadPosition, UnreadTimeCache } from './unread-times.ts'

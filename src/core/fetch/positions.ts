@@ -3,38 +3,38 @@
 
 import type { TopicId } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
-import type { ThereRead, ThereReads } from '../remote/index.ts'
+import type { RemoteFetch, RemoteFetchManager } from '../remote/index.ts'
 import {
   type FetchRefusal,
-  type Place,
+  type PartitionReader,
   type CursorEntry,
   type FetchPosition,
   type FetchRequest,
   type FetchStart,
   type FetchUntil,
-  modeOf,
-  nearestOffset,
+  resolveReadMode,
+  nearestReadableOffset,
   type ReadMode,
 } from '../contracts/index.ts'
-import type { ReadReplica, TopicRoute, TopicRoutes } from '../replicas/index.ts'
+import type { ReadableReplica, TopicRoute, TopicRoutes } from '../replicas/index.ts'
 
 /** The sources for partitions that other brokers lead: a remote fetch or a local follower replica. */
-export interface PlaceSources {
-  readonly reads: ThereReads
-  readonly routes: Pick<TopicRoutes, 'followed'>
+export interface RemoteReadSources {
+  readonly reads: RemoteFetchManager
+  readonly routes: Pick<TopicRoutes, 'followerReplica'>
 }
 
 /** Resolves the request's position in every partition that it reads, or returns an error. */
-export async function positionsOf(
+export async function resolvePositions(
   routes: readonly TopicRoute[],
   request: FetchRequest,
-  sources: PlaceSources,
+  sources: RemoteReadSources,
 ): Promise<FetchPosition[] | FetchRefusal> {
   const recreated = recreatedTopics(routes, request.start)
   if (!request.clamp && recreated.length > 0) return { kind: 'topic-recreated', topic: recreated[0] }
-  const positions = routes.some((route) => route.isSpanning)
-    ? await spanningPositionsOf(routes, request, sources)
-    : await localPositionsOf(routes, request)
+  const positions = routes.some((route) => route.hasRemotePartitions)
+    ? await resolveMixedPositions(routes, request, sources)
+    : await resolveLocalPositions(routes, request)
   if ('kind' in positions) return positions
   for (const topic of recreated) {
     const first = positions.find((position) => position.topic.name === topic)
@@ -44,18 +44,18 @@ export async function positionsOf(
   return positions
 }
 
-async function localPositionsOf(
+async function resolveLocalPositions(
   routes: readonly TopicRoute[],
   request: FetchRequest,
 ): Promise<FetchPosition[] | FetchRefusal> {
   const positions: FetchPosition[] = []
   for (const route of routes) {
     const only = request.partition === null ? null : route.replica(request.partition)
-    if (only === null && request.partition !== null) return route.missing(request.partition)
+    if (only === null && request.partition !== null) return route.missingPartitionRefusal(request.partition)
     for (const replica of only === null ? route.replicas : [only]) {
-      const found = positionOf(route.topic, replica, request)
+      const found = resolveReplicaPosition(route.topic, replica, request)
       const position = found instanceof Promise ? await found : found
-      if (!('place' in position)) return position
+      if (!('reader' in position)) return position
       positions.push(position)
     }
   }
@@ -63,48 +63,52 @@ async function localPositionsOf(
 }
 
 /** Resolves positions in local and remote partitions, querying all leaders in parallel. */
-async function spanningPositionsOf(
+async function resolveMixedPositions(
   routes: readonly TopicRoute[],
   request: FetchRequest,
-  sources: PlaceSources,
+  sources: RemoteReadSources,
 ): Promise<FetchPosition[] | FetchRefusal> {
-  const asked: Promise<FetchPosition | FetchRefusal>[] = []
+  const requested: Promise<FetchPosition | FetchRefusal>[] = []
   for (const route of routes) {
     const { topic } = route
-    if (request.partition !== null && !route.has(request.partition)) return route.missing(request.partition)
+    if (request.partition !== null && !route.has(request.partition))
+      return route.missingPartitionRefusal(request.partition)
     for (const { partition } of topic.partitions) {
       if (request.partition !== null && request.partition !== partition) continue
-      asked.push(Promise.resolve(positionIn(route, partition, request, sources)))
+      requested.push(Promise.resolve(resolvePartitionPosition(route, partition, request, sources)))
     }
   }
-  const found = await Promise.all(asked)
-  const refusal = found.find((one) => !('place' in one)) ?? null
-  if (refusal === null || 'place' in refusal) return found as FetchPosition[]
-  for (const one of found) if ('place' in one) one.place.leave()
+  const found = await Promise.all(requested)
+  const refusal = found.find((one) => !('reader' in one)) ?? null
+  if (refusal === null || 'reader' in refusal) return found as FetchPosition[]
+  for (const one of found) if ('reader' in one) one.reader.leave()
   return refusal
 }
 
 /** Resolves the request's position in one local or remote partition. */
-export function positionIn(
+export function resolvePartitionPosition(
   route: TopicRoute,
   partition: number,
   request: FetchRequest,
-  { reads, routes }: PlaceSources,
+  { reads, routes }: RemoteReadSources,
 ): FetchPosition | FetchRefusal | Promise<FetchPosition | FetchRefusal> {
   const { topic } = route
-  const here = route.replica(partition) ?? (request.isNearest === true ? routes.followed(topic.id, partition) : null)
-  return here === null ? positionThere(topic, partition, request, reads) : positionOf(topic, here, request)
+  const localReplica =
+    route.replica(partition) ?? (request.isNearest === true ? routes.followerReplica(topic.id, partition) : null)
+  return localReplica === null
+    ? resolveRemotePosition(topic, partition, request, reads)
+    : resolveReplicaPosition(topic, localReplica, request)
 }
 
 /**
  * Resolves the position in a remote partition. If its leader is unavailable and the start is known without it, a
  * multi-partition fetch fails only for this partition.
  */
-async function positionThere(
+async function resolveRemotePosition(
   topic: TopicImage,
   partition: number,
   request: FetchRequest,
-  reads: ThereReads,
+  reads: RemoteFetchManager,
 ): Promise<FetchPosition | FetchRefusal> {
   const entry = request.start.kind === 'cursor' ? entryFor(topic, partition, request.start.entries) : null
   const bound = request.until?.kind === 'cursor' ? entryFor(topic, partition, request.until.entries) : null
@@ -113,45 +117,54 @@ async function positionThere(
     until:
       request.until?.kind === 'cursor' ? { kind: 'cursor', entries: bound === null ? [] : [bound] } : request.until,
     clamp: request.clamp,
-    ...modeOf(request),
+    ...resolveReadMode(request),
   })
   if ('kind' in opened) return opened
   const { read, placed } = opened
-  const position = positionAt(topic, read, { untilMs: Infinity, ...modeOf(request) })
+  const position = createRemotePosition(topic, read, { untilMs: Infinity, ...resolveReadMode(request) })
   if (!('kind' in placed)) return position
-  const isAway = placed.kind === 'not-leader' && request.partition === null
+  const isLeaderUnavailable = placed.kind === 'not-leader' && request.partition === null
   const { start } = request
-  if (!isAway || (start.kind !== 'earliest' && start.kind !== 'cursor')) {
+  if (!isLeaderUnavailable || (start.kind !== 'earliest' && start.kind !== 'cursor')) {
     read.leave()
     return placed
   }
-  if (entry !== null) read.presume(entry.offset, entry.epoch)
+  if (entry !== null) read.assumeStart(entry.offset, entry.epoch)
   if (request.isStanding !== true) position.problem = placed
   return position
 }
 
 /** Creates a position that `read` updates once the leader has responded. */
-export function positionAt(topic: TopicImage, read: ThereRead, bounds: Bounds): FetchPosition {
-  const position = positionAtStart(topic, read, bounds)
-  read.guides(position)
+export function createRemotePosition(topic: TopicImage, read: RemoteFetch, bounds: FetchBounds): FetchPosition {
+  const position = createStartPosition(topic, read, bounds)
+  read.bindPosition(position)
   return position
 }
 
 /** The request options that a position copies: the end time and the read mode. */
-export type Bounds = Pick<FetchPosition, 'untilMs'> & ReadMode
+export type FetchBounds = Pick<FetchPosition, 'untilMs'> & ReadMode
 
 /** Creates a position at the first record of a new partition. */
-export function positionAtStart(topic: TopicImage, place: Place, bounds: Bounds): FetchPosition {
-  return { topic, place, offset: 0, readBefore: null, untilOffset: Infinity, ...bounds, problem: null, jump: null }
+export function createStartPosition(topic: TopicImage, place: PartitionReader, bounds: FetchBounds): FetchPosition {
+  return {
+    topic,
+    reader: place,
+    offset: 0,
+    readBefore: null,
+    untilOffset: Infinity,
+    ...bounds,
+    problem: null,
+    jump: null,
+  }
 }
 
 /**
  * Resolves the request's position in a local replica. Returns synchronously unless a log lookup or a leadership check
  * is needed.
  */
-export function positionOf(
+export function resolveReplicaPosition(
   topic: TopicImage,
-  replica: ReadReplica,
+  replica: ReadableReplica,
   request: FetchRequest,
 ): FetchPosition | FetchRefusal | Promise<FetchPosition | FetchRefusal> {
   const { start, until } = request
@@ -159,19 +172,21 @@ export function positionOf(
   // The end offset would be clamped to the high watermark, which would end the fetch early.
   if (replica.isEndUnknown && until !== null && !hasOffsetFor(topic, replica.partition, until))
     return { kind: 'loading' }
-  if (replica.starting !== null && needsStart(topic, replica, request)) {
-    return replica.starting.then((isKnown) => (isKnown ? positionOf(topic, replica, request) : { kind: 'loading' }))
+  if (replica.startOffsetLoad !== null && needsStart(topic, replica, request)) {
+    return replica.startOffsetLoad.then((isKnown) =>
+      isKnown ? resolveReplicaPosition(topic, replica, request) : { kind: 'loading' },
+    )
   }
   const isLookedUp =
     start.kind === 'last' || start.kind === 'time' || until?.kind === 'time' || until?.kind === 'future'
-  if (isLookedUp) return positionLookedUp(topic, replica, request)
-  const found = positionFrom(topic, replica, request, NOTHING)
-  return isEndTold(found) ? positionConfirmed(topic, replica, request) : found
+  if (isLookedUp) return resolveWithLookup(topic, replica, request)
+  const found = buildPosition(topic, replica, request, NO_LOOKUP)
+  return dependsOnLogEnd(found) ? resolveAfterLeaderCheck(topic, replica, request) : found
 }
 
 /** Whether the result depends on the end offset of this replica's log. */
-function isEndTold(found: FetchPosition | FetchRefusal): boolean {
-  const kind = 'place' in found ? found.jump?.refusal.kind : found.kind
+function dependsOnLogEnd(found: FetchPosition | FetchRefusal): boolean {
+  const kind = 'reader' in found ? found.jump?.refusal.kind : found.kind
   return kind === 'beyond-end' || kind === 'diverged'
 }
 
@@ -179,33 +194,33 @@ function isEndTold(found: FetchPosition | FetchRefusal): boolean {
  * Confirms leadership before reporting an offset as out of range, because a deposed leader lacks its successor's
  * records.
  */
-async function positionConfirmed(
+async function resolveAfterLeaderCheck(
   topic: TopicImage,
-  replica: ReadReplica,
+  replica: ReadableReplica,
   request: FetchRequest,
 ): Promise<FetchPosition | FetchRefusal> {
-  if (await replica.isConfirmed()) return positionFrom(topic, replica, request, NOTHING)
+  if (await replica.isConfirmed()) return buildPosition(topic, replica, request, NO_LOOKUP)
   return { kind: 'not-leader', topic: topic.name, leader: null }
 }
 
 /** The offsets that a log lookup found for the request's timestamps or record count. */
-interface LookedUp {
+interface LookupOffsets {
   readonly start: number
   readonly until: number
 }
 
-const NOTHING: LookedUp = { start: 0, until: 0 }
+const NO_LOOKUP: LookupOffsets = { start: 0, until: 0 }
 
 /**
  * Resolves a position that needs a log lookup. The lookup may read the disk, and the topic may be deleted meanwhile.
  */
-async function positionLookedUp(
+async function resolveWithLookup(
   topic: TopicImage,
-  replica: ReadReplica,
+  replica: ReadableReplica,
   request: FetchRequest,
 ): Promise<FetchPosition | FetchRefusal> {
   const { start, until } = request
-  const found: Record<keyof LookedUp, number | null> = { ...NOTHING }
+  const found: Record<keyof LookupOffsets, number | null> = { ...NO_LOOKUP }
   try {
     if (start.kind === 'last') found.start = await replica.offsetOfLast(start.count, request.isUncommitted === true)
     if (start.kind === 'time') found.start = await replica.offsetAtTime(start.ms)
@@ -219,20 +234,20 @@ async function positionLookedUp(
     const { partition, startOffset: offset } = replica
     return replica.removal(topic) ?? { kind: 'archive-unavailable', topic: topic.name, partition, offset }
   }
-  return positionFrom(topic, replica, request, { start: found.start, until: found.until })
+  return buildPosition(topic, replica, request, { start: found.start, until: found.until })
 }
 
-function positionFrom(
+function buildPosition(
   topic: TopicImage,
-  replica: ReadReplica,
+  replica: ReadableReplica,
   request: FetchRequest,
-  found: LookedUp,
+  found: LookupOffsets,
 ): FetchPosition | FetchRefusal {
-  const mode = modeOf(request)
+  const mode = resolveReadMode(request)
   const end = replica.readableEnd(mode.isUncommitted)
   const { offset: asked, refusal } = startOf(topic, replica, request.start, { found: found.start, end })
   if (refusal !== null && !request.clamp) return refusal
-  const offset = refusal === null ? asked : (nearestOffset(refusal, asked) ?? asked)
+  const offset = refusal === null ? asked : (nearestReadableOffset(refusal, asked) ?? asked)
   const jump =
     refusal === null ? null : { topic: topic.name, partition: replica.partition, from: asked, to: offset, refusal }
   // The end includes all acknowledged records. If an open transaction blocks some of them, the fetch waits.
@@ -241,7 +256,7 @@ function positionFrom(
   const { start } = request
   const readBefore = start.kind === 'cursor' ? entryFor(topic, replica.partition, start.entries) : null
   const bounds = { readBefore, untilOffset, untilMs, ...mode }
-  return replica.removal(topic) ?? { topic, place: replica, offset, ...bounds, problem: null, jump }
+  return replica.removal(topic) ?? { topic, reader: replica, offset, ...bounds, problem: null, jump }
 }
 
 /**
@@ -259,7 +274,7 @@ function hasOffsetFor(topic: TopicImage, partition: number, until: FetchUntil): 
 /** Whether the request depends on the log start offset, which may have to be loaded from the archive. */
 function needsStart(
   topic: TopicImage,
-  { partition, startOffset }: ReadReplica,
+  { partition, startOffset }: ReadableReplica,
   { start, until }: FetchRequest,
 ): boolean {
   if (until?.kind === 'time' || start.kind === 'earliest' || start.kind === 'last' || start.kind === 'time') return true
@@ -268,18 +283,23 @@ function needsStart(
 }
 
 /** The requested start offset in one partition, with the error if it is unreadable. */
-interface Start {
+interface StartOffsetResult {
   readonly offset: number
   readonly refusal: FetchRefusal | null
 }
 
 /** The offset found by the log lookup, and the end of the readable range. */
-interface Ends {
+interface OffsetBounds {
   readonly found: number
   readonly end: number
 }
 
-function startOf(topic: TopicImage, replica: ReadReplica, start: FetchStart, { found, end }: Ends): Start {
+function startOf(
+  topic: TopicImage,
+  replica: ReadableReplica,
+  start: FetchStart,
+  { found, end }: OffsetBounds,
+): StartOffsetResult {
   switch (start.kind) {
     case 'earliest':
       return { offset: replica.startOffset, refusal: null }
@@ -290,16 +310,21 @@ function startOf(topic: TopicImage, replica: ReadReplica, start: FetchStart, { f
     case 'time':
       return { offset: Math.min(found, end), refusal: null }
     case 'offset':
-      return { offset: start.offset, refusal: startRefusal(topic, replica, start.offset, null) }
+      return { offset: start.offset, refusal: validateStartOffset(topic, replica, start.offset, null) }
     case 'cursor': {
       const entry = entryFor(topic, replica.partition, start.entries)
       if (entry === null) return { offset: replica.startOffset, refusal: null }
-      return { offset: entry.offset, refusal: startRefusal(topic, replica, entry.offset, entry.epoch) }
+      return { offset: entry.offset, refusal: validateStartOffset(topic, replica, entry.offset, entry.epoch) }
     }
   }
 }
 
-function untilOf(topic: TopicImage, replica: ReadReplica, until: FetchUntil | null, { found, end }: Ends): number {
+function untilOf(
+  topic: TopicImage,
+  replica: ReadableReplica,
+  until: FetchUntil | null,
+  { found, end }: OffsetBounds,
+): number {
   if (until === null) return Infinity
   switch (until.kind) {
     case 'latest':
@@ -322,9 +347,9 @@ function entryFor(topic: TopicImage, partition: number, entries: readonly Cursor
 }
 
 /** Validates a start offset. `epoch` is the leader epoch of the record before `offset`, or null if it is unknown. */
-function startRefusal(
+function validateStartOffset(
   { name: topic }: TopicImage,
-  replica: ReadReplica,
+  replica: ReadableReplica,
   offset: number,
   epoch: number | null,
 ): FetchRefusal | null {
@@ -345,8 +370,8 @@ function startRefusal(
 /** Returns the requested topics that were recreated: those missing from a cursor that contains unknown topic ids. */
 function recreatedTopics(routes: readonly TopicRoute[], start: FetchStart): string[] {
   if (start.kind !== 'cursor') return []
-  const asked = new Set<TopicId>(routes.map((route) => route.topic.id))
-  const isForeign = start.entries.some((entry) => entry.topicId !== null && !asked.has(entry.topicId))
+  const requested = new Set<TopicId>(routes.map((route) => route.topic.id))
+  const isForeign = start.entries.some((entry) => entry.topicId !== null && !requested.has(entry.topicId))
   if (!isForeign) return []
   const named = new Set(start.entries.map((entry) => entry.topicId))
   return routes.filter((route) => !named.has(route.topic.id)).map((route) => route.topic.name)

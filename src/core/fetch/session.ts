@@ -3,29 +3,29 @@
 // past the consumed records, and `wait` blocks until a partition advances. Long polls, streamed responses, push
 // subscriptions and raw batch reads differ only in how they wait and how they encode the bytes.
 
-import { limits, type TopicId, unreachable, type Uses } from '../base/index.ts'
+import { limits, type TopicId, unreachable, type BorrowedBytesCallback } from '../base/index.ts'
 import { appendedAtOf, baseOffsetOf, batchBytesOf } from '../record/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { Codec } from '../ports/index.ts'
 import {
-  type Lending,
-  type Place,
+  type PartitionReadResult,
+  type PartitionReader,
   type FetchRefusal,
-  epochBehind,
+  lastReadEpoch,
   type FetchPosition,
   type FetchRequest,
-  type Jump,
-  modeOf,
-  nearestOffset,
-  type Waiting,
-  type WaitingRoom,
-  type Wake,
+  type OffsetJump,
+  resolveReadMode,
+  nearestReadableOffset,
+  type WaitManager,
+  type WaitList,
+  type WakeReason,
 } from '../contracts/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
-import { type Bounds, positionAtStart } from './positions.ts'
-import { withoutExpired } from './expiry.ts'
+import { type FetchBounds, createStartPosition } from './positions.ts'
+import { hideExpiredBatches } from './expiry.ts'
 
-const NO_JUMPS: readonly Jump[] = []
+const NO_JUMPS: readonly OffsetJump[] = []
 
 export interface FetchSlice {
   position: FetchPosition
@@ -38,17 +38,17 @@ export interface FetchSlice {
 /**
  * The outcome of one read: batches were passed to `use`, no data is available yet, or the position now has an error.
  */
-export type Taken = 'batches' | 'nothing' | 'problem'
+export type FetchReadOutcome = 'batches' | 'nothing' | 'problem'
 
-/** How far a reader got in the borrowed batches. `damagedUntil` is negative if it found no corruption. */
-export interface Advance {
+/** How far a reader got in the borrowed batches. `corruptUntilOffset` is negative if it found no corruption. */
+export interface ReadProgress {
   readonly nextOffset: number
-  readonly damagedUntil: number
+  readonly corruptUntilOffset: number
 }
 
 /** The broker services that a fetch session depends on. */
 export interface FetchHost {
-  readonly waiting: Waiting
+  readonly waiting: WaitManager
   readonly codec: Codec
   nowMs(): number
   monotonicMs(): number
@@ -57,26 +57,26 @@ export interface FetchHost {
   /** Returns the route for all partitions of the topic, or null if the topic is deleted or not open. */
   route(topicId: TopicId): TopicRoute | null
   /** Returns a new partition reader after a leader change, or null if the fetch cannot continue. */
-  placeAt(position: FetchPosition): Place | null
+  reopenReader(position: FetchPosition): PartitionReader | null
   /** Resolves the request's position in one partition. The caller must release its reader or pass it to a session. */
   positionIn(route: TopicRoute, partition: number, request: FetchRequest): Promise<FetchPosition | FetchRefusal>
   /** Creates a position at the first record of a new remote partition. */
-  newPosition(topic: TopicImage, partition: number, bounds: Bounds): FetchPosition
+  newPosition(topic: TopicImage, partition: number, bounds: FetchBounds): FetchPosition
 }
 
 export class FetchSession {
   readonly positions: FetchPosition[]
   /** If true, expired records are returned, and the caller handles them itself. */
-  seesExpired = false
+  includesExpired = false
   readonly #host: FetchHost
   readonly #picksUpNew: boolean
   /** The routes from which `positions` were built. */
   readonly #routes: TopicRoute[]
   /** An additional wait list, for events other than new records. */
-  readonly #besides: WaitingRoom | null
+  readonly #extraWaitList: WaitList | null
   /** The sum of the wake counts of all wait lists at the last refresh. */
   #wakesSeen: number
-  #turn = 0
+  #roundRobinIndex = 0
   #cancelWait: (() => void) | null = null
 
   constructor(
@@ -84,21 +84,21 @@ export class FetchSession {
     positions: FetchPosition[],
     routes: readonly TopicRoute[],
     picksUpNew: boolean,
-    besides: WaitingRoom | null = null,
+    extraWaitList: WaitList | null = null,
   ) {
     this.#host = host
     this.positions = positions
     this.#picksUpNew = picksUpNew
     this.#routes = [...routes]
-    this.#besides = besides
-    this.#wakesSeen = this.#wakes()
-    this.#turn = firstTurn(positions)
+    this.#extraWaitList = extraWaitList
+    this.#wakesSeen = this.#totalWakeCount()
+    this.#roundRobinIndex = firstPartitionIndex(positions)
   }
 
   /** Whether every partition has been read up to its readable end or the requested end offset. */
   get isCaughtUp(): boolean {
     for (const p of this.positions) {
-      if (this.#canRead(p) && (p.offset < endOf(p) || p.place.isPending(p.offset))) return false
+      if (this.#canRead(p) && (p.offset < endOf(p) || p.reader.isPending(p.offset))) return false
     }
     return true
   }
@@ -109,13 +109,13 @@ export class FetchSession {
    * end while an open transaction blocks records below the bound.
    */
   get isAtEnd(): boolean {
-    if (!this.isCaughtUp || this.positions.some(isHeldBelowBound)) return false
+    if (!this.isCaughtUp || this.positions.some(isBlockedByTransaction)) return false
     return this.#host.hasLease() || this.positions.every(({ isNearest }) => isNearest)
   }
 
   /** Whether data for a readable position may be in flight from another broker. */
   get isPending(): boolean {
-    for (const p of this.positions) if (this.#canRead(p) && p.place.isPending(p.offset)) return true
+    for (const p of this.positions) if (this.#canRead(p) && p.reader.isPending(p.offset)) return true
     return false
   }
 
@@ -129,28 +129,28 @@ export class FetchSession {
    * Adds positions for new partitions and removes those of retired ones. Only this method, which `availableBytes` also
    * calls, removes positions.
    */
-  look(): void {
-    const there = this.positions.filter((position) => !this.#isDropped(position))
-    if (there.length < this.positions.length) {
-      for (const position of this.positions) if (this.#isDropped(position)) position.place.leave()
-      this.positions.splice(0, this.positions.length, ...there)
+  refreshPartitions(): void {
+    const remaining = this.positions.filter((position) => !this.#isDropped(position))
+    if (remaining.length < this.positions.length) {
+      for (const position of this.positions) if (this.#isDropped(position)) position.reader.leave()
+      this.positions.splice(0, this.positions.length, ...remaining)
     }
-    this.#look()
+    this.#refresh()
   }
 
   /** Estimates the stored bytes between the positions and their ends, for comparison with `minBytes`. */
   availableBytes(): number {
-    this.look()
+    this.refreshPartitions()
     let bytes = 0
-    for (const p of this.positions) if (this.#canRead(p)) bytes += p.place.bytesBetween(p.offset, endOf(p))
+    for (const p of this.positions) if (this.#canRead(p)) bytes += p.reader.bytesBetween(p.offset, endOf(p))
     return bytes
   }
 
   /** Estimates the stored size of the next `recordsMax` records of each partition, summed over all partitions. */
-  likelyBytes(recordsMax: number): number {
+  estimateBytes(recordsMax: number): number {
     let bytes = 0
     for (const p of this.positions) {
-      if (this.#canRead(p)) bytes += p.place.bytesBetween(p.offset, Math.min(endOf(p), p.offset + recordsMax))
+      if (this.#canRead(p)) bytes += p.reader.bytesBetween(p.offset, Math.min(endOf(p), p.offset + recordsMax))
     }
     return bytes
   }
@@ -165,14 +165,14 @@ export class FetchSession {
       const taken = this.read(of, bytesMax, (bytes, nextOffset): undefined => {
         slice = { position: of, bytes: bytes.slice(), nextOffset }
       })
-      if (taken instanceof Promise) return this.#lateNext(taken, () => slice, bytesMax)
+      if (taken instanceof Promise) return this.#finishAsyncNext(taken, () => slice, bytesMax)
       if (taken !== 'problem') return slice
     }
     return null
   }
 
-  async #lateNext(
-    taking: Promise<Taken>,
+  async #finishAsyncNext(
+    taking: Promise<FetchReadOutcome>,
     slice: () => FetchSlice | null,
     bytesMax: number,
   ): Promise<FetchSlice | null> {
@@ -181,62 +181,66 @@ export class FetchSession {
 
   /** Returns the next position that has data, or null. The same position is returned until it is read. */
   ready(): FetchPosition | null {
-    this.#look()
+    this.#refresh()
     const count = this.positions.length
     for (let i = 0; i < count; i++) {
-      const at = (this.#turn + i) % count
+      const at = (this.#roundRobinIndex + i) % count
       const position = this.positions[at]
       if (!this.#canRead(position) || position.offset >= endOf(position)) continue
-      if (!position.place.isAtHand(position.offset)) continue
-      this.#turn = at
+      if (!position.reader.isAvailable(position.offset)) continue
+      this.#roundRobinIndex = at
       return position
     }
     return null
   }
 
   /** Yields to the event loop. Called by a reader that has used up its time slice. */
-  nextTurn(): Promise<void> {
-    return this.#host.waiting.turns.next()
+  yieldToEventLoop(): Promise<void> {
+    return this.#host.waiting.readerScheduler.next()
   }
 
   /**
    * Passes the batches at the position returned by `ready` to `use` as borrowed bytes, synchronously or asynchronously,
    * and moves on to the next partition.
    */
-  read(position: FetchPosition, bytesMax: number, use: Uses<Uint8Array>): Taken | Promise<Taken> {
-    this.passTurn()
-    const shown: Uses<Uint8Array> = (bytes, nextOffset): undefined => {
-      if (position.untilMs !== Infinity) boundBy(position, bytes)
+  read(
+    position: FetchPosition,
+    bytesMax: number,
+    use: BorrowedBytesCallback<Uint8Array>,
+  ): FetchReadOutcome | Promise<FetchReadOutcome> {
+    this.rotatePartition()
+    const shown: BorrowedBytesCallback<Uint8Array> = (bytes, nextOffset): undefined => {
+      if (position.untilMs !== Infinity) applyTimeBound(position, bytes)
       const { codec } = this.#host
-      const live = this.seesExpired ? bytes : withoutExpired(bytes, position.place, this.#host.nowMs(), codec)
+      const live = this.includesExpired ? bytes : hideExpiredBatches(bytes, position.reader, this.#host.nowMs(), codec)
       use(live as typeof bytes, nextOffset)
     }
-    const lending = position.place.lend(
+    const lending = position.reader.lend(
       position.offset,
       Math.min(bytesMax, limits.FETCH_BYTES_MAX),
       shown,
       position.isUncommitted,
     )
-    return lending instanceof Promise ? this.#late(position, lending) : this.#taken(position, lending)
+    return lending instanceof Promise ? this.#finishAsyncRead(position, lending) : this.#toOutcome(position, lending)
   }
 
   /**
    * Moves a position past the consumed records. If the reader stopped at a corrupt batch, sets the position's error.
    */
-  advance(position: FetchPosition, { nextOffset, damagedUntil }: Advance): void {
+  advance(position: FetchPosition, { nextOffset, corruptUntilOffset }: ReadProgress): void {
     position.offset = nextOffset
-    if (damagedUntil < 0) return
-    const { topic, place, offset } = position
+    if (corruptUntilOffset < 0) return
+    const { topic, reader: place, offset } = position
     const { partition } = place
-    position.problem = { kind: 'damaged', topic: topic.name, partition, offset, nextReadableOffset: damagedUntil }
+    position.problem = { kind: 'damaged', topic: topic.name, partition, offset, nextReadableOffset: corruptUntilOffset }
   }
 
   /** Moves each position that has an error to the nearest readable offset. Returns false if none was moved. */
-  stepOver(): boolean {
+  skipUnreadable(): boolean {
     let isAny = false
     for (const position of this.positions) {
-      const { topic, place, offset, problem } = position
-      const to = problem === null ? null : nearestOffset(problem, offset)
+      const { topic, reader: place, offset, problem } = position
+      const to = problem === null ? null : nearestReadableOffset(problem, offset)
       if (problem === null || to === null) continue
       const from = position.jump?.from ?? offset
       position.jump = { topic: topic.name, partition: place.partition, from, to, refusal: problem }
@@ -248,8 +252,8 @@ export class FetchSession {
   }
 
   /** Returns and clears the offset jumps since the last call, so that each is reported to the client once. */
-  takeJumps(): readonly Jump[] {
-    let jumps: Jump[] | null = null
+  takeJumps(): readonly OffsetJump[] {
+    let jumps: OffsetJump[] | null = null
     for (const position of this.positions) {
       if (position.jump === null) continue
       jumps ??= []
@@ -262,22 +266,22 @@ export class FetchSession {
   /**
    * Moves on to the next partition without reading. Used by a reader that still has buffered bytes of the current one.
    */
-  passTurn(): void {
-    this.#turn = (this.#turn + 1) % this.positions.length
+  rotatePartition(): void {
+    this.#roundRobinIndex = (this.#roundRobinIndex + 1) % this.positions.length
   }
 
   /** Completes an asynchronous read, whose files may be missing if the topic was deleted meanwhile. */
-  async #late(position: FetchPosition, lending: Promise<Lending>): Promise<Taken> {
+  async #finishAsyncRead(position: FetchPosition, lending: Promise<PartitionReadResult>): Promise<FetchReadOutcome> {
     try {
       const read = await lending
-      if (!this.#noteRemoved(position)) return this.#taken(position, read)
+      if (!this.#handleRemoval(position)) return this.#toOutcome(position, read)
     } catch (error) {
-      if (!this.#noteRemoved(position)) throw error
+      if (!this.#handleRemoval(position)) throw error
     }
     return 'problem'
   }
 
-  #taken(position: FetchPosition, read: Lending): Taken {
+  #toOutcome(position: FetchPosition, read: PartitionReadResult): FetchReadOutcome {
     if (read.kind === 'lent') return 'batches'
     if (read.kind === 'nothing') return 'nothing'
     this.#noteFailure(position, read)
@@ -289,11 +293,11 @@ export class FetchSession {
     // Each session needs its own readers, because a remote fetch ends with its session.
     const positions = this.positions.map((position, i) => {
       const offset = offsets[i] ?? 0
-      return { ...position, place: position.place.fork(position.topic, offset), offset, jump: null }
+      return { ...position, place: position.reader.fork(position.topic, offset), offset, jump: null }
     })
-    const session = new FetchSession(this.#host, positions, this.#routes, this.#picksUpNew, this.#besides)
+    const session = new FetchSession(this.#host, positions, this.#routes, this.#picksUpNew, this.#extraWaitList)
     session.#wakesSeen = this.#wakesSeen
-    session.seesExpired = this.seesExpired
+    session.includesExpired = this.includesExpired
     return session
   }
 
@@ -301,12 +305,12 @@ export class FetchSession {
    * Waits until a partition advances. Returns immediately if one has advanced since the last refresh or all have an
    * error. `deadlineMs` is a monotonic time, or infinity for no deadline.
    */
-  wait(deadlineMs: number): Promise<Wake> {
-    const rooms = this.positions.filter((p) => this.#canRead(p)).map((p) => p.place.room)
-    const canAdvance = rooms.length > 0 || (this.positions.length === 0 && this.#besides !== null)
-    if (this.#wakes() !== this.#wakesSeen || !canAdvance) return Promise.resolve('advanced')
-    if (this.#besides !== null) rooms.push(this.#besides)
-    return this.#host.waiting.wait(rooms, deadlineMs, (cancel) => {
+  wait(deadlineMs: number): Promise<WakeReason> {
+    const waitLists = this.positions.filter((p) => this.#canRead(p)).map((p) => p.reader.waitList)
+    const canAdvance = waitLists.length > 0 || (this.positions.length === 0 && this.#extraWaitList !== null)
+    if (this.#totalWakeCount() !== this.#wakesSeen || !canAdvance) return Promise.resolve('advanced')
+    if (this.#extraWaitList !== null) waitLists.push(this.#extraWaitList)
+    return this.#host.waiting.wait(waitLists, deadlineMs, (cancel) => {
       this.#cancelWait = cancel
     })
   }
@@ -315,10 +319,11 @@ export class FetchSession {
    * Waits for in-flight data from remote leaders. Returns false if the wait was cancelled or timed out. On timeout,
    * each position that is still pending gets an error.
    */
-  async arrival(deadlineMs: number): Promise<boolean> {
+  async waitForInFlight(deadlineMs: number): Promise<boolean> {
     const wake = this.#host.monotonicMs() < deadlineMs ? await this.wait(deadlineMs) : 'deadline'
     if (wake === 'deadline') {
-      for (const p of this.positions) if (this.#canRead(p) && p.place.isPending(p.offset)) p.problem = p.place.late()
+      for (const p of this.positions)
+        if (this.#canRead(p) && p.reader.isPending(p.offset)) p.problem = p.reader.timeoutRefusal()
     }
     return wake === 'advanced'
   }
@@ -326,7 +331,7 @@ export class FetchSession {
   /** Closes the session and ends its remote fetches. The code that opens a session must close it. */
   close(): void {
     this.cancelWait()
-    for (const { place } of this.positions) place.leave()
+    for (const { reader: place } of this.positions) place.leave()
   }
 
   /** Cancels a pending `wait`, for example after the client has disconnected. */
@@ -335,38 +340,38 @@ export class FetchSession {
     this.#cancelWait = null
   }
 
-  #noteFailure(position: FetchPosition, read: LendingFailure): void {
-    position.problem = refusalOfRead(position, read)
+  #noteFailure(position: FetchPosition, read: ReadFailure): void {
+    position.problem = toFetchRefusal(position, read)
   }
 
   /** Detects removed partitions and adds new ones, which are read from their first record. */
-  #look(): void {
-    if (this.#picksUpNew) this.#pickUpNew()
-    for (const position of this.positions) this.#noteRemoved(position)
-    this.#wakesSeen = this.#wakes()
+  #refresh(): void {
+    if (this.#picksUpNew) this.#addNewPartitions()
+    for (const position of this.positions) this.#handleRemoval(position)
+    this.#wakesSeen = this.#totalWakeCount()
   }
 
   /** Returns the sum of the wake counts of all wait lists. */
-  #wakes(): number {
-    let count = this.#besides?.wakeCount ?? 0
-    for (const { place } of this.positions) count += place.room.wakeCount
+  #totalWakeCount(): number {
+    let count = this.#extraWaitList?.wakeCount ?? 0
+    for (const { reader: place } of this.positions) count += place.waitList.wakeCount
     return count
   }
 
   /**
    * Handles a removed partition or a leader change. Returns true if the result of the current read must be discarded.
    */
-  #noteRemoved(position: FetchPosition): boolean {
-    const removal = position.place.removal(position.topic)
+  #handleRemoval(position: FetchPosition): boolean {
+    const removal = position.reader.removal(position.topic)
     if (removal === null) {
-      position.problem ??= position.place.problemAt(position.offset)
+      position.problem ??= position.reader.problemAt(position.offset)
       return false
     }
-    const next = removal.kind === 'not-leader' && position.problem === null ? this.#host.placeAt(position) : null
+    const next = removal.kind === 'not-leader' && position.problem === null ? this.#host.reopenReader(position) : null
     if (next !== null) {
-      position.readBefore = { offset: position.offset, epoch: epochBehind(position) }
-      position.place.leave()
-      position.place = next
+      position.readBefore = { offset: position.offset, epoch: lastReadEpoch(position) }
+      position.reader.leave()
+      position.reader = next
     } else if (!this.#isDropped(position)) {
       position.problem ??= removal
     }
@@ -377,17 +382,17 @@ export class FetchSession {
    * Whether the partition is retired and can be dropped without an error, as it can for readers of an entire topic or
    * an assignment.
    */
-  #isDropped({ place }: FetchPosition): boolean {
-    return place.isRetired && (this.#picksUpNew || this.#besides !== null)
+  #isDropped({ reader: place }: FetchPosition): boolean {
+    return place.isRetired && (this.#picksUpNew || this.#extraWaitList !== null)
   }
 
   #canRead(position: FetchPosition): boolean {
     return position.problem === null && !this.#isDropped(position)
   }
 
-  #pickUpNew(): void {
+  #addNewPartitions(): void {
     const { untilMs, ...mode } = this.positions[0] ?? { untilMs: Infinity }
-    const bounds = { untilMs, ...modeOf(mode) }
+    const bounds = { untilMs, ...resolveReadMode(mode) }
     for (const [i, known] of this.#routes.entries()) {
       const route = this.#host.route(known.topic.id)
       if (route === known || route === null) continue
@@ -398,7 +403,7 @@ export class FetchSession {
         if (partition <= last) continue
         const place = route.replica(partition)
         this.positions.push(
-          place === null ? this.#host.newPosition(topic, partition, bounds) : positionAtStart(topic, place, bounds),
+          place === null ? this.#host.newPosition(topic, partition, bounds) : createStartPosition(topic, place, bounds),
         )
       }
     }
@@ -409,27 +414,27 @@ export class FetchSession {
  * Selects the first partition from a hash of the offsets. A paging client opens a new session per page, so with a fixed
  * first partition a busy one would starve the others.
  */
-function firstTurn(positions: readonly FetchPosition[]): number {
+function firstPartitionIndex(positions: readonly FetchPosition[]): number {
   let sum = 0
   for (const { offset } of positions) sum = (sum + offset) % 2 ** 31
   return (Math.imul(sum, 0x9e3779b1) >>> 8) % Math.max(1, positions.length)
 }
 
 /** Sets the position's end offset to the first of `batches` that was appended at or after `untilMs`. */
-export function boundBy(position: FetchPosition, batches: Uint8Array): void {
+export function applyTimeBound(position: FetchPosition, batches: Uint8Array): void {
   for (let at = 0; at < batches.length; at += batchBytesOf(batches, at)) {
-    if (position.place.wallMsOf(appendedAtOf(batches, at)) < position.untilMs) continue
+    if (position.reader.wallMsOf(appendedAtOf(batches, at)) < position.untilMs) continue
     position.untilOffset = Math.min(position.untilOffset, baseOffsetOf(batches, at))
     return
   }
 }
 
 /** A read result that represents an error. */
-type LendingFailure = Exclude<Lending, { kind: 'lent' | 'nothing' }>
+type ReadFailure = Exclude<PartitionReadResult, { kind: 'lent' | 'nothing' }>
 
-export function refusalOfRead(
-  { topic: { name: topic }, place, offset }: FetchPosition,
-  read: LendingFailure,
+export function toFetchRefusal(
+  { topic: { name: topic }, reader: place, offset }: FetchPosition,
+  read: ReadFailure,
 ): FetchRefusal {
   const { partition, highWatermark } = place
   switch (read.kind) {
@@ -446,11 +451,11 @@ export function refusalOfRead(
   }
 }
 
-function isHeldBelowBound({ place, offset, untilOffset, isUncommitted }: FetchPosition): boolean {
+function isBlockedByTransaction({ reader: place, offset, untilOffset, isUncommitted }: FetchPosition): boolean {
   if (untilOffset === Infinity || offset >= untilOffset) return false
   return place.readableEnd(isUncommitted) < place.highWatermark
 }
 
 function endOf(position: FetchPosition): number {
-  return Math.min(position.place.readableEnd(position.isUncommitted), position.untilOffset)
+  return Math.min(position.reader.readableEnd(position.isUncommitted), position.untilOffset)
 }

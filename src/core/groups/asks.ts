@@ -3,15 +3,15 @@
 
 import type { TopicId } from '../base/index.ts'
 import type {
-  Asker,
+  CallerIdentity,
   GroupRefusal,
   GroupTransaction,
   Membership,
   OffsetCommit,
   PendingOffset,
-  Settle,
+  SettleOffsetsCommand,
 } from './machine/commands.ts'
-import type { GroupStateWord, GroupView } from './machine/view.ts'
+import type { GroupStateName, GroupView } from './machine/view.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
 import type { FetchStart, FetchRefusal } from '../contracts/index.ts'
 
@@ -35,7 +35,7 @@ export type GroupsRefusal =
   | { kind: 'unreadable'; refusal: FetchRefusal }
 
 /** A request from a group member. The generation is validated unless it is null. */
-export interface MemberAsk extends Asker {
+export interface GroupMemberRequest extends CallerIdentity {
   group: string
   member: string
   generation: number | null
@@ -44,12 +44,12 @@ export interface MemberAsk extends Asker {
 /** One entry in the list of groups. */
 export interface GroupSummary {
   readonly group: string
-  readonly state: GroupStateWord
+  readonly state: GroupStateName
   readonly members: number
 }
 
 /** The position and lag of a group in one partition. */
-export interface GroupPlace {
+export interface GroupPartitionPosition {
   readonly topic: string
   readonly topicId: TopicId
   readonly partition: number
@@ -74,16 +74,16 @@ export interface GroupPlace {
 export interface DescribedGroup {
   readonly group: GroupView
   /** All partitions that the group subscribes to, owns or has committed in, sorted by topic name and partition. */
-  readonly places: readonly GroupPlace[]
+  readonly places: readonly GroupPartitionPosition[]
 }
 
 /** The target of an offset reset. An explicit offset is allowed only for a single partition. */
-export type ResetTo = Exclude<FetchStart, { kind: 'cursor' }>
+export type OffsetResetTarget = Exclude<FetchStart, { kind: 'cursor' }>
 
 /** A request to reset the committed offsets of a group. */
-export interface ResetAsk {
+export interface OffsetResetRequest {
   group: string
-  to: ResetTo
+  to: OffsetResetTarget
   /**
    * The partitions to reset, or null for all that the group subscribes to or has committed in. Out-of-range offsets are
    * clamped to the log.
@@ -95,7 +95,7 @@ export interface ResetAsk {
 }
 
 /** The offset of a partition before and after a reset. */
-export interface ResetPlace {
+export interface PartitionResetResult {
   readonly topic: string
   readonly topicId: TopicId
   readonly partition: number
@@ -105,7 +105,7 @@ export interface ResetPlace {
 }
 
 /** A request to commit group offsets. */
-export interface CommitAsk extends Asker {
+export interface OffsetCommitRequest extends CallerIdentity {
   group: string
   /** Null for an operator's commit, which requires a group without members. */
   member: string | null
@@ -117,12 +117,12 @@ export interface CommitAsk extends Asker {
  * A request to commit offsets in a transaction. They are validated like a normal commit and stay pending until
  * `settle`.
  */
-export interface HoldAsk extends CommitAsk {
+export interface TransactionalOffsetCommitRequest extends OffsetCommitRequest {
   transaction: GroupTransaction
 }
 
 /** A request to apply the outcome of a transaction to the pending offsets of one group. */
-export type SettleAsk = Omit<Settle, 'kind'>
+export type SettleOffsetsRequest = Omit<SettleOffsetsCommand, 'kind'>
 
 /** The current membership of a member, or the error that prevented reading it. */
-export type Standing = Membership | GroupsRefusal
+export type MembershipResult = Membership | GroupsRefusal

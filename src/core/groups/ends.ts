@@ -2,17 +2,23 @@
 // lookup opens a read at the leader and closes it as soon as the offsets arrive.
 
 import type { TopicId } from '../base/index.ts'
-import type { GroupTopics } from './machine/state/topics.ts'
+import type { GroupTopicLookup } from './machine/state/topics.ts'
 import type { PartitionEnd } from './machine/commands.ts'
 import type { FetchRequest, FetchRefusal } from '../contracts/index.ts'
 import type { FetchHost } from '../fetch/index.ts'
 import type { GroupsRefusal } from './asks.ts'
-import { epochBefore } from './positions.ts'
+import { leaderEpochBeforeOffset } from './positions.ts'
 
-export const AT_END: FetchRequest = { topics: [], partition: null, start: { kind: 'latest' }, until: null, clamp: true }
+export const LATEST_FETCH_REQUEST: FetchRequest = {
+  topics: [],
+  partition: null,
+  start: { kind: 'latest' },
+  until: null,
+  clamp: true,
+}
 
 /** The start and end offsets of a partition as consumers see them. */
-export interface ConsumerEnd {
+export interface ConsumerOffsetBounds {
   readonly logStartOffset: number
   readonly highWatermark: number
   /** The offset at which a `latest` consumer starts. `leaderEpoch` is the epoch of the preceding record. */
@@ -23,14 +29,18 @@ export interface ConsumerEnd {
 }
 
 /** Fetches the start and end offsets of a partition from its leader. */
-export async function endOf(host: FetchHost, topicId: TopicId, partition: number): Promise<ConsumerEnd | FetchRefusal> {
+export async function fetchOffsetBounds(
+  host: FetchHost,
+  topicId: TopicId,
+  partition: number,
+): Promise<ConsumerOffsetBounds | FetchRefusal> {
   const route = host.route(topicId)
   if (route?.has(partition) !== true) return { kind: 'loading' }
-  const position = await host.positionIn(route, partition, { ...AT_END, topics: [route.topic.name] })
-  if (!('place' in position)) return position
-  const { offset: nextOffset, place, problem } = position
+  const position = await host.positionIn(route, partition, { ...LATEST_FETCH_REQUEST, topics: [route.topic.name] })
+  if (!('reader' in position)) return position
+  const { offset: nextOffset, reader: place, problem } = position
   const { startOffset: logStartOffset, highWatermark, visibleEnd } = place
-  const leaderEpoch = epochBefore(place, nextOffset)
+  const leaderEpoch = leaderEpochBeforeOffset(place, nextOffset)
   place.leave()
   return problem ?? { logStartOffset, highWatermark, nextOffset, leaderEpoch, visibleEnd }
 }
@@ -39,9 +49,9 @@ export async function endOf(host: FetchHost, topicId: TopicId, partition: number
  * Fetches the end offsets of the remotely led partitions of these topics, keyed by `<topic id>/<partition>`. See
  * `Join.ends`.
  */
-export async function endsElsewhere(
+export async function fetchRemoteEndOffsets(
   host: FetchHost,
-  topics: GroupTopics,
+  topics: GroupTopicLookup,
   names: readonly string[],
 ): Promise<ReadonlyMap<string, PartitionEnd> | GroupsRefusal> {
   const ends = new Map<string, PartitionEnd>()
@@ -49,7 +59,7 @@ export async function endsElsewhere(
     const topic = topics.topicNamed(name)
     if (topic === null) continue
     const elsewhere = topic.partitions.filter((partition) => topics.endOffset(topic.id, partition) === null)
-    const found = await Promise.all(elsewhere.map((partition) => endOf(host, topic.id, partition)))
+    const found = await Promise.all(elsewhere.map((partition) => fetchOffsetBounds(host, topic.id, partition)))
     for (const [i, end] of found.entries()) {
       if ('kind' in end) return { kind: 'unreadable', refusal: end }
       const { nextOffset, leaderEpoch } = end

@@ -3,59 +3,66 @@
 // every topic change.
 
 import { GROUPS_TOPIC, type TopicImage } from '../cluster/index.ts'
-import type { Timed, Timers } from '../timers/index.ts'
-import type { GroupCommand, GroupReply, Membership, UndecidedPlace } from './machine/commands.ts'
+import type { Expirable, Timers } from '../timers/index.ts'
+import type { GroupCommand, GroupReply, Membership, UndecidedPartition } from './machine/commands.ts'
 import { GroupMachine } from './machine/group-machine.ts'
-import { type GroupRecord, groupRecords } from './machine/state/records.ts'
+import { type GroupRecord, groupRecordCodec } from './machine/state/records.ts'
 import type { GroupsView } from './machine/view.ts'
-import type { GroupTopics } from './machine/state/topics.ts'
+import type { GroupTopicLookup } from './machine/state/topics.ts'
 import type { Clock, Events } from '../ports/index.ts'
 import {
   Coordinator,
   type CoordinatorRefusal,
-  type NotCoordinator,
+  type NotCoordinatorRefusal,
   LowestOffsets,
-  type Needed,
-  type JournalPen,
+  type RequiredOffsets,
+  type StateBatchEncoder,
 } from '../coordinator/index.ts'
-import { type Waiting, WaitingRoom } from '../contracts/index.ts'
+import { type WaitManager, WaitList } from '../contracts/index.ts'
 import type { Replica } from '../replicas/index.ts'
-import type { GroupLag } from './group-lag.ts'
-import type { GroupTraffic } from './group-traffic.ts'
+import type { GroupLagTracker } from './group-lag.ts'
+import type { GroupMetrics } from './group-traffic.ts'
 
 /** Dependencies shared by all group coordinators of a broker. */
 export interface GroupCoordinatorContext {
   readonly clock: Clock
   readonly events: Events
-  readonly waiting: Waiting
-  readonly pen: JournalPen
+  readonly waiting: WaitManager
+  readonly pen: StateBatchEncoder
   readonly timers: Timers
-  readonly topics: GroupTopics
+  readonly topics: GroupTopicLookup
   /** Returns the number of groups across all coordinators of this broker, which is subject to a limit. */
   readonly groupCount: () => number
   readonly offsetsRetentionMs: number
   /** Whether all brokers support the record field that stores when a group began. */
   readonly knowsBegun: () => boolean
-  readonly notCoordinator: (partition: number) => NotCoordinator
+  readonly notCoordinator: (partition: number) => NotCoordinatorRefusal
   readonly hasLease: () => boolean
-  readonly traffic: GroupTraffic
-  readonly lag: GroupLag
+  readonly traffic: GroupMetrics
+  readonly lag: GroupLagTracker
 }
 
 const NO_GROUPS: GroupsView['groups'] = new Map()
 /** How many groups are refreshed at the same time. */
-const REFRESHES_AT_ONCE = 64
+const CONCURRENT_REFRESHES_MAX = 64
 const REFRESH_RETRY_MS = 1_000
 /**
  * Reply kinds after which a refresh is not retried: it succeeded, the group no longer exists, or this coordinator
  * cannot perform it.
  */
-const DONE = new Set(['refreshed', 'unknown-group', 'closing', 'not-coordinator', 'coordinator-offline', 'undecidable'])
+const FINAL_REFRESH_REPLIES = new Set([
+  'refreshed',
+  'unknown-group',
+  'closing',
+  'not-coordinator',
+  'coordinator-offline',
+  'undecidable',
+])
 
-export class GroupCoordinator implements Timed {
+export class GroupCoordinator implements Expirable {
   readonly #context: GroupCoordinatorContext
   /** Watchers of parked requests, by group name. */
-  readonly #watchers = new Map<string, Set<Watcher>>()
+  readonly #watchers = new Map<string, Set<MembershipWatcher>>()
   readonly #coordinator: Coordinator<GroupCommand, GroupRecord, GroupReply, GroupsView>
   /** The most recently loaded state machine. */
   #machine: GroupMachine | null = null
@@ -78,11 +85,11 @@ export class GroupCoordinator implements Timed {
       clock,
       timers,
       events,
-      pen,
+      batchEncoder: pen,
       create: () => (this.#machine = new GroupMachine({ topics, groupCount, offsetsRetentionMs, knowsBegun })),
-      records: groupRecords,
+      records: groupRecordCodec,
       onView: (view) => this.#onCommitted(view),
-      onLoaded: () => this.#loaded(),
+      onLoaded: () => this.#onLoaded(),
       onEnded: () => this.#wakeAll(),
       notCoordinator: () => notCoordinator(replica.partition),
       hasLease: context.hasLease,
@@ -97,10 +104,10 @@ export class GroupCoordinator implements Timed {
   /** Submits a command and resolves to its reply once the result is committed. */
   async submit(command: GroupCommand): Promise<GroupReply | CoordinatorRefusal> {
     const reply = await this.#coordinator.submit(command)
-    this.#context.traffic.answered(command, reply)
-    if (reply.kind === 'settled' && this.#view !== null) this.#look(command.group, this.#view)
+    this.#context.traffic.recordReply(command, reply)
+    if (reply.kind === 'settled' && this.#view !== null) this.#checkWatchers(command.group, this.#view)
     if (command.kind !== 'refresh' && this.#view?.groups.has(command.group) === true) {
-      this.#context.lag.used(command.group)
+      this.#context.lag.markUsed(command.group)
     }
     return reply
   }
@@ -124,8 +131,8 @@ export class GroupCoordinator implements Timed {
    * Returns the lowest offset in each partition of a topic that any group still has to read. A group without a
    * committed offset needs the entire partition.
    */
-  async needed({ id, name, partitions }: TopicImage): Promise<Needed | CoordinatorRefusal> {
-    const loading = await this.#coordinator.sure()
+  async needed({ id, name, partitions }: TopicImage): Promise<RequiredOffsets | CoordinatorRefusal> {
+    const loading = await this.#coordinator.confirmLeadership()
     if (loading !== null) return loading
     const lowest = new LowestOffsets()
     const committedIn = new Map<string, Set<number>>()
@@ -146,15 +153,15 @@ export class GroupCoordinator implements Timed {
       for (const { partition } of partitions) if (!committed.has(partition)) lowest.add(partition, 0)
     }
     // Confirm again, because the offsets just read may not be replicated yet.
-    return (await this.#coordinator.sure()) ?? { kind: 'needed', offsets: lowest.all(), queues: [] }
+    return (await this.#coordinator.confirmLeadership()) ?? { kind: 'needed', offsets: lowest.all(), queues: [] }
   }
 
   /**
    * Watches for a change from the given membership, and for the resolution of any `undecided` partition. The caller
    * must end the watcher.
    */
-  watch(told: Membership, undecided: readonly UndecidedPlace[] = []): Watcher {
-    const watcher = new Watcher(told, undecided, (ended) => this.#forget(ended))
+  watch(told: Membership, undecided: readonly UndecidedPartition[] = []): MembershipWatcher {
+    const watcher = new MembershipWatcher(told, undecided, (ended) => this.#forget(ended))
     const watchers = this.#watchers.get(told.group)
     if (watchers === undefined) this.#watchers.set(told.group, new Set([watcher]))
     else watchers.add(watcher)
@@ -172,8 +179,8 @@ export class GroupCoordinator implements Timed {
   }
 
   /** Refreshes all groups after a load, because topics may have changed while the groups had no coordinator. */
-  #loaded(): void {
-    for (const name of this.groups.keys()) this.#context.lag.used(name)
+  #onLoaded(): void {
+    for (const name of this.groups.keys()) this.#context.lag.markUsed(name)
     this.refreshAll()
   }
 
@@ -199,11 +206,11 @@ export class GroupCoordinator implements Timed {
   }
 
   async #refreshSome(): Promise<boolean> {
-    const groups = [...this.#stale].slice(0, REFRESHES_AT_ONCE)
+    const groups = [...this.#stale].slice(0, CONCURRENT_REFRESHES_MAX)
     const replies = groups.map(async (group) => {
       this.#stale.delete(group)
       const { kind } = await this.submit({ kind: 'refresh', group })
-      const isDone = DONE.has(kind)
+      const isDone = FINAL_REFRESH_REPLIES.has(kind)
       if (!isDone) this.#stale.add(group)
       return isDone
     })
@@ -228,30 +235,30 @@ export class GroupCoordinator implements Timed {
     // An offset commit does not create a new view, so it wakes no request.
     if (view === before) return
     this.#view = view
-    this.#context.traffic.changed(before, view)
-    for (const name of before?.groups.keys() ?? []) if (!view.groups.has(name)) this.#context.lag.removed(name)
+    this.#context.traffic.recordViewChange(before, view)
+    for (const name of before?.groups.keys() ?? []) if (!view.groups.has(name)) this.#context.lag.untrack(name)
     for (const group of this.#watchers.keys()) {
-      if (before === null || before.groups.get(group) !== view.groups.get(group)) this.#look(group, view)
+      if (before === null || before.groups.get(group) !== view.groups.get(group)) this.#checkWatchers(group, view)
     }
   }
 
-  #look(group: string, view: GroupsView): void {
+  #checkWatchers(group: string, view: GroupsView): void {
     for (const watcher of this.#watchers.get(group) ?? []) this.#compare(watcher, view)
   }
 
-  #compare(watcher: Watcher, { groups }: GroupsView): void {
+  #compare(watcher: MembershipWatcher, { groups }: GroupsView): void {
     const { told, undecided, isChanged } = watcher
     if (isChanged) return
     const isDecided = undecided.some((place) => this.#machine?.isUndecided(told.group, place) !== true)
     if (isDecided || hasChanged(told, groups.get(told.group))) this.#wake(watcher)
   }
 
-  #wake(watcher: Watcher): void {
+  #wake(watcher: MembershipWatcher): void {
     watcher.isChanged = true
-    this.#context.waiting.wake(watcher.room)
+    this.#context.waiting.wake(watcher.waitList)
   }
 
-  #forget(watcher: Watcher): void {
+  #forget(watcher: MembershipWatcher): void {
     const watchers = this.#watchers.get(watcher.told.group)
     watchers?.delete(watcher)
     if (watchers?.size === 0) this.#watchers.delete(watcher.told.group)
@@ -261,14 +268,14 @@ export class GroupCoordinator implements Timed {
 /**
  * Tracks a parked request of a member and wakes it when the membership differs from the one that the request last saw.
  */
-export class Watcher {
-  readonly room = new WaitingRoom()
+export class MembershipWatcher {
+  readonly waitList = new WaitList()
   isChanged = false
   readonly told: Membership
-  readonly undecided: readonly UndecidedPlace[]
-  readonly #onEnd: (watcher: Watcher) => void
+  readonly undecided: readonly UndecidedPartition[]
+  readonly #onEnd: (watcher: MembershipWatcher) => void
 
-  constructor(told: Membership, undecided: readonly UndecidedPlace[], onEnd: (watcher: Watcher) => void) {
+  constructor(told: Membership, undecided: readonly UndecidedPartition[], onEnd: (watcher: MembershipWatcher) => void) {
     this.told = told
     this.undecided = undecided
     this.#onEnd = onEnd
@@ -281,18 +288,18 @@ export class Watcher {
 }
 
 /** The current view of a group, or undefined if the group no longer exists. */
-type GroupNow = ReturnType<GroupsView['groups']['get']>
+type CurrentGroup = ReturnType<GroupsView['groups']['get']>
 
 /** Whether the membership has changed in a way that a parked request must report. */
-function hasChanged({ member: told, plan }: Membership, group: GroupNow): boolean {
+function hasChanged({ member: told, plan }: Membership, group: CurrentGroup): boolean {
   const member = group?.members.get(told.member)
   if (group === undefined || member === undefined) return true
   if (member.generation !== told.generation || member.state !== told.state) return true
-  if (partitionsIn(member.revoke) !== partitionsIn(told.revoke)) return true
+  if (countPartitions(member.revoke) !== countPartitions(told.revoke)) return true
   return group.state === 'assigning' && group.leader === told.member && plan?.epoch !== group.epoch
 }
 
-function partitionsIn(assignment: Membership['member']['assignment']): number {
+function countPartitions(assignment: Membership['member']['assignment']): number {
   let count = 0
   for (const { partitions } of assignment) count += partitions.length
   return count

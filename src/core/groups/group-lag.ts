@@ -4,26 +4,26 @@
 // Clients choose group names, so only a limited number of recently used groups get their own series. The number of
 // untracked groups is reported separately, and the total covers all groups.
 
-import { Slices, type TopicId } from '../base/index.ts'
+import { TimeSlicer, type TopicId } from '../base/index.ts'
 import type { CommittedOffset } from './machine/commands.ts'
 import type { Clock } from '../ports/index.ts'
 import type { FetchRefusal } from '../contracts/index.ts'
 import type { TopicRoutes } from '../replicas/index.ts'
-import type { ConsumerEnd } from './ends.ts'
-import { lagOf } from './places.ts'
-import type { AgedUnread, Unread } from '../fetch/index.ts'
+import type { ConsumerOffsetBounds } from './ends.ts'
+import { computeConsumerLag } from './places.ts'
+import type { TimedUnreadPosition, GroupUnreadPosition } from '../fetch/index.ts'
 
 /** Idle time after which a tracked group may be evicted in favour of another. */
-const SILENT_MS = 10 * 60_000
+const IDLE_EVICTION_MS = 10 * 60_000
 /** Maximum number of per-topic lag series, because a group can commit in any number of topics. */
 const TOPIC_LAGS_MAX = 500
 /** Maximum number of remote partitions queried per measurement. The next constant limits the concurrency. */
-const ENDS_MAX = 1_000
-const ENDS_AT_ONCE = 64
+const REMOTE_LOOKUPS_MAX = 1_000
+const CONCURRENT_LOOKUPS_MAX = 64
 /** Maximum number of lagging group partitions for which the age of the lag is reported. */
 const UNREAD_MAX = 1_000
 /** How long `refresh` reuses a measurement. */
-const FRESH_MS = 2_000
+const MEASUREMENT_CACHE_MS = 2_000
 
 export interface TopicLag {
   readonly group: string
@@ -32,30 +32,33 @@ export interface TopicLag {
 }
 
 /** The lag of a group, summed over all its topics. */
-export interface GroupBehind {
+export interface GroupLagTotal {
   readonly topics: number
   readonly records: number
 }
 
 /** Provides the committed offsets of all groups of one coordinator. */
-export interface CommittedGroups {
+export interface CommittedOffsetSource {
   committed(): Iterable<{ readonly group: string; readonly offsets: Iterable<CommittedOffset> }>
 }
 
 /** A remotely led partition and the offsets that groups have committed in it. */
-interface CommittedElsewhere {
+interface RemotePartitionOffsets {
   readonly topicId: TopicId
   readonly partition: number
-  readonly groups: Pick<Unread, 'group' | 'nextOffset' | 'committedAt'>[]
+  readonly groups: Pick<GroupUnreadPosition, 'group' | 'nextOffset' | 'committedAt'>[]
 }
 
 export interface GroupLagContext {
   readonly routes: TopicRoutes
-  coordinators(): Iterable<CommittedGroups>
+  coordinators(): Iterable<CommittedOffsetSource>
   /** Fetches the start and end offsets of a partition that another broker leads. */
-  endOf(topicId: TopicId, partition: number): Promise<Pick<ConsumerEnd, 'logStartOffset' | 'visibleEnd'> | FetchRefusal>
+  endOf(
+    topicId: TopicId,
+    partition: number,
+  ): Promise<Pick<ConsumerOffsetBounds, 'logStartOffset' | 'visibleEnd'> | FetchRefusal>
   /** Determines how long each position has had unread records. */
-  agesOf(unread: readonly Unread[]): Promise<readonly AgedUnread[]>
+  agesOf(unread: readonly GroupUnreadPosition[]): Promise<readonly TimedUnreadPosition[]>
   readonly clock: Clock
   /** Returns the monotonic time. */
   nowMs(): number
@@ -63,7 +66,7 @@ export interface GroupLagContext {
   readonly namesMax: number
 }
 
-export class GroupLag {
+export class GroupLagTracker {
   readonly #context: GroupLagContext
   /** The last use of each tracked group, least recently used first. */
   readonly #usedAtMs = new Map<string, number>()
@@ -72,8 +75,8 @@ export class GroupLag {
   #totalRecords = 0
   #untrackedLags = 0
   #unmeasured = 0
-  #byGroup: ReadonlyMap<string, GroupBehind> = new Map()
-  #unread: readonly AgedUnread[] = []
+  #byGroup: ReadonlyMap<string, GroupLagTotal> = new Map()
+  #unread: readonly TimedUnreadPosition[] = []
   #measuredAtMs = Number.NEGATIVE_INFINITY
 
   constructor(context: GroupLagContext) {
@@ -101,12 +104,12 @@ export class GroupLag {
   }
 
   /** Returns the last measured lag of a group, tracked or not, or null if none was measured. */
-  of(group: string): GroupBehind | null {
+  of(group: string): GroupLagTotal | null {
     return this.#byGroup.get(group) ?? null
   }
 
   /** The lagging group partitions and their ages at the last measurement, limited to `UNREAD_MAX` entries. */
-  get unread(): readonly AgedUnread[] {
+  get unread(): readonly TimedUnreadPosition[] {
     return this.#unread
   }
 
@@ -115,19 +118,19 @@ export class GroupLag {
   }
 
   /** Marks a group as used. Called when it is loaded and on each request from a member or an operator. */
-  used(group: string): void {
+  markUsed(group: string): void {
     const nowMs = this.#context.nowMs()
-    if (!this.#usedAtMs.delete(group) && !this.#hasRoom(nowMs)) return
+    if (!this.#usedAtMs.delete(group) && !this.#tryFreeSlot(nowMs)) return
     this.#usedAtMs.set(group, nowMs)
   }
 
-  removed(group: string): void {
+  untrack(group: string): void {
     this.#usedAtMs.delete(group)
   }
 
   /** Measures lag unless the last measurement is still fresh. */
   async refresh(): Promise<void> {
-    if (this.#context.nowMs() - this.#measuredAtMs > FRESH_MS) await this.measure()
+    if (this.#context.nowMs() - this.#measuredAtMs > MEASUREMENT_CACHE_MS) await this.measure()
   }
 
   /** Measures lag. Concurrent calls share one measurement. */
@@ -138,11 +141,11 @@ export class GroupLag {
     return this.#measuring
   }
 
-  #hasRoom(nowMs: number): boolean {
+  #tryFreeSlot(nowMs: number): boolean {
     const { namesMax } = this.#context
     if (this.#usedAtMs.size < namesMax) return true
     for (const [silent, atMs] of this.#usedAtMs) {
-      if (nowMs - atMs < SILENT_MS) return false
+      if (nowMs - atMs < IDLE_EVICTION_MS) return false
       this.#usedAtMs.delete(silent)
       return true
     }
@@ -151,22 +154,23 @@ export class GroupLag {
 
   async #measure(): Promise<void> {
     const sums = new LagSums()
-    const elsewhere = new Map<string, CommittedElsewhere>()
+    const remotePartitions = new Map<string, RemotePartitionOffsets>()
     let unmeasured = 0
-    const slices = new Slices(this.#context.clock)
+    const slices = new TimeSlicer(this.#context.clock)
     for (const coordinator of this.#context.coordinators()) {
       for (const { group, offsets } of coordinator.committed()) {
         for (const offset of offsets) {
           const { topicId, partition } = offset
           const replica = this.#context.routes.route(topicId)?.replica(partition) ?? null
-          if (replica !== null && !replica.isEndUnknown) sums.add({ ...offset, group }, lagOf(replica, offset))
-          else if (!this.#note(elsewhere, group, offset)) unmeasured++
+          if (replica !== null && !replica.isEndUnknown)
+            sums.add({ ...offset, group }, computeConsumerLag(replica, offset))
+          else if (!this.#queueRemoteLookup(remotePartitions, group, offset)) unmeasured++
           const turn = slices.pause()
           if (turn !== undefined) await turn
         }
       }
     }
-    await this.#addElsewhere(elsewhere, sums)
+    await this.#addRemoteLag(remotePartitions, sums)
     this.#unread = await this.#context.agesOf(sums.unread)
     await this.#publish(sums, slices)
     this.#unmeasured = unmeasured
@@ -174,18 +178,18 @@ export class GroupLag {
   }
 
   /** Adds an offset in a remote partition to the pending lookups. Returns false if the partition limit is reached. */
-  #note(
-    elsewhere: Map<string, CommittedElsewhere>,
+  #queueRemoteLookup(
+    remotePartitions: Map<string, RemotePartitionOffsets>,
     group: string,
     { topicId, partition, nextOffset, committedAt }: CommittedOffset,
   ): boolean {
     if (this.#context.routes.image.topicById(topicId) === null) return true
     const key = `${topicId}/${partition}`
-    const known = elsewhere.get(key)
-    if (known === undefined && elsewhere.size >= ENDS_MAX) return false
+    const known = remotePartitions.get(key)
+    if (known === undefined && remotePartitions.size >= REMOTE_LOOKUPS_MAX) return false
     const groups = known?.groups ?? []
     groups.push({ group, nextOffset, committedAt })
-    if (known === undefined) elsewhere.set(key, { topicId, partition, groups })
+    if (known === undefined) remotePartitions.set(key, { topicId, partition, groups })
     return true
   }
 
@@ -193,10 +197,10 @@ export class GroupLag {
    * Adds the lag of remote partitions, querying each partition once for all groups. A partition whose leader does not
    * respond adds no lag.
    */
-  async #addElsewhere(elsewhere: ReadonlyMap<string, CommittedElsewhere>, sums: LagSums): Promise<void> {
-    const partitions = [...elsewhere.values()]
-    for (let at = 0; at < partitions.length; at += ENDS_AT_ONCE) {
-      const asked = partitions.slice(at, at + ENDS_AT_ONCE).map(async ({ topicId, partition, groups }) => {
+  async #addRemoteLag(remotePartitions: ReadonlyMap<string, RemotePartitionOffsets>, sums: LagSums): Promise<void> {
+    const partitions = [...remotePartitions.values()]
+    for (let at = 0; at < partitions.length; at += CONCURRENT_LOOKUPS_MAX) {
+      const asked = partitions.slice(at, at + CONCURRENT_LOOKUPS_MAX).map(async ({ topicId, partition, groups }) => {
         const end = await this.#context.endOf(topicId, partition)
         if ('kind' in end) return
         const { visibleEnd, logStartOffset } = end
@@ -209,9 +213,9 @@ export class GroupLag {
     }
   }
 
-  async #publish({ byGroup }: LagSums, slices: Slices): Promise<void> {
+  async #publish({ byGroup }: LagSums, slices: TimeSlicer): Promise<void> {
     const lags: TopicLag[] = []
-    const behind = new Map<string, GroupBehind>()
+    const behind = new Map<string, GroupLagTotal>()
     let totalRecords = 0
     let untrackedLags = 0
     for (const [group, byTopic] of byGroup) {
@@ -237,9 +241,9 @@ export class GroupLag {
 class LagSums {
   readonly byGroup = new Map<string, Map<TopicId, number>>()
 
-  readonly unread: Unread[] = []
+  readonly unread: GroupUnreadPosition[] = []
 
-  add(place: Unread, records: number): void {
+  add(place: GroupUnreadPosition, records: number): void {
     const { group, topicId } = place
     if (records > 0 && this.unread.length < UNREAD_MAX) this.unread.push(place)
     let byTopic = this.byGroup.get(group)

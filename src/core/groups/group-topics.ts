@@ -4,12 +4,12 @@
 
 import { isInternalName, type TopicId } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
-import type { GroupTopics } from './machine/state/topics.ts'
+import type { GroupTopicLookup } from './machine/state/topics.ts'
 import type { Replica, TopicRoutes } from '../replicas/index.ts'
-import { epochBefore } from './positions.ts'
+import { leaderEpochBeforeOffset } from './positions.ts'
 
 /** Creates the topic lookup that group state machines use to decide commands. `nodeId` is the id of this broker. */
-export function topicsOf(routes: TopicRoutes, nodeId: number): GroupTopics {
+export function createGroupTopicLookup(routes: TopicRoutes, nodeId: number): GroupTopicLookup {
   return {
     topicNamed(name) {
       const topic = isInternalName(name) ? null : routes.image.topicNamed(name)
@@ -18,10 +18,10 @@ export function topicsOf(routes: TopicRoutes, nodeId: number): GroupTopics {
         id: topic.id,
         // Computed lazily, because a commit needs only the id and a topic may have a thousand partitions.
         get partitions() {
-          return openPartitions(routes, nodeId, topic)
+          return assignablePartitions(routes, nodeId, topic)
         },
         get isOpening() {
-          return openPartitions(routes, nodeId, topic).length < topic.partitions.length
+          return assignablePartitions(routes, nodeId, topic).length < topic.partitions.length
         },
       }
     },
@@ -30,11 +30,11 @@ export function topicsOf(routes: TopicRoutes, nodeId: number): GroupTopics {
       const topic = routes.image.topicById(topicId)
       return topic !== null && topic.partitions.some((known) => known.partition === partition)
     },
-    endOffset: (topicId, partition) => committed(routes, topicId, partition)?.visibleEnd ?? null,
-    highWatermark: (topicId, partition) => committed(routes, topicId, partition)?.highWatermark ?? null,
+    endOffset: (topicId, partition) => replicaWithKnownCommit(routes, topicId, partition)?.visibleEnd ?? null,
+    highWatermark: (topicId, partition) => replicaWithKnownCommit(routes, topicId, partition)?.highWatermark ?? null,
     leaderEpochBefore(topicId, partition, nextOffset) {
       const replica = routes.route(topicId)?.replica(partition) ?? null
-      return replica === null ? null : epochBefore(replica, nextOffset)
+      return replica === null ? null : leaderEpochBeforeOffset(replica, nextOffset)
     },
   }
 }
@@ -43,13 +43,13 @@ export function topicsOf(routes: TopicRoutes, nodeId: number): GroupTopics {
  * Returns the local leader replica. Returns null if there is none, or if it is a new leader that does not yet know the
  * previous high watermark.
  */
-function committed(routes: TopicRoutes, topicId: TopicId, partition: number): Replica | null {
+function replicaWithKnownCommit(routes: TopicRoutes, topicId: TopicId, partition: number): Replica | null {
   const replica = routes.route(topicId)?.replica(partition) ?? null
   return replica?.isCommitUnknown === true ? null : replica
 }
 
 /** Returns the assignable partitions: those that are open locally and those that other brokers lead. */
-function openPartitions(routes: TopicRoutes, nodeId: number, topic: TopicImage): number[] {
+function assignablePartitions(routes: TopicRoutes, nodeId: number, topic: TopicImage): number[] {
   const opened = routes.route(topic.id)
   const known = topic.partitions.filter(({ partition, leader }) => {
     return leader !== nodeId || (opened?.replica(partition) ?? null) !== null

@@ -4,7 +4,7 @@ import type { GroupCommand, GroupReply } from './machine/commands.ts'
 import type { GroupsView } from './machine/view.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
 
-export class GroupTraffic {
+export class GroupMetrics {
   /** Number of requests that committed at least one offset. */
   commits = 0
   /** Number of requests rejected because the member has to rejoin. */
@@ -12,14 +12,14 @@ export class GroupTraffic {
   /** Number of new group epochs. Each is a reassignment after a membership or topic change. */
   rebalances = 0
 
-  answered(command: GroupCommand, { kind }: GroupReply | CoordinatorRefusal): void {
+  recordReply(command: GroupCommand, { kind }: GroupReply | CoordinatorRefusal): void {
     if (kind === 'fenced' || kind === 'unknown-member') this.fenced++
     if (kind === 'claimed' || (kind === 'committed' && 'offsets' in command && command.offsets.length > 0))
       this.commits++
     else if (kind === 'polled' && 'commit' in command && command.commit.length > 0) this.commits++
   }
 
-  changed(before: GroupsView | null, view: GroupsView): void {
+  recordViewChange(before: GroupsView | null, view: GroupsView): void {
     if (before === null) return
     for (const [name, group] of view.groups) {
       const known = before.groups.get(name)

@@ -4,50 +4,58 @@
 // A call for a group that another broker coordinates fails with `not-coordinator`, which identifies that broker. The
 // edge is responsible for forwarding the request.
 
-import { isName, limits, type TopicId } from '../base/index.ts'
-import { GROUP_BEGUN_LEVEL, GROUPS_TOPIC, TRANSACTIONS_LEVEL } from '../cluster/index.ts'
+import { isValidResourceName, limits, type TopicId } from '../base/index.ts'
+import { GROUP_START_TIME_LEVEL, GROUPS_TOPIC, TRANSACTIONS_LEVEL } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Assignment, GroupView } from './machine/view.ts'
-import type { ClaimOffsets, GroupCommand, GroupReply, Join, Membership, Poll, PutPlan } from './machine/commands.ts'
-import type { GroupTopics } from './machine/state/topics.ts'
+import type {
+  ClaimOffsetsCommand,
+  GroupCommand,
+  GroupReply,
+  JoinCommand,
+  Membership,
+  PollCommand,
+  PutPlanCommand,
+} from './machine/commands.ts'
+import type { GroupTopicLookup } from './machine/state/topics.ts'
 import type { Clock, Codec, Events } from '../ports/index.ts'
 import {
-  Coordinators,
-  type CoordinatorsContext,
+  CoordinatorRegistry,
+  type CoordinatorRegistryContext,
   type CoordinatorRefusal,
-  type NotCoordinator,
-  type Needed,
-  neededAt,
-  type NeededAsk,
-  JournalPen,
+  type NotCoordinatorRefusal,
+  type RequiredOffsets,
+  queryRequiredOffsets,
+  type RequiredOffsetsRequest,
+  StateBatchEncoder,
 } from '../coordinator/index.ts'
-import { type FetchHost, FetchSession, UnreadTimes } from '../fetch/index.ts'
+import { type FetchHost, FetchSession, UnreadTimeCache } from '../fetch/index.ts'
 import type { TopicRoutes } from '../replicas/index.ts'
 import type {
-  CommitAsk,
+  OffsetCommitRequest,
   DescribedGroup,
   GroupsRefusal,
   GroupSummary,
-  HoldAsk,
-  MemberAsk,
-  ResetAsk,
-  ResetPlace,
-  SettleAsk,
-  Standing,
+  TransactionalOffsetCommitRequest,
+  GroupMemberRequest,
+  OffsetResetRequest,
+  PartitionResetResult,
+  SettleOffsetsRequest,
+  MembershipResult,
 } from './asks.ts'
 import { GroupCoordinator } from './group-coordinator.ts'
-import { GroupLag } from './group-lag.ts'
-import { topicsOf } from './group-topics.ts'
-import { GroupTraffic } from './group-traffic.ts'
+import { GroupLagTracker } from './group-lag.ts'
+import { createGroupTopicLookup } from './group-topics.ts'
+import { GroupMetrics } from './group-traffic.ts'
 import { MemberPoll } from './member-poll.ts'
-import { endOf, endsElsewhere } from './ends.ts'
-import { placesOf, resetPlaces, withEnds } from './places.ts'
-import { type HeldPositions, heldPositions } from './positions.ts'
-import { type TransactionEnds, UndecidedOffsets } from './undecided.ts'
+import { fetchOffsetBounds, fetchRemoteEndOffsets } from './ends.ts'
+import { listGroupPositions, resolveResetOffsets, addRemoteEndOffsets } from './places.ts'
+import { type AssignedFetchPositions, openAssignedPositions } from './positions.ts'
+import { type TransactionResolver, PendingOffsetResolver } from './undecided.ts'
 import type { GroupCommandSender, GroupPeerCommand, GroupPeerReplies } from './peer-commands.ts'
 
 /** The broker services and settings that the group service depends on. */
-export interface GroupsOptions extends CoordinatorsContext, TransactionEnds {
+export interface GroupServiceOptions extends CoordinatorRegistryContext, TransactionResolver {
   nodeId: number
   fetchPath: FetchHost
   clock: Clock
@@ -65,7 +73,7 @@ export interface GroupsOptions extends CoordinatorsContext, TransactionEnds {
 }
 
 /** The deadline and the cancellation hook of a long-polling heartbeat. */
-export interface Parking {
+export interface LongPollOptions {
   /** Deadline on the monotonic clock. */
   deadlineMs: number
   /** Called once with a function that ends the wait early, for use when the client disconnects. */
@@ -75,44 +83,46 @@ export interface Parking {
 /** The successful state machine reply of the given kind. */
 type ReplyOf<Kind extends GroupReply['kind']> = Extract<GroupReply, { kind: Kind }>
 
-export class Groups {
+export class GroupService {
   readonly #routes: TopicRoutes
   readonly #hasLease: () => boolean
   readonly #fetchPath: FetchHost
   readonly #timers: Timers
-  readonly #topics: GroupTopics
-  readonly coordinators: Coordinators<GroupCoordinator>
-  readonly #askOther: GroupCommandSender
-  readonly #undecided: UndecidedOffsets
+  readonly #topics: GroupTopicLookup
+  readonly coordinators: CoordinatorRegistry<GroupCoordinator>
+  readonly #callRemoteCoordinator: GroupCommandSender
+  readonly #undecided: PendingOffsetResolver
   /** Request counters for the metrics endpoint. */
-  readonly traffic = new GroupTraffic()
-  readonly lag: GroupLag
+  readonly traffic = new GroupMetrics()
+  readonly lag: GroupLagTracker
 
-  constructor(options: GroupsOptions) {
+  constructor(options: GroupServiceOptions) {
     const { nodeId, routes, fetchPath, clock, codec, events, timers, offsetsRetentionMs } = options
     this.#routes = routes
     this.#hasLease = options.hasLease
     this.#fetchPath = fetchPath
     this.#timers = timers
-    this.#askOther = options.askOther
-    this.#undecided = new UndecidedOffsets(options, (group, { producerId, producerEpoch }) =>
-      this.settleHere({ group, producerId, producerEpoch, isCommitted: false }),
+    this.#callRemoteCoordinator = options.askOther
+    this.#undecided = new PendingOffsetResolver(options, (group, { producerId, producerEpoch }) =>
+      this.settleLocally({ group, producerId, producerEpoch, isCommitted: false }),
     )
-    const topics = topicsOf(routes, nodeId)
+    const topics = createGroupTopicLookup(routes, nodeId)
     this.#topics = topics
     const { waiting } = fetchPath
-    const times = new UnreadTimes(fetchPath)
-    this.lag = new GroupLag({
-      agesOf: (unread) => times.of(unread),
+    const times = new UnreadTimeCache(fetchPath)
+    this.lag = new GroupLagTracker({
+      agesOf: (unread) => times.lookUp(unread),
       routes,
       coordinators: () => this.coordinators.all(),
       endOf: (topicId, partition) =>
-        routes.spans ? endOf(fetchPath, topicId, partition) : Promise.resolve({ kind: 'loading' }),
+        routes.forwardsPerPartition
+          ? fetchOffsetBounds(fetchPath, topicId, partition)
+          : Promise.resolve({ kind: 'loading' }),
       clock,
       nowMs: () => timers.nowMs(),
       namesMax: options.trackedGroupsMax,
     })
-    const pen = new JournalPen(codec, clock)
+    const pen = new StateBatchEncoder(codec, clock)
     const context = {
       clock,
       events,
@@ -123,12 +133,16 @@ export class Groups {
       offsetsRetentionMs,
       traffic: this.traffic,
       lag: this.lag,
-      knowsBegun: () => routes.image.featureLevel >= GROUP_BEGUN_LEVEL,
+      knowsBegun: () => routes.image.featureLevel >= GROUP_START_TIME_LEVEL,
       groupCount: () => this.#groupCount(),
       hasLease: options.hasLease,
       notCoordinator: (partition: number) => this.coordinators.notCoordinator(partition),
     }
-    this.coordinators = new Coordinators(options, GROUPS_TOPIC, (replica) => new GroupCoordinator(replica, context))
+    this.coordinators = new CoordinatorRegistry(
+      options,
+      GROUPS_TOPIC,
+      (replica) => new GroupCoordinator(replica, context),
+    )
   }
 
   /**
@@ -144,7 +158,7 @@ export class Groups {
    * as needed.
    */
   topicChanged(topic: string): void {
-    if (topic === GROUPS_TOPIC) this.coordinators.follow()
+    if (topic === GROUPS_TOPIC) this.coordinators.syncWithMetadata()
     else for (const coordinator of this.coordinators.all()) coordinator.refreshSubscribers(topic)
   }
 
@@ -165,17 +179,17 @@ export class Groups {
    * Returns a `not-coordinator` error if another broker coordinates the group. Returns null if this broker does, or if
    * `__groups` does not exist yet.
    */
-  elsewhere(group: string): NotCoordinator | null {
-    return this.coordinators.elsewhere(group)
+  remoteCoordinator(group: string): NotCoordinatorRefusal | null {
+    return this.coordinators.remoteCoordinator(group)
   }
 
   /** Returns the addresses of the other brokers that coordinate groups. */
-  others(): { readonly addresses: readonly string[] } | NotCoordinator {
-    return this.coordinators.others()
+  otherCoordinators(): { readonly addresses: readonly string[] } | NotCoordinatorRefusal {
+    return this.coordinators.remoteAddresses()
   }
 
   /** Lists the partitions of `__groups`, each with its coordinator if that is another broker. */
-  coordinated(): ReturnType<Coordinators<GroupCoordinator>['partitions']> {
+  coordinated(): ReturnType<CoordinatorRegistry<GroupCoordinator>['partitions']> {
     return this.coordinators.partitions()
   }
 
@@ -183,13 +197,13 @@ export class Groups {
    * Returns the offsets of a topic that are still required by the groups in one locally coordinated partition of
    * `__groups`.
    */
-  neededHere(ask: NeededAsk): Promise<Needed | CoordinatorRefusal> {
-    return neededAt(this.coordinators, this.#routes, ask)
+  neededHere(request: RequiredOffsetsRequest): Promise<RequiredOffsets | CoordinatorRefusal> {
+    return queryRequiredOffsets(this.coordinators, this.#routes, request)
   }
 
   /** Creates `__groups` if it does not exist. Resolves to null on success. */
-  make(): Promise<GroupsRefusal | null> {
-    return this.coordinators.make()
+  ensureTopic(): Promise<GroupsRefusal | null> {
+    return this.coordinators.ensureTopic()
   }
 
   // --- members -------------------------------------------------------------------------------------------------------
@@ -198,22 +212,24 @@ export class Groups {
    * Adds a member to a group, creating the group if necessary. With `from: latest`, first fetches the end offsets of
    * remote partitions.
    */
-  async join(ask: Omit<Join, 'kind'>): Promise<Standing> {
+  async join(request: Omit<JoinCommand, 'kind'>): Promise<MembershipResult> {
     // An invalid name has no coordinator, so reject it here instead of redirecting the request.
-    if (!isName(ask.group)) return { kind: 'invalid-name', field: 'group', name: ask.group }
-    const coordinator = await this.coordinators.of(ask.group, true)
+    if (!isValidResourceName(request.group)) return { kind: 'invalid-name', field: 'group', name: request.group }
+    const coordinator = await this.coordinators.of(request.group, true)
     if (coordinator !== null && 'kind' in coordinator) return coordinator
-    for (const name of ask.topics) {
-      const topic = this.#topicElsewhere(this.#routes.image.topicNamed(name)?.id)
-      if (topic !== null) return { kind: 'held-elsewhere', group: ask.group, topic }
+    for (const name of request.topics) {
+      const topic = this.#unreadableRemoteTopic(this.#routes.image.topicNamed(name)?.id)
+      if (topic !== null) return { kind: 'held-elsewhere', group: request.group, topic }
     }
-    const from = ask.from ?? coordinator?.groups.get(ask.group)?.settings.from
+    const from = request.from ?? coordinator?.groups.get(request.group)?.settings.from
     const ends =
-      from === 'latest' && this.#routes.spans ? await endsElsewhere(this.#fetchPath, this.#topics, ask.topics) : null
+      from === 'latest' && this.#routes.forwardsPerPartition
+        ? await fetchRemoteEndOffsets(this.#fetchPath, this.#topics, request.topics)
+        : null
     if (ends !== null && 'kind' in ends) return ends
     for (;;) {
-      const reply = await this.#submit({ kind: 'join', ...ask, ...(ends === null ? null : { ends }) }, true)
-      if (reply.kind !== 'pinning') return reply as Standing
+      const reply = await this.#submit({ kind: 'join', ...request, ...(ends === null ? null : { ends }) }, true)
+      if (reply.kind !== 'pinning') return reply as MembershipResult
     }
   }
 
@@ -221,23 +237,26 @@ export class Groups {
    * Keeps a member alive without polling. With `parking`, the response is delayed until the membership changes, the
    * deadline passes or the client disconnects. The member counts as alive while it waits.
    */
-  async heartbeat(ask: MemberAsk & { owned: Assignment | null }, parking: Parking | null): Promise<Standing> {
+  async heartbeat(
+    request: GroupMemberRequest & { owned: Assignment | null },
+    parking: LongPollOptions | null,
+  ): Promise<MembershipResult> {
     const waitMs = parking === null ? 0 : Math.max(0, Math.ceil(parking.deadlineMs - this.#timers.nowMs()))
-    const told = await this.#ask({ kind: 'heartbeat', ...ask, waitMs }, 'alive')
-    if (told.kind !== 'alive' || parking === null || waitMs === 0) return told
+    const membership = await this.#request({ kind: 'heartbeat', ...request, waitMs }, 'alive')
+    if (membership.kind !== 'alive' || parking === null || waitMs === 0) return membership
     // Respond immediately if the member has not seen the current generation.
-    if (ask.generation !== null && ask.generation !== told.member.generation) {
-      this.touch(told)
-      return told
+    if (request.generation !== null && request.generation !== membership.member.generation) {
+      this.touch(membership)
+      return membership
     }
-    const coordinator = this.coordinators.led(ask.group)
-    if (coordinator === null) return told
-    const watcher = coordinator.watch(told)
-    if (!watcher.isChanged) await this.#fetchPath.waiting.wait([watcher.room], parking.deadlineMs, parking.onPark)
+    const coordinator = this.coordinators.localCoordinator(request.group)
+    if (coordinator === null) return membership
+    const watcher = coordinator.watch(membership)
+    if (!watcher.isChanged) await this.#fetchPath.waiting.wait([watcher.waitList], parking.deadlineMs, parking.onPark)
     watcher.end()
-    if (watcher.isChanged || !this.#hasLease()) return this.standingOf(told)
-    this.touch(told)
-    return told
+    if (watcher.isChanged || !this.#hasLease()) return this.standingOf(membership)
+    this.touch(membership)
+    return membership
   }
 
   /**
@@ -245,37 +264,38 @@ export class Groups {
    * whose fetch session starts at the committed offset of each assigned partition. The caller must end the poll.
    */
   async poll(
-    ask: MemberAsk & Pick<Poll, 'commit' | 'owned' | 'transaction' | 'waitMs'>,
+    request: GroupMemberRequest & Pick<PollCommand, 'commit' | 'owned' | 'transaction' | 'waitMs'>,
     isUncommitted = false,
   ): Promise<MemberPoll | GroupsRefusal> {
-    const reply = await this.#ask({ kind: 'poll', ...ask }, 'polled')
+    const reply = await this.#request({ kind: 'poll', ...request }, 'polled')
     if (reply.kind !== 'polled') return reply
-    const coordinator = this.coordinators.led(ask.group)
-    if (coordinator === null) return this.coordinators.refusalOf(ask.group)
+    const coordinator = this.coordinators.localCoordinator(request.group)
+    if (coordinator === null) return this.coordinators.refusalOf(request.group)
     for (const { topicId } of reply.positions) {
-      const topic = this.#topicElsewhere(topicId)
-      if (topic !== null) return { kind: 'held-elsewhere', group: ask.group, topic }
+      const topic = this.#unreadableRemoteTopic(topicId)
+      if (topic !== null) return { kind: 'held-elsewhere', group: request.group, topic }
     }
-    for (const { transaction, isOwn } of reply.undecided) void this.#undecided.press(ask.group, transaction, isOwn)
+    for (const { transaction, isOwn } of reply.undecided)
+      void this.#undecided.forceResolution(request.group, transaction, isOwn)
     const watcher = coordinator.watch(reply, reply.undecided)
-    const held = await this.#heldPositions(reply, isUncommitted)
+    const held = await this.#openPositions(reply, isUncommitted)
     if (!('positions' in held)) {
       watcher.end()
       return held
     }
-    const session = new FetchSession(this.#fetchPath, held.positions, [], false, watcher.room)
-    return new MemberPoll(this, reply, watcher, session, ask.waitMs > 0)
+    const session = new FetchSession(this.#fetchPath, held.positions, [], false, watcher.waitList)
+    return new MemberPoll(this, reply, watcher, session, request.waitMs > 0)
   }
 
   /**
    * Opens the fetch positions of a poll. If a log was truncated below the committed offset, first commits the
    * truncation offset.
    */
-  async #heldPositions(
+  async #openPositions(
     polled: Extract<GroupReply, { kind: 'polled' }>,
     isUncommitted: boolean,
-  ): Promise<HeldPositions | GroupsRefusal> {
-    const held = await heldPositions(this.#fetchPath, polled, isUncommitted)
+  ): Promise<AssignedFetchPositions | GroupsRefusal> {
+    const held = await openAssignedPositions(this.#fetchPath, polled, isUncommitted)
     if (!('positions' in held) || held.cut.length === 0) return held
     const { group, member } = polled
     const { member: name, generation } = member
@@ -287,19 +307,19 @@ export class Groups {
   leave(
     group: string,
     member: string,
-    more: Pick<Join, 'by'> & { generation?: number } = {},
+    more: Pick<JoinCommand, 'by'> & { generation?: number } = {},
   ): Promise<{ kind: 'left' } | GroupsRefusal> {
-    return this.#ask({ kind: 'leave', group, member, ...more }, 'left')
+    return this.#request({ kind: 'leave', group, member, ...more }, 'left')
   }
 
   /** Submits the assignment plan that the group leader computed. */
-  plan(ask: Omit<PutPlan, 'kind'>): Promise<{ kind: 'planned'; epoch: number } | GroupsRefusal> {
-    return this.#ask({ kind: 'put-plan', ...ask }, 'planned')
+  plan(request: Omit<PutPlanCommand, 'kind'>): Promise<{ kind: 'planned'; epoch: number } | GroupsRefusal> {
+    return this.#request({ kind: 'put-plan', ...request }, 'planned')
   }
 
   /** Returns the current membership of a member by sending a heartbeat for it. */
-  standingOf({ group, member: { member } }: Membership): Promise<Standing> {
-    return this.#ask({ kind: 'heartbeat', group, member, generation: null, owned: null, waitMs: 0 }, 'alive')
+  standingOf({ group, member: { member } }: Membership): Promise<MembershipResult> {
+    return this.#request({ kind: 'heartbeat', group, member, generation: null, owned: null, waitMs: 0 }, 'alive')
   }
 
   /** Whether this broker may still respond as the coordinator. Polls check this after waiting. */
@@ -309,7 +329,7 @@ export class Groups {
 
   /** Restarts a member's session timer when its parked response is sent. Does not wait for the result. */
   touch({ group, member: { member } }: Membership): void {
-    void this.#ask({ kind: 'touch', group, member }, 'touched')
+    void this.#request({ kind: 'touch', group, member }, 'touched')
   }
 
   // --- offsets -------------------------------------------------------------------------------------------------------
@@ -318,71 +338,75 @@ export class Groups {
    * Commits offsets for a member. If `member` is null, commits for a group without members and creates the group if
    * necessary.
    */
-  commit(ask: CommitAsk): Promise<{ kind: 'committed' } | GroupsRefusal> {
-    return this.#ask({ kind: 'commit', ...ask }, 'committed', ask.member === null)
+  commit(request: OffsetCommitRequest): Promise<{ kind: 'committed' } | GroupsRefusal> {
+    return this.#request({ kind: 'commit', ...request }, 'committed', request.member === null)
   }
 
   /**
    * Adds offsets to a transaction. They are validated as in `commit` and stay pending until the transaction is settled
    * in the group. The group must be registered in the transaction first, so that it is settled even if this call fails.
    */
-  async hold(ask: HoldAsk): Promise<{ kind: 'held' } | GroupsRefusal> {
-    if (!isName(ask.group)) return { kind: 'invalid-name', field: 'group', name: ask.group }
-    if (!this.#knowsTransactions) return { kind: 'coordinator-loading' }
+  async hold(request: TransactionalOffsetCommitRequest): Promise<{ kind: 'held' } | GroupsRefusal> {
+    if (!isValidResourceName(request.group)) return { kind: 'invalid-name', field: 'group', name: request.group }
+    if (!this.#supportsTransactions) return { kind: 'coordinator-loading' }
     // The group's coordinator is known only after `__groups` exists.
-    const unmade = ask.member === null ? await this.make() : null
-    if (unmade !== null) return unmade
-    const elsewhere = this.elsewhere(ask.group)
-    return elsewhere === null ? this.holdHere(ask) : this.#askOther(elsewhere, { ...ask, kind: 'hold' })
+    const creationError = request.member === null ? await this.ensureTopic() : null
+    if (creationError !== null) return creationError
+    const remoteCoordinator = this.remoteCoordinator(request.group)
+    return remoteCoordinator === null
+      ? this.holdLocally(request)
+      : this.#callRemoteCoordinator(remoteCoordinator, { ...request, kind: 'hold' })
   }
 
   /**
    * Commits or discards the offsets that an ended transaction has pending in the group. The call is idempotent and must
    * be retried until it succeeds.
    */
-  async settle(ask: SettleAsk): Promise<{ kind: 'settled' } | GroupsRefusal> {
-    if (!this.#knowsTransactions) return { kind: 'coordinator-loading' }
-    const elsewhere = this.elsewhere(ask.group)
-    return elsewhere === null ? this.settleHere(ask) : this.#askOther(elsewhere, { ...ask, kind: 'settle' })
+  async settle(request: SettleOffsetsRequest): Promise<{ kind: 'settled' } | GroupsRefusal> {
+    if (!this.#supportsTransactions) return { kind: 'coordinator-loading' }
+    const remoteCoordinator = this.remoteCoordinator(request.group)
+    return remoteCoordinator === null
+      ? this.settleLocally(request)
+      : this.#callRemoteCoordinator(remoteCoordinator, { ...request, kind: 'settle' })
   }
 
   /** Handles a command from another broker. */
   handlePeerCommand(command: GroupPeerCommand): Promise<GroupPeerReplies[GroupPeerCommand['kind']]> {
-    return command.kind === 'hold' ? this.holdHere(command) : this.settleHere(command)
+    return command.kind === 'hold' ? this.holdLocally(command) : this.settleLocally(command)
   }
 
   /** Like `hold`, but only for locally coordinated groups. Also serves requests from other brokers. */
-  async holdHere(ask: HoldAsk): Promise<{ kind: 'held' } | GroupsRefusal> {
-    if (!this.#knowsTransactions) return { kind: 'coordinator-loading' }
-    return this.#ask({ ...ask, kind: 'commit' }, 'held', ask.member === null)
+  async holdLocally(request: TransactionalOffsetCommitRequest): Promise<{ kind: 'held' } | GroupsRefusal> {
+    if (!this.#supportsTransactions) return { kind: 'coordinator-loading' }
+    return this.#request({ ...request, kind: 'commit' }, 'held', request.member === null)
   }
 
-  settleHere(ask: SettleAsk): Promise<{ kind: 'settled' } | GroupsRefusal> {
-    return this.#ask({ ...ask, kind: 'settle' }, 'settled', true)
+  settleLocally(request: SettleOffsetsRequest): Promise<{ kind: 'settled' } | GroupsRefusal> {
+    return this.#request({ ...request, kind: 'settle' }, 'settled', true)
   }
 
   /** Commits the offsets of the records that a poll is about to send, for at-most-once delivery. */
-  claim(command: ClaimOffsets): Promise<{ kind: 'claimed' } | GroupsRefusal> {
-    return this.#ask(command, 'claimed')
+  claim(command: ClaimOffsetsCommand): Promise<{ kind: 'claimed' } | GroupsRefusal> {
+    return this.#request(command, 'claimed')
   }
 
   /** Resets the offsets of a group without members. A dry run returns the new offsets without committing them. */
-  async reset(ask: ResetAsk): Promise<{ places: readonly ResetPlace[] } | GroupsRefusal> {
-    const { group } = ask
-    const reply = await this.#ask({ kind: 'describe', group }, 'described')
+  async reset(request: OffsetResetRequest): Promise<{ places: readonly PartitionResetResult[] } | GroupsRefusal> {
+    const { group } = request
+    const reply = await this.#request({ kind: 'describe', group }, 'described')
     if (reply.kind !== 'described') return reply
     const members = reply.group.members.size
     if (members > 0) return { kind: 'group-not-empty', group, members }
-    for (const { topicId } of ask.only ?? reply.offsets) {
-      const topic = this.#topicElsewhere(topicId)
+    for (const { topicId } of request.only ?? reply.offsets) {
+      const topic = this.#unreadableRemoteTopic(topicId)
       if (topic !== null) return { kind: 'held-elsewhere', group, topic }
     }
-    const { isMeant = () => true } = ask
-    const known = placesOf(this.#routes, this.#topics, reply).filter(({ topic }) => isMeant(topic))
-    if (ask.only === null && known.length === 0) return { kind: 'nothing-to-reset', group }
-    const places = await resetPlaces(this.#fetchPath, known, ask)
+    const { isMeant = () => true } = request
+    const known = listGroupPositions(this.#routes, this.#topics, reply).filter(({ topic }) => isMeant(topic))
+    if (request.only === null && known.length === 0) return { kind: 'nothing-to-reset', group }
+    const places = await resolveResetOffsets(this.#fetchPath, known, request)
     if ('kind' in places) return places
-    if (ask.dryRun) return { places }
+    if (request.dryRun) return { places }
     for (let at = 0; at < places.length; at += limits.COMMIT_OFFSETS_MAX) {
       const offsets = places.slice(at, at + limits.COMMIT_OFFSETS_MAX)
       const committed = await this.commit({ group, member: null, generation: null, offsets })
@@ -401,7 +425,7 @@ export class Groups {
     partition: number | null,
   ): Promise<{ kind: 'offsets-deleted'; count: number } | GroupsRefusal> {
     for (let count = 0; ;) {
-      const reply = await this.#ask({ kind: 'delete-offsets', group, topicId, partition }, 'offsets-deleted')
+      const reply = await this.#request({ kind: 'delete-offsets', group, topicId, partition }, 'offsets-deleted')
       if (reply.kind !== 'offsets-deleted') return reply
       count += reply.count
       if (reply.offsetsLeft === 0) return { kind: 'offsets-deleted', count }
@@ -409,7 +433,7 @@ export class Groups {
   }
 
   /** Yields the current views of the groups that this broker coordinates. */
-  *present(): Iterable<GroupView> {
+  *localGroups(): Iterable<GroupView> {
     for (const { groups } of this.coordinators.all()) yield* groups.values()
   }
 
@@ -432,10 +456,13 @@ export class Groups {
    * in.
    */
   async describe(group: string): Promise<DescribedGroup | GroupsRefusal> {
-    const reply = await this.#ask({ kind: 'describe', group }, 'described')
+    const reply = await this.#request({ kind: 'describe', group }, 'described')
     if (reply.kind !== 'described') return reply
-    const places = placesOf(this.#routes, this.#topics, reply)
-    return { group: reply.group, places: this.#routes.spans ? await withEnds(this.#fetchPath, places) : places }
+    const places = listGroupPositions(this.#routes, this.#topics, reply)
+    return {
+      group: reply.group,
+      places: this.#routes.forwardsPerPartition ? await addRemoteEndOffsets(this.#fetchPath, places) : places,
+    }
   }
 
   /** Deletes an empty group and its offsets, using several decisions if necessary. */
@@ -450,15 +477,15 @@ export class Groups {
    * Returns the topic's name if another broker leads any of its partitions and this broker cannot read remotely.
    * Otherwise returns null.
    */
-  #topicElsewhere(topicId: TopicId | undefined): string | null {
-    return topicId === undefined || this.#routes.spans ? null : this.#routes.ledByOther(topicId)
+  #unreadableRemoteTopic(topicId: TopicId | undefined): string | null {
+    return topicId === undefined || this.#routes.forwardsPerPartition ? null : this.#routes.remoteTopicName(topicId)
   }
 
   /**
    * Whether the feature level allows transactional offsets. If this is false although a transaction exists, the local
    * metadata is stale.
    */
-  get #knowsTransactions(): boolean {
+  get #supportsTransactions(): boolean {
     return this.#routes.image.featureLevel >= TRANSACTIONS_LEVEL
   }
 
@@ -469,20 +496,23 @@ export class Groups {
   }
 
   /** Submits a command and narrows the result to the expected reply kind or an error. */
-  async #ask<Kind extends GroupReply['kind']>(
+  async #request<Kind extends GroupReply['kind']>(
     command: GroupCommand & { group: string },
     _kind: Kind,
-    mayMake = false,
+    createIfMissing = false,
   ): Promise<ReplyOf<Kind> | GroupsRefusal> {
-    return (await this.#submit(command, mayMake)) as ReplyOf<Kind> | GroupsRefusal
+    return (await this.#submit(command, createIfMissing)) as ReplyOf<Kind> | GroupsRefusal
   }
 
-  async #submit(command: GroupCommand & { group: string }, mayMake: boolean): Promise<GroupReply | GroupsRefusal> {
-    const coordinator = await this.coordinators.of(command.group, mayMake)
+  async #submit(
+    command: GroupCommand & { group: string },
+    createIfMissing: boolean,
+  ): Promise<GroupReply | GroupsRefusal> {
+    const coordinator = await this.coordinators.of(command.group, createIfMissing)
     if (coordinator === null) return { kind: 'unknown-group', group: command.group }
     if (!(coordinator instanceof GroupCoordinator)) return coordinator
     const reply = await coordinator.submit(command)
-    if (reply.kind === 'offsets-pending') void this.#undecided.press(reply.group, reply.transaction, true)
+    if (reply.kind === 'offsets-pending') void this.#undecided.forceResolution(reply.group, reply.transaction, true)
     return reply
   }
 }

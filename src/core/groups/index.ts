@@ -1,25 +1,32 @@
-export type { DescribedGroup, GroupPlace, GroupsRefusal, MemberAsk, ResetAsk, Standing } from './asks.ts'
-export { endOf } from './ends.ts'
-export { GroupCoordinator } from './group-coordinator.ts'
-export { Groups, type Parking } from './groups.ts'
 export type {
-  Asker,
+  DescribedGroup,
+  GroupPartitionPosition,
+  GroupsRefusal,
+  GroupMemberRequest,
+  OffsetResetRequest,
+  MembershipResult,
+} from './asks.ts'
+export { fetchOffsetBounds } from './ends.ts'
+export { GroupCoordinator } from './group-coordinator.ts'
+export { GroupService, type LongPollOptions } from './groups.ts'
+export type {
+  CallerIdentity,
   GroupCommand,
   GroupReply,
   GroupTransaction,
-  HeldPosition,
-  Join,
+  AssignedPosition,
+  JoinCommand,
   Membership,
   OffsetCommit,
   PendingOffset,
-  PlanFault,
+  AssignmentPlanError,
   PlanRequest,
-  Poll,
+  PollCommand,
 } from './machine/commands.ts'
 export { GroupMachine, type GroupMachineOptions } from './machine/group-machine.ts'
-export type { PlantedFault } from './machine/planted.ts'
-export { type GroupRecord, groupRecords } from './machine/state/records.ts'
-export type { GroupTopics } from './machine/state/topics.ts'
-export type { Assignment, Assignor, GroupsView, GroupView, MemberView, StartFrom } from './machine/view.ts'
+export type { InjectedGroupBug } from './machine/planted.ts'
+export { type GroupRecord, groupRecordCodec } from './machine/state/records.ts'
+export type { GroupTopicLookup } from './machine/state/topics.ts'
+export type { Assignment, Assignor, GroupsView, GroupView, MemberView, GroupStartPolicy } from './machine/view.ts'
 export { MemberPoll } from './member-poll.ts'
 export { GROUP_PROTOCOL } from './peer-commands.ts'

@@ -4,18 +4,18 @@
 // as alive, up to its requested wait time.
 
 import { limits } from '../base/index.ts'
-import type { ClaimOffsets, Membership, OffsetClaim } from './machine/commands.ts'
+import type { ClaimOffsetsCommand, Membership, OffsetClaim } from './machine/commands.ts'
 import type { FetchPosition } from '../contracts/index.ts'
 import type { FetchSession } from '../fetch/index.ts'
-import type { GroupsRefusal, Standing } from './asks.ts'
-import type { Watcher } from './group-coordinator.ts'
-import { epochBefore, type Polled } from './positions.ts'
+import type { GroupsRefusal, MembershipResult } from './asks.ts'
+import type { MembershipWatcher } from './group-coordinator.ts'
+import { leaderEpochBeforeOffset, type GroupPollReply } from './positions.ts'
 
 /** The group operations that a poll depends on. */
 export interface PollHost {
-  standingOf(told: Membership): Promise<Standing>
-  claim(command: ClaimOffsets): Promise<{ kind: 'claimed' } | GroupsRefusal>
-  touch(told: Membership): void
+  standingOf(membership: Membership): Promise<MembershipResult>
+  claim(command: ClaimOffsetsCommand): Promise<{ kind: 'claimed' } | GroupsRefusal>
+  touch(membership: Membership): void
   hasLease(): boolean
 }
 
@@ -31,13 +31,19 @@ export class MemberPoll {
   /** The tags to filter records by, or null to deliver all records. */
   readonly tags: ReadonlySet<string> | null
   readonly #host: PollHost
-  readonly #watcher: Watcher
+  readonly #watcher: MembershipWatcher
   /** Whether the request may wait, in which case the session timer restarts when the response is sent. */
   readonly #isParked: boolean
   /** The initial offset of each position in the session. */
-  readonly began: readonly number[]
+  readonly initialOffsets: readonly number[]
 
-  constructor(host: PollHost, polled: Polled, watcher: Watcher, session: FetchSession, isParked: boolean) {
+  constructor(
+    host: PollHost,
+    polled: GroupPollReply,
+    watcher: MembershipWatcher,
+    session: FetchSession,
+    isParked: boolean,
+  ) {
     this.#host = host
     this.membership = polled
     this.undecided = refusalOf(polled)
@@ -46,7 +52,7 @@ export class MemberPoll {
     this.tags = tags.length === 0 ? null : new Set(tags)
     this.#watcher = watcher
     this.#isParked = isParked
-    this.began = session.positions.map(({ offset }) => offset)
+    this.initialOffsets = session.positions.map(({ offset }) => offset)
   }
 
   /**
@@ -67,7 +73,7 @@ export class MemberPoll {
   }
 
   #hasMoved({ offset }: FetchPosition, i: number): boolean {
-    return offset !== this.began[i]
+    return offset !== this.initialOffsets[i]
   }
 
   /**
@@ -82,13 +88,13 @@ export class MemberPoll {
    * Ends the poll before the records up to the session's positions are sent, and resolves to the membership. With
    * at-most-once delivery, it commits those positions first. If it returns an error, no records may be sent.
    */
-  async sending(): Promise<Standing> {
+  async prepareToSend(): Promise<MembershipResult> {
     const refusal = this.membership.settings.delivery === 'at-most-once' ? await this.#claimSent() : null
     return refusal ?? this.end()
   }
 
   /** Ends the poll and resolves to the current membership. */
-  async end(): Promise<Standing> {
+  async end(): Promise<MembershipResult> {
     this.#watcher.end()
     this.session.close()
     // The coordinator may have moved during the wait, which a new request detects.
@@ -103,10 +109,10 @@ export class MemberPoll {
    */
   async #claimSent(): Promise<GroupsRefusal | null> {
     const claims: OffsetClaim[] = []
-    for (const [i, { topic, place, offset: nextOffset }] of this.session.positions.entries()) {
-      const from = this.began[i]
+    for (const [i, { topic, reader: place, offset: nextOffset }] of this.session.positions.entries()) {
+      const from = this.initialOffsets[i]
       if (nextOffset === from) continue
-      const leaderEpoch = epochBefore(place, nextOffset)
+      const leaderEpoch = leaderEpochBeforeOffset(place, nextOffset)
       claims.push({ topicId: topic.id, partition: place.partition, from, nextOffset, leaderEpoch })
     }
     if (claims.length === 0) return null
@@ -120,7 +126,7 @@ export class MemberPoll {
   }
 }
 
-function refusalOf({ group, undecided: [first] }: Polled): GroupsRefusal | null {
+function refusalOf({ group, undecided: [first] }: GroupPollReply): GroupsRefusal | null {
   if (first === undefined) return null
   const { topicId, partition, transaction } = first
   return { kind: 'offsets-pending', group, topicId, partition, transaction }

@@ -1,20 +1,21 @@
 // The commands that a broker sends to a group coordinator on another broker.
 
-import { isTopicField, type AskOther, type PeerProtocol } from '../coordinator/index.ts'
-import { storedChecks } from '../machine/index.ts'
-import type { GroupsRefusal, HoldAsk, SettleAsk } from './asks.ts'
+import { isTopicIdField, type RemoteCoordinatorCall, type PeerProtocol } from '../coordinator/index.ts'
+import { storedFieldValidators } from '../machine/index.ts'
+import type { GroupsRefusal, TransactionalOffsetCommitRequest, SettleOffsetsRequest } from './asks.ts'
 import { GROUP_REPLIES } from './peer-replies.ts'
 
-export type GroupPeerCommand = ({ readonly kind: 'hold' } & HoldAsk) | ({ readonly kind: 'settle' } & SettleAsk)
+export type GroupPeerCommand =
+  ({ readonly kind: 'hold' } & TransactionalOffsetCommitRequest) | ({ readonly kind: 'settle' } & SettleOffsetsRequest)
 
 export interface GroupPeerReplies {
   hold: { kind: 'held' } | GroupsRefusal
   settle: { kind: 'settled' } | GroupsRefusal
 }
 
-export type GroupCommandSender = AskOther<GroupPeerCommand, GroupPeerReplies>
+export type GroupCommandSender = RemoteCoordinatorCall<GroupPeerCommand, GroupPeerReplies>
 
-const { isWhole, isFlag, isText, orNull, optional, listOf, objectOf } = storedChecks
+const { isWhole, isFlag, isText, orNull, optional, listOf, objectOf } = storedFieldValidators
 const isNumber = (value: unknown): boolean => typeof value === 'number'
 
 export const GROUP_PROTOCOL: PeerProtocol<GroupPeerCommand> = {
@@ -27,7 +28,7 @@ export const GROUP_PROTOCOL: PeerProtocol<GroupPeerCommand> = {
       by: optional(isText),
       offsets: listOf(
         objectOf({
-          topicId: isTopicField,
+          topicId: isTopicIdField,
           partition: isNumber,
           nextOffset: isNumber,
           leaderEpoch: orNull(isNumber),

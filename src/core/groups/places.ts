@@ -4,24 +4,24 @@
 import type { TopicId } from '../base/index.ts'
 import type { Assignment, MemberView } from './machine/view.ts'
 import type { CommittedOffset, GroupReply, PendingOffset } from './machine/commands.ts'
-import type { GroupTopics } from './machine/state/topics.ts'
+import type { GroupTopicLookup } from './machine/state/topics.ts'
 import type { FetchHost } from '../fetch/index.ts'
 import type { Replica, TopicRoutes } from '../replicas/index.ts'
-import type { GroupPlace, GroupsRefusal, ResetAsk, ResetPlace } from './asks.ts'
-import { AT_END, endOf } from './ends.ts'
-import { epochBefore, keptOffset } from './positions.ts'
+import type { GroupPartitionPosition, GroupsRefusal, OffsetResetRequest, PartitionResetResult } from './asks.ts'
+import { LATEST_FETCH_REQUEST, fetchOffsetBounds } from './ends.ts'
+import { leaderEpochBeforeOffset, offsetAfterTruncation } from './positions.ts'
 
 /** Maximum number of concurrent end offset lookups. */
-const ENDS_AT_ONCE = 64
+const CONCURRENT_LOOKUPS_MAX = 64
 
 type Described = Extract<GroupReply, { kind: 'described' }>
 
 /** Lists a group's positions using only local information, sorted by topic name and partition. */
-export function placesOf(
+export function listGroupPositions(
   routes: TopicRoutes,
-  topics: GroupTopics,
+  topics: GroupTopicLookup,
   { group, offsets, pending }: Described,
-): GroupPlace[] {
+): GroupPartitionPosition[] {
   const wanted = new Map<TopicId, Set<number>>()
   const want = (topicId: TopicId, partitions: Iterable<number>): void => {
     const known = wanted.get(topicId) ?? new Set()
@@ -32,7 +32,7 @@ export function placesOf(
   const subscribed = new Set<string>()
   for (const member of group.members.values()) {
     for (const topic of member.topics) subscribed.add(topic)
-    for (const [topicId, partition] of heldBy(member)) {
+    for (const [topicId, partition] of partitionsOwnedBy(member)) {
       holders.set(`${topicId}/${partition}`, member.member)
       want(topicId, [partition])
     }
@@ -51,7 +51,7 @@ export function placesOf(
     held.set(`${offset.topicId}/${offset.partition}`, offset)
     want(offset.topicId, [offset.partition])
   }
-  const places: GroupPlace[] = []
+  const places: GroupPartitionPosition[] = []
   for (const [topicId, partitions] of wanted) {
     const topic = routes.image.topicById(topicId)
     const route = routes.route(topicId)
@@ -67,7 +67,7 @@ export function placesOf(
         pending: held.get(key) ?? null,
       }
       const replica = route?.replica(partition) ?? null
-      places.push(placeIn(place, replica?.isEndUnknown === true ? null : replica, committed.get(key)))
+      places.push(buildPosition(place, replica?.isEndUnknown === true ? null : replica, committed.get(key)))
     }
   }
   return places.sort((a, b) => (a.topic < b.topic ? -1 : a.topic > b.topic ? 1 : a.partition - b.partition))
@@ -76,11 +76,11 @@ export function placesOf(
 /**
  * Builds one position. `replica` is null if the partition is remote or not open yet, or if its commit point is unknown.
  */
-function placeIn(
-  place: Pick<GroupPlace, 'topic' | 'topicId' | 'partition' | 'member' | 'pending'>,
+function buildPosition(
+  place: Pick<GroupPartitionPosition, 'topic' | 'topicId' | 'partition' | 'member' | 'pending'>,
   replica: Replica | null,
   at: CommittedOffset | undefined,
-): GroupPlace {
+): GroupPartitionPosition {
   const { startOffset: logStartOffset = null, highWatermark = null } = replica ?? {}
   return {
     ...place,
@@ -89,19 +89,19 @@ function placeIn(
     committedAt: at?.committedAt ?? null,
     logStartOffset,
     highWatermark,
-    lag: at === undefined || replica === null ? null : lagOf(replica, at),
+    lag: at === undefined || replica === null ? null : computeConsumerLag(replica, at),
   }
 }
 
 /** Returns the number of consumable records after the group's position. */
-export function lagOf(replica: Replica, at: CommittedOffset): number {
+export function computeConsumerLag(replica: Replica, at: CommittedOffset): number {
   // The group resumes below its committed offset if the log was truncated, and above it if the log was trimmed.
-  const reads = Math.max(keptOffset(replica, at), replica.startOffset)
+  const reads = Math.max(offsetAfterTruncation(replica, at), replica.startOffset)
   return Math.max(0, replica.visibleEnd - reads)
 }
 
 /** Yields every partition that a member owns, including those being revoked. */
-function* heldBy({ assignment, revoke }: MemberView): Iterable<[TopicId, number]> {
+function* partitionsOwnedBy({ assignment, revoke }: MemberView): Iterable<[TopicId, number]> {
   for (const list of [assignment, revoke] satisfies Assignment[]) {
     for (const { topicId, partitions } of list) for (const partition of partitions) yield [topicId, partition]
   }
@@ -110,19 +110,19 @@ function* heldBy({ assignment, revoke }: MemberView): Iterable<[TopicId, number]
 /**
  * Resolves the new offset of each partition for a reset, clamping it to the log. Returns an error if any lookup fails.
  */
-export async function resetPlaces(
+export async function resolveResetOffsets(
   host: FetchHost,
-  places: readonly GroupPlace[],
-  { group, to, only }: ResetAsk,
-): Promise<ResetPlace[] | GroupsRefusal> {
-  const resets: ResetPlace[] = []
-  for (const { topic, topicId, partition, nextOffset: before } of chosen(host, places, only)) {
+  places: readonly GroupPartitionPosition[],
+  { group, to, only }: OffsetResetRequest,
+): Promise<PartitionResetResult[] | GroupsRefusal> {
+  const resets: PartitionResetResult[] = []
+  for (const { topic, topicId, partition, nextOffset: before } of selectResetPartitions(host, places, only)) {
     const route = host.route(topicId)
     if (route?.has(partition) !== true) return { kind: 'topic-opening', group, topic }
-    const position = await host.positionIn(route, partition, { ...AT_END, topics: [topic], start: to })
-    if ('place' in position) {
-      const { offset: nextOffset, place, problem } = position
-      const leaderEpoch = epochBefore(place, nextOffset)
+    const position = await host.positionIn(route, partition, { ...LATEST_FETCH_REQUEST, topics: [topic], start: to })
+    if ('reader' in position) {
+      const { offset: nextOffset, reader: place, problem } = position
+      const leaderEpoch = leaderEpochBeforeOffset(place, nextOffset)
       place.leave()
       if (problem !== null) return { kind: 'unreadable', refusal: problem }
       resets.push({ topic, topicId, partition, before, nextOffset, leaderEpoch })
@@ -140,18 +140,25 @@ export async function resetPlaces(
  * Completes the positions with the log offsets and lag of remote partitions. The values stay null if a leader does not
  * respond.
  */
-export async function withEnds(host: FetchHost, places: readonly GroupPlace[]): Promise<GroupPlace[]> {
-  const known: GroupPlace[] = []
-  for (let at = 0; at < places.length; at += ENDS_AT_ONCE) {
-    known.push(...(await Promise.all(places.slice(at, at + ENDS_AT_ONCE).map((place) => withEnd(host, place)))))
+export async function addRemoteEndOffsets(
+  host: FetchHost,
+  places: readonly GroupPartitionPosition[],
+): Promise<GroupPartitionPosition[]> {
+  const known: GroupPartitionPosition[] = []
+  for (let at = 0; at < places.length; at += CONCURRENT_LOOKUPS_MAX) {
+    known.push(
+      ...(await Promise.all(
+        places.slice(at, at + CONCURRENT_LOOKUPS_MAX).map((place) => addRemoteEndOffset(host, place)),
+      )),
+    )
   }
   return known
 }
 
 /** Completes one position with the offsets reported by the partition leader. */
-async function withEnd(host: FetchHost, place: GroupPlace): Promise<GroupPlace> {
+async function addRemoteEndOffset(host: FetchHost, place: GroupPartitionPosition): Promise<GroupPartitionPosition> {
   if (place.highWatermark !== null) return place
-  const end = await endOf(host, place.topicId, place.partition)
+  const end = await fetchOffsetBounds(host, place.topicId, place.partition)
   if ('kind' in end) return place
   const { logStartOffset, highWatermark, visibleEnd } = end
   const { nextOffset } = place
@@ -163,11 +170,11 @@ async function withEnd(host: FetchHost, place: GroupPlace): Promise<GroupPlace> 
  * Selects the partitions to reset: those in `only`, even if the group has never read them, or otherwise all of the
  * group's partitions.
  */
-function chosen(
+function selectResetPartitions(
   host: FetchHost,
-  places: readonly GroupPlace[],
-  only: ResetAsk['only'],
-): Pick<GroupPlace, 'topic' | 'topicId' | 'partition' | 'nextOffset'>[] {
+  places: readonly GroupPartitionPosition[],
+  only: OffsetResetRequest['only'],
+): Pick<GroupPartitionPosition, 'topic' | 'topicId' | 'partition' | 'nextOffset'>[] {
   if (only === null) return [...places]
   const known = new Map(places.map((place) => [`${place.topicId}/${place.partition}`, place]))
   return only.flatMap(({ topicId, partitions }) => {

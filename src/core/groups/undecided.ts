@@ -3,20 +3,20 @@
 
 import type { GroupTransaction } from './machine/commands.ts'
 
-export interface TransactionEnds {
+export interface TransactionResolver {
   /** Aborts a transaction. Does nothing if its outcome is already decided. */
   abortTransaction: (transaction: GroupTransaction) => void
   /** Checks whether the transaction has ended and all participants have received its outcome. */
   isTransactionOver: (transaction: GroupTransaction) => Promise<boolean>
 }
 
-export class UndecidedOffsets {
-  readonly #ends: TransactionEnds
+export class PendingOffsetResolver {
+  readonly #ends: TransactionResolver
   /** Discards the offsets that the transaction has pending in the group. */
   readonly #drop: (group: string, transaction: GroupTransaction) => Promise<unknown>
-  readonly #pressed = new Set<string>()
+  readonly #inProgress = new Set<string>()
 
-  constructor(ends: TransactionEnds, drop: (group: string, transaction: GroupTransaction) => Promise<unknown>) {
+  constructor(ends: TransactionResolver, drop: (group: string, transaction: GroupTransaction) => Promise<unknown>) {
     this.#ends = ends
     this.#drop = drop
   }
@@ -26,15 +26,15 @@ export class UndecidedOffsets {
    * to end it soon. If the transaction has already completed, discards its offsets: they arrived late at a group that
    * was created or deleted in the meantime, and nothing else would settle them.
    */
-  async press(group: string, transaction: GroupTransaction, isOwn: boolean): Promise<void> {
+  async forceResolution(group: string, transaction: GroupTransaction, isOwn: boolean): Promise<void> {
     const name = `${group}/${transaction.producerId}/${transaction.producerEpoch}/${isOwn}`
-    if (this.#pressed.has(name)) return
-    this.#pressed.add(name)
+    if (this.#inProgress.has(name)) return
+    this.#inProgress.add(name)
     try {
       if (!isOwn) this.#ends.abortTransaction(transaction)
       if (await this.#ends.isTransactionOver(transaction)) await this.#drop(group, transaction)
     } finally {
-      this.#pressed.delete(name)
+      this.#inProgress.delete(name)
     }
   }
 }

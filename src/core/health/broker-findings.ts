@@ -1,7 +1,7 @@
 // Health findings that only the broker itself can detect: problems with its disk and its process.
 
 import type { Broker } from '../broker/index.ts'
-import { type Finding, PARTITIONS_NAMED_MAX, partitionsText, SUBJECTS_MAX } from './finding.ts'
+import { type Finding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
 
 /**
  * How long a peer must be unreachable before it is reported. This exceeds the time to fence a dead broker or to connect
@@ -10,7 +10,7 @@ import { type Finding, PARTITIONS_NAMED_MAX, partitionsText, SUBJECTS_MAX } from
 const PEER_DOWN_MS = 10_000
 
 /** Measurements of the broker's process and host. Unavailable numbers are NaN. */
-export interface HostFacts {
+export interface HostMeasurements {
   readonly startedAt: number
   /** The resident memory of the process. */
   readonly residentBytes: number
@@ -34,18 +34,18 @@ const CONNECTIONS_SHARE_MAX = 0.9
 const BUDGET_SHARE_MAX = 0.9
 const SYNC_MS_MAX = 100
 /** Memory pools that evict entries automatically, for which being full is normal. */
-const CACHES = new Set(['recent-writes', 'archive'])
+const CACHE_POOLS = new Set(['recent-writes', 'archive'])
 /** How long the archive storage may be unavailable before it is reported. */
-const ARCHIVE_AWAY_MS = 60_000
-const ARCHIVE_WAITS_MS = 10 * 60_000
+const ARCHIVE_OUTAGE_MS = 60_000
+const ARCHIVE_BACKLOG_AGE_MS = 10 * 60_000
 const DAY_MS = 86_400_000
 const MIB = 1024 * 1024
-const CERTIFICATE_MS = 14 * DAY_MS
+const CERTIFICATE_WARNING_MS = 14 * DAY_MS
 
-export async function brokerFindings(broker: Broker, host: HostFacts): Promise<Finding[]> {
+export async function collectBrokerFindings(broker: Broker, host: HostMeasurements): Promise<Finding[]> {
   const { nodeId } = broker.identity
   return [
-    ...damageFindings(broker),
+    ...corruptionFindings(broker),
     ...diskFindings(broker),
     ...(await archiveFindings(broker)),
     ...hostFindings(nodeId, host, broker.nowMs()),
@@ -54,7 +54,7 @@ export async function brokerFindings(broker: Broker, host: HostFacts): Promise<F
       .filter((peer) => broker.image.broker(peer)?.isFenced === false)
       .map((peer): Finding => {
         const what = `Broker ${nodeId} cannot reach broker ${peer}`
-        return { code: 'peer-down', subject: { broker: peer }, what, toldAfterMs: PEER_DOWN_MS }
+        return { code: 'peer-down', subject: { broker: peer }, what, reportAfterMs: PEER_DOWN_MS }
       }),
   ]
 }
@@ -64,10 +64,10 @@ const REPAIR_ADVICE =
   'any stopped broker that hosts this partition, then run `naru topic verify TOPIC`. Check the disk of broker BROKER ' +
   'with `dmesg` and `smartctl`.'
 
-function damageFindings(broker: Broker): Finding[] {
+function corruptionFindings(broker: Broker): Finding[] {
   const { nodeId } = broker.identity
-  const topics = Map.groupBy(broker.damaged(), ({ topic }) => topic)
-  return [...topics].slice(0, SUBJECTS_MAX).map(([topic, all]) => {
+  const topics = Map.groupBy(broker.corruptPartitions(), ({ topic }) => topic)
+  return [...topics].slice(0, FINDINGS_PER_CODE_MAX).map(([topic, all]) => {
     // The advice applies to the first partition, so one that needs the operator comes first.
     const damaged = all.toSorted((a, b) => Number(a.isRepairable) - Number(b.isRepairable))
     const partitions = damaged.map(({ partition }) => partition)
@@ -81,10 +81,10 @@ function damageFindings(broker: Broker): Finding[] {
       subject: {
         broker: nodeId,
         topic,
-        partitions: partitions.slice(0, PARTITIONS_NAMED_MAX),
+        partitions: partitions.slice(0, FINDING_PARTITIONS_MAX),
         offset: nextReadableOffset,
       },
-      what: `Broker ${nodeId} has corrupt records in ${partitionsText(partitions)} of topic ${topic}. ${where}${closed}`,
+      what: `Broker ${nodeId} has corrupt records in ${formatPartitionList(partitions)} of topic ${topic}. ${where}${closed}`,
       ...(isRepairable && { doNext: REPAIR_ADVICE }),
     }
   })
@@ -93,13 +93,13 @@ function damageFindings(broker: Broker): Finding[] {
 function diskFindings(broker: Broker): Finding[] {
   const { disk } = broker.status
   const { nodeId } = broker.identity
-  const { freeBytes, totalBytes, freeBytesMin, freeBytesAgain, isLow, level } = disk
+  const { freeBytes, totalBytes, freeBytesMin, resumeAtFreeBytes: resumeAtFreeBytes, isLow, level } = disk
   if (level === 'ok') return []
-  const room = `${mib(freeBytes)} of ${mib(totalBytes)} free`
+  const freeSpaceText = `${formatMib(freeBytes)} of ${formatMib(totalBytes)} free`
   const what = isLow
-    ? `Broker ${nodeId} rejects writes because its disk is almost full (${room}). ` +
-      `Writes resume above ${Math.ceil(freeBytesAgain / MIB)} MiB free`
-    : `Broker ${nodeId} is low on disk space (${room}). It will reject writes below ${mib(freeBytesMin)} free`
+    ? `Broker ${nodeId} rejects writes because its disk is almost full (${freeSpaceText}). ` +
+      `Writes resume above ${Math.ceil(resumeAtFreeBytes / MIB)} MiB free`
+    : `Broker ${nodeId} is low on disk space (${freeSpaceText}). It will reject writes below ${formatMib(freeBytesMin)} free`
   return [{ code: isLow ? 'disk-refusing' : 'disk-low', subject: { broker: nodeId }, what }]
 }
 
@@ -124,16 +124,16 @@ async function archiveFindings(broker: Broker): Promise<Finding[]> {
       },
     ]
   }
-  if (problem !== null && broker.nowMs() - problem.sinceMs > ARCHIVE_AWAY_MS) {
+  if (problem !== null && broker.nowMs() - problem.sinceMs > ARCHIVE_OUTAGE_MS) {
     const what = `Broker ${subject.broker} cannot access the archive ${address}: ${problem.why}`
     return [{ code, subject, what, sinceMs: problem.sinceMs }]
   }
-  if (pending.oldestMs < ARCHIVE_WAITS_MS) return []
-  const what = `Broker ${subject.broker} has ${mib(pending.bytes)} waiting to be uploaded to the archive ${address}`
+  if (pending.oldestMs < ARCHIVE_BACKLOG_AGE_MS) return []
+  const what = `Broker ${subject.broker} has ${formatMib(pending.bytes)} waiting to be uploaded to the archive ${address}`
   return [{ code, subject, what, sinceMs: broker.nowMs() - pending.oldestMs }]
 }
 
-function hostFindings(nodeId: number, host: HostFacts, nowMs: number): Finding[] {
+function hostFindings(nodeId: number, host: HostMeasurements, nowMs: number): Finding[] {
   const { isJitOn, syncMs, openDescriptors, descriptorsMax, connections, connectionsMax } = host
   const { budgets, certificateEndsAt } = host
   const subject = { broker: nodeId }
@@ -153,11 +153,11 @@ function hostFindings(nodeId: number, host: HostFacts, nowMs: number): Finding[]
     findings.push({ code: 'descriptors-low', subject, what })
   }
   for (const { pool, usedBytes, limitBytes } of budgets) {
-    if (usedBytes <= limitBytes * BUDGET_SHARE_MAX || CACHES.has(pool)) continue
-    const what = `Broker ${nodeId} is using ${mib(usedBytes)} of the ${mib(limitBytes)} in its "${pool}" memory pool`
+    if (usedBytes <= limitBytes * BUDGET_SHARE_MAX || CACHE_POOLS.has(pool)) continue
+    const what = `Broker ${nodeId} is using ${formatMib(usedBytes)} of the ${formatMib(limitBytes)} in its "${pool}" memory pool`
     findings.push({ code: 'budget-full', subject, what })
   }
-  if (certificateEndsAt !== null && certificateEndsAt < nowMs + CERTIFICATE_MS) {
+  if (certificateEndsAt !== null && certificateEndsAt < nowMs + CERTIFICATE_WARNING_MS) {
     const code = certificateEndsAt < nowMs ? 'certificate-expired' : 'certificate-expires'
     const days = Math.floor(Math.abs(certificateEndsAt - nowMs) / DAY_MS)
     const span = days === 0 ? 'less than a day' : `${days} day${days === 1 ? '' : 's'}`
@@ -167,6 +167,6 @@ function hostFindings(nodeId: number, host: HostFacts, nowMs: number): Finding[]
   return findings
 }
 
-function mib(bytes: number): string {
+function formatMib(bytes: number): string {
   return `${Math.floor(bytes / MIB)} MiB`
 }

@@ -2,10 +2,10 @@
 // codes and texts. Write each text for an on-call engineer who reads it in isolation.
 
 /** `critical`: client requests are failing, or data is at risk. `warning`: needs attention, but not urgently. */
-export type Severity = 'critical' | 'warning'
+export type FindingSeverity = 'critical' | 'warning'
 
 export interface FindingKind {
-  readonly severity: Severity
+  readonly severity: FindingSeverity
   /** Set if the finding concerns an application's use of the cluster. Such a finding does not affect `clusterStatus`. */
   readonly scope?: 'topic' | 'group' | 'queue' | 'transaction'
   /** The condition and its impact on clients and data. */
@@ -19,7 +19,7 @@ export interface FindingKind {
   readonly prevent: string
 }
 
-export const FINDINGS = {
+export const FINDING_CATALOGUE = {
   'no-controller': {
     severity: 'critical',
     means:
@@ -289,4 +289,4 @@ export const FINDINGS = {
   },
 } as const satisfies Readonly<Record<string, FindingKind>>
 
-export type FindingCode = keyof typeof FINDINGS
+export type FindingCode = keyof typeof FINDING_CATALOGUE

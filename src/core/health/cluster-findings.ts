@@ -1,17 +1,17 @@
 // Cluster-wide health findings, which any broker can derive from its metadata image.
 
-import { type ClusterImage, healthOf, type PartitionHealth, type PartitionImage } from '../cluster/index.ts'
+import { type ClusterImage, partitionHealth, type PartitionHealth, type PartitionImage } from '../cluster/index.ts'
 import type { Broker } from '../broker/index.ts'
 import type { FindingCode } from './catalogue.ts'
-import { type Finding, PARTITIONS_NAMED_MAX, partitionsText, SUBJECTS_MAX } from './finding.ts'
+import { type Finding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
 
-const CODES: Readonly<Record<Exclude<PartitionHealth, 'ok'>, FindingCode>> = {
+const FINDING_CODE_BY_HEALTH: Readonly<Record<Exclude<PartitionHealth, 'ok'>, FindingCode>> = {
   offline: 'partitions-offline',
   'under-min-isr': 'under-min-isr',
   'under-replicated': 'under-replicated',
 }
 
-const SAID: Readonly<Record<Exclude<PartitionHealth, 'ok'>, string>> = {
+const HEALTH_DESCRIPTIONS: Readonly<Record<Exclude<PartitionHealth, 'ok'>, string>> = {
   offline: 'no leader',
   'under-min-isr': 'too few in-sync replicas to accept writes with acks=all',
   'under-replicated': 'out-of-sync replicas',
@@ -21,7 +21,7 @@ const SAID: Readonly<Record<Exclude<PartitionHealth, 'ok'>, string>> = {
  * Reports a missing controller, fenced brokers and unhealthy partitions. `controller` is null if this broker knows of
  * none.
  */
-export async function clusterFindings(
+export async function collectClusterFindings(
   broker: Broker,
   image: ClusterImage,
   controller: number | null,
@@ -39,14 +39,14 @@ export async function clusterFindings(
 }
 
 /**
- * Returns one finding per topic and health state. Topics beyond `SUBJECTS_MAX` share one finding, whose subject is the
+ * Returns one finding per topic and health state. Topics beyond `FINDINGS_PER_CODE_MAX` share one finding, whose subject is the
  * first of them.
  */
 async function partitionFindings(broker: Broker, image: ClusterImage): Promise<Finding[]> {
   const found = new Map<Exclude<PartitionHealth, 'ok'>, Map<string, PartitionImage[]>>()
   await broker.inSlices(image.topics(), (topic) => {
     for (const one of topic.partitions) {
-      const health = healthOf(topic, one)
+      const health = partitionHealth(topic, one)
       if (health === 'ok') continue
       let topics = found.get(health)
       if (topics === undefined) found.set(health, (topics = new Map()))
@@ -57,16 +57,16 @@ async function partitionFindings(broker: Broker, image: ClusterImage): Promise<F
   })
   const findings: Finding[] = []
   for (const [health, topics] of found) {
-    const code = CODES[health]
-    for (const [topic, partitions] of [...topics].slice(0, SUBJECTS_MAX)) {
+    const code = FINDING_CODE_BY_HEALTH[health]
+    for (const [topic, partitions] of [...topics].slice(0, FINDINGS_PER_CODE_MAX)) {
       const numbers = partitions.map(({ partition }) => partition)
       const waitingForBrokers = awaitedBrokers(partitions)
-      const waiting = waitingForBrokers.length === 0 ? '' : ` (waiting for ${brokersText(waitingForBrokers)})`
-      const what = `Topic ${topic} has ${SAID[health]} in ${partitionsText(numbers)}${waiting}`
-      const subject = { topic, partitions: numbers.slice(0, PARTITIONS_NAMED_MAX) }
+      const waiting = waitingForBrokers.length === 0 ? '' : ` (waiting for ${formatBrokers(waitingForBrokers)})`
+      const what = `Topic ${topic} has ${HEALTH_DESCRIPTIONS[health]} in ${formatPartitionList(numbers)}${waiting}`
+      const subject = { topic, partitions: numbers.slice(0, FINDING_PARTITIONS_MAX) }
       findings.push({ code, subject, what, waitingForBrokers })
     }
-    const rest = [...topics].slice(SUBJECTS_MAX)
+    const rest = [...topics].slice(FINDINGS_PER_CODE_MAX)
     if (rest.length === 0) continue
     const [[topic]] = rest
     const which = rest.length === 1 ? `Topic ${topic} has` : `${rest.length} more topics, including ${topic}, have`
@@ -75,7 +75,12 @@ async function partitionFindings(broker: Broker, image: ClusterImage): Promise<F
       for (const id of awaitedBrokers(partitions)) awaited.add(id)
     })
     const waitingForBrokers = [...awaited].sort((a, b) => a - b)
-    findings.push({ code, subject: { topic }, what: `${which} ${SAID[health]} in some partitions`, waitingForBrokers })
+    findings.push({
+      code,
+      subject: { topic },
+      what: `${which} ${HEALTH_DESCRIPTIONS[health]} in some partitions`,
+      waitingForBrokers,
+    })
   }
   return findings
 }
@@ -94,6 +99,6 @@ function awaitedBrokers(partitions: readonly PartitionImage[]): number[] {
   return [...brokers].sort((a, b) => a - b)
 }
 
-function brokersText(brokers: readonly number[]): string {
+function formatBrokers(brokers: readonly number[]): string {
   return `${brokers.length === 1 ? 'broker' : 'brokers'} ${brokers.join(', ')}`
 }

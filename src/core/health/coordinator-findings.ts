@@ -2,88 +2,88 @@
 
 import { limits } from '../base/index.ts'
 import type { Broker } from '../broker/index.ts'
-import type { AgedUnread } from '../fetch/index.ts'
-import { type Finding, PARTITIONS_NAMED_MAX, partitionsText, SUBJECTS_MAX } from './finding.ts'
+import type { TimedUnreadPosition } from '../fetch/index.ts'
+import { type Finding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
 
 /** Age at which an open transaction is reported. Most transactions end within their one-minute timeout. */
-const TRANSACTION_MS = 5 * 60_000
+const TRANSACTION_HANG_MS = 5 * 60_000
 /** How long a group must have unread records without committing before it is reported as stuck. */
-const STUCK_MS = 10 * 60_000
+const GROUP_STUCK_MS = 10 * 60_000
 const MINUTE_MS = 60_000
 /** How long a queue must stay full before it is reported. Fast workers drain a full queue quickly. */
-const FULL_MS = 2 * MINUTE_MS
+const QUEUE_FULL_MS = 2 * MINUTE_MS
 const { QUEUE_HELD_MAX } = limits
 
-export async function coordinatorFindings(broker: Broker): Promise<Finding[]> {
+export async function collectCoordinatorFindings(broker: Broker): Promise<Finding[]> {
   return [...groupFindings(broker), ...(await queueFindings(broker)), ...transactionFindings(broker)]
 }
 
 /**
  * Returns one finding per stuck group, for the topic on which it has been stuck longest. Uses the last result of
- * `GroupLag.refresh`.
+ * `GroupLagTracker.refresh`.
  */
 function groupFindings(broker: Broker): Finding[] {
   const { groups, image } = broker
-  const worst = new Map<string, AgedUnread>()
-  for (const place of groups.lag.unread) {
-    const known = worst.get(place.group)
-    if (known === undefined || stuckSince(place) < stuckSince(known)) worst.set(place.group, place)
+  const worst = new Map<string, TimedUnreadPosition>()
+  for (const position of groups.lag.unread) {
+    const known = worst.get(position.group)
+    if (known === undefined || stuckSince(position) < stuckSince(known)) worst.set(position.group, position)
   }
   const findings: Finding[] = []
-  for (const place of worst.values()) {
-    const forMs = broker.nowMs() - stuckSince(place)
-    const topic = image.topicById(place.topicId)?.name
-    if (forMs < STUCK_MS || topic === undefined || findings.length === SUBJECTS_MAX) continue
-    const { group, topicId } = place
-    const isStuckToo = (one: AgedUnread): boolean =>
-      one.group === group && one.topicId === topicId && broker.nowMs() - stuckSince(one) >= STUCK_MS
+  for (const position of worst.values()) {
+    const forMs = broker.nowMs() - stuckSince(position)
+    const topic = image.topicById(position.topicId)?.name
+    if (forMs < GROUP_STUCK_MS || topic === undefined || findings.length === FINDINGS_PER_CODE_MAX) continue
+    const { group, topicId } = position
+    const isStuckToo = (one: TimedUnreadPosition): boolean =>
+      one.group === group && one.topicId === topicId && broker.nowMs() - stuckSince(one) >= GROUP_STUCK_MS
     const partitions = groups.lag.unread.filter(isStuckToo).map(({ partition }) => partition)
     partitions.sort((a, b) => a - b)
-    const hasMembers = [...groups.present()].some(({ name, members }) => name === group && members.size > 0)
+    const hasMembers = [...groups.localGroups()].some(({ name, members }) => name === group && members.size > 0)
     const who = hasMembers ? '' : '. The group has no members: its consumers have stopped or timed out'
     findings.push({
       code: 'group-stuck',
-      subject: { group, topic, partitions: partitions.slice(0, PARTITIONS_NAMED_MAX) },
-      what: `Consumer group ${group} has made no progress on ${partitionsText(partitions)} of topic ${topic} for ${minutes(forMs)}${who}`,
-      sinceMs: stuckSince(place),
+      subject: { group, topic, partitions: partitions.slice(0, FINDING_PARTITIONS_MAX) },
+      what: `Consumer group ${group} has made no progress on ${formatPartitionList(partitions)} of topic ${topic} for ${formatMinutes(forMs)}${who}`,
+      sinceMs: stuckSince(position),
     })
   }
   return findings
 }
 
 /** Returns the time since which the group has had unread records and has not committed. */
-function stuckSince({ appendedAt, committedAt }: AgedUnread): number {
+function stuckSince({ appendedAt, committedAt }: TimedUnreadPosition): number {
   return Math.max(appendedAt, committedAt)
 }
 
 async function queueFindings(broker: Broker): Promise<Finding[]> {
   const { queues, image } = broker
   const findings: Finding[] = []
-  for (const { topicId, queue, places, settings } of queues.present()) {
+  for (const { topicId, queue, places, settings } of queues.localQueues()) {
     const topic = image.topicById(topicId)?.name
-    if (topic === undefined || findings.length >= SUBJECTS_MAX) continue
+    if (topic === undefined || findings.length >= FINDINGS_PER_CODE_MAX) continue
     const full = places.filter(({ held }) => held.ready + held.leased + held.waiting + held.dead >= QUEUE_HELD_MAX)
     if (full.length > 0) {
       const partitions = full.map(({ partition }) => partition)
       const { leased, waiting, dead } = full[0].held
-      const endsAt = await queues.firstEnd({ topicId, queue }, partitions)
+      const endsAt = await queues.earliestTimerExpiry({ topicId, queue }, partitions)
       const left =
         endsAt === null
           ? ''
-          : `. The next lease or retry delay expires within ${minutes(endsAt - broker.nowMs() + MINUTE_MS)}`
+          : `. The next lease or retry delay expires within ${formatMinutes(endsAt - broker.nowMs() + MINUTE_MS)}`
       findings.push({
         code: 'queue-full',
-        subject: { topic, queue, partitions: partitions.slice(0, PARTITIONS_NAMED_MAX) },
+        subject: { topic, queue, partitions: partitions.slice(0, FINDING_PARTITIONS_MAX) },
         what:
-          `Queue ${queue} has stopped delivering new records from ${partitionsText(partitions)} of topic ${topic}, because too ` +
+          `Queue ${queue} has stopped delivering new records from ${formatPartitionList(partitions)} of topic ${topic}, because too ` +
           `many are unacknowledged (${leased} in flight, ${waiting} waiting for a retry, ${dead} dead)${left}`,
-        toldAfterMs: FULL_MS,
+        reportAfterMs: QUEUE_FULL_MS,
       })
     }
     const dead = places.reduce((sum, { held }) => sum + held.dead, 0)
     if (dead === 0) continue
     const letters = settings.deadLetter === null ? null : image.topicNamed(settings.deadLetter)
-    const isCompacted = letters !== null && broker.pictureOf(letters).config.cleanup !== 'delete'
+    const isCompacted = letters !== null && broker.metadataRouteOf(letters).config.cleanup !== 'delete'
     const why = isCompacted
       ? `. Records without a key cannot be copied to the dead-letter topic ${letters.name}, because it is compacted`
       : ''
@@ -98,15 +98,15 @@ function transactionFindings(broker: Broker): Finding[] {
   for (const transaction of broker.transactions.all()) {
     const { state, startedAt, producerId, name } = transaction
     const forMs = broker.nowMs() - startedAt
-    if (state === 'committed' || state === 'aborted' || forMs < TRANSACTION_MS) continue
-    if (findings.length === SUBJECTS_MAX) break
-    const what = `Transaction ${name ?? `of producer ${producerId}`} has been ${state} for ${minutes(forMs)}`
+    if (state === 'committed' || state === 'aborted' || forMs < TRANSACTION_HANG_MS) continue
+    if (findings.length === FINDINGS_PER_CODE_MAX) break
+    const what = `Transaction ${name ?? `of producer ${producerId}`} has been ${state} for ${formatMinutes(forMs)}`
     findings.push({ code: 'transaction-hangs', subject: { transaction }, what, sinceMs: startedAt })
   }
   return findings
 }
 
-function minutes(ms: number): string {
-  const whole = Math.floor(ms / MINUTE_MS)
-  return `${whole} minute${whole === 1 ? '' : 's'}`
+function formatMinutes(ms: number): string {
+  const count = Math.floor(ms / MINUTE_MS)
+  return `${count} minute${count === 1 ? '' : 's'}`
 }

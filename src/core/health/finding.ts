@@ -5,7 +5,7 @@ import type { DescribedTransaction } from '../transactions/index.ts'
 import type { FindingCode } from './catalogue.ts'
 
 /** The resource that a finding concerns. No field is set if it concerns the entire cluster. */
-export interface Subject {
+export interface FindingSubject {
   readonly broker?: number
   readonly topic?: string
   /** The affected partitions, truncated if there are very many. */
@@ -19,7 +19,7 @@ export interface Subject {
 
 export interface Finding {
   readonly code: FindingCode
-  readonly subject: Subject
+  readonly subject: FindingSubject
   /** A description of the problem, including the measured values. */
   readonly what: string
   /** Replaces the catalogue's advice, if that does not apply to this case. It may use the same placeholders. */
@@ -29,19 +29,19 @@ export interface Finding {
   /** The time at which the problem began, if known. Defaults to the time at which it was first detected. */
   readonly sinceMs?: number
   /** For a problem that may be transient: how long it must last before it is reported. */
-  readonly toldAfterMs?: number
+  readonly reportAfterMs?: number
 }
 
 /** Maximum number of partitions listed in one finding. */
-export const PARTITIONS_NAMED_MAX = 100
+export const FINDING_PARTITIONS_MAX = 100
 /** Maximum number of separate findings with the same code. */
-export const SUBJECTS_MAX = 20
+export const FINDINGS_PER_CODE_MAX = 20
 
 /**
  * Formats a partition list, such as `partition 3` or `partitions 0, 1, 2, 3, 4 and 7 more`. Lists of up to ten are
  * shown in full.
  */
-export function partitionsText(partitions: readonly number[]): string {
+export function formatPartitionList(partitions: readonly number[]): string {
   const named = partitions.slice(0, partitions.length > 10 ? 5 : 10).join(', ')
   if (partitions.length > 10) return `partitions ${named} and ${partitions.length - 5} more`
   return `partition${partitions.length === 1 ? '' : 's'} ${named}`

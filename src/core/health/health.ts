@@ -5,19 +5,19 @@
 
 import type { ClusterImage } from '../cluster/index.ts'
 import type { Broker } from '../broker/index.ts'
-import { brokerFindings, type HostFacts } from './broker-findings.ts'
-import { coordinatorFindings } from './coordinator-findings.ts'
-import { clusterFindings } from './cluster-findings.ts'
+import { collectBrokerFindings, type HostMeasurements } from './broker-findings.ts'
+import { collectCoordinatorFindings } from './coordinator-findings.ts'
+import { collectClusterFindings } from './cluster-findings.ts'
 import type { Finding } from './finding.ts'
-import { HotPartitions } from './hot-partitions.ts'
-import { quorumFindings } from './quorum-findings.ts'
+import { HotPartitionDetector } from './hot-partitions.ts'
+import { collectQuorumFindings } from './quorum-findings.ts'
 
-export interface SeenFinding extends Finding {
+export interface TrackedFinding extends Finding {
   readonly sinceMs: number
 }
 
 /** The cached findings for one metadata image, which changes rarely and can contain very many partitions. */
-interface ClusterView {
+interface ClusterFindingsCache {
   readonly image: ClusterImage
   readonly controller: number | null
   readonly voters: string
@@ -25,19 +25,19 @@ interface ClusterView {
 }
 
 /** A finding that has been absent for this long is resolved. If it recurs, it gets a new start time. */
-const OVER_MS = 60_000
+const RESOLVED_AFTER_MS = 60_000
 
-export class Health {
+export class HealthMonitor {
   readonly #broker: Broker
   /** Returns the current measurements of the process and host. */
-  readonly host: () => HostFacts
+  readonly host: () => HostMeasurements
   readonly #known = new Map<string, { readonly sinceMs: number; seenMs: number }>()
-  #cluster: ClusterView | null = null
-  readonly #hot: HotPartitions
+  #cluster: ClusterFindingsCache | null = null
+  readonly #hot: HotPartitionDetector
 
-  constructor(broker: Broker, host: () => HostFacts) {
+  constructor(broker: Broker, host: () => HostMeasurements) {
     this.#broker = broker
-    this.#hot = new HotPartitions(broker)
+    this.#hot = new HotPartitionDetector(broker)
     this.host = host
   }
 
@@ -59,18 +59,18 @@ export class Health {
   /**
    * Evaluates all findings. `own` holds those specific to this broker, and `cluster` those that every broker reports.
    */
-  async look(): Promise<{ readonly own: readonly SeenFinding[]; readonly cluster: readonly SeenFinding[] }> {
-    await this.#hot.look()
-    const ofBroker = await brokerFindings(this.#broker, this.host())
-    const cluster = this.#seen(await this.#clusterFindings())
-    const own = this.#seen([...ofBroker, ...(await coordinatorFindings(this.#broker)), ...this.#hot.findings])
+  async evaluate(): Promise<{ readonly own: readonly TrackedFinding[]; readonly cluster: readonly TrackedFinding[] }> {
+    await this.#hot.check()
+    const ofBroker = await collectBrokerFindings(this.#broker, this.host())
+    const cluster = this.#track(await this.#clusterFindings())
+    const own = this.#track([...ofBroker, ...(await collectCoordinatorFindings(this.#broker)), ...this.#hot.findings])
     const nowMs = this.#broker.monotonicMs()
-    for (const [key, { seenMs }] of this.#known) if (nowMs - seenMs > OVER_MS) this.#known.delete(key)
+    for (const [key, { seenMs }] of this.#known) if (nowMs - seenMs > RESOLVED_AFTER_MS) this.#known.delete(key)
     return { own, cluster }
   }
 
   /** Adds the start time to each finding, and omits transient findings that have not lasted long enough. */
-  #seen(findings: readonly Finding[]): SeenFinding[] {
+  #track(findings: readonly Finding[]): TrackedFinding[] {
     const nowMs = this.#broker.monotonicMs()
     const seen = findings.map((finding) => {
       const key = keyOf(finding)
@@ -79,7 +79,9 @@ export class Health {
       this.#known.set(key, known)
       return { ...finding, sinceMs: known.sinceMs }
     })
-    return seen.filter(({ sinceMs, toldAfterMs = 0 }) => this.#broker.nowMs() - sinceMs >= toldAfterMs)
+    return seen.filter(
+      ({ sinceMs, reportAfterMs: reportAfterMs = 0 }) => this.#broker.nowMs() - sinceMs >= reportAfterMs,
+    )
   }
 
   async #clusterFindings(): Promise<readonly Finding[]> {
@@ -89,8 +91,8 @@ export class Health {
     const known = this.#cluster
     if (known?.image === image && known.controller === controller && known.voters === voters) return known.findings
     const findings = [
-      ...(await clusterFindings(this.#broker, image, controller)),
-      ...(await quorumFindings(this.#broker, image, member.voters)),
+      ...(await collectClusterFindings(this.#broker, image, controller)),
+      ...(await collectQuorumFindings(this.#broker, image, member.voters)),
     ]
     this.#cluster = { image, controller, voters, findings }
     return findings

@@ -7,7 +7,7 @@ import type { TopicImage } from '../cluster/index.ts'
 import type { Broker } from '../broker/index.ts'
 import type { Finding } from './finding.ts'
 
-const LOOK_MS = 60_000
+const CHECK_INTERVAL_MS = 60_000
 /** Minimum local produce rate of a topic for it to be checked. */
 const RECORDS_PER_S_MIN = 50
 /** Maximum number of topics per check, which limits the requests to other leaders. */
@@ -15,31 +15,31 @@ const TOPICS_MAX = 20
 const PARTITIONS_MIN = 3
 const SHARE_MIN = 0.6
 /** How long a partition must stay hot before it is reported, so that a single burst is ignored. */
-const TOLD_AFTER_MS = 2 * 60_000
+const REPORT_AFTER_MS = 2 * 60_000
 
-interface Ends {
+interface EndOffsetSample {
   readonly atMs: number
   readonly byPartition: ReadonlyMap<number, number>
 }
 
-export class HotPartitions {
+export class HotPartitionDetector {
   findings: readonly Finding[] = []
   readonly #broker: Broker
-  #lookedAtMs = Number.NEGATIVE_INFINITY
-  #before: ReadonlyMap<TopicId, Ends> = new Map()
+  #checkedAtMs = Number.NEGATIVE_INFINITY
+  #before: ReadonlyMap<TopicId, EndOffsetSample> = new Map()
 
   constructor(broker: Broker) {
     this.#broker = broker
   }
 
   /** Updates the findings. Does nothing if the last check was less than `CHECK_INTERVAL_MS` ago. */
-  async look(): Promise<void> {
+  async check(): Promise<void> {
     const nowMs = this.#broker.monotonicMs()
-    if (nowMs - this.#lookedAtMs < LOOK_MS) return
-    this.#lookedAtMs = nowMs
+    if (nowMs - this.#checkedAtMs < CHECK_INTERVAL_MS) return
+    this.#checkedAtMs = nowMs
     const findings: Finding[] = []
-    const ends = new Map<TopicId, Ends>()
-    for (const topic of this.#busy()) {
+    const ends = new Map<TopicId, EndOffsetSample>()
+    for (const topic of this.#busyTopics()) {
       const statuses = await this.#broker.statuses(topic)
       const byPartition = new Map(Array.from(statuses, ([partition, { endOffset }]) => [partition, endOffset]))
       ends.set(topic.id, { atMs: nowMs, byPartition })
@@ -49,7 +49,7 @@ export class HotPartitions {
     this.findings = findings
   }
 
-  #busy(): TopicImage[] {
+  #busyTopics(): TopicImage[] {
     const { traffic, image } = this.#broker
     const busy: TopicImage[] = []
     for (const [name, { rates }] of traffic.topics()) {
@@ -59,7 +59,7 @@ export class HotPartitions {
     return busy
   }
 
-  #compare({ id, name }: TopicImage, before: Ends | undefined, now: Ends): Finding[] {
+  #compare({ id, name }: TopicImage, before: EndOffsetSample | undefined, now: EndOffsetSample): Finding[] {
     if (before === undefined) return []
     const grown = Array.from(now.byPartition, ([partition, end]) => {
       return { partition, records: Math.max(0, end - (before.byPartition.get(partition) ?? end)) }
@@ -74,6 +74,6 @@ export class HotPartitions {
       `Partition ${partition} of topic ${name} receives ${Math.floor((records / all) * 100)}% of the topic's records ` +
       `(${perSecond} per second)`
     const subject = { topic: name, partitions: [partition] }
-    return [{ code: 'partition-hot', subject, what, toldAfterMs: TOLD_AFTER_MS }]
+    return [{ code: 'partition-hot', subject, what, reportAfterMs: REPORT_AFTER_MS }]
   }
 }

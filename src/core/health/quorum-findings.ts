@@ -3,9 +3,9 @@
 import { type ClusterImage, minInSyncReplicas } from '../cluster/index.ts'
 import { rackWithMajority, targetVoterCount } from '../control/index.ts'
 import type { Broker } from '../broker/index.ts'
-import { type Finding, PARTITIONS_NAMED_MAX, partitionsText, SUBJECTS_MAX } from './finding.ts'
+import { type Finding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
 
-export async function quorumFindings(
+export async function collectQuorumFindings(
   broker: Pick<Broker, 'inSlices'>,
   image: ClusterImage,
   voterIds: readonly number[],
@@ -34,7 +34,7 @@ export async function quorumFindings(
 async function replicaRackFindings(broker: Pick<Broker, 'inSlices'>, image: ClusterImage): Promise<Finding[]> {
   const findings: Finding[] = []
   await broker.inSlices(image.topics(), (topic) => {
-    if (findings.length === SUBJECTS_MAX) return
+    if (findings.length === FINDINGS_PER_CODE_MAX) return
     const partitionsByRack = new Map<string, number[]>()
     for (const partition of topic.partitions) {
       const racks = partition.replicas
@@ -51,8 +51,8 @@ async function replicaRackFindings(broker: Pick<Broker, 'inSlices'>, image: Clus
     const partitions = [...new Set([...partitionsByRack.values()].flat())].sort((a, b) => a - b)
     findings.push({
       code: 'rack-loss-stops-writes',
-      subject: { topic: topic.name, partitions: partitions.slice(0, PARTITIONS_NAMED_MAX) },
-      what: `Losing rack ${racks} would stop writes with acks=all to ${partitionsText(partitions)} of topic ${topic.name}`,
+      subject: { topic: topic.name, partitions: partitions.slice(0, FINDING_PARTITIONS_MAX) },
+      what: `Losing rack ${racks} would stop writes with acks=all to ${formatPartitionList(partitions)} of topic ${topic.name}`,
     })
   })
   return findings

@@ -3,7 +3,7 @@
 
 import type { FindingKind } from './catalogue.ts'
 
-export const TRENDS = {
+export const TREND_CATALOGUE = {
   'two-controllers': {
     severity: 'critical',
     means:
@@ -79,4 +79,4 @@ export const TRENDS = {
   },
 } as const satisfies Readonly<Record<string, FindingKind>>
 
-export type TrendCode = keyof typeof TRENDS
+export type TrendCode = keyof typeof TREND_CATALOGUE

@@ -8,12 +8,12 @@ import {
   baseOffsetOf,
   BATCH_HEADER_BYTES,
   batchBytesOf,
-  type BatchFault,
-  frameFault,
-  isLeaderHeaderGood,
+  type BatchValidationError,
+  validateBatchFrame,
+  isLeaderHeaderIntact,
   lastOffsetOf,
   leaderEpochOf,
-  storedFault,
+  validateStoredBatch,
 } from '../record/index.ts'
 import { StorageRefusal } from '../volume/index.ts'
 
@@ -26,32 +26,32 @@ export type BatchFile = Pick<DiskFile, 'path' | 'readCold'>
  * The state of a scan: the next batch is expected at `position`, with base offset `offset` and a leader epoch of at
  * least `epoch`.
  */
-export interface Track {
+export interface ScanPosition {
   readonly position: number
   readonly offset: number
   readonly epoch: number
 }
 
-export interface WalkEnd extends Track {
+export interface BatchWalkResult extends ScanPosition {
   /** The error that stopped the scan, or null if all batches up to `end` are valid. */
-  readonly fault: BatchFault | null
+  readonly fault: BatchValidationError | null
 }
 
 export async function walkBatches(
   file: BatchFile,
-  track: Track,
+  track: ScanPosition,
   end: number,
   codec: Codec,
   visit: (bytes: Uint8Array, at: number, position: number) => void,
-): Promise<WalkEnd> {
+): Promise<BatchWalkResult> {
   let { position, offset, epoch } = track
   let bytes = new Uint8Array(Math.min(SLICE_BYTES, Math.max(end - position, 0)))
   while (position < end) {
     const count = await file.readCold(bytes.subarray(0, Math.min(bytes.length, end - position)), position)
     let at = 0
-    let fault: BatchFault | null = null
+    let fault: BatchValidationError | null = null
     while (at < count) {
-      fault = storedFault(bytes, at, count, codec) ?? trackFault(bytes, at, offset, epoch)
+      fault = validateStoredBatch(bytes, at, count, codec) ?? validateBatchContinuity(bytes, at, offset, epoch)
       if (fault !== null) break
       visit(bytes, at, position + at)
       offset = lastOffsetOf(bytes, at) + 1
@@ -70,7 +70,7 @@ export async function walkBatches(
       bytes = new Uint8Array(limits.BATCH_BYTES_MAX)
     }
   }
-  const fault: BatchFault | null = position < end ? { kind: 'cut', detail: 'the file was truncated' } : null
+  const fault: BatchValidationError | null = position < end ? { kind: 'cut', detail: 'the file was truncated' } : null
   return { position, offset, epoch, fault }
 }
 
@@ -78,13 +78,18 @@ export async function walkBatches(
  * Returns true if the batch header at `position` is corrupt, so that its length cannot be trusted. Zeros do not count
  * as corruption, because a write may have extended the file without its data reaching the disk.
  */
-export async function isHeaderBad(file: BatchFile, position: number, end: number): Promise<boolean> {
+export async function isBatchHeaderCorrupt(file: BatchFile, position: number, end: number): Promise<boolean> {
   const header = new Uint8Array(Math.min(BATCH_HEADER_BYTES, end - position))
   const count = await file.readCold(header, position)
-  return count === BATCH_HEADER_BYTES && batchBytesOf(header, 0) !== 0 && !isLeaderHeaderGood(header, 0)
+  return count === BATCH_HEADER_BYTES && batchBytesOf(header, 0) !== 0 && !isLeaderHeaderIntact(header, 0)
 }
 
-export function trackFault(bytes: Uint8Array, at: number, offset: number, epoch: number): BatchFault | null {
+export function validateBatchContinuity(
+  bytes: Uint8Array,
+  at: number,
+  offset: number,
+  epoch: number,
+): BatchValidationError | null {
   if (baseOffsetOf(bytes, at) !== offset) {
     return { kind: 'structure', detail: `expected offset ${offset}, found ${baseOffsetOf(bytes, at)}` }
   }
@@ -98,17 +103,17 @@ export function trackFault(bytes: Uint8Array, at: number, offset: number, epoch:
  * base offset must be in (track.offset, offsetMax). A payload can contain bytes that look like a batch, so a candidate
  * must be followed by another batch or by the end of the file.
  */
-export async function nextBatch(
+export async function findNextValidBatch(
   file: BatchFile,
-  track: Track,
+  track: ScanPosition,
   end: number,
   offsetMax: number,
   codec: Codec,
-): Promise<Track | null> {
+): Promise<ScanPosition | null> {
   let position = track.position
   // The buffer must hold the corrupt batch, a slice to search, one more batch and the header after it.
-  const room = 2 * limits.BATCH_BYTES_MAX + SLICE_BYTES + BATCH_HEADER_BYTES
-  const bytes = new Uint8Array(Math.min(room, Math.max(end - position, 0)))
+  const bufferBytes = 2 * limits.BATCH_BYTES_MAX + SLICE_BYTES + BATCH_HEADER_BYTES
+  const bytes = new Uint8Array(Math.min(bufferBytes, Math.max(end - position, 0)))
   let isFirst = true
   while (end - position >= BATCH_HEADER_BYTES) {
     const wanted = Math.min(bytes.length, end - position)
@@ -120,14 +125,14 @@ export async function nextBatch(
     isFirst = false
     const sliceEnd = Math.min(count, SLICE_BYTES + at)
     for (; at < sliceEnd; at++) {
-      if (!isLikely(bytes, at, count, track.offset, offsetMax) || !isFramed(bytes, at, count)) continue
+      if (!hasPlausibleBaseOffset(bytes, at, count, track.offset, offsetMax) || !isFramed(bytes, at, count)) continue
       // A batch from an older epoch is stale data from an earlier use of these disk blocks.
-      if (storedFault(bytes, at, count, codec) !== null || leaderEpochOf(bytes, at) < track.epoch) {
+      if (validateStoredBatch(bytes, at, count, codec) !== null || leaderEpochOf(bytes, at) < track.epoch) {
         at += batchBytesOf(bytes, at) - 1
         continue
       }
       const next = at + batchBytesOf(bytes, at)
-      const follows = next + BATCH_HEADER_BYTES <= count && isLeaderHeaderGood(bytes, next)
+      const follows = next + BATCH_HEADER_BYTES <= count && isLeaderHeaderIntact(bytes, next)
       if (next === fileEnd || follows) {
         return { position: position + at, offset: baseOffsetOf(bytes, at), epoch: leaderEpochOf(bytes, at) }
       }
@@ -138,25 +143,31 @@ export async function nextBatch(
 }
 
 /** Counts the intact batches starting at `from`, including those after corrupt regions. */
-export async function countBatches(file: BatchFile, from: Track, end: number, codec: Codec): Promise<number> {
+export async function countBatches(file: BatchFile, from: ScanPosition, end: number, codec: Codec): Promise<number> {
   let batches = 0
-  let track: Track | null = from
+  let track: ScanPosition | null = from
   while (track !== null) {
-    const reached: WalkEnd = await walkBatches(file, track, end, codec, () => batches++)
+    const reached: BatchWalkResult = await walkBatches(file, track, end, codec, () => batches++)
     track =
       reached.fault === null
         ? null
-        : await nextBatch(file, { ...reached, offset: -1 }, end, Number.MAX_SAFE_INTEGER, codec)
+        : await findNextValidBatch(file, { ...reached, offset: -1 }, end, Number.MAX_SAFE_INTEGER, codec)
   }
   return batches
 }
 
-function isLikely(bytes: Uint8Array, at: number, count: number, offset: number, offsetMax: number): boolean {
+function hasPlausibleBaseOffset(
+  bytes: Uint8Array,
+  at: number,
+  count: number,
+  offset: number,
+  offsetMax: number,
+): boolean {
   if (at + BATCH_HEADER_BYTES > count || bytes[at + 7] !== 0 || bytes[at + 6] > 0x1f) return false
   const base = baseOffsetOf(bytes, at)
   return base > offset && base < offsetMax
 }
 
 function isFramed(bytes: Uint8Array, at: number, count: number): boolean {
-  return frameFault(bytes, at, count) === null && isLeaderHeaderGood(bytes, at)
+  return validateBatchFrame(bytes, at, count) === null && isLeaderHeaderIntact(bytes, at)
 }

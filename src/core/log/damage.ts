@@ -3,7 +3,7 @@
 
 import type { Events } from '../ports/index.ts'
 
-export interface Damage {
+export interface LogCorruption {
   /** The first unreadable offset. */
   readonly offset: number
   /** The first readable offset after the corruption, or the log end offset if there is none. */
@@ -13,22 +13,22 @@ export interface Damage {
 }
 
 /** The known corrupt ranges of one log, ordered by offset. */
-export class Damages {
-  #list: Damage[]
+export class LogCorruptionList {
+  #list: LogCorruption[]
   readonly #events: Events
   readonly #onNoted: () => void
 
-  constructor(found: readonly Damage[], events: Events, onNoted: () => void) {
+  constructor(found: readonly LogCorruption[], events: Events, onNoted: () => void) {
     this.#list = [...found]
     this.#events = events
     this.#onNoted = onNoted
   }
 
-  get first(): Damage | null {
+  get first(): LogCorruption | null {
     return this.#list[0] ?? null
   }
 
-  get all(): readonly Damage[] {
+  get all(): readonly LogCorruption[] {
     return [...this.#list]
   }
 
@@ -36,7 +36,7 @@ export class Damages {
     return this.#list.some((damage) => damage.offset >= offset)
   }
 
-  note(damage: Damage): void {
+  note(damage: LogCorruption): void {
     if (this.#list.some((known) => known.offset === damage.offset)) return
     this.#events.error('log-damaged', { ...damage })
     this.#list.push(damage)
@@ -45,7 +45,7 @@ export class Damages {
   }
 
   /** Retains only the entries that match `isLeft`. Used to drop ranges that were truncated, trimmed or repaired. */
-  keep(isLeft: (damage: Damage) => boolean): void {
+  keep(isLeft: (damage: LogCorruption) => boolean): void {
     this.#list = this.#list.filter(isLeft)
   }
 }

@@ -26,9 +26,9 @@ import { readI64, readU32, readU64, writeU32, writeU64 } from '../base/index.ts'
 import { type Codec, type Disk, DiskError, type DiskFile } from '../ports/index.ts'
 import { StorageRefusal } from '../volume/index.ts'
 
-export type MarkState = 'settled' | 'unsettled' | 'truncating' | 'closed'
+export type RecoveryCheckpointState = 'settled' | 'unsettled' | 'truncating' | 'closed'
 
-export interface MarkFields {
+export interface RecoveryCheckpointFields {
   startOffset: number
   durableEnd: number
   segmentBase: number
@@ -36,26 +36,26 @@ export interface MarkFields {
   appendedAtMax: number
   latestEpoch: number
   segmentCount: number
-  state: MarkState
+  state: RecoveryCheckpointState
 }
 
-const STATES: readonly MarkState[] = ['settled', 'unsettled', 'truncating', 'closed']
+const STATES: readonly RecoveryCheckpointState[] = ['settled', 'unsettled', 'truncating', 'closed']
 const MAGIC = 0x4d44_524e
 const VERSION = 1
 const SLOT_BYTES = 76
 const OWNED_SLOT_BYTES = 84
 const SLOT_SPACING = 4096
 const FILE_BYTES = SLOT_SPACING + OWNED_SLOT_BYTES
-const NAME = 'durable'
-const UNNAMED = '.new'
+const FILE_NAME = 'durable'
+const TEMP_SUFFIX = '.new'
 
-export class DurableMark {
+export class RecoveryCheckpoint {
   readonly #disk: Disk
   readonly #codec: Codec
   readonly #path: string
   #file: DiskFile | null = null
   #sequence = 0
-  #isRefused = false
+  #hasUnreadableSlot = false
   readonly #slot = new Uint8Array(OWNED_SLOT_BYTES)
   /** CRC of the folder path, which identifies the log. */
   readonly #owner: number
@@ -63,7 +63,7 @@ export class DurableMark {
   constructor(disk: Disk, codec: Codec, folder: string) {
     this.#disk = disk
     this.#codec = codec
-    this.#path = `${folder}/${NAME}`
+    this.#path = `${folder}/${FILE_NAME}`
     this.#owner = codec.crc32(new TextEncoder().encode(folder))
   }
 
@@ -71,31 +71,31 @@ export class DurableMark {
    * Reads the newest valid slot. Returns `bad` if the file exists but neither slot is intact. Throws `DiskError('io')`
    * if the checkpoint belongs to another log.
    */
-  read(): MarkFields | 'absent' | 'bad' {
+  read(): RecoveryCheckpointFields | 'absent' | 'bad' {
     if (!this.#disk.exists(this.#path)) return 'absent'
     const bytes = new Uint8Array(FILE_BYTES)
     const count = this.#readSlots(bytes)
-    let newest: MarkFields | null = null
+    let newest: RecoveryCheckpointFields | null = null
     for (const at of [0, SLOT_SPACING]) {
-      if (at + SLOT_BYTES > count || !this.#isGood(bytes, at)) continue
+      if (at + SLOT_BYTES > count || !this.#isSlotValid(bytes, at)) continue
       const version = readU32(bytes, at + 4)
       if (version !== VERSION)
         throw new StorageRefusal(
           'newer-format',
           `${this.#path} has format version ${version}, but this version of Naru supports only ${VERSION}`,
         )
-      if (this.#isOthers(bytes, at, count)) throw new DiskError('io', `${this.#path} belongs to another log`)
+      if (this.#belongsToOtherLog(bytes, at, count)) throw new DiskError('io', `${this.#path} belongs to another log`)
       const sequence = readU64(bytes, at + 8)
       if (sequence <= this.#sequence) continue
       this.#sequence = sequence
-      newest = fieldsOf(bytes, at)
+      newest = decodeSlot(bytes, at)
     }
     return newest ?? 'bad'
   }
 
   /** True if the device failed to read one slot. Writes to it may fail too, so the file should be recreated. */
-  get isRefused(): boolean {
-    return this.#isRefused
+  get hasUnreadableSlot(): boolean {
+    return this.#hasUnreadableSlot
   }
 
   /** Reads both slots and returns the end position of the data read. Throws if neither slot is readable. */
@@ -107,9 +107,9 @@ export class DurableMark {
     } catch (error) {
       if (!(error instanceof DiskError)) throw error
       end = SLOT_SPACING + file.read(into.subarray(SLOT_SPACING), SLOT_SPACING)
-      this.#isRefused = true
+      this.#hasUnreadableSlot = true
     }
-    this.#isRefused ||= end < Math.min(into.length, file.size())
+    this.#hasUnreadableSlot ||= end < Math.min(into.length, file.size())
     return end
   }
 
@@ -117,16 +117,16 @@ export class DurableMark {
    * Creates the checkpoint under a temporary name. The caller syncs it and then calls `publish`, so that a visible
    * checkpoint was always written completely.
    */
-  create(fields: MarkFields): DiskFile {
+  create(fields: RecoveryCheckpointFields): DiskFile {
     this.closeFile()
-    this.#file = this.#disk.open(this.#path + UNNAMED, 'create')
-    return this.writeTwice(fields)
+    this.#file = this.#disk.open(this.#path + TEMP_SUFFIX, 'create')
+    return this.writeBothSlots(fields)
   }
 
   /** Reinitializes a readable, newly created checkpoint in place, because a full disk has no space for another file. */
-  createAgain(fields: MarkFields): DiskFile {
+  reinitialize(fields: RecoveryCheckpointFields): DiskFile {
     this.#sequence = 0
-    return this.writeTwice(fields)
+    return this.writeBothSlots(fields)
   }
 
   /** True if nothing was written since `create`. The directory entries on the file's path may then not be durable. */
@@ -134,20 +134,20 @@ export class DurableMark {
     return this.#sequence <= 2
   }
 
-  name(): void {
+  publish(): void {
     this.closeFile()
-    this.#disk.rename(this.#path + UNNAMED, this.#path)
+    this.#disk.rename(this.#path + TEMP_SUFFIX, this.#path)
   }
 
   /** Writes the older slot without syncing. */
-  write(fields: MarkFields): void {
+  write(fields: RecoveryCheckpointFields): void {
     this.#sequence++
     this.#fill(fields)
     this.#open().write(this.#slot, (this.#sequence % 2) * SLOT_SPACING)
   }
 
   /** Writes both slots. The caller must sync the returned file before relying on the checkpoint. */
-  writeTwice(fields: MarkFields): DiskFile {
+  writeBothSlots(fields: RecoveryCheckpointFields): DiskFile {
     this.write(fields)
     this.write(fields)
     return this.#open()
@@ -168,17 +168,17 @@ export class DurableMark {
     return this.#file
   }
 
-  #isGood(bytes: Uint8Array, at: number): boolean {
+  #isSlotValid(bytes: Uint8Array, at: number): boolean {
     return readU32(bytes, at) === MAGIC && readU32(bytes, at + 72) === this.#codec.crc32(bytes.subarray(at, at + 72))
   }
 
-  #isOthers(bytes: Uint8Array, at: number, end: number): boolean {
+  #belongsToOtherLog(bytes: Uint8Array, at: number, end: number): boolean {
     if (at + OWNED_SLOT_BYTES > end) return false
-    const isWhole = readU32(bytes, at + 80) === this.#codec.crc32(bytes.subarray(at + 76, at + 80))
-    return isWhole && readU32(bytes, at + 76) !== this.#owner
+    const isIntact = readU32(bytes, at + 80) === this.#codec.crc32(bytes.subarray(at + 76, at + 80))
+    return isIntact && readU32(bytes, at + 76) !== this.#owner
   }
 
-  #fill(fields: MarkFields): void {
+  #fill(fields: RecoveryCheckpointFields): void {
     const slot = this.#slot
     writeU32(slot, 0, MAGIC)
     writeU32(slot, 4, VERSION)
@@ -197,7 +197,7 @@ export class DurableMark {
   }
 }
 
-function fieldsOf(bytes: Uint8Array, at: number): MarkFields {
+function decodeSlot(bytes: Uint8Array, at: number): RecoveryCheckpointFields {
   return {
     startOffset: readU64(bytes, at + 16),
     durableEnd: readU64(bytes, at + 24),

@@ -12,9 +12,9 @@ import { assert, readU32, readU64, writeU32, writeU64 } from '../base/index.ts'
 import { type Codec, type Disk, DiskError, type DiskFile } from '../ports/index.ts'
 
 const ENTRY_BYTES = 16
-const NAME = 'epochs'
+const FILE_NAME = 'epochs'
 
-export class Epochs {
+export class LeaderEpochCache {
   readonly #disk: Disk
   readonly #codec: Codec
   readonly #path: string
@@ -24,12 +24,12 @@ export class Epochs {
   /** The checksum of each entry, which seeds that of the next entry. */
   readonly #sums: number[] = []
   /** Number of leading entries that have been written to the file. */
-  #filed = 0
+  #writtenCount = 0
 
   constructor(disk: Disk, codec: Codec, folder: string) {
     this.#disk = disk
     this.#codec = codec
-    this.#path = `${folder}/${NAME}`
+    this.#path = `${folder}/${FILE_NAME}`
   }
 
   get latest(): number {
@@ -42,7 +42,7 @@ export class Epochs {
 
   /** True if some entries have not been written to the file. */
   get isDirty(): boolean {
-    return this.#filed < this.#epochs.length
+    return this.#writtenCount < this.#epochs.length
   }
 
   /** Loads the file. Returns false if it is unreadable or has a corrupt entry; the file is truncated at that entry. */
@@ -52,10 +52,11 @@ export class Epochs {
     if (bytes === null) return false
     const file = this.file()
     const count = bytes.length
-    while ((this.#filed + 1) * ENTRY_BYTES <= count && this.#take(bytes, this.#filed * ENTRY_BYTES)) this.#filed++
-    const isWhole = this.#filed * ENTRY_BYTES === count
-    if (!isWhole) file.truncate(this.#filed * ENTRY_BYTES)
-    return isWhole
+    while ((this.#writtenCount + 1) * ENTRY_BYTES <= count && this.#loadEntry(bytes, this.#writtenCount * ENTRY_BYTES))
+      this.#writtenCount++
+    const isIntact = this.#writtenCount * ENTRY_BYTES === count
+    if (!isIntact) file.truncate(this.#writtenCount * ENTRY_BYTES)
+    return isIntact
   }
 
   /** Reads the file. If it is unreadable, deletes it so that it can be rebuilt from the segments, and returns null. */
@@ -88,8 +89,8 @@ export class Epochs {
     this.#epochs.length = count
     this.#starts.length = count
     this.#sums.length = count
-    if (this.#filed <= count) return
-    this.#filed = count
+    if (this.#writtenCount <= count) return
+    this.#writtenCount = count
     this.file().truncate(count * ENTRY_BYTES)
   }
 
@@ -97,29 +98,29 @@ export class Epochs {
     this.#epochs.length = 0
     this.#starts.length = 0
     this.#sums.length = 0
-    this.#filed = 0
+    this.#writtenCount = 0
     this.file().truncate(0)
   }
 
   /** Appends the unwritten entries and returns the file for the caller to sync. */
   write(): DiskFile {
     const file = this.file()
-    const fresh = this.#epochs.length - this.#filed
+    const fresh = this.#epochs.length - this.#writtenCount
     if (fresh <= 0) return file
     const bytes = new Uint8Array(fresh * ENTRY_BYTES)
     for (let i = 0; i < fresh; i++) {
-      const from = this.#filed + i
+      const from = this.#writtenCount + i
       writeU32(bytes, i * ENTRY_BYTES, this.#epochs[from])
       writeU64(bytes, i * ENTRY_BYTES + 4, this.#starts[from])
       writeU32(bytes, i * ENTRY_BYTES + 12, this.#sums[from])
     }
-    file.write(bytes, this.#filed * ENTRY_BYTES)
-    this.#filed = this.#epochs.length
+    file.write(bytes, this.#writtenCount * ENTRY_BYTES)
+    this.#writtenCount = this.#epochs.length
     return file
   }
 
   /** Like `write`, but ignores a full disk. The missing entries are rebuilt at the next startup. */
-  writeIfRoom(): DiskFile {
+  writeUnlessDiskFull(): DiskFile {
     try {
       return this.write()
     } catch (error) {
@@ -159,7 +160,7 @@ export class Epochs {
     return this.#file
   }
 
-  #take(bytes: Uint8Array, at: number): boolean {
+  #loadEntry(bytes: Uint8Array, at: number): boolean {
     const sum = this.#codec.crc32(bytes.subarray(at, at + 12), this.#sums.at(-1) ?? 0)
     if (sum !== readU32(bytes, at + 12)) return false
     const epoch = readU32(bytes, at)

@@ -21,5 +21,5 @@ export interface LogConfig {
    * truncates at most the latest writes and treats earlier invalid bytes as corruption. This costs one more file sync
    * per round.
    */
-  readonly syncsMark?: boolean
+  readonly syncsCheckpoint?: boolean
 }

@@ -1,8 +1,8 @@
 // The dependencies of a log and the listener for its events.
 
 import type { Clock, Codec, Disk, Events } from '../ports/index.ts'
-import type { DiskSpace, GroupCommit } from '../volume/index.ts'
-import type { RecentWrites } from './recent-writes.ts'
+import type { DiskSpaceMonitor, GroupCommit } from '../volume/index.ts'
+import type { RecentWritesCache } from './recent-writes.ts'
 
 export interface LogContext {
   readonly disk: Disk
@@ -11,9 +11,9 @@ export interface LogContext {
   readonly events: Events
   readonly commits: GroupCommit
   /** Receives the number of bytes written and any out-of-space errors. */
-  readonly space?: DiskSpace
+  readonly space?: DiskSpaceMonitor
   /** Cache of the most recent writes. Without it, all reads go to the files. */
-  readonly recent?: RecentWrites
+  readonly recent?: RecentWritesCache
 }
 
 export interface LogListener {

@@ -1,6 +1,6 @@
 // A position in a log after a batch, with the values that the recovery checkpoint stores once that batch is synced.
 
-import type { MarkFields } from './durable-mark.ts'
+import type { RecoveryCheckpointFields } from './durable-mark.ts'
 
 export interface LogPoint {
   end: number
@@ -10,7 +10,7 @@ export interface LogPoint {
   epoch: number
 }
 
-export function copyPoint(into: LogPoint, { end, segmentBase, segmentBytes, appendedAtMax, epoch }: LogPoint): void {
+export function copyLogPoint(into: LogPoint, { end, segmentBase, segmentBytes, appendedAtMax, epoch }: LogPoint): void {
   into.end = end
   into.segmentBase = segmentBase
   into.segmentBytes = segmentBytes
@@ -22,13 +22,17 @@ export function copyPoint(into: LogPoint, { end, segmentBase, segmentBytes, appe
  * Moves `point` to a new segment, so that the next batch starts a new file, even after a restart. A truncated file is
  * never extended, because truncated blocks that reappear after a crash could be mistaken for newer batches.
  */
-export function beginAnew(point: { segmentBase: number; segmentBytes: number }, end: number): void {
+export function movePointToNewSegment(point: { segmentBase: number; segmentBytes: number }, end: number): void {
   point.segmentBase = end
   point.segmentBytes = 0
 }
 
 /** Builds the recovery checkpoint fields for a log that is synced up to `point`. */
-export function marked(startOffset: number, point: LogPoint, segmentCount: number): MarkFields {
+export function buildCheckpointFields(
+  startOffset: number,
+  point: LogPoint,
+  segmentCount: number,
+): RecoveryCheckpointFields {
   return {
     startOffset,
     durableEnd: point.end,
@@ -41,6 +45,6 @@ export function marked(startOffset: number, point: LogPoint, segmentCount: numbe
   }
 }
 
-export function emptyPoint(offset: number): LogPoint {
+export function emptyLogPoint(offset: number): LogPoint {
   return { end: offset, segmentBase: offset, segmentBytes: 0, appendedAtMax: 0, epoch: -1 }
 }

@@ -6,29 +6,29 @@
 // leader's start offset (`startAt`). Truncation and reset are recorded in the recovery checkpoint first, which makes
 // them atomic across crashes.
 
-import { assert, Serial, type Uses } from '../base/index.ts'
+import { assert, SerialExecutor, type BorrowedBytesCallback } from '../base/index.ts'
 import { DiskError, type DiskFile } from '../ports/index.ts'
 import { baseOffsetOf } from '../record/index.ts'
 import { LogTail } from './append/log-tail.ts'
-import { appendReplicated, type ReplicatedAppend } from './append/replicated.ts'
+import { appendReplicated, type ReplicatedAppendResult } from './append/replicated.ts'
 import { type CompactableLog, Compactor } from './compact/compactor.ts'
-import { retentionStart } from './compact/retention.ts'
+import { computeRetentionStartOffset } from './compact/retention.ts'
 import { swapSegments } from './compact/segment-swap.ts'
-import { type Damage, Damages } from './damage.ts'
-import type { DurableMark, MarkFields } from './durable-mark.ts'
-import type { Epochs } from './epochs.ts'
+import { type LogCorruption, LogCorruptionList } from './damage.ts'
+import type { RecoveryCheckpoint, RecoveryCheckpointFields } from './durable-mark.ts'
+import type { LeaderEpochCache } from './epochs.ts'
 import { LogClock } from './log-clock.ts'
 import type { LogConfig } from './log-config.ts'
-import { beginAnew, emptyPoint, type LogPoint, marked } from './log-point.ts'
+import { movePointToNewSegment, emptyLogPoint, type LogPoint, buildCheckpointFields } from './log-point.ts'
 import type { LogContext, LogListener } from './log-context.ts'
-import { findGaps } from './read/gaps.ts'
-import type { LogLending, LogRead, VisitBatch } from './read/log-read.ts'
+import { findSegmentGaps } from './read/gaps.ts'
+import type { BorrowedLogReadResult, LogReadResult, BatchVisitor } from './read/log-read.ts'
 import { LogReader } from './read/log-reader.ts'
-import { pointBelow } from './read/point-below.ts'
-import type { CutNote } from './recover/cut-note.ts'
+import { findTruncationPoint } from './read/point-below.ts'
+import type { TruncationFlag } from './recover/cut-note.ts'
 import { finishTruncation } from './recover/truncation.ts'
-import { offline } from './recover/offline.ts'
-import { recover, type Recovered } from './recover/recovery.ts'
+import { createOfflineLogState } from './recover/offline.ts'
+import { recoverLog, type RecoveredLogState } from './recover/recovery.ts'
 import { LogRepair, type RepairableLog } from './repair/log-repair.ts'
 import type { SegmentSet } from './segment-set.ts'
 import type { Segment } from './segment.ts'
@@ -40,17 +40,17 @@ export class Log implements CompactableLog, RepairableLog {
   readonly repairer: LogRepair
   readonly clock: LogClock
   readonly #context: LogContext
-  readonly #mark: DurableMark
-  readonly #epochs: Epochs
+  readonly #checkpoint: RecoveryCheckpoint
+  readonly #epochs: LeaderEpochCache
   readonly #reader: LogReader
-  readonly #damages: Damages
-  readonly #cutNote: CutNote
+  readonly #damages: LogCorruptionList
+  readonly #cutNote: TruncationFlag
   readonly #tail: LogTail
   #startOffset: number
   /** True while a higher start offset is written to the checkpoint but not yet synced. */
-  #isRaising = false
+  #isRaisingStart = false
   /** Serializes truncation, reset, trimming, retention and closing. */
-  readonly #exclusive = new Serial()
+  readonly #exclusive = new SerialExecutor()
   #isTruncating = false
   #isClosed = false
   #generation = 0
@@ -61,9 +61,10 @@ export class Log implements CompactableLog, RepairableLog {
    * `DiskError('not-found')`.
    */
   static async open(folder: string, config: LogConfig, context: LogContext, listener: LogListener, mustExist = false) {
-    const recovered = await recover(folder, context, mustExist)
+    const recovered = await recoverLog(folder, context, mustExist)
     const log = new Log(config, context, listener, recovered)
-    if (recovered.isCountWrong) await findGaps(log.segments, log.#reader, (gap) => log.noteDamage(gap))
+    if (recovered.hasSegmentCountMismatch)
+      await findSegmentGaps(log.segments, log.#reader, (gap) => log.noteDamage(gap))
     return log
   }
 
@@ -73,21 +74,21 @@ export class Log implements CompactableLog, RepairableLog {
    */
   static offline(folder: string, config: LogConfig, context: LogContext, listener: LogListener, detail: string): Log {
     context.events.error('log-offline', { path: folder, detail })
-    const log = new Log(config, context, listener, offline(folder, context, detail))
+    const log = new Log(config, context, listener, createOfflineLogState(folder, context, detail))
     log.#isClosed = true
     return log
   }
 
-  private constructor(config: LogConfig, context: LogContext, listener: LogListener, recovered: Recovered) {
+  private constructor(config: LogConfig, context: LogContext, listener: LogListener, recovered: RecoveredLogState) {
     const { folder, end } = recovered
     this.folder = folder
     this.#config = config
     this.#context = context
-    this.#mark = recovered.mark
+    this.#checkpoint = recovered.checkpoint
     this.#epochs = recovered.epochs
     this.#startOffset = recovered.startOffset
-    this.#damages = new Damages(recovered.damages, context.events, () => listener.onDamaged?.())
-    this.#cutNote = recovered.cutNote
+    this.#damages = new LogCorruptionList(recovered.damages, context.events, () => listener.onDamaged?.())
+    this.#cutNote = recovered.truncationFlag
     this.clock = new LogClock(context, folder, end.appendedAtMax)
     this.#reader = new LogReader(this, context)
     this.#tail = new LogTail(this, context, listener, recovered, this.#reader)
@@ -144,21 +145,21 @@ export class Log implements CompactableLog, RepairableLog {
     return end > limit ? this.#startOffset : Math.max(end, this.#startOffset)
   }
 
-  markFile(): DiskFile {
-    return this.#mark.file()
+  checkpointFile(): DiskFile {
+    return this.#checkpoint.file()
   }
 
   /** The known corrupt range with the lowest offset, or null. */
-  get damage(): Damage | null {
+  get damage(): LogCorruption | null {
     return this.#damages.first
   }
 
-  get damages(): readonly Damage[] {
+  get damages(): readonly LogCorruption[] {
     return this.#damages.all
   }
 
   /** Removes corrupt ranges that `repairer.repair` has reported as intact. */
-  clearDamage(repaired: readonly Damage[]): void {
+  clearDamage(repaired: readonly LogCorruption[]): void {
     this.#damages.keep((damage) => !repaired.includes(damage))
   }
 
@@ -178,12 +179,12 @@ export class Log implements CompactableLog, RepairableLog {
    * True if recovery truncated complete batches that may have been synced, so another replica may have records that
    * this log lacks.
    */
-  get isCutShort(): boolean {
-    return this.#cutNote.isThere
+  get wasTruncatedByRecovery(): boolean {
+    return this.#cutNote.isSet
   }
 
   /** Clears the truncation flag. Call this once no replica has records that this log lacks. */
-  forgetCut(): void {
+  clearTruncationFlag(): void {
     this.#cutNote.remove()
   }
 
@@ -206,7 +207,7 @@ export class Log implements CompactableLog, RepairableLog {
    * Validates and appends complete batches from the leader. The log takes ownership of the buffer. The append stops at
    * the first invalid batch, and earlier batches remain.
    */
-  appendReplicated(bytes: Uint8Array): ReplicatedAppend {
+  appendReplicated(bytes: Uint8Array): ReplicatedAppendResult {
     if (this.damage !== null) return { kind: 'unavailable', why: 'damaged' }
     if (this.#isClosed) return { kind: 'unavailable', why: 'closed' }
     if (this.#isTruncating) return { kind: 'unavailable', why: 'truncating' }
@@ -217,7 +218,7 @@ export class Log implements CompactableLog, RepairableLog {
    * Writes all pending batches and returns null on success. If the disk is full, returns a promise that resolves once
    * the unwritten batches are discarded.
    */
-  refusing(): Promise<void> | null {
+  writePending(): Promise<void> | null {
     return this.#tail.writeAll() ? null : this.#tail.settled()
   }
 
@@ -226,17 +227,22 @@ export class Log implements CompactableLog, RepairableLog {
     return this.#tail.settled(end)
   }
 
-  read(from: number, upTo: number, bytesMax: number): LogRead | Promise<LogRead> {
+  read(from: number, upTo: number, bytesMax: number): LogReadResult | Promise<LogReadResult> {
     this.#tail.beforeRead(upTo)
     return this.#reader.read(from, upTo, bytesMax)
   }
 
-  lend(from: number, upTo: number, bytesMax: number, use: Uses<Uint8Array>): LogLending | Promise<LogLending> {
+  lend(
+    from: number,
+    upTo: number,
+    bytesMax: number,
+    use: BorrowedBytesCallback<Uint8Array>,
+  ): BorrowedLogReadResult | Promise<BorrowedLogReadResult> {
     this.#tail.beforeRead(upTo)
     return this.#reader.lend(from, upTo, bytesMax, use)
   }
 
-  scan(from: number, upTo: number, visit: VisitBatch): Promise<void> {
+  scan(from: number, upTo: number, visit: BatchVisitor): Promise<void> {
     this.#tail.beforeRead(upTo)
     const scan = this.#reader.scan(from, upTo, visit).finally(() => this.#scans.delete(scan))
     this.#scans.add(scan)
@@ -249,7 +255,7 @@ export class Log implements CompactableLog, RepairableLog {
    */
   async scansFinished(): Promise<void> {
     await Promise.allSettled(this.#scans)
-    await new Promise<void>((resolve) => this.#context.clock.nextTurn(resolve))
+    await new Promise<void>((resolve) => this.#context.clock.yieldToEventLoop(resolve))
   }
 
   offsetAtTime(ms: number): Promise<number> {
@@ -275,7 +281,7 @@ export class Log implements CompactableLog, RepairableLog {
    * Records a corrupt range. Ignores ranges entirely below the log start offset, which a read from the front of the
    * first segment can encounter. Also ignores reports after the log is closed, because its files may have been deleted.
    */
-  noteDamage(damage: Damage): void {
+  noteDamage(damage: LogCorruption): void {
     if (!this.#isClosed && damage.nextReadableOffset > this.#startOffset) this.#damages.note(damage)
   }
 
@@ -298,13 +304,13 @@ export class Log implements CompactableLog, RepairableLog {
    * locating the offset.
    */
   truncateTo(offset: number): Promise<'truncated' | 'below-start' | 'closed' | 'damaged'> {
-    return this.#truncating(async () => {
+    return this.#runTruncation(async () => {
       if (offset < this.#startOffset) return 'below-start'
       await this.#tail.settled()
       if (offset >= this.endOffset && !this.#damages.isAnyFrom(this.endOffset)) return 'truncated'
-      await this.compactor.forget()
+      await this.compactor.clearCheckpoint()
       const end = Math.min(offset, this.endOffset)
-      const point = await pointBelow(end, this, this.#reader, this.#epochs)
+      const point = await findTruncationPoint(end, this, this.#reader, this.#epochs)
       if (point === null) return 'damaged'
       await this.#truncate(point, this.#startOffset)
       return 'truncated'
@@ -313,7 +319,7 @@ export class Log implements CompactableLog, RepairableLog {
 
   /** Durably empties the log and restarts it at `offset`. Appends are not allowed meanwhile. */
   async resetTo(offset: number): Promise<void> {
-    await this.#truncating(async () => {
+    await this.#runTruncation(async () => {
       await this.#reset(offset)
       return 'reset'
     })
@@ -324,7 +330,7 @@ export class Log implements CompactableLog, RepairableLog {
    * reset to start there. Appends are not allowed meanwhile.
    */
   startAt(offset: number): Promise<'started' | 'closed'> {
-    return this.#truncating(async () => {
+    return this.#runTruncation(async () => {
       await this.#tail.settled()
       if (offset > this.endOffset) await this.#reset(offset)
       else await this.#raiseStart(offset)
@@ -341,20 +347,21 @@ export class Log implements CompactableLog, RepairableLog {
   }
 
   /** Rolls the active segment by age, applies retention below `deletableBelow`, and releases idle files and memory. */
-  maintain(mayGoBelow = Number.POSITIVE_INFINITY): Promise<void> {
+  maintain(deletableBelow = Number.POSITIVE_INFINITY): Promise<void> {
     return this.#exclusive.run(async () => {
       if (this.#isClosed) return
       const { writer } = this.#tail
       writer.sealAged(this.clock.stampMs(this.appendedAtMax), this.#config)
       if (this.#config.cleanup !== 'compact') {
-        await this.#raiseStart(Math.min(await this.#retentionStart(), mayGoBelow))
+        await this.#raiseStart(Math.min(await this.#retentionStart(), deletableBelow))
       }
       // Move past the last sealed segment, so that it becomes eligible for compaction.
-      if (this.#config.cleanup !== 'delete' && this.#tail.isSettled && writer.active === null) this.#tail.beginAnew()
+      if (this.#config.cleanup !== 'delete' && this.#tail.isSettled && writer.active === null)
+        this.#tail.startNewSegment()
       const { isBusy } = this.#tail
-      writer.rest(isBusy)
+      writer.releaseIdle(isBusy)
       if (isBusy || !writer.isClean) return
-      this.#mark.closeFile()
+      this.#checkpoint.closeFile()
       this.#epochs.closeFile()
     })
   }
@@ -372,12 +379,12 @@ export class Log implements CompactableLog, RepairableLog {
       const isOurs = group.every((segment) => this.segments.list.includes(segment)) && end <= this.swappableEnd
       if (this.#isClosed || !isOurs) return false
       // Overwrite both slots. After a crash, an older checkpoint could point to a position that the new segment lacks.
-      await this.#context.commits.syncNow([this.#mark.writeTwice(this.#fields())], [])
+      await this.#context.commits.syncNow([this.#checkpoint.writeBothSlots(this.#checkpointFields())], [])
       await swapSegments(this.folder, group, end, fresh, this.#context, () => {
         this.#tail.writer.replace(group, fresh)
-        this.#reader.forgetPlaces()
+        this.#reader.clearCachedPositions()
       })
-      this.writeMark()
+      this.writeCheckpoint()
       return true
     })
   }
@@ -391,17 +398,24 @@ export class Log implements CompactableLog, RepairableLog {
       this.#generation++
       await this.#tail.settled()
       for (const segment of this.segments.list) segment.index.persist()
-      await this.#context.commits.syncNow([this.#mark.writeTwice({ ...this.#fields(), state: 'closed' })], [])
-      this.#mark.closeFile()
+      await this.#context.commits.syncNow(
+        [this.#checkpoint.writeBothSlots({ ...this.#checkpointFields(), state: 'closed' })],
+        [],
+      )
+      this.#checkpoint.closeFile()
       this.#epochs.closeFile()
       for (const segment of this.segments.list) segment.closeFile()
     })
   }
 
-  #fields(): MarkFields {
+  #checkpointFields(): RecoveryCheckpointFields {
     const { synced } = this.#tail
-    const fields = marked(this.#startOffset, synced, this.segments.countWithin(this.#startOffset, synced.end))
-    if (this.#isRaising) fields.state = 'unsettled'
+    const fields = buildCheckpointFields(
+      this.#startOffset,
+      synced,
+      this.segments.countWithin(this.#startOffset, synced.end),
+    )
+    if (this.#isRaisingStart) fields.state = 'unsettled'
     return fields
   }
 
@@ -409,9 +423,9 @@ export class Log implements CompactableLog, RepairableLog {
    * Writes the recovery checkpoint without syncing, on behalf of the tail. A full disk is ignored, because a stale
    * checkpoint only makes recovery verify more data.
    */
-  writeMark(): void {
+  writeCheckpoint(): void {
     try {
-      this.#mark.write(this.#fields())
+      this.#checkpoint.write(this.#checkpointFields())
     } catch (error) {
       if (!(error instanceof DiskError && error.code === 'no-space')) throw error
     }
@@ -419,7 +433,7 @@ export class Log implements CompactableLog, RepairableLog {
 
   // --- Truncation internals ---
 
-  #truncating<Result extends string>(job: () => Promise<Result>): Promise<Result | 'closed'> {
+  #runTruncation<Result extends string>(job: () => Promise<Result>): Promise<Result | 'closed'> {
     return this.#exclusive.run(async () => {
       if (this.#isClosed) return 'closed'
       this.#isTruncating = true
@@ -434,18 +448,21 @@ export class Log implements CompactableLog, RepairableLog {
 
   async #reset(offset: number): Promise<void> {
     await this.#tail.settled()
-    await this.compactor.forget()
-    await this.#truncate(emptyPoint(offset), offset)
+    await this.compactor.clearCheckpoint()
+    await this.#truncate(emptyLogPoint(offset), offset)
   }
 
   async #truncate(point: LogPoint, startOffset: number): Promise<void> {
     const { commits } = this.#context
     const segmentCount = this.segments.countWithin(startOffset, point.end)
-    const fields: MarkFields = { ...marked(startOffset, point, segmentCount), state: 'truncating' }
-    const rest = await finishTruncation(this.segments, this.#mark, fields, this.#epochs, this.folder, commits)
-    beginAnew(point, point.end)
+    const fields: RecoveryCheckpointFields = {
+      ...buildCheckpointFields(startOffset, point, segmentCount),
+      state: 'truncating',
+    }
+    const rest = await finishTruncation(this.segments, this.#checkpoint, fields, this.#epochs, this.folder, commits)
+    movePointToNewSegment(point, point.end)
     this.#tail.restart(rest, point)
-    this.#reader.forgetPlaces()
+    this.#reader.clearCachedPositions()
     this.#startOffset = startOffset
     this.#damages.keep((damage) => damage.offset < point.end && damage.offset >= startOffset)
   }
@@ -454,24 +471,24 @@ export class Log implements CompactableLog, RepairableLog {
     if (offset <= this.#startOffset) return
     // With `flush: 'os'`, the start offset could otherwise pass the synced end and make the checkpoint inconsistent.
     await this.#tail.settled(offset)
-    const isWhole = offset === this.endOffset && this.#tail.isSettled
+    const removesAllRecords = offset === this.endOffset && this.#tail.isSettled
     this.#startOffset = offset
-    const gone = this.segments.below(offset, isWhole ? offset : Number.POSITIVE_INFINITY)
-    if (isWhole) {
+    const gone = this.segments.below(offset, removesAllRecords ? offset : Number.POSITIVE_INFINITY)
+    if (removesAllRecords) {
       this.#tail.writer.seal()
-      this.#tail.beginAnew()
+      this.#tail.startNewSegment()
     }
     // Sync the checkpoint before deleting files. Recovery treats a missing file that the checkpoint still counts as
     // corruption.
-    this.#isRaising = true
-    await this.#context.commits.syncNow([this.#mark.writeTwice(this.#fields())], [])
-    this.#isRaising = false
+    this.#isRaisingStart = true
+    await this.#context.commits.syncNow([this.#checkpoint.writeBothSlots(this.#checkpointFields())], [])
+    this.#isRaisingStart = false
     this.#tail.writer.forget(gone)
-    this.#reader.forgetPlaces()
+    this.#reader.clearCachedPositions()
     this.#damages.keep((damage) => damage.nextReadableOffset > offset)
     for (const segment of gone) {
       segment.remove()
-      if (gone.length > 1) await new Promise<void>((resolve) => this.#context.clock.nextTurn(resolve))
+      if (gone.length > 1) await new Promise<void>((resolve) => this.#context.clock.yieldToEventLoop(resolve))
     }
   }
 
@@ -480,6 +497,6 @@ export class Log implements CompactableLog, RepairableLog {
     const sealed = this.segments.sealed(writer.active, this.writtenEnd)
     const active = writer.active === null ? null : { segment: writer.active, end: this.writtenEnd }
     const lastAppendedAt = (segment: Segment): Promise<number> => this.#reader.lastAppendedAt(segment)
-    return retentionStart(sealed, active, this, this.#tail.synced.end, lastAppendedAt)
+    return computeRetentionStartOffset(sealed, active, this, this.#tail.synced.end, lastAppendedAt)
   }
 }

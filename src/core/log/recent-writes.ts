@@ -9,8 +9,8 @@ import { batchBytesOf } from '../record/index.ts'
 import type { ReadBuffer } from '../volume/index.ts'
 
 /** A run of complete batches that are contiguous in the file and in memory. */
-interface Piece {
-  readonly of: RecentBytes
+interface CacheEntry {
+  readonly owner: SegmentTailCache
   /** Byte position in the segment file. */
   readonly position: number
   /** The cached bytes. Empty after the entry is released. */
@@ -26,9 +26,9 @@ const SHARED_BYTES_MIN = 4 * 1024
 const SHARED_BYTES_MAX = 64 * 1024
 const NO_BYTES = new Uint8Array(0)
 
-export class RecentWrites {
+export class RecentWritesCache {
   readonly limitBytes: number
-  readonly #pieces = new Deque<Piece>()
+  readonly #pieces = new Deque<CacheEntry>()
   #usedBytes = 0
 
   constructor(limitBytes: number) {
@@ -40,35 +40,35 @@ export class RecentWrites {
   }
 
   /** Registers an entry and evicts the oldest ones if the budget is exceeded. Called by `SegmentTailCache`. */
-  add(piece: Piece): void {
+  add(piece: CacheEntry): void {
     this.#pieces.push(piece)
     this.#usedBytes += piece.memory.length
     // Released entries stay in the queue with empty buffers, so the number of entries needs a limit too.
     while (this.#usedBytes > this.limitBytes || this.#pieces.count > this.limitBytes / SHARED_BYTES_MIN) {
       const first = this.#pieces.shift()!
-      first.of.dropFirst(first)
+      first.owner.dropFirst(first)
       this.release(first)
     }
   }
 
   /** Frees the memory of an entry. `SegmentTailCache` calls this when it is cleared. */
-  release(piece: Piece): void {
+  release(piece: CacheEntry): void {
     this.#usedBytes -= piece.memory.length
     piece.memory = NO_BYTES
   }
 }
 
 /** The cached tail of one segment. */
-export class RecentBytes {
+export class SegmentTailCache {
   /** Cache entries in file order, without gaps. */
-  #pieces: Piece[] = []
-  #writes: RecentWrites | null = null
+  #pieces: CacheEntry[] = []
+  #writes: RecentWritesCache | null = null
 
   /**
    * Caches complete batches that were just written at `position`, after all cached data. `isOwned` means that the log
    * owns the buffer and it will not change, so it need not be copied.
    */
-  add(writes: RecentWrites, bytes: Uint8Array, position: number, isOwned: boolean): void {
+  add(writes: RecentWritesCache, bytes: Uint8Array, position: number, isOwned: boolean): void {
     this.#writes = writes
     const last = this.#pieces.at(-1)
     if (last !== undefined && last.bytes + bytes.length <= last.memory.length) {
@@ -76,7 +76,7 @@ export class RecentBytes {
       last.bytes += bytes.length
       return
     }
-    const piece: Piece = { of: this, position, memory: memoryFor(bytes, isOwned, last), bytes: bytes.length }
+    const piece: CacheEntry = { owner: this, position, memory: memoryFor(bytes, isOwned, last), bytes: bytes.length }
     this.#pieces.push(piece)
     writes.add(piece)
   }
@@ -113,7 +113,7 @@ export class RecentBytes {
   }
 
   /** Removes an evicted entry, which is either the first one or already released. Called by `RecentWritesCache`. */
-  dropFirst(piece: Piece): void {
+  dropFirst(piece: CacheEntry): void {
     if (this.#pieces[0] === piece) this.#pieces.shift()
   }
 
@@ -132,14 +132,14 @@ export class RecentBytes {
 }
 
 /** Returns true if the entry's first batch ends at or before file position `end`. */
-function isWithin({ position, memory }: Piece, end: number): boolean {
+function isWithin({ position, memory }: CacheEntry, end: number): boolean {
   return position + batchBytesOf(memory, 0) <= end
 }
 
 /**
  * Returns a buffer for caching `bytes`. A small slice of a large buffer is copied, so that it does not pin that buffer.
  */
-function memoryFor(bytes: Uint8Array, isOwned: boolean, last: Piece | undefined): Uint8Array {
+function memoryFor(bytes: Uint8Array, isOwned: boolean, last: CacheEntry | undefined): Uint8Array {
   if (isOwned && bytes.buffer.byteLength <= 2 * bytes.length) return bytes
   const before = last?.memory.length ?? 0
   const shared = new Uint8Array(

@@ -7,24 +7,24 @@
 
 import { type Codec, type Disk, DiskError, type DiskFile } from '../ports/index.ts'
 import type { ReadBuffer } from '../volume/index.ts'
-import { RecentBytes, type RecentWrites } from './recent-writes.ts'
+import { SegmentTailCache, type RecentWritesCache } from './recent-writes.ts'
 import { SparseIndex } from './sparse-index.ts'
 
 const OFFSET_DIGITS = 20
 const SUFFIX = '.log'
 const INDEX_SUFFIX = '.index'
-const NAME = /^\d{20}\.log$/
+const SEGMENT_FILE_PATTERN = /^\d{20}\.log$/
 
-export function segmentStem(folder: string, base: number): string {
+export function segmentPathPrefix(folder: string, base: number): string {
   return `${folder}/${String(base).padStart(OFFSET_DIGITS, '0')}`
 }
 
-export function segmentBaseOf(name: string): number | null {
-  return NAME.test(name) ? Number(name.slice(0, OFFSET_DIGITS)) : null
+export function parseSegmentBaseOffset(name: string): number | null {
+  return SEGMENT_FILE_PATTERN.test(name) ? Number(name.slice(0, OFFSET_DIGITS)) : null
 }
 
 export function isSegmentPath(path: string): boolean {
-  return NAME.test(path.slice(path.lastIndexOf('/') + 1))
+  return SEGMENT_FILE_PATTERN.test(path.slice(path.lastIndexOf('/') + 1))
 }
 
 export class Segment {
@@ -39,17 +39,17 @@ export class Segment {
   warmTo = 0
   #path: string
   /** True once the segment is deleted or replaced. It can no longer be read. */
-  #isGone = false
+  #isDeleted = false
   /** True if the segment was accessed since the last `releaseIfIdle`. */
   #isUsed = false
   readonly #disk: Disk
   #file: DiskFile | null = null
-  readonly #recent = new RecentBytes()
+  readonly #recent = new SegmentTailCache()
 
   constructor(disk: Disk, codec: Codec, folder: string, base: number, bytes: number) {
     this.#disk = disk
     this.base = base
-    const stem = segmentStem(folder, base)
+    const stem = segmentPathPrefix(folder, base)
     this.#path = stem + SUFFIX
     this.index = new SparseIndex(disk, codec, stem + INDEX_SUFFIX, bytes === 0)
     this.bytes = bytes
@@ -59,8 +59,8 @@ export class Segment {
     return this.#path
   }
 
-  get isGone(): boolean {
-    return this.#isGone
+  get isDeleted(): boolean {
+    return this.#isDeleted
   }
 
   /** Creates the file, or empties a stale file of the same name that is no longer part of the log. */
@@ -72,7 +72,7 @@ export class Segment {
 
   /** Returns the file and opens it if necessary. Throws `DiskError('not-found')` if the segment was deleted. */
   file(): DiskFile {
-    if (this.#isGone) throw new DiskError('not-found', `${this.path} no longer exists`)
+    if (this.#isDeleted) throw new DiskError('not-found', `${this.path} no longer exists`)
     this.#isUsed = true
     this.#file ??= this.#disk.open(this.path, 'write')
     return this.#file
@@ -84,19 +84,19 @@ export class Segment {
   }
 
   /** Caches complete batches that were just written at `position`. See `SegmentTailCache.add`. */
-  keepRecent(writes: RecentWrites, bytes: Uint8Array, position: number, isOwned: boolean): void {
+  cacheWrite(writes: RecentWritesCache, bytes: Uint8Array, position: number, isOwned: boolean): void {
     this.#recent.add(writes, bytes, position, isOwned)
   }
 
   /** Returns cached bytes from `position`, or null on a cache miss. See `SegmentTailCache.from`. */
-  recentFrom(position: number, end: number, buffer: ReadBuffer | null): Uint8Array | null {
-    const bytes = this.#isGone ? null : this.#recent.from(position, end, buffer)
+  readCached(position: number, end: number, buffer: ReadBuffer | null): Uint8Array | null {
+    const bytes = this.#isDeleted ? null : this.#recent.from(position, end, buffer)
     if (bytes !== null) this.#isUsed = true
     return bytes
   }
 
   /** Clears the cached writes, which may no longer match the file. */
-  forgetRecent(): void {
+  clearCache(): void {
     this.#recent.clear()
   }
 
@@ -118,10 +118,10 @@ export class Segment {
    * Releases the file and index memory if they were unused since the previous call. Call this periodically. A segment
    * with unsynced writes (`isDirty`) stays open.
    */
-  rest(isDirty: boolean): void {
+  releaseIfIdle(isDirty: boolean): void {
     if (!this.#isUsed && !isDirty) {
       this.closeFile()
-      this.index.forget()
+      this.index.evict()
       this.warmFrom = 0
       this.warmTo = 0
     }
@@ -135,14 +135,14 @@ export class Segment {
   }
 
   /** Points the segment at another file name, such as the temporary or the final name of a compacted segment. */
-  namedAs(path: string): void {
+  setPath(path: string): void {
     this.closeFile()
     this.#path = path
   }
 
   /** Deletes the segment and its index. Reads in progress fail at their next step. */
   remove(): void {
-    this.#isGone = true
+    this.#isDeleted = true
     this.closeFile()
     this.index.detach()
     this.#disk.remove(this.path)

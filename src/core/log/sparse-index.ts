@@ -10,7 +10,7 @@
 import { readI64, readU32, readU64, writeU32, writeU64 } from '../base/index.ts'
 import { type Codec, type Disk, DiskError, type DiskFile } from '../ports/index.ts'
 
-export const INDEX_EVERY_BYTES = 32 * 1024
+export const INDEX_INTERVAL_BYTES = 32 * 1024
 const BLOCK_ENTRIES = 64
 const BLOCK_HEADER_BYTES = 8
 const ENTRY_BYTES = 20
@@ -25,7 +25,7 @@ export class SparseIndex {
   #rows = new Float64Array(0)
   #count = 0
   /** Number of in-memory rows that are also in the file. */
-  #filed = 0
+  #writtenCount = 0
   #fileBytes: number
   #lastPosition = Number.NEGATIVE_INFINITY
   isComplete: boolean
@@ -42,14 +42,14 @@ export class SparseIndex {
   }
 
   note(offset: number, position: number, appendedAt: number): void {
-    if (position - this.#lastPosition < INDEX_EVERY_BYTES) return
+    if (position - this.#lastPosition < INDEX_INTERVAL_BYTES) return
     this.#lastPosition = position
     this.#push(offset, position, appendedAt)
   }
 
   /** True if a full block of entries is waiting to be written. */
   get isBlockFull(): boolean {
-    return this.#count - this.#filed >= BLOCK_ENTRIES
+    return this.#count - this.#writtenCount >= BLOCK_ENTRIES
   }
 
   /**
@@ -57,7 +57,7 @@ export class SparseIndex {
    * index can be rebuilt from the segment.
    */
   persist(): void {
-    if (this.#filed === this.#count || this.#isDetached) return
+    if (this.#writtenCount === this.#count || this.#isDetached) return
     let file: DiskFile | null = null
     try {
       file = this.#disk.open(this.path, 'create')
@@ -77,11 +77,11 @@ export class SparseIndex {
   }
 
   /** Evicts the rows that are already in the file from memory. */
-  forget(): void {
-    if (this.#filed === 0) return
-    this.#rows = this.#rows.slice(this.#filed * COLUMNS, this.#count * COLUMNS)
-    this.#count -= this.#filed
-    this.#filed = 0
+  evict(): void {
+    if (this.#writtenCount === 0) return
+    this.#rows = this.#rows.slice(this.#writtenCount * COLUMNS, this.#count * COLUMNS)
+    this.#count -= this.#writtenCount
+    this.#writtenCount = 0
     this.isComplete = false
   }
 
@@ -96,12 +96,12 @@ export class SparseIndex {
     if (this.isComplete) return true
     if (this.#isDetached) return false
     const fresh = this.#rows.slice(0, this.#count * COLUMNS)
-    const freshFiled = this.#filed
+    const freshFiled = this.#writtenCount
     this.#count = 0
-    const isGood = this.#take(bytes, segmentBytes)
+    const isGood = this.#parseBlocks(bytes, segmentBytes)
     const filed = this.#count
     for (let at = freshFiled * COLUMNS; at < fresh.length; at += COLUMNS) this.#pushRow(fresh, at)
-    this.#filed = filed
+    this.#writtenCount = filed
     this.#fileBytes = bytes.length
     this.isComplete = isGood && filed > 0 && this.#isRising()
     return this.isComplete
@@ -132,7 +132,7 @@ export class SparseIndex {
     this.#count = 0
     for (let at = 0; at < fresh.#count * COLUMNS; at += COLUMNS) this.#pushRow(fresh.#rows, at)
     for (let at = 0; at < own.length; at += COLUMNS) if (own[at + 1] >= position) this.#pushRow(own, at)
-    this.#filed = 0
+    this.#writtenCount = 0
     this.#fileBytes = 0
     this.isComplete = true
     this.persist()
@@ -144,8 +144,8 @@ export class SparseIndex {
     while (count > 0 && this.#rows[(count - 1) * COLUMNS + 1] >= position) count--
     this.#count = count
     this.#lastPosition = count > 0 ? this.#rows[(count - 1) * COLUMNS + 1] : Number.NEGATIVE_INFINITY
-    if (count >= this.#filed) return
-    this.#filed = 0
+    if (count >= this.#writtenCount) return
+    this.#writtenCount = 0
     this.#fileBytes = 0
     this.persist()
   }
@@ -173,12 +173,12 @@ export class SparseIndex {
   }
 
   #persistTo(file: DiskFile): void {
-    while (this.#filed < this.#count) {
-      const entries = Math.min(BLOCK_ENTRIES, this.#count - this.#filed)
+    while (this.#writtenCount < this.#count) {
+      const entries = Math.min(BLOCK_ENTRIES, this.#count - this.#writtenCount)
       const block = new Uint8Array(BLOCK_HEADER_BYTES + entries * ENTRY_BYTES)
       writeU32(block, 4, entries)
       for (let i = 0; i < entries; i++) {
-        const row = (this.#filed + i) * COLUMNS
+        const row = (this.#writtenCount + i) * COLUMNS
         const at = BLOCK_HEADER_BYTES + i * ENTRY_BYTES
         writeU64(block, at, this.#rows[row])
         writeU32(block, at + 8, this.#rows[row + 1])
@@ -187,11 +187,11 @@ export class SparseIndex {
       writeU32(block, 0, this.#codec.crc32(block.subarray(4)))
       file.write(block, this.#fileBytes)
       this.#fileBytes += block.length
-      this.#filed += entries
+      this.#writtenCount += entries
     }
   }
 
-  #take(bytes: Uint8Array, segmentBytes: number): boolean {
+  #parseBlocks(bytes: Uint8Array, segmentBytes: number): boolean {
     let at = 0
     while (at < bytes.length) {
       if (at + BLOCK_HEADER_BYTES > bytes.length) return false

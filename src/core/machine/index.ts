@@ -1,17 +1,17 @@
-export type { Journal, JournalAppended, JournalListener, JournalRefusal } from './journal.ts'
+export type { StateLog, StateLogAppended, StateLogListener, StateLogRefusal } from './journal.ts'
 export {
   type Decision,
-  InapplicableRecord,
-  type Machine,
+  InapplicableRecordError,
+  type StateMachine,
   NO_TIMERS,
   type RecordCodec,
   type StoredRecord,
-  StoredRecordFault,
-  type StoredRun,
+  StoredRecordError,
+  type StoredRecordRun,
   type TimerChange,
-  unkeyed,
-  UnreadableRecord,
-  type VisitStored,
+  createUnkeyedCodec,
+  UnreadableRecordError,
+  type StoredRunVisitor,
 } from './machine.ts'
-export { type Checks, storedChecks, storedValue } from './stored-json.ts'
-export { Runtime, type Submitted } from './runtime.ts'
+export { type StoredFieldValidators, storedFieldValidators, parseStoredJson } from './stored-json.ts'
+export { StateMachineRuntime, type SubmitResult } from './runtime.ts'

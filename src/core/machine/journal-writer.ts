@@ -4,21 +4,21 @@
 
 import { limits } from '../base/index.ts'
 import type { Clock } from '../ports/index.ts'
-import type { Journal, JournalAppended, JournalRefusal } from './journal.ts'
+import type { StateLog, StateLogAppended, StateLogRefusal } from './journal.ts'
 import type { StoredRecord } from './machine.ts'
 
 /** Maximum time for which lazy records are buffered. */
-const LAZY_MS = 20
+const LAZY_FLUSH_DELAY_MS = 20
 /** Delay before retrying a rejected write, for example if the disk is full or leadership is unconfirmed. */
-const RETRY_MS = 1_000
+const WRITE_RETRY_INTERVAL_MS = 1_000
 /** Maximum payload of a batch. It reserves space for the batch header and the overhead of each record. */
 const BATCH_BYTES_MAX = limits.BATCH_BYTES_MAX - 40 * limits.BATCH_RECORDS_MAX - 4096
 const NO_RECORDS: readonly StoredRecord[] = []
 
-export class JournalWriter {
+export class StateLogWriter {
   /** Bytes written since the owner last reset this counter. */
   writtenBytes = 0
-  readonly #journal: Journal
+  readonly #stateLog: StateLog
   readonly #clock: Clock
   readonly #onWritten: () => void
   #postponed: StoredRecord[] = []
@@ -26,15 +26,15 @@ export class JournalWriter {
   #cancelWrite: (() => void) | null = null
 
   /** `onWritten` is called when buffered records are flushed without an accompanying append. */
-  constructor(journal: Journal, clock: Clock, onWritten: () => void) {
-    this.#journal = journal
+  constructor(journal: StateLog, clock: Clock, onWritten: () => void) {
+    this.#stateLog = journal
     this.#clock = clock
     this.#onWritten = onWritten
   }
 
   /** The offset that the next record will receive. */
   get endOffset(): number {
-    return this.#journal.endOffset + countOf(this.#postponed)
+    return this.#stateLog.endOffset + countRecordOffsets(this.#postponed)
   }
 
   get hasPostponed(): boolean {
@@ -42,33 +42,33 @@ export class JournalWriter {
   }
 
   /** Writes the buffered records, followed by `records`. */
-  append(records: readonly StoredRecord[]): JournalAppended | JournalRefusal {
-    const bytes = bytesOf(records)
-    if (!this.#hasRoomFor(countOf(records), bytes)) {
+  append(records: readonly StoredRecord[]): StateLogAppended | StateLogRefusal {
+    const bytes = totalRecordBytes(records)
+    if (!this.#fitsInBatch(countRecordOffsets(records), bytes)) {
       const refusal = this.#writePostponed()
       if (refusal !== null) return refusal
     }
     const before = this.#postponed
-    const appended = this.#journal.append(before.length === 0 ? records : [...before, ...records])
+    const appended = this.#stateLog.append(before.length === 0 ? records : [...before, ...records])
     if (appended.kind !== 'appended') return appended
     this.writtenBytes += this.#postponedBytes + bytes
     if (before.length > 0) this.clear()
-    return { kind: 'appended', baseOffset: appended.baseOffset + countOf(before) }
+    return { kind: 'appended', baseOffset: appended.baseOffset + countRecordOffsets(before) }
   }
 
   /**
    * Buffers `records` until the next append. Their offsets are already known, because this is the log's only writer.
    */
-  postpone(records: readonly StoredRecord[]): JournalAppended | JournalRefusal {
-    const bytes = bytesOf(records)
-    if (!this.#hasRoomFor(countOf(records), bytes)) {
+  postpone(records: readonly StoredRecord[]): StateLogAppended | StateLogRefusal {
+    const bytes = totalRecordBytes(records)
+    if (!this.#fitsInBatch(countRecordOffsets(records), bytes)) {
       const refusal = this.#writePostponed()
       if (refusal !== null) return refusal
     }
     const baseOffset = this.endOffset
     for (const record of records) this.#postponed.push(record)
     this.#postponedBytes += bytes
-    this.#writeIn(LAZY_MS)
+    this.#scheduleFlush(LAZY_FLUSH_DELAY_MS)
     return { kind: 'appended', baseOffset }
   }
 
@@ -85,36 +85,36 @@ export class JournalWriter {
     this.#postponedBytes = 0
   }
 
-  #hasRoomFor(count: number, bytes: number): boolean {
-    return isOneBatch(countOf(this.#postponed) + count, this.#postponedBytes + bytes)
+  #fitsInBatch(count: number, bytes: number): boolean {
+    return fitsInOneBatch(countRecordOffsets(this.#postponed) + count, this.#postponedBytes + bytes)
   }
 
-  #writePostponed(): JournalRefusal | null {
+  #writePostponed(): StateLogRefusal | null {
     const appended = this.append(NO_RECORDS)
     return appended.kind === 'appended' ? null : appended
   }
 
-  #writeIn(ms: number): void {
+  #scheduleFlush(ms: number): void {
     this.#cancelWrite ??= this.#clock.wakeAt(this.#clock.monotonic() + ms, () => {
       this.#cancelWrite = null
       this.flush()
-      if (this.hasPostponed) this.#writeIn(RETRY_MS)
+      if (this.hasPostponed) this.#scheduleFlush(WRITE_RETRY_INTERVAL_MS)
     })
   }
 }
 
-export function isOneBatch(count: number, bytes: number): boolean {
+export function fitsInOneBatch(count: number, bytes: number): boolean {
   return count <= limits.BATCH_RECORDS_MAX && bytes <= BATCH_BYTES_MAX
 }
 
 /** Returns the number of offsets that the records occupy. */
-export function countOf(records: readonly StoredRecord[]): number {
+export function countRecordOffsets(records: readonly StoredRecord[]): number {
   let count = records.length
   for (const { run } of records) if (run !== undefined) count += run.count - 1
   return count
 }
 
-export function bytesOf(records: readonly StoredRecord[]): number {
+export function totalRecordBytes(records: readonly StoredRecord[]): number {
   let bytes = 0
   for (const { key, value, run } of records) bytes += run?.bytes ?? (key?.length ?? 0) + (value?.length ?? 0)
   return bytes

@@ -6,7 +6,7 @@
 
 import type { StoredRecord } from './machine.ts'
 
-export interface Journal {
+export interface StateLog {
   /** The offset that the next record will receive. */
   readonly endOffset: number
   /** All records below this offset are committed. It never decreases. */
@@ -14,15 +14,15 @@ export interface Journal {
   /** True if this broker is the leader. On a follower, records are committed without a local call to `append`. */
   readonly isLeading: boolean
   /** True if no other broker has a replica, so leadership cannot move unnoticed. */
-  readonly isSole: boolean
-  listen(listener: JournalListener): void
+  readonly isOnlyReplica: boolean
+  listen(listener: StateLogListener): void
   /**
    * Confirms that no other broker was the leader at the time of the call. Returns null if that is certain without
    * waiting. Requests that wrote nothing must wait for this before responding.
    */
   confirm(): Promise<boolean> | null
   /** Appends the records atomically, as one batch. */
-  append(records: readonly StoredRecord[]): JournalAppended | JournalRefusal
+  append(records: readonly StoredRecord[]): StateLogAppended | StateLogRefusal
   /** Visits the records of the latest snapshot. Resolves to the snapshot's end offset, or 0 if there is no snapshot. */
   readSnapshot(visit: (record: StoredRecord) => void): Promise<number>
   /** Visits the records in [from, upTo) in order, including uncommitted ones. Rejects if some have been deleted. */
@@ -35,17 +35,17 @@ export interface Journal {
   saveSnapshot(nextOffset: number, records: Iterable<StoredRecord>): Promise<'saved' | 'disk-full'>
 }
 
-export interface JournalAppended {
+export interface StateLogAppended {
   kind: 'appended'
   baseOffset: number
 }
 
 /** The reason why an append was rejected. No record was appended. */
-export interface JournalRefusal {
+export interface StateLogRefusal {
   kind: 'disk-full' | 'not-leading' | 'overloaded'
 }
 
-export interface JournalListener {
+export interface StateLogListener {
   /** Called when this broker becomes the leader. Leadership lasts until `onLost`. */
   onLeading(): void
   /**

@@ -16,7 +16,7 @@ export class MachineTimers<Command> {
   readonly #onDue: (timer: string, command: Command) => void
   readonly #wheel: TimingWheel<SetTimer<Command>>
   readonly #handles = new Map<string, TimingWheelHandle<SetTimer<Command>>>()
-  #noted: Map<string, SetTimer<Command>> | null = new Map()
+  #deferred: Map<string, SetTimer<Command>> | null = new Map()
   #alarmAtMs = Number.POSITIVE_INFINITY
   #cancelAlarm: (() => void) | null = null
 
@@ -34,8 +34,8 @@ export class MachineTimers<Command> {
   }
 
   set(timer: SetTimer<Command>): void {
-    if (this.#noted !== null) {
-      this.#noted.set(timer.timer, timer)
+    if (this.#deferred !== null) {
+      this.#deferred.set(timer.timer, timer)
       return
     }
     const deadlineMs = this.#clock.monotonic() + timer.afterMs
@@ -44,7 +44,7 @@ export class MachineTimers<Command> {
   }
 
   clear(timer: string): void {
-    this.#noted?.delete(timer)
+    this.#deferred?.delete(timer)
     const handle = this.#handles.get(timer)
     if (handle === undefined) return
     this.#wheel.cancel(handle)
@@ -58,25 +58,25 @@ export class MachineTimers<Command> {
 
   /** Starts the recorded timers. Call this once the state machine is loaded. */
   start(): void {
-    const noted = this.#noted
-    this.#noted = null
+    const noted = this.#deferred
+    this.#deferred = null
     if (noted !== null) for (const timer of noted.values()) this.set(timer)
   }
 
   close(): void {
     this.#cancelAlarm?.()
-    this.#noted = new Map()
+    this.#deferred = new Map()
   }
 
   #setAlarm(atMs: number): void {
     this.#cancelAlarm?.()
     this.#alarmAtMs = atMs
     // Process pending input first. After a late wake-up, that input may clear a timer that appears due.
-    this.#cancelAlarm = this.#clock.wakeAt(atMs, () => this.#clock.nextTurn(() => this.#fire()))
+    this.#cancelAlarm = this.#clock.wakeAt(atMs, () => this.#clock.yieldToEventLoop(() => this.#fire()))
   }
 
   #fire(): void {
-    if (this.#noted !== null) return
+    if (this.#deferred !== null) return
     this.#alarmAtMs = Number.POSITIVE_INFINITY
     this.#cancelAlarm = null
     for (const due of this.#wheel.advance(this.#clock.monotonic())) {

@@ -2,7 +2,7 @@
 // change the state, and only decisions produce records. Applying the same records therefore yields the same state,
 // whether live, at startup or on another broker.
 
-export interface Machine<Command, Rec, Reply, View> {
+export interface StateMachine<Command, Rec, Reply, View> {
   /**
    * Decides a command without changing the state. The resulting records are stored atomically, as one batch that starts
    * at `nextOffset`.
@@ -55,22 +55,22 @@ export interface StoredRecord {
   /** Marks a value that is not JSON. It is set when writing and is not restored when reading. */
   readonly isBinary?: true
   /** A run of records that is written instead of this one. Runs never appear in reads or snapshots. */
-  readonly run?: StoredRun
+  readonly run?: StoredRecordRun
 }
 
 /**
  * A run of non-JSON records that a state machine decides and applies as a unit, to avoid allocating thousands of
  * objects.
  */
-export interface StoredRun {
+export interface StoredRecordRun {
   readonly count: number
   /** Upper bound on the combined size of the keys and values. */
   readonly bytes: number
-  each(visit: VisitStored): void
+  each(visit: StoredRunVisitor): void
 }
 
 /** Visits one record of a run. The key is `key[0, keyEnd)`, and its buffer is reused for the next record. */
-export type VisitStored = (
+export type StoredRunVisitor = (
   key: Uint8Array,
   keyEnd: number,
   value: Uint8Array,
@@ -91,18 +91,18 @@ export interface ValueCodec<Rec> {
 }
 
 /** Creates a codec for records without keys, for a log that uses snapshots instead of compaction. */
-export function unkeyed<Rec>(values: ValueCodec<Rec>): RecordCodec<Rec> {
+export function createUnkeyedCodec<Rec>(values: ValueCodec<Rec>): RecordCodec<Rec> {
   return {
     encode: (record) => ({ key: null, value: values.encode(record) }),
     decode({ value }) {
-      if (value === null) throw new UnreadableRecord('the value is missing')
+      if (value === null) throw new UnreadableRecordError('the value is missing')
       return values.decode(value)
     },
   }
 }
 
 /** Thrown if a record can be decoded but refers to state that does not exist. No version produces such a record. */
-export class InapplicableRecord extends Error {
+export class InapplicableRecordError extends Error {
   constructor(why: string) {
     super(why)
   }
@@ -112,7 +112,7 @@ export class InapplicableRecord extends Error {
  * Wraps any error from decoding or applying a stored record. Every later load would fail at the same record, so the
  * state machine's owner reports the error instead of crashing the process.
  */
-export class StoredRecordFault extends Error {
+export class StoredRecordError extends Error {
   /** The record's offset, or null if it is part of the snapshot. */
   readonly offset: number | null
 
@@ -127,7 +127,7 @@ export class StoredRecordFault extends Error {
  * Thrown if a record was written by a newer version or is malformed despite its checksum, so it cannot be interpreted
  * safely.
  */
-export class UnreadableRecord extends Error {
+export class UnreadableRecordError extends Error {
   constructor(why: string) {
     super(`unreadable record: ${why}`)
   }

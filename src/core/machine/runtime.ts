@@ -14,23 +14,23 @@
 
 import { assert, Deque } from '../base/index.ts'
 import type { Clock } from '../ports/index.ts'
-import type { Journal, JournalListener, JournalRefusal } from './journal.ts'
-import { bytesOf, countOf, isOneBatch, JournalWriter } from './journal-writer.ts'
+import type { StateLog, StateLogListener, StateLogRefusal } from './journal.ts'
+import { totalRecordBytes, countRecordOffsets, fitsInOneBatch, StateLogWriter } from './journal-writer.ts'
 import { MachineTimers } from './machine-timers.ts'
 import {
   type Decision,
-  type Machine,
+  type StateMachine,
   type RecordCodec,
   type StoredRecord,
-  StoredRecordFault,
+  StoredRecordError,
   type TimerChange,
 } from './machine.ts'
 
-export interface RuntimeOptions<Command, Rec, Reply, View> {
+export interface StateMachineRuntimeOptions<Command, Rec, Reply, View> {
   /** Creates an empty state machine. */
-  create: () => Machine<Command, Rec, Reply, View>
+  create: () => StateMachine<Command, Rec, Reply, View>
   records: RecordCodec<Rec>
-  journal: Journal
+  journal: StateLog
   clock: Clock
   /** A snapshot is taken when the log has grown by this many bytes, and by at least the size of the last snapshot. */
   snapshotBytes: number
@@ -55,23 +55,23 @@ export interface RuntimeOptions<Command, Rec, Reply, View> {
 export type RuntimePhase = 'loading' | 'following' | 'active' | 'failed' | 'closed'
 
 /** The result of a command or read. `refused` means that nothing was changed. For `lost`, see `outcome`. */
-export type Submitted<Reply> =
+export type SubmitResult<Reply> =
   | { kind: 'committed'; reply: Reply }
-  | { kind: 'refused'; reason: Exclude<RuntimePhase, 'active'> | JournalRefusal['kind'] }
+  | { kind: 'refused'; reason: Exclude<RuntimePhase, 'active'> | StateLogRefusal['kind'] }
   | { kind: 'refused'; reason: 'undecided'; why: string }
   | { kind: 'lost'; outcome: 'none' | 'unknown' }
 
-type Fate = 'committed' | 'none' | 'unknown'
+type PendingReplyOutcome = 'committed' | 'none' | 'unknown'
 
-interface Parked<View> {
+interface PendingReply<View> {
   /** The reply is released when all offsets below this one are committed. */
   end: number
-  settle: (fate: Fate) => void
+  settle: (outcome: PendingReplyOutcome) => void
   /** The view to publish when `end` is committed. */
   view: View | null
 }
 
-interface Capture<Rec> {
+interface SnapshotCapture<Rec> {
   nextOffset: number
   records: Iterable<Rec>
 }
@@ -83,35 +83,39 @@ interface Capture<Rec> {
 const TIMER_RETRY_MS = 1_000
 const NO_RECORDS: readonly StoredRecord[] = []
 
-export class Runtime<Command, Rec, Reply, View> implements JournalListener {
-  readonly #options: RuntimeOptions<Command, Rec, Reply, View>
+export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogListener {
+  readonly #options: StateMachineRuntimeOptions<Command, Rec, Reply, View>
   #phase: RuntimePhase = 'loading'
-  #machine: Machine<Command, Rec, Reply, View>
+  #machine: StateMachine<Command, Rec, Reply, View>
   #timers: MachineTimers<Command>
   /** Generation number of the current load. A load stops if a newer one has started. */
-  #load = 0
+  #loadGeneration = 0
   /**
    * All records below this offset are applied. While the runtime is active, the log end offset serves this purpose
    * instead.
    */
   #appliedEnd = 0
   #isCatchingUp = false
-  readonly #parked = new Deque<Parked<View>>()
+  readonly #pendingReplies = new Deque<PendingReply<View>>()
   #committedView: View
   #publishedEnd = 0
-  readonly #writer: JournalWriter
-  #capture: Capture<Rec> | null = null
+  readonly #writer: StateLogWriter
+  #capture: SnapshotCapture<Rec> | null = null
   #isSaving = false
   /** Size of the last snapshot, or 0 if there is none. */
   #savedBytes = 0
   /** Monotonic time at which the last snapshot was taken or loaded. */
   #savedMs = 0
   /** Cancels the timer that fires when the snapshot becomes too old. */
-  #endRenewal: (() => void) | null = null
+  #cancelSnapshotTimer: (() => void) | null = null
 
-  private constructor(options: RuntimeOptions<Command, Rec, Reply, View>) {
+  private constructor(options: StateMachineRuntimeOptions<Command, Rec, Reply, View>) {
     this.#options = options
-    this.#writer = new JournalWriter(options.journal, options.clock, () => void this.#park(null, this.#machine.view()))
+    this.#writer = new StateLogWriter(
+      options.journal,
+      options.clock,
+      () => void this.#replyWhenCommitted(null, this.#machine.view()),
+    )
     this.#machine = options.create()
     this.#timers = this.#newTimers()
     this.#committedView = this.#machine.view()
@@ -119,9 +123,9 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
 
   /** Loads the state machine and resolves when it is active or following. Rejects if the stored data is unreadable. */
   static async open<Command, Rec, Reply, View>(
-    options: RuntimeOptions<Command, Rec, Reply, View>,
-  ): Promise<Runtime<Command, Rec, Reply, View>> {
-    const runtime = new Runtime(options)
+    options: StateMachineRuntimeOptions<Command, Rec, Reply, View>,
+  ): Promise<StateMachineRuntime<Command, Rec, Reply, View>> {
+    const runtime = new StateMachineRuntime(options)
     options.journal.listen(runtime)
     await runtime.#loadState()
     return runtime
@@ -141,7 +145,7 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     return this.#timers.dueMs(timer)
   }
 
-  submit(command: Command): Promise<Submitted<Reply>> {
+  submit(command: Command): Promise<SubmitResult<Reply>> {
     if (this.#phase !== 'active') return Promise.resolve({ kind: 'refused', reason: this.#phase })
     const { clock, journal } = this.#options
     let decision: Decision<Rec, Reply, Command>
@@ -158,9 +162,9 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     const { records, reply, timers, isLazy = false } = decision
     if (records.length === 0) {
       if (timers !== undefined) this.#timers.change(timers)
-      return this.#parkUnwritten(reply)
+      return this.#replyWhenConfirmed(reply)
     }
-    const isPostponed = isLazy && journal.isSole
+    const isPostponed = isLazy && journal.isOnlyReplica
     const appended = isPostponed ? this.#writer.postpone(encoded) : this.#writer.append(encoded)
     if (appended.kind !== 'appended') return Promise.resolve({ kind: 'refused', reason: appended.kind })
     let view: View
@@ -172,32 +176,36 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
       return Promise.resolve({ kind: 'lost', outcome: 'unknown' })
     }
     if (timers !== undefined) this.#timers.change(timers)
-    return isPostponed ? Promise.resolve({ kind: 'committed', reply }) : this.#park(reply, view)
+    return isPostponed ? Promise.resolve({ kind: 'committed', reply }) : this.#replyWhenCommitted(reply, view)
   }
 
   /** Runs `query` on the current state and resolves once that state is committed. */
-  read<Answer>(query: (view: View) => Answer): Promise<Submitted<Answer>> {
+  read<Answer>(query: (view: View) => Answer): Promise<SubmitResult<Answer>> {
     if (this.#phase !== 'active') return Promise.resolve({ kind: 'refused', reason: this.#phase })
-    return this.#parkUnwritten(query(this.#machine.view()))
+    return this.#replyWhenConfirmed(query(this.#machine.view()))
   }
 
   /** Stops accepting commands and resolves when every append is either committed or lost. */
   async close(): Promise<void> {
     const wasActive = this.#phase === 'active'
     this.#phase = 'closed'
-    this.#load++
+    this.#loadGeneration++
     this.#timers.close()
-    this.#endRenewal?.()
+    this.#cancelSnapshotTimer?.()
     if (!wasActive) return
     this.#writer.flush()
     // Records that could not be flushed are dropped, which lazy decisions allow.
     this.#writer.clear()
-    await this.#park(null, null)
+    await this.#replyWhenCommitted(null, null)
   }
 
   onCommitted(end: number): void {
-    for (let parked = this.#parked.first(); parked !== undefined && parked.end <= end; parked = this.#parked.first()) {
-      this.#parked.shift()
+    for (
+      let parked = this.#pendingReplies.first();
+      parked !== undefined && parked.end <= end;
+      parked = this.#pendingReplies.first()
+    ) {
+      this.#pendingReplies.shift()
       this.#publish(parked.view, parked.end)
       parked.settle('committed')
     }
@@ -217,9 +225,13 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
   }
 
   onLost(from: number, outcome: 'none' | 'unknown'): void {
-    const lost: Parked<View>[] = []
-    for (let parked = this.#parked.last(); parked !== undefined && parked.end > from; parked = this.#parked.last()) {
-      this.#parked.pop()
+    const lost: PendingReply<View>[] = []
+    for (
+      let parked = this.#pendingReplies.last();
+      parked !== undefined && parked.end > from;
+      parked = this.#pendingReplies.last()
+    ) {
+      this.#pendingReplies.pop()
       lost.push(parked)
     }
     for (const parked of lost.reverse()) parked.settle(outcome)
@@ -236,7 +248,7 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
 
   async #loadState(): Promise<void> {
     const { create, records, journal } = this.#options
-    const load = ++this.#load
+    const load = ++this.#loadGeneration
     this.#phase = 'loading'
     this.#timers.close()
     this.#writer.clear()
@@ -245,10 +257,10 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     try {
       let savedBytes = 0
       const from = await journal.readSnapshot((stored) => {
-        savedBytes += bytesOf([stored])
-        timers.change(applied(machine, records, stored, null))
+        savedBytes += totalRecordBytes([stored])
+        timers.change(applyStoredRecord(machine, records, stored, null))
       })
-      if (load !== this.#load) return
+      if (load !== this.#loadGeneration) return
       this.#machine = machine
       this.#timers = timers
       this.#appliedEnd = from
@@ -261,14 +273,14 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     }
     // A standalone broker commits its log by syncing it. Wait for that, so that the view is available when `open`
     // resolves.
-    if (load === this.#load && this.phase === 'active') await this.#park(null, null)
+    if (load === this.#loadGeneration && this.phase === 'active') await this.#replyWhenCommitted(null, null)
   }
 
   /** Applies new records after a commit or an election. Only one catch-up runs at a time. */
   #catchUp(): void {
     if (this.#isCatchingUp) return
     this.#isCatchingUp = true
-    const load = this.#load
+    const load = this.#loadGeneration
     this.#applyThrough(load)
       .catch((error: unknown) => this.#fail(load, error))
       .finally(() => {
@@ -289,11 +301,11 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     while (this.#appliedEnd < this.#readableEnd) {
       const end = this.#readableEnd
       await journal.read(this.#appliedEnd, end, (stored, offset) => {
-        if (load !== this.#load) return
-        this.#writer.writtenBytes += bytesOf([stored])
-        this.#timers.change(applied(this.#machine, records, stored, offset))
+        if (load !== this.#loadGeneration) return
+        this.#writer.writtenBytes += totalRecordBytes([stored])
+        this.#timers.change(applyStoredRecord(this.#machine, records, stored, offset))
       })
-      if (load !== this.#load) return
+      if (load !== this.#loadGeneration) return
       this.#appliedEnd = end
       if (journal.isLeading) continue
       this.#captureAt(end)
@@ -308,11 +320,11 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     this.#timers.start()
     this.#captureAt(this.#appliedEnd)
     this.#saveCapture()
-    void this.#park(null, this.#machine.view())
+    void this.#replyWhenCommitted(null, this.#machine.view())
   }
 
   #fail(load: number, error: unknown): void {
-    if (load !== this.#load) return
+    if (load !== this.#loadGeneration) return
     this.#phase = 'failed'
     this.#timers.close()
     throw error
@@ -337,7 +349,7 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     if (records.length === 0) return NO_RECORDS
     const encoded = records.map((record) => this.#options.records.encode(record))
     assert(
-      isOneBatch(countOf(encoded), bytesOf(encoded)),
+      fitsInOneBatch(countRecordOffsets(encoded), totalRecordBytes(encoded)),
       'a decision fits one batch; what does not is decided in steps',
     )
     return encoded
@@ -356,30 +368,30 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
 
   #takeOffline(error: unknown): void {
     this.#phase = 'failed'
-    this.#load++
+    this.#loadGeneration++
     this.#timers.close()
     this.#writer.clear()
     this.#options.onFailed?.(error)
   }
 
   /** Delays a reply that wrote nothing until all earlier appends are committed and leadership is confirmed. */
-  async #parkUnwritten<Answer>(answer: Answer): Promise<Submitted<Answer>> {
+  async #replyWhenConfirmed<Answer>(result: Answer): Promise<SubmitResult<Answer>> {
     const confirmed = this.#options.journal.confirm()
-    const parked = await this.#park(answer, null)
+    const parked = await this.#replyWhenCommitted(result, null)
     if (parked.kind === 'lost' || (confirmed !== null && !(await confirmed))) return { kind: 'lost', outcome: 'none' }
     return parked
   }
 
-  #park<Answer>(reply: Answer, view: View | null): Promise<Submitted<Answer>> {
+  #replyWhenCommitted<Answer>(reply: Answer, view: View | null): Promise<SubmitResult<Answer>> {
     const end = this.#options.journal.endOffset
-    if (this.#parked.count === 0 && this.#options.journal.committedEnd >= end) {
+    if (this.#pendingReplies.count === 0 && this.#options.journal.committedEnd >= end) {
       this.#publish(view, end)
       return Promise.resolve({ kind: 'committed', reply })
     }
     return new Promise((resolve) => {
-      const settle = (fate: Fate): void =>
-        resolve(fate === 'committed' ? { kind: 'committed', reply } : { kind: 'lost', outcome: fate })
-      this.#parked.push({ end, settle, view })
+      const settle = (outcome: PendingReplyOutcome): void =>
+        resolve(outcome === 'committed' ? { kind: 'committed', reply } : { kind: 'lost', outcome: outcome })
+      this.#pendingReplies.push({ end, settle, view })
     })
   }
 
@@ -399,7 +411,8 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
     const mayAge = this.#savedBytes > 0 && writtenBytes > 0 && snapshotMs < Infinity
     const isOld = mayAge && clock.monotonic() - this.#savedMs >= snapshotMs
     const isDue = isOld || writtenBytes >= Math.max(snapshotBytes, this.#savedBytes)
-    if (mayAge && !isDue) this.#endRenewal ??= clock.wakeAt(this.#savedMs + snapshotMs, () => this.#renew())
+    if (mayAge && !isDue)
+      this.#cancelSnapshotTimer ??= clock.wakeAt(this.#savedMs + snapshotMs, () => this.#snapshotByAge())
     if (!isDue || this.#capture !== null || this.#isSaving) return
     this.#savedMs = clock.monotonic()
     this.#capture = { nextOffset, records: this.#machine.snapshot() }
@@ -407,8 +420,8 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
   }
 
   /** Takes an age-based snapshot from a timer, because the next append may be a long time away. */
-  #renew(): void {
-    this.#endRenewal = null
+  #snapshotByAge(): void {
+    this.#cancelSnapshotTimer = null
     if (this.#phase !== 'active' || this.#writer.hasPostponed) return
     this.#captureAt(this.#options.journal.endOffset)
     this.#saveCapture()
@@ -437,7 +450,7 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
   *#encodedEach(records: Iterable<Rec>): Iterable<StoredRecord> {
     for (const record of records) {
       const stored = this.#options.records.encode(record)
-      this.#savedBytes += bytesOf([stored])
+      this.#savedBytes += totalRecordBytes([stored])
       yield stored
     }
   }
@@ -447,8 +460,8 @@ export class Runtime<Command, Rec, Reply, View> implements JournalListener {
  * Decodes and applies a stored record, wrapping any error in `StoredRecordError`. `offset` is null for a snapshot
  * record.
  */
-function applied<Command, Rec>(
-  machine: Machine<Command, Rec, unknown, unknown>,
+function applyStoredRecord<Command, Rec>(
+  machine: StateMachine<Command, Rec, unknown, unknown>,
   records: RecordCodec<Rec>,
   stored: StoredRecord,
   offset: number | null,
@@ -456,6 +469,6 @@ function applied<Command, Rec>(
   try {
     return machine.apply(records.decode(stored), offset ?? 0)
   } catch (error) {
-    throw new StoredRecordFault(offset, error)
+    throw new StoredRecordError(offset, error)
   }
 }

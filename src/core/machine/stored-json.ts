@@ -1,41 +1,41 @@
 // Strict validation of the JSON values that state machines store. A record with unknown fields is rejected, because a
 // newer version wrote it and ignoring the fields could produce wrong state.
 
-import { UnreadableRecord } from './machine.ts'
+import { UnreadableRecordError } from './machine.ts'
 
 /** Returns true if a field of a stored record has a value that this version supports. */
-type Check = (value: unknown) => boolean
+type FieldValidator = (value: unknown) => boolean
 
-const isWhole: Check = (value) => Number.isSafeInteger(value) && Number(value) >= 0
-const isFlag: Check = (value) => typeof value === 'boolean'
-const isText: Check = (value) => typeof value === 'string'
+const isWhole: FieldValidator = (value) => Number.isSafeInteger(value) && Number(value) >= 0
+const isFlag: FieldValidator = (value) => typeof value === 'boolean'
+const isText: FieldValidator = (value) => typeof value === 'string'
 const orNull =
-  (check: Check): Check =>
+  (check: FieldValidator): FieldValidator =>
   (value) =>
     value === null || check(value)
 const oneOf =
-  (...words: readonly string[]): Check =>
+  (...words: readonly string[]): FieldValidator =>
   (value) =>
     typeof value === 'string' && words.includes(value)
 /** Allows a field to be absent. */
 const optional =
-  (check: Check): Check =>
+  (check: FieldValidator): FieldValidator =>
   (value) =>
     value === undefined || check(value)
 const listOf =
-  (check: Check): Check =>
+  (check: FieldValidator): FieldValidator =>
   (value) =>
     Array.isArray(value) && value.every(check)
 const objectOf =
-  (members: Checks): Check =>
+  (members: StoredFieldValidators): FieldValidator =>
   (value) =>
-    faultIn(value, members) === null
+    validateFields(value, members) === null
 
 /** Validators for the fields of stored JSON values. */
-export const storedChecks = { isWhole, isFlag, isText, orNull, optional, oneOf, listOf, objectOf }
+export const storedFieldValidators = { isWhole, isFlag, isText, orNull, optional, oneOf, listOf, objectOf }
 
 /** Maps each field name to its validator. */
-export type Checks = Readonly<Record<string, Check>>
+export type StoredFieldValidators = Readonly<Record<string, FieldValidator>>
 
 const decoder = new TextDecoder('utf-8', { fatal: true })
 
@@ -43,20 +43,20 @@ const decoder = new TextDecoder('utf-8', { fatal: true })
  * Parses a stored JSON object that must have exactly the given fields. Throws `UnreadableRecordError` otherwise, naming
  * the record's `kind`.
  */
-export function storedValue(kind: string, bytes: Uint8Array, members: Checks): object {
+export function parseStoredJson(kind: string, bytes: Uint8Array, members: StoredFieldValidators): object {
   let value: unknown
   try {
     value = JSON.parse(decoder.decode(bytes))
   } catch {
-    throw new UnreadableRecord('invalid JSON')
+    throw new UnreadableRecordError('invalid JSON')
   }
-  const fault = faultIn(value, members)
-  if (fault !== null) throw new UnreadableRecord(`${kind}: ${fault}`)
+  const fault = validateFields(value, members)
+  if (fault !== null) throw new UnreadableRecordError(`${kind}: ${fault}`)
   return value as object
 }
 
 /** Returns an error message if `value` has an invalid or unknown field, and null otherwise. */
-function faultIn(value: unknown, members: Checks): string | null {
+function validateFields(value: unknown, members: StoredFieldValidators): string | null {
   if (typeof value !== 'object' || value === null) return 'the value is not an object'
   const given = value as Readonly<Record<string, unknown>>
   for (const member in members) {

@@ -2,7 +2,7 @@
 // outcome may depend on uncommitted batches, so the caller must await `whenCommitted(endOffset - 1)` before it returns
 // the outcome to a client. For a duplicate, `whenCommitted(lastOffset)` is enough.
 
-interface Placed {
+interface BatchPosition {
   baseOffset: number
   lastOffset: number
   count: number
@@ -10,7 +10,7 @@ interface Placed {
 }
 
 /** A successful append. For a duplicate, the offsets are those of the original batch. */
-export type Appended = ({ kind: 'appended' } & Placed) | ({ kind: 'duplicate' } & Placed)
+export type AppendSuccess = ({ kind: 'appended' } & BatchPosition) | ({ kind: 'duplicate' } & BatchPosition)
 
 export type AppendRefusal =
   /** Part of the log is corrupt, so it accepts no appends. */

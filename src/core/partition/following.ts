@@ -10,15 +10,15 @@
 // end. The leader may then stream more data while the follower syncs and reports its progress. The follower's high
 // watermark is the leader's, capped by its own synced end.
 
-import { isPlanted, type Serial } from '../base/index.ts'
+import { isBugInjected, type SerialExecutor } from '../base/index.ts'
 import type { Log } from '../log/index.ts'
 import type { Events } from '../ports/index.ts'
 import { batchBytesOf, lastOffsetOf } from '../record/index.ts'
-import type { StatePart } from './producers/state-parts.ts'
-import type { StateKeeper } from './state-keeper.ts'
+import type { ProducerStatePart } from './producers/state-parts.ts'
+import type { ProducerStateManager } from './state-keeper.ts'
 
 /** The offset that a follower fetches next, and the leader epoch of the preceding record (-1 if there is none). */
-export interface FetchPlace {
+export interface FetchPosition {
   readonly offset: number
   readonly lastEpoch: number
   /** Bytes of the leader's producer state received so far for a log reset, or 0 if there are none. */
@@ -26,7 +26,7 @@ export interface FetchPlace {
 }
 
 /** The log offsets that a leader includes in every fetch response. */
-export interface LeaderEnds {
+export interface LeaderLogOffsets {
   readonly highWatermark: number
   readonly startOffset: number
   /** Tombstones below this offset may be removed once their retention expires. */
@@ -39,12 +39,12 @@ export interface EpochEnd {
   readonly endOffset: number
 }
 
-export interface FollowingContext {
+export interface FollowerStateDeps {
   readonly log: Log
-  readonly keeper: StateKeeper
+  readonly keeper: ProducerStateManager
   readonly events: Events
   /** Serializes log truncations, including those started under an earlier role. */
-  readonly cuts: Serial
+  readonly cuts: SerialExecutor
   /** The leader epoch at which an operator last accepted data loss, or -1. */
   readonly lossAcceptedEpoch: number
   highWatermark(): number
@@ -58,21 +58,21 @@ export interface FollowingContext {
   onCut(): void
 }
 
-export class Following {
+export class FollowerState {
   readonly leaderEpoch: number
-  readonly #context: FollowingContext
-  #isTold = false
+  readonly #context: FollowerStateDeps
+  #hasLeaderOffsets = false
   #leaderWatermark = 0
   #leaderStart = 0
   #stableEnd = 0
   /** The log end offset when the leader first returned an empty fetch response. */
   #reachedEnd = Infinity
   /** Progress of the producer state transfer that precedes a log reset, or null if none is in progress. */
-  #beginning: { readonly startOffset: number; readonly bytes: number } | null = null
+  #stateTransfer: { readonly startOffset: number; readonly bytes: number } | null = null
   /** The reason that replication stopped, or null. */
   #stopped: string | null = null
 
-  constructor(leaderEpoch: number, context: FollowingContext) {
+  constructor(leaderEpoch: number, context: FollowerStateDeps) {
     this.leaderEpoch = leaderEpoch
     this.#context = context
   }
@@ -81,7 +81,7 @@ export class Following {
    * Whether the log accepts replicated batches. False during a truncation, if the log is corrupt or if replication has
    * stopped.
    */
-  get takes(): boolean {
+  get acceptsBatches(): boolean {
     const { log, keeper } = this.#context
     return this.#stopped === null && log.damage === null && keeper.state !== null
   }
@@ -89,16 +89,16 @@ export class Following {
   /** The end offset of the data that is durable on this replica. */
   get syncedEnd(): number {
     const { endOffset, durableEnd } = this.#context.log
-    return NARU_PLANTS && isPlanted('count-unsynced') ? endOffset : durableEnd
+    return NARU_PLANTS && isBugInjected('count-unsynced') ? endOffset : durableEnd
   }
 
   /** The next fetch position. Null if appended data is not synced yet or the log does not accept batches. */
-  get place(): FetchPlace | null {
+  get fetchPosition(): FetchPosition | null {
     const { log } = this.#context
     const { endOffset, startOffset } = log
-    if (!this.takes || this.syncedEnd < endOffset) return null
+    if (!this.acceptsBatches || this.syncedEnd < endOffset) return null
     const lastEpoch = endOffset > startOffset ? log.epochAt(endOffset - 1) : -1
-    return { offset: endOffset, lastEpoch, stateBytes: this.#beginning?.bytes ?? 0 }
+    return { offset: endOffset, lastEpoch, stateBytes: this.#stateTransfer?.bytes ?? 0 }
   }
 
   /** The reason that replication stopped, or null if it has not. */
@@ -112,9 +112,9 @@ export class Following {
   }
 
   /** Whether this replica has synced every record that the leader has reported as committed. */
-  get isWhole(): boolean {
-    if (this.#beginning !== null || this.#context.log.durableEnd < this.#leaderWatermark) return false
-    return this.#isTold && this.#hasEarlierEpochs
+  get hasAllCommitted(): boolean {
+    if (this.#stateTransfer !== null || this.#context.log.durableEnd < this.#leaderWatermark) return false
+    return this.#hasLeaderOffsets && this.#hasEarlierEpochs
   }
 
   /**
@@ -130,7 +130,7 @@ export class Following {
   }
 
   /** The offset to trim this log to: the leader's log start offset, capped by the committed end known here. */
-  get startToReach(): number {
+  get targetStartOffset(): number {
     return Math.min(this.#leaderStart, this.committedEnd)
   }
 
@@ -139,8 +139,8 @@ export class Following {
     return this.#stableEnd
   }
 
-  note({ highWatermark, startOffset, stableEnd }: LeaderEnds): void {
-    this.#isTold = true
+  updateLeaderOffsets({ highWatermark, startOffset, stableEnd }: LeaderLogOffsets): void {
+    this.#hasLeaderOffsets = true
     this.#leaderWatermark = Math.max(this.#leaderWatermark, highWatermark)
     this.#leaderStart = Math.max(this.#leaderStart, startOffset)
     this.#stableEnd = stableEnd
@@ -156,17 +156,17 @@ export class Following {
       this.#reachedEnd = Math.min(this.#reachedEnd, log.endOffset)
       return null
     }
-    if (!this.takes) return 'the log is not ready for appends'
+    if (!this.acceptsBatches) return 'the log is not ready for appends'
     let nextOffset = log.endOffset
     const appended = log.appendReplicated(bytes)
     if (appended.kind === 'unavailable') return `the log is ${appended.why}`
     if (appended.kind === 'begins-within') {
-      void this.#beginWithin(appended.baseOffset, bytes)
+      void this.#resetWithinBatch(appended.baseOffset, bytes)
       return null
     }
     for (let at = 0; nextOffset < appended.endOffset;) {
       const batchBytes = batchBytesOf(bytes, at)
-      if (!(NARU_PLANTS && isPlanted('forget-producers'))) keeper.apply(bytes, at, batchBytes)
+      if (!(NARU_PLANTS && isBugInjected('forget-producers'))) keeper.apply(bytes, at, batchBytes)
       nextOffset = lastOffsetOf(bytes, at) + 1
       at += batchBytes
     }
@@ -178,15 +178,16 @@ export class Following {
     const { log } = this.#context
     const highWatermark = this.#context.highWatermark()
     let offset = log.agreedEnd(leader)
-    if (NARU_PLANTS && isPlanted('truncate-to-watermark')) offset = Math.max(highWatermark, log.startOffset)
+    if (NARU_PLANTS && isBugInjected('truncate-to-watermark')) offset = Math.max(highWatermark, log.startOffset)
     const { lossAcceptedEpoch } = this.#context
-    if (offset >= highWatermark && offset >= log.startOffset) await this.#cut(() => log.truncateTo(offset), offset)
+    if (offset >= highWatermark && offset >= log.startOffset)
+      await this.#runTruncation(() => log.truncateTo(offset), offset)
     else if (lossAcceptedEpoch <= Math.max(0, log.epochAt(highWatermark - 1))) this.#stop(offset, highWatermark)
-    else await this.#cut(() => this.#giveUpCommitted(offset, highWatermark), offset)
+    else await this.#runTruncation(() => this.#discardCommitted(offset, highWatermark), offset)
   }
 
   /** Truncates committed records whose loss an operator has accepted, after copying them to a file. */
-  async #giveUpCommitted(offset: number, highWatermark: number): Promise<void> {
+  async #discardCommitted(offset: number, highWatermark: number): Promise<void> {
     const { log, events } = this.#context
     const from = Math.max(offset, log.startOffset)
     if (from < log.endOffset) {
@@ -204,22 +205,22 @@ export class Following {
    * leader's start offset. The state is synced first, because without it this replica would not detect duplicates after
    * becoming leader. Returns `no-room` if the part could not be written and must be fetched again later.
    */
-  begin(part: StatePart): 'asks-on' | 'no-room' | Promise<void> {
+  receiveStatePart(part: ProducerStatePart): 'asks-on' | 'no-room' | Promise<void> {
     const { startOffset, stateBytes, position, bytes } = part
-    const had = this.#beginning?.startOffset === startOffset ? this.#beginning.bytes : 0
-    this.#beginning = null
+    const had = this.#stateTransfer?.startOffset === startOffset ? this.#stateTransfer.bytes : 0
+    this.#stateTransfer = null
     // The transfer has restarted, or the leader's start offset has moved.
     if (position !== had && position !== 0) return 'asks-on'
-    if (!this.#context.keeper.takePart(part)) return 'no-room'
+    if (!this.#context.keeper.writePart(part)) return 'no-room'
     const taken = position + bytes.length
-    if (taken === stateBytes) return this.#beginAt(startOffset)
-    this.#beginning = { startOffset, bytes: taken }
+    if (taken === stateBytes) return this.#resetTo(startOffset)
+    this.#stateTransfer = { startOffset, bytes: taken }
     return 'asks-on'
   }
 
-  async #beginAt(startOffset: number): Promise<void> {
+  async #resetTo(startOffset: number): Promise<void> {
     const { log, keeper } = this.#context
-    await this.#cut(async () => {
+    await this.#runTruncation(async () => {
       if (!(await keeper.adopt(startOffset))) return
       await log.resetTo(startOffset)
       this.#context.onBegun()
@@ -230,15 +231,15 @@ export class Following {
    * Handles a leader whose log starts in the middle of a batch: appends the entire batch to this empty log, then trims
    * to the same offset.
    */
-  async #beginWithin(baseOffset: number, bytes: Uint8Array): Promise<void> {
+  async #resetWithinBatch(baseOffset: number, bytes: Uint8Array): Promise<void> {
     const { log } = this.#context
     const { startOffset } = log
-    const begin = async (): Promise<void> => {
+    const receiveStatePart = async (): Promise<void> => {
       await log.resetTo(baseOffset)
       log.appendReplicated(bytes)
       await log.startAt(startOffset)
     }
-    await this.#cut(begin, baseOffset)
+    await this.#runTruncation(receiveStatePart, baseOffset)
   }
 
   /**
@@ -253,7 +254,7 @@ export class Following {
     events.error('leader-lacks-committed-records', { folder: log.folder, offset, highWatermark })
   }
 
-  #cut(cut: () => Promise<unknown>, keptEnd: number): Promise<void> {
+  #runTruncation(cut: () => Promise<unknown>, keptEnd: number): Promise<void> {
     const { cuts, keeper } = this.#context
     // Until the producer state is reloaded, a follower has no fetch position and a new leader rejects appends.
     const cutting = keeper.cut(keptEnd, cut)

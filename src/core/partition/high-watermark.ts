@@ -11,20 +11,20 @@ import { assert, Deque } from '../base/index.ts'
  * - `lead-ended`: leadership moved, and the new leader may or may not have the batch.
  * - `too-few-in-sync`: the batch is stored, but cannot commit while the ISR is below its minimum.
  */
-export type CommitFate = 'committed' | 'disk-full' | 'lead-ended' | 'too-few-in-sync'
+export type CommitOutcome = 'committed' | 'disk-full' | 'lead-ended' | 'too-few-in-sync'
 
 export interface CommitWaiter {
   readonly lastOffset: number
-  settle(fate: CommitFate): void
+  settle(outcome: CommitOutcome): void
 }
 
 export class HighWatermark {
   #value: number
   /** Waiters in offset order. Retries of earlier batches, which arrive out of order, are in `#outOfOrder`. */
   readonly #waiters = new Deque<CommitWaiter>()
-  readonly #repeats: CommitWaiter[] = []
+  readonly #outOfOrder: CommitWaiter[] = []
   /** Cancelled waiters that are still queued and must not be notified. */
-  readonly #forgotten = new Set<CommitWaiter>()
+  readonly #cancelled = new Set<CommitWaiter>()
 
   constructor(value: number) {
     this.#value = value
@@ -35,11 +35,11 @@ export class HighWatermark {
   }
 
   get waiterCount(): number {
-    return this.#waiters.count + this.#repeats.length - this.#forgotten.size
+    return this.#waiters.count + this.#outOfOrder.length - this.#cancelled.size
   }
 
   /** Waits for the batch that ends at `lastOffset` to commit. Returns synchronously if it already has. */
-  wait(lastOffset: number): 'committed' | Promise<CommitFate> {
+  wait(lastOffset: number): 'committed' | Promise<CommitOutcome> {
     if (lastOffset < this.#value) return 'committed'
     return new Promise((resolve) => this.add({ lastOffset, settle: resolve }))
   }
@@ -51,7 +51,7 @@ export class HighWatermark {
   add(waiter: CommitWaiter): void {
     assert(waiter.lastOffset >= this.#value, 'who waits is not committed yet')
     if (waiter.lastOffset >= (this.#waiters.last()?.lastOffset ?? 0)) this.#waiters.push(waiter)
-    else this.#repeats.push(waiter)
+    else this.#outOfOrder.push(waiter)
   }
 
   /**
@@ -59,13 +59,13 @@ export class HighWatermark {
    * memory stays bounded even if nothing commits.
    */
   forget(waiter: CommitWaiter): void {
-    this.#forgotten.add(waiter)
-    if (this.#forgotten.size <= this.waiterCount) return
+    this.#cancelled.add(waiter)
+    if (this.#cancelled.size <= this.waiterCount) return
     for (let left = this.#waiters.count; left > 0; left--) {
       const one = this.#waiters.shift()!
-      if (!this.#forgotten.delete(one)) this.#waiters.push(one)
+      if (!this.#cancelled.delete(one)) this.#waiters.push(one)
     }
-    for (const one of this.#repeats.splice(0)) if (!this.#forgotten.delete(one)) this.#repeats.push(one)
+    for (const one of this.#outOfOrder.splice(0)) if (!this.#cancelled.delete(one)) this.#outOfOrder.push(one)
   }
 
   advance(end: number): void {
@@ -73,10 +73,10 @@ export class HighWatermark {
     this.#value = end
     for (let waiter = this.#waiters.first(); waiter !== undefined && waiter.lastOffset < end;) {
       this.#waiters.shift()
-      this.#tell(waiter, 'committed')
+      this.#notify(waiter, 'committed')
       waiter = this.#waiters.first()
     }
-    this.#settleRepeats((lastOffset) => lastOffset < end, 'committed')
+    this.#settleOutOfOrder((lastOffset) => lastOffset < end, 'committed')
   }
 
   /** Fails the waiters at or above `from` with `disk-full`, because their batches were discarded. */
@@ -88,27 +88,27 @@ export class HighWatermark {
       refused.push(waiter)
       waiter = this.#waiters.last()
     }
-    for (const waiter of refused.reverse()) this.#tell(waiter, 'disk-full')
-    this.#settleRepeats((lastOffset) => lastOffset >= from, 'disk-full')
+    for (const waiter of refused.reverse()) this.#notify(waiter, 'disk-full')
+    this.#settleOutOfOrder((lastOffset) => lastOffset >= from, 'disk-full')
   }
 
   /** Completes all pending waiters with the given outcome. */
-  endAll(fate: CommitFate): void {
-    const waiters: CommitWaiter[] = this.#repeats.splice(0)
+  settleAll(outcome: CommitOutcome): void {
+    const waiters: CommitWaiter[] = this.#outOfOrder.splice(0)
     for (let waiter = this.#waiters.shift(); waiter !== undefined; waiter = this.#waiters.shift()) waiters.push(waiter)
-    for (const waiter of waiters) this.#tell(waiter, fate)
+    for (const waiter of waiters) this.#notify(waiter, outcome)
   }
 
-  #tell(waiter: CommitWaiter, fate: CommitFate): void {
-    if (this.#forgotten.size === 0 || !this.#forgotten.delete(waiter)) waiter.settle(fate)
+  #notify(waiter: CommitWaiter, outcome: CommitOutcome): void {
+    if (this.#cancelled.size === 0 || !this.#cancelled.delete(waiter)) waiter.settle(outcome)
   }
 
-  #settleRepeats(isSettled: (lastOffset: number) => boolean, fate: CommitFate): void {
-    if (this.#repeats.length === 0) return
-    const repeats = this.#repeats.splice(0)
+  #settleOutOfOrder(isSettled: (lastOffset: number) => boolean, outcome: CommitOutcome): void {
+    if (this.#outOfOrder.length === 0) return
+    const repeats = this.#outOfOrder.splice(0)
     for (const waiter of repeats) {
-      if (isSettled(waiter.lastOffset)) this.#tell(waiter, fate)
-      else this.#repeats.push(waiter)
+      if (isSettled(waiter.lastOffset)) this.#notify(waiter, outcome)
+      else this.#outOfOrder.push(waiter)
     }
   }
 }

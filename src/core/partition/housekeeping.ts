@@ -2,10 +2,10 @@
 // outlives the records that it was derived from, so a snapshot is synced before records are deleted. Only `Partition`
 // uses this class.
 
-import { Serial } from '../base/index.ts'
+import { SerialExecutor } from '../base/index.ts'
 import type { Log, LogConfig, LogContext } from '../log/index.ts'
-import type { CommitFate } from './high-watermark.ts'
-import type { StateKeeper } from './state-keeper.ts'
+import type { CommitOutcome } from './high-watermark.ts'
+import type { ProducerStateManager } from './state-keeper.ts'
 
 export interface PartitionConfig extends LogConfig {
   idempotencyMs: number
@@ -15,7 +15,7 @@ export interface PartitionConfig extends LogConfig {
 
 export type TrimOutcome = 'trimmed' | 'closed' | 'uncommitted'
 
-type WhenCommitted = (lastOffset: number) => 'committed' | Promise<CommitFate>
+type WhenCommitted = (lastOffset: number) => 'committed' | Promise<CommitOutcome>
 
 /** Safety margin for predicting retention, because the log reads the clock slightly later than the partition does. */
 const RETENTION_MARGIN_MS = 60_000
@@ -23,20 +23,20 @@ const RETENTION_MARGIN_MS = 60_000
  * Maximum wait for a commit. It blocks the maintenance of other partitions, and a follower may be cut off from its
  * leader for hours.
  */
-const COMMIT_MS = 10_000
+const COMMIT_TIMEOUT_MS = 10_000
 
-export class Housekeeping {
+export class PartitionMaintenance {
   readonly #log: Log
-  readonly #keeper: StateKeeper
+  readonly #keeper: ProducerStateManager
   readonly #context: LogContext
   readonly #whenCommitted: WhenCommitted
-  readonly #exclusive = new Serial()
+  readonly #exclusive = new SerialExecutor()
   #sealedEnd: number
   /** At the previous maintenance run, no aborted records remained below this offset. */
   #settledEnd = 0
   #isClosed = false
 
-  constructor(log: Log, keeper: StateKeeper, context: LogContext, whenCommitted: WhenCommitted) {
+  constructor(log: Log, keeper: ProducerStateManager, context: LogContext, whenCommitted: WhenCommitted) {
     this.#log = log
     this.#keeper = keeper
     this.#context = context
@@ -53,16 +53,16 @@ export class Housekeeping {
    * Runs retention and expires old producer state. Only offsets below `deletableBelow` may be deleted. Followers pass
    * `appliesRetention: false`, because they delete only up to the leader's log start offset.
    */
-  async maintain(config: PartitionConfig, mayGoBelow: number, retains: boolean): Promise<void> {
-    await this.#alone(async () => {
+  async maintain(config: PartitionConfig, deletableBelow: number, appliesRetention: boolean): Promise<void> {
+    await this.#runExclusive(async () => {
       const { clock, appendedAtMax } = this.#log
       if (this.#keeper.state === null) await this.#keeper.reload()
       // As with a trim, old records are not deleted until their producer state can be saved.
-      const isSaved = this.#keeper.savedEnd >= this.#retainedFrom(config, mayGoBelow)
-      const mayDelete = retains && (isSaved || (await this.#save()))
-      await this.#log.maintain(mayDelete ? mayGoBelow : 0)
+      const isSaved = this.#keeper.savedEnd >= this.#retentionLimit(config, deletableBelow)
+      const mayDelete = appliesRetention && (isSaved || (await this.#save()))
+      await this.#log.maintain(mayDelete ? deletableBelow : 0)
       this.#keeper.expire(clock.stampMs(appendedAtMax) - config.idempotencyMs)
-      await this.#saveWhatWent()
+      await this.#saveAfterDeletion()
       if (this.#keeper.transactions.abortedCount > 0) this.#forgetAborted()
     })
   }
@@ -73,14 +73,14 @@ export class Housekeeping {
    */
   async trim(beforeOffset: number): Promise<TrimOutcome> {
     let outcome: TrimOutcome = 'trimmed'
-    const wasOpen = await this.#alone(async () => {
+    const wasOpen = await this.#runExclusive(async () => {
       if (beforeOffset <= this.#log.startOffset) return
       if (beforeOffset > this.#keeper.savedEnd && !(await this.#save())) {
         outcome = 'uncommitted'
         return
       }
       await this.#log.trim(beforeOffset)
-      await this.#saveWhatWent()
+      await this.#saveAfterDeletion()
     })
     return wasOpen ? outcome : 'closed'
   }
@@ -103,39 +103,39 @@ export class Housekeeping {
   }
 
   /** Saves a snapshot after a deletion, because the disk may have been too full for one before it. */
-  async #saveWhatWent(): Promise<void> {
+  async #saveAfterDeletion(): Promise<void> {
     if (this.#log.startOffset > this.#keeper.savedEnd) await this.#save()
   }
 
   #save(): Promise<boolean> {
-    return this.#keeper.saveNow((lastOffset) => this.#isCommittedSoon(lastOffset))
+    return this.#keeper.saveNow((lastOffset) => this.#waitForCommit(lastOffset))
   }
 
-  async #isCommittedSoon(lastOffset: number): Promise<boolean> {
+  async #waitForCommit(lastOffset: number): Promise<boolean> {
     const { clock } = this.#context
     let cancel!: () => void
     const late = new Promise<null>((resolve) => {
-      cancel = clock.wakeAt(clock.monotonic() + COMMIT_MS, () => resolve(null))
+      cancel = clock.wakeAt(clock.monotonic() + COMMIT_TIMEOUT_MS, () => resolve(null))
     })
-    const fate = await Promise.race([this.#whenCommitted(lastOffset), late])
+    const outcome = await Promise.race([this.#whenCommitted(lastOffset), late])
     cancel()
-    return fate === 'committed'
+    return outcome === 'committed'
   }
 
   /**
    * Returns the offset that retention may delete up to: the end of the sealed segments, or `deletableBelow` if even the
    * last record is about to expire.
    */
-  #retainedFrom({ cleanup, retentionMs, retentionBytes }: PartitionConfig, mayGoBelow: number): number {
+  #retentionLimit({ cleanup, retentionMs, retentionBytes }: PartitionConfig, deletableBelow: number): number {
     if (cleanup === 'compact') return 0
     const { clock, appendedAtMax } = this.#log
     const ageMs = this.#context.clock.now() - clock.wallMsOf(appendedAtMax)
-    if (retentionMs >= 0 && ageMs >= retentionMs - RETENTION_MARGIN_MS) return mayGoBelow
-    return retentionMs >= 0 || retentionBytes >= 0 ? Math.min(this.#sealedEnd, mayGoBelow) : 0
+    if (retentionMs >= 0 && ageMs >= retentionMs - RETENTION_MARGIN_MS) return deletableBelow
+    return retentionMs >= 0 || retentionBytes >= 0 ? Math.min(this.#sealedEnd, deletableBelow) : 0
   }
 
   /** Runs `job` exclusively. Resolves to false if the partition was closed before the job could start. */
-  #alone(job: () => Promise<void>): Promise<boolean> {
+  #runExclusive(job: () => Promise<void>): Promise<boolean> {
     return this.#exclusive.run(async () => {
       if (this.#isClosed) return false
       await job()

@@ -4,10 +4,10 @@
 
 import { limits, readU32 } from '../base/index.ts'
 import type { IdempotencyEntry } from '../record/index.ts'
-import { KeyIndex } from './key-index.ts'
-import { type RangeCapture, RangeRing, STORED_WORDS } from './range-ring.ts'
+import { IdempotencyKeyIndex } from './key-index.ts'
+import { type RangeCapture, RangeRing, STORED_WORDS_PER_RANGE } from './range-ring.ts'
 
-export interface HeldRange {
+export interface IdempotencyKeyRange {
   firstOrdinal: number
   count: number
   baseOffset: number
@@ -17,40 +17,40 @@ export interface HeldRange {
   digest: bigint
 }
 
-export interface HeldKey {
+export interface IdempotencyKeyState {
   /** The topic's partition count when the key was first seen. */
   partitionCount: number
   nextOrdinal: number
   /** The stored ranges, ordered and contiguous. The earliest ones may have expired. */
-  ranges: readonly HeldRange[]
+  ranges: readonly IdempotencyKeyRange[]
 }
 
-export type KeyVerdict =
-  { kind: 'next' } | { kind: 'duplicate'; range: HeldRange } | { kind: 'key-conflict'; nextOrdinal: number }
+export type IdempotencyCheckResult =
+  { kind: 'next' } | { kind: 'duplicate'; range: IdempotencyKeyRange } | { kind: 'key-conflict'; nextOrdinal: number }
 
 /**
  * A limit on key ranges that all partitions of a broker share. While it is exceeded, a partition that appends evicts
  * its own oldest ranges.
  */
-export class KeyBudget {
+export class IdempotencyKeyBudget {
   ranges = 0
 
   constructor(readonly rangesMax: number = limits.IDEMPOTENCY_RANGES_MAX) {}
 }
 
 /** The number of ranges that a partition may keep even if the shared budget is exceeded. */
-const RANGES_KEPT = 1_000
-const NEXT: KeyVerdict = { kind: 'next' }
+const GUARANTEED_RANGES = 1_000
+const NEXT: IdempotencyCheckResult = { kind: 'next' }
 
 export class IdempotencyKeys {
   readonly #ring = new RangeRing()
-  readonly #index = new KeyIndex(this.#ring)
-  readonly #budget: KeyBudget
+  readonly #index = new IdempotencyKeyIndex(this.#ring)
+  readonly #budget: IdempotencyKeyBudget
   readonly #rangesMax: number
   /** The number of ranges evicted before their expiry since this state was loaded. */
   forgottenEarly = 0
 
-  constructor(budget = new KeyBudget(), rangesMax: number = limits.IDEMPOTENCY_RANGES_PER_PARTITION_MAX) {
+  constructor(budget = new IdempotencyKeyBudget(), rangesMax: number = limits.IDEMPOTENCY_RANGES_PER_PARTITION_MAX) {
     this.#budget = budget
     this.#rangesMax = rangesMax
   }
@@ -60,7 +60,7 @@ export class IdempotencyKeys {
   }
 
   /** Classifies a batch as new, a duplicate or a conflict, without changing the state. */
-  check(entry: IdempotencyEntry, count: number): KeyVerdict {
+  check(entry: IdempotencyEntry, count: number): IdempotencyCheckResult {
     const latest = this.#find(entry.keyHash)
     // Accept any ordinal for an unknown key, so that a long upload can continue after its earlier ranges have expired.
     if (latest < 0) return NEXT
@@ -68,10 +68,10 @@ export class IdempotencyKeys {
     const nextOrdinal = ring.word(latest, 10) + (ring.word(latest, 11) & 0xffff)
     if (ring.word(latest, 11) >>> 16 === entry.partitionCount) {
       if (nextOrdinal === entry.firstOrdinal) return NEXT
-      for (let range = latest; range >= 0; range = this.#before(range)) {
+      for (let range = latest; range >= 0; range = this.#previousRange(range)) {
         if (ring.word(range, 10) !== entry.firstOrdinal) continue
-        const held = this.#rangeOf(range)
-        if (held.count === count && held.digest === entry.digest) return { kind: 'duplicate', range: held }
+        const lookup = this.#rangeOf(range)
+        if (lookup.count === count && lookup.digest === entry.digest) return { kind: 'duplicate', range: lookup }
       }
     }
     return { kind: 'key-conflict', nextOrdinal }
@@ -90,14 +90,14 @@ export class IdempotencyKeys {
     ring.set(range, 10, entry.firstOrdinal)
     ring.set(range, 11, count | (entry.partitionCount << 16))
     this.#link(range)
-    this.#forgetBeyondBounds()
+    this.#evictOverLimit()
   }
 
-  held(keyHash: Uint8Array): HeldKey | null {
+  lookup(keyHash: Uint8Array): IdempotencyKeyState | null {
     const latest = this.#find(keyHash)
     if (latest < 0) return null
-    const ranges: HeldRange[] = []
-    for (let range = latest; range >= 0; range = this.#before(range)) ranges.push(this.#rangeOf(range))
+    const ranges: IdempotencyKeyRange[] = []
+    for (let range = latest; range >= 0; range = this.#previousRange(range)) ranges.push(this.#rangeOf(range))
     ranges.reverse()
     const last = ranges.at(-1)!
     return { partitionCount: this.#ring.word(latest, 11) >>> 16, nextOrdinal: last.firstOrdinal + last.count, ranges }
@@ -105,7 +105,7 @@ export class IdempotencyKeys {
 
   /** Removes the ranges appended before `beforeMs`. */
   expire(beforeMs: number): void {
-    while (this.#ring.count > 0 && this.#ring.number(this.#ring.first, 6) < beforeMs) this.#forgetFirst()
+    while (this.#ring.count > 0 && this.#ring.number(this.#ring.first, 6) < beforeMs) this.#evictOldest()
   }
 
   /** Releases this partition's share of the budget. The object must not be used afterwards. */
@@ -120,9 +120,9 @@ export class IdempotencyKeys {
   /** Restores one range from a snapshot. Ranges must be restored in the order of `capture`. */
   restore(words: ArrayLike<number>): void {
     const range = this.#ring.push()
-    for (let i = 0; i < STORED_WORDS; i++) this.#ring.set(range, i, words[i])
+    for (let i = 0; i < STORED_WORDS_PER_RANGE; i++) this.#ring.set(range, i, words[i])
     this.#link(range)
-    this.#forgetBeyondBounds()
+    this.#evictOverLimit()
   }
 
   #find(keyHash: Uint8Array): number {
@@ -130,7 +130,7 @@ export class IdempotencyKeys {
   }
 
   /** Returns the previous range of the same key, or -1. */
-  #before(range: number): number {
+  #previousRange(range: number): number {
     const distance = this.#ring.word(range, 12)
     return distance === 0 || range - distance < this.#ring.first ? -1 : range - distance
   }
@@ -139,29 +139,29 @@ export class IdempotencyKeys {
   #link(range: number): void {
     const ring = this.#ring
     const before = this.#index.find(ring.word(range, 0), ring.word(range, 1), ring.word(range, 2), ring.word(range, 3))
-    ring.set(range, STORED_WORDS, before < 0 ? 0 : range - before)
+    ring.set(range, STORED_WORDS_PER_RANGE, before < 0 ? 0 : range - before)
     this.#index.set(range)
     this.#budget.ranges++
   }
 
-  #forgetBeyondBounds(): void {
+  #evictOverLimit(): void {
     const { rangesMax } = this.#budget
     while (
       this.#ring.count > this.#rangesMax ||
-      (this.#budget.ranges > rangesMax && this.#ring.count > Math.min(RANGES_KEPT, this.#rangesMax))
+      (this.#budget.ranges > rangesMax && this.#ring.count > Math.min(GUARANTEED_RANGES, this.#rangesMax))
     ) {
-      this.#forgetFirst()
+      this.#evictOldest()
       this.forgottenEarly++
     }
   }
 
-  #forgetFirst(): void {
+  #evictOldest(): void {
     this.#index.forget(this.#ring.first)
     this.#ring.shift()
     this.#budget.ranges--
   }
 
-  #rangeOf(range: number): HeldRange {
+  #rangeOf(range: number): IdempotencyKeyRange {
     const ring = this.#ring
     const baseOffset = ring.number(range, 4)
     const count = ring.word(range, 11) & 0xffff

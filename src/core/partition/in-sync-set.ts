@@ -6,10 +6,10 @@
 // a proposal would remove counts until the controller commits the removal. The high watermark therefore never passes a
 // record that is missing on a replica that a controller might consider in sync.
 
-import { isPlanted } from '../base/index.ts'
+import { isBugInjected } from '../base/index.ts'
 
 /** The partition metadata that its leader needs. */
-export interface Assignment {
+export interface LeaderAssignment {
   readonly leaderEpoch: number
   readonly partitionEpoch: number
   /** Node ids of all replicas, including the leader. */
@@ -21,7 +21,7 @@ export interface Assignment {
 }
 
 /** The lag limits beyond which a follower is removed from the ISR. */
-export interface LagBounds {
+export interface ReplicaLagLimits {
   readonly lagMsMax: number
   /** Lag in records that is always tolerated. With -1, only `lagMsMax` applies. */
   readonly lagMessagesMax: number
@@ -35,10 +35,10 @@ export interface InSyncProposal {
 }
 
 /** The outcome of an ISR proposal. `told-later` means that the result will arrive with the metadata. */
-export type ProposalFate = 'told-later' | 'refused' | 'unknown'
+export type IsrProposalOutcome = 'told-later' | 'refused' | 'unknown'
 
 /** The log offsets that a follower reports to its leader. */
-export interface FollowerEnds {
+export interface FollowerLogOffsets {
   readonly syncedEnd: number
   readonly startOffset: number
   /**
@@ -71,13 +71,13 @@ interface Follower {
 }
 
 /** Builds the assignment of a partition whose only replica is its leader. */
-export function aloneUnder(nodeId: number, leaderEpoch: number): Assignment {
+export function singleReplicaAssignment(nodeId: number, leaderEpoch: number): LeaderAssignment {
   return { leaderEpoch, partitionEpoch: leaderEpoch, replicas: [nodeId], isr: [nodeId], minInSync: 1 }
 }
 
 export class InSyncSet {
   readonly #nodeId: number
-  #assignment: Assignment
+  #assignment: LeaderAssignment
   /** The log end offset when this broker became leader. A replica must reach it before it can join the ISR. */
   readonly #epochStart: number
   readonly #followers = new Map<number, Follower>()
@@ -85,14 +85,14 @@ export class InSyncSet {
   /** Whether the current proposal must be sent again because its outcome is unknown. */
   #mustRepeat = false
 
-  constructor(nodeId: number, assignment: Assignment, epochStart: number, nowMs: number) {
+  constructor(nodeId: number, assignment: LeaderAssignment, epochStart: number, nowMs: number) {
     this.#nodeId = nodeId
     this.#epochStart = epochStart
     this.#assignment = assignment
     this.assign(assignment, nowMs)
   }
 
-  get assignment(): Assignment {
+  get assignment(): LeaderAssignment {
     return this.#assignment
   }
 
@@ -114,7 +114,7 @@ export class InSyncSet {
   }
 
   /** Applies a new assignment that the controller has committed for the same leader. */
-  assign(assignment: Assignment, nowMs: number): void {
+  assign(assignment: LeaderAssignment, nowMs: number): void {
     if (assignment.partitionEpoch > this.#assignment.partitionEpoch) {
       this.#proposed = null
       this.#mustRepeat = false
@@ -168,10 +168,10 @@ export class InSyncSet {
   }
 
   /** Records a follower's fetch. Fetching from `syncedEnd` confirms that all lower offsets are synced. */
-  note(
+  recordFetch(
     nodeId: number,
     brokerEpoch: number,
-    { syncedEnd, startOffset, divergentEpoch }: FollowerEnds,
+    { syncedEnd, startOffset, divergentEpoch }: FollowerLogOffsets,
     leaderEnd: number,
     nowMs: number,
   ): void {
@@ -191,7 +191,7 @@ export class InSyncSet {
    * Ignores the progress of followers that have diverged or are ahead of `endOffset`, where this leader continues.
    * Their records belong to another history and do not count until they truncate and fetch again.
    */
-  distrustBeyond(endOffset: number): void {
+  resetProgressBeyond(endOffset: number): void {
     for (const follower of this.#followers.values()) {
       if (follower.syncedEnd > endOffset || follower.divergentEpoch !== undefined) follower.syncedEnd = -1
       follower.divergentEpoch = undefined
@@ -200,10 +200,10 @@ export class InSyncSet {
 
   /** Returns the lowest synced end in the maximal ISR, or -1 if nothing more may be committed. */
   committedEnd(ownSyncedEnd: number): number {
-    if (this.isBelowMin && !(NARU_PLANTS && isPlanted('commit-below-minimum'))) return -1
+    if (this.isBelowMin && !(NARU_PLANTS && isBugInjected('commit-below-minimum'))) return -1
     let end = ownSyncedEnd
-    if (NARU_PLANTS && isPlanted('commit-alone')) return end
-    const isShrunk = NARU_PLANTS && isPlanted('shrink-at-once') && this.#proposed !== null
+    if (NARU_PLANTS && isBugInjected('commit-alone')) return end
+    const isShrunk = NARU_PLANTS && isBugInjected('shrink-at-once') && this.#proposed !== null
     if (!isShrunk) for (const nodeId of this.#assignment.isr) end = Math.min(end, this.#endOf(nodeId, ownSyncedEnd))
     for (const nodeId of this.#proposed?.isr ?? []) end = Math.min(end, this.#endOf(nodeId, ownSyncedEnd))
     return end
@@ -251,7 +251,7 @@ export class InSyncSet {
    */
   propose(
     log: { readonly endOffset: number; readonly highWatermark: number },
-    { lagMsMax, lagMessagesMax }: LagBounds,
+    { lagMsMax, lagMessagesMax }: ReplicaLagLimits,
     nowMs: number,
     mayJoin: (nodeId: number, brokerEpoch: number) => boolean,
   ): InSyncProposal | null {
@@ -267,7 +267,8 @@ export class InSyncSet {
       const { syncedEnd } = follower
       if (syncedEnd >= log.endOffset) follower.caughtUpMs = nowMs
       if (!isr.includes(nodeId)) {
-        if (NARU_PLANTS && isPlanted('join-too-early')) return syncedEnd >= 0 && mayJoin(nodeId, follower.brokerEpoch)
+        if (NARU_PLANTS && isBugInjected('join-too-early'))
+          return syncedEnd >= 0 && mayJoin(nodeId, follower.brokerEpoch)
         // A divergent follower joins only to take over as the leader, which `mayJoin` decides.
         const hasAll =
           follower.divergentEpoch !== undefined || syncedEnd >= Math.max(log.highWatermark, this.#epochStart)
@@ -285,9 +286,9 @@ export class InSyncSet {
    * Records the outcome of a proposal. If it was refused, only the committed ISR counts. Otherwise the proposed ISR
    * also counts until the metadata or a retry resolves it.
    */
-  settle(proposal: InSyncProposal, fate: ProposalFate): void {
+  settle(proposal: InSyncProposal, outcome: IsrProposalOutcome): void {
     if (proposal !== this.#proposed) return
-    if (fate === 'refused') this.#proposed = null
-    else if (fate === 'unknown') this.#mustRepeat = true
+    if (outcome === 'refused') this.#proposed = null
+    else if (outcome === 'unknown') this.#mustRepeat = true
   }
 }

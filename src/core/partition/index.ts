@@ -1,20 +1,20 @@
-export type { Appended, AppendRefusal } from './append-outcome.ts'
-export type { FetchPlace, Following, LeaderEnds } from './following.ts'
-export type { CommitFate, CommitWaiter } from './high-watermark.ts'
+export type { AppendSuccess, AppendRefusal } from './append-outcome.ts'
+export type { FetchPosition, FollowerState, LeaderLogOffsets } from './following.ts'
+export type { CommitOutcome, CommitWaiter } from './high-watermark.ts'
 export type { PartitionConfig } from './housekeeping.ts'
-export { type HeldKey, KeyBudget } from './idempotency-keys.ts'
+export { type IdempotencyKeyState, IdempotencyKeyBudget } from './idempotency-keys.ts'
 export {
-  aloneUnder,
-  type Assignment,
+  singleReplicaAssignment,
+  type LeaderAssignment,
   type DivergentEnd,
   type InSyncProposal,
-  type LagBounds,
-  type ProposalFate,
+  type ReplicaLagLimits,
+  type IsrProposalOutcome,
 } from './in-sync-set.ts'
 export { Partition } from './partition.ts'
 export type { CommitPoint, PartitionChange, PartitionOptions, PartitionStatus } from './partition-options.ts'
-export type { FetchVerdict } from './partition-reads.ts'
+export type { FetchPositionCheck } from './partition-reads.ts'
 export { SNAPSHOT_BYTES_MAX } from './producers/producer-snapshot.ts'
-export type { StatePart, StateParts } from './producers/state-parts.ts'
-export { shownBatches } from './transactions/shown-batches.ts'
+export type { ProducerStatePart, ProducerStateStream } from './producers/state-parts.ts'
+export { maskHiddenBatches } from './transactions/shown-batches.ts'
 export type { OpenTransaction } from './transactions/transactions.ts'

@@ -14,7 +14,7 @@ class Shard {
   count = 0
 }
 
-export class KeyIndex {
+export class IdempotencyKeyIndex {
   readonly #ring: RangeRing
   /** Allocated on first use, because most partitions have no keys. */
   #shards: (Shard | undefined)[] | null = null
@@ -49,7 +49,7 @@ export class KeyIndex {
     const slot = this.#slotOfRange(shard, range, a)
     if (this.#rangeAt(shard, slot) !== range) return
     shard.count--
-    this.#close(shard, slot)
+    this.#deleteSlot(shard, slot)
   }
 
   #slotOfRange(shard: Shard, range: number, a: number): number {
@@ -76,7 +76,7 @@ export class KeyIndex {
   }
 
   /** Empties a slot and shifts later entries back, so that linear probing still finds them. */
-  #close(shard: Shard, hole: number): void {
+  #deleteSlot(shard: Shard, hole: number): void {
     const { slots } = shard
     const mask = slots.length - 1
     for (let slot = (hole + 1) & mask; slots[slot] !== 0; slot = (slot + 1) & mask) {

@@ -7,18 +7,18 @@
 
 import {
   baseSequenceOf,
-  isMarker,
-  isNumbered,
+  isTransactionMarker,
+  hasProducerSequence,
   isTransactional,
   lastOffsetDeltaOf,
   producerEpochOf,
   producerIdOf,
   readIdempotency,
 } from '../record/index.ts'
-import type { Appended, AppendRefusal } from './append-outcome.ts'
-import { idempotencyAt, type ProducerState } from './producers/producer-state.ts'
+import type { AppendSuccess, AppendRefusal } from './append-outcome.ts'
+import { findIdempotencyEntry, type ProducerState } from './producers/producer-state.ts'
 
-export interface Offer {
+export interface AppendCheckContext {
   /** The base offset and timestamp that the batch would receive. */
   baseOffset: number
   appendedAt: number
@@ -30,20 +30,28 @@ export interface Offer {
  * Returns null if the batch should be appended, and otherwise the duplicate result or the refusal. `batch` must be one
  * complete, admitted batch.
  */
-export function judge(state: ProducerState, batch: Uint8Array, offer: Offer): Appended | AppendRefusal | null {
+export function validateAppend(
+  state: ProducerState,
+  batch: Uint8Array,
+  offer: AppendCheckContext,
+): AppendSuccess | AppendRefusal | null {
   const { transactions } = state
   const { appendedAt } = offer
-  if (isMarker(batch, 0)) return transactions.judgeMarker(batch, 0, appendedAt)
-  const verdict = judgeProducer(state, batch, offer) ?? judgeKey(state, batch)
+  if (isTransactionMarker(batch, 0)) return transactions.validateMarker(batch, 0, appendedAt)
+  const verdict = checkProducerSequence(state, batch, offer) ?? checkIdempotencyKey(state, batch)
   if (isTransactional(batch, 0) && verdict?.kind !== 'duplicate') {
-    const refusal = transactions.judgeBatch(producerIdOf(batch, 0), producerEpochOf(batch, 0), appendedAt)
+    const refusal = transactions.validateBatch(producerIdOf(batch, 0), producerEpochOf(batch, 0), appendedAt)
     if (refusal !== null) return refusal
   }
-  return verdict ?? judgeOffset(state, offer)
+  return verdict ?? checkExpectedOffset(state, offer)
 }
 
-function judgeProducer(state: ProducerState, batch: Uint8Array, offer: Offer): Appended | AppendRefusal | null {
-  if (!isNumbered(batch, 0)) return null
+function checkProducerSequence(
+  state: ProducerState,
+  batch: Uint8Array,
+  offer: AppendCheckContext,
+): AppendSuccess | AppendRefusal | null {
+  if (!hasProducerSequence(batch, 0)) return null
   const verdict = state.producers.check(
     producerIdOf(batch, 0),
     producerEpochOf(batch, 0),
@@ -58,8 +66,8 @@ function judgeProducer(state: ProducerState, batch: Uint8Array, offer: Offer): A
   return { kind: 'duplicate', baseOffset, lastOffset: baseOffset + count - 1, count, appendedAt }
 }
 
-function judgeKey(state: ProducerState, batch: Uint8Array): Appended | AppendRefusal | null {
-  const at = idempotencyAt(batch, 0)
+function checkIdempotencyKey(state: ProducerState, batch: Uint8Array): AppendSuccess | AppendRefusal | null {
+  const at = findIdempotencyEntry(batch, 0)
   if (at < 0) return null
   const verdict = state.keys.check(readIdempotency(batch, at), lastOffsetDeltaOf(batch, 0) + 1)
   if (verdict.kind === 'next') return null
@@ -71,7 +79,10 @@ function judgeKey(state: ProducerState, batch: Uint8Array): Appended | AppendRef
 /**
  * Checks the expected offset against the end that readers see, which may be followed by markers and aborted records.
  */
-function judgeOffset({ transactions }: ProducerState, { expectOffset, baseOffset }: Offer): AppendRefusal | null {
+function checkExpectedOffset(
+  { transactions }: ProducerState,
+  { expectOffset, baseOffset }: AppendCheckContext,
+): AppendRefusal | null {
   if (expectOffset === null || expectOffset === baseOffset) return null
   const seenEnd = transactions.openCount > 0 ? baseOffset : transactions.visibleEnd(baseOffset)
   if (expectOffset >= seenEnd && expectOffset < baseOffset) return null

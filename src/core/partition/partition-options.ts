@@ -2,7 +2,7 @@
 
 import type { LogContext } from '../log/index.ts'
 import type { PartitionConfig } from './housekeeping.ts'
-import type { KeyBudget } from './idempotency-keys.ts'
+import type { IdempotencyKeyBudget } from './idempotency-keys.ts'
 
 /** The kind of change reported to `PartitionOptions.onChange`. */
 export type PartitionChange = 'committed' | 'appended' | 'synced' | 'cut' | 'refused' | 'damaged'
@@ -41,7 +41,7 @@ export interface PartitionOptions {
   /** The checkpoint from before the restart. It is ignored if the log no longer has that record. */
   committed?: CommitPoint | undefined
   /** Shared by all partitions of a broker. */
-  keyBudget?: KeyBudget
+  keyBudget?: IdempotencyKeyBudget
 }
 
 /** A point-in-time status of a partition, used to describe it. */
@@ -62,7 +62,7 @@ export interface PartitionStatus {
   readonly behind: readonly { readonly nodeId: number; readonly left: number }[]
 }
 
-export interface PartitionOffer {
+export interface PartitionAppendOptions {
   expectOffset?: number
   /** If true, new batches are rejected. */
   isRetiring?: boolean

@@ -1,43 +1,43 @@
 // The read side of an open partition in any role: its offsets, committed records, and producer and idempotency key
 // state. `Partition` extends it with the write side.
 
-import { isPlanted, type Uses } from '../base/index.ts'
+import { isBugInjected, type BorrowedBytesCallback } from '../base/index.ts'
 import type {
-  Damage,
+  LogCorruption,
   Log,
   LogContext,
-  LogLending,
-  LogRead,
+  BorrowedLogReadResult,
+  LogReadResult,
   RepairListener,
   RepairSource,
   VerifyStep,
-  VisitBatch,
+  BatchVisitor,
 } from '../log/index.ts'
-import { isControl } from '../record/index.ts'
-import type { EpochEnd, FetchPlace } from './following.ts'
+import { isControlBatch } from '../record/index.ts'
+import type { EpochEnd, FetchPosition } from './following.ts'
 import { HighWatermark } from './high-watermark.ts'
 import type { PartitionConfig } from './housekeeping.ts'
-import type { HeldKey } from './idempotency-keys.ts'
-import { offsetOfLast } from './producers/last-records.ts'
-import type { StateParts } from './producers/state-parts.ts'
-import type { StateKeeper } from './state-keeper.ts'
-import { type IsHidden, shownBatches } from './transactions/shown-batches.ts'
-import type { OpenTransaction, Transactions } from './transactions/transactions.ts'
+import type { IdempotencyKeyState } from './idempotency-keys.ts'
+import { findOffsetOfLastRecords } from './producers/last-records.ts'
+import type { ProducerStateStream } from './producers/state-parts.ts'
+import type { ProducerStateManager } from './state-keeper.ts'
+import { type HiddenBatchPredicate, maskHiddenBatches } from './transactions/shown-batches.ts'
+import type { OpenTransaction, PartitionTransactions } from './transactions/transactions.ts'
 
 /** The result of validating a follower's fetch position. */
-export type FetchVerdict =
+export type FetchPositionCheck =
   | { readonly kind: 'good' }
   /** The follower must reset its log, using the producer state at the leader's start offset. */
   | { readonly kind: 'below-start' }
   | { readonly kind: 'diverged'; readonly end: EpochEnd }
 
-const GOOD: FetchVerdict = { kind: 'good' }
+const GOOD: FetchPositionCheck = { kind: 'good' }
 const NO_BYTES = new Uint8Array(0)
-const NOTHING: LogLending = { kind: 'nothing' }
+const NOTHING: BorrowedLogReadResult = { kind: 'nothing' }
 
 export abstract class PartitionReads {
   protected readonly context: LogContext
-  protected readonly keeper: StateKeeper
+  protected readonly keeper: ProducerStateManager
   protected config: PartitionConfig
   protected log!: Log
   protected watermark = new HighWatermark(0)
@@ -48,7 +48,12 @@ export abstract class PartitionReads {
   /** Called by the log when a read detects corruption. */
   readonly onDamaged: () => void
 
-  protected constructor(config: PartitionConfig, context: LogContext, keeper: StateKeeper, onDamaged: () => void) {
+  protected constructor(
+    config: PartitionConfig,
+    context: LogContext,
+    keeper: ProducerStateManager,
+    onDamaged: () => void,
+  ) {
     this.config = config
     this.context = context
     this.keeper = keeper
@@ -95,17 +100,17 @@ export abstract class PartitionReads {
     return this.keeper.transactions.open
   }
 
-  get damage(): Damage | null {
+  get damage(): LogCorruption | null {
     return this.log.damage
   }
 
   /** Whether recovery truncated records that another replica may still have. See `Log.isCutShort`. */
   get isCutShort(): boolean {
-    return this.log.isCutShort
+    return this.log.wasTruncatedByRecovery
   }
 
   forgetCut(): void {
-    this.log.forgetCut()
+    this.log.clearTruncationFlag()
   }
 
   /** Bytes of the log on disk. */
@@ -165,13 +170,13 @@ export abstract class PartitionReads {
    * Returns a checksum of the producer state, which is equal on replicas with the same batches. Returns null during a
    * reload.
    */
-  stateSum(): number | null {
-    return this.keeper.sum()
+  stateChecksum(): number | null {
+    return this.keeper.checksum()
   }
 
   // --- verification and repair ---------------------------------------------------------------------------------------
 
-  get damages(): readonly Damage[] {
+  get damages(): readonly LogCorruption[] {
     return this.log.damages
   }
 
@@ -181,8 +186,8 @@ export abstract class PartitionReads {
   }
 
   /** Repairs the known corruption from `sources`. Resolves to the ranges that are now intact, for `clearDamage`. */
-  async repair(sources: readonly RepairSource[], onRepaired: RepairListener): Promise<Damage[]> {
-    const intact: Damage[] = []
+  async repair(sources: readonly RepairSource[], onRepaired: RepairListener): Promise<LogCorruption[]> {
+    const intact: LogCorruption[] = []
     for (const damage of this.log.damages) {
       if (await this.log.repairer.repair(damage, sources, onRepaired)) intact.push(damage)
     }
@@ -191,7 +196,7 @@ export abstract class PartitionReads {
   }
 
   /** Reloads the producer and transaction state first, because it may have been loaded without the corrupt batches. */
-  async clearDamage(repaired: readonly Damage[]): Promise<void> {
+  async clearDamage(repaired: readonly LogCorruption[]): Promise<void> {
     await this.keeper.cut(this.log.endOffset, () => Promise.resolve())
     this.log.clearDamage(repaired)
   }
@@ -203,28 +208,34 @@ export abstract class PartitionReads {
    * transactions.
    */
   readableEnd(isUncommitted: boolean): number {
-    if (NARU_PLANTS && isPlanted('serve-above-watermark')) return this.log.endOffset
+    if (NARU_PLANTS && isBugInjected('serve-above-watermark')) return this.log.endOffset
     return isUncommitted ? this.highWatermark : this.lastStableOffset
   }
 
   /** Reads batches, starting with the one that contains `from`. Hidden batches are replaced by `maskHiddenBatches`. */
-  read(from: number, bytesMax: number, isUncommitted = false): LogRead | Promise<LogRead> {
+  read(from: number, bytesMax: number, isUncommitted = false): LogReadResult | Promise<LogReadResult> {
     const end = this.readableEnd(isUncommitted)
     if (from > this.log.endOffset) return { kind: 'beyond-end', endOffset: end }
     if (from >= end && from >= this.log.startOffset) return { kind: 'batches', bytes: NO_BYTES, nextOffset: from }
     const read = this.log.read(from, end, bytesMax)
-    const show = this.#shownFrom(from, isUncommitted, (bytes) => new Uint8Array(bytes))
+    const show = this.#createMask(from, isUncommitted, (bytes) => new Uint8Array(bytes))
     if (show === null) return read
-    const shown = (one: LogRead): LogRead => (one.kind === 'batches' ? { ...one, bytes: show(one.bytes) } : one)
+    const shown = (one: LogReadResult): LogReadResult =>
+      one.kind === 'batches' ? { ...one, bytes: show(one.bytes) } : one
     return read instanceof Promise ? read.then(shown) : shown(read)
   }
 
   /** Like `read`, but lends the bytes to `use`. Does not call `use` if there is no data. */
-  lend(from: number, bytesMax: number, use: Uses<Uint8Array>, isUncommitted = false): LogLending | Promise<LogLending> {
+  lend(
+    from: number,
+    bytesMax: number,
+    use: BorrowedBytesCallback<Uint8Array>,
+    isUncommitted = false,
+  ): BorrowedLogReadResult | Promise<BorrowedLogReadResult> {
     const end = this.readableEnd(isUncommitted)
     if (from > this.log.endOffset) return { kind: 'beyond-end', endOffset: end }
     if (from >= end && from >= this.log.startOffset) return NOTHING
-    const show = this.#shownFrom(from, isUncommitted, (bytes) => this.context.commits.shownBuffer.take(bytes))
+    const show = this.#createMask(from, isUncommitted, (bytes) => this.context.commits.filteredReadBuffer.take(bytes))
     if (show === null) return this.log.lend(from, end, bytesMax, use)
     return this.log.lend(from, end, bytesMax, (bytes, next): undefined => use(show(bytes) as typeof bytes, next))
   }
@@ -233,31 +244,31 @@ export abstract class PartitionReads {
    * Returns a function that masks hidden batches, or null if no transaction reaches `from` or beyond. The current
    * transaction state stays valid for a read that completes later.
    */
-  #shownFrom(
+  #createMask(
     from: number,
     isUncommitted: boolean,
-    room: (bytes: number) => Uint8Array,
+    allocate: (bytes: number) => Uint8Array,
   ): ((bytes: Uint8Array) => Uint8Array) | null {
     const { transactions } = this.keeper
     if (transactions.end <= from) return null
-    const isHidden = hiddenBy(transactions, isUncommitted)
-    return (bytes) => shownBatches(bytes, isHidden, this.context.codec, room)
+    const isHidden = hiddenBatchPredicate(transactions, isUncommitted)
+    return (bytes) => maskHiddenBatches(bytes, isHidden, this.context.codec, allocate)
   }
 
   /**
    * Reads batches from the one that contains `from`, including unsynced and uncommitted ones, so that a follower syncs
    * in parallel with its leader.
    */
-  readForFollower(from: number, bytesMax: number): LogRead | Promise<LogRead> {
+  readForFollower(from: number, bytesMax: number): LogReadResult | Promise<LogReadResult> {
     return this.log.read(from, this.log.endOffset, bytesMax)
   }
 
   /** Validates a follower's fetch position. Its log may contain records of another leader that this log lacks. */
-  judgeFetch({ offset, lastEpoch }: FetchPlace): FetchVerdict {
+  checkFetchPosition({ offset, lastEpoch }: FetchPosition): FetchPositionCheck {
     const { log } = this
     const { startOffset, endOffset } = log
     if (offset < startOffset) return { kind: 'below-start' }
-    if (NARU_PLANTS && isPlanted('skip-epoch-check') && offset <= endOffset) return GOOD
+    if (NARU_PLANTS && isBugInjected('skip-epoch-check') && offset <= endOffset) return GOOD
     // An empty log can start only after committed records, which this leader has, even if it was trimmed less.
     if (lastEpoch < 0 && offset <= endOffset) return GOOD
     // This log was reset to this offset and never had the earlier records, so it cannot verify the follower's history.
@@ -272,18 +283,18 @@ export abstract class PartitionReads {
    * Returns the producer state at the log start offset, for a follower that resets its log. Returns null during a
    * reload.
    */
-  stateAtStart(): StateParts | null {
+  stateAtStart(): ProducerStateStream | null {
     return this.keeper.partsAtStart()
   }
 
   /** Visits every batch in the range, including uncommitted ones, and yields to the event loop between slices. */
-  scan(from: number, upTo: number, visit: VisitBatch): Promise<void> {
+  scan(from: number, upTo: number, visit: BatchVisitor): Promise<void> {
     return this.log.scan(from, upTo, visit)
   }
 
   /** Returns the ranges stored under an idempotency key, or null. Some may be uncommitted. */
-  keyHeld(keyHash: Uint8Array): HeldKey | null {
-    return this.keeper.state?.keys.held(keyHash) ?? null
+  lookupIdempotencyKey(keyHash: Uint8Array): IdempotencyKeyState | null {
+    return this.keeper.state?.keys.lookup(keyHash) ?? null
   }
 
   /** Returns the offset of the first of the last `count` records that a reader sees. */
@@ -294,7 +305,13 @@ export abstract class PartitionReads {
     if (isDense) return Math.max(this.startOffset, end - count)
     // Start from the last visible record, because thousands of aborted transactions may follow it.
     const countedFrom = isUncommitted || count === 0 ? end : this.visibleEnd
-    return offsetOfLast(this.log, countedFrom, count, hiddenBy(transactions, isUncommitted), this.context.codec)
+    return findOffsetOfLastRecords(
+      this.log,
+      countedFrom,
+      count,
+      hiddenBatchPredicate(transactions, isUncommitted),
+      this.context.codec,
+    )
   }
 
   /** The offset of the first batch appended at this wall time or later. */
@@ -328,6 +345,6 @@ export abstract class PartitionReads {
 /**
  * Returns a predicate for batches that readers must not see: control batches and, unless `isUncommitted`, aborted ones.
  */
-function hiddenBy(transactions: Transactions, isUncommitted: boolean): IsHidden {
-  return (bytes, at) => isControl(bytes, at) || (!isUncommitted && transactions.isAborted(bytes, at))
+function hiddenBatchPredicate(transactions: PartitionTransactions, isUncommitted: boolean): HiddenBatchPredicate {
+  return (bytes, at) => isControlBatch(bytes, at) || (!isUncommitted && transactions.isAborted(bytes, at))
 }

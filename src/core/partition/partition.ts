@@ -9,43 +9,43 @@
 // back, the request fails, and the producer state is reloaded from the snapshot and the log. A role change neither
 // closes files nor reloads state.
 
-import { assert, isPlanted, Serial } from '../base/index.ts'
+import { assert, isBugInjected, SerialExecutor } from '../base/index.ts'
 import { Log, type LogListener } from '../log/index.ts'
 import { DiskError } from '../ports/index.ts'
 import { assignLeaderHeader, batchBytesOf, lastOffsetDeltaOf, recordCountOf } from '../record/index.ts'
-import type { Appended, AppendRefusal } from './append-outcome.ts'
-import { Following, type LeaderEnds } from './following.ts'
-import { type CommitFate, type CommitWaiter, HighWatermark } from './high-watermark.ts'
-import { Housekeeping, type PartitionConfig, type TrimOutcome } from './housekeeping.ts'
-import { KeyBudget } from './idempotency-keys.ts'
-import { type Assignment, type FollowerEnds, InSyncSet } from './in-sync-set.ts'
-import { judge } from './leader.ts'
+import type { AppendSuccess, AppendRefusal } from './append-outcome.ts'
+import { FollowerState, type LeaderLogOffsets } from './following.ts'
+import { type CommitOutcome, type CommitWaiter, HighWatermark } from './high-watermark.ts'
+import { PartitionMaintenance, type PartitionConfig, type TrimOutcome } from './housekeeping.ts'
+import { IdempotencyKeyBudget } from './idempotency-keys.ts'
+import { type LeaderAssignment, type FollowerLogOffsets, InSyncSet } from './in-sync-set.ts'
+import { validateAppend } from './leader.ts'
 import type {
   CommitPoint,
   PartitionChange,
-  PartitionOffer,
+  PartitionAppendOptions,
   PartitionOptions,
   PartitionStatus,
 } from './partition-options.ts'
 import { PartitionReads } from './partition-reads.ts'
 import { setAside } from './set-aside.ts'
-import { StateKeeper } from './state-keeper.ts'
+import { ProducerStateManager } from './state-keeper.ts'
 
 type Role =
-  { readonly kind: 'leader'; readonly inSync: InSyncSet } | { readonly kind: 'follower'; readonly of: Following }
+  { readonly kind: 'leader'; readonly inSync: InSyncSet } | { readonly kind: 'follower'; readonly of: FollowerState }
 
 export class Partition extends PartitionReads implements LogListener {
   readonly #nodeId: number
   readonly #onChange: (change: PartitionChange) => void
-  #housekeeping!: Housekeeping
+  #housekeeping!: PartitionMaintenance
   #role: Role | null = null
   #leaderEpoch = -1
   /** Requests that wait only for the local disk. */
   #synced = new HighWatermark(0)
   /** Trim requests that wait for the other in-sync replicas. */
-  readonly #starts = new HighWatermark(0)
+  readonly #trimWaiters = new HighWatermark(0)
   /** Log truncations in progress. A role change waits for them. */
-  readonly #cuts = new Serial()
+  readonly #truncations = new SerialExecutor()
   /** Whether the log is being trimmed to another replica's start offset. */
   #isRaising = false
   #isClosed = false
@@ -54,8 +54,8 @@ export class Partition extends PartitionReads implements LogListener {
   #isOfOtherHistory = false
 
   private constructor(options: PartitionOptions) {
-    const { folder, config, context, keyBudget = new KeyBudget() } = options
-    super(config, context, new StateKeeper(context, folder, keyBudget), () => options.onChange('damaged'))
+    const { folder, config, context, keyBudget = new IdempotencyKeyBudget() } = options
+    super(config, context, new ProducerStateManager(context, folder, keyBudget), () => options.onChange('damaged'))
     this.#nodeId = options.nodeId
     this.#onChange = options.onChange
   }
@@ -82,7 +82,9 @@ export class Partition extends PartitionReads implements LogListener {
       this.keeper.openOffline(this.log)
     }
     this.watermark = new HighWatermark(this.#restoredWatermark(options.committed))
-    this.#housekeeping = new Housekeeping(this.log, this.keeper, options.context, (last) => this.whenCommitted(last))
+    this.#housekeeping = new PartitionMaintenance(this.log, this.keeper, options.context, (last) =>
+      this.whenCommitted(last),
+    )
   }
 
   #restoredWatermark(point: CommitPoint | undefined): number {
@@ -140,7 +142,7 @@ export class Partition extends PartitionReads implements LogListener {
   }
 
   /** The follower state, or null if this replica is not a follower. */
-  get following(): Following | null {
+  get following(): FollowerState | null {
     return this.#role?.kind === 'follower' ? this.#role.of : null
   }
 
@@ -148,29 +150,29 @@ export class Partition extends PartitionReads implements LogListener {
    * Becomes the leader in a new epoch, or applies a new assignment in the current one. If this replica was already the
    * leader, pending commit waiters keep waiting. Returns `stale-epoch` if the epoch is outdated.
    */
-  async becomeLeader(assignment: Assignment): Promise<'leads' | 'stale-epoch'> {
+  async becomeLeader(assignment: LeaderAssignment): Promise<'leads' | 'stale-epoch'> {
     const { inSync } = this
     if (inSync !== null && assignment.leaderEpoch === this.#leaderEpoch) {
       inSync.assign(assignment, this.context.clock.monotonic())
-      if (inSync.isBelowMin) this.watermark.endAll('too-few-in-sync')
-      this.#advance()
+      if (inSync.isBelowMin) this.watermark.settleAll('too-few-in-sync')
+      this.#advanceHighWatermark()
       return 'leads'
     }
     if (!this.#isNewEpoch(assignment.leaderEpoch)) return this.#staleEpoch(assignment.leaderEpoch)
     this.#leaderEpoch = assignment.leaderEpoch
     if (inSync === null) this.#role = null
-    await this.#cuts.idle()
+    await this.#truncations.idle()
     // Finish any disk-full rollback before fixing the epoch's start offset. Followers may have the discarded batches
     // and would otherwise count as caught up.
-    for (let refusing = this.log.refusing(); refusing !== null; refusing = this.log.refusing()) await refusing
+    for (let refusing = this.log.writePending(); refusing !== null; refusing = this.log.writePending()) await refusing
     // Another role change may have happened during the wait.
     if (assignment.leaderEpoch !== this.#leaderEpoch) return 'stale-epoch'
     const { endOffset, durableEnd } = this.log
     if (inSync === null) this.#synced = new HighWatermark(durableEnd)
     const set = new InSyncSet(this.#nodeId, assignment, endOffset, this.context.clock.monotonic())
     this.#role = { kind: 'leader', inSync: set }
-    if (set.isBelowMin) this.watermark.endAll('too-few-in-sync')
-    this.#advance()
+    if (set.isBelowMin) this.watermark.settleAll('too-few-in-sync')
+    this.#advanceHighWatermark()
     return 'leads'
   }
 
@@ -182,20 +184,20 @@ export class Partition extends PartitionReads implements LogListener {
     if (leaderEpoch === this.#leaderEpoch && this.following !== null) return 'follows'
     if (leaderEpoch < Math.max(this.#leaderEpoch, this.log.latestEpoch)) return 'stale-epoch'
     this.#leaderEpoch = leaderEpoch
-    const of = new Following(leaderEpoch, {
+    const of = new FollowerState(leaderEpoch, {
       log: this.log,
       keeper: this.keeper,
       events: this.context.events,
-      cuts: this.#cuts,
+      cuts: this.#truncations,
       highWatermark: () => this.highWatermark,
       lossAcceptedEpoch,
       setAside: (from) => setAside(this.context, this.log, from, leaderEpoch),
-      onBegun: () => this.#onBegun(),
+      onBegun: () => this.#onLogReset(),
       onCommittedLost: () => this.#onCommittedLost(),
-      onCut: () => this.#onCut(),
+      onCut: () => this.#onTruncated(),
     })
     this.#role = { kind: 'follower', of }
-    this.endWaiting()
+    this.abortWaiters()
     return 'follows'
   }
 
@@ -214,20 +216,20 @@ export class Partition extends PartitionReads implements LogListener {
   }
 
   /** Completes all waiting requests with `lead-ended`, which means that their outcome is unknown. */
-  endWaiting(): void {
-    this.watermark.endAll('lead-ended')
-    this.#synced.endAll('lead-ended')
-    this.#starts.endAll('lead-ended')
+  abortWaiters(): void {
+    this.watermark.settleAll('lead-ended')
+    this.#synced.settleAll('lead-ended')
+    this.#trimWaiters.settleAll('lead-ended')
   }
 
   // --- leader role ---------------------------------------------------------------------------------------------------
 
   /** Records a follower's progress and advances the high watermark if possible. */
-  noteFollower(nodeId: number, ends: FollowerEnds, brokerEpoch: number): void {
+  recordFollowerProgress(nodeId: number, ends: FollowerLogOffsets, brokerEpoch: number): void {
     const { inSync } = this
     if (inSync === null) return
-    inSync.note(nodeId, brokerEpoch, ends, this.log.endOffset, this.context.clock.monotonic())
-    this.#advance()
+    inSync.recordFetch(nodeId, brokerEpoch, ends, this.log.endOffset, this.context.clock.monotonic())
+    this.#advanceHighWatermark()
   }
 
   /**
@@ -240,25 +242,25 @@ export class Partition extends PartitionReads implements LogListener {
   }
 
   /** The offsets sent to followers in every fetch response. */
-  get leaderEnds(): LeaderEnds {
+  get leaderEnds(): LeaderLogOffsets {
     return { highWatermark: this.highWatermark, startOffset: this.startOffset, stableEnd: this.stableEnd }
   }
 
   /** Notifies `waiter` once the log start offset of every in-sync replica is above the waiter's offset. */
-  tellTrimmed(waiter: CommitWaiter): void {
-    if (waiter.lastOffset < this.#starts.value) return waiter.settle('committed')
-    this.#starts.add(waiter)
+  notifyWhenTrimmed(waiter: CommitWaiter): void {
+    if (waiter.lastOffset < this.#trimWaiters.value) return waiter.settle('committed')
+    this.#trimWaiters.add(waiter)
     this.#noteStarts()
   }
 
   /** Cancels a pending waiter of `notifyWhenTrimmed`. */
-  forgetTrimmed(waiter: CommitWaiter): void {
-    this.#starts.forget(waiter)
+  cancelTrimWaiter(waiter: CommitWaiter): void {
+    this.#trimWaiters.forget(waiter)
   }
 
   #noteStarts(): void {
     const start = this.inSync?.lowestStart(this.log.startOffset) ?? -1
-    if (start > this.#starts.value) this.#starts.advance(start)
+    if (start > this.#trimWaiters.value) this.#trimWaiters.advance(start)
   }
 
   // --- follower role -------------------------------------------------------------------------------------------------
@@ -267,13 +269,13 @@ export class Partition extends PartitionReads implements LogListener {
    * Applies a fetch response from the leader. Returns the error of the first rejected batch, or null if all were
    * appended.
    */
-  takeFromLeader(bytes: Uint8Array, ends: LeaderEnds): string | null {
+  appendFromLeader(bytes: Uint8Array, ends: LeaderLogOffsets): string | null {
     const { following } = this
     if (following === null) return 'this replica is not a follower'
-    following.note(ends)
+    following.updateLeaderOffsets(ends)
     const fault = following.append(bytes)
-    if (NARU_PLANTS && isPlanted('count-unsynced')) this.#onChange('synced')
-    this.#advance()
+    if (NARU_PLANTS && isBugInjected('count-unsynced')) this.#onChange('synced')
+    this.#advanceHighWatermark()
     return fault
   }
 
@@ -290,25 +292,25 @@ export class Partition extends PartitionReads implements LogListener {
     this.#isRaising = false
     if (outcome === 'trimmed') this.#onChange(this.isLeading ? 'appended' : 'synced')
     // A higher start offset may have arrived during the trim and will not be reported again.
-    if (outcome === 'trimmed') this.#advance()
+    if (outcome === 'trimmed') this.#advanceHighWatermark()
   }
 
   /** Resets the high watermark and fails its waiters after the entire log was discarded. */
-  #onBegun(): void {
-    this.watermark.endAll('lead-ended')
+  #onLogReset(): void {
+    this.watermark.settleAll('lead-ended')
     this.watermark = new HighWatermark(this.log.startOffset)
   }
 
   /** The log was truncated below the high watermark, which falls to the new end. */
   #onCommittedLost(): void {
-    this.watermark.endAll('lead-ended')
+    this.watermark.settleAll('lead-ended')
     this.watermark = new HighWatermark(Math.min(this.watermark.value, this.log.endOffset))
   }
 
   /** Fails the commit waiters after a truncation or reset, because their batches may be gone. */
-  #onCut(): void {
-    this.watermark.endAll('lead-ended')
-    this.#advance()
+  #onTruncated(): void {
+    this.watermark.settleAll('lead-ended')
+    this.#advanceHighWatermark()
     this.#onChange('cut')
   }
 
@@ -334,7 +336,7 @@ export class Partition extends PartitionReads implements LogListener {
    */
   get isCommitUnknown(): boolean {
     const { inSync } = this
-    if (NARU_PLANTS && isPlanted('report-unknown-end')) return false
+    if (NARU_PLANTS && isBugInjected('report-unknown-end')) return false
     return inSync !== null && this.highWatermark < inSync.epochStart
   }
 
@@ -355,7 +357,7 @@ export class Partition extends PartitionReads implements LogListener {
    * Appends one complete, admitted batch that has no leader-assigned header yet. The log takes ownership of the bytes
    * unless the batch is refused.
    */
-  append(batch: Uint8Array, offer: PartitionOffer): Appended | AppendRefusal {
+  append(batch: Uint8Array, offer: PartitionAppendOptions): AppendSuccess | AppendRefusal {
     assert(
       (!this.#isClosed || this.#isOffline) && batch.length === batchBytesOf(batch, 0),
       'one whole batch for an open partition',
@@ -370,7 +372,12 @@ export class Partition extends PartitionReads implements LogListener {
     const baseOffset = log.endOffset
     const appendedAt = log.clock.stampMs(log.appendedAtMax)
     const expiryMs = this.config.idempotencyMs
-    const verdict = judge(state, batch, { baseOffset, appendedAt, expectOffset: offer.expectOffset ?? null, expiryMs })
+    const verdict = validateAppend(state, batch, {
+      baseOffset,
+      appendedAt,
+      expectOffset: offer.expectOffset ?? null,
+      expiryMs,
+    })
     if (verdict !== null) return verdict
     if (offer.isRetiring === true) return { kind: 'retiring' }
     assignLeaderHeader(batch, 0, baseOffset, appendedAt, this.#leaderEpoch)
@@ -382,9 +389,9 @@ export class Partition extends PartitionReads implements LogListener {
   }
 
   /** Resolves when the batch that ends at `lastOffset` is committed, or can no longer commit under this leader. */
-  whenCommitted(lastOffset: number): 'committed' | Promise<CommitFate> {
-    if (lastOffset >= this.highWatermark && this.#isClosed && !this.#isAlone) return Promise.resolve('lead-ended')
-    if (lastOffset >= this.highWatermark && this.#isFrozen) return Promise.resolve('too-few-in-sync')
+  whenCommitted(lastOffset: number): 'committed' | Promise<CommitOutcome> {
+    if (lastOffset >= this.highWatermark && this.#isClosed && !this.#isSoleReplica) return Promise.resolve('lead-ended')
+    if (lastOffset >= this.highWatermark && this.#isBelowMinIsr) return Promise.resolve('too-few-in-sync')
     return this.watermark.wait(lastOffset)
   }
 
@@ -392,33 +399,33 @@ export class Partition extends PartitionReads implements LogListener {
    * Notifies `waiter` of the outcome of an uncommitted batch. It uses a callback because a promise per batch would cost
    * more than the append.
    */
-  tellCommitted(waiter: CommitWaiter): void {
-    if (this.#isFrozen) waiter.settle('too-few-in-sync')
+  notifyWhenCommitted(waiter: CommitWaiter): void {
+    if (this.#isBelowMinIsr) waiter.settle('too-few-in-sync')
     else this.watermark.add(waiter)
   }
 
   /** Whether this replica is the leader and has no followers. */
-  get #isAlone(): boolean {
+  get #isSoleReplica(): boolean {
     return this.inSync !== null && !this.inSync.hasFollowers
   }
 
   /** Whether commits are blocked because the ISR is below its minimum. */
-  get #isFrozen(): boolean {
+  get #isBelowMinIsr(): boolean {
     return this.inSync?.isBelowMin ?? false
   }
 
   /** Notifies `waiter` once its batch, which must not be synced yet, is on the local disk. */
-  tellSynced(waiter: CommitWaiter): void {
+  notifyWhenSynced(waiter: CommitWaiter): void {
     this.#synced.add(waiter)
   }
 
   /** Cancels a pending waiter of `notifyWhenSynced`. */
-  forgetSynced(waiter: CommitWaiter): void {
+  cancelSyncWaiter(waiter: CommitWaiter): void {
     this.#synced.forget(waiter)
   }
 
   /** Cancels a pending waiter of `notifyWhenCommitted`. */
-  forget(waiter: CommitWaiter): void {
+  cancelCommitWaiter(waiter: CommitWaiter): void {
     this.watermark.forget(waiter)
   }
 
@@ -465,13 +472,13 @@ export class Partition extends PartitionReads implements LogListener {
     if (this.#isClosed) return this.#housekeeping.idle()
     this.#isClosed = true
     // With other replicas, uncommitted batches may never commit. A single replica commits them by closing.
-    if (!this.#isAlone) this.endWaiting()
+    if (!this.#isSoleReplica) this.abortWaiters()
     await this.#housekeeping.close(async () => {
-      await this.#cuts.idle()
+      await this.#truncations.idle()
       await this.keeper.loaded()
       await this.log.close()
       await this.keeper.close(this.highWatermark)
-      this.endWaiting()
+      this.abortWaiters()
     })
   }
 
@@ -479,7 +486,7 @@ export class Partition extends PartitionReads implements LogListener {
 
   onDurable(end: number): void {
     if (this.isLeading) this.#synced.advance(end)
-    this.#advance()
+    this.#advanceHighWatermark()
     if (this.following !== null) this.#onChange('synced')
   }
 
@@ -501,13 +508,13 @@ export class Partition extends PartitionReads implements LogListener {
   }
 
   /** Raises the high watermark as far as the role allows. */
-  #advance(): void {
+  #advanceHighWatermark(): void {
     const end = Math.max(this.#committedEnd(), this.log.startOffset)
     const isRisen = end > this.watermark.value
     if (isRisen) this.watermark.advance(end)
-    const start = this.following?.startToReach ?? Math.min(this.inSync?.highestStart ?? 0, this.highWatermark)
+    const start = this.following?.targetStartOffset ?? Math.min(this.inSync?.highestStart ?? 0, this.highWatermark)
     if (start > this.log.startOffset && !this.#isRaising) void this.#raiseStart(start)
-    if (this.#starts.waiterCount > 0) this.#noteStarts()
+    if (this.#trimWaiters.waiterCount > 0) this.#noteStarts()
     if (!isRisen) return
     this.keeper.saveCommitted(end)
     this.#onChange('committed')

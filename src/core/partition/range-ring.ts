@@ -9,7 +9,7 @@ import { assert, Deque } from '../base/index.ts'
 
 const RANGE_WORDS = 13
 /** The number of words per range in a snapshot. The last word is recomputed on restore. */
-export const STORED_WORDS = 12
+export const STORED_WORDS_PER_RANGE = 12
 const RANGES_PER_PAGE = 256
 const TWO_32 = 0x1_0000_0000
 
@@ -75,7 +75,7 @@ export interface RangeCapture {
 }
 
 /** Counts the captured ranges whose base offset is below `offset`, using binary search. */
-export function countBelow(capture: RangeCapture, offset: number): number {
+export function countRangesBelow(capture: RangeCapture, offset: number): number {
   let low = 0
   let high = capture.count
   while (low < high) {

@@ -33,7 +33,7 @@ export async function setAside(
         file.write(read.bytes, position)
         position += read.bytes.length
         offset = read.nextOffset
-        await new Promise<void>((resolve) => clock.nextTurn(resolve))
+        await new Promise<void>((resolve) => clock.yieldToEventLoop(resolve))
       }
       await commits.syncNow([file], [FOLDER, ROOT])
     } finally {

@@ -8,28 +8,28 @@
 import type { Log, LogContext } from '../log/index.ts'
 import { DiskError, type DiskFile } from '../ports/index.ts'
 import { baseOffsetOf } from '../record/index.ts'
-import type { KeyBudget } from './idempotency-keys.ts'
+import type { IdempotencyKeyBudget } from './idempotency-keys.ts'
 import {
   encodeSnapshot,
   readSnapshotHeader,
   type SnapshotHeader,
   restoreSnapshot,
   snapshotBytes,
-  type StateCapture,
+  type ProducerStateCapture,
 } from './producers/producer-snapshot.ts'
 import { ProducerState } from './producers/producer-state.ts'
 
-const KEPT = 2
+const SNAPSHOTS_RETAINED = 2
 const NAME = /^(\d{20})\.producers(\.copy)?$/
 const WRITTEN_PER_TURN_BYTES = 1024 * 1024
 const RESTORE_SLICE_MS = 5
 
-interface WholeSnapshot {
+interface VerifiedSnapshot {
   readonly bytes: Uint8Array
   readonly header: SnapshotHeader
 }
 
-export class SnapshotStore {
+export class ProducerSnapshotStore {
   readonly #context: LogContext
   readonly #folder: string
   /** The next offsets of the existing snapshots, in ascending order. */
@@ -55,7 +55,7 @@ export class SnapshotStore {
   }
 
   /** Loads the state at the log end from the newest snapshot that matches this log, plus the later batches. */
-  async load(log: Log, budget: KeyBudget, expiryMs: number): Promise<ProducerState> {
+  async load(log: Log, budget: IdempotencyKeyBudget, expiryMs: number): Promise<ProducerState> {
     this.#list()
     let state: ProducerState | null = null
     let lostOffset = 0
@@ -89,18 +89,18 @@ export class SnapshotStore {
   }
 
   /** Writes a snapshot. All captured batches must be durable in the log. With `durably`, the snapshot is synced too. */
-  async save(capture: StateCapture, log: Log, durably: boolean): Promise<'saved' | 'not-saved'> {
+  async save(capture: ProducerStateCapture, log: Log, durably: boolean): Promise<'saved' | 'not-saved'> {
     const { nextOffset } = capture
     if (nextOffset > this.newestOffset) {
       const path = this.#pathOf(nextOffset)
-      if (!(await this.#write(path, capture)) && !(this.#makeRoom(log) && (await this.#write(path, capture)))) {
+      if (!(await this.#write(path, capture)) && !(this.#freeSpace(log) && (await this.#write(path, capture)))) {
         return 'not-saved'
       }
       this.#offsets.push(nextOffset)
       this.newestBytes = snapshotBytes(capture)
     }
     if (durably) await this.#makeDurable(this.newestOffset)
-    while (this.#offsets.length > KEPT && this.#mayDropOldest(log)) this.#drop(this.#offsets.shift()!)
+    while (this.#offsets.length > SNAPSHOTS_RETAINED && this.#mayDropOldest(log)) this.#drop(this.#offsets.shift()!)
     return 'saved'
   }
 
@@ -108,12 +108,12 @@ export class SnapshotStore {
    * Writes the next part of a snapshot received from another replica. Returns false if the write failed, for example on
    * a full disk.
    */
-  takePart(offset: number, position: number, bytes: Uint8Array): boolean {
+  writePart(offset: number, position: number, bytes: Uint8Array): boolean {
     const { disk } = this.#context
     const path = this.#pathOf(offset)
     if (position === 0) {
       disk.remove(path)
-      disk.remove(copyOf(path))
+      disk.remove(backupPathOf(path))
     }
     try {
       const file = disk.open(path, 'create')
@@ -133,7 +133,7 @@ export class SnapshotStore {
    * Verifies and syncs a snapshot after all of its parts were received. Returns false if it is corrupt or incomplete.
    */
   async adopt(offset: number): Promise<boolean> {
-    if ((await this.#whole(this.#pathOf(offset), offset)) === null) return false
+    if ((await this.#readVerified(this.#pathOf(offset), offset)) === null) return false
     await this.#makeDurable(offset)
     return true
   }
@@ -142,18 +142,18 @@ export class SnapshotStore {
   async #makeDurable(offset: number): Promise<void> {
     const { disk, commits } = this.#context
     const path = this.#pathOf(offset)
-    if (disk.exists(copyOf(path))) await this.#mended(offset)
+    if (disk.exists(backupPathOf(path))) await this.#loadOrRepair(offset)
     const file = disk.open(path, 'write')
-    const copy = await this.#copied(file)
+    const copy = await this.#writeBackup(file)
     await commits.syncNow(copy === null ? [file] : [file, copy], [this.#folder])
     file.close()
     copy?.close()
     this.durableOffset = offset
   }
 
-  async #copied(file: DiskFile): Promise<DiskFile | null> {
+  async #writeBackup(file: DiskFile): Promise<DiskFile | null> {
     const { disk, clock } = this.#context
-    const path = copyOf(file.path)
+    const path = backupPathOf(file.path)
     let copy: DiskFile | null = null
     try {
       disk.remove(path)
@@ -163,7 +163,7 @@ export class SnapshotStore {
         const count = file.read(slice, position)
         copy.write(slice.subarray(0, count), position)
         if (count < slice.length) return copy
-        await new Promise<void>((resolve) => clock.nextTurn(resolve))
+        await new Promise<void>((resolve) => clock.yieldToEventLoop(resolve))
       }
     } catch (error) {
       if (!(error instanceof DiskError)) throw error
@@ -179,16 +179,16 @@ export class SnapshotStore {
   }
 
   /** Deletes redundant snapshots to free disk space. Returns whether any was deleted. */
-  #makeRoom(log: Log): boolean {
+  #freeSpace(log: Log): boolean {
     const count = this.#offsets.length
     while (this.#offsets.length > 0 && this.#mayDropOldest(log)) this.#drop(this.#offsets.shift()!)
     return this.#offsets.length < count
   }
 
-  async #write(path: string, capture: StateCapture): Promise<boolean> {
+  async #write(path: string, capture: ProducerStateCapture): Promise<boolean> {
     const { disk, codec, clock, events } = this.#context
     disk.remove(path)
-    disk.remove(copyOf(path))
+    disk.remove(backupPathOf(path))
     let file: DiskFile | null = null
     try {
       file = disk.open(path, 'create')
@@ -199,7 +199,7 @@ export class SnapshotStore {
         position += chunk.length
         if (position < pauseAt) continue
         pauseAt += WRITTEN_PER_TURN_BYTES
-        await new Promise<void>((resolve) => clock.nextTurn(resolve))
+        await new Promise<void>((resolve) => clock.yieldToEventLoop(resolve))
       }
       return true
     } catch (error) {
@@ -216,9 +216,9 @@ export class SnapshotStore {
    * Restores the snapshot at `offset`. Returns null if neither file is readable or the snapshot does not match this
    * log.
    */
-  async #read(offset: number, log: Log, budget: KeyBudget): Promise<ProducerState | null> {
+  async #read(offset: number, log: Log, budget: IdempotencyKeyBudget): Promise<ProducerState | null> {
     const { clock } = this.#context
-    const found = offset > log.endOffset ? null : await this.#mended(offset)
+    const found = offset > log.endOffset ? null : await this.#loadOrRepair(offset)
     if (found === null) return null
     const { bytes, header } = found
     const end = log.endOffsetOfEpoch(header.epoch)
@@ -232,7 +232,7 @@ export class SnapshotStore {
       const step = steps.next()
       if (step.done === true) return step.value
       if (clock.monotonic() < sliceEndMs) continue
-      await new Promise<void>((resolve) => clock.nextTurn(resolve))
+      await new Promise<void>((resolve) => clock.yieldToEventLoop(resolve))
       sliceEndMs = clock.monotonic() + RESTORE_SLICE_MS
     }
   }
@@ -241,19 +241,19 @@ export class SnapshotStore {
    * Loads the snapshot at `offset`. If the primary file is missing or corrupt, loads the backup and renames it to be
    * the primary. Returns null if neither is readable.
    */
-  async #mended(offset: number): Promise<WholeSnapshot | null> {
+  async #loadOrRepair(offset: number): Promise<VerifiedSnapshot | null> {
     const { disk, commits } = this.#context
     const path = this.#pathOf(offset)
-    const found = await this.#whole(path, offset)
+    const found = await this.#readVerified(path, offset)
     if (found !== null) return found
-    const copied = await this.#whole(copyOf(path), offset)
+    const copied = await this.#readVerified(backupPathOf(path), offset)
     if (copied === null) return null
-    disk.rename(copyOf(path), path)
+    disk.rename(backupPathOf(path), path)
     await commits.syncNow([], [this.#folder])
     return copied
   }
 
-  async #whole(path: string, offset: number): Promise<WholeSnapshot | null> {
+  async #readVerified(path: string, offset: number): Promise<VerifiedSnapshot | null> {
     const { disk, codec, events } = this.#context
     if (!disk.exists(path)) return null
     const bytes = await this.#readFile(path)
@@ -289,7 +289,7 @@ export class SnapshotStore {
   #drop(offset: number): void {
     const path = this.#pathOf(offset)
     this.#context.disk.remove(path)
-    this.#context.disk.remove(copyOf(path))
+    this.#context.disk.remove(backupPathOf(path))
   }
 
   #pathOf(offset: number): string {
@@ -297,6 +297,6 @@ export class SnapshotStore {
   }
 }
 
-function copyOf(path: string): string {
+function backupPathOf(path: string): string {
   return `${path}.copy`
 }

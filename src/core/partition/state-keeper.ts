@@ -2,44 +2,49 @@
 // append, reloaded after a truncation, and saved to speed up the next start. Snapshots cover only committed batches, so
 // a normal truncation never goes below one. Only `Partition` owns this class.
 
-import { assert, Serial } from '../base/index.ts'
+import { assert, SerialExecutor } from '../base/index.ts'
 import type { Log, LogContext } from '../log/index.ts'
 import { DiskError } from '../ports/index.ts'
-import type { KeyBudget } from './idempotency-keys.ts'
-import { captureBelow, captureState, snapshotSum, type StateCapture } from './producers/producer-snapshot.ts'
+import type { IdempotencyKeyBudget } from './idempotency-keys.ts'
+import {
+  captureProducerStateBelow,
+  captureProducerState,
+  producerSnapshotChecksum,
+  type ProducerStateCapture,
+} from './producers/producer-snapshot.ts'
 import { ProducerState } from './producers/producer-state.ts'
-import { type StatePart, StateParts } from './producers/state-parts.ts'
-import { SnapshotStore } from './snapshot-store.ts'
-import { Transactions } from './transactions/transactions.ts'
+import { type ProducerStatePart, ProducerStateStream } from './producers/state-parts.ts'
+import { ProducerSnapshotStore } from './snapshot-store.ts'
+import { PartitionTransactions } from './transactions/transactions.ts'
 
-export class StateKeeper {
+export class ProducerStateManager {
   readonly #context: LogContext
-  readonly #keyBudget: KeyBudget
-  readonly #snapshots: SnapshotStore
+  readonly #keyBudget: IdempotencyKeyBudget
+  readonly #snapshots: ProducerSnapshotStore
   #log!: Log
   /** Null while the state is being reloaded from the snapshot and the log. */
   #state: ProducerState | null = null
   /** The transactions of the latest state. Below the high watermark they stay valid during a reload. */
-  #transactions = new Transactions()
-  readonly #loads = new Serial()
+  #transactions = new PartitionTransactions()
+  readonly #loads = new SerialExecutor()
   /** The state captured at a segment roll. It is saved once the batches that it covers are committed. */
-  #capture: StateCapture | null = null
-  readonly #saves = new Serial()
+  #capture: ProducerStateCapture | null = null
+  readonly #saves = new SerialExecutor()
   #bytesAtSnapshot = 0
   #appendedBytes = 0
   #idempotencyMs = 0
 
-  constructor(context: LogContext, folder: string, keyBudget: KeyBudget) {
+  constructor(context: LogContext, folder: string, keyBudget: IdempotencyKeyBudget) {
     this.#context = context
     this.#keyBudget = keyBudget
-    this.#snapshots = new SnapshotStore(context, folder)
+    this.#snapshots = new ProducerSnapshotStore(context, folder)
   }
 
   /** Reads the state at the end of `log`. */
   async open(log: Log, idempotencyMs: number): Promise<void> {
     this.#log = log
     this.#idempotencyMs = idempotencyMs
-    this.#take(await this.#snapshots.load(log, this.#keyBudget, idempotencyMs))
+    this.#setState(await this.#snapshots.load(log, this.#keyBudget, idempotencyMs))
   }
 
   /** Starts with empty state for a log whose files cannot be opened. No snapshot is read or saved. */
@@ -57,11 +62,11 @@ export class StateKeeper {
   }
 
   /** The transaction state that determines which records readers see. */
-  get transactions(): Transactions {
+  get transactions(): PartitionTransactions {
     return this.#transactions
   }
 
-  #take(state: ProducerState): void {
+  #setState(state: ProducerState): void {
     this.#state = state
     this.#transactions = state.transactions
   }
@@ -85,24 +90,27 @@ export class StateKeeper {
   /**
    * Returns a checksum of the state, which is equal on replicas with the same batches. Returns null during a reload.
    */
-  sum(): number | null {
+  checksum(): number | null {
     const state = this.#state
     if (state === null) return null
     // Exclude the epoch, because a replica whose log was reset after the last record has none.
-    return snapshotSum(captureState(state, 0), this.#context.codec)
+    return producerSnapshotChecksum(captureProducerState(state, 0), this.#context.codec)
   }
 
   /** Streams the state at the log start offset to a follower that resets its log. Returns null during a reload. */
-  partsAtStart(): StateParts | null {
+  partsAtStart(): ProducerStateStream | null {
     const state = this.#state
     const { startOffset } = this.#log
     if (state === null) return null
-    return new StateParts(captureBelow(state, startOffset, this.#log.epochAt(startOffset - 1)), this.#context.codec)
+    return new ProducerStateStream(
+      captureProducerStateBelow(state, startOffset, this.#log.epochAt(startOffset - 1)),
+      this.#context.codec,
+    )
   }
 
   /** Writes the next part of the leader's producer state. Returns false if the write failed. */
-  takePart({ startOffset, position, bytes }: StatePart): boolean {
-    return this.#snapshots.takePart(startOffset, position, bytes)
+  writePart({ startOffset, position, bytes }: ProducerStatePart): boolean {
+    return this.#snapshots.writePart(startOffset, position, bytes)
   }
 
   /**
@@ -150,7 +158,7 @@ export class StateKeeper {
     try {
       const state = await this.#snapshots.load(this.#log, this.#keyBudget, this.#idempotencyMs)
       assert(endOffset === this.#log.endOffset, 'nothing is appended while the state is read')
-      this.#take(state)
+      this.#setState(state)
     } catch (error) {
       if (!(error instanceof DiskError)) throw error
       this.#context.events.error('producer-state-unreadable', { folder: this.#log.folder, why: error.message })
@@ -162,7 +170,7 @@ export class StateKeeper {
     const state = this.#state
     if (state === null || this.#appendedBytes - this.#bytesAtSnapshot < this.#snapshots.newestBytes) return
     this.#bytesAtSnapshot = this.#appendedBytes
-    this.#capture = captureState(state, this.#log.latestEpoch)
+    this.#capture = captureProducerState(state, this.#log.latestEpoch)
   }
 
   /** Saves the state captured at the last roll once all of its batches are committed. */
@@ -183,7 +191,7 @@ export class StateKeeper {
     const state = this.#state
     if (state === null) return false
     if (state.isEmpty) return true
-    const capture = captureState(state, this.#log.latestEpoch)
+    const capture = captureProducerState(state, this.#log.latestEpoch)
     if (!(await whenCommitted(capture.nextOffset - 1))) return false
     // Sync the log first, because a snapshot beyond the log end would be discarded after a power loss.
     await this.#log.synced(capture.nextOffset)
@@ -199,9 +207,9 @@ export class StateKeeper {
     await this.#saves.idle()
     const state = this.#state
     const { endOffset, latestEpoch, damage } = this.#log
-    const isWhole = state !== null && state.nextOffset === endOffset && endOffset <= highWatermark && damage === null
-    if (isWhole && state.nextOffset > this.#snapshots.newestOffset) {
-      await this.#snapshots.save(captureState(state, latestEpoch), this.#log, false)
+    const isComplete = state !== null && state.nextOffset === endOffset && endOffset <= highWatermark && damage === null
+    if (isComplete && state.nextOffset > this.#snapshots.newestOffset) {
+      await this.#snapshots.save(captureProducerState(state, latestEpoch), this.#log, false)
     }
     state?.keys.close()
   }

@@ -8,5 +8,5 @@ export interface Clock {
   /** Calls `wake` once, at or after `monotonicMs`. Returns a function that cancels the call. */
   wakeAt(monotonicMs: number, wake: () => void): () => void
   /** Calls `run` after the event loop has processed the input that is already pending. */
-  nextTurn(run: () => void): void
+  yieldToEventLoop(run: () => void): void
 }

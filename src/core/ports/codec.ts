@@ -15,8 +15,8 @@ export interface Codec {
    * Variants of `compress` and `inflate` that run off the event loop, for inputs that take more than a few
    * milliseconds.
    */
-  compressLater(codec: 'gzip' | 'zstd', bytes: Uint8Array): Promise<Uint8Array>
-  inflateLater(codec: 'gzip' | 'zstd', bytes: Uint8Array, bytesMax: number): Promise<Uint8Array | null>
+  compressAsync(codec: 'gzip' | 'zstd', bytes: Uint8Array): Promise<Uint8Array>
+  inflateAsync(codec: 'gzip' | 'zstd', bytes: Uint8Array, bytesMax: number): Promise<Uint8Array | null>
   /**
    * Copies `from[start, end)` to position `at` of `into` without allocating. `into` must be a different array with
    * enough space.

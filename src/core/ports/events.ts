@@ -488,23 +488,26 @@ export type EventName = keyof typeof EVENTS
 type EventValue = string | number | boolean | null
 export type EventFields = Readonly<Record<string, EventValue>>
 
-type NamedAt<Level extends EventLevel> = {
+type EventNameAtLevel<Level extends EventLevel> = {
   [Name in EventName]: (typeof EVENTS)[Name]['level'] extends Level ? Name : never
 }[EventName]
 type Words<Text extends string> = Text extends `${infer One} ${infer Rest}` ? One | Words<Rest> : Text
 type FieldsOf<Name extends EventName> = Readonly<Record<Words<(typeof EVENTS)[Name]['fields']>, EventValue>>
-type Tell<Level extends EventLevel> = <Name extends NamedAt<Level>>(event: Name, fields?: FieldsOf<Name>) => void
+type LogEventFunction<Level extends EventLevel> = <Name extends EventNameAtLevel<Level>>(
+  event: Name,
+  fields?: FieldsOf<Name>,
+) => void
 
 export interface Events {
-  readonly info: Tell<'info'>
-  readonly warn: Tell<'warn'>
-  readonly error: Tell<'error'>
+  readonly info: LogEventFunction<'info'>
+  readonly warn: LogEventFunction<'warn'>
+  readonly error: LogEventFunction<'error'>
 }
 
 /** Receives each logged event and writes it to the output. */
 export type EventSink = (level: EventLevel, event: string, fields: EventFields) => void
 
-export function eventsInto(sink: EventSink): Events {
+export function createEventLogger(sink: EventSink): Events {
   const at =
     (level: EventLevel) =>
     (event: string, fields: EventFields = {}): void =>

@@ -13,7 +13,7 @@ export interface Peer {
 }
 
 /** A channel to a peer. `control` carries short messages and is never blocked by `bulk` traffic. */
-export type Lane = 'control' | 'bulk'
+export type PeerChannelName = 'control' | 'bulk'
 
 /** The message subjects. The array index is the subject's byte on the wire, so add new subjects at the end. */
 export const peerSubjects = [
@@ -34,7 +34,7 @@ export const PEER_MESSAGE_BYTES_MAX = 4 << 20
 /**
  * Thrown for a message that a correct broker would not send. The channel is then closed and the rejection is counted.
  */
-export class PeerMessageRefused extends Error {}
+export class InvalidPeerMessageError extends Error {}
 
 export interface PeerListener {
   /**
@@ -53,7 +53,7 @@ export interface Peers {
    * Sends the concatenation of `parts` as one message. The caller may reuse the buffers after the call. Returns false,
    * without sending, if the peer is not connected or the channel is full.
    */
-  send(to: number, lane: Lane, subject: PeerSubject, parts: readonly Uint8Array[]): boolean
+  send(to: number, channel: PeerChannelName, subject: PeerSubject, parts: readonly Uint8Array[]): boolean
   /**
    * Registers the only listener for `subject`. It is called from the event loop, never from inside `send` or `listen`,
    * except for the initial `onUp` calls.
@@ -63,8 +63,8 @@ export interface Peers {
    * Resolves to true if the broker's address currently refuses connections, which means that its process is down.
    * Resolves to false if this cannot be determined.
    */
-  isRefused(nodeId: number): Promise<boolean>
+  refusesConnections(nodeId: number): Promise<boolean>
 }
 
 /** The `Peers` implementation for a standalone broker. */
-export const NO_PEERS: Peers = { send: () => false, listen: () => {}, isRefused: () => Promise.resolve(false) }
+export const NO_PEERS: Peers = { send: () => false, listen: () => {}, refusesConnections: () => Promise.resolve(false) }

@@ -4,15 +4,20 @@
 
 import { limits } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
-import type { CommitFate, CommitWaiter } from '../partition/index.ts'
+import type { CommitOutcome, CommitWaiter } from '../partition/index.ts'
 import { batchBytesOf } from '../record/index.ts'
-import { type Offered, joinResults, type PartitionResult, type ProduceRefusal } from '../contracts/index.ts'
-import { appendPatiently, refusalOfOffer } from './batches.ts'
-import type { Lane } from './lanes.ts'
+import {
+  type PartitionAppendResult,
+  mergePartitionResults,
+  type PartitionResult,
+  type ProduceRefusal,
+} from '../contracts/index.ts'
+import { appendInSequence, appendResultToRefusal } from './batches.ts'
+import type { PartitionBuffer } from './lanes.ts'
 import type { AppendedBatch, ProduceHost, ProduceRequest } from './request.ts'
 
 /** A pending commit that determines the outcome of the records from `firstRecord` onwards. */
-interface Unsettled {
+interface PendingCommit {
   readonly firstRecord: number
   /** The index of this entry in the pending list, maintained by the queue. */
   at: number
@@ -25,16 +30,16 @@ export class AppendQueue {
   /** Called for each batch once it is committed, in append order within a partition. */
   onBatch: ((batch: AppendedBatch) => void) | null = null
   /** Number of records that this request has stored. */
-  keptCount = 0
+  storedCount = 0
   hasAppended = false
   readonly #host: ProduceHost
   readonly #request: ProduceRequest
   readonly #topic: TopicImage
-  readonly #lanes: Lane[]
+  readonly #buffers: PartitionBuffer[]
   /** The expected base offset of the next batch, which starts where the previous batch ended. */
   #expectOffset: number | null
   /** The pending commits, unordered. A streaming request's window limits their number. */
-  readonly #unsettled: Unsettled[] = []
+  readonly #pendingCommits: PendingCommit[] = []
   #onSettled: (() => void) | null = null
   #backlogBytes = 0
   #firstUnaccepted = Number.POSITIVE_INFINITY
@@ -42,11 +47,11 @@ export class AppendQueue {
   #appended: Promise<void> | null = null
   #isAppending = false
 
-  constructor(host: ProduceHost, request: ProduceRequest, topic: TopicImage, lanes: Lane[]) {
+  constructor(host: ProduceHost, request: ProduceRequest, topic: TopicImage, lanes: PartitionBuffer[]) {
     this.#host = host
     this.#request = request
     this.#topic = topic
-    this.#lanes = lanes
+    this.#buffers = lanes
     this.#expectOffset = request.expectOffset
   }
 
@@ -65,7 +70,7 @@ export class AppendQueue {
    * Records from the lowest `firstRecord` onwards are not known to be stored.
    */
   refuse(refusal: ProduceRefusal, firstRecord: number): void {
-    if (this.refusal === null || (leavesOpen(refusal) && !leavesOpen(this.refusal))) this.refusal = refusal
+    if (this.refusal === null || (isOutcomeUnknown(refusal) && !isOutcomeUnknown(this.refusal))) this.refusal = refusal
     this.#firstUnaccepted = Math.min(this.#firstUnaccepted, firstRecord)
   }
 
@@ -73,10 +78,10 @@ export class AppendQueue {
    * Checks that all target partitions accept appends before any is written. Skips empty buffers, which a retry can
    * have.
    */
-  checkLanes(): void {
-    for (const lane of this.#lanes) {
+  checkPartitions(): void {
+    for (const lane of this.#buffers) {
       if (lane.builder.recordCount === 0 && lane.batches === null) continue
-      const refusal = this.#host.appendRefusal(lane.place)
+      const refusal = this.#host.appendRefusal(lane.writer)
       if (refusal !== null) {
         this.refuse(refusal, 0)
         return
@@ -85,9 +90,9 @@ export class AppendQueue {
   }
 
   /** Rejects an idempotent producer's request if it has too many batches for a retry to be deduplicated. */
-  checkRepeatable(): void {
+  checkBatchCount(): void {
     const batchesMax = limits.PRODUCER_BATCHES_KEPT
-    for (const { batches } of this.#lanes) {
+    for (const { batches } of this.#buffers) {
       if (batches === null || batches.length <= batchesMax) continue
       this.refuse({ kind: 'too-many-batches', batches: batches.length, batchesMax }, 0)
     }
@@ -95,10 +100,10 @@ export class AppendQueue {
 
   /** Appends the finished batches of all partition buffers. */
   start(): void {
-    for (const lane of this.#lanes) {
+    for (const lane of this.#buffers) {
       while (lane.batches !== null && lane.batches.length > 0) {
         if (this.#isAppending) return
-        const refusal = this.refusal ?? this.#host.appendRefusal(lane.place)
+        const refusal = this.refusal ?? this.#host.appendRefusal(lane.writer)
         if (refusal !== null) {
           this.refuse(refusal, lane.firstRecords![0])
           lane.batches.length = 0
@@ -106,7 +111,7 @@ export class AppendQueue {
           break
         }
         const batch = lane.batches[0]
-        const appended = lane.place.append(batch, this.#expectOffset)
+        const appended = lane.writer.append(batch, this.#expectOffset)
         if (appended instanceof Promise) {
           if (this.#forward(lane, batch, appended)) continue
           return
@@ -120,7 +125,7 @@ export class AppendQueue {
           })
           return
         }
-        this.#took(lane, batch, appended)
+        this.#handleLocalResult(lane, batch, appended)
       }
     }
   }
@@ -138,7 +143,7 @@ export class AppendQueue {
   acknowledged(): Promise<void> | null {
     const { acks, timeoutMs } = this.#request
     if (this.#isAppending) return this.#appendedAndAcknowledged()
-    if (acks === '0' || this.#unsettled.length === 0) return null
+    if (acks === '0' || this.#pendingCommits.length === 0) return null
     return timeoutMs === null ? this.#whenSettled() : this.#settledWithin(timeoutMs)
   }
 
@@ -148,10 +153,10 @@ export class AppendQueue {
   }
 
   async #settledWithin(timeoutMs: number): Promise<void> {
-    if (await this.#host.expired(this.#whenSettled(), timeoutMs)) {
-      const firstRecords = this.#unsettled.map(({ firstRecord }) => firstRecord)
+    if (await this.#host.timesOut(this.#whenSettled(), timeoutMs)) {
+      const firstRecords = this.#pendingCommits.map(({ firstRecord }) => firstRecord)
       this.refuse({ kind: 'ack-timeout', timeoutMs }, Math.min(...firstRecords))
-      for (const unsettled of this.#unsettled) unsettled.forget()
+      for (const unsettled of this.#pendingCommits) unsettled.forget()
     }
   }
 
@@ -159,17 +164,17 @@ export class AppendQueue {
    * Tracks a batch that is in flight to its leader. Returns true if the next batch can be sent immediately. Returns
    * false if the next expected offset depends on this batch's result.
    */
-  #forward(lane: Lane, batch: Uint8Array, offering: Promise<Offered>): boolean {
+  #forward(lane: PartitionBuffer, batch: Uint8Array, offering: Promise<PartitionAppendResult>): boolean {
     const firstRecord = lane.firstRecords!.shift()!
     lane.batches!.shift()
     const bytes = batchBytesOf(batch, 0)
     this.#backlogBytes += bytes
-    const unsettled: Unsettled = { firstRecord, at: 0, forget: () => {} }
-    this.#await(unsettled)
-    const offered = offering.then((told) => {
+    const unsettled: PendingCommit = { firstRecord, at: 0, forget: () => {} }
+    this.#addPending(unsettled)
+    const offered = offering.then((result) => {
       this.#backlogBytes -= bytes
-      this.#arrived(lane, firstRecord, told)
-      this.#settled(unsettled)
+      this.#handleRemoteResult(lane, firstRecord, result)
+      this.#removePending(unsettled)
     })
     if (this.#expectOffset === null) return true
     this.#isAppending = true
@@ -181,45 +186,49 @@ export class AppendQueue {
     return false
   }
 
-  #arrived(lane: Lane, firstRecord: number, offered: Offered): void {
+  #handleRemoteResult(lane: PartitionBuffer, firstRecord: number, offered: PartitionAppendResult): void {
     if (offered.kind !== 'kept') {
-      this.refuse(refusalOfOffer(offered, this.#topic, lane.place.partition), firstRecord)
+      this.refuse(appendResultToRefusal(offered, this.#topic, lane.writer.partition), firstRecord)
       return
     }
     this.hasAppended = true
     const { baseOffset, lastOffset, count, appendedAt } = offered
     if (this.#expectOffset !== null) this.#expectOffset = lastOffset + 1
-    this.#keep(lane, { partition: lane.place.partition, baseOffset, lastOffset, count, appendedAt }, firstRecord)
+    this.#recordStored(
+      lane,
+      { partition: lane.writer.partition, baseOffset, lastOffset, count, appendedAt },
+      firstRecord,
+    )
   }
 
-  async #appendAfterGap(lane: Lane, batch: Uint8Array): Promise<void> {
-    this.#took(lane, batch, await appendPatiently(this.#host, lane.place, batch, this.#expectOffset))
+  async #appendAfterGap(lane: PartitionBuffer, batch: Uint8Array): Promise<void> {
+    this.#handleLocalResult(lane, batch, await appendInSequence(this.#host, lane.writer, batch, this.#expectOffset))
   }
 
-  #took(lane: Lane, batch: Uint8Array, appended: Offered): void {
+  #handleLocalResult(lane: PartitionBuffer, batch: Uint8Array, appended: PartitionAppendResult): void {
     const firstRecord = lane.firstRecords!.shift()!
     lane.batches!.shift()
     if (appended.kind !== 'appended' && appended.kind !== 'duplicate') {
-      this.refuse(refusalOfOffer(appended, this.#topic, lane.place.partition), firstRecord)
-      const unsettled: Unsettled = { firstRecord, at: 0, forget: () => {} }
-      this.#await(unsettled)
-      void lane.place.settled().then(() => this.#settled(unsettled))
+      this.refuse(appendResultToRefusal(appended, this.#topic, lane.writer.partition), firstRecord)
+      const unsettled: PendingCommit = { firstRecord, at: 0, forget: () => {} }
+      this.#addPending(unsettled)
+      void lane.writer.settled().then(() => this.#removePending(unsettled))
       return
     }
     this.hasAppended = true
     const { baseOffset, lastOffset, count, appendedAt } = appended
     if (this.#expectOffset !== null) this.#expectOffset = lastOffset + 1
-    const result = { partition: lane.place.partition, baseOffset, lastOffset, count, appendedAt }
+    const result = { partition: lane.writer.partition, baseOffset, lastOffset, count, appendedAt }
     const { acks } = this
-    if (lane.place.isAcknowledged(lastOffset, acks)) {
-      this.#keep(lane, result, firstRecord)
+    if (lane.writer.isAcknowledged(lastOffset, acks)) {
+      this.#recordStored(lane, result, firstRecord)
       return
     }
     if (acks === '0') return
     const wait = new CommitWait(this, lane, result, firstRecord, batchBytesOf(batch, 0))
     this.#backlogBytes += wait.bytes
-    this.#await(wait)
-    lane.place.tellAcknowledged(wait, acks)
+    this.#addPending(wait)
+    lane.writer.notifyWhenAcknowledged(wait, acks)
   }
 
   get acks(): ProduceRequest['acks'] {
@@ -227,36 +236,36 @@ export class AppendQueue {
   }
 
   /** Called once for each pending batch, when it is committed or has failed. */
-  decided(wait: CommitWait, fate: CommitFate): void {
-    const { lane, result, firstRecord, bytes } = wait
+  onCommitOutcome(wait: CommitWait, outcome: CommitOutcome): void {
+    const { buffer: buffer, result, firstRecord, bytes } = wait
     this.#backlogBytes -= bytes
-    if (fate === 'committed') this.#keep(lane, result, firstRecord)
-    else this.refuse(lane.place.refusalOf(fate), firstRecord)
-    this.#settled(wait)
+    if (outcome === 'committed') this.#recordStored(buffer, result, firstRecord)
+    else this.refuse(buffer.writer.refusalOf(outcome), firstRecord)
+    this.#removePending(wait)
   }
 
-  #keep(lane: Lane, result: PartitionResult, firstRecord: number): void {
-    this.keptCount += result.count
-    lane.result = lane.result === null ? result : joinResults(lane.result, result)
+  #recordStored(lane: PartitionBuffer, result: PartitionResult, firstRecord: number): void {
+    this.storedCount += result.count
+    lane.result = lane.result === null ? result : mergePartitionResults(lane.result, result)
     this.onBatch?.({ ...result, firstRecord })
   }
 
-  #await(unsettled: Unsettled): void {
-    unsettled.at = this.#unsettled.push(unsettled) - 1
+  #addPending(unsettled: PendingCommit): void {
+    unsettled.at = this.#pendingCommits.push(unsettled) - 1
   }
 
   /** Removes a pending entry by moving the last entry into its slot. Called once per entry. */
-  #settled({ at }: Unsettled): void {
-    const last = this.#unsettled.pop()!
+  #removePending({ at }: PendingCommit): void {
+    const last = this.#pendingCommits.pop()!
     if (last.at !== at) {
-      this.#unsettled[at] = last
+      this.#pendingCommits[at] = last
       last.at = at
     }
-    if (this.#unsettled.length === 0) this.#onSettled?.()
+    if (this.#pendingCommits.length === 0) this.#onSettled?.()
   }
 
   #whenSettled(): Promise<void> {
-    if (this.#unsettled.length === 0) return Promise.resolve()
+    if (this.#pendingCommits.length === 0) return Promise.resolve()
     return new Promise((resolve) => {
       this.#onSettled = resolve
     })
@@ -264,17 +273,17 @@ export class AppendQueue {
 }
 
 /** An appended batch that is waiting for its commit. Every request allocates one, so it avoids closures. */
-class CommitWait implements CommitWaiter, Unsettled {
-  readonly lane: Lane
+class CommitWait implements CommitWaiter, PendingCommit {
+  readonly buffer: PartitionBuffer
   readonly result: PartitionResult
   readonly firstRecord: number
   readonly bytes: number
   at = 0
   readonly #queue: AppendQueue
 
-  constructor(queue: AppendQueue, lane: Lane, result: PartitionResult, firstRecord: number, bytes: number) {
+  constructor(queue: AppendQueue, lane: PartitionBuffer, result: PartitionResult, firstRecord: number, bytes: number) {
     this.#queue = queue
-    this.lane = lane
+    this.buffer = lane
     this.result = result
     this.firstRecord = firstRecord
     this.bytes = bytes
@@ -284,16 +293,16 @@ class CommitWait implements CommitWaiter, Unsettled {
     return this.result.lastOffset
   }
 
-  settle(fate: CommitFate): void {
-    this.#queue.decided(this, fate)
+  settle(outcome: CommitOutcome): void {
+    this.#queue.onCommitOutcome(this, outcome)
   }
 
   forget(): void {
-    this.lane.place.forget(this, this.#queue.acks)
+    this.buffer.writer.forget(this, this.#queue.acks)
   }
 }
 
 /** Whether the error leaves the batch's outcome unknown. */
-function leavesOpen({ kind }: ProduceRefusal): boolean {
+function isOutcomeUnknown({ kind }: ProduceRefusal): boolean {
   return kind === 'leader-lost' || kind === 'commit-unknown' || kind === 'ack-timeout'
 }

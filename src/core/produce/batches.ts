@@ -2,46 +2,46 @@
 // is appended. They are appended in order until one is rejected, and each is acknowledged by its own commit.
 
 import { limits } from '../base/index.ts'
-import type { CommitFate, CommitWaiter } from '../partition/index.ts'
+import type { CommitOutcome, CommitWaiter } from '../partition/index.ts'
 import {
-  admitBatchLater,
+  validateClientBatchAsync,
   batchBytesOf,
   NO_PRODUCER,
   producerIdOf,
   recordCountOf,
   RecordReader,
   recordsBytesOf,
-  type TransactionName,
+  type TransactionIdentity,
   ttlMsOf,
 } from '../record/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import {
-  type AppendPlace,
-  type Offered,
-  joinResults,
+  type PartitionWriter,
+  type PartitionAppendResult,
+  mergePartitionResults,
   type PartitionResult,
   type ProduceRefusal,
-  produceRefusalOf,
+  toProduceRefusal,
 } from '../contracts/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
-import { ttlRefusal } from './record-refusal.ts'
+import { validateTtlSupport } from './record-refusal.ts'
 import type { ProduceHost, ProduceOutcome, ProduceRequest } from './request.ts'
 
 /**
  * Bytes of records to validate before yielding to the event loop, which takes a few milliseconds. A single batch may be
  * larger.
  */
-const TURN_BYTES_MAX = 2 * 1024 * 1024
+const YIELD_AFTER_BYTES = 2 * 1024 * 1024
 
 /**
  * Validates all batches, and returns null if they are valid. It yields to the event loop, so `bytes` must not change
  * until it resolves.
  */
-export async function admitBatches(
+export async function validateBatches(
   bytes: Uint8Array,
   { codec, featureLevel }: Pick<ProduceHost, 'codec' | 'featureLevel'>,
   { topic, config }: TopicRoute,
-  transaction: TransactionName | null,
+  transaction: TransactionIdentity | null,
   turn: () => Promise<void>,
 ): Promise<ProduceRefusal | null> {
   const reader = config.cleanup === 'delete' ? null : new RecordReader()
@@ -50,9 +50,17 @@ export async function admitBatches(
   let recordCount = 0
   let turnBytes = 0
   for (let at = 0; at < bytes.length; batch++) {
-    const { fault, records } = await admitBatchLater(bytes, at, bytes.length, codec, config.recordBytesMax, transaction)
+    const { fault, records } = await validateClientBatchAsync(
+      bytes,
+      at,
+      bytes.length,
+      codec,
+      config.recordBytesMax,
+      transaction,
+    )
     if (fault !== null) return { kind: 'bad-batch', fault, batch }
-    const refusal = ttlMsOf(bytes, at) > 0 ? ttlRefusal(topic.name, config.cleanup, recordCount, featureLevel) : null
+    const refusal =
+      ttlMsOf(bytes, at) > 0 ? validateTtlSupport(topic.name, config.cleanup, recordCount, featureLevel) : null
     if (refusal !== null) return refusal
     if (reader?.open(bytes, at, codec, records) === true) {
       for (let record = reader.next(); record !== null; record = reader.next()) {
@@ -64,7 +72,7 @@ export async function admitBatches(
     if (producerIdOf(bytes, at) !== NO_PRODUCER) numbered++
     turnBytes += recordsBytesOf(bytes, at)
     at += batchBytesOf(bytes, at)
-    if (turnBytes < TURN_BYTES_MAX || at >= bytes.length) continue
+    if (turnBytes < YIELD_AFTER_BYTES || at >= bytes.length) continue
     turnBytes = 0
     await turn()
   }
@@ -76,55 +84,55 @@ export async function admitBatches(
 interface Append {
   result: PartitionResult
   firstRecord: number
-  fate: 'late' | CommitFate
+  outcome: 'late' | CommitOutcome
 }
 
 export async function appendBatches(
   host: ProduceHost,
   route: TopicRoute,
-  place: AppendPlace,
+  writer: PartitionWriter,
   request: ProduceRequest,
   bytes: Uint8Array,
 ): Promise<ProduceOutcome> {
   const appends: Append[] = []
-  const waiting = new Waiting(place, request.acks)
+  const waiting = new PendingCommits(writer, request.acks)
   let refused: ProduceRefusal | null = null
   let expectOffset = request.expectOffset
   let recordCount = 0
   for (let at = 0; at < bytes.length && refused === null;) {
     const batch = bytes.subarray(at, at + batchBytesOf(bytes, at))
     at += batch.length
-    const appended = await appendPatiently(host, place, batch, expectOffset)
+    const appended = await appendInSequence(host, writer, batch, expectOffset)
     if (appended.kind !== 'appended' && appended.kind !== 'duplicate' && appended.kind !== 'kept') {
-      refused = refusalOfOffer(appended, route.topic, place.partition)
+      refused = appendResultToRefusal(appended, route.topic, writer.partition)
       // The error reveals log state, which must be durable before the error is returned.
-      await place.settled()
+      await writer.settled()
       continue
     }
     const { baseOffset, lastOffset, count, appendedAt } = appended
     if (expectOffset !== null) expectOffset = lastOffset + 1
-    const result = { partition: place.partition, baseOffset, lastOffset, count, appendedAt }
-    const append: Append = { result, firstRecord: recordCount, fate: 'late' }
+    const result = { partition: writer.partition, baseOffset, lastOffset, count, appendedAt }
+    const append: Append = { result, firstRecord: recordCount, outcome: 'late' }
     appends.push(append)
     recordCount += recordCountOf(batch, 0)
-    if (appended.kind === 'kept' || place.isAcknowledged(lastOffset, request.acks)) append.fate = 'committed'
+    if (appended.kind === 'kept' || writer.isAcknowledged(lastOffset, request.acks)) append.outcome = 'committed'
     else waiting.add(append, lastOffset)
   }
-  if (request.acks !== '0') await waiting.settledOrLate(host, request.timeoutMs)
+  if (request.acks !== '0') await waiting.waitForOutcomes(host, request.timeoutMs)
   waiting.forget()
-  place.end()
-  return outcomeOf(route, place, request, appends, { refused, recordCount })
+  writer.end()
+  return outcomeOf(route, writer, request, appends, { refused, recordCount })
 }
 
 /** The batches of one request that are waiting for their commit. */
-class Waiting {
-  readonly #place: AppendPlace
+class PendingCommits {
+  readonly #place: PartitionWriter
   readonly #acks: ProduceRequest['acks']
   readonly #waiters = new Set<CommitWaiter>()
   #onSettled: (() => void) | null = null
 
-  constructor(place: AppendPlace, acks: ProduceRequest['acks']) {
-    this.#place = place
+  constructor(writer: PartitionWriter, acks: ProduceRequest['acks']) {
+    this.#place = writer
     this.#acks = acks
   }
 
@@ -132,21 +140,21 @@ class Waiting {
     const waiter: CommitWaiter = {
       lastOffset,
       settle: (fate) => {
-        append.fate = fate
+        append.outcome = fate
         this.#waiters.delete(waiter)
         if (this.#waiters.size === 0) this.#onSettled?.()
       },
     }
     this.#waiters.add(waiter)
-    this.#place.tellAcknowledged(waiter, this.#acks)
+    this.#place.notifyWhenAcknowledged(waiter, this.#acks)
   }
 
   /** Resolves when all batches have an outcome, or after `timeoutMs`. */
-  async settledOrLate(host: ProduceHost, timeoutMs: number | null): Promise<void> {
+  async waitForOutcomes(host: ProduceHost, timeoutMs: number | null): Promise<void> {
     if (this.#waiters.size === 0) return
     const settled = new Promise<void>((resolve) => (this.#onSettled = resolve))
     if (timeoutMs === null) await settled
-    else await host.expired(settled, timeoutMs)
+    else await host.timesOut(settled, timeoutMs)
   }
 
   forget(): void {
@@ -156,7 +164,7 @@ class Waiting {
 
 function outcomeOf(
   route: TopicRoute,
-  place: AppendPlace,
+  writer: PartitionWriter,
   { acks, timeoutMs }: ProduceRequest,
   appends: readonly Append[],
   { refused, recordCount }: { refused: ProduceRefusal | null; recordCount: number },
@@ -165,11 +173,12 @@ function outcomeOf(
   let refusal = refused
   let firstUnaccepted = recordCount
   for (const append of appends.toReversed()) {
-    if (append.fate === 'committed' || acks === '0') {
-      result = result === null ? append.result : joinResults(append.result, result)
+    if (append.outcome === 'committed' || acks === '0') {
+      result = result === null ? append.result : mergePartitionResults(append.result, result)
       continue
     }
-    refusal = append.fate === 'late' ? { kind: 'ack-timeout', timeoutMs: timeoutMs! } : place.refusalOf(append.fate)
+    refusal =
+      append.outcome === 'late' ? { kind: 'ack-timeout', timeoutMs: timeoutMs! } : writer.refusalOf(append.outcome)
     firstUnaccepted = append.firstRecord
   }
   return {
@@ -187,28 +196,32 @@ function outcomeOf(
  * Appends a batch. If it is ahead of the producer's sequence, waits briefly for its predecessor, because several
  * batches can be in flight.
  */
-export async function appendPatiently(
+export async function appendInSequence(
   host: ProduceHost,
-  place: AppendPlace,
+  writer: PartitionWriter,
   batch: Uint8Array,
   expectOffset: number | null,
-): Promise<Offered> {
+): Promise<PartitionAppendResult> {
   const deadlineMs = host.monotonicMs() + limits.PRODUCER_GAP_WAIT_MS
   for (;;) {
-    const offered = place.append(batch, expectOffset)
+    const offered = writer.append(batch, expectOffset)
     // For a remote partition, the leader does the waiting.
     if (offered instanceof Promise) return offered
     if (offered.kind !== 'sequence-gap' || !offered.isAhead) return offered
     if (host.monotonicMs() >= deadlineMs) return offered
     // A commit wakes this wait, and by then the preceding batch has been appended.
-    if ((await host.advanced(place, deadlineMs)) !== 'advanced') return place.append(batch, expectOffset)
+    if ((await host.waitForAdvance(writer, deadlineMs)) !== 'advanced') return writer.append(batch, expectOffset)
   }
 }
 
-type NotTaken = Exclude<Offered, { kind: 'appended' | 'duplicate' | 'kept' }>
+type RejectedAppend = Exclude<PartitionAppendResult, { kind: 'appended' | 'duplicate' | 'kept' }>
 
-export function refusalOfOffer(offered: Offered, topic: TopicImage, partition: number): ProduceRefusal {
+export function appendResultToRefusal(
+  offered: PartitionAppendResult,
+  topic: TopicImage,
+  partition: number,
+): ProduceRefusal {
   return offered.kind === 'refused'
     ? offered.refusal
-    : produceRefusalOf(offered as Exclude<NotTaken, { kind: 'refused' }>, topic, partition)
+    : toProduceRefusal(offered as Exclude<RejectedAppend, { kind: 'refused' }>, topic, partition)
 }

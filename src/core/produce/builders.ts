@@ -3,11 +3,11 @@
 import type { Codec } from '../ports/index.ts'
 import { BatchBuilder } from '../record/index.ts'
 
-const KEPT = 64
-const LARGE_KEPT = 8
-const BYTES_SMALL = 128 * 1024
+const IDLE_BUILDERS_MAX = 64
+const IDLE_LARGE_BUILDERS_MAX = 8
+const SMALL_BUILDER_BYTES_MAX = 128 * 1024
 
-export class Builders {
+export class BatchBuilderPool {
   readonly #codec: Codec
   readonly #idle: BatchBuilder[] = []
 
@@ -24,8 +24,8 @@ export class Builders {
     return builder
   }
 
-  give(builder: BatchBuilder): void {
-    const isSmall = builder.capacityBytes <= BYTES_SMALL
-    if (this.#idle.length < (isSmall ? KEPT : LARGE_KEPT)) this.#idle.push(builder)
+  release(builder: BatchBuilder): void {
+    const isSmall = builder.capacityBytes <= SMALL_BUILDER_BYTES_MAX
+    if (this.#idle.length < (isSmall ? IDLE_BUILDERS_MAX : IDLE_LARGE_BUILDERS_MAX)) this.#idle.push(builder)
   }
 }

@@ -2,8 +2,8 @@
 // for a retry, to complete an interrupted attempt, and to reject a different body with the same key.
 
 import { readU32, type TopicId } from '../base/index.ts'
-import type { HeldKey } from '../partition/index.ts'
-import type { PartitionResult, ProduceRefusal, HeldPart } from '../contracts/index.ts'
+import type { IdempotencyKeyState } from '../partition/index.ts'
+import type { PartitionResult, ProduceRefusal, StoredKeyPart } from '../contracts/index.ts'
 import type { Replica } from '../replicas/index.ts'
 
 /**
@@ -11,13 +11,16 @@ import type { Replica } from '../replicas/index.ts'
  * reports records that could still be lost. Returns an error with an unknown outcome if they cannot be committed
  * because the ISR is too small or leadership was lost. No records are appended under the key meanwhile.
  */
-export async function heldBy(replicas: readonly Replica[], keyHash: Uint8Array): Promise<HeldPart[] | ProduceRefusal> {
+export async function findStoredKeyParts(
+  replicas: readonly Replica[],
+  keyHash: Uint8Array,
+): Promise<StoredKeyPart[] | ProduceRefusal> {
   for (;;) {
     if (replicas.some(({ isLoading }) => isLoading)) return { kind: 'loading' }
-    const parts: HeldPart[] = []
+    const parts: StoredKeyPart[] = []
     const commits: Promise<ProduceRefusal | null>[] = []
     for (const replica of replicas) {
-      const held = replica.keyHeld(keyHash)
+      const held = replica.findStoredKey(keyHash)
       if (held === null) continue
       const firstAppendedMs = replica.wallMsOf(held.ranges[0].appendedAt)
       parts.push({ partition: replica.partition, held, firstAppendedMs })
@@ -25,7 +28,9 @@ export async function heldBy(replicas: readonly Replica[], keyHash: Uint8Array):
       if (commit === 'committed') continue
       // Records that were rolled back by a full disk are gone, which the next iteration detects.
       commits.push(
-        commit.then((fate) => (fate === 'committed' || fate === 'disk-full' ? null : replica.refusalOf(fate))),
+        commit.then((outcome) =>
+          outcome === 'committed' || outcome === 'disk-full' ? null : replica.refusalOf(outcome),
+        ),
       )
     }
     if (commits.length === 0) return parts
@@ -34,8 +39,8 @@ export async function heldBy(replicas: readonly Replica[], keyHash: Uint8Array):
   }
 }
 
-export class HeldRequest {
-  readonly isHeld: boolean
+export class PreviousAttempt {
+  readonly hasStoredRecords: boolean
   /**
    * The topic's partition count when the key was first used. A retry is routed by this count even if the topic has
    * changed.
@@ -44,15 +49,15 @@ export class HeldRequest {
   readonly firstAppendedAt: number
   /** Selects the first partition for records without a key. It is derived from the idempotency key only. */
   readonly spread: number
-  readonly #byPartition: ReadonlyMap<number, HeldKey>
+  readonly #byPartition: ReadonlyMap<number, IdempotencyKeyState>
 
   /** `partitionCount` is the topic's current count, which is used if no records are stored under the key. */
-  constructor(parts: readonly HeldPart[], partitionCount: number, keyHash: Uint8Array) {
+  constructor(parts: readonly StoredKeyPart[], partitionCount: number, keyHash: Uint8Array) {
     this.spread = readU32(keyHash, 0)
     this.#byPartition = new Map(parts.map(({ partition, held }) => [partition, held]))
     this.partitionCount = parts.at(-1)?.held.partitionCount ?? partitionCount
     this.firstAppendedAt = Math.min(...parts.map(({ firstAppendedMs }) => firstAppendedMs))
-    this.isHeld = parts.length > 0
+    this.hasStoredRecords = parts.length > 0
   }
 
   holds(partition: number, ordinal: number): boolean {
@@ -85,7 +90,7 @@ export class HeldRequest {
   }
 }
 
-function resultOf(partition: number, held: HeldKey): PartitionResult {
+function resultOf(partition: number, held: IdempotencyKeyState): PartitionResult {
   const first = held.ranges[0]
   const last = held.ranges.at(-1)!
   let count = 0
@@ -97,17 +102,17 @@ function resultOf(partition: number, held: HeldKey): PartitionResult {
  * Locks the idempotency keys of in-flight requests, so that a retry waits for the first attempt. If the topic has
  * several leaders, the leader of the lowest partition holds the lock.
  */
-export class KeysUnderWay {
-  readonly #ends = new Map<string, Promise<void>>()
+export class IdempotencyKeyLocks {
+  readonly #releases = new Map<string, Promise<void>>()
 
   /** Acquires the lock for a key, and resolves to a function that releases it. */
-  async enter(topicId: TopicId, keyHash: Uint8Array): Promise<() => void> {
+  async acquire(topicId: TopicId, keyHash: Uint8Array): Promise<() => void> {
     const key = `${topicId}/${String.fromCharCode(...keyHash)}`
-    for (let other = this.#ends.get(key); other !== undefined; other = this.#ends.get(key)) await other
+    for (let other = this.#releases.get(key); other !== undefined; other = this.#releases.get(key)) await other
     let end!: () => void
-    this.#ends.set(key, new Promise<void>((resolve) => (end = resolve)))
+    this.#releases.set(key, new Promise<void>((resolve) => (end = resolve)))
     return () => {
-      this.#ends.delete(key)
+      this.#releases.delete(key)
       end()
     }
   }

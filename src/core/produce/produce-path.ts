@@ -4,36 +4,41 @@
 
 import { isInternalName, type TopicId } from '../base/index.ts'
 import type { TopicCommand, TopicImage } from '../cluster/index.ts'
-import type { Grant, MetadataReply, ProducerIds } from '../control/index.ts'
+import type { ProducerIdStatus, MetadataReply, ProducerIdAllocator } from '../control/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Codec } from '../ports/index.ts'
 import { type BatchCompression, batchBytesOf, NO_PRODUCER, producerEpochOf, producerIdOf } from '../record/index.ts'
-import type { DiskSpace } from '../volume/index.ts'
+import type { DiskSpaceMonitor } from '../volume/index.ts'
 import type {
-  Waiting,
-  Wake,
-  AppendPlace,
-  PlaceRefusal,
+  WaitManager,
+  WakeReason,
+  PartitionWriter,
+  RoutingRefusal,
   ProduceRefusal,
   TransactionHandle,
-  PartitionsRefusal,
+  PartitionLimitRefusal,
 } from '../contracts/index.ts'
-import { AppendPipe, type AppendPipeContext, type KeyAsk, type ThereKeys } from '../remote/index.ts'
+import {
+  AppendPipe,
+  type AppendPipeContext,
+  type IdempotencyKeyRequest,
+  type RemoteIdempotencyKeys,
+} from '../remote/index.ts'
 import { TopicRoute, type TopicRoutes } from '../replicas/index.ts'
-import { admitBatches, appendBatches } from './batches.ts'
-import { Builders } from './builders.ts'
-import { heldBy, HeldRequest, KeysUnderWay } from './idempotency.ts'
-import { JoinedPlace } from './joined-place.ts'
-import type { ProduceHost, ProduceOutcome, ProduceRequest, RequestKey } from './request.ts'
+import { validateBatches, appendBatches } from './batches.ts'
+import { BatchBuilderPool } from './builders.ts'
+import { findStoredKeyParts, PreviousAttempt, IdempotencyKeyLocks } from './idempotency.ts'
+import { TransactionalPartitionWriter } from './joined-place.ts'
+import type { ProduceHost, ProduceOutcome, ProduceRequest, IdempotencyKeyInfo } from './request.ts'
 import { ProduceSession } from './session.ts'
 
 interface ProducePathContext {
   readonly codec: Codec
   readonly clock: Clock
   readonly timers: Timers
-  readonly waiting: Waiting
-  readonly space: DiskSpace
-  readonly producerIds: ProducerIds
+  readonly waiting: WaitManager
+  readonly space: DiskSpaceMonitor
+  readonly producerIds: ProducerIdAllocator
   /** Whether producing to a nonexistent topic creates the topic. */
   readonly autoCreates: boolean
   /** Returns true between the end of startup and the start of shutdown. */
@@ -41,8 +46,8 @@ interface ProducePathContext {
   readonly routes: TopicRoutes
   /** Dependencies for forwarding batches to partitions that other brokers lead. */
   readonly pipes: AppendPipeContext
-  readonly keys: ThereKeys
-  submit(command: TopicCommand): Promise<MetadataReply | PartitionsRefusal>
+  readonly keys: RemoteIdempotencyKeys
+  submit(command: TopicCommand): Promise<MetadataReply | PartitionLimitRefusal>
   joinTransaction: ProduceHost['joinTransaction']
   /**
    * Returns the reason why a transaction accepts no records. Returns null if it accepts them, if there is no
@@ -53,15 +58,15 @@ interface ProducePathContext {
 
 export class ProducePath implements ProduceHost {
   readonly codec: Codec
-  readonly builders: Builders
+  readonly builders: BatchBuilderPool
   readonly #context: ProducePathContext
-  readonly keysUnderWay = new KeysUnderWay()
-  #stickyTurns = 0
+  readonly keyLocks = new IdempotencyKeyLocks()
+  #stickyCounter = 0
 
   constructor(context: ProducePathContext) {
     this.#context = context
     this.codec = context.codec
-    this.builders = new Builders(context.codec)
+    this.builders = new BatchBuilderPool(context.codec)
   }
 
   /**
@@ -70,9 +75,9 @@ export class ProducePath implements ProduceHost {
   open(request: ProduceRequest): ProduceSession | ProduceRefusal | Promise<ProduceSession | ProduceRefusal> {
     if (!this.#context.isReady()) return { kind: 'closing' }
     const route = this.#context.routes.dataRouteOf(request.topic)
-    if (!(route instanceof TopicRoute)) return this.#openLater(request, route)
+    if (!(route instanceof TopicRoute)) return this.#openAfterLoadOrCreate(request, route)
     if (isInternalName(request.topic)) return { kind: 'internal-topic', topic: request.topic }
-    return this.#openOn(route, request, isMadeFor(request))
+    return this.#openOn(route, request, wasTopicCreatedFor(request))
   }
 
   #openOn(
@@ -85,16 +90,19 @@ export class ProducePath implements ProduceHost {
     if (route.active.length === 0) return { kind: 'loading' }
     if (request.producer !== null) {
       const { id, epoch } = request.producer
-      const foreign = refusalOfEpoch(request, id, epoch)
+      const foreign = validateProducerEpoch(request, id, epoch)
       if (foreign !== null) return foreign
-      const grant = this.#context.producerIds.grantOf(id)
+      const grant = this.#context.producerIds.checkIssued(id)
       if (grant instanceof Promise) return this.#openOnceGranted(grant, request)
       if (grant !== 'granted') return refusalOfGrant(grant)
     }
     return this.#openGranted(route, request, created)
   }
 
-  async #openOnceGranted(granting: Promise<Grant>, request: ProduceRequest): Promise<ProduceSession | ProduceRefusal> {
+  async #openOnceGranted(
+    granting: Promise<ProducerIdStatus>,
+    request: ProduceRequest,
+  ): Promise<ProduceSession | ProduceRefusal> {
     const grant = await granting
     return grant === 'granted' ? this.open(request) : refusalOfGrant(grant)
   }
@@ -120,41 +128,45 @@ export class ProducePath implements ProduceHost {
     const route = await this.#context.routes.openedRouteOf(request.topic)
     if (!(route instanceof TopicRoute)) return route
     if (isInternalName(request.topic)) return { kind: 'internal-topic', topic: request.topic }
-    const found = route.replica(request.partition) ?? this.placeThere(route, request.partition, request)
-    if (found === null) return route.missing(request.partition)
+    const found = route.replica(request.partition) ?? this.openRemoteWriter(route, request.partition, request)
+    if (found === null) return route.missingPartitionRefusal(request.partition)
     const { transaction = null } = request
-    const place = transaction === null ? found : new JoinedPlace(this, route.topic.id, found, transaction)
+    const writer =
+      transaction === null ? found : new TransactionalPartitionWriter(this, route.topic.id, found, transaction)
     return (
       route.acksRefusal(request.acks, request.partition) ??
-      (await admitBatches(bytes, this, route, transaction, () => this.#turn())) ??
-      (transaction === null ? await this.#ungranted(request, bytes) : null) ??
-      this.appendRefusal(place) ??
-      appendBatches(this, route, place, request, bytes)
+      (await validateBatches(bytes, this, route, transaction, () => this.#yieldToEventLoop())) ??
+      (transaction === null ? await this.#validateProducers(request, bytes) : null) ??
+      this.appendRefusal(writer) ??
+      appendBatches(this, route, writer, request, bytes)
     )
   }
 
-  #turn(): Promise<void> {
-    return new Promise((resolve) => this.#context.clock.nextTurn(resolve))
+  #yieldToEventLoop(): Promise<void> {
+    return new Promise((resolve) => this.#context.clock.yieldToEventLoop(resolve))
   }
 
   /** Checks the producer id and epoch of each validated batch. Returns an error if the caller may not use them. */
-  async #ungranted(request: ProduceRequest, bytes: Uint8Array): Promise<ProduceRefusal | null> {
+  async #validateProducers(request: ProduceRequest, bytes: Uint8Array): Promise<ProduceRefusal | null> {
     for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
       const producerId = producerIdOf(bytes, at)
       if (producerId === NO_PRODUCER) continue
-      const foreign = refusalOfEpoch(request, producerId, producerEpochOf(bytes, at))
+      const foreign = validateProducerEpoch(request, producerId, producerEpochOf(bytes, at))
       if (foreign !== null) return foreign
-      const granting = this.#context.producerIds.grantOf(producerId)
+      const granting = this.#context.producerIds.checkIssued(producerId)
       const grant = granting instanceof Promise ? await granting : granting
       if (grant !== 'granted') return refusalOfGrant(grant)
     }
     return null
   }
 
-  async #openLater(request: ProduceRequest, refusal: PlaceRefusal): Promise<ProduceSession | ProduceRefusal> {
+  async #openAfterLoadOrCreate(
+    request: ProduceRequest,
+    refusal: RoutingRefusal,
+  ): Promise<ProduceSession | ProduceRefusal> {
     if (refusal.kind === 'loading') {
       const route = await this.#context.routes.openedRouteOf(request.topic)
-      return route instanceof TopicRoute ? this.#openOn(route, request, isMadeFor(request)) : route
+      return route instanceof TopicRoute ? this.#openOn(route, request, wasTopicCreatedFor(request)) : route
     }
     if (refusal.kind !== 'unknown-topic' || !this.#context.autoCreates) return refusal
     if (request.partition !== null) return refusal
@@ -183,17 +195,19 @@ export class ProducePath implements ProduceHost {
 
   async #sessionUnderKey(
     first: TopicRoute,
-    request: ProduceRequest & { idempotency: RequestKey },
+    request: ProduceRequest & { idempotency: IdempotencyKeyInfo },
     created: boolean,
   ): Promise<ProduceSession | ProduceRefusal> {
     const { topic } = first
     const { keyHash } = request.idempotency
     // Reserve the last quarter of the timeout for sending the response.
     const byMs = this.monotonicMs() + (request.timeoutMs ?? Infinity) * 0.75
-    const ask = { keyHash, byMs }
-    const release = await this.#enter(first, ask)
+    const keyRequest = { keyHash, byMs }
+    const release = await this.#lockKey(first, keyRequest)
     if (typeof release !== 'function') {
-      return isAsWide(this.#context.routes.dataRouteOf(request.topic), topic) ? release : this.open(request)
+      return hasSamePartitionCount(this.#context.routes.dataRouteOf(request.topic), topic)
+        ? release
+        : this.open(request)
     }
     let session: ProduceSession | null = null
     try {
@@ -201,9 +215,9 @@ export class ProducePath implements ProduceHost {
       const route = this.#context.isReady()
         ? this.#context.routes.dataRouteOf(request.topic)
         : ({ kind: 'closing' } as const)
-      const held = route instanceof TopicRoute ? await this.#heldOf(route, ask) : route
-      if (route instanceof TopicRoute && held instanceof HeldRequest && isAsWide(route, topic)) {
-        const lost = held.isHeld ? await this.#lostWith(request.transaction ?? null) : null
+      const held = route instanceof TopicRoute ? await this.#findPreviousAttempt(route, keyRequest) : route
+      if (route instanceof TopicRoute && held instanceof PreviousAttempt && hasSamePartitionCount(route, topic)) {
+        const lost = held.hasStoredRecords ? await this.#checkTransactionOutcome(request.transaction ?? null) : null
         if (lost !== null) return lost
         session = this.#sessionOn(route, request, created, held)
         session.onEnd = release
@@ -217,33 +231,42 @@ export class ProducePath implements ProduceHost {
   }
 
   /** Returns an error if the transaction's records will never be readable, because it ended without a commit. */
-  async #lostWith(transaction: TransactionHandle | null): Promise<ProduceRefusal | null> {
+  async #checkTransactionOutcome(transaction: TransactionHandle | null): Promise<ProduceRefusal | null> {
     const refusal = await this.#context.refusalIn(transaction)
     return refusal?.kind === 'transaction-ended' && refusal.isCommitted ? null : refusal
   }
 
   /** Locks the idempotency key at the leader of the lowest partition, which all requests with this key use. */
-  #enter(route: TopicRoute, ask: KeyAsk): Promise<(() => void) | ProduceRefusal> {
+  #lockKey(route: TopicRoute, keyRequest: IdempotencyKeyRequest): Promise<(() => void) | ProduceRefusal> {
     const { topic } = route
     const lowest = topic.partitions[0]?.partition ?? 0
-    if (!route.isSpanning || route.replica(lowest) !== null) return this.keysUnderWay.enter(topic.id, ask.keyHash)
-    return this.#context.keys.hold(topic, lowest, ask)
+    if (!route.hasRemotePartitions || route.replica(lowest) !== null)
+      return this.keyLocks.acquire(topic.id, keyRequest.keyHash)
+    return this.#context.keys.lock(topic, lowest, keyRequest)
   }
 
   /** Collects the records stored under the key from all partition leaders. */
-  async #heldOf(route: TopicRoute, ask: KeyAsk): Promise<HeldRequest | ProduceRefusal> {
+  async #findPreviousAttempt(
+    route: TopicRoute,
+    keyRequest: IdempotencyKeyRequest,
+  ): Promise<PreviousAttempt | ProduceRefusal> {
     const { topic } = route
-    const here = await heldBy(route.replicas, ask.keyHash)
-    if ('kind' in here) return here
-    const elsewhere = route.isSpanning
-      ? await this.#context.keys.heldElsewhere(topic, (partition) => route.replica(partition) === null, ask)
+    const localParts = await findStoredKeyParts(route.replicas, keyRequest.keyHash)
+    if ('kind' in localParts) return localParts
+    const remoteParts = route.hasRemotePartitions
+      ? await this.#context.keys.findRemoteParts(topic, (partition) => route.replica(partition) === null, keyRequest)
       : []
-    if ('kind' in elsewhere) return elsewhere
-    return new HeldRequest([...here, ...elsewhere], topic.nextPartition, ask.keyHash)
+    if ('kind' in remoteParts) return remoteParts
+    return new PreviousAttempt([...localParts, ...remoteParts], topic.nextPartition, keyRequest.keyHash)
   }
 
-  #sessionOn(route: TopicRoute, request: ProduceRequest, created: boolean, held: HeldRequest | null): ProduceSession {
-    const isRepeat = held !== null && held.isHeld
+  #sessionOn(
+    route: TopicRoute,
+    request: ProduceRequest,
+    created: boolean,
+    held: PreviousAttempt | null,
+  ): ProduceSession {
+    const isRepeat = held !== null && held.hasStoredRecords
     const routed = isRepeat ? route.asOf(held.partitionCount, held.firstAppendedAt) : route
     const { compression } = route.config
     const built: BatchCompression = compression === 'gzip' || compression === 'zstd' ? compression : 'none'
@@ -269,30 +292,30 @@ export class ProducePath implements ProduceHost {
   }
 
   nextSticky(): number {
-    return this.#stickyTurns++
+    return this.#stickyCounter++
   }
 
-  placeThere({ topic }: TopicRoute, partition: number, request: ProduceRequest): AppendPlace | null {
+  openRemoteWriter({ topic }: TopicRoute, partition: number, request: ProduceRequest): PartitionWriter | null {
     const { routes, pipes } = this.#context
-    const isThere = routes.spans && topic.partitions.some((one) => one.partition === partition)
-    return isThere ? new AppendPipe(pipes, topic, partition, request) : null
+    const isRemote = routes.forwardsPerPartition && topic.partitions.some((one) => one.partition === partition)
+    return isRemote ? new AppendPipe(pipes, topic, partition, request) : null
   }
 
   joinTransaction(...joining: Parameters<ProduceHost['joinTransaction']>): Promise<ProduceRefusal | null> {
     return this.#context.joinTransaction(...joining)
   }
 
-  appendRefusal({ isHere }: AppendPlace): ProduceRefusal | null {
+  appendRefusal({ isLocal: isLocal }: PartitionWriter): ProduceRefusal | null {
     const { isLow, freeBytes, freeBytesMin } = this.#context.space
-    return isLow && isHere ? { kind: 'disk-low', freeBytes, freeBytesMin } : null
+    return isLow && isLocal ? { kind: 'disk-low', freeBytes, freeBytesMin } : null
   }
 
-  advanced({ room }: AppendPlace, deadlineMs: number): Promise<Wake> {
-    return this.#context.waiting.wait([room], deadlineMs, () => {})
+  waitForAdvance({ waitList }: PartitionWriter, deadlineMs: number): Promise<WakeReason> {
+    return this.#context.waiting.wait([waitList], deadlineMs, () => {})
   }
 
   /** Resolves to true if `timeoutMs` elapses before the promise settles. */
-  expired(promise: Promise<unknown>, timeoutMs: number): Promise<boolean> {
+  timesOut(promise: Promise<unknown>, timeoutMs: number): Promise<boolean> {
     return new Promise((resolve, reject) => {
       const timer = this.#context.timers.at(this.#context.timers.nowMs() + timeoutMs, { expire: () => resolve(true) })
       promise.then(() => {
@@ -307,12 +330,12 @@ export class ProducePath implements ProduceHost {
  * Whether the topic was already created for this request, by the forwarding broker or by an earlier attempt on this
  * one.
  */
-function isMadeFor({ isTopicNew }: ProduceRequest): boolean {
+function wasTopicCreatedFor({ isTopicNew }: ProduceRequest): boolean {
   return isTopicNew === true
 }
 
 /** Whether the route has the same topic id and partition count as when the key's lock was requested. */
-function isAsWide(route: TopicRoute | PlaceRefusal, { id, nextPartition }: TopicImage): boolean {
+function hasSamePartitionCount(route: TopicRoute | RoutingRefusal, { id, nextPartition }: TopicImage): boolean {
   return route instanceof TopicRoute && route.topic.id === id && route.topic.nextPartition === nextPartition
 }
 
@@ -320,7 +343,7 @@ function isAsWide(route: TopicRoute | PlaceRefusal, { id, nextPartition }: Topic
  * Validates a producer id and epoch. By default only epoch 0 is valid, so that a producer id without an owner cannot be
  * fenced.
  */
-function refusalOfEpoch(request: ProduceRequest, producerId: number, epoch: number): ProduceRefusal | null {
+function validateProducerEpoch(request: ProduceRequest, producerId: number, epoch: number): ProduceRefusal | null {
   const { producerRefusal = (_, given) => (given > 0 ? 'producer-unknown' : null) } = request
   const kind = producerRefusal(producerId, epoch)
   return kind === null ? null : { kind, producerId }
@@ -330,6 +353,6 @@ function refusalOfEpoch(request: ProduceRequest, producerId: number, epoch: numb
  * Maps a failed producer id check to an error. If the controller is unreachable, the error is retriable, because the id
  * may be valid.
  */
-function refusalOfGrant(grant: Exclude<Grant, 'granted'>): ProduceRefusal {
+function refusalOfGrant(grant: Exclude<ProducerIdStatus, 'granted'>): ProduceRefusal {
   return grant === 'not-granted' ? { kind: 'producer-unknown' } : { kind: 'loading' }
 }

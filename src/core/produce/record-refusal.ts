@@ -11,7 +11,7 @@ type RecordRefusal = Extract<ProduceRefusal, { record: number }>
  * Returns null if the topic accepts the record, and the error otherwise. `index` is the record's position in its
  * request. See `ProduceRequest` for `isCopy`.
  */
-export function recordRefusal(
+export function validateRecordForTopic(
   { topic: { name: topic }, config: { recordBytesMax: bytesMax, cleanup } }: TopicRoute,
   record: RecordSpans,
   index: number,
@@ -21,11 +21,11 @@ export function recordRefusal(
   const bytes = record.payloadBytes
   if (bytes > bytesMax && !isCopy) return { kind: 'record-too-large', bytes, bytesMax, record: index }
   if (record.keyStart < 0 && cleanup !== 'delete') return { kind: 'key-required', topic, record: index }
-  return record.ttlMs === 0 ? null : ttlRefusal(topic, cleanup, index, featureLevel)
+  return record.ttlMs === 0 ? null : validateTtlSupport(topic, cleanup, index, featureLevel)
 }
 
 /** Returns an error if the topic or the cluster does not support records with a TTL. */
-export function ttlRefusal(
+export function validateTtlSupport(
   topic: string,
   cleanup: TopicRoute['config']['cleanup'],
   record: number,

@@ -3,9 +3,15 @@
 import type { TopicId } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { Codec } from '../ports/index.ts'
-import type { Wake, PartitionResult, ProduceRefusal, AppendPlace, TransactionHandle } from '../contracts/index.ts'
+import type {
+  WakeReason,
+  PartitionResult,
+  ProduceRefusal,
+  PartitionWriter,
+  TransactionHandle,
+} from '../contracts/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
-import type { Builders } from './builders.ts'
+import type { BatchBuilderPool } from './builders.ts'
 
 export interface ProduceRequest {
   topic: string
@@ -20,10 +26,10 @@ export interface ProduceRequest {
   expectOffset: number | null
   /** The id, epoch and sequence number of an idempotent producer. Requires `partition`. */
   producer: { id: number; epoch: number; sequence: number } | null
-  idempotency: RequestKey | null
+  idempotency: IdempotencyKeyInfo | null
   /** The default TTL for records that have none of their own. If absent, they do not expire. */
   ttlMs?: number | undefined
-  /** Headers for all records, encoded by `sharedHeaders`. They are not added to prebuilt batches. */
+  /** Headers for all records, encoded by `encodeSharedHeaders`. They are not added to prebuilt batches. */
   headers?: Uint8Array | undefined
   /** The transaction to which the records belong. They become readable when it commits. Requires `acks=all`. */
   transaction?: TransactionHandle | null
@@ -43,7 +49,7 @@ export interface ProduceRequest {
   isTopicNew?: boolean
 }
 
-export interface RequestKey {
+export interface IdempotencyKeyInfo {
   /** A 16-byte hash of the topic, the principal and the key. */
   keyHash: Uint8Array
   /** The seed of each partition's digest: a hash of the full body if that is available, and 0 otherwise. */
@@ -74,22 +80,22 @@ export interface ProduceHost {
   nowMs(): number
   /** The cluster's current feature level. */
   readonly featureLevel: number
-  readonly builders: Builders
+  readonly builders: BatchBuilderPool
   /** Returns the topic's current route, or null if the topic was deleted. */
   route(topicId: TopicId): TopicRoute | null
   /** Returns a counter that increases with each sticky batch, to spread keyless records across partitions. */
   nextSticky(): number
   /** Opens a writer to a remote partition for one request. Returns null if the topic has no such partition. */
-  placeThere(route: TopicRoute, partition: number, request: ProduceRequest): AppendPlace | null
+  openRemoteWriter(route: TopicRoute, partition: number, request: ProduceRequest): PartitionWriter | null
   /**
    * Adds a partition to a transaction. Resolves to null once the partition is guaranteed to receive the transaction
    * marker, after which records may be appended.
    */
   joinTransaction(transaction: TransactionHandle, topicId: TopicId, partition: number): Promise<ProduceRefusal | null>
   /** Returns an error if an append should not be attempted, for example because the local disk is almost full. */
-  appendRefusal(place: AppendPlace): ProduceRefusal | null
+  appendRefusal(writer: PartitionWriter): ProduceRefusal | null
   /** Resolves when the partition's high watermark advances, the deadline passes or the broker closes. */
-  advanced(place: AppendPlace, deadlineMs: number): Promise<Wake>
+  waitForAdvance(writer: PartitionWriter, deadlineMs: number): Promise<WakeReason>
   monotonicMs(): number
-  expired(promise: Promise<unknown>, timeoutMs: number): Promise<boolean>
+  timesOut(promise: Promise<unknown>, timeoutMs: number): Promise<boolean>
 }

@@ -8,12 +8,12 @@
 import { assert } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { BatchCompression, BatchFields, RecordSpans } from '../record/index.ts'
-import { joinResults, type PartitionResult, type ProduceRefusal } from '../contracts/index.ts'
+import { mergePartitionResults, type PartitionResult, type ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
 import { AppendQueue } from './append-queue.ts'
-import type { HeldRequest } from './idempotency.ts'
-import { type Lane, Lanes } from './lanes.ts'
-import { recordRefusal } from './record-refusal.ts'
+import type { PreviousAttempt } from './idempotency.ts'
+import { type PartitionBuffer, PartitionBuffers } from './lanes.ts'
+import { validateRecordForTopic } from './record-refusal.ts'
 import type { AppendedBatch, ProduceHost, ProduceOutcome, ProduceRequest } from './request.ts'
 
 export class ProduceSession {
@@ -24,15 +24,15 @@ export class ProduceSession {
   onEnd: (() => void) | null = null
   readonly #host: ProduceHost
   readonly #request: ProduceRequest
-  readonly #held: HeldRequest | null
+  readonly #previousAttempt: PreviousAttempt | null
   readonly #compression: BatchCompression
   readonly #nowMs: number
-  readonly #lanes: Lanes
+  readonly #buffers: PartitionBuffers
   readonly #queue: AppendQueue
   #freshCount = 0
   /** The digest that includes the record being added. Used only with an Idempotency-Key. */
   #pendingDigest = 0n
-  #isOver = false
+  #hasEnded = false
 
   constructor(
     host: ProduceHost,
@@ -40,7 +40,7 @@ export class ProduceSession {
     route: TopicRoute,
     created: boolean,
     compression: BatchCompression,
-    held: HeldRequest | null,
+    held: PreviousAttempt | null,
   ) {
     assert(request.producer === null || !request.streaming, 'batches of a stream depend on time, numbers must not')
     this.#host = host
@@ -48,10 +48,10 @@ export class ProduceSession {
     this.topic = route.topic
     this.created = created
     this.#compression = compression
-    this.#held = held
+    this.#previousAttempt = held
     this.#nowMs = host.nowMs()
-    this.#lanes = new Lanes(host, request, route, held)
-    this.#queue = new AppendQueue(host, request, route.topic, this.#lanes.list)
+    this.#buffers = new PartitionBuffers(host, request, route, held)
+    this.#queue = new AppendQueue(host, request, route.topic, this.#buffers.list)
   }
 
   /** The error that stopped the request, or null. */
@@ -61,7 +61,7 @@ export class ProduceSession {
 
   /** The partitions to which the records added so far were routed. */
   get partitions(): number[] {
-    return this.#lanes.list.map(({ place }) => place.partition)
+    return this.#buffers.list.map(({ writer: place }) => place.partition)
   }
 
   /** Sets a callback that runs for each committed batch, in append order within a partition. */
@@ -82,7 +82,13 @@ export class ProduceSession {
 
   /** Validates a record without adding it, so that the caller can skip it. Returns null if the topic accepts it. */
   refusalOf(record: RecordSpans): (ProduceRefusal & { record: number }) | null {
-    return recordRefusal(this.#lanes.route, record, this.recordCount, this.#host.featureLevel, this.#request.isCopy)
+    return validateRecordForTopic(
+      this.#buffers.route,
+      record,
+      this.recordCount,
+      this.#host.featureLevel,
+      this.#request.isCopy,
+    )
   }
 
   /**
@@ -95,22 +101,23 @@ export class ProduceSession {
     const refusal = this.refusalOf(record)
     const index = this.recordCount++
     if (refusal !== null) return this.#refuseRecord(refusal)
-    let lane = this.#laneOf(record, index)
-    if (lane === null) return
-    if (this.#held !== null && this.#isHeld(this.#held, lane, source, start, end)) return
-    while (!lane.builder.add(record, this.#nowMs)) lane = this.#laneAfter(lane, record, index)
-    if (lane.builder.recordCount === 1) {
-      lane.firstRecord = index
-      lane.batchOrdinal = lane.ordinal - 1
+    let buffer = this.#bufferFor(record, index)
+    if (buffer === null) return
+    if (this.#previousAttempt !== null && this.#isAlreadyStored(this.#previousAttempt, buffer, source, start, end))
+      return
+    while (!buffer.builder.add(record, this.#nowMs)) buffer = this.#nextBuffer(buffer, record, index)
+    if (buffer.builder.recordCount === 1) {
+      buffer.firstRecord = index
+      buffer.batchOrdinal = buffer.ordinal - 1
     }
-    if (this.#held !== null) lane.digest = this.#pendingDigest
+    if (this.#previousAttempt !== null) buffer.digest = this.#pendingDigest
     this.#freshCount++
   }
 
   /** Finishes all open batches, even if they are not full. A streaming request appends them immediately. */
   flush(): void {
-    for (const lane of this.#lanes.list) if (lane.builder.recordCount > 0) this.#seal(lane)
-    this.#lanes.routeAnew()
+    for (const buffer of this.#buffers.list) if (buffer.builder.recordCount > 0) this.#finishBatch(buffer)
+    this.#buffers.refreshRoute()
   }
 
   /** Completes the request and returns its outcome. Call it once. The session cannot be used afterwards. */
@@ -118,11 +125,11 @@ export class ProduceSession {
     try {
       const queue = this.#queue
       const { streaming, producer } = this.#request
-      if (queue.refusal === null) this.#checkHeldToTheEnd()
-      if (queue.refusal === null && !streaming) queue.checkLanes()
+      if (queue.refusal === null) this.#checkRetryLength()
+      if (queue.refusal === null && !streaming) queue.checkPartitions()
       if (queue.refusal === null || streaming) this.flush()
-      this.#lanes.giveBuilders()
-      if (queue.refusal === null && producer !== null) queue.checkRepeatable()
+      this.#buffers.releaseBuilders()
+      if (queue.refusal === null && producer !== null) queue.checkBatchCount()
       if (queue.refusal === null && !streaming) queue.start()
       const acknowledged = queue.acknowledged()
       if (acknowledged !== null) await acknowledged
@@ -138,28 +145,31 @@ export class ProduceSession {
    * already ended.
    */
   abandon(): void {
-    if (this.#isOver) return
+    if (this.#hasEnded) return
     this.#end()
-    this.#lanes.list.length = 0
+    this.#buffers.list.length = 0
   }
 
   #end(): void {
-    this.#lanes.end()
-    if (this.#isOver) return
-    this.#isOver = true
+    this.#buffers.end()
+    if (this.#hasEnded) return
+    this.#hasEnded = true
     // Do not report commits that arrive after `ack-timeout`.
     this.#queue.onBatch = null
     this.onEnd?.()
   }
 
   #outcome(): ProduceOutcome {
-    const { refusal, keptCount, hasAppended, firstUnaccepted } = this.#queue
+    const { refusal, storedCount: storedCount, hasAppended, firstUnaccepted } = this.#queue
     const partitions: PartitionResult[] = []
-    let count = keptCount
-    const held = this.#held
-    for (const lane of this.#lanes.list) {
-      const first = held?.resultOf(lane.place.partition) ?? null
-      const result = first !== null && lane.result !== null ? joinResults(first, lane.result) : (lane.result ?? first)
+    let count = storedCount
+    const held = this.#previousAttempt
+    for (const buffer of this.#buffers.list) {
+      const first = held?.resultOf(buffer.writer.partition) ?? null
+      const result =
+        first !== null && buffer.result !== null
+          ? mergePartitionResults(first, buffer.result)
+          : (buffer.result ?? first)
       if (result !== null) partitions.push(result)
       if (first !== null) count += first.count
     }
@@ -169,7 +179,7 @@ export class ProduceSession {
     return {
       topic: this.topic,
       created: this.created,
-      replayed: held !== null && held.isHeld && this.#freshCount === 0 && refusal === null,
+      replayed: held !== null && held.hasStoredRecords && this.#freshCount === 0 && refusal === null,
       count,
       partitions,
       refusal,
@@ -177,23 +187,23 @@ export class ProduceSession {
     }
   }
 
-  #laneOf(record: RecordSpans, index: number): Lane | null {
-    const lane = this.#lanes.of(record, index)
-    if (lane === null) this.#queue.refuse(this.#lanes.route.missing(this.#lanes.missing), index)
-    return lane
+  #bufferFor(record: RecordSpans, index: number): PartitionBuffer | null {
+    const buffer = this.#buffers.bufferFor(record, index)
+    if (buffer === null) this.#queue.refuse(this.#buffers.route.missingPartitionRefusal(this.#buffers.missing), index)
+    return buffer
   }
 
   /**
    * Finishes the full batch and returns the buffer to use next. A stream of keyless records moves to another partition.
    */
-  #laneAfter(full: Lane, record: RecordSpans, index: number): Lane {
-    this.#seal(full)
-    return this.#lanes.leaves(full, record) ? (this.#laneOf(record, index) ?? full) : full
+  #nextBuffer(full: PartitionBuffer, record: RecordSpans, index: number): PartitionBuffer {
+    this.#finishBatch(full)
+    return this.#buffers.rotateSticky(full, record) ? (this.#bufferFor(record, index) ?? full) : full
   }
 
-  #seal(lane: Lane): void {
+  #finishBatch(buffer: PartitionBuffer): void {
     const { idempotency, producer } = this.#request
-    const count = lane.builder.recordCount
+    const count = buffer.builder.recordCount
     const fields: BatchFields = { compression: this.#compression }
     if (producer !== null) {
       fields.producerId = producer.id
@@ -201,16 +211,16 @@ export class ProduceSession {
       fields.baseSequence = producer.sequence
     }
     if (idempotency !== null) {
-      const { partitionCount } = this.#held!
+      const { partitionCount } = this.#previousAttempt!
       const { keyHash } = idempotency
-      fields.idempotency = { keyHash, firstOrdinal: lane.batchOrdinal, partitionCount, digest: lane.digest }
+      fields.idempotency = { keyHash, firstOrdinal: buffer.batchOrdinal, partitionCount, digest: buffer.digest }
     }
-    const batch = lane.builder.finish(fields)
+    const batch = buffer.builder.finish(fields)
     if (producer !== null) producer.sequence = (producer.sequence + count) % 0x1_0000_0000
-    lane.batches ??= []
-    lane.firstRecords ??= []
-    lane.batches.push(batch)
-    lane.firstRecords.push(lane.firstRecord)
+    buffer.batches ??= []
+    buffer.firstRecords ??= []
+    buffer.batches.push(batch)
+    buffer.firstRecords.push(buffer.firstRecord)
     if (this.#request.streaming) this.#queue.start()
   }
 
@@ -223,30 +233,36 @@ export class ProduceSession {
   // --- Retries with an Idempotency-Key ---
 
   /** Updates the digest, and returns true if an earlier attempt has already stored this record. */
-  #isHeld(held: HeldRequest, lane: Lane, source: Uint8Array, start: number, end: number): boolean {
-    const digest = this.#host.codec.xxHash64(source.subarray(start, end), lane.digest)
-    const ordinal = lane.ordinal++
-    if (!held.holds(lane.place.partition, ordinal)) {
+  #isAlreadyStored(
+    held: PreviousAttempt,
+    buffer: PartitionBuffer,
+    source: Uint8Array,
+    start: number,
+    end: number,
+  ): boolean {
+    const digest = this.#host.codec.xxHash64(source.subarray(start, end), buffer.digest)
+    const ordinal = buffer.ordinal++
+    if (!held.holds(buffer.writer.partition, ordinal)) {
       // The open batch may have to be finished first, and its digest must exclude this record.
       this.#pendingDigest = digest
       return false
     }
-    lane.digest = digest
-    const expected = held.digestAt(lane.place.partition, ordinal)
+    buffer.digest = digest
+    const expected = held.digestAt(buffer.writer.partition, ordinal)
     if (expected !== null && expected !== digest) this.#refuseConflict(held)
     return true
   }
 
   /** Reports a key conflict if the retry has fewer records than the earlier attempt stored. */
-  #checkHeldToTheEnd(): void {
-    const held = this.#held
-    if (held === null || !held.isHeld) return
+  #checkRetryLength(): void {
+    const held = this.#previousAttempt
+    if (held === null || !held.hasStoredRecords) return
     const reached = new Map<number, number>()
-    for (const lane of this.#lanes.list) reached.set(lane.place.partition, lane.ordinal)
+    for (const buffer of this.#buffers.list) reached.set(buffer.writer.partition, buffer.ordinal)
     if (!held.isCoveredBy(reached)) this.#refuseConflict(held)
   }
 
-  #refuseConflict(held: HeldRequest): void {
+  #refuseConflict(held: PreviousAttempt): void {
     this.#queue.refuse({ kind: 'key-conflict', first: held.results() }, 0)
   }
 }

@@ -1,8 +1,15 @@
 // Request and response types of the queue service. The queue state machine defines the record lifecycle. This file adds
 // the record data and the errors of an unavailable coordinator.
 
-import type { Held } from './machine/records.ts'
-import type { HeldState, QueuePlace, QueueRefusal, QueueView, Receipt, Settlement } from './machine/commands.ts'
+import type { UnacknowledgedRecord } from './machine/records.ts'
+import type {
+  UnacknowledgedState,
+  QueuePartitionPosition,
+  QueueRefusal,
+  QueueView,
+  DeliveryReceipt,
+  QueueSettlement,
+} from './machine/commands.ts'
 import type { QueueSettings } from './machine/settings.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
 import type { FetchStart, FetchRefusal } from '../contracts/index.ts'
@@ -16,7 +23,7 @@ export type QueuesRefusal =
   /** The cluster's feature level is too low for queues or for the requested queue feature. */
   | { readonly kind: 'queues-need-upgrade'; readonly featureLevel: number; readonly needed: number }
 
-export function needs(featureLevel: number, needed: number): QueuesRefusal {
+export function queueUpgradeRefusal(featureLevel: number, needed: number): QueuesRefusal {
   return { kind: 'queues-need-upgrade', featureLevel, needed }
 }
 
@@ -35,7 +42,7 @@ export interface AppendedRange {
   readonly until?: QueueStart
 }
 
-export interface PutAsk extends QueueAddress {
+export interface PutQueueRequest extends QueueAddress {
   readonly settings: Partial<QueueSettings>
   /** The dead-letter topic to use if the queue is new and the settings do not specify one. */
   readonly deadLetterIfNew: string | null
@@ -43,7 +50,7 @@ export interface PutAsk extends QueueAddress {
   readonly from: QueueStart
 }
 
-export interface ReceiveAsk {
+export interface QueueReceiveRequest {
   readonly recordsMax: number
   readonly bytesMax: number
   /** Lease duration. Defaults to the queue's setting. */
@@ -60,7 +67,7 @@ export interface ReceiveAsk {
 }
 
 /** Records of one partition that are delivered under one lease. */
-export interface DeliveredPart {
+export interface PartitionDelivery {
   readonly partition: number
   readonly lease: string
   /** Expiry time of the lease, by the coordinator's clock. */
@@ -71,9 +78,9 @@ export interface DeliveredPart {
   readonly batches: readonly Uint8Array[]
 }
 
-export interface Delivery {
+export interface QueueDelivery {
   readonly kind: 'delivery'
-  readonly parts: readonly DeliveredPart[]
+  readonly parts: readonly PartitionDelivery[]
   /** Partitions that deliver no new records because they have reached the limit of leased, waiting and dead records. */
   readonly full: readonly number[]
   /**
@@ -84,32 +91,32 @@ export interface Delivery {
   readonly waiting: number
 }
 
-export interface LookAsk extends QueueAddress {
-  readonly state: HeldState
+export interface QueuePeekRequest extends QueueAddress {
+  readonly state: UnacknowledgedState
   readonly recordsMax: number
   readonly bytesMax: number
 }
 
 /** The state of an unacknowledged record, with the wall-clock time at which its lease or backoff ends. */
-export interface HeldUntil extends Held {
+export interface UnacknowledgedRecordStatus extends UnacknowledgedRecord {
   readonly until: number | null
 }
 
 /** The delivered but unacknowledged records of one partition, with their current state. */
-export interface HeldPart {
+export interface UnacknowledgedPartitionRecords {
   readonly partition: number
-  readonly held: ReadonlyMap<number, HeldUntil>
+  readonly held: ReadonlyMap<number, UnacknowledgedRecordStatus>
   /** The batches that contain the records. They may include records that are not listed in `held`. */
   readonly batches: readonly Uint8Array[]
 }
 
-export interface SettleAsk extends QueueAddress {
-  readonly receipts: readonly Receipt[]
-  readonly settlement: Settlement
+export interface QueueSettleRequest extends QueueAddress {
+  readonly receipts: readonly DeliveryReceipt[]
+  readonly settlement: QueueSettlement
 }
 
 /** A queue's position and backlog in one partition. */
-export interface DescribedPlace extends QueuePlace {
+export interface QueuePartitionDescription extends QueuePartitionPosition {
   /**
    * Number of offsets between the queue's position and the end of the log, or null if the partition leader is
    * unavailable.
@@ -118,7 +125,7 @@ export interface DescribedPlace extends QueuePlace {
 }
 
 export interface DescribedQueue extends QueueView {
-  readonly places: readonly DescribedPlace[]
+  readonly places: readonly QueuePartitionDescription[]
   /**
    * Append time of the oldest record that is neither acknowledged nor dead. Null if there is none or no leader
    * responds.

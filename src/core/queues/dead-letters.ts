@@ -2,37 +2,37 @@
 // record's position and the lease under which it failed. Records that failed together are copied together, and the
 // queue then stores that they were copied.
 
-import { isPlanted } from '../base/index.ts'
+import { isBugInjected } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Events } from '../ports/index.ts'
-import type { Death, Queue } from './machine/queue.ts'
+import type { DeadRecordGroup, QueueState } from './machine/queue.ts'
 import type { QueueName } from './machine/commands.ts'
 import type { FeedCoordinator } from './queue-feed.ts'
-import { type Headers, RecordCopier, type RecordCopierContext } from '../redelivery/index.ts'
+import { type CopyHeaders, RecordCopier, type RecordCopierContext } from '../redelivery/index.ts'
 
-export interface DeadLettersContext extends RecordCopierContext {
+export interface DeadLetterWriterContext extends RecordCopierContext {
   readonly timers: Timers
   readonly clock: Clock
   readonly events: Events
 }
 
 /** Maximum number of groups of dead records that are copied concurrently. */
-const AT_ONCE = 16
+const CONCURRENT_COPIES_MAX = 16
 /**
  * Initial backoff after a failed copy. It starts low because the dead-letter topic may merely not exist yet, and then
  * doubles.
  */
-const AGAIN_MS_MIN = 10
-const AGAIN_MS_MAX = 1_000
+const BACKOFF_MS_MIN = 10
+const BACKOFF_MS_MAX = 1_000
 
-export class DeadLetters {
+export class DeadLetterWriter {
   readonly #coordinator: FeedCoordinator
-  readonly #context: DeadLettersContext
+  readonly #context: DeadLetterWriterContext
   readonly #copier: RecordCopier
   /** Queues with a copy in progress. The value is true if more records have died since it started. */
   readonly #copying = new Map<string, boolean>()
 
-  constructor(coordinator: FeedCoordinator, context: DeadLettersContext) {
+  constructor(coordinator: FeedCoordinator, context: DeadLetterWriterContext) {
     this.#coordinator = coordinator
     this.#context = context
     this.#copier = new RecordCopier(context)
@@ -53,29 +53,29 @@ export class DeadLetters {
   }
 
   async #copyAll(name: QueueName): Promise<void> {
-    for (let againMs = AGAIN_MS_MIN; ;) {
+    for (let backoffMs = BACKOFF_MS_MIN; ;) {
       const queue = this.#coordinator.queue(name)
       const topic = queue?.record?.settings.deadLetter ?? null
       if (queue === null || topic === null) return
-      const deaths = queue.deaths(AT_ONCE)
+      const deaths = queue.deaths(CONCURRENT_COPIES_MAX)
       if (deaths.length === 0) return
       if (await this.#copySome(queue, topic, deaths)) {
-        againMs = AGAIN_MS_MIN
+        backoffMs = BACKOFF_MS_MIN
         continue
       }
       const { timers } = this.#context
-      await new Promise<void>((resolve) => timers.at(timers.nowMs() + againMs, { expire: resolve }))
-      againMs = Math.min(againMs * 2, AGAIN_MS_MAX)
+      await new Promise<void>((resolve) => timers.at(timers.nowMs() + backoffMs, { expire: resolve }))
+      backoffMs = Math.min(backoffMs * 2, BACKOFF_MS_MAX)
     }
   }
 
   /** Copies the given dead records. Resolves to false if some must be retried later. */
-  async #copySome(queue: Queue, topic: string, deaths: readonly Death[]): Promise<boolean> {
+  async #copySome(queue: QueueState, topic: string, deaths: readonly DeadRecordGroup[]): Promise<boolean> {
     const { name } = queue
     // Use `describe` as a read barrier, because an uncommitted death may be rolled back. A briefly disconnected broker
     // rejects the command but may remain the coordinator.
-    const sure = await this.#coordinator.submit({ kind: 'describe', ...name })
-    if (sure.kind !== 'described') return false
+    const barrier = await this.#coordinator.submit({ kind: 'describe', ...name })
+    if (barrier.kind !== 'described') return false
     const copied = await Promise.all(deaths.map((death) => this.#copyOne(queue, topic, death)))
     for (const kind of ['copied', 'refused'] as const) {
       const receipts = deaths.flatMap(({ partition, lease }, i) =>
@@ -87,15 +87,15 @@ export class DeadLetters {
       // A full disk fails immediately, so retrying without a backoff would block the event loop.
       if (noted.kind !== 'copies-kept') return false
     }
-    return !copied.includes(LATER)
+    return !copied.includes(RETRY_LATER)
   }
 
-  async #copyOne(queue: Queue, topic: string, death: Death): Promise<Settled> {
+  async #copyOne(queue: QueueState, topic: string, death: DeadRecordGroup): Promise<CopyOutcome> {
     const { topicId, queue: name } = queue.name
     const { partition, records } = death
     const route = this.#context.fetchPath.route(topicId)
-    if (route === null) return LATER
-    const again = NARU_PLANTS && isPlanted('copy-without-key') ? `/${this.#context.timers.nowMs()}` : ''
+    if (route === null) return RETRY_LATER
+    const again = NARU_PLANTS && isBugInjected('copy-without-key') ? `/${this.#context.timers.nowMs()}` : ''
     const nowMs = this.#context.clock.now()
     const offsets = [...records.keys()]
     const result = await this.#copier.copy({
@@ -110,7 +110,7 @@ export class DeadLetters {
         return { topic, headers: headersOf(place, attempts, reason, nowMs) }
       },
     })
-    if (result.kind === 'later') return LATER
+    if (result.kind === 'later') return RETRY_LATER
     const count = result.kind === 'gone' ? offsets.length : result.gone
     if (count > 0) {
       this.#context.events.warn('dead-letter-gone', { topic: route.topic.name, partition, offset: offsets[0], count })
@@ -125,14 +125,14 @@ export class DeadLetters {
 }
 
 /** The offsets that were copied, and those that the dead-letter topic rejected permanently. */
-interface Settled {
+interface CopyOutcome {
   readonly copied: readonly number[]
   readonly refused: readonly number[]
 }
 
-const LATER: Settled = { copied: [], refused: [] }
+const RETRY_LATER: CopyOutcome = { copied: [], refused: [] }
 
-interface DeadPlace {
+interface DeadRecordOrigin {
   readonly topic: string
   readonly partition: number
   readonly offset: number
@@ -140,11 +140,11 @@ interface DeadPlace {
 }
 
 function headersOf(
-  { topic, partition, offset, queue }: DeadPlace,
+  { topic, partition, offset, queue }: DeadRecordOrigin,
   attempts: number,
   reason: string | null,
   now: number,
-): Headers {
+): CopyHeaders {
   return [
     ['naru-dead-topic', topic],
     ['naru-dead-partition', String(partition)],

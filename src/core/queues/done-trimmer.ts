@@ -3,26 +3,26 @@
 // minimum. Nothing is trimmed if a coordinator does not respond or if any queue of the topic has `deleteDone` disabled.
 
 import type { TopicId } from '../base/index.ts'
-import type { Timed, TimerHandle, Timers } from '../timers/index.ts'
+import type { Expirable, TimerHandle, Timers } from '../timers/index.ts'
 import type { QueueName, QueueRefusal } from './machine/commands.ts'
 import {
   type CoordinatorRefusal,
-  type NotCoordinator,
+  type NotCoordinatorRefusal,
   LowestOffsets,
-  type Needed,
-  type NeededAsk,
+  type RequiredOffsets,
+  type RequiredOffsetsRequest,
 } from '../coordinator/index.ts'
 import type { QueueCommandSender } from './peer-commands.ts'
 
 /** The coordinators of one internal topic, which report the offsets that their consumers still require. */
-export interface AskedCoordinators {
-  coordinated(): Iterable<{ readonly partition: number; readonly elsewhere: NotCoordinator | null }>
-  neededHere(ask: NeededAsk): Promise<Needed | CoordinatorRefusal>
+export interface RequiredOffsetSources {
+  coordinated(): Iterable<{ readonly partition: number; readonly remoteCoordinator: NotCoordinatorRefusal | null }>
+  neededHere(ask: RequiredOffsetsRequest): Promise<RequiredOffsets | CoordinatorRefusal>
 }
 
-export interface DoneTrimmerContext {
-  readonly groups: AskedCoordinators
-  readonly queues: AskedCoordinators
+export interface RecordTrimmerContext {
+  readonly groups: RequiredOffsetSources
+  readonly queues: RequiredOffsetSources
   readonly askOther: QueueCommandSender
   readonly timers: Timers
   /** Trims a partition below `beforeOffset`. Resolves to false if that is currently not possible. */
@@ -31,18 +31,18 @@ export interface DoneTrimmerContext {
 
 const TRIM_AFTER_MS = 5_000
 /** Recheck interval for a topic that is blocked by a consumer group or an unresponsive coordinator. */
-const AGAIN_MS = 30_000
+const RECHECK_INTERVAL_MS = 30_000
 
-export class DoneTrimmer implements Timed {
-  readonly #context: DoneTrimmerContext
+export class AcknowledgedRecordTrimmer implements Expirable {
+  readonly #context: RecordTrimmerContext
   readonly #topics = new Set<TopicId>()
   /** Topics that must be rechecked even if their queues make no progress. */
-  readonly #heldUp = new Set<TopicId>()
+  readonly #blockedTopics = new Set<TopicId>()
   #timer: TimerHandle | null = null
   #isTrimming = false
   #isClosed = false
 
-  constructor(context: DoneTrimmerContext) {
+  constructor(context: RecordTrimmerContext) {
     this.#context = context
   }
 
@@ -68,11 +68,11 @@ export class DoneTrimmer implements Timed {
    * Returns an error if another queue of the topic has a different `deleteDone` setting, or null if there is no
    * conflict.
    */
-  async differing(
+  async checkDeleteDoneConflict(
     { topicId, queue }: QueueName,
     deleteDone: boolean,
   ): Promise<QueueRefusal | CoordinatorRefusal | null> {
-    const all = await this.#ask(topicId, 'queues')
+    const all = await this.#collectRequiredOffsets(topicId, 'queues')
     // Records that any queue requires are never trimmed, so a queue without `deleteDone` is safe to create even if some
     // coordinators did not respond.
     if (all.kind !== 'needed') return deleteDone ? all : null
@@ -92,45 +92,50 @@ export class DoneTrimmer implements Timed {
 
   async #trimAll(): Promise<void> {
     this.#isTrimming = true
-    const topics = new Set([...this.#topics, ...this.#heldUp])
+    const topics = new Set([...this.#topics, ...this.#blockedTopics])
     this.#topics.clear()
-    this.#heldUp.clear()
-    for (const topicId of topics) if (!(await this.#trimTopic(topicId))) this.#heldUp.add(topicId)
+    this.#blockedTopics.clear()
+    for (const topicId of topics) if (!(await this.#trimTopic(topicId))) this.#blockedTopics.add(topicId)
     this.#isTrimming = false
     if (this.#topics.size > 0) this.#wakeIn(TRIM_AFTER_MS)
-    else if (this.#heldUp.size > 0) this.#wakeIn(AGAIN_MS)
+    else if (this.#blockedTopics.size > 0) this.#wakeIn(RECHECK_INTERVAL_MS)
   }
 
   /** Trims one topic. Returns false if it must be rechecked even without further acknowledgements. */
   async #trimTopic(topicId: TopicId): Promise<boolean> {
-    const queues = await this.#ask(topicId, 'queues')
-    const groups = await this.#ask(topicId, 'groups')
+    const queues = await this.#collectRequiredOffsets(topicId, 'queues')
+    const groups = await this.#collectRequiredOffsets(topicId, 'groups')
     if (queues.kind !== 'needed' || groups.kind !== 'needed') return false
     if (queues.queues.some(({ deletesDone }) => !deletesDone)) return true
     const unread = new LowestOffsets()
     for (const { partition, offset } of groups.offsets) unread.add(partition, offset)
-    let isThrough = true
+    let isComplete = true
     for (const { partition, offset } of queues.offsets) {
       const beforeOffset = Math.min(offset, unread.of(partition))
       const isTrimmed = beforeOffset === 0 || (await this.#context.trim(topicId, partition, beforeOffset))
-      isThrough &&= isTrimmed && beforeOffset === offset
+      isComplete &&= isTrimmed && beforeOffset === offset
     }
-    return isThrough
+    return isComplete
   }
 
-  async #ask(topicId: TopicId, by: NeededAsk['by']): Promise<Needed | CoordinatorRefusal> {
+  async #collectRequiredOffsets(
+    topicId: TopicId,
+    by: RequiredOffsetsRequest['by'],
+  ): Promise<RequiredOffsets | CoordinatorRefusal> {
     const { askOther } = this.#context
     const asked = this.#context[by]
-    const answers = [...asked.coordinated()].map(({ partition: coordinator, elsewhere }) => {
+    const responses = [...asked.coordinated()].map(({ partition: coordinator, remoteCoordinator }) => {
       const ask = { by, coordinator, topicId }
-      return elsewhere === null ? asked.neededHere(ask) : askOther(elsewhere, { kind: 'needed-offsets', ...ask })
+      return remoteCoordinator === null
+        ? asked.neededHere(ask)
+        : askOther(remoteCoordinator, { kind: 'needed-offsets', ...ask })
     })
     const lowest = new LowestOffsets()
-    const queues: Needed['queues'][number][] = []
-    for (const answer of await Promise.all(answers)) {
-      if (answer.kind !== 'needed') return answer
-      for (const { partition, offset } of answer.offsets) lowest.add(partition, offset)
-      queues.push(...answer.queues)
+    const queues: RequiredOffsets['queues'][number][] = []
+    for (const response of await Promise.all(responses)) {
+      if (response.kind !== 'needed') return response
+      for (const { partition, offset } of response.offsets) lowest.add(partition, offset)
+      queues.push(...response.queues)
     }
     return { kind: 'needed', offsets: lowest.all(), queues }
   }

@@ -2,30 +2,30 @@
 // longer be retried or redriven, and would otherwise block later records with the same key and count toward the limit
 // of unacknowledged records.
 
-import type { Timed, TimerHandle, Timers } from '../timers/index.ts'
-import type { QueuePlace, QueueView } from './machine/commands.ts'
+import type { Expirable, TimerHandle, Timers } from '../timers/index.ts'
+import type { QueuePartitionPosition, QueueView } from './machine/commands.ts'
 import type { FetchHost } from '../fetch/index.ts'
-import { endOf } from '../groups/index.ts'
+import { fetchOffsetBounds } from '../groups/index.ts'
 import type { FeedCoordinator } from './queue-feed.ts'
 
-export interface GoneRecordsContext {
+export interface TrimmedRecordSweeperContext {
   readonly fetchPath: FetchHost
   readonly timers: Timers
 }
 
-const LOOK_MS = 10_000
+const SWEEP_INTERVAL_MS = 10_000
 /** The states to sweep. Leased records are left for their receiver to settle. */
-const STATES = ['ready', 'waiting', 'dead'] as const
+const SWEPT_STATES = ['ready', 'waiting', 'dead'] as const
 
-export class GoneRecords implements Timed {
+export class TrimmedRecordSweeper implements Expirable {
   readonly #coordinator: FeedCoordinator
-  readonly #context: GoneRecordsContext
+  readonly #context: TrimmedRecordSweeperContext
   readonly #views: () => readonly QueueView[]
   #timer: TimerHandle | null = null
   #isClosed = false
 
   /** `views` returns the views of the coordinator's queues. */
-  constructor(coordinator: FeedCoordinator, context: GoneRecordsContext, views: () => readonly QueueView[]) {
+  constructor(coordinator: FeedCoordinator, context: TrimmedRecordSweeperContext, views: () => readonly QueueView[]) {
     this.#coordinator = coordinator
     this.#context = context
     this.#views = views
@@ -34,7 +34,7 @@ export class GoneRecords implements Timed {
   /** Schedules a sweep. Called whenever a queue may have unacknowledged records. */
   watch(): void {
     const { timers } = this.#context
-    if (!this.#isClosed) this.#timer ??= timers.at(timers.nowMs() + LOOK_MS, this)
+    if (!this.#isClosed) this.#timer ??= timers.at(timers.nowMs() + SWEEP_INTERVAL_MS, this)
   }
 
   expire(): void {
@@ -49,7 +49,8 @@ export class GoneRecords implements Timed {
 
   async #forgetAll(): Promise<void> {
     for (const view of this.#views()) {
-      if (this.#coordinator.queue(view) === null || view.places.every(({ held }) => !isAny(held))) continue
+      if (this.#coordinator.queue(view) === null || view.places.every(({ held }) => !hasSweepableRecords(held)))
+        continue
       await this.#forget(view)
       this.watch()
     }
@@ -58,10 +59,12 @@ export class GoneRecords implements Timed {
   async #forget({ topicId, queue, places }: QueueView): Promise<void> {
     const gone = new Map<number, ReadonlySet<number>>()
     for (const { partition, held } of places) {
-      const end = !isAny(held) ? null : await endOf(this.#context.fetchPath, topicId, partition)
+      const end = !hasSweepableRecords(held)
+        ? null
+        : await fetchOffsetBounds(this.#context.fetchPath, topicId, partition)
       if (end === null || 'kind' in end) continue
       const at = this.#coordinator.queue({ topicId, queue })?.partitions.get(partition)
-      const offsets = STATES.flatMap((state) => {
+      const offsets = SWEPT_STATES.flatMap((state) => {
         return at?.offsetsIn(state, Infinity, (offset) => offset < end.logStartOffset) ?? []
       })
       if (offsets.length > 0) gone.set(partition, new Set(offsets))
@@ -72,6 +75,6 @@ export class GoneRecords implements Timed {
   }
 }
 
-function isAny(held: QueuePlace['held']): boolean {
-  return STATES.some((state) => held[state] > 0)
+function hasSweepableRecords(held: QueuePartitionPosition['held']): boolean {
+  return SWEPT_STATES.some((state) => held[state] > 0)
 }

@@ -1,9 +1,23 @@
-export type { AppendedRange, DeliveredPart, Delivery, DescribedQueue, QueuesRefusal, ReceiveAsk } from './asks.ts'
-export type { HeldState, QueueCommand, QueueName, QueueReply, Receipt, Settlement } from './machine/commands.ts'
-export { markedLease } from './machine/lease-name.ts'
+export type {
+  AppendedRange,
+  PartitionDelivery,
+  QueueDelivery,
+  DescribedQueue,
+  QueuesRefusal,
+  QueueReceiveRequest,
+} from './asks.ts'
+export type {
+  UnacknowledgedState,
+  QueueCommand,
+  QueueName,
+  QueueReply,
+  DeliveryReceipt,
+  QueueSettlement,
+} from './machine/commands.ts'
+export { buildLeaseName } from './machine/lease-name.ts'
 export { QueueMachine } from './machine/queue-machine.ts'
-export { queueRecords } from './machine/records.ts'
+export { queueRecordCodec } from './machine/records.ts'
 export type { QueueSettings } from './machine/settings.ts'
-export { topicsOf } from './queue-topics.ts'
-export { Queues } from './queues.ts'
+export { createQueueTopicLookup } from './queue-topics.ts'
+export { QueueService } from './queues.ts'
 export { QUEUE_PROTOCOL } from './peer-commands.ts'

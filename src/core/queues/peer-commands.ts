@@ -1,19 +1,28 @@
-// The command with which `DoneTrimmer` queries a group or queue coordinator on another broker.
+// The command with which `AcknowledgedRecordTrimmer` queries a group or queue coordinator on another broker.
 
-import { isTopicField, type AskOther, type PeerProtocol, type Needed, type NeededAsk } from '../coordinator/index.ts'
-import { storedChecks } from '../machine/index.ts'
+import {
+  isTopicIdField,
+  type RemoteCoordinatorCall,
+  type PeerProtocol,
+  type RequiredOffsets,
+  type RequiredOffsetsRequest,
+} from '../coordinator/index.ts'
+import { storedFieldValidators } from '../machine/index.ts'
 import type { CoordinatorRefusal } from '../contracts/index.ts'
 import { QUEUE_REPLIES } from './peer-replies.ts'
 
-type QueuePeerCommand = { readonly kind: 'needed-offsets' } & NeededAsk
+type QueuePeerCommand = { readonly kind: 'needed-offsets' } & RequiredOffsetsRequest
 
-export type QueueCommandSender = AskOther<QueuePeerCommand, { 'needed-offsets': Needed | CoordinatorRefusal }>
+export type QueueCommandSender = RemoteCoordinatorCall<
+  QueuePeerCommand,
+  { 'needed-offsets': RequiredOffsets | CoordinatorRefusal }
+>
 
-const { isWhole, oneOf } = storedChecks
+const { isWhole, oneOf } = storedFieldValidators
 
 export const QUEUE_PROTOCOL: PeerProtocol<QueuePeerCommand> = {
   commands: {
-    'needed-offsets': { by: oneOf('groups', 'queues'), coordinator: isWhole, topicId: isTopicField },
+    'needed-offsets': { by: oneOf('groups', 'queues'), coordinator: isWhole, topicId: isTopicIdField },
   },
   replies: QUEUE_REPLIES,
 }

@@ -4,60 +4,68 @@
 
 import { limits } from '../base/index.ts'
 import { QUEUES_TOPIC, type TopicImage } from '../cluster/index.ts'
-import type { Timed, TimerHandle } from '../timers/index.ts'
+import type { Expirable, TimerHandle } from '../timers/index.ts'
 import type { Events } from '../ports/index.ts'
-import type { Queue } from './machine/queue.ts'
-import type { QueueCommand, QueueName, QueueReply, QueueView, SettleDead } from './machine/commands.ts'
+import type { QueueState } from './machine/queue.ts'
+import type { QueueCommand, QueueName, QueueReply, QueueView, SettleDeadRecordsCommand } from './machine/commands.ts'
 import { queueKey, QueueMachine, type QueueMachineOptions } from './machine/queue-machine.ts'
-import { type QueueRecord, queueRecords } from './machine/records.ts'
+import { type QueueRecord, queueRecordCodec } from './machine/records.ts'
 import {
   Coordinator,
   type CoordinatorRefusal,
-  type NotCoordinator,
+  type NotCoordinatorRefusal,
   LowestOffsets,
-  type Needed,
-  type JournalPen,
+  type RequiredOffsets,
+  type StateBatchEncoder,
 } from '../coordinator/index.ts'
 import type { Replica, TopicRoute } from '../replicas/index.ts'
-import type { Delivery, HeldPart, HeldUntil, LookAsk, QueueAddress, QueuesRefusal, ReceiveAsk } from './asks.ts'
-import { DeadLetters, type DeadLettersContext } from './dead-letters.ts'
-import type { DoneTrimmer } from './done-trimmer.ts'
-import { GoneRecords } from './gone-records.ts'
-import { cutOffsets } from '../redelivery/index.ts'
+import type {
+  QueueDelivery,
+  UnacknowledgedPartitionRecords,
+  UnacknowledgedRecordStatus,
+  QueuePeekRequest,
+  QueueAddress,
+  QueuesRefusal,
+  QueueReceiveRequest,
+} from './asks.ts'
+import { DeadLetterWriter, type DeadLetterWriterContext } from './dead-letters.ts'
+import type { AcknowledgedRecordTrimmer } from './done-trimmer.ts'
+import { TrimmedRecordSweeper } from './gone-records.ts'
+import { readRecordsAtOffsets } from '../redelivery/index.ts'
 import { type FeedCoordinator, QueueFeed, type QueueFeedContext } from './queue-feed.ts'
 
 /** Dependencies shared by all queue coordinators of a broker. */
-export interface QueueCoordinatorContext extends QueueFeedContext, DeadLettersContext, QueueMachineOptions {
+export interface QueueCoordinatorContext extends QueueFeedContext, DeadLetterWriterContext, QueueMachineOptions {
   readonly events: Events
-  readonly pen: JournalPen
-  readonly trimmer: DoneTrimmer
-  readonly notCoordinator: (partition: number) => NotCoordinator
+  readonly pen: StateBatchEncoder
+  readonly trimmer: AcknowledgedRecordTrimmer
+  readonly notCoordinator: (partition: number) => NotCoordinatorRefusal
   readonly hasLease: () => boolean
 }
 
-export type DeadRange = Pick<SettleDead, 'limit' | 'from' | 'until'>
+export type DeadRecordRange = Pick<SettleDeadRecordsCommand, 'limit' | 'from' | 'until'>
 
 const REFRESH_RETRY_MS = 1_000
 /** Interval at which feeds without receivers are closed to release their partition readers. */
-const FEED_REST_MS = 30_000
+const IDLE_FEED_CHECK_MS = 30_000
 
-export class QueueCoordinator implements FeedCoordinator, Timed {
+export class QueueCoordinator implements FeedCoordinator, Expirable {
   readonly #context: QueueCoordinatorContext
   readonly #coordinator: Coordinator<QueueCommand, QueueRecord, QueueReply, null>
   /** The most recently loaded state machine. */
   #machine: QueueMachine | null = null
   readonly #feeds = new Map<string, QueueFeed>()
-  readonly #deadLetters: DeadLetters
-  readonly #goneRecords: GoneRecords
-  #resting: TimerHandle | null = null
+  readonly #deadLetters: DeadLetterWriter
+  readonly #goneRecords: TrimmedRecordSweeper
+  #idleTimer: TimerHandle | null = null
   #isRefreshing = false
   /** Whether topics have changed since the current refresh started. */
   #isStale = false
 
   constructor(replica: Replica, context: QueueCoordinatorContext) {
     this.#context = context
-    this.#deadLetters = new DeadLetters(this, context)
-    this.#goneRecords = new GoneRecords(this, context, () => this.views())
+    this.#deadLetters = new DeadLetterWriter(this, context)
+    this.#goneRecords = new TrimmedRecordSweeper(this, context, () => this.views())
     const { clock, timers, events, pen, notCoordinator, hasLease } = context
     this.#coordinator = new Coordinator({
       topic: QUEUES_TOPIC,
@@ -66,10 +74,10 @@ export class QueueCoordinator implements FeedCoordinator, Timed {
       clock,
       timers,
       events,
-      pen,
+      batchEncoder: pen,
       hasLease,
       create: () => (this.#machine = new QueueMachine(context)),
-      records: queueRecords,
+      records: queueRecordCodec,
       onView: () => this.#wakeReady(),
       onLoaded: () => {
         this.#wakeReady()
@@ -99,7 +107,7 @@ export class QueueCoordinator implements FeedCoordinator, Timed {
    * Returns the lowest unacknowledged offset in each partition of a topic across its queues. Dead records count,
    * because they can be redriven.
    */
-  async needed({ id, partitions }: TopicImage): Promise<Needed | CoordinatorRefusal> {
+  async needed({ id, partitions }: TopicImage): Promise<RequiredOffsets | CoordinatorRefusal> {
     const listed = await this.submit({ kind: 'list', topicId: id })
     if (listed.kind !== 'listed') return listed as CoordinatorRefusal
     const lowest = new LowestOffsets()
@@ -111,40 +119,44 @@ export class QueueCoordinator implements FeedCoordinator, Timed {
     return { kind: 'needed', offsets: lowest.all(), queues }
   }
 
-  queue(name: QueueName): Queue | null {
+  queue(name: QueueName): QueueState | null {
     return this.#coordinator.hasEnded ? null : (this.#machine?.queue(name) ?? null)
   }
 
   /** Resolves when records are available and their leases are committed, or when the receiver's deadline passes. */
-  receive(name: QueueName, ask: ReceiveAsk): Promise<Delivery | QueuesRefusal> {
+  receive(name: QueueName, ask: QueueReceiveRequest): Promise<QueueDelivery | QueuesRefusal> {
     const key = queueKey(name)
     let feed = this.#feeds.get(key)
     if (feed === undefined) this.#feeds.set(key, (feed = new QueueFeed(name, this, this.#context)))
     const { timers } = this.#context
-    this.#resting ??= timers.at(timers.nowMs() + FEED_REST_MS, this)
+    this.#idleTimer ??= timers.at(timers.nowMs() + IDLE_FEED_CHECK_MS, this)
     return feed.receive(ask)
   }
 
   /** Reads unacknowledged records without changing their state, lowest offsets first within each partition. */
-  async look(route: TopicRoute, name: QueueName, ask: Omit<LookAsk, keyof QueueAddress>): Promise<HeldPart[]> {
+  async peek(
+    route: TopicRoute,
+    name: QueueName,
+    ask: Omit<QueuePeekRequest, keyof QueueAddress>,
+  ): Promise<UnacknowledgedPartitionRecords[]> {
     const { fetchPath } = this.#context
-    const parts: HeldPart[] = []
+    const parts: UnacknowledgedPartitionRecords[] = []
     let { recordsMax } = ask
     // Always allow at least one record.
     let bytesMax = Math.max(1, ask.bytesMax)
-    const endOf = await this.#ends(name)
+    const endOf = await this.#timerExpiryLookup(name)
     for (const at of [...(this.queue(name)?.partitions.values() ?? [])]) {
       const { partition } = at
       const offsets = at.offsetsIn(ask.state, recordsMax)
       while (offsets.length > 0 && recordsMax > 0 && bytesMax > 0) {
         const bounds = { recordsMax, bytesMax, takesExpired: true }
-        const cut = await cutOffsets(fetchPath, route, partition, offsets, bounds)
+        const cut = await readRecordsAtOffsets(fetchPath, route, partition, offsets, bounds)
         if (cut === null) break
         recordsMax -= cut.offsets.length
         bytesMax -= cut.bytes
         const behind = offsets.findIndex((offset) => offset >= cut.nextOffset)
         offsets.splice(0, behind < 0 ? offsets.length : behind)
-        const held = new Map<number, HeldUntil>()
+        const held = new Map<number, UnacknowledgedRecordStatus>()
         for (const offset of cut.offsets) {
           const known = at.at(offset)
           if (known?.state === ask.state) held.set(offset, { ...known, until: endOf(known.timer) })
@@ -159,8 +171,8 @@ export class QueueCoordinator implements FeedCoordinator, Timed {
    * Returns the wall-clock time at which the earliest lease or backoff in these partitions ends, or null if there is
    * none.
    */
-  async firstEnd(name: QueueName, partitions: readonly number[]): Promise<number | null> {
-    const endOf = await this.#ends(name)
+  async earliestTimerExpiry(name: QueueName, partitions: readonly number[]): Promise<number | null> {
+    const endOf = await this.#timerExpiryLookup(name)
     let first = Infinity
     for (const [timer, blocks] of this.queue(name)?.timers ?? []) {
       if ([...blocks].some(({ partition }) => partitions.includes(partition))) {
@@ -170,7 +182,7 @@ export class QueueCoordinator implements FeedCoordinator, Timed {
     return first === Infinity ? null : first
   }
 
-  async #ends(name: QueueName): Promise<(timer: string | null) => number | null> {
+  async #timerExpiryLookup(name: QueueName): Promise<(timer: string | null) => number | null> {
     const times = await this.#coordinator.timerTimes()
     const queue = this.queue(name)
     return (timer) => (timer === null || queue === null ? null : times(queue.timerName(timer)))
@@ -180,38 +192,42 @@ export class QueueCoordinator implements FeedCoordinator, Timed {
    * Finds dead records that can no longer be delivered because they were deleted or have expired. Stops after it has
    * seen `limit` deliverable ones.
    */
-  async gone(route: TopicRoute, name: QueueName, { limit, from, until }: DeadRange): Promise<SettleDead['gone']> {
-    const gone = new Map<number, ReadonlySet<number>>()
+  async findUndeliverable(
+    route: TopicRoute,
+    name: QueueName,
+    { limit, from, until }: DeadRecordRange,
+  ): Promise<SettleDeadRecordsCommand['gone']> {
+    const findUndeliverable = new Map<number, ReadonlySet<number>>()
     let left = limit
     for (const at of [...(this.queue(name)?.partitions.values() ?? [])]) {
       const { partition } = at
       const [first, end] = [from.get(partition) ?? 0, until?.get(partition) ?? Infinity]
       let offsets = at.offsetsIn('dead', Infinity, (offset) => offset >= first && offset < end)
-      const here = new Set<number>()
-      gone.set(partition, here)
+      const missing = new Set<number>()
+      findUndeliverable.set(partition, missing)
       while (offsets.length > 0 && left > 0) {
         const bounds = { recordsMax: left, bytesMax: limits.BATCH_BYTES_MAX, takesExpired: false }
-        const cut = await cutOffsets(this.#context.fetchPath, route, partition, offsets, bounds)
+        const cut = await readRecordsAtOffsets(this.#context.fetchPath, route, partition, offsets, bounds)
         if (cut === null) break
-        const there = new Set(cut.offsets)
-        for (const offset of offsets) if (offset < cut.nextOffset && !there.has(offset)) here.add(offset)
+        const found = new Set(cut.offsets)
+        for (const offset of offsets) if (offset < cut.nextOffset && !found.has(offset)) missing.add(offset)
         offsets = offsets.filter((offset) => offset >= cut.nextOffset)
-        left -= there.size
+        left -= found.size
       }
     }
-    return gone
+    return findUndeliverable
   }
 
   /** Timer callback that closes idle feeds. */
   expire(): void {
-    this.#resting = null
+    this.#idleTimer = null
     for (const [key, feed] of this.#feeds) {
       if (!feed.isIdle) continue
       feed.close()
       this.#feeds.delete(key)
     }
     const { timers } = this.#context
-    if (this.#feeds.size > 0) this.#resting = timers.at(timers.nowMs() + FEED_REST_MS, this)
+    if (this.#feeds.size > 0) this.#idleTimer = timers.at(timers.nowMs() + IDLE_FEED_CHECK_MS, this)
   }
 
   /** Removes the state of deleted topics and removed partitions. */
@@ -252,7 +268,7 @@ export class QueueCoordinator implements FeedCoordinator, Timed {
 
   /** Stops accepting commands. Resolves when every appended record is committed or lost. */
   async close(): Promise<void> {
-    if (this.#resting !== null) this.#context.timers.cancel(this.#resting)
+    if (this.#idleTimer !== null) this.#context.timers.cancel(this.#idleTimer)
     this.#goneRecords.close()
     await this.#coordinator.close()
     this.#wakeAll()

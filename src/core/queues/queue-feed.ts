@@ -4,15 +4,15 @@
 
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Random } from '../ports/index.ts'
-import { markedLease } from './machine/lease-name.ts'
-import type { Queue } from './machine/queue.ts'
+import { buildLeaseName } from './machine/lease-name.ts'
+import type { QueueState } from './machine/queue.ts'
 import type { QueueCommand, QueueName, QueueReply } from './machine/commands.ts'
 import type { QueueSettings } from './machine/settings.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
-import { WaitingRoom } from '../contracts/index.ts'
-import type { DeliveredPart, Delivery, QueuesRefusal, ReceiveAsk } from './asks.ts'
+import { WaitList } from '../contracts/index.ts'
+import type { PartitionDelivery, QueueDelivery, QueuesRefusal, QueueReceiveRequest } from './asks.ts'
 import { newLeaseName } from './lease-name.ts'
-import { type Found, QueueSource, type QueueSourceContext } from './queue-source.ts'
+import { type LeaseCandidates, QueueSource, type QueueSourceContext } from './queue-source.ts'
 
 export interface QueueFeedContext extends QueueSourceContext {
   readonly timers: Timers
@@ -23,29 +23,29 @@ export interface QueueFeedContext extends QueueSourceContext {
 /** The coordinator operations that a queue feed depends on. */
 export interface FeedCoordinator {
   /** Returns the applied state of a queue, or null if it does not exist. */
-  queue(name: QueueName): Queue | null
+  queue(name: QueueName): QueueState | null
   submit(command: QueueCommand): Promise<QueueReply | CoordinatorRefusal>
 }
 
 const RECEIVERS_PER_ROUND = 64
 /** Retry interval for ready records that could not be read. */
-const AGAIN_MS = 1_000
-const NO_PARTS: readonly DeliveredPart[] = []
+const READ_RETRY_INTERVAL_MS = 1_000
+const NO_PARTS: readonly PartitionDelivery[] = []
 
 /** A receive request that waits first for records and then for its leases to commit. */
 interface Receiver {
-  readonly ask: ReceiveAsk
-  readonly answer: (answer: Delivery | QueuesRefusal) => void
+  readonly ask: QueueReceiveRequest
+  readonly respond: (respond: QueueDelivery | QueuesRefusal) => void
   /** Whether the request has been completed or its client has disconnected. */
-  isOver: boolean
+  isFinished: boolean
 }
 
 export class QueueFeed {
   readonly #name: QueueName
   readonly #context: QueueFeedContext
   readonly #coordinator: FeedCoordinator
-  #line: Receiver[] = []
-  readonly #room = new WaitingRoom()
+  #receivers: Receiver[] = []
+  readonly #waitList = new WaitList()
   #source: QueueSource | null = null
   #isRunning = false
 
@@ -60,12 +60,12 @@ export class QueueFeed {
     return !this.#isRunning
   }
 
-  receive(ask: ReceiveAsk): Promise<Delivery | QueuesRefusal> {
+  receive(ask: QueueReceiveRequest): Promise<QueueDelivery | QueuesRefusal> {
     return new Promise((resolve) => {
-      const receiver: Receiver = { ask, answer: resolve, isOver: false }
-      this.#line.push(receiver)
+      const receiver: Receiver = { ask, respond: resolve, isFinished: false }
+      this.#receivers.push(receiver)
       ask.onPark(() => {
-        this.#answer(receiver, this.#delivery(NO_PARTS))
+        this.#respond(receiver, this.#delivery(NO_PARTS))
         this.wake()
       })
       if (this.#isRunning) this.wake()
@@ -75,7 +75,7 @@ export class QueueFeed {
 
   /** Wakes the feed because records may have become ready or the queue was deleted. */
   wake(): void {
-    this.#context.fetchPath.waiting.wake(this.#room)
+    this.#context.fetchPath.waiting.wake(this.#waitList)
   }
 
   /** Releases the partition readers. The next round reopens them. */
@@ -88,27 +88,27 @@ export class QueueFeed {
     this.#isRunning = true
     try {
       for (;;) {
-        this.#line = this.#line.filter(({ isOver }) => !isOver)
-        if (this.#line.length === 0) break
+        this.#receivers = this.#receivers.filter(({ isFinished: isFinished }) => !isFinished)
+        if (this.#receivers.length === 0) break
         const refusal = await this.#round()
-        if (refusal !== null) this.#refuseAll(refusal)
+        if (refusal !== null) this.#rejectAll(refusal)
         // Yield, because a round may read many records without finding any to deliver.
-        if (this.#line.length > 0) await this.#context.fetchPath.waiting.nextTurn()
+        if (this.#receivers.length > 0) await this.#context.fetchPath.waiting.yieldToEventLoop()
       }
     } catch (error) {
-      this.#refuseAll({ kind: 'undecidable', why: String(error) })
+      this.#rejectAll({ kind: 'undecidable', why: String(error) })
       this.close()
     }
     this.#isRunning = false
   }
 
-  #answer(receiver: Receiver, answer: Delivery | QueuesRefusal): void {
-    receiver.isOver = true
-    receiver.answer(answer)
+  #respond(receiver: Receiver, answer: QueueDelivery | QueuesRefusal): void {
+    receiver.isFinished = true
+    receiver.respond(answer)
   }
 
-  #refuseAll(refusal: QueuesRefusal): void {
-    for (const receiver of this.#line.splice(0)) this.#answer(receiver, refusal)
+  #rejectAll(refusal: QueuesRefusal): void {
+    for (const receiver of this.#receivers.splice(0)) this.#respond(receiver, refusal)
   }
 
   // --- delivery rounds -----------------------------------------------------------------------------------------------
@@ -125,19 +125,19 @@ export class QueueFeed {
     const { settings } = queue.record!
     // A recreated or reloaded queue may have different positions, so reopen the source.
     if (this.#source?.queue !== queue) this.close()
-    const source = this.#source ?? (await QueueSource.open(queue, this.#context, this.#room))
+    const source = this.#source ?? (await QueueSource.open(queue, this.#context, this.#waitList))
     if (!(source instanceof QueueSource)) return { kind: 'unreadable', refusal: source }
     this.#source = source
-    const receivers = this.#line.splice(0, RECEIVERS_PER_ROUND)
+    const receivers = this.#receivers.splice(0, RECEIVERS_PER_ROUND)
     let recordsMax = 0
     for (const { ask } of receivers) recordsMax += ask.recordsMax
-    source.look(queue, settings, recordsMax)
+    source.syncWithQueue(queue, settings, recordsMax)
     const leasing: Promise<QueuesRefusal | null>[] = []
     for (const [i, receiver] of receivers.entries()) {
       const found = await this.#findFor(receiver, queue, source)
       if (found.length === 0) {
         // No records are available for the later receivers either.
-        this.#line.unshift(...receivers.slice(i))
+        this.#receivers.unshift(...receivers.slice(i))
         break
       }
       leasing.push(this.#lease(receiver, queue, settings, found))
@@ -147,8 +147,8 @@ export class QueueFeed {
     return refusals.find((refusal) => refusal !== null) ?? null
   }
 
-  async #findFor({ ask }: Receiver, queue: Queue, source: QueueSource): Promise<readonly Found[]> {
-    const all: Found[] = []
+  async #findFor({ ask }: Receiver, queue: QueueState, source: QueueSource): Promise<readonly LeaseCandidates[]> {
+    const all: LeaseCandidates[] = []
     let { recordsMax } = ask
     // Always allow at least one record.
     let bytesMax = Math.max(1, ask.bytesMax)
@@ -167,15 +167,15 @@ export class QueueFeed {
   /** Commits the leases and sends the records to the receiver. Requeues the receiver if nothing was leased. */
   async #lease(
     receiver: Receiver,
-    queue: Queue,
+    queue: QueueState,
     settings: QueueSettings,
-    all: readonly Found[],
+    all: readonly LeaseCandidates[],
   ): Promise<QueuesRefusal | null> {
     const { isDone, leaseMs = settings.leaseMs } = receiver.ask
-    const parts: DeliveredPart[] = []
+    const parts: PartitionDelivery[] = []
     let refusal: QueuesRefusal | null = null
     const leasing = all.map(async ({ partition, recordsMax, again, gone, expired, next, batches }) => {
-      const lease = markedLease(queue, partition, newLeaseName(this.#context.random))
+      const lease = buildLeaseName(queue, partition, newLeaseName(this.#context.random))
       const leasedUntil = this.#context.clock.now() + leaseMs
       const taking = { partition, lease, leaseMs, isDone, recordsMax, again, gone, expired, next }
       const reply = await this.#coordinator.submit({ kind: 'take', ...this.#name, ...taking })
@@ -190,14 +190,14 @@ export class QueueFeed {
       parts.push({ partition, lease, leasedUntil, attempts, batches })
     })
     await Promise.all(leasing)
-    this.#source?.found(parts.length > 0)
-    if (receiver.isOver) await this.#giveBack(parts)
-    else if (parts.length > 0) this.#answer(receiver, this.#delivery(parts))
-    else this.#line.unshift(receiver)
+    this.#source?.reportLeaseResult(parts.length > 0)
+    if (receiver.isFinished) await this.#releaseLeases(parts)
+    else if (parts.length > 0) this.#respond(receiver, this.#delivery(parts))
+    else this.#receivers.unshift(receiver)
     return refusal
   }
 
-  async #giveBack(parts: readonly DeliveredPart[]): Promise<void> {
+  async #releaseLeases(parts: readonly PartitionDelivery[]): Promise<void> {
     for (const { partition, lease, attempts } of parts) {
       const receipts = [...attempts.keys()].map((offset) => ({ partition, offset, lease }))
       const settling = { timer: lease, receipts, settlement: { kind: 'release' } } as const
@@ -213,16 +213,16 @@ export class QueueFeed {
       return { kind: 'unreadable', refusal: problem }
     }
     const nowMs = this.#context.timers.nowMs()
-    let deadlineMs = source.hasUnread ? nowMs + AGAIN_MS : Infinity
-    for (const receiver of this.#line) {
-      if (receiver.ask.deadlineMs <= nowMs) this.#answer(receiver, this.#delivery(NO_PARTS))
-      else if (!receiver.isOver) deadlineMs = Math.min(deadlineMs, receiver.ask.deadlineMs)
+    let deadlineMs = source.hasUnread ? nowMs + READ_RETRY_INTERVAL_MS : Infinity
+    for (const receiver of this.#receivers) {
+      if (receiver.ask.deadlineMs <= nowMs) this.#respond(receiver, this.#delivery(NO_PARTS))
+      else if (!receiver.isFinished) deadlineMs = Math.min(deadlineMs, receiver.ask.deadlineMs)
     }
-    if (this.#line.every(({ isOver }) => isOver)) return null
+    if (this.#receivers.every(({ isFinished: isFinished }) => isFinished)) return null
     return (await source.wait(deadlineMs)) === 'closing' ? { kind: 'closing' } : null
   }
 
-  #delivery(parts: readonly DeliveredPart[]): Delivery {
+  #delivery(parts: readonly PartitionDelivery[]): QueueDelivery {
     const queue = this.#coordinator.queue(this.#name)
     const source = this.#source
     let ready = queue === null || source === null ? 0 : source.backlogOf(queue)

@@ -5,15 +5,22 @@
 // Records that were read but not delivered stay buffered for later receivers, within a budget that all queues share.
 
 import type { Budget } from '../base/index.ts'
-import type { NextRecords } from './machine/commands.ts'
-import type { Queue } from './machine/queue.ts'
+import type { NextQueueRecords } from './machine/commands.ts'
+import type { QueueState } from './machine/queue.ts'
 import type { QueueSettings } from './machine/settings.ts'
-import type { FetchPosition, WaitingRoom, FetchRefusal } from '../contracts/index.ts'
+import type { FetchPosition, WaitList, FetchRefusal } from '../contracts/index.ts'
 import { type FetchHost, FetchSession } from '../fetch/index.ts'
-import { type CutPart, type RecordCut, type Wanted, cutAt, cutOffsets, requestAt } from '../redelivery/index.ts'
+import {
+  type RecordSlice,
+  type RecordSlicer,
+  type RecordSelection,
+  readSlicerAtPosition,
+  readRecordsAtOffsets,
+  fetchRequestAtOffset,
+} from '../redelivery/index.ts'
 
 /** Candidate records of one partition to propose for a lease. */
-export interface Found {
+export interface LeaseCandidates {
   readonly partition: number
   /** Maximum number of these records to lease. */
   readonly recordsMax: number
@@ -25,18 +32,18 @@ export interface Found {
   readonly gone: readonly number[]
   /** Offsets whose TTL has expired, if the queue treats expired records as dead. */
   readonly expired: readonly number[]
-  readonly next: NextRecords | null
+  readonly next: NextQueueRecords | null
 }
 
 /** Number of skipped offsets after which the queue's position is stored even though no record was found. */
-const PASSED_MAX = 10_000
+const SKIPPED_OFFSETS_MAX = 10_000
 /** Maximum age of buffered records before they are read again. */
-const AHEAD_MS_MAX = 1_000
+const READ_AHEAD_AGE_MS_MAX = 1_000
 /** Number of reads without a matching record between yields to the event loop. */
-const READS_PER_TURN = 4
+const READS_PER_YIELD = 4
 /** Factor by which the scan grows if key order blocked all records of the previous scan. */
-const WIDER = 8
-const WIDTH_MAX = 1_000
+const SCAN_GROWTH_FACTOR = 8
+const SCAN_RECORDS_MAX = 1_000
 
 export interface QueueSourceContext {
   readonly fetchPath: FetchHost
@@ -46,15 +53,15 @@ export interface QueueSourceContext {
 
 export class QueueSource {
   /** The queue state from whose positions this source was opened. */
-  readonly queue: Queue
+  readonly queue: QueueState
   /** Partitions that deliver no new records because they have reached the limit of unacknowledged records. */
   readonly full = new Set<number>()
   readonly #host: FetchHost
   readonly #session: FetchSession
   /** For each partition, the queue's position once all proposed records are accepted. */
-  readonly #stands: Map<number, number>
+  readonly #expectedOffsets: Map<number, number>
   /** The unconsumed remainder of the last read at each position. */
-  readonly #cuts = new Map<FetchPosition, RecordCut>()
+  readonly #buffers = new Map<FetchPosition, RecordSlicer>()
   readonly #readAhead: Budget
   /** For each partition, the offsets that are ready for redelivery and have not been proposed yet. */
   readonly #ready = new Map<number, number[]>()
@@ -65,46 +72,50 @@ export class QueueSource {
   #width = 1
 
   private constructor(
-    queue: Queue,
+    queue: QueueState,
     { fetchPath, readAhead }: QueueSourceContext,
     session: FetchSession,
-    stands: Map<number, number>,
+    expectedOffsets: Map<number, number>,
   ) {
     this.queue = queue
     this.#readAhead = readAhead
     this.#host = fetchPath
     this.#session = session
-    this.#stands = stands
+    this.#expectedOffsets = expectedOffsets
   }
 
   /** Opens a source at the queue's positions. The caller wakes `waitList` for events other than new records. */
-  static async open(queue: Queue, context: QueueSourceContext, room: WaitingRoom): Promise<QueueSource | FetchRefusal> {
+  static async open(
+    queue: QueueState,
+    context: QueueSourceContext,
+    waitList: WaitList,
+  ): Promise<QueueSource | FetchRefusal> {
     const { fetchPath: host } = context
     const { topicId } = queue.name
     const route = host.route(topicId)
     if (route === null) return { kind: 'loading' }
     const positions: FetchPosition[] = []
-    const stands = new Map<number, number>()
+    const expectedOffsets = new Map<number, number>()
     for (const { partition } of route.topic.partitions) {
       const offset = queue.partitions.get(partition)?.nextOffset ?? 0
-      const position = await host.positionIn(route, partition, requestAt(route, partition, offset))
-      if (!('place' in position)) {
-        for (const { place } of positions) place.leave()
+      const position = await host.positionIn(route, partition, fetchRequestAtOffset(route, partition, offset))
+      if (!('reader' in position)) {
+        for (const { reader: place } of positions) place.leave()
         return position
       }
-      stands.set(partition, offset)
+      expectedOffsets.set(partition, offset)
       positions.push(position)
     }
-    const session = new FetchSession(host, positions, [route], true, room)
-    session.seesExpired = true
-    return new QueueSource(queue, context, session, stands)
+    const session = new FetchSession(host, positions, [route], true, waitList)
+    session.includesExpired = true
+    return new QueueSource(queue, context, session, expectedOffsets)
   }
 
   /**
    * Synchronizes with the queue's current state. Must be called only after the state machine has decided all earlier
    * proposals.
    */
-  look(queue: Queue, { tags, order, deadLetterExpired }: QueueSettings, recordsMax: number): void {
+  syncWithQueue(queue: QueueState, { tags, order, deadLetterExpired }: QueueSettings, recordsMax: number): void {
     this.#isOrdered = order === 'key'
     this.#takesExpired = deadLetterExpired
     this.#tags = tags.length === 0 ? null : new Set(tags)
@@ -114,7 +125,7 @@ export class QueueSource {
     }
     this.full.clear()
     for (const position of this.#session.positions) {
-      const { partition } = position.place
+      const { partition } = position.reader
       const isFull = queue.partitions.get(partition)?.isFull === true
       if (isFull) this.full.add(partition)
       position.untilOffset = isFull ? position.offset : Infinity
@@ -125,12 +136,12 @@ export class QueueSource {
    * Returns the next candidate records, or null if there are none. A result without records only reports skipped
    * offsets.
    */
-  async find(queue: Queue, recordsMax: number, bytesMax: number): Promise<Found | null> {
+  async find(queue: QueueState, recordsMax: number, bytesMax: number): Promise<LeaseCandidates | null> {
     const takesExpired = this.#takesExpired
     const bounds = { recordsMax, bytesMax, takesExpired }
     for (const [partition, offsets] of this.#ready) {
-      const found = await this.#findAgain(queue, partition, offsets, bounds)
-      if (found !== null) return found
+      const reportLeaseResult = await this.#findRedeliveries(queue, partition, offsets, bounds)
+      if (reportLeaseResult !== null) return reportLeaseResult
     }
     const isKeyed = this.#isOrdered
     const scanMax = isKeyed ? Math.max(recordsMax, this.#width) : recordsMax
@@ -139,9 +150,9 @@ export class QueueSource {
   }
 
   /** Counts the unread offsets in the partitions that are not full. */
-  backlogOf(queue: Queue): number {
+  backlogOf(queue: QueueState): number {
     let count = 0
-    for (const { place, isUncommitted } of this.#session.positions) {
+    for (const { reader: place, isUncommitted } of this.#session.positions) {
       if (this.full.has(place.partition)) continue
       const from = queue.partitions.get(place.partition)?.nextOffset ?? 0
       count += Math.max(0, place.readableEnd(isUncommitted) - Math.max(from, place.startOffset))
@@ -150,8 +161,8 @@ export class QueueSource {
   }
 
   /** Reports whether a receiver got any of the proposed records. If not, the next scan is wider. */
-  found(isAny: boolean): void {
-    this.#width = isAny ? 1 : Math.min(this.#width * WIDER, WIDTH_MAX)
+  reportLeaseResult(isAny: boolean): void {
+    this.#width = isAny ? 1 : Math.min(this.#width * SCAN_GROWTH_FACTOR, SCAN_RECORDS_MAX)
   }
 
   /** Whether any records that are ready for redelivery could not be read. */
@@ -177,29 +188,29 @@ export class QueueSource {
 
   close(): void {
     this.#session.close()
-    for (const position of this.#cuts.keys()) this.#letGo(position)
+    for (const position of this.#buffers.keys()) this.#releaseBuffer(position)
   }
 
   // --- unread records ------------------------------------------------------------------------------------------------
 
-  async #findNext(wanted: Wanted, recordsMax: number): Promise<Found | null> {
+  async #findNext(wanted: RecordSelection, recordsMax: number): Promise<LeaseCandidates | null> {
     const session = this.#session
     let reads = 0
-    for (let position = session.ready(); position !== null || session.stepOver(); position = session.ready()) {
+    for (let position = session.ready(); position !== null || session.skipUnreadable(); position = session.ready()) {
       if (position === null) continue
-      const cut = await this.#cutOf(position)
+      const cut = await this.#bufferAt(position)
       if (cut === null) continue
-      const { partition } = position.place
-      const from = this.#stands.get(partition) ?? 0
+      const { partition } = position.reader
+      const from = this.#expectedOffsets.get(partition) ?? 0
       const part = await cut.take(wanted)
       session.advance(position, cut)
-      if (cut.isThrough || this.#readAhead.isFull) this.#letGo(position)
+      if (cut.isExhausted || this.#readAhead.isFull) this.#releaseBuffer(position)
       const { nextOffset } = cut
-      if (part.offsets.length === 0 && nextOffset < from + PASSED_MAX) {
-        if (++reads % READS_PER_TURN === 0) await session.nextTurn()
+      if (part.offsets.length === 0 && nextOffset < from + SKIPPED_OFFSETS_MAX) {
+        if (++reads % READS_PER_YIELD === 0) await session.yieldToEventLoop()
         continue
       }
-      this.#stands.set(partition, nextOffset)
+      this.#expectedOffsets.set(partition, nextOffset)
       const { offsets, keyHashes } = part
       const next = { from, nextOffset, offsets, keyHashes }
       return foundOf(partition, part, { recordsMax, again: [], gone: [], next })
@@ -208,28 +219,28 @@ export class QueueSource {
   }
 
   /** Returns the buffered remainder of the last read, or performs a new read. */
-  async #cutOf(position: FetchPosition): Promise<RecordCut | null> {
-    const { place, offset } = position
-    const left = this.#cuts.get(position)
+  async #bufferAt(position: FetchPosition): Promise<RecordSlicer | null> {
+    const { reader: place, offset } = position
+    const left = this.#buffers.get(position)
     // Discard the buffer if its records were trimmed. The age limit bounds how long records removed by compaction are
     // still delivered.
-    const isFresh = left !== undefined && this.#host.monotonicMs() - left.readAtMs < AHEAD_MS_MAX
+    const isFresh = left !== undefined && this.#host.monotonicMs() - left.readAtMs < READ_AHEAD_AGE_MS_MAX
     if (isFresh && left.nextOffset === offset && offset >= place.startOffset) {
-      this.#session.passTurn()
+      this.#session.rotatePartition()
       return left
     }
-    this.#letGo(position)
-    const cut = await cutAt(this.#host, this.#session, position)
+    this.#releaseBuffer(position)
+    const cut = await readSlicerAtPosition(this.#host, this.#session, position)
     if (cut === null) return null
-    this.#cuts.set(position, cut)
+    this.#buffers.set(position, cut)
     this.#readAhead.take(cut.sizeBytes)
     return cut
   }
 
-  #letGo(position: FetchPosition): void {
-    const cut = this.#cuts.get(position)
+  #releaseBuffer(position: FetchPosition): void {
+    const cut = this.#buffers.get(position)
     if (cut === undefined) return
-    this.#cuts.delete(position)
+    this.#buffers.delete(position)
     this.#readAhead.release(cut.sizeBytes)
   }
 
@@ -239,15 +250,15 @@ export class QueueSource {
    * Reads the lowest run of records that are ready for redelivery. Returns null if there are none or they are currently
    * unreadable.
    */
-  async #findAgain(
-    queue: Queue,
+  async #findRedeliveries(
+    queue: QueueState,
     partition: number,
     offsets: number[],
-    bounds: Pick<Wanted, 'recordsMax' | 'bytesMax' | 'takesExpired'>,
-  ): Promise<Found | null> {
+    bounds: Pick<RecordSelection, 'recordsMax' | 'bytesMax' | 'takesExpired'>,
+  ): Promise<LeaseCandidates | null> {
     const route = this.#host.route(queue.name.topicId)
     if (route?.has(partition) !== true || offsets.length === 0) return null
-    const cut = await cutOffsets(this.#host, route, partition, offsets, bounds)
+    const cut = await readRecordsAtOffsets(this.#host, route, partition, offsets, bounds)
     if (cut === null) return null
     const behind = offsets.findIndex((offset) => offset >= cut.nextOffset)
     const passed = offsets.splice(0, behind < 0 ? offsets.length : behind)
@@ -259,8 +270,8 @@ export class QueueSource {
 
 function foundOf(
   partition: number,
-  { batches, offsets, expired, bytes }: CutPart,
-  rest: Pick<Found, 'recordsMax' | 'again' | 'gone' | 'next'>,
-): Found {
+  { batches, offsets, expired, bytes }: RecordSlice,
+  rest: Pick<LeaseCandidates, 'recordsMax' | 'again' | 'gone' | 'next'>,
+): LeaseCandidates {
   return { partition, batches, count: offsets.length - expired.length, bytes, expired, ...rest }
 }

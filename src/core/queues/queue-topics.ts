@@ -1,10 +1,10 @@
 // Looks up in this broker's metadata which topics and partitions are permanently removed. Used by state machines with
 // per-topic state.
 
-import type { QueueTopics } from './machine/queue-machine.ts'
+import type { QueueTopicLookup } from './machine/queue-machine.ts'
 import type { TopicRoutes } from '../replicas/index.ts'
 
-export function topicsOf(routes: TopicRoutes): QueueTopics {
+export function createQueueTopicLookup(routes: TopicRoutes): QueueTopicLookup {
   return {
     isDeleted: (topicId) => routes.image.isDeleted(topicId),
     isRemoved(topicId, partition) {

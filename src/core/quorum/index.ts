@@ -1,3 +1,3 @@
 export { OfflineMetadata } from './offline-metadata.ts'
-export { RaftJournal } from './raft-journal.ts'
+export { RaftStateLog } from './raft-journal.ts'
 export { StartRefused } from './start.ts'

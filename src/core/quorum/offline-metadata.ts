@@ -5,7 +5,7 @@ import type { StoredRecord } from '../machine/index.ts'
 import { lastIndexOf, type ReplicaId } from '../raft/index.ts'
 import { RecordReader } from '../record/index.ts'
 import { RaftFolder } from './raft-folder.ts'
-import { storedOf } from './raft-records.ts'
+import { copyStoredRecord } from './raft-records.ts'
 import { removeRollbackFiles } from './rollback-files.ts'
 import { StartRefused } from './start.ts'
 
@@ -43,13 +43,13 @@ export class OfflineMetadata {
     const reader = new RecordReader()
     for (let from = await store.readSnapshot(visit); from <= store.lastIndex();) {
       const fetched = Promise.withResolvers<void>()
-      store.listen({ onAtHand: () => fetched.resolve(), onStored: () => {}, onRefused: () => {} })
+      store.listen({ onEntriesAvailable: () => fetched.resolve(), onStored: () => {}, onRefused: () => {} })
       const entries = store.entries(from, store.lastIndex(), READ_BYTES)
       if (entries === null) await fetched.promise
       for (const entry of entries ?? []) {
         from = lastIndexOf(entry) + 1
         if (entry.body.kind !== 'records' || !reader.open(entry.body.bytes, 0, this.#context.codec)) continue
-        for (let record = reader.next(); record !== null; record = reader.next()) visit(storedOf(record))
+        for (let record = reader.next(); record !== null; record = reader.next()) visit(copyStoredRecord(record))
       }
     }
   }

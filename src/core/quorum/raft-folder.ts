@@ -1,4 +1,4 @@
-// Implements `RaftStore` on disk with a `core/log`, a vote file and snapshot files. `RaftJournal` opens it and
+// Implements `RaftStore` on disk with a `core/log`, a vote file and snapshot files. `RaftStateLog` opens it and
 // `RaftDriver` calls it.
 //
 //   <log files>         entries as batches: base offset = index, leader epoch = term; the first index is 1
@@ -18,23 +18,23 @@ import { assert } from '../base/index.ts'
 import { Log, type LogConfig, type LogListener, type LogContext } from '../log/index.ts'
 import type { StoredRecord } from '../machine/index.ts'
 import {
-  batchOf,
-  type Entry,
-  EntryIndex,
-  entryOf,
+  encodeRaftEntry,
+  type RaftEntry,
+  RaftEntryIndex,
+  decodeRaftEntry,
   lastIndexOf,
-  type Membership,
-  type Position,
+  type RaftMembership,
+  type RaftLogPosition,
   type RaftStore,
   type RaftStoreListener,
   type ReplicaId,
   type SnapshotChunk,
   type SnapshotHead,
-  type Vote,
+  type VoteState,
 } from '../raft/index.ts'
 import { baseOffsetOf, batchBytesOf } from '../record/index.ts'
 import { RaftSnapshots } from './raft-snapshots.ts'
-import { beginLog, FIRST_INDEX, openVote, refused, StartRefused } from './start.ts'
+import { alignLogWithSnapshot, FIRST_RAFT_INDEX, openVoteFile, unusableFolderError, StartRefused } from './start.ts'
 import { VoteFile } from './vote-file.ts'
 
 /** Retention is disabled. Only snapshots allow this log to be trimmed. */
@@ -47,12 +47,12 @@ const CONFIG: LogConfig = {
   deleteRetentionMs: 0,
   flush: 'group',
   // A voter must detect the loss of acknowledged entries, because it may not participate after that.
-  syncsMark: true,
+  syncsCheckpoint: true,
 }
 
 /** A queued write from Raft. `seq` identifies it in `onStored`. */
-type Work =
-  | { readonly kind: 'append'; readonly seq: number; readonly entries: readonly Entry[] }
+type PendingWrite =
+  | { readonly kind: 'append'; readonly seq: number; readonly entries: readonly RaftEntry[] }
   | { readonly kind: 'install'; readonly seq: number; readonly head: SnapshotHead }
 
 export interface RaftFolderOptions {
@@ -70,20 +70,20 @@ export class RaftFolder implements RaftStore, LogListener {
   readonly #voteFile: VoteFile
   readonly #snapshots: RaftSnapshots
   /** An in-memory index of the terms and boundaries of all entries. */
-  readonly #index: EntryIndex
+  readonly #index: RaftEntryIndex
   /** The voter sets in the log's entries, in log order. */
-  #memberships: Membership[] = []
+  #memberships: RaftMembership[] = []
   /** The newest snapshot that the log continues. */
   #snapshot: SnapshotHead | null
   #listener: RaftStoreListener | null = null
   /** The last synced index. Raft does not count entries above it as stored. */
   #durableLast: number
-  #work: Work[] = []
+  #work: PendingWrite[] = []
   #working: Promise<void> | null = null
   /** Appends that are not synced yet. */
-  #underWay: { readonly seq: number; readonly last: number }[] = []
+  #unsyncedAppends: { readonly seq: number; readonly last: number }[] = []
   /** Entries read asynchronously because they were not in the page cache. */
-  #fetched: readonly Entry[] = []
+  #fetched: readonly RaftEntry[] = []
   #isFetching = false
   #saving: Promise<unknown> = Promise.resolve()
   /** Set when the disk is full. Pending writes are dropped until Raft has handled the failure and calls `settled`. */
@@ -95,7 +95,7 @@ export class RaftFolder implements RaftStore, LogListener {
     this.#voteFile = voteFile
     this.#snapshots = snapshots
     this.#snapshot = snapshots.newest
-    this.#index = new EntryIndex(log.startOffset)
+    this.#index = new RaftEntryIndex(log.startOffset)
     this.#durableLast = log.endOffset - 1
   }
 
@@ -106,19 +106,20 @@ export class RaftFolder implements RaftStore, LogListener {
     const log = await Log.open(folder, CONFIG, context, relay)
     if (log.damage !== null) {
       const { path, offset, detail } = log.damage
-      throw refused(`the metadata log is damaged: ${path} cannot be read at offset ${offset} (${detail})`)
+      throw unusableFolderError(`the metadata log is damaged: ${path} cannot be read at offset ${offset} (${detail})`)
     }
     const snapshots = RaftSnapshots.open(folder, context)
     const voteFile = new VoteFile(folder, replica, context)
-    const isEmpty = log.startOffset === log.endOffset && log.endOffset <= FIRST_INDEX
+    const isEmpty = log.startOffset === log.endOffset && log.endOffset <= FIRST_RAFT_INDEX
     const isFresh = isEmpty && snapshots.newest === null
-    if (isFresh && isUsed) throw refused(`this data directory has been used, but its metadata in ${folder} is gone`)
-    await openVote(voteFile, log, isFresh, forms.length > 0)
-    await beginLog(log, snapshots, folder)
+    if (isFresh && isUsed)
+      throw unusableFolderError(`this data directory has been used, but its metadata in ${folder} is gone`)
+    await openVoteFile(voteFile, log, isFresh, forms.length > 0)
+    await alignLogWithSnapshot(log, snapshots, folder)
     const raftFolder = new RaftFolder(context, log, voteFile, snapshots)
     await raftFolder.#scan(folder)
     relay.next = raftFolder
-    if (log.endOffset === FIRST_INDEX && forms.length > 0) await raftFolder.#form(forms, voteFile)
+    if (log.endOffset === FIRST_RAFT_INDEX && forms.length > 0) await raftFolder.#bootstrap(forms, voteFile)
     return raftFolder
   }
 
@@ -132,7 +133,7 @@ export class RaftFolder implements RaftStore, LogListener {
 
   // --- reads ---------------------------------------------------------------------------------------------------------
 
-  vote(): Vote {
+  vote(): VoteState {
     return this.#voteFile.vote
   }
 
@@ -152,9 +153,9 @@ export class RaftFolder implements RaftStore, LogListener {
     return this.#snapshot?.index === index ? this.#snapshot.term : this.#index.term(index)
   }
 
-  memberships(): readonly Membership[] {
-    const behind = this.#snapshot?.index ?? 0
-    return this.#memberships.filter(({ index }) => index > behind && index <= this.#durableLast)
+  memberships(): readonly RaftMembership[] {
+    const snapshotIndex = this.#snapshot?.index ?? 0
+    return this.#memberships.filter(({ index }) => index > snapshotIndex && index <= this.#durableLast)
   }
 
   startOf(index: number): number {
@@ -163,9 +164,9 @@ export class RaftFolder implements RaftStore, LogListener {
 
   /**
    * Returns entries synchronously if they are in the page cache. Otherwise returns null, reads them in the background
-   * and calls `onAtHand`, after which the next call returns them.
+   * and calls `onEntriesAvailable`, after which the next call returns them.
    */
-  entries(from: number, upTo: number, bytesMax: number): readonly Entry[] | null {
+  entries(from: number, upTo: number, bytesMax: number): readonly RaftEntry[] | null {
     if (this.#fetched[0]?.index === from) {
       const entries = this.#fetched.filter((entry) => lastIndexOf(entry) <= upTo)
       this.#fetched = []
@@ -179,7 +180,7 @@ export class RaftFolder implements RaftStore, LogListener {
         (read) => {
           this.#isFetching = false
           this.#fetched = this.#entriesOf(read) ?? []
-          this.#listener?.onAtHand()
+          this.#listener?.onEntriesAvailable()
         },
         (error: unknown) => this.#fail(error),
       )
@@ -192,7 +193,7 @@ export class RaftFolder implements RaftStore, LogListener {
    * Decodes the entries of a read. Returns null if the read failed or they have been trimmed, in which case a snapshot
    * must be sent.
    */
-  #entriesOf(read: Awaited<ReturnType<Log['read']>>): readonly Entry[] | null {
+  #entriesOf(read: Awaited<ReturnType<Log['read']>>): readonly RaftEntry[] | null {
     if (read.kind === 'below-start') return null
     if (read.kind !== 'batches') {
       this.#fail(
@@ -202,9 +203,9 @@ export class RaftFolder implements RaftStore, LogListener {
       )
       return null
     }
-    const entries: Entry[] = []
+    const entries: RaftEntry[] = []
     for (let at = 0; at < read.bytes.length; at += batchBytesOf(read.bytes, at)) {
-      const entry = entryOf(read.bytes, at, this.#context.codec)
+      const entry = decodeRaftEntry(read.bytes, at, this.#context.codec)
       assert(entry !== null, 'a checked batch is an entry')
       entries.push(entry)
     }
@@ -213,25 +214,25 @@ export class RaftFolder implements RaftStore, LogListener {
 
   // --- writes --------------------------------------------------------------------------------------------------------
 
-  saveVote(vote: Vote): Promise<void> {
+  saveVote(vote: VoteState): Promise<void> {
     return this.#voteFile.save(vote)
   }
 
-  append(seq: number, entries: readonly Entry[]): void {
+  append(seq: number, entries: readonly RaftEntry[]): void {
     this.#work.push({ kind: 'append', seq, entries })
-    this.#next()
+    this.#processQueue()
   }
 
   install(seq: number, head: SnapshotHead): void {
     this.#work.push({ kind: 'install', seq, head })
-    this.#next()
+    this.#processQueue()
   }
 
   /**
    * Processes queued writes. Plain appends run immediately. A truncation or snapshot installation blocks the writes
    * after it.
    */
-  #next(): void {
+  #processQueue(): void {
     const { damage } = this.#log
     // A read may have detected corruption while scanning to intact entries.
     if (damage !== null) return this.#fail(new Error(`the metadata log cannot be read at offset ${damage.offset}`))
@@ -241,27 +242,28 @@ export class RaftFolder implements RaftStore, LogListener {
         this.#append(work.seq, work.entries)
         continue
       }
-      const working = work.kind === 'append' ? this.#cut(work.seq, work.entries) : this.#install(work.seq, work.head)
+      const working =
+        work.kind === 'append' ? this.#truncateAndAppend(work.seq, work.entries) : this.#install(work.seq, work.head)
       this.#working = working.then(
         () => {
           this.#working = null
-          this.#next()
+          this.#processQueue()
         },
         (error: unknown) => this.#fail(error),
       )
     }
   }
 
-  #append(seq: number, entries: readonly Entry[]): void {
+  #append(seq: number, entries: readonly RaftEntry[]): void {
     for (const entry of entries) {
-      this.#log.append(batchOf(entry, this.#context.codec))
-      this.#note(entry)
+      this.#log.append(encodeRaftEntry(entry, this.#context.codec))
+      this.#indexEntry(entry)
     }
-    this.#underWay.push({ seq, last: this.#log.endOffset - 1 })
+    this.#unsyncedAppends.push({ seq, last: this.#log.endOffset - 1 })
   }
 
   /** Truncates a log suffix that conflicts with the leader's, then appends the entries that replace it. */
-  async #cut(seq: number, entries: readonly Entry[]): Promise<void> {
+  async #truncateAndAppend(seq: number, entries: readonly RaftEntry[]): Promise<void> {
     const from = entries[0].index
     assert(from < this.#log.endOffset && from >= this.#log.startOffset, 'entries are appended without gaps')
     if ((await this.#log.truncateTo(from)) === 'damaged')
@@ -279,13 +281,13 @@ export class RaftFolder implements RaftStore, LogListener {
     this.#index.reset(head.index + 1)
     this.#memberships = []
     this.#fetched = []
-    this.#underWay = []
+    this.#unsyncedAppends = []
     this.#durableLast = head.index
     this.#snapshot = head
     this.#listener?.onStored(seq)
   }
 
-  #note(entry: Entry): void {
+  #indexEntry(entry: RaftEntry): void {
     this.#index.add(entry.index, entry.count, entry.term)
     if (entry.body.kind === 'voters') this.#memberships.push({ index: entry.index, voters: entry.body.voters })
   }
@@ -303,14 +305,15 @@ export class RaftFolder implements RaftStore, LogListener {
   onDurable(end: number): void {
     this.#durableLast = end - 1
     let seq = 0
-    while (this.#underWay.length > 0 && this.#underWay[0].last < end) seq = this.#underWay.shift()!.seq
+    while (this.#unsyncedAppends.length > 0 && this.#unsyncedAppends[0].last < end)
+      seq = this.#unsyncedAppends.shift()!.seq
     if (seq > 0) this.#listener?.onStored(seq)
   }
 
   onRefused(): void {
     this.#isRefused = true
     this.#work = []
-    this.#underWay = []
+    this.#unsyncedAppends = []
     this.#reindex()
     this.#listener?.onRefused()
   }
@@ -334,7 +337,7 @@ export class RaftFolder implements RaftStore, LogListener {
   /** Visits the records of the newest snapshot, and resolves with the index at which the log continues it. */
   async readSnapshot(visit: (record: StoredRecord) => void): Promise<number> {
     const head = await this.#snapshots.read(visit)
-    return head === null ? FIRST_INDEX : head.index + 1
+    return head === null ? FIRST_RAFT_INDEX : head.index + 1
   }
 
   /**
@@ -352,7 +355,7 @@ export class RaftFolder implements RaftStore, LogListener {
   }
 
   async #save(head: SnapshotHead, records: Iterable<StoredRecord>, onMade: () => void): Promise<'saved' | 'disk-full'> {
-    const made = await this.#snapshots.make(head, records)
+    const made = await this.#snapshots.create(head, records)
     if (made !== 'made') return made === 'disk-full' ? made : 'saved'
     // A newer snapshot may have been installed while this one was being renamed.
     if (this.#snapshot !== null && this.#snapshot.index > head.index) return 'saved'
@@ -372,11 +375,11 @@ export class RaftFolder implements RaftStore, LogListener {
    */
   async supersedeLog(head: SnapshotHead, records: Iterable<StoredRecord>): Promise<boolean> {
     assert(head.index > this.lastIndex(), 'the snapshot lies beyond the log')
-    return (await this.#snapshots.make(head, records)) === 'made'
+    return (await this.#snapshots.create(head, records)) === 'made'
   }
 
-  snapshotChunk(place: Position, from: number, bytesMax: number): SnapshotChunk | null {
-    const chunk = this.#snapshots.chunk(place, from, bytesMax, this.#index.first)
+  snapshotChunk(position: RaftLogPosition, from: number, bytesMax: number): SnapshotChunk | null {
+    const chunk = this.#snapshots.chunk(position, from, bytesMax, this.#index.first)
     const { newest } = this.#snapshots
     // Fall back to the older snapshot if the newest one turned out to be corrupt.
     if (newest !== null && newest.index < (this.#snapshot?.index ?? 0)) this.#snapshot = newest
@@ -410,7 +413,8 @@ export class RaftFolder implements RaftStore, LogListener {
         unreadable = this.#log.damage?.offset ?? -1
       }
     }
-    if (unreadable >= 0) throw refused(`the metadata log in ${folder} cannot be read at offset ${unreadable}`)
+    if (unreadable >= 0)
+      throw unusableFolderError(`the metadata log in ${folder} cannot be read at offset ${unreadable}`)
   }
 
   /** Rebuilds the index and the memberships. Resolves to the first unreadable offset, or -1 if there is none. */
@@ -420,24 +424,24 @@ export class RaftFolder implements RaftStore, LogListener {
     let unreadable = -1
     await this.#log.scan(from, this.#log.endOffset, (bytes, at) => {
       if (unreadable >= 0) return
-      const entry = entryOf(bytes, at, this.#context.codec)
+      const entry = decodeRaftEntry(bytes, at, this.#context.codec)
       if (entry === null || entry.index !== this.#index.last + 1) unreadable = baseOffsetOf(bytes, at)
-      else this.#note(entry)
+      else this.#indexEntry(entry)
     })
     return unreadable < 0 && this.#index.last + 1 < this.#log.endOffset ? this.#index.last + 1 : unreadable
   }
 
   /** Durably writes the first entry of a new cluster, which lists its voters. */
-  async #form(voters: readonly ReplicaId[], voteFile: VoteFile): Promise<void> {
+  async #bootstrap(voters: readonly ReplicaId[], voteFile: VoteFile): Promise<void> {
     const { term } = voteFile.vote
     assert(term === 1, 'a new cluster begins with term 1')
     await new Promise<void>((resolve, reject) => {
       this.#listener = {
         onStored: () => resolve(),
-        onAtHand: () => {},
+        onEntriesAvailable: () => {},
         onRefused: () => reject(new StartRefused('the disk is full: the metadata log cannot be written')),
       }
-      this.append(1, [{ index: FIRST_INDEX, count: 1, term, body: { kind: 'voters', voters } }])
+      this.append(1, [{ index: FIRST_RAFT_INDEX, count: 1, term, body: { kind: 'voters', voters } }])
     })
   }
 

@@ -3,33 +3,33 @@
 // and voter changes) also take offsets. This class translates Raft roles into leadership events, and the commit index
 // into a committed end offset.
 
-import { assert, Slices } from '../base/index.ts'
+import { assert, TimeSlicer } from '../base/index.ts'
 import type { LogContext } from '../log/index.ts'
-import type { Journal, JournalAppended, JournalListener, JournalRefusal, StoredRecord } from '../machine/index.ts'
+import type { StateLog, StateLogAppended, StateLogListener, StateLogRefusal, StoredRecord } from '../machine/index.ts'
 import { NO_PEERS, type Peers, type Random } from '../ports/index.ts'
 import {
   defaultRaftOptions,
-  type DriverListener,
+  type RaftDriverListener,
   lastIndexOf,
   RaftDriver,
   type RaftOptions,
   type ReplicaId,
   type SnapshotHead,
-  type Standing,
+  type RaftSoftState,
 } from '../raft/index.ts'
 import { BatchBuilder, RecordReader } from '../record/index.ts'
 import { RaftFolder } from './raft-folder.ts'
-import { recordsBatch, storedOf } from './raft-records.ts'
+import { encodeRecordsBatch, copyStoredRecord } from './raft-records.ts'
 import { RollbackFiles } from './rollback-files.ts'
-import { refused, StartRefused } from './start.ts'
+import { unusableFolderError, StartRefused } from './start.ts'
 
 /** The duration of one Raft tick. */
 const TICK_MS = 50
 const READ_BYTES = 1 << 20
 /** Maximum time that a shutdown waits for another voter to take over. */
-const HAND_OVER_MS = 1_000
+const LEADER_TRANSFER_TIMEOUT_MS = 1_000
 
-export interface RaftJournalOptions {
+export interface RaftStateLogOptions {
   readonly folder: string
   readonly replica: ReplicaId
   /** If true, a new folder waits to be added to an existing cluster. Otherwise it forms a cluster as the only voter. */
@@ -44,12 +44,12 @@ export interface RaftJournalOptions {
   readonly options?: RaftOptions
 }
 
-export class RaftJournal implements Journal, DriverListener {
+export class RaftStateLog implements StateLog, RaftDriverListener {
   readonly driver: RaftDriver
   readonly #store: RaftFolder
   readonly #context: LogContext
   readonly #builder: BatchBuilder
-  #listener: JournalListener | null = null
+  #listener: StateLogListener | null = null
   #isLeading = false
   #term = 0
   /** The last known leader. It stays set while there is no leader. */
@@ -57,13 +57,13 @@ export class RaftJournal implements Journal, DriverListener {
   /** The latest append timestamp. It keeps timestamps monotonic if the clock goes back. */
   #appendedAtMax = 0
   /** Settles when a sole voter first becomes leader. `open` waits for it. */
-  #first: { resolve: () => void; reject: (error: unknown) => void } | null = null
+  #firstLeadership: { resolve: () => void; reject: (error: unknown) => void } | null = null
   /** Called with the new leader whenever the leader changes. */
   onLeader: ((leader: ReplicaId) => void) | null = null
   /** Resolves a pending `handOver` when this leadership ends. */
-  #onEnd: (() => void) | null = null
+  #onLeadershipEnd: (() => void) | null = null
 
-  private constructor(setup: RaftJournalOptions, store: RaftFolder, rollback: RollbackFiles) {
+  private constructor(setup: RaftStateLogOptions, store: RaftFolder, rollback: RollbackFiles) {
     const { replica, context, random, peers, halt, options = defaultRaftOptions } = setup
     this.#store = store
     this.#context = context
@@ -87,20 +87,20 @@ export class RaftJournal implements Journal, DriverListener {
    * Opens the log. If this replica is the sole voter and its folder was neither copied nor rolled back, it is the
    * leader under a durable term when this resolves. Rejects with `StartRefused` if the folder is unusable.
    */
-  static async open(setup: RaftJournalOptions): Promise<RaftJournal> {
+  static async open(setup: RaftStateLogOptions): Promise<RaftStateLog> {
     const { folder, replica, joins, isUsed, context, peers } = setup
     const store = await RaftFolder.open({ folder, replica, forms: joins ? [] : [replica], isUsed }, context)
     // A replica saves a term before it accepts an entry of that term, so an older file has replaced the vote file.
     if (store.vote().term < (store.term(store.lastIndex()) ?? 0))
-      throw refused(`the vote file in ${folder} is older than the log`)
+      throw unusableFolderError(`the vote file in ${folder} is older than the log`)
     const rollback = new RollbackFiles(folder, context, peers === NO_PEERS || store.lastIndex() === 0)
     if (peers !== NO_PEERS) await rollback.syncOrigin()
-    const journal = new RaftJournal(setup, store, rollback)
-    const leads = new Promise<void>((resolve, reject) => (journal.#first = { resolve, reject }))
+    const journal = new RaftStateLog(setup, store, rollback)
+    const leads = new Promise<void>((resolve, reject) => (journal.#firstLeadership = { resolve, reject }))
     journal.driver.start(journal)
     const voters = journal.driver.raft?.voters
     if (voters?.length === 1 && voters[0] === replica && !journal.driver.wasRolledBack) await leads
-    journal.#first = null
+    journal.#firstLeadership = null
     return journal
   }
 
@@ -109,7 +109,7 @@ export class RaftJournal implements Journal, DriverListener {
     return this.driver.raft?.term ?? this.#term
   }
 
-  get isSole(): boolean {
+  get isOnlyReplica(): boolean {
     return false
   }
 
@@ -131,7 +131,7 @@ export class RaftJournal implements Journal, DriverListener {
     return this.driver.isRefused
   }
 
-  listen(listener: JournalListener): void {
+  listen(listener: StateLogListener): void {
     this.#listener = listener
   }
 
@@ -147,13 +147,13 @@ export class RaftJournal implements Journal, DriverListener {
    * Appends the records of one decision as one entry. The leader-assigned header is set here, because Raft replicates
    * the bytes unchanged.
    */
-  append(records: readonly StoredRecord[]): JournalAppended | JournalRefusal {
+  append(records: readonly StoredRecord[]): StateLogAppended | StateLogRefusal {
     const raft = this.driver.raft
     if (!this.#isLeading || raft === null) return { kind: this.isDiskFull ? 'disk-full' : 'not-leading' }
     const { clock } = this.#context
     const nowMs = Math.max(clock.now(), this.#store.appendedAtMax, this.#appendedAtMax)
     const index = raft.lastIndex + 1
-    const batch = recordsBatch(records, this.#builder, { index, term: raft.term, nowMs })
+    const batch = encodeRecordsBatch(records, this.#builder, { index, term: raft.term, nowMs })
     const proposed = this.driver.propose(batch, records.length)
     switch (proposed.kind) {
       case 'proposed':
@@ -179,18 +179,19 @@ export class RaftJournal implements Journal, DriverListener {
   async read(from: number, upTo: number, visit: (record: StoredRecord, offset: number) => void): Promise<void> {
     const { clock, codec } = this.#context
     const reader = new RecordReader()
-    const slices = new Slices(clock)
+    const slices = new TimeSlicer(clock)
     while (from < upTo) {
       const entries = await this.driver.entries(from, upTo - 1, READ_BYTES)
       assert(entries.length > 0, 'committed entries are never cut in two')
       for (const { body } of entries) {
         if (body.kind !== 'records') continue
         assert(reader.open(body.bytes, 0, codec), 'a checked batch can be read')
-        for (let record = reader.next(); record !== null; record = reader.next()) visit(storedOf(record), record.offset)
+        for (let record = reader.next(); record !== null; record = reader.next())
+          visit(copyStoredRecord(record), record.offset)
         await slices.pause()
       }
       from = lastIndexOf(entries.at(-1)!) + 1
-      if (from < upTo) await new Promise<void>((resolve) => clock.nextTurn(resolve))
+      if (from < upTo) await new Promise<void>((resolve) => clock.yieldToEventLoop(resolve))
     }
   }
 
@@ -213,8 +214,8 @@ export class RaftJournal implements Journal, DriverListener {
     const { clock } = this.#context
     if (!this.#isLeading || !this.driver.handOver()) return
     await new Promise<void>((resolve) => {
-      const cancel = clock.wakeAt(clock.monotonic() + HAND_OVER_MS, resolve)
-      this.#onEnd = () => {
+      const cancel = clock.wakeAt(clock.monotonic() + LEADER_TRANSFER_TIMEOUT_MS, resolve)
+      this.#onLeadershipEnd = () => {
         cancel()
         resolve()
       }
@@ -237,16 +238,16 @@ export class RaftJournal implements Journal, DriverListener {
    * Handles a change of role, term or leader. A new term of the same leader is a new leadership, because earlier
    * uncommitted entries may be lost.
    */
-  onStanding(standing: Standing): void {
-    if (standing.leader !== null && standing.leader !== this.#leader) {
-      this.#leader = standing.leader
-      this.onLeader?.(standing.leader)
+  onSoftState(softState: RaftSoftState): void {
+    if (softState.leader !== null && softState.leader !== this.#leader) {
+      this.#leader = softState.leader
+      this.onLeader?.(softState.leader)
     }
-    const leads = standing.role === 'leader'
+    const leads = softState.role === 'leader'
     // The stored voter set was outdated, so this replica may never lead. It continues its start as a follower.
-    if (!leads && (standing.leader !== null || this.driver.wasRolledBack)) this.#first?.resolve()
-    if (this.#isLeading && (!leads || standing.term !== this.#term)) this.#stopLeading('unknown')
-    this.#term = standing.term
+    if (!leads && (softState.leader !== null || this.driver.wasRolledBack)) this.#firstLeadership?.resolve()
+    if (this.#isLeading && (!leads || softState.term !== this.#term)) this.#stopLeading('unknown')
+    this.#term = softState.term
     if (!leads || this.#isLeading) return
     this.#isLeading = true
     this.#listener?.onLeading()
@@ -254,7 +255,7 @@ export class RaftJournal implements Journal, DriverListener {
 
   onCommitted(end: number): void {
     this.#listener?.onCommitted(end)
-    if (this.#isLeading) this.#first?.resolve()
+    if (this.#isLeading) this.#firstLeadership?.resolve()
   }
 
   /** Called after a snapshot from another broker has replaced the log. */
@@ -266,16 +267,16 @@ export class RaftJournal implements Journal, DriverListener {
    * Called when the disk is full. If `mayBeReplicated`, other voters may have received the entries, so their outcome is
    * unknown.
    */
-  onRefused(isElsewhere: boolean): void {
-    this.#first?.reject(new StartRefused('the disk is full: the metadata log cannot be written'))
-    this.#stopLeading(isElsewhere ? 'unknown' : 'none')
+  onRefused(mayBeReplicated: boolean): void {
+    this.#firstLeadership?.reject(new StartRefused('the disk is full: the metadata log cannot be written'))
+    this.#stopLeading(mayBeReplicated ? 'unknown' : 'none')
   }
 
   /** Ends the leadership. `unknown` means that another leader may still commit the uncommitted records. */
   #stopLeading(outcome: 'none' | 'unknown'): void {
     if (!this.#isLeading) return
     this.#isLeading = false
-    this.#onEnd?.()
+    this.#onLeadershipEnd?.()
     this.#listener?.onLost(this.committedEnd, outcome)
   }
 }

@@ -6,17 +6,17 @@ import type { StoredRecord } from '../machine/index.ts'
 import { type BatchBuilder, RecordAttribute, RecordSpans, assignLeaderHeader } from '../record/index.ts'
 
 /** The values for a batch's leader-assigned header. */
-export interface BatchPlace {
+export interface RaftBatchHeader {
   readonly index: number
   readonly term: number
   readonly nowMs: number
 }
 
 /** Encodes records as one batch. They must fit, as the records of any single decision do. */
-export function recordsBatch(
+export function encodeRecordsBatch(
   records: readonly StoredRecord[],
   builder: BatchBuilder,
-  { index, term, nowMs }: BatchPlace,
+  { index, term, nowMs }: RaftBatchHeader,
 ): Uint8Array {
   const spans = new RecordSpans()
   spans.attributes = RecordAttribute.json
@@ -33,6 +33,6 @@ export function recordsBatch(
 }
 
 /** Copies a record's value, because the reader reuses its buffer. */
-export function storedOf({ value, valueStart, valueEnd }: RecordSpans): StoredRecord {
+export function copyStoredRecord({ value, valueStart, valueEnd }: RecordSpans): StoredRecord {
   return { key: null, value: value.slice(valueStart, valueEnd) }
 }

@@ -11,16 +11,22 @@
 import type { LogContext } from '../log/index.ts'
 import type { StoredRecord } from '../machine/index.ts'
 import { type Codec, type Disk, DiskError, type DiskFile } from '../ports/index.ts'
-import { controlBatch, controlValue, type Position, type SnapshotHead, votersOf } from '../raft/index.ts'
-import { BatchBuilder, batchBytesOf, isControl, RecordReader, storedFault } from '../record/index.ts'
-import { recordsBatch, storedOf } from './raft-records.ts'
+import {
+  encodeControlBatch,
+  parseControlBatch,
+  type RaftLogPosition,
+  type SnapshotHead,
+  parseVoters,
+} from '../raft/index.ts'
+import { BatchBuilder, batchBytesOf, isControlBatch, RecordReader, validateStoredBatch } from '../record/index.ts'
+import { encodeRecordsBatch, copyStoredRecord } from './raft-records.ts'
 
 const NAME = /^(\d{20})\.snapshot$/
 const ANY_NAME = /^(\d{20})\.snapshot(\.new|\.received)?$/
 /** The number of records written before yielding to the event loop. */
 const RECORDS_PER_TURN = 1_000
 /** The older snapshot is a fallback in case the newest is unreadable. */
-const KEPT = 2
+const SNAPSHOTS_RETAINED = 2
 
 export class RaftSnapshots {
   readonly #folder: string
@@ -33,7 +39,7 @@ export class RaftSnapshots {
   /**
    * The snapshot that is being sent to another broker. It stays open, so the file can be deleted during the transfer.
    */
-  #giving: DiskFile | null = null
+  #sending: DiskFile | null = null
 
   private constructor(folder: string, context: LogContext, heads: SnapshotHead[]) {
     this.#folder = folder
@@ -48,7 +54,7 @@ export class RaftSnapshots {
     for (const name of disk.list(folder)) {
       if (!NAME.test(name)) continue
       const path = `${folder}/${name}`
-      const head = headOf(readFile(disk, path), codec)
+      const head = parseSnapshotHead(readFile(disk, path), codec)
       if (head !== null && nameOf(head) === name) heads.push(head)
       else events.error('snapshot-damaged', { path })
     }
@@ -73,18 +79,18 @@ export class RaftSnapshots {
     const { disk, codec, clock } = this.#context
     const path = this.#pathOf(head)
     const bytes = readFile(disk, path)
-    if (headOf(bytes, codec) === null) throw new Error(`${path} cannot be read`)
+    if (parseSnapshotHead(bytes, codec) === null) throw new Error(`${path} cannot be read`)
     const reader = new RecordReader()
     for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
-      if (isControl(bytes, at) || !reader.open(bytes, at, codec)) continue
-      for (let record = reader.next(); record !== null; record = reader.next()) visit(storedOf(record))
-      await new Promise<void>((resolve) => clock.nextTurn(resolve))
+      if (isControlBatch(bytes, at) || !reader.open(bytes, at, codec)) continue
+      for (let record = reader.next(); record !== null; record = reader.next()) visit(copyStoredRecord(record))
+      await new Promise<void>((resolve) => clock.yieldToEventLoop(resolve))
     }
     return head
   }
 
   /** Writes a snapshot of the local state. Returns `overtaken` if a newer snapshot was installed in the meantime. */
-  async make(head: SnapshotHead, records: Iterable<StoredRecord>): Promise<'made' | 'overtaken' | 'disk-full'> {
+  async create(head: SnapshotHead, records: Iterable<StoredRecord>): Promise<'made' | 'overtaken' | 'disk-full'> {
     const { disk, commits } = this.#context
     const path = `${this.#pathOf(head)}.new`
     const file = await this.#write(path, head, records)
@@ -95,7 +101,7 @@ export class RaftSnapshots {
       disk.remove(path)
       return 'overtaken'
     }
-    await this.#name(path, head)
+    await this.#publish(path, head)
     return 'made'
   }
 
@@ -105,7 +111,7 @@ export class RaftSnapshots {
    * (`firstIndex`) reaches back that far.
    */
   chunk(
-    { index, term }: Position,
+    { index, term }: RaftLogPosition,
     from: number,
     bytesMax: number,
     firstIndex: number,
@@ -113,23 +119,23 @@ export class RaftSnapshots {
     const head = this.newest
     if (head === null || head.index !== index || head.term !== term) return null
     const path = this.#pathOf(head)
-    if (this.#giving?.path !== path) {
+    if (this.#sending?.path !== path) {
       const { disk, codec, events } = this.#context
-      this.#giving?.close()
-      this.#giving = null
+      this.#sending?.close()
+      this.#sending = null
       const before = this.#heads.at(-2)
       const isSpare = before !== undefined && firstIndex <= before.index + 1
-      if (isSpare && headOf(readFile(disk, path), codec) === null) {
+      if (isSpare && parseSnapshotHead(readFile(disk, path), codec) === null) {
         events.error('snapshot-damaged', { path })
         this.#heads.pop()
         return null
       }
-      this.#giving = disk.open(path, 'read')
+      this.#sending = disk.open(path, 'read')
     }
-    const bytesTotal = this.#giving.size()
+    const bytesTotal = this.#sending.size()
     if (from >= bytesTotal) return null
     const bytes = new Uint8Array(Math.min(bytesMax, bytesTotal - from))
-    return { bytes: bytes.subarray(0, this.#giving.read(bytes, from)), bytesTotal }
+    return { bytes: bytes.subarray(0, this.#sending.read(bytes, from)), bytesTotal }
   }
 
   /** Starts receiving a snapshot and abandons any transfer in progress. */
@@ -160,7 +166,7 @@ export class RaftSnapshots {
     const { disk, codec, commits } = this.#context
     const file = this.#receiving
     if (file === null) return false
-    const found = headOf(readFile(disk, file.path), codec)
+    const found = parseSnapshotHead(readFile(disk, file.path), codec)
     if (found === null || found.index !== head.index || found.term !== head.term) return false
     await commits.syncNow([file], [])
     return true
@@ -169,13 +175,13 @@ export class RaftSnapshots {
   /** Durably renames a verified snapshot to its final name. */
   async install(head: SnapshotHead): Promise<void> {
     this.#endReceiving()
-    await this.#name(`${this.#pathOf(head)}.received`, head)
+    await this.#publish(`${this.#pathOf(head)}.received`, head)
   }
 
   close(): void {
     this.#endReceiving()
-    this.#giving?.close()
-    this.#giving = null
+    this.#sending?.close()
+    this.#sending = null
   }
 
   #endReceiving(): void {
@@ -184,12 +190,12 @@ export class RaftSnapshots {
   }
 
   /** Renames a synced file to its final name, then deletes the files that the two newest snapshots supersede. */
-  async #name(path: string, head: SnapshotHead): Promise<void> {
+  async #publish(path: string, head: SnapshotHead): Promise<void> {
     const { disk, commits } = this.#context
     disk.rename(path, this.#pathOf(head))
     await commits.syncNow([], [this.#folder])
     this.#heads = [...this.#heads.filter(({ index }) => index !== head.index), head].sort((a, b) => a.index - b.index)
-    this.#heads = this.#heads.slice(-KEPT)
+    this.#heads = this.#heads.slice(-SNAPSHOTS_RETAINED)
     const kept = this.#heads.map(nameOf)
     const newest = this.newest!.index + 1
     for (const name of disk.list(this.#folder)) {
@@ -212,17 +218,17 @@ export class RaftSnapshots {
         file!.write(batch, position)
         position += batch.length
       }
-      put(controlBatch({ kind: 'snapshot', index, term, voters }, index, term, codec))
+      put(encodeControlBatch({ kind: 'snapshot', index, term, voters }, index, term, codec))
       let some: StoredRecord[] = []
       for (const record of records) {
         some.push(record)
         if (some.length < RECORDS_PER_TURN) continue
-        put(recordsBatch(some, builder, { index, term, nowMs: 0 }))
+        put(encodeRecordsBatch(some, builder, { index, term, nowMs: 0 }))
         some = []
-        await new Promise<void>((resolve) => clock.nextTurn(resolve))
+        await new Promise<void>((resolve) => clock.yieldToEventLoop(resolve))
       }
-      if (some.length > 0) put(recordsBatch(some, builder, { index, term, nowMs: 0 }))
-      put(controlBatch({ kind: 'end' }, index, term, codec))
+      if (some.length > 0) put(encodeRecordsBatch(some, builder, { index, term, nowMs: 0 }))
+      put(encodeControlBatch({ kind: 'end' }, index, term, codec))
       return file
     } catch (error) {
       file?.close()
@@ -242,17 +248,17 @@ function nameOf({ index }: SnapshotHead): string {
 }
 
 /** Validates a snapshot and returns its head, or null if it is incomplete or corrupt. */
-function headOf(bytes: Uint8Array, codec: Codec): SnapshotHead | null {
+function parseSnapshotHead(bytes: Uint8Array, codec: Codec): SnapshotHead | null {
   let head: SnapshotHead | null = null
   for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
-    if (storedFault(bytes, at, bytes.length, codec) !== null) return null
-    if (!isControl(bytes, at)) {
+    if (validateStoredBatch(bytes, at, bytes.length, codec) !== null) return null
+    if (!isControlBatch(bytes, at)) {
       if (head === null) return null
       continue
     }
-    const value = controlValue(bytes, at, codec)
+    const value = parseControlBatch(bytes, at, codec)
     if (head !== null) return value?.['kind'] === 'end' && at + batchBytesOf(bytes, at) === bytes.length ? head : null
-    const voters = votersOf(value?.['voters'])
+    const voters = parseVoters(value?.['voters'])
     const { index, term } = { index: value?.['index'], term: value?.['term'] }
     if (voters === null || typeof index !== 'number' || typeof term !== 'number') return null
     head = { index, term, voters }

@@ -11,7 +11,14 @@
 
 import type { LogContext } from '../log/index.ts'
 import { DiskError } from '../ports/index.ts'
-import { isBefore, isReplicaId, nodeIdOf, type Position, type ReplicaId, type RollbackStore } from '../raft/index.ts'
+import {
+  isPositionBefore,
+  isReplicaId,
+  nodeIdOf,
+  type RaftLogPosition,
+  type ReplicaId,
+  type RollbackStore,
+} from '../raft/index.ts'
 
 const ORIGIN = 'origin'
 const WITNESS = 'witness'
@@ -25,7 +32,7 @@ type Context = Pick<LogContext, 'disk' | 'codec'>
 export class RollbackFiles implements RollbackStore {
   readonly #folder: string
   readonly #context: Context
-  readonly #witnessed = new Map<ReplicaId, Position>()
+  readonly #witnessed = new Map<ReplicaId, RaftLogPosition>()
   #isRolledBack: boolean
 
   /**
@@ -72,13 +79,13 @@ export class RollbackFiles implements RollbackStore {
     this.#writeOrigin()
   }
 
-  witnessed(voter: ReplicaId): Position | null {
+  witnessed(voter: ReplicaId): RaftLogPosition | null {
     return this.#witnessed.get(voter) ?? null
   }
 
-  witness(voter: ReplicaId, stored: Position): void {
+  witness(voter: ReplicaId, stored: RaftLogPosition): void {
     const known = this.#witnessed.get(voter)
-    if (known !== undefined && !isBefore(known, stored)) return
+    if (known !== undefined && !isPositionBefore(known, stored)) return
     // The map is ordered by the last report. An earlier data folder of the same node never returns.
     for (const other of this.#witnessed.keys()) if (nodeIdOf(other) === nodeIdOf(voter)) this.#witnessed.delete(other)
     this.#witnessed.set(voter, stored)

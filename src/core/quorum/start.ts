@@ -7,7 +7,7 @@ import type { RaftSnapshots } from './raft-snapshots.ts'
 import type { VoteFile } from './vote-file.ts'
 
 /** The index of the first entry of a log without a snapshot. */
-export const FIRST_INDEX = 1
+export const FIRST_RAFT_INDEX = 1
 
 /**
  * Thrown if a broker must not start on its data folder. The message includes the remedy, and the CLI prints it and
@@ -19,12 +19,12 @@ export class StartRefused extends Error {}
  * Loads the vote file, or creates it in a new folder. A used folder must have one, or the replica could vote twice in a
  * term.
  */
-export async function openVote(voteFile: VoteFile, log: Log, isFresh: boolean, forms: boolean): Promise<void> {
+export async function openVoteFile(voteFile: VoteFile, log: Log, isFresh: boolean, forms: boolean): Promise<void> {
   const found = await voteFile.read()
   switch (found.kind) {
     case 'found':
       if (found.state.replica !== voteFile.replica)
-        throw refused(
+        throw unusableFolderError(
           `the vote file in ${log.folder} belongs to replica ${found.state.replica}, but this broker is ${voteFile.replica}`,
         )
       // A folder that has joined a cluster but received no entries yet must not form its own.
@@ -39,9 +39,9 @@ export async function openVote(voteFile: VoteFile, log: Log, isFresh: boolean, f
         throw new StartRefused(
           `the metadata in ${log.folder} was written by an unsupported pre-release build: start with an empty data directory`,
         )
-      throw refused(`the vote file in ${log.folder} is missing`)
+      throw unusableFolderError(`the vote file in ${log.folder} is missing`)
     case 'damaged':
-      throw refused(`the vote file in ${log.folder} is corrupt in both of its copies`)
+      throw unusableFolderError(`the vote file in ${log.folder} is corrupt in both of its copies`)
   }
 }
 
@@ -49,22 +49,24 @@ export async function openVote(voteFile: VoteFile, log: Log, isFresh: boolean, f
  * Makes the log continue from the newest snapshot, or start at index 1 if there is none. This repairs a crash between
  * installing a snapshot and resetting the log.
  */
-export async function beginLog(log: Log, snapshots: RaftSnapshots, folder: string): Promise<void> {
+export async function alignLogWithSnapshot(log: Log, snapshots: RaftSnapshots, folder: string): Promise<void> {
   const head = snapshots.newest
   if (head === null) {
-    if (log.endOffset === 0) return log.resetTo(FIRST_INDEX)
-    if (log.startOffset <= FIRST_INDEX) return
-    throw refused(`no snapshot in ${folder} can be read, and the log entries that it replaced have been deleted`)
+    if (log.endOffset === 0) return log.resetTo(FIRST_RAFT_INDEX)
+    if (log.startOffset <= FIRST_RAFT_INDEX) return
+    throw unusableFolderError(
+      `no snapshot in ${folder} can be read, and the log entries that it replaced have been deleted`,
+    )
   }
   if (log.startOffset > head.index + 1)
-    throw refused(
+    throw unusableFolderError(
       `the newest snapshot in ${folder} cannot be read, and the log entries that it replaced have been deleted`,
     )
-  const goesOn =
+  const continuesSnapshot =
     log.startOffset === head.index + 1 || (log.endOffset > head.index && log.epochAt(head.index) === head.term)
-  if (!goesOn) await log.resetTo(head.index + 1)
+  if (!continuesSnapshot) await log.resetTo(head.index + 1)
 }
 
-export function refused(why: string): StartRefused {
+export function unusableFolderError(why: string): StartRefused {
   return new StartRefused(`${why}; ${UNUSABLE_FOLDER_ADVICE}`)
 }

@@ -2,18 +2,18 @@
 // synced one after the other, so a crash tears at most one. The file is preallocated, so saving a vote works on a full
 // disk. See state-file.ts in core/raft for the format.
 
-import { assert, Serial } from '../base/index.ts'
+import { assert, SerialExecutor } from '../base/index.ts'
 import type { LogContext } from '../log/index.ts'
 import { DiskError, type DiskFile } from '../ports/index.ts'
 import {
-  COPY_BYTES,
-  COPY_POSITIONS,
+  STATE_COPY_BYTES,
+  STATE_COPY_POSITIONS,
   decodeStateFile,
-  encodeState,
+  encodeVoteState,
   type ReplicaId,
   STATE_FILE_BYTES,
-  type StateFile,
-  type Vote,
+  type StateFileContents,
+  type VoteState,
 } from '../raft/index.ts'
 
 const NAME = 'vote'
@@ -25,8 +25,8 @@ export class VoteFile {
   #file: DiskFile | null = null
   /** Increases with each save and identifies the newer of two valid copies. */
   #sequence = 0
-  #vote: Vote = { term: 0, votedFor: null }
-  readonly #saves = new Serial()
+  #vote: VoteState = { term: 0, votedFor: null }
+  readonly #saves = new SerialExecutor()
 
   constructor(folder: string, replica: ReplicaId, context: LogContext) {
     this.#folder = folder
@@ -34,12 +34,12 @@ export class VoteFile {
     this.#context = context
   }
 
-  get vote(): Vote {
+  get vote(): VoteState {
     return this.#vote
   }
 
   /** Reads the file and rewrites a corrupt or outdated copy before it resolves. */
-  async read(): Promise<StateFile> {
+  async read(): Promise<StateFileContents> {
     const path = `${this.#folder}/${NAME}`
     const { disk, codec, events, commits } = this.#context
     if (!disk.exists(path)) return { kind: 'absent' }
@@ -49,14 +49,14 @@ export class VoteFile {
     if (found.kind !== 'found') return found
     this.#sequence = found.state.sequence
     this.#vote = found.state.vote
-    if (found.mend.length > 0) events.warn('vote-copy-restored', { path })
+    if (found.staleCopies.length > 0) events.warn('vote-copy-restored', { path })
     // Recreate the file, because an unreadable sector may also reject partial writes.
     if (refused !== null) {
       this.#file.close()
       await this.create(this.#vote)
       return found
     }
-    for (const copy of found.mend) this.#write(copy, this.#vote)
+    for (const copy of found.staleCopies) this.#write(copy, this.#vote)
     // The data may be only in the page cache if the previous process crashed before its sync.
     await commits.syncNow([this.#file], [])
     return found
@@ -66,9 +66,9 @@ export class VoteFile {
   #readCopies(file: DiskFile): { bytes: Uint8Array; refused: DiskError | null } {
     const bytes = new Uint8Array(STATE_FILE_BYTES)
     let refused: DiskError | null = null
-    for (const position of COPY_POSITIONS) {
+    for (const position of STATE_COPY_POSITIONS) {
       try {
-        file.read(bytes.subarray(position, position + COPY_BYTES), position)
+        file.read(bytes.subarray(position, position + STATE_COPY_BYTES), position)
       } catch (error) {
         if (refused !== null || !(error instanceof DiskError)) throw error
         refused = error
@@ -81,7 +81,7 @@ export class VoteFile {
    * Creates the file, or replaces a partly unreadable one. It is renamed to its final name only after it is complete
    * and synced.
    */
-  async create(vote: Vote): Promise<void> {
+  async create(vote: VoteState): Promise<void> {
     const { disk, commits } = this.#context
     const path = `${this.#folder}/${NAME}`
     this.#file = disk.open(`${path}.new`, 'create')
@@ -97,7 +97,7 @@ export class VoteFile {
   }
 
   /** Saves the vote durably in both copies. No message that depends on it may be sent before this resolves. */
-  save(vote: Vote): Promise<void> {
+  save(vote: VoteState): Promise<void> {
     return this.#saves.run(() => this.#save(vote))
   }
 
@@ -109,7 +109,7 @@ export class VoteFile {
     })
   }
 
-  async #save(vote: Vote): Promise<void> {
+  async #save(vote: VoteState): Promise<void> {
     this.#sequence++
     for (const copy of [0, 1] as const) {
       this.#write(copy, vote)
@@ -118,12 +118,12 @@ export class VoteFile {
     this.#vote = vote
   }
 
-  #write(copy: 0 | 1, vote: Vote): void {
+  #write(copy: 0 | 1, vote: VoteState): void {
     assert(this.#file !== null, 'the state file is open')
     const { replica } = this
     this.#file.write(
-      encodeState({ replica, sequence: this.#sequence, vote }, this.#context.codec),
-      COPY_POSITIONS[copy],
+      encodeVoteState({ replica, sequence: this.#sequence, vote }, this.#context.codec),
+      STATE_COPY_POSITIONS[copy],
     )
   }
 }

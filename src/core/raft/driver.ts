@@ -13,23 +13,23 @@ import {
   type Codec,
   type Events,
   type Peer,
-  PeerMessageRefused,
+  InvalidPeerMessageError,
   type Peers,
   type Random,
 } from '../ports/index.ts'
-import { type Entry, lastIndexOf } from './log/entry.ts'
-import { decodeMessage, encodeMessage } from './messages/message-codec.ts'
-import type { Message } from './messages/message.ts'
+import { type RaftEntry, lastIndexOf } from './log/entry.ts'
+import { decodeRaftMessage, encodeRaftMessage } from './messages/message-codec.ts'
+import type { RaftMessage } from './messages/message.ts'
 import type { MembershipChange } from './membership.ts'
 import type { RaftOptions } from './replica/options.ts'
 import { Raft } from './replica/raft.ts'
-import type { Ready, Standing } from './ready.ts'
+import type { Ready, RaftSoftState } from './ready.ts'
 import { SnapshotTransfer } from './replica/snapshot-transfer.ts'
 import { nodeIdOf, type ReplicaId, replicaIdOf } from './replica-id.ts'
 import type { SnapshotHead } from './driver/storage.ts'
 import type { RaftStore, RaftStoreListener, RollbackStore } from './driver/store.ts'
 
-export interface DriverDependencies {
+export interface RaftDriverDeps {
   readonly id: ReplicaId
   readonly store: RaftStore
   readonly rollback: RollbackStore
@@ -44,29 +44,29 @@ export interface DriverDependencies {
 }
 
 /** Receives driver events. It is called from the event loop, never from within a call to the driver. */
-export interface DriverListener {
-  onStanding(standing: Standing): void
+export interface RaftDriverListener {
+  onSoftState(standing: RaftSoftState): void
   /** All entries below `end` are committed and locally durable. */
   onCommitted(end: number): void
   /** An installed snapshot has replaced the log. All entries up to its head are committed. */
   onRestored(head: SnapshotHead): void
   /** The disk is full. If `mayBeReplicated`, the proposed entries may have reached another voter. */
-  onRefused(isElsewhere: boolean): void
+  onRefused(mayBeReplicated: boolean): void
 }
 
 /** Delay before a sole voter campaigns again after a full disk. */
-const RETRY_MS = 1_000
+const DISK_FULL_RETRY_MS = 1_000
 
-const ELECTION_KINDS: ReadonlySet<Message['kind']> = new Set(['pre-vote', 'pre-vote-reply', 'vote', 'vote-reply'])
+const ELECTION_KINDS: ReadonlySet<RaftMessage['kind']> = new Set(['pre-vote', 'pre-vote-reply', 'vote', 'vote-reply'])
 const LOG_START = { index: 0, term: 0 }
 
 export class RaftDriver implements RaftStoreListener {
-  readonly #dependencies: DriverDependencies
+  readonly #dependencies: RaftDriverDeps
   readonly #transfer: SnapshotTransfer
-  #listener: DriverListener | null = null
+  #listener: RaftDriverListener | null = null
   /** Null before `start`, after `close`, and while the store recovers from a full disk. */
   #raft: Raft | null = null
-  readonly #up = new Set<ReplicaId>()
+  readonly #connected = new Set<ReplicaId>()
   #committedEnd = 0
   #isRefused = false
   #isClosed = false
@@ -74,21 +74,21 @@ export class RaftDriver implements RaftStoreListener {
   #isPumping = false
   #cancelTick: (() => void) | null = null
   /** Leadership confirmations that wait for a read index. Once started, they move to `#reads`, keyed by read id. */
-  #asking: ((leads: boolean) => void)[] = []
+  #pendingConfirmations: ((leads: boolean) => void)[] = []
   readonly #reads = new Map<number, (leads: boolean) => void>()
-  #atHand: (() => void)[] = []
+  #entryWaiters: (() => void)[] = []
   #reportsToWitnesses = false
   #isRollbackLogged = false
   #wasRolledBack = false
 
-  constructor(dependencies: DriverDependencies) {
+  constructor(dependencies: RaftDriverDeps) {
     this.#dependencies = dependencies
     const { store, peers, events } = dependencies
     this.#transfer = new SnapshotTransfer({
       store,
       peers,
       events,
-      onWhole: (message) => this.#step(message),
+      onReceived: (message) => this.#step(message),
       onFailed: (error) => dependencies.halt('failed to store a received metadata snapshot', error),
       onSent: (to, outcome) => {
         this.#raft?.snapshotReport(replicaOf(to), outcome)
@@ -97,7 +97,7 @@ export class RaftDriver implements RaftStoreListener {
     })
   }
 
-  start(listener: DriverListener): void {
+  start(listener: RaftDriverListener): void {
     const { store, peers } = this.#dependencies
     this.#listener = listener
     store.listen(this)
@@ -181,10 +181,10 @@ export class RaftDriver implements RaftStoreListener {
    * Reports that a broker's process has exited. If it was the leader, an election starts without waiting for the
    * timeout.
    */
-  gone(nodeId: number): void {
+  reportProcessExit(nodeId: number): void {
     const leader = this.#raft?.leader ?? null
     if (leader === null || nodeIdOf(leader) !== nodeId) return
-    this.#raft!.gone(leader)
+    this.#raft!.reportProcessExit(leader)
     this.#pump()
   }
 
@@ -197,7 +197,7 @@ export class RaftDriver implements RaftStoreListener {
     if (raft?.role !== 'leader') return false
     let best: ReplicaId | null = null
     for (const voter of raft.voters) {
-      if (!this.#up.has(voter) || raft.progressOf(voter)?.abstaining === true) continue
+      if (!this.#connected.has(voter) || raft.progressOf(voter)?.abstaining === true) continue
       const match = raft.progressOf(voter)?.match ?? 0
       if (best === null || match > (raft.progressOf(best)?.match ?? 0)) best = voter
     }
@@ -212,21 +212,21 @@ export class RaftDriver implements RaftStoreListener {
     if (!this.isLeading) return Promise.resolve(false)
     if (this.#isSoleVoter) return null
     this.#pumpSoon()
-    return new Promise((resolve) => this.#asking.push(resolve))
+    return new Promise((resolve) => this.#pendingConfirmations.push(resolve))
   }
 
   /**
    * Reads complete entries starting at `from`, up to about `bytesMax`. While the store recovers from a full disk, waits
    * for the new state machine. Rejects if the entries have been trimmed.
    */
-  async entries(from: number, upTo: number, bytesMax: number): Promise<readonly Entry[]> {
+  async entries(from: number, upTo: number, bytesMax: number): Promise<readonly RaftEntry[]> {
     for (;;) {
       const raft = this.#raft
       if (this.#isClosed || (raft !== null && from < raft.firstIndex))
         throw new Error(`the entry at ${from} is no longer in the log`)
       const entries = raft?.entries(from, upTo, bytesMax) ?? null
       if (entries !== null) return entries
-      await new Promise<void>((resolve) => this.#atHand.push(resolve))
+      await new Promise<void>((resolve) => this.#entryWaiters.push(resolve))
     }
   }
 
@@ -240,7 +240,7 @@ export class RaftDriver implements RaftStoreListener {
     this.#isClosed = true
     this.#cancelTick?.()
     this.#cancelTick = null
-    this.#end()
+    this.#discardRaft()
     await this.#dependencies.store.close()
   }
 
@@ -251,23 +251,23 @@ export class RaftDriver implements RaftStoreListener {
     this.#pump()
   }
 
-  onAtHand(): void {
-    this.#tellAtHand()
+  onEntriesAvailable(): void {
+    this.#wakeEntryWaiters()
     this.#pump()
   }
 
   onRefused(): void {
     if (this.#isClosed || this.#raft === null) return
-    const isElsewhere = !this.#isSoleVoter
+    const mayBeReplicated = !this.#isSoleVoter
     this.#isRefused = true
-    this.#end()
-    this.#listener!.onRefused(isElsewhere)
+    this.#discardRaft()
+    this.#listener!.onRefused(mayBeReplicated)
     const { store, clock, halt } = this.#dependencies
     store.settled().then(
       () => {
         if (this.#isClosed) return
         this.#boot()
-        clock.wakeAt(clock.monotonic() + RETRY_MS, () => this.#retry())
+        clock.wakeAt(clock.monotonic() + DISK_FULL_RETRY_MS, () => this.#retry())
         this.#pump()
       },
       (error: unknown) => halt('failed to truncate the metadata log', error),
@@ -282,48 +282,48 @@ export class RaftDriver implements RaftStoreListener {
     const { id, store, options, random } = this.#dependencies
     this.#raft = new Raft({ id, storage: store, options, random })
     if (this.#dependencies.rollback.isRolledBack) this.#raft.suspectRollback('copied-folder')
-    this.#raft.contact([...this.#up])
+    this.#raft.contact([...this.#connected])
     this.#committedEnd = Math.max(this.#committedEnd, this.#raft.commitIndex + 1)
-    this.#tellAtHand()
+    this.#wakeEntryWaiters()
   }
 
   /** Discards the current state machine and fails its pending reads. */
-  #end(): void {
+  #discardRaft(): void {
     this.#raft = null
-    this.#forgetReads()
-    this.#tellAtHand()
+    this.#failReads()
+    this.#wakeEntryWaiters()
   }
 
   // --- peers and ticks -----------------------------------------------------------------------------------------------
 
   #onMessage(peer: Peer, bytes: Uint8Array): void {
-    const message = decodeMessage(bytes, this.#dependencies.codec)
+    const message = decodeRaftMessage(bytes, this.#dependencies.codec)
     if (message === null || message.from !== replicaOf(peer)) {
-      throw new PeerMessageRefused('the Raft message is invalid or names the wrong sender')
+      throw new InvalidPeerMessageError('the Raft message is invalid or names the wrong sender')
     }
     const raft = this.#raft
     if (raft === null || message.to !== this.#dependencies.id) return
-    const fault = raft.faultOf(message)
-    if (fault !== null) throw new PeerMessageRefused(`${message.kind}: ${fault}`)
+    const fault = raft.validateMessage(message)
+    if (fault !== null) throw new InvalidPeerMessageError(`${message.kind}: ${fault}`)
     if (message.kind === 'witness') this.#dependencies.rollback.witness(message.from, message.stored)
     const isWanted =
       message.kind === 'install' &&
       message.term >= raft.term &&
       message.head.index > raft.commitIndex &&
       raft.termOf(message.head.index) !== message.head.term
-    if (isWanted) this.#transfer.offered(message, peer.nodeId)
+    if (isWanted) this.#transfer.onOffer(message, peer.nodeId)
     else this.#step(message)
   }
 
-  #step(message: Message): void {
+  #step(message: RaftMessage): void {
     // Validate again, because the leader may have changed during a snapshot transfer.
-    if (this.#raft === null || this.#raft.faultOf(message) !== null) return
+    if (this.#raft === null || this.#raft.validateMessage(message) !== null) return
     this.#raft.step(message)
     this.#pump()
   }
 
   #onUp(replica: ReplicaId): void {
-    this.#up.add(replica)
+    this.#connected.add(replica)
     this.#sendWitness(replica)
     this.#raft?.contact([replica])
     this.#raft?.observe(replica)
@@ -331,17 +331,17 @@ export class RaftDriver implements RaftStoreListener {
   }
 
   #onDown(replica: ReplicaId): void {
-    this.#up.delete(replica)
+    this.#connected.delete(replica)
     this.#raft?.unreachable(replica)
     this.#pump()
   }
 
-  #send(message: Message): void {
+  #send(message: RaftMessage): void {
     const { peers, codec } = this.#dependencies
     // The channel delivers in order, so a rolled-back voter receives the evidence before it can act on the election
     // message.
     if (ELECTION_KINDS.has(message.kind)) this.#sendWitness(message.to)
-    const sent = peers.send(nodeIdOf(message.to), 'control', 'raft', [encodeMessage(message, codec)])
+    const sent = peers.send(nodeIdOf(message.to), 'control', 'raft', [encodeRaftMessage(message, codec)])
     if (!sent && message.kind === 'append') this.#raft?.unreachable(message.to)
   }
 
@@ -357,7 +357,7 @@ export class RaftDriver implements RaftStoreListener {
 
   #reportCommit(): void {
     if (!this.#reportsToWitnesses) return
-    for (const voter of this.#raft?.voters ?? []) if (this.#up.has(voter)) this.#sendWitness(voter)
+    for (const voter of this.#raft?.voters ?? []) if (this.#connected.has(voter)) this.#sendWitness(voter)
   }
 
   /** Stores and logs the start and the end of the restrictions on a rolled-back replica. */
@@ -374,12 +374,12 @@ export class RaftDriver implements RaftStoreListener {
   }
 
   #setTick(): void {
-    const needsTime = this.#raft !== null && !(this.isLeading && this.#isSoleVoter && this.#up.size === 0)
+    const needsTime = this.#raft !== null && !(this.isLeading && this.#isSoleVoter && this.#connected.size === 0)
     if (!needsTime || this.#cancelTick !== null) return
     const { clock, tickMs } = this.#dependencies
     // Process queued messages before the tick, so that a stalled event loop does not cause a false timeout.
     this.#cancelTick = clock.wakeAt(clock.monotonic() + tickMs, () =>
-      clock.nextTurn(() => {
+      clock.yieldToEventLoop(() => {
         if (this.#isClosed) return
         this.#cancelTick = null
         this.#raft?.tick()
@@ -393,7 +393,7 @@ export class RaftDriver implements RaftStoreListener {
   #pumpSoon(): void {
     if (this.#isPumpDue) return
     this.#isPumpDue = true
-    this.#dependencies.clock.nextTurn(() => {
+    this.#dependencies.clock.yieldToEventLoop(() => {
       this.#isPumpDue = false
       this.#pump()
     })
@@ -406,7 +406,7 @@ export class RaftDriver implements RaftStoreListener {
       this.#noteRollback()
       this.#beginReads()
       for (let raft = this.#raft, ready = raft?.ready(); raft !== null && ready; ready = raft.ready()) {
-        this.#do(raft, ready)
+        this.#processReady(raft, ready)
         if ((raft = this.#raft) === null) break
         this.#beginReads()
       }
@@ -416,13 +416,13 @@ export class RaftDriver implements RaftStoreListener {
     this.#setTick()
   }
 
-  #do(raft: Raft, ready: Ready): void {
+  #processReady(raft: Raft, ready: Ready): void {
     const { store } = this.#dependencies
     const listener = this.#listener!
     this.#noteRollback()
-    if (ready.standing !== null) {
-      if (ready.standing.role !== 'leader') this.#forgetReads()
-      listener.onStanding(ready.standing)
+    if (ready.softState !== null) {
+      if (ready.softState.role !== 'leader') this.#failReads()
+      listener.onSoftState(ready.softState)
     }
     if (ready.vote !== null) this.#saveVote(raft, ready.vote)
     for (const write of ready.writes) {
@@ -445,8 +445,8 @@ export class RaftDriver implements RaftStoreListener {
         listener.onCommitted(this.#committedEnd)
       }
     }
-    for (const id of ready.reads) this.#answer(id, true)
-    for (const id of ready.droppedReads) this.#answer(id, false)
+    for (const id of ready.reads) this.#resolveRead(id, true)
+    for (const id of ready.droppedReads) this.#resolveRead(id, false)
   }
 
   #saveVote(raft: Raft, vote: NonNullable<Ready['vote']>): void {
@@ -463,27 +463,27 @@ export class RaftDriver implements RaftStoreListener {
   // --- reads ---------------------------------------------------------------------------------------------------------
 
   #beginReads(): void {
-    if (this.#asking.length === 0 || this.#raft?.established !== true) return
-    for (const resolve of this.#asking.splice(0)) {
+    if (this.#pendingConfirmations.length === 0 || this.#raft?.established !== true) return
+    for (const resolve of this.#pendingConfirmations.splice(0)) {
       const reading = this.#raft.readIndex()
       if (reading.kind === 'reading') this.#reads.set(reading.id, resolve)
       else resolve(false)
     }
   }
 
-  #answer(id: number, leads: boolean): void {
+  #resolveRead(id: number, leads: boolean): void {
     this.#reads.get(id)?.(leads)
     this.#reads.delete(id)
   }
 
-  #forgetReads(): void {
-    for (const resolve of this.#asking.splice(0)) resolve(false)
+  #failReads(): void {
+    for (const resolve of this.#pendingConfirmations.splice(0)) resolve(false)
     for (const resolve of this.#reads.values()) resolve(false)
     this.#reads.clear()
   }
 
-  #tellAtHand(): void {
-    for (const resolve of this.#atHand.splice(0)) resolve()
+  #wakeEntryWaiters(): void {
+    for (const resolve of this.#entryWaiters.splice(0)) resolve()
   }
 }
 

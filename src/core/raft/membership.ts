@@ -5,9 +5,9 @@
 
 import { assert } from '../base/index.ts'
 import { nodeIdOf, type ReplicaId } from './replica-id.ts'
-import type { Entry } from './log/entry.ts'
+import type { RaftEntry } from './log/entry.ts'
 
-export interface Membership {
+export interface RaftMembership {
   /** The index of the entry or snapshot that defines this set, or 0 if there are no voters yet. */
   readonly index: number
   readonly voters: readonly ReplicaId[]
@@ -15,24 +15,24 @@ export interface Membership {
 
 /** The voter sets in the log, oldest first. The first one comes from the snapshot. */
 export class MembershipHistory {
-  #sets: Membership[]
+  #sets: RaftMembership[]
 
-  constructor(base: Membership) {
+  constructor(base: RaftMembership) {
     this.#sets = [base]
   }
 
   /** The effective voter set, which is the newest one in the log. */
-  get current(): Membership {
+  get current(): RaftMembership {
     return this.#sets[this.#sets.length - 1]
   }
 
   /** The voter set that preceded `current`. */
-  get before(): Membership {
+  get before(): RaftMembership {
     return this.#sets[Math.max(0, this.#sets.length - 2)]
   }
 
   /** Returns the voter set in effect at `index`, for a snapshot that ends there. */
-  at(index: number): Membership {
+  at(index: number): RaftMembership {
     for (let i = this.#sets.length - 1; i > 0; i--) if (this.#sets[i].index <= index) return this.#sets[i]
     return this.#sets[0]
   }
@@ -40,7 +40,10 @@ export class MembershipHistory {
   append(index: number, voters: readonly ReplicaId[]): void {
     const before = this.current
     assert(index > before.index, 'memberships go up the log')
-    assert(before.voters.length === 0 || distance(before.voters, voters) <= 1, 'a change of more than one voter')
+    assert(
+      before.voters.length === 0 || voterSetDistance(before.voters, voters) <= 1,
+      'a change of more than one voter',
+    )
     this.#sets.push({ index, voters })
   }
 
@@ -48,12 +51,12 @@ export class MembershipHistory {
    * Validates the voter changes in a leader's entries after `prevIndex`. Returns an error message if a set is empty or
    * changes more than one voter, and null otherwise.
    */
-  faultOf(prevIndex: number, entries: readonly Entry[]): string | null {
+  validateChanges(prevIndex: number, entries: readonly RaftEntry[]): string | null {
     let before = this.at(prevIndex).voters
     for (const { body } of entries) {
       if (body.kind !== 'voters') continue
       if (body.voters.length === 0) return 'a quorum without voters'
-      if (before.length > 0 && distance(before, body.voters) > 1) return 'a change of more than one voter'
+      if (before.length > 0 && voterSetDistance(before, body.voters) > 1) return 'a change of more than one voter'
       before = body.voters
     }
     return null
@@ -64,7 +67,7 @@ export class MembershipHistory {
     assert(this.current.index < from, 'a cut below the snapshot')
   }
 
-  reset(base: Membership): void {
+  reset(base: RaftMembership): void {
     this.#sets = [base]
   }
 
@@ -75,7 +78,7 @@ export class MembershipHistory {
 }
 
 /** Returns the number of voters added plus the number removed. */
-export function distance(a: readonly ReplicaId[], b: readonly ReplicaId[]): number {
+export function voterSetDistance(a: readonly ReplicaId[], b: readonly ReplicaId[]): number {
   let differing = 0
   for (const voter of a) if (!b.includes(voter)) differing++
   for (const voter of b) if (!a.includes(voter)) differing++
@@ -93,7 +96,7 @@ export type VotersRefusal =
   | { readonly kind: 'last-voter' }
 
 /** Returns the voters after `change`, or a refusal if the change is invalid. */
-export function changedVoters(
+export function applyMembershipChange(
   voters: readonly ReplicaId[],
   change: MembershipChange,
 ): readonly ReplicaId[] | VotersRefusal {

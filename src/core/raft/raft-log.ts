@@ -10,10 +10,10 @@
 import { assert } from '../base/index.ts'
 import type { RaftStorage, SnapshotHead } from './driver/storage.ts'
 import { MembershipHistory } from './membership.ts'
-import type { Write } from './ready.ts'
-import { type Entry, entryBytes, lastIndexOf } from './log/entry.ts'
+import type { RaftWrite } from './ready.ts'
+import { type RaftEntry, entryBytes, lastIndexOf } from './log/entry.ts'
 
-interface UnderWay {
+interface InFlightWrite {
   readonly seq: number
   /** The last index that this write makes durable, lowered by any later truncation. */
   last: number
@@ -24,12 +24,12 @@ export class RaftLog {
   readonly members: MembershipHistory
   readonly #storage: RaftStorage
   #durable: number
-  #tail: Entry[] = []
-  #handed: number
+  #tail: RaftEntry[] = []
+  #submitted: number
   #installing: SnapshotHead | null = null
-  #installHanded = false
+  #isInstallSubmitted = false
   #restorable: SnapshotHead | null = null
-  #underWay: UnderWay[] = []
+  #inFlightWrites: InFlightWrite[] = []
   #seq = 0
   #commit: number
   #applied: number
@@ -39,7 +39,7 @@ export class RaftLog {
   constructor(storage: RaftStorage) {
     this.#storage = storage
     const snapshot = storage.snapshot()
-    this.#durable = this.#handed = storage.lastIndex()
+    this.#durable = this.#submitted = storage.lastIndex()
     this.#commit = this.#applied = this.#applying = snapshot?.index ?? 0
     assert(this.#durable >= this.#commit, 'the log ends before its snapshot')
     this.members = new MembershipHistory({ index: this.#commit, voters: snapshot?.voters ?? [] })
@@ -87,7 +87,7 @@ export class RaftLog {
   term(index: number): number | null {
     if (index === 0) return 0
     if (index > this.lastIndex) return null
-    if (this.#inTail(index)) return this.#tail[this.#placeInTail(index)].term
+    if (this.#inTail(index)) return this.#tail[this.#findInTail(index)].term
     if (this.#installing !== null) return index === this.#installing.index ? this.#installing.term : null
     return this.#storage.term(index)
   }
@@ -105,7 +105,7 @@ export class RaftLog {
    * Returns the highest index ≤ `index` whose term is ≤ `term`, using the fact that terms never decrease. If that index
    * precedes the log, returns some index below the log's start.
    */
-  floorByTerm(index: number, term: number): number {
+  findConflictByTerm(index: number, term: number): number {
     let low = this.firstIndex - 1
     if ((this.term(low) ?? 0) > term) low--
     let high = Math.min(index, this.lastIndex)
@@ -120,13 +120,13 @@ export class RaftLog {
   /** Returns the first index of the entry that contains `index`, or `index` itself if it is outside the log. */
   startOf(index: number): number {
     if (index > this.lastIndex || index < this.firstIndex) return index
-    return this.#inTail(index) ? this.#tail[this.#placeInTail(index)].index : this.#storage.startOf(index)
+    return this.#inTail(index) ? this.#tail[this.#findInTail(index)].index : this.#storage.startOf(index)
   }
 
   /** Returns complete entries from `from` through `upTo`, or null if storage cannot provide them synchronously. */
-  entries(from: number, upTo: number, bytesMax: number): readonly Entry[] | null {
+  entries(from: number, upTo: number, bytesMax: number): readonly RaftEntry[] | null {
     if (from > upTo) return []
-    const found: Entry[] = []
+    const found: RaftEntry[] = []
     let bytes = 0
     if (!this.#inTail(from)) {
       const stored = this.#storage.entries(from, Math.min(upTo, this.#durable), bytesMax)
@@ -137,7 +137,7 @@ export class RaftLog {
       if (from <= this.#durable || from > upTo) return found
     }
     if (this.#tail.length === 0) return found
-    for (let at = this.#placeInTail(from); at < this.#tail.length; at++) {
+    for (let at = this.#findInTail(from); at < this.#tail.length; at++) {
       const entry = this.#tail[at]
       bytes += entryBytes(entry)
       if (lastIndexOf(entry) > upTo || (found.length > 0 && bytes > bytesMax)) break
@@ -147,7 +147,7 @@ export class RaftLog {
   }
 
   /** Appends entries. Voter changes among them take effect immediately. */
-  append(entries: readonly Entry[]): void {
+  append(entries: readonly RaftEntry[]): void {
     for (const entry of entries) {
       assert(entry.index === this.lastIndex + 1, 'entries are appended without gaps')
       assert(entry.term >= this.lastTerm, 'terms never fall along a log')
@@ -160,7 +160,7 @@ export class RaftLog {
    * Merges a leader's entries: keeps the matching ones, truncates at the first conflict and appends the rest. Returns
    * the last index known to match the leader, or null if `prevIndex` does not match.
    */
-  reconcile(prevIndex: number, prevTerm: number, entries: readonly Entry[]): number | null {
+  reconcile(prevIndex: number, prevTerm: number, entries: readonly RaftEntry[]): number | null {
     if (!this.matches(prevIndex, prevTerm)) return null
     for (let i = 0; i < entries.length; i++) {
       const entry = entries[i]
@@ -176,8 +176,8 @@ export class RaftLog {
   restore(head: SnapshotHead): void {
     this.#tail = []
     this.#installing = head
-    this.#installHanded = false
-    this.#handed = this.#commit = head.index
+    this.#isInstallSubmitted = false
+    this.#submitted = this.#commit = head.index
     this.members.reset({ index: head.index, voters: head.voters })
   }
 
@@ -186,18 +186,18 @@ export class RaftLog {
     this.#commit = Math.max(this.#commit, index)
   }
 
-  takeWrites(): Write[] {
-    const writes: Write[] = []
-    if (this.#installing !== null && !this.#installHanded) {
+  takeWrites(): RaftWrite[] {
+    const writes: RaftWrite[] = []
+    if (this.#installing !== null && !this.#isInstallSubmitted) {
       const head = this.#installing
-      this.#installHanded = true
-      this.#underWay.push({ seq: ++this.#seq, last: head.index, install: head })
+      this.#isInstallSubmitted = true
+      this.#inFlightWrites.push({ seq: ++this.#seq, last: head.index, install: head })
       writes.push({ kind: 'install', seq: this.#seq, head })
     }
-    if (this.lastIndex > this.#handed) {
-      const entries = this.#tail.slice(this.#placeInTail(this.#handed + 1))
-      this.#handed = this.lastIndex
-      this.#underWay.push({ seq: ++this.#seq, last: this.#handed, install: null })
+    if (this.lastIndex > this.#submitted) {
+      const entries = this.#tail.slice(this.#findInTail(this.#submitted + 1))
+      this.#submitted = this.lastIndex
+      this.#inFlightWrites.push({ seq: ++this.#seq, last: this.#submitted, install: null })
       writes.push({ kind: 'append', seq: this.#seq, entries })
     }
     return writes
@@ -205,8 +205,8 @@ export class RaftLog {
 
   stored(seq: number): void {
     assert(seq <= this.#seq, 'a write that was never handed out')
-    while (this.#underWay.length > 0 && this.#underWay[0].seq <= seq) {
-      const write = this.#underWay.shift()!
+    while (this.#inFlightWrites.length > 0 && this.#inFlightWrites[0].seq <= seq) {
+      const write = this.#inFlightWrites.shift()!
       if (write.install !== null) {
         if (write.install !== this.#installing) continue
         this.#restorable = write.install
@@ -233,7 +233,7 @@ export class RaftLog {
    * Returns the next entries to apply, up to `limit` and the durable end. Returns none until the previous ones have
    * been applied.
    */
-  takeCommitted(limit: number, bytesMax: number): readonly Entry[] {
+  takeCommitted(limit: number, bytesMax: number): readonly RaftEntry[] {
     if (this.#applying > this.#applied || this.#restorable !== null) return []
     const upTo = Math.min(limit, this.durable)
     const entries = this.entries(this.#applied + 1, upTo, bytesMax) ?? []
@@ -249,11 +249,11 @@ export class RaftLog {
   #truncate(from: number): void {
     assert(from > this.#commit, 'a committed entry would be cut off')
     this.members.truncate(from)
-    if (this.#inTail(from)) this.#tail.length = this.#placeInTail(from)
+    if (this.#inTail(from)) this.#tail.length = this.#findInTail(from)
     else this.#tail = []
     this.#durable = Math.min(this.#durable, from - 1)
-    this.#handed = Math.min(this.#handed, from - 1)
-    for (const write of this.#underWay) write.last = Math.min(write.last, from - 1)
+    this.#submitted = Math.min(this.#submitted, from - 1)
+    for (const write of this.#inFlightWrites) write.last = Math.min(write.last, from - 1)
   }
 
   #inTail(index: number): boolean {
@@ -261,7 +261,7 @@ export class RaftLog {
   }
 
   /** Returns the position in the tail of the entry that contains `index`. */
-  #placeInTail(index: number): number {
+  #findInTail(index: number): number {
     let low = 0
     let high = this.#tail.length - 1
     while (low < high) {

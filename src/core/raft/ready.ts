@@ -6,36 +6,36 @@
 // durable. Every message in a `Ready` can therefore be sent immediately.
 
 import type { ReplicaId } from './replica-id.ts'
-import type { SnapshotHead, Vote } from './driver/storage.ts'
-import type { Entry } from './log/entry.ts'
-import type { Message } from './messages/message.ts'
+import type { SnapshotHead, VoteState } from './driver/storage.ts'
+import type { RaftEntry } from './log/entry.ts'
+import type { RaftMessage } from './messages/message.ts'
 
-export type Role = 'follower' | 'pre-candidate' | 'candidate' | 'leader'
+export type RaftRole = 'follower' | 'pre-candidate' | 'candidate' | 'leader'
 
-export interface Standing {
-  readonly role: Role
+export interface RaftSoftState {
+  readonly role: RaftRole
   readonly term: number
   readonly leader: ReplicaId | null
 }
 
-export type Write =
+export type RaftWrite =
   /** Appends entries, after truncating the log at the index of the first one. */
-  | { readonly kind: 'append'; readonly seq: number; readonly entries: readonly Entry[] }
+  | { readonly kind: 'append'; readonly seq: number; readonly entries: readonly RaftEntry[] }
   /** Installs the received snapshot and resets the log to start after it. */
   | { readonly kind: 'install'; readonly seq: number; readonly head: SnapshotHead }
 
 export interface Ready {
   /** Set if the role, term or leader changed. Uncommitted proposals of an ended leadership have an unknown outcome. */
-  readonly standing: Standing | null
+  readonly softState: RaftSoftState | null
   /** The term and vote to sync to both copies of the state file. Call `voteSaved` afterwards. */
-  readonly vote: Vote | null
+  readonly vote: VoteState | null
   /** Writes to perform in order. `stored(seq)` reports that a write and all earlier ones are synced. */
-  readonly writes: readonly Write[]
-  readonly messages: readonly Message[]
+  readonly writes: readonly RaftWrite[]
+  readonly messages: readonly RaftMessage[]
   /** An installed snapshot that must replace the application state. Call `applied(head.index)` afterwards. */
   readonly restore: SnapshotHead | null
   /** Committed and locally durable entries to apply in order. Call `applied` with the last index afterwards. */
-  readonly committed: readonly Entry[]
+  readonly committed: readonly RaftEntry[]
   /** The ids of reads that can be served once `committed` has been applied. */
   readonly reads: readonly number[]
   /** The ids of reads that failed because leadership ended. A retry needs a new read. */

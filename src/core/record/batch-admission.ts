@@ -9,11 +9,11 @@
 
 import { limits } from '../base/index.ts'
 import type { Codec } from '../ports/index.ts'
-import { clientMetaFault } from './meta/meta.ts'
-import { RecordClaims } from './record/record-claims.ts'
+import { validateClientMetaSection } from './meta/meta.ts'
+import { ClientRecordValidator } from './record/record-claims.ts'
 import { hasUnknownAttributes, readRecord, RecordSpans } from './record/record.ts'
-import { frameFault, headerFault } from './batch-check.ts'
-import { type BatchFault, structureFault, versionFault } from './batch/batch-fault.ts'
+import { validateBatchFrame, validateBatchHeader } from './batch-check.ts'
+import { type BatchValidationError, batchStructureError, batchVersionError } from './batch/batch-fault.ts'
 import {
   BATCH_HEADER_BYTES,
   BATCH_MAGIC,
@@ -21,8 +21,8 @@ import {
   BatchCodec,
   codecOf,
   firstTimestampOf,
-  isBodyGood,
-  isControl,
+  isBatchBodyIntact,
+  isControlBatch,
   isTransactional,
   lastOffsetDeltaOf,
   magicOf,
@@ -32,10 +32,10 @@ import {
   producerIdOf,
   recordCountOf,
 } from './batch/batch.ts'
-import { inflateRecords, inflateRecordsLater, isInflatedLater } from './batch/inflation.ts'
+import { inflateRecords, inflateRecordsAsync, needsAsyncInflate } from './batch/inflation.ts'
 
 /** Identifies one transaction. A producer epoch is never reused for another transaction. */
-export interface TransactionName {
+export interface TransactionIdentity {
   readonly producerId: number
   readonly producerEpoch: number
 }
@@ -44,22 +44,22 @@ export interface TransactionName {
  * Validates the batch at `at`, which may be followed by others up to `end`. Returns the error, or null if the batch is
  * valid.
  */
-export function admitBatch(
+export function validateClientBatch(
   bytes: Uint8Array,
   at: number,
   end: number,
   codec: Codec,
   recordBytesMax: number = limits.RECORD_BYTES_MAX,
-  transaction: TransactionName | null = null,
-): BatchFault | null {
+  transaction: TransactionIdentity | null = null,
+): BatchValidationError | null {
   return (
-    closedBatchFault(bytes, at, end, codec, transaction) ??
-    openedRecordsFault(bytes, at, codec, recordBytesMax, inflateRecords)
+    validateEnvelope(bytes, at, end, codec, transaction) ??
+    inflateAndValidateRecords(bytes, at, codec, recordBytesMax, inflateRecords)
   )
 }
 
-export interface Admission {
-  readonly fault: BatchFault | null
+export interface ClientBatchValidation {
+  readonly fault: BatchValidationError | null
   /**
    * The decompressed records of a large compressed batch, so that the caller need not decompress them again. Null for
    * other batches.
@@ -71,84 +71,94 @@ export interface Admission {
  * Like `validateClientBatch`, but decompresses a large batch off the event loop. `bytes` must not change until the
  * promise resolves.
  */
-export async function admitBatchLater(
+export async function validateClientBatchAsync(
   bytes: Uint8Array,
   at: number,
   end: number,
   codec: Codec,
   recordBytesMax: number,
-  transaction: TransactionName | null = null,
-): Promise<Admission> {
-  const fault = closedBatchFault(bytes, at, end, codec, transaction)
+  transaction: TransactionIdentity | null = null,
+): Promise<ClientBatchValidation> {
+  const fault = validateEnvelope(bytes, at, end, codec, transaction)
   if (fault !== null) return { fault, records: null }
-  if (!isInflatedLater(bytes, at)) {
-    return { fault: openedRecordsFault(bytes, at, codec, recordBytesMax, inflateRecords), records: null }
+  if (!needsAsyncInflate(bytes, at)) {
+    return { fault: inflateAndValidateRecords(bytes, at, codec, recordBytesMax, inflateRecords), records: null }
   }
-  const inflated = await inflateRecordsLater(bytes, at, codec)
+  const inflated = await inflateRecordsAsync(bytes, at, codec)
   return {
-    fault: openedRecordsFault(bytes, at, codec, recordBytesMax, () => inflated),
+    fault: inflateAndValidateRecords(bytes, at, codec, recordBytesMax, () => inflated),
     records: inflated instanceof Uint8Array ? inflated : null,
   }
 }
 
 /** Validates the parts of a batch that do not require reading its records. */
-function closedBatchFault(
+function validateEnvelope(
   bytes: Uint8Array,
   at: number,
   end: number,
   codec: Codec,
-  transaction: TransactionName | null,
-): BatchFault | null {
-  const frame = frameFault(bytes, at, end)
+  transaction: TransactionIdentity | null,
+): BatchValidationError | null {
+  const frame = validateBatchFrame(bytes, at, end)
   if (frame !== null) return frame
-  if (!isBodyGood(bytes, at, codec)) {
+  if (!isBatchBodyIntact(bytes, at, codec)) {
     if (magicOf(bytes, at) !== BATCH_MAGIC)
       return { kind: 'magic', detail: 'the data is not a record batch (wrong magic number)' }
     return { kind: 'body', detail: 'checksum mismatch in the batch body' }
   }
-  return headerFault(bytes, at) ?? clientHeaderFault(bytes, at, codec) ?? transactionFault(bytes, at, transaction)
+  return (
+    validateBatchHeader(bytes, at) ??
+    validateClientHeader(bytes, at, codec) ??
+    validateTransactionFields(bytes, at, transaction)
+  )
 }
 
-function transactionFault(bytes: Uint8Array, at: number, transaction: TransactionName | null): BatchFault | null {
+function validateTransactionFields(
+  bytes: Uint8Array,
+  at: number,
+  transaction: TransactionIdentity | null,
+): BatchValidationError | null {
   if (transaction === null) {
     return isTransactional(bytes, at)
-      ? structureFault('the batch is marked transactional, but the request has no transaction')
+      ? batchStructureError('the batch is marked transactional, but the request has no transaction')
       : null
   }
   const { producerId, producerEpoch } = transaction
   if (!isTransactional(bytes, at))
-    return structureFault('the request has a transaction, but the batch is not marked transactional')
+    return batchStructureError('the request has a transaction, but the batch is not marked transactional')
   if (producerIdOf(bytes, at) === producerId && producerEpochOf(bytes, at) === producerEpoch) return null
-  return structureFault(`the batch must use producer id ${producerId} and epoch ${producerEpoch} of the transaction`)
+  return batchStructureError(
+    `the batch must use producer id ${producerId} and epoch ${producerEpoch} of the transaction`,
+  )
 }
 
-function clientHeaderFault(bytes: Uint8Array, at: number, codec: Codec): BatchFault | null {
-  if (isControl(bytes, at)) return structureFault('only brokers can write control batches')
+function validateClientHeader(bytes: Uint8Array, at: number, codec: Codec): BatchValidationError | null {
+  if (isControlBatch(bytes, at)) return batchStructureError('only brokers can write control batches')
   const recordCount = recordCountOf(bytes, at)
-  if (recordCount === 0) return structureFault('the batch has no records')
+  if (recordCount === 0) return batchStructureError('the batch has no records')
   if (lastOffsetDeltaOf(bytes, at) !== recordCount - 1)
-    return structureFault('lastOffsetDelta must equal recordCount - 1')
+    return batchStructureError('lastOffsetDelta must equal recordCount - 1')
   const metaStart = at + BATCH_HEADER_BYTES
-  return clientMetaFault(bytes, metaStart, metaStart + metaBytesOf(bytes, at), codec)
+  return validateClientMetaSection(bytes, metaStart, metaStart + metaBytesOf(bytes, at), codec)
 }
 
-function openedRecordsFault(
+function inflateAndValidateRecords(
   bytes: Uint8Array,
   at: number,
   codec: Codec,
   recordBytesMax: number,
   inflate: typeof inflateRecords,
-): BatchFault | null {
+): BatchValidationError | null {
   if (codecOf(bytes, at) === BatchCodec.none) {
     const start = at + BATCH_HEADER_BYTES + metaBytesOf(bytes, at)
-    return recordsFault(bytes, at, bytes, start, at + batchBytesOf(bytes, at), codec, recordBytesMax)
+    return validateRecords(bytes, at, bytes, start, at + batchBytesOf(bytes, at), codec, recordBytesMax)
   }
   const records = inflate(bytes, at, codec)
   if (!(records instanceof Uint8Array)) return records
-  return recordsFault(bytes, at, records, 0, records.length, codec, recordBytesMax)
+  return validateRecords(bytes, at, records, 0, records.length, codec, recordBytesMax)
 }
 
-function recordsFault(
+function validateRecords(
   batch: Uint8Array,
   batchAt: number,
   records: Uint8Array,
@@ -156,33 +166,34 @@ function recordsFault(
   end: number,
   codec: Codec,
   recordBytesMax: number,
-): BatchFault | null {
+): BatchValidationError | null {
   const recordCount = recordCountOf(batch, batchAt)
   const firstTimestamp = firstTimestampOf(batch, batchAt)
   const record = new RecordSpans()
-  const claims = new RecordClaims(records, codec, recordBytesMax)
+  const claims = new ClientRecordValidator(records, codec, recordBytesMax)
   let maxTimestamp = Number.NEGATIVE_INFINITY
   let at = start
   for (let ordinal = 0; ordinal < recordCount; ordinal++) {
     const next = readRecord(records, at, end, 0, firstTimestamp, record)
-    if (next < 0) return unreadableFault(records, at, end, ordinal)
-    if (record.offset !== ordinal) return recordFault(ordinal, 'has an offset delta out of order')
+    if (next < 0) return unreadableRecordError(records, at, end, ordinal)
+    if (record.offset !== ordinal) return recordError(ordinal, 'has an offset delta out of order')
     if (ordinal === 0 && record.timestamp !== firstTimestamp)
-      return recordFault(0, 'has a timestamp that differs from firstTimestamp')
+      return recordError(0, 'has a timestamp that differs from firstTimestamp')
     if (record.timestamp > maxTimestamp) maxTimestamp = record.timestamp
-    const claim = claims.faultOf(record)
-    if (claim !== null) return recordFault(ordinal, claim)
+    const claim = claims.validate(record)
+    if (claim !== null) return recordError(ordinal, claim)
     at = next
   }
-  if (at !== end) return structureFault(`${end - at} extra bytes follow the last record`)
+  if (at !== end) return batchStructureError(`${end - at} extra bytes follow the last record`)
   if (maxTimestamp !== maxTimestampOf(batch, batchAt))
-    return structureFault('maxTimestamp does not match the highest record timestamp')
+    return batchStructureError('maxTimestamp does not match the highest record timestamp')
   return null
 }
 
-const recordFault = (ordinal: number, detail: string): BatchFault => structureFault(`record ${ordinal} ${detail}`)
+const recordError = (ordinal: number, detail: string): BatchValidationError =>
+  batchStructureError(`record ${ordinal} ${detail}`)
 
-function unreadableFault(records: Uint8Array, at: number, end: number, ordinal: number): BatchFault {
-  if (hasUnknownAttributes(records, at, end)) return versionFault(`record ${ordinal} has unknown attributes`)
-  return recordFault(ordinal, 'is truncated, missing or not canonically encoded')
+function unreadableRecordError(records: Uint8Array, at: number, end: number, ordinal: number): BatchValidationError {
+  if (hasUnknownAttributes(records, at, end)) return batchVersionError(`record ${ordinal} has unknown attributes`)
+  return recordError(ordinal, 'is truncated, missing or not canonically encoded')
 }

@@ -15,7 +15,7 @@ import {
 import { TagTable } from './meta/tag-table.ts'
 import { NO_TIMESTAMP, recordBytesBound, type RecordSpans, writeRecord } from './record/record.ts'
 import { BATCH_HEADER_BYTES, BATCH_MAGIC, BatchCodec } from './batch/batch.ts'
-import { isInflationBounded } from './batch/inflation.ts'
+import { isWithinInflationLimits } from './batch/inflation.ts'
 
 export type BatchCompression = 'none' | 'gzip' | 'zstd'
 
@@ -78,7 +78,7 @@ export class BatchBuilder {
    */
   add(record: RecordSpans, nowMs: number): boolean {
     const bound = recordBytesBound(record)
-    if (this.recordCount > 0 && !this.#hasRoomFor(record, bound)) return false
+    if (this.recordCount > 0 && !this.#fits(record, bound)) return false
     if (this.#recordsBytes + bound > this.#records.length) this.#grow(bound)
     const timestamp = record.timestamp === NO_TIMESTAMP ? nowMs : record.timestamp
     if (this.recordCount === 0) {
@@ -113,7 +113,7 @@ export class BatchBuilder {
       assert(this.#codec.compress !== undefined, 'this codec compresses')
       const compressed = this.#codec.compress(fields.compression, records.subarray(0, storedBytes))
       // Store the records uncompressed if the ratio is so high that readers would reject them as a decompression bomb.
-      if (compressed.length < storedBytes && isInflationBounded(storedBytes, compressed.length)) {
+      if (compressed.length < storedBytes && isWithinInflationLimits(storedBytes, compressed.length)) {
         records = compressed
         storedBytes = compressed.length
         codecId = BatchCodec[fields.compression]
@@ -142,7 +142,7 @@ export class BatchBuilder {
     return metaSectionBytes(this.#tags.bytesFor(this.recordCount), idempotency, this.#ttlMs, this.headers)
   }
 
-  #hasRoomFor(record: RecordSpans, bound: number): boolean {
+  #fits(record: RecordSpans, bound: number): boolean {
     if (this.recordCount >= limits.BATCH_RECORDS_MAX || record.ttlMs !== this.#ttlMs) return false
     let bytes = FIXED_BYTES + this.#recordsBytes + bound
     if (this.headers !== null) bytes += META_ENTRY_HEADER_BYTES + this.headers.length
@@ -172,8 +172,8 @@ export class BatchBuilder {
     writeU32(batch, 24, this.#codec.crc32(batch, SEED_OVER_LEADER_FIELDS))
   }
 
-  #grow(room: number): void {
-    const wider = new Uint8Array(Math.max(this.#records.length * 2, this.#recordsBytes + room))
+  #grow(extraBytes: number): void {
+    const wider = new Uint8Array(Math.max(this.#records.length * 2, this.#recordsBytes + extraBytes))
     wider.set(this.#records.subarray(0, this.#recordsBytes))
     this.#records = wider
   }

@@ -7,8 +7,8 @@
 
 import { limits, readU32 } from '../base/index.ts'
 import type { Codec } from '../ports/index.ts'
-import { metaFault } from './meta/meta.ts'
-import { type BatchFault, structureFault, versionFault } from './batch/batch-fault.ts'
+import { validateMetaSection } from './meta/meta.ts'
+import { type BatchValidationError, batchStructureError, batchVersionError } from './batch/batch-fault.ts'
 import {
   attributesOf,
   BATCH_HEADER_BYTES,
@@ -17,8 +17,8 @@ import {
   batchBytesOf,
   BatchCodec,
   codecOf,
-  isBodyGood,
-  isLeaderHeaderGood,
+  isBatchBodyIntact,
+  isLeaderHeaderIntact,
   isTransactional,
   lastOffsetDeltaOf,
   magicOf,
@@ -28,17 +28,17 @@ import {
   recordCountOf,
   recordsBytesOf,
 } from './batch/batch.ts'
-import { isMarker, markerFault } from './batch/marker.ts'
+import { isTransactionMarker, validateTransactionMarker } from './batch/marker.ts'
 
 const KNOWN_ATTRIBUTES = BatchAttribute.control | BatchAttribute.transactional
 
 /** Checks that a complete batch of a valid size starts at `at` and ends by `end`. Returns the error or null. */
-export function frameFault(bytes: Uint8Array, at: number, end: number): BatchFault | null {
+export function validateBatchFrame(bytes: Uint8Array, at: number, end: number): BatchValidationError | null {
   const left = end - at
   if (left < BATCH_HEADER_BYTES) return { kind: 'cut', detail: `${left} bytes are too few for a batch header` }
   const batchBytes = batchBytesOf(bytes, at)
   if (batchBytes < BATCH_HEADER_BYTES || batchBytes > limits.BATCH_BYTES_MAX) {
-    return structureFault(`the batch length of ${batchBytes} bytes is out of range`)
+    return batchStructureError(`the batch length of ${batchBytes} bytes is out of range`)
   }
   if (batchBytes > left)
     return { kind: 'cut', detail: `the batch is truncated: expected ${batchBytes} bytes, found ${left}` }
@@ -49,54 +49,64 @@ export function frameFault(bytes: Uint8Array, at: number, end: number): BatchFau
  * Validates a stored batch except for its records: frame, leader header checksum, body checksum, header and meta
  * section, in that order.
  */
-export function storedFault(bytes: Uint8Array, at: number, end: number, codec: Codec): BatchFault | null {
-  const frame = frameFault(bytes, at, end)
+export function validateStoredBatch(
+  bytes: Uint8Array,
+  at: number,
+  end: number,
+  codec: Codec,
+): BatchValidationError | null {
+  const frame = validateBatchFrame(bytes, at, end)
   if (frame !== null) return frame
-  if (!isLeaderHeaderGood(bytes, at))
+  if (!isLeaderHeaderIntact(bytes, at))
     return { kind: 'stamp', detail: 'checksum mismatch in the header fields set by the leader' }
-  if (!isBodyGood(bytes, at, codec)) return { kind: 'body', detail: 'checksum mismatch in the batch body' }
-  return headerFault(bytes, at)
+  if (!isBatchBodyIntact(bytes, at, codec)) return { kind: 'body', detail: 'checksum mismatch in the batch body' }
+  return validateBatchHeader(bytes, at)
 }
 
 /** Validates the header and meta section of a batch whose frame and body checksum are valid. */
-export function headerFault(bytes: Uint8Array, at: number): BatchFault | null {
-  if (magicOf(bytes, at) !== BATCH_MAGIC) return versionFault(`unknown magic number ${magicOf(bytes, at)}`)
-  if (codecOf(bytes, at) > BatchCodec.zstd) return versionFault(`unknown compression codec ${codecOf(bytes, at)}`)
+export function validateBatchHeader(bytes: Uint8Array, at: number): BatchValidationError | null {
+  if (magicOf(bytes, at) !== BATCH_MAGIC) return batchVersionError(`unknown magic number ${magicOf(bytes, at)}`)
+  if (codecOf(bytes, at) > BatchCodec.zstd) return batchVersionError(`unknown compression codec ${codecOf(bytes, at)}`)
   const unknown = attributesOf(bytes, at) & ~KNOWN_ATTRIBUTES
-  if (unknown !== 0) return versionFault(`unknown batch attributes 0x${unknown.toString(16)}`)
+  if (unknown !== 0) return batchVersionError(`unknown batch attributes 0x${unknown.toString(16)}`)
   const batchBytes = batchBytesOf(bytes, at)
   const metaBytes = metaBytesOf(bytes, at)
   if (metaBytes > batchBytes - BATCH_HEADER_BYTES)
-    return structureFault('the metadata section is longer than the batch')
+    return batchStructureError('the metadata section is longer than the batch')
   return (
-    countsFault(bytes, at, batchBytes - BATCH_HEADER_BYTES - metaBytes) ??
-    producerFault(bytes, at) ??
-    metaFault(bytes, at + BATCH_HEADER_BYTES, at + BATCH_HEADER_BYTES + metaBytes, recordCountOf(bytes, at)) ??
-    (isMarker(bytes, at) ? markerFault(bytes, at) : null)
+    validateCounts(bytes, at, batchBytes - BATCH_HEADER_BYTES - metaBytes) ??
+    validateProducerFields(bytes, at) ??
+    validateMetaSection(
+      bytes,
+      at + BATCH_HEADER_BYTES,
+      at + BATCH_HEADER_BYTES + metaBytes,
+      recordCountOf(bytes, at),
+    ) ??
+    (isTransactionMarker(bytes, at) ? validateTransactionMarker(bytes, at) : null)
   )
 }
 
-function countsFault(bytes: Uint8Array, at: number, storedBytes: number): BatchFault | null {
+function validateCounts(bytes: Uint8Array, at: number, storedBytes: number): BatchValidationError | null {
   const recordCount = recordCountOf(bytes, at)
   if (recordCount > limits.BATCH_RECORDS_MAX) {
-    return structureFault(`the batch has ${recordCount} records, but the limit is ${limits.BATCH_RECORDS_MAX}`)
+    return batchStructureError(`the batch has ${recordCount} records, but the limit is ${limits.BATCH_RECORDS_MAX}`)
   }
   if (lastOffsetDeltaOf(bytes, at) < recordCount - 1)
-    return structureFault('the offset range is smaller than the record count')
+    return batchStructureError('the offset range is smaller than the record count')
   const recordsBytes = recordsBytesOf(bytes, at)
   if (codecOf(bytes, at) === BatchCodec.none && recordsBytes !== storedBytes) {
-    return structureFault(`recordsBytes is ${recordsBytes}, but the records take ${storedBytes} bytes`)
+    return batchStructureError(`recordsBytes is ${recordsBytes}, but the records take ${storedBytes} bytes`)
   }
   return null
 }
 
-function producerFault(bytes: Uint8Array, at: number): BatchFault | null {
+function validateProducerFields(bytes: Uint8Array, at: number): BatchValidationError | null {
   if (producerIdOf(bytes, at) !== NO_PRODUCER) return null
-  if (isTransactional(bytes, at)) return structureFault('a transactional batch must have a producer id')
+  if (isTransactional(bytes, at)) return batchStructureError('a transactional batch must have a producer id')
   const isAllOnes = readU32(bytes, at + 56) === 0xffff_ffff && readU32(bytes, at + 60) === 0xffff_ffff
-  if (!isAllOnes) return structureFault('the producer id exceeds 2^53')
+  if (!isAllOnes) return batchStructureError('the producer id exceeds 2^53')
   if (readU32(bytes, at + 64) !== 0 || readU32(bytes, at + 68) !== 0) {
-    return structureFault('the batch has a producer epoch or sequence but no producer id')
+    return batchStructureError('the batch has a producer epoch or sequence but no producer id')
   }
   return null
 }

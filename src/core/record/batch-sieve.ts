@@ -4,7 +4,7 @@
 
 import { limits, writeU16, writeU32 } from '../base/index.ts'
 import type { Codec } from '../ports/index.ts'
-import { readDeleteHorizon, sievedMetaSection } from './meta/meta.ts'
+import { readDeleteHorizon, filterMetaSection } from './meta/meta.ts'
 import { readRecord, RecordSpans } from './record/record.ts'
 import {
   appendedAtOf,
@@ -24,7 +24,7 @@ import { inflateRecords } from './batch/inflation.ts'
 const NO_BYTES = new Uint8Array(0)
 
 /** Filters the records of one batch at a time. An instance can be reused for any number of batches. */
-export class BatchSieve {
+export class BatchRecordFilter {
   keptCount = 0
   droppedCount = 0
   /** The time from which the batch's tombstones may be removed, or null if it is not set. */
@@ -111,7 +111,7 @@ export class BatchSieve {
    * Marks the records retained so far as dropped. Call this after `finish`, so that the next `finish` returns only
    * later records.
    */
-  goOn(): void {
+  startNextPart(): void {
     this.droppedCount += this.keptCount
     this.keptCount = 0
     this.#isKept.fill(0, 0, this.droppedCount)
@@ -119,7 +119,7 @@ export class BatchSieve {
   }
 
   /** True if all records that the header declares have been read and no bytes remain. */
-  get isThrough(): boolean {
+  get isExhausted(): boolean {
     return this.keptCount + this.droppedCount === this.#recordCount && this.#nextAt === this.#end
   }
 
@@ -127,7 +127,7 @@ export class BatchSieve {
   finish(deleteHorizon: number | null): Uint8Array {
     const metaAt = this.#batchAt + BATCH_HEADER_BYTES
     const metaEnd = metaAt + metaBytesOf(this.#batch, this.#batchAt)
-    const meta = sievedMetaSection(this.#batch, metaAt, metaEnd, this.#isKept, this.keptCount, deleteHorizon)
+    const meta = filterMetaSection(this.#batch, metaAt, metaEnd, this.#isKept, this.keptCount, deleteHorizon)
     let recordsBytes = 0
     for (let i = 0; i < this.#runs.length; i += 2) recordsBytes += this.#runs[i + 1] - this.#runs[i]
     const batch = new Uint8Array(BATCH_HEADER_BYTES + meta.length + recordsBytes)
@@ -149,7 +149,7 @@ export class BatchSieve {
 }
 
 /** Recomputes both checksums of a modified batch and preserves its leader-assigned header fields. */
-export function sealBatch(batch: Uint8Array, codec: Codec): void {
+export function recomputeBatchChecksums(batch: Uint8Array, codec: Codec): void {
   writeU32(batch, 24, codec.crc32(batch.subarray(28)))
   assignLeaderHeader(batch, 0, baseOffsetOf(batch, 0), appendedAtOf(batch, 0), leaderEpochOf(batch, 0))
 }

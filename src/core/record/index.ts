@@ -1,9 +1,14 @@
-export { admitBatch, admitBatchLater, type TransactionName } from './batch-admission.ts'
+export { validateClientBatch, validateClientBatchAsync, type TransactionIdentity } from './batch-admission.ts'
 export { BatchBuilder, type BatchCompression, type BatchFields, type BatchWriterCodec } from './batch-builder.ts'
-export { frameFault, storedFault } from './batch-check.ts'
-export type { BatchFault } from './batch/batch-fault.ts'
-export { emptyBatch, identifyBatch, leaveTransaction, withCompressedRecords } from './batch/batch-rewrite.ts'
-export { BatchSieve, sealBatch } from './batch-sieve.ts'
+export { validateBatchFrame, validateStoredBatch } from './batch-check.ts'
+export type { BatchValidationError } from './batch/batch-fault.ts'
+export {
+  createEmptyBatch,
+  setProducerSequence,
+  clearTransactionalFlag,
+  withCompressedRecords,
+} from './batch/batch-rewrite.ts'
+export { BatchRecordFilter, recomputeBatchChecksums } from './batch-sieve.ts'
 export {
   appendedAtOf,
   baseOffsetOf,
@@ -14,9 +19,9 @@ export {
   BatchCodec,
   codecOf,
   firstTimestampOf,
-  isBodyGood,
-  isControl,
-  isLeaderHeaderGood,
+  isBatchBodyIntact,
+  isControlBatch,
+  isLeaderHeaderIntact,
   isTransactional,
   lastOffsetDeltaOf,
   lastOffsetOf,
@@ -30,11 +35,11 @@ export {
   recordsBytesOf,
   assignLeaderHeader,
 } from './batch/batch.ts'
-export { inflateRecordsLater, isInflatedLater } from './batch/inflation.ts'
-export { isCommitMarker, isMarker, transactionMarker } from './batch/marker.ts'
-export { intoTransaction, isNumbered } from './batch/transactional.ts'
+export { inflateRecordsAsync, needsAsyncInflate } from './batch/inflation.ts'
+export { isCommitMarker, isTransactionMarker, createTransactionMarker } from './batch/marker.ts'
+export { markBatchTransactional, hasProducerSequence } from './batch/transactional.ts'
 export {
-  findMeta,
+  findMetaEntry,
   hasTtl,
   type IdempotencyEntry,
   MetaType,
@@ -42,20 +47,27 @@ export {
   readIdempotency,
   ttlMsOf,
 } from './meta/meta.ts'
-export { type HeaderText, HeaderSharing, sharedHeaders } from './meta/shared-headers.ts'
+export { type HeaderText, SharedHeaderMerger, encodeSharedHeaders } from './meta/shared-headers.ts'
 export { type TagMask, TagReader } from './meta/tag-reader.ts'
 export {
   isJson,
-  isPlainText,
-  jsonWords,
+  isUnescapedJsonByte,
+  createJsonWordView,
   skipJsonName,
   skipJsonSpace,
   skipJsonString,
   skipJsonValue,
-  skipPlainText,
+  skipUnescapedJsonText,
 } from './record/json.ts'
 export { RecordReader } from './record-reader.ts'
-export { SECONDS_MAX, SECONDS_MIN, surrogateFault, tagFault, timestampFault, ttlFault } from './record/record-rules.ts'
+export {
+  TIMESTAMP_IN_SECONDS_MAX,
+  TIMESTAMP_IN_SECONDS_MIN,
+  validateSurrogatePairs,
+  validateRecordTag,
+  validateRecordTimestamp,
+  validateRecordTtl,
+} from './record/record-rules.ts'
 export {
   NO_TIMESTAMP,
   readRecord,

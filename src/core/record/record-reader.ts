@@ -17,8 +17,8 @@ import {
   recordCountOf,
 } from './batch/batch.ts'
 import { inflateRecords } from './batch/inflation.ts'
-import { findMeta, metaOf, MetaType } from './meta/meta.ts'
-import { HeaderSharing } from './meta/shared-headers.ts'
+import { findMetaEntry, readMetaEntry, MetaType } from './meta/meta.ts'
+import { SharedHeaderMerger } from './meta/shared-headers.ts'
 import { TagReader } from './meta/tag-reader.ts'
 import { readRecord, RecordSpans } from './record/record.ts'
 
@@ -42,7 +42,7 @@ export class RecordReader {
   #tags: TagReader | null | undefined = null
   /** The headers shared by all records of the batch, or null if there are none. */
   #shared: Uint8Array | null = null
-  readonly #sharing = new HeaderSharing()
+  readonly #sharing = new SharedHeaderMerger()
 
   /**
    * Starts reading the batch at `at`. Returns false if it is unreadable, and `next` then returns no records. Pass
@@ -67,7 +67,7 @@ export class RecordReader {
     this.#metaStart = at + BATCH_HEADER_BYTES
     this.#metaEnd = this.#metaStart + metaBytes
     this.#tags = metaBytes === 0 ? null : undefined
-    this.#shared = metaBytes === 0 ? null : metaOf(bytes, this.#metaStart, this.#metaEnd, MetaType.headers)
+    this.#shared = metaBytes === 0 ? null : readMetaEntry(bytes, this.#metaStart, this.#metaEnd, MetaType.headers)
     return true
   }
 
@@ -102,7 +102,7 @@ export class RecordReader {
   /** The batch's tags, indexed by `ordinal`, or null if no record has any. */
   get tags(): TagReader | null {
     if (this.#tags === undefined) {
-      const at = findMeta(this.#meta, this.#metaStart, this.#metaEnd, MetaType.tags)
+      const at = findMetaEntry(this.#meta, this.#metaStart, this.#metaEnd, MetaType.tags)
       this.#tags = at < 0 ? null : new TagReader(this.#meta, at)
     }
     return this.#tags

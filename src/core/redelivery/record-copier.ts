@@ -10,7 +10,7 @@ import type { FetchHost } from '../fetch/index.ts'
 import { type ProducePath, ProduceSession } from '../produce/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import { LateTransaction, runOneShot, type Transactions } from '../transactions/index.ts'
-import { cutOffsets } from './record-reading.ts'
+import { readRecordsAtOffsets } from './record-reading.ts'
 
 export interface RecordCopierContext {
   readonly fetchPath: FetchHost
@@ -22,9 +22,9 @@ export interface RecordCopierContext {
   readonly createTopic: (name: string) => Promise<unknown>
 }
 
-export type Headers = readonly (readonly [name: string, value: string])[]
+export type CopyHeaders = readonly (readonly [name: string, value: string])[]
 
-export interface CopyAsk {
+export interface RecordCopyRequest {
   readonly topicId: TopicId
   readonly partition: number
   /** Ascending offsets of the records to copy atomically. Records that the topic no longer contains are omitted. */
@@ -39,7 +39,7 @@ export interface CopyAsk {
   /** Returns the destination topic, which must be the same for all records, and the headers to add to the copy. */
   readonly copyOf: (record: RecordSpans) => {
     readonly topic: string
-    readonly headers: Headers
+    readonly headers: CopyHeaders
     /**
      * Delivers the copy as a scheduled record after this delay. Defaults to 0. Only valid when a single record is
      * copied.
@@ -57,7 +57,7 @@ export interface RefusedCopy {
   readonly refusal: ProduceRefusal
 }
 
-export type Copied =
+export type RecordCopyResult =
   /**
    * All records were copied except those in `refused` and the `gone` records that the source topic no longer contains.
    */
@@ -71,11 +71,11 @@ export type Copied =
   | { readonly kind: 'gone' }
   | { readonly kind: 'later' }
 
-const TIMEOUT_MS = 15_000
+const COPY_TIMEOUT_MS = 15_000
 /** A constant digest, because the key alone identifies a retry and the bodies need no comparison. */
 const DIGEST = '0'
-const COPY_ID = '~copy-'
-const LATER = { kind: 'later' } as const
+const COPY_ID_PREFIX = '~copy-'
+const RETRY_LATER = { kind: 'later' } as const
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
@@ -86,35 +86,35 @@ export class RecordCopier {
     this.#context = context
   }
 
-  async copy(ask: CopyAsk): Promise<Copied> {
+  async copy(request: RecordCopyRequest): Promise<RecordCopyResult> {
     const { transactions, codec, fetchPath } = this.#context
-    const batches = await this.#read(ask)
-    if (batches === null) return LATER
+    const batches = await this.#read(request)
+    if (batches === null) return RETRY_LATER
     const [first] = recordsIn(batches, codec)
     if (first === undefined) return { kind: 'gone' }
-    const { topic, delayMs = 0 } = ask.copyOf(first)
+    const { topic, delayMs = 0 } = request.copyOf(first)
     const transaction = new LateTransaction()
     const session = await this.#open(topic, transaction)
-    if (session === null) return LATER
+    if (session === null) return RETRY_LATER
     if (!(session instanceof ProduceSession)) {
-      const refused = ask.offsets.map((offset) => ({ offset, topic, refusal: session }))
+      const refused = request.offsets.map((offset) => ({ offset, topic, refusal: session }))
       return { kind: 'copied', result: '', refused, gone: 0 }
     }
-    const keyHash = codec.sha256(encoder.encode(ask.key)).subarray(0, 16).toHex()
+    const keyHash = codec.sha256(encoder.encode(request.key)).subarray(0, 16).toHex()
     const nowMs = fetchPath.nowMs()
-    const copiedAtMs = ask.isKept ? null : nowMs + delayMs
+    const copiedAtMs = request.isKept ? null : nowMs + delayMs
     const refused: RefusedCopy[] = []
     const later = new ScheduledWriter(codec, { scheduledAt: nowMs, topicId: session.topic.id, partition: null })
     const delayed = later.written
     for (const record of recordsIn(batches, codec, copiedAtMs)) {
-      putHeaders(record, ask.copyOf(record).headers)
+      putHeaders(record, request.copyOf(record).headers)
       const refusal = session.refusalOf(record)
       if (refusal !== null) refused.push({ offset: record.offset, topic, refusal })
       // Clients cannot use an id with this prefix, so they cannot cancel or replace the copy.
-      else if (delayMs > 0) later.add(record, `${COPY_ID}${keyHash}`, nowMs + delayMs, delayMs)
+      else if (delayMs > 0) later.add(record, `${COPY_ID_PREFIX}${keyHash}`, nowMs + delayMs, delayMs)
       else session.add(record, record.value, record.valueStart, record.valueEnd)
     }
-    const gone = ask.offsets.length - refused.length - delayed.count - session.recordCount
+    const gone = request.offsets.length - refused.length - delayed.count - session.recordCount
     const isNow = session.recordCount > 0
     if (!isNow) session.abandon()
     if (!isNow && delayed.count === 0) return { kind: 'copied', result: '', refused, gone }
@@ -122,22 +122,23 @@ export class RecordCopier {
       sessions: isNow ? [session] : [],
       transaction,
       offsets: null,
-      timeoutMs: TIMEOUT_MS,
+      timeoutMs: COPY_TIMEOUT_MS,
       request: { keyHash, digest: DIGEST },
-      resultOf: ask.resultOf ?? (() => ''),
-      besides: () => this.#schedule(session.topic.id, delayed),
+      resultOf: request.resultOf ?? (() => ''),
+      additionalStep: () => this.#schedule(session.topic.id, delayed),
     })
-    return outcome.kind === 'committed' ? { kind: 'copied', result: outcome.result, refused, gone } : LATER
+    return outcome.kind === 'committed' ? { kind: 'copied', result: outcome.result, refused, gone } : RETRY_LATER
   }
 
   /** Reads batches that contain only the requested records. Returns null if they are currently unreadable. */
-  async #read({ topicId, partition, offsets, isKept }: CopyAsk): Promise<Uint8Array[] | null> {
+  async #read({ topicId, partition, offsets, isKept }: RecordCopyRequest): Promise<Uint8Array[] | null> {
     const { fetchPath } = this.#context
     const batches: Uint8Array[] = []
     const route = fetchPath.route(topicId)
     const bounds = { recordsMax: offsets.length, bytesMax: limits.BATCH_BYTES_MAX, takesExpired: isKept }
     for (let left = offsets; left.length > 0;) {
-      const cut = route?.has(partition) === true ? await cutOffsets(fetchPath, route, partition, left, bounds) : null
+      const cut =
+        route?.has(partition) === true ? await readRecordsAtOffsets(fetchPath, route, partition, left, bounds) : null
       if (cut === null) return null
       batches.push(...cut.batches)
       left = left.filter((offset) => offset >= cut.nextOffset)
@@ -152,7 +153,7 @@ export class RecordCopier {
       topic,
       partition: null,
       acks: 'all',
-      timeoutMs: TIMEOUT_MS,
+      timeoutMs: COPY_TIMEOUT_MS,
       streaming: false,
       expectOffset: null,
       producer: null,
@@ -190,7 +191,7 @@ function* recordsIn(
   const reader = new RecordReader()
   for (const batch of batches) {
     reader.open(batch, 0, codec)
-    const ttlMs = copiedAtMs === null ? 0 : leftMs(batch, copiedAtMs)
+    const ttlMs = copiedAtMs === null ? 0 : remainingTtlMs(batch, copiedAtMs)
     for (let record = reader.next(); record !== null; record = reader.next()) {
       record.tags = reader.tags?.tagsOf(reader.ordinal) ?? []
       record.ttlMs = ttlMs
@@ -200,13 +201,13 @@ function* recordsIn(
 }
 
 /** Returns the remaining TTL of a batch at `atMs`, or 0 if it has no TTL. */
-function leftMs(batch: Uint8Array, atMs: number): number {
+function remainingTtlMs(batch: Uint8Array, atMs: number): number {
   const ttlMs = ttlMsOf(batch, 0)
   return ttlMs === 0 ? 0 : Math.max(1, appendedAtOf(batch, 0) + ttlMs - atMs)
 }
 
 /** Returns the value of a record header, or null if the record has no such header. */
-export function headerOf(record: RecordSpans, name: string): string | null {
+export function readRecordHeader(record: RecordSpans, name: string): string | null {
   for (const header of headersIn(record)) if (header.name === name) return decoder.decode(header.value)
   return null
 }
@@ -240,7 +241,7 @@ function* headersIn({ headers, headersStart, headersEnd, headerCount }: RecordSp
  * limits apply only to clients. A copy may exceed them by the broker's headers, but does not grow further when it is
  * copied again.
  */
-function putHeaders(record: RecordSpans, headers: Headers): void {
+function putHeaders(record: RecordSpans, headers: CopyHeaders): void {
   const names = new Set(headers.map(([name]) => name))
   const own = [...headersIn(record)].filter(({ name }) => !names.has(name)).map(({ bytes }) => bytes)
   const stored = [...own, ...headers.map(storedHeader)]
@@ -257,7 +258,7 @@ function putHeaders(record: RecordSpans, headers: Headers): void {
   record.headerCount = stored.length
 }
 
-function storedHeader([name, value]: Headers[number]): Uint8Array {
+function storedHeader([name, value]: CopyHeaders[number]): Uint8Array {
   const [first, second] = [storedText(name), storedText(value)]
   const both = new Uint8Array(first.length + second.length)
   both.set(first)

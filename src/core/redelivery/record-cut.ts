@@ -6,12 +6,12 @@ import type { Codec } from '../ports/index.ts'
 import {
   BATCH_HEADER_BYTES,
   batchBytesOf,
-  BatchSieve,
-  findMeta,
+  BatchRecordFilter,
+  findMetaEntry,
   hashOfKey,
-  inflateRecordsLater,
-  isControl,
-  isInflatedLater,
+  inflateRecordsAsync,
+  isControlBatch,
+  needsAsyncInflate,
   lastOffsetOf,
   metaBytesOf,
   MetaType,
@@ -19,7 +19,7 @@ import {
   TagReader,
 } from '../record/index.ts'
 
-export interface Wanted {
+export interface RecordSelection {
   /** Maximum number of records, not counting expired ones. */
   readonly recordsMax: number
   /** Maximum total size of keys, values and headers. The first record is always included. */
@@ -35,10 +35,10 @@ export interface Wanted {
 }
 
 /** Checks whether the TTL of the batch at byte position `at` has expired. */
-export type IsExpired = (batches: Uint8Array, at: number) => boolean
+export type BatchExpiryCheck = (batches: Uint8Array, at: number) => boolean
 
 /** The records extracted by one call to `take`. */
-export interface CutPart {
+export interface RecordSlice {
   readonly offsets: number[]
   /** The key hash of each record, or null for a record without a key. Empty unless `isKeyed` was set. */
   readonly keyHashes: (number | null)[]
@@ -49,23 +49,23 @@ export interface CutPart {
   bytes: number
 }
 
-export class RecordCut {
+export class RecordSlicer {
   /** The offset after the last record that was taken or skipped. */
   nextOffset: number
   /** If the batch at `nextOffset` is corrupt, the offset after that batch. Otherwise -1. */
-  damagedUntil = -1
+  corruptUntilOffset = -1
   /** Monotonic time at which the batches were read. Set by the caller. */
   readAtMs = 0
   readonly #codec: Codec
-  readonly #isExpired: IsExpired
+  readonly #isExpired: BatchExpiryCheck
   readonly #batches: Uint8Array
   /** Byte position of the current batch. `#isOpen` is true while the sieve is partway through it. */
   #at = 0
   #isOpen = false
-  readonly #sieve = new BatchSieve()
+  readonly #sieve = new BatchRecordFilter()
 
   /** Takes ownership of `batches`, which must be complete and in order, as a partition read returns them. */
-  constructor(batches: Uint8Array, fromOffset: number, codec: Codec, isExpired: IsExpired) {
+  constructor(batches: Uint8Array, fromOffset: number, codec: Codec, isExpired: BatchExpiryCheck) {
     this.#isExpired = isExpired
     this.#batches = batches
     this.nextOffset = fromOffset
@@ -77,54 +77,55 @@ export class RecordCut {
   }
 
   /** Whether all batches are consumed or corruption prevents further progress. */
-  get isThrough(): boolean {
-    return this.#at >= this.#batches.length || this.damagedUntil >= 0
+  get isExhausted(): boolean {
+    return this.#at >= this.#batches.length || this.corruptUntilOffset >= 0
   }
 
   /** Extracts the next slice. Returns a promise only if a batch is too large to decompress on the event loop. */
-  take(wanted: Wanted): CutPart | Promise<CutPart> {
-    const part: CutPart = { offsets: [], keyHashes: [], batches: [], expired: [], bytes: 0 }
-    return this.#takeInto(part, wanted) === 'large' ? this.#takeLater(part, wanted) : part
+  take(wanted: RecordSelection): RecordSlice | Promise<RecordSlice> {
+    const part: RecordSlice = { offsets: [], keyHashes: [], batches: [], expired: [], bytes: 0 }
+    return this.#takeInto(part, wanted) === 'large' ? this.#takeAsync(part, wanted) : part
   }
 
-  async #takeLater(part: CutPart, wanted: Wanted): Promise<CutPart> {
+  async #takeAsync(part: RecordSlice, wanted: RecordSelection): Promise<RecordSlice> {
     do {
-      const records = await inflateRecordsLater(this.#batches, this.#at, this.#codec)
+      const records = await inflateRecordsAsync(this.#batches, this.#at, this.#codec)
       this.#open(records instanceof Uint8Array ? records : null)
     } while (this.#takeInto(part, wanted) === 'large')
     return part
   }
 
-  #takeInto(part: CutPart, wanted: Wanted): 'taken' | 'large' {
+  #takeInto(part: RecordSlice, wanted: RecordSelection): 'taken' | 'large' {
     const { recordsMax, tags, offsets, takesExpired } = wanted
     const offsetsMax = offsets?.size ?? Infinity
     for (;;) {
       const countMax = Math.min(offsetsMax, recordsMax + part.expired.length)
-      if (this.isThrough || part.offsets.length >= countMax) break
+      if (this.isExhausted || part.offsets.length >= countMax) break
       const batches = this.#batches
       const at = this.#at
       const tagged = tags === null ? null : tagsOf(batches, at, tags)
       const isExpired = this.#isExpired(batches, at)
-      const isPassed =
-        lastOffsetOf(batches, at) < this.nextOffset || isControl(batches, at) || (isExpired && !takesExpired)
-      if (isPassed || (tags !== null && tagged === null)) {
+      const isSkipped =
+        lastOffsetOf(batches, at) < this.nextOffset || isControlBatch(batches, at) || (isExpired && !takesExpired)
+      if (isSkipped || (tags !== null && tagged === null)) {
         this.#leaveBatch()
         continue
       }
-      if (!this.#isOpen && isInflatedLater(batches, at)) return 'large'
+      if (!this.#isOpen && needsAsyncInflate(batches, at)) return 'large'
       if (!this.#isOpen) this.#open(null)
       const before = part.offsets.length
-      const isRoom = this.damagedUntil < 0 && this.#takeBatch(part, wanted, isExpired ? offsetsMax : countMax, tagged)
+      const hasCapacity =
+        this.corruptUntilOffset < 0 && this.#takeBatch(part, wanted, isExpired ? offsetsMax : countMax, tagged)
       if (isExpired) part.expired.push(...part.offsets.slice(before))
-      if (!isRoom) break
+      if (!hasCapacity) break
     }
     return 'taken'
   }
 
   #open(inflated: Uint8Array | null): void {
-    const isReadable = inflated !== null || !isInflatedLater(this.#batches, this.#at)
+    const isReadable = inflated !== null || !needsAsyncInflate(this.#batches, this.#at)
     this.#isOpen = isReadable && this.#sieve.open(this.#batches, this.#at, this.#codec, inflated)
-    if (!this.#isOpen) this.damagedUntil = lastOffsetOf(this.#batches, this.#at) + 1
+    if (!this.#isOpen) this.corruptUntilOffset = lastOffsetOf(this.#batches, this.#at) + 1
   }
 
   #leaveBatch(): void {
@@ -134,7 +135,7 @@ export class RecordCut {
   }
 
   /** Extracts records from the current batch. Returns false if the slice is full. */
-  #takeBatch(part: CutPart, wanted: Wanted, countMax: number, tagged: Tagged | null): boolean {
+  #takeBatch(part: RecordSlice, wanted: RecordSelection, countMax: number, tagged: Tagged | null): boolean {
     const { bytesMax, offsets, isKeyed } = wanted
     const sieve = this.#sieve
     const before = part.offsets.length
@@ -165,15 +166,15 @@ export class RecordCut {
       this.nextOffset = offset + 1
       isFull = part.offsets.length >= countMax
     }
-    if (!isFull && !sieve.isThrough) {
+    if (!isFull && !sieve.isExhausted) {
       part.offsets.length = before
       this.nextOffset = from
-      this.damagedUntil = lastOffsetOf(this.#batches, this.#at) + 1
+      this.corruptUntilOffset = lastOffsetOf(this.#batches, this.#at) + 1
       return true
     }
     if (sieve.keptCount > 0) part.batches.push(sieve.finish(null))
-    if (sieve.isThrough) this.#leaveBatch()
-    else sieve.goOn()
+    if (sieve.isExhausted) this.#leaveBatch()
+    else sieve.startNextPart()
     return !isFull
   }
 }
@@ -186,7 +187,7 @@ interface Tagged {
 /** Returns the tag reader and mask for a batch, or null if none of its records has a wanted tag. */
 function tagsOf(batches: Uint8Array, at: number, wanted: ReadonlySet<string>): Tagged | null {
   const metaStart = at + BATCH_HEADER_BYTES
-  const tags = findMeta(batches, metaStart, metaStart + metaBytesOf(batches, at), MetaType.tags)
+  const tags = findMetaEntry(batches, metaStart, metaStart + metaBytesOf(batches, at), MetaType.tags)
   if (tags < 0) return null
   const reader = new TagReader(batches, tags)
   const mask = reader.maskOf(wanted)

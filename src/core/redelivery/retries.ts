@@ -5,12 +5,18 @@
 import type { TopicId } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { RecordSpans } from '../record/index.ts'
-import { type CopyAsk, headerOf, type Headers, RecordCopier, type RecordCopierContext } from './record-copier.ts'
+import {
+  type RecordCopyRequest,
+  readRecordHeader,
+  type CopyHeaders,
+  RecordCopier,
+  type RecordCopierContext,
+} from './record-copier.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoutes } from '../replicas/index.ts'
-import { type GroupsRefusal, type MemberAsk, endOf, type Groups } from '../groups/index.ts'
+import { type GroupsRefusal, type GroupMemberRequest, fetchOffsetBounds, type GroupService } from '../groups/index.ts'
 
-export interface RetryAsk extends Pick<MemberAsk, 'by'> {
+export interface GroupRetryRequest extends Pick<GroupMemberRequest, 'by'> {
   readonly group: string
   readonly member: string
   readonly records: readonly { readonly topic: string; readonly partition: number; readonly offset: number }[]
@@ -24,7 +30,7 @@ export interface RetryAsk extends Pick<MemberAsk, 'by'> {
 /**
  * The destination of each record, in request order. An entry is null if the source topic no longer contains the record.
  */
-export interface Retried {
+export interface GroupRetryResult {
   readonly kind: 'retried'
   readonly records: readonly ({ readonly topic: string; readonly attempts: number } | null)[]
 }
@@ -46,16 +52,16 @@ export type RetryRefusal =
     }
 
 export interface GroupRetriesContext extends RecordCopierContext {
-  readonly groups: Groups
+  readonly groups: GroupService
   readonly routes: TopicRoutes
   readonly timers: Timers
 }
 
-const AT_ONCE = 16
-const WITHIN_MS = 15_000
-const AGAIN_MS = 50
-const ATTEMPTS = 'naru-retry-attempts'
-const ORIGIN = 'naru-retry-topic'
+const CONCURRENT_COPIES_MAX = 16
+const RETRY_REQUEST_TIMEOUT_MS = 15_000
+const COPY_RETRY_INTERVAL_MS = 50
+const ATTEMPTS_HEADER = 'naru-retry-attempts'
+const ORIGIN_TOPIC_HEADER = 'naru-retry-topic'
 
 export function retryTopicsOf(group: string): { readonly retry: string; readonly dead: string } {
   return { retry: `${group}.retry`, dead: `${group}.dead` }
@@ -70,14 +76,16 @@ export class GroupRetries {
     this.#copier = new RecordCopier(context)
   }
 
-  async retry(ask: RetryAsk): Promise<Retried | RetryRefusal> {
-    const places = await this.#placesOf(ask)
-    if ('kind' in places) return places
+  async retry(request: GroupRetryRequest): Promise<GroupRetryResult | RetryRefusal> {
+    const locations = await this.#locateRecords(request)
+    if ('kind' in locations) return locations
     const { timers } = this.#context
-    const deadlineMs = timers.nowMs() + WITHIN_MS
-    const records: Retried['records'][number][] = []
-    for (let at = 0; at < places.length; at += AT_ONCE) {
-      const some = places.slice(at, at + AT_ONCE).map((place) => this.#copy(ask, place, deadlineMs))
+    const deadlineMs = timers.nowMs() + RETRY_REQUEST_TIMEOUT_MS
+    const records: GroupRetryResult['records'][number][] = []
+    for (let at = 0; at < locations.length; at += CONCURRENT_COPIES_MAX) {
+      const some = locations
+        .slice(at, at + CONCURRENT_COPIES_MAX)
+        .map((location) => this.#copy(request, location, deadlineMs))
       for (const copied of await Promise.all(some)) {
         if (copied !== null && 'kind' in copied) return copied
         records.push(copied)
@@ -87,20 +95,25 @@ export class GroupRetries {
   }
 
   /** Validates that the member owns the partitions of the records, and returns their locations. */
-  async #placesOf({ group, member, by, records }: RetryAsk): Promise<readonly Place[] | RetryRefusal> {
+  async #locateRecords({
+    group,
+    member,
+    by,
+    records,
+  }: GroupRetryRequest): Promise<readonly RecordLocation[] | RetryRefusal> {
     const { groups, routes } = this.#context
     // The heartbeat verifies that the member is alive and belongs to the calling principal.
-    const asker = { group, member, generation: null, owned: null, ...(by === undefined ? null : { by }) }
-    const standing = await groups.heartbeat(asker, null)
-    if (!('settings' in standing)) return standing
-    const held = standing.member
+    const heartbeatRequest = { group, member, generation: null, owned: null, ...(by === undefined ? null : { by }) }
+    const membership = await groups.heartbeat(heartbeatRequest, null)
+    if (!('settings' in membership)) return membership
+    const held = membership.member
     const described = await groups.describe(group)
     if ('kind' in described) return described
     const { retry } = retryTopicsOf(group)
     if (![...described.group.members.values()].some(({ topics }) => topics.includes(retry))) {
       return { kind: 'retry-unread', group, topic: retry }
     }
-    const places: Place[] = []
+    const locations: RecordLocation[] = []
     for (const { topic, partition, offset } of records) {
       const topicId = routes.image.topicNamed(topic)?.id
       if (topicId === undefined) return { kind: 'unknown-topic', topic }
@@ -108,25 +121,29 @@ export class GroupRetries {
         (one) => one.topicId === topicId && one.partitions.includes(partition),
       )
       if (!isHeld) return { kind: 'not-held', group, member, topicId, partition }
-      const end = await endOf(this.#context.fetchPath, topicId, partition)
+      const end = await fetchOffsetBounds(this.#context.fetchPath, topicId, partition)
       if ('kind' in end) return { kind: 'unreadable', refusal: end }
       const { highWatermark: endOffset } = end
       if (offset >= endOffset) return { kind: 'beyond-end', topicId, partition, nextOffset: offset, endOffset }
-      places.push({ topic, topicId, partition, offset, begunAt: described.group.begunAt ?? null })
+      locations.push({ topic, topicId, partition, offset, begunAt: described.group.begunAt ?? null })
     }
-    return places
+    return locations
   }
 
-  async #copy(ask: RetryAsk, place: Place, deadlineMs: number): Promise<Retried['records'][number] | RetryRefusal> {
+  async #copy(
+    request: GroupRetryRequest,
+    location: RecordLocation,
+    deadlineMs: number,
+  ): Promise<GroupRetryResult['records'][number] | RetryRefusal> {
     const { timers } = this.#context
-    const { group } = ask
-    const hasOthers = ask.records.length > 1
-    const { topicId, partition, offset, begunAt } = place
+    const { group } = request
+    const hasOthers = request.records.length > 1
+    const { topicId, partition, offset, begunAt } = location
     let to = { topic: retryTopicsOf(group).retry, attempts: 0 }
-    const copyOf: CopyAsk['copyOf'] = (record) => {
-      to = targetOf(ask, record)
-      const delayMs = to.topic === retryTopicsOf(group).retry ? ask.delayMs : 0
-      return { topic: to.topic, headers: headersOf(ask, place, record, to.attempts), delayMs }
+    const copyOf: RecordCopyRequest['copyOf'] = (record) => {
+      to = targetOf(request, record)
+      const delayMs = to.topic === retryTopicsOf(group).retry ? request.delayMs : 0
+      return { topic: to.topic, headers: headersOf(request, location, record, to.attempts), delayMs }
     }
     const key = `retry/${group}${begunAt === null ? '' : `@${begunAt}`}/${topicId}/${partition}/${offset}`
     const resultOf = (): string => JSON.stringify(to)
@@ -142,12 +159,12 @@ export class GroupRetries {
         return copied.result === '' ? to : (JSON.parse(copied.result) as typeof to)
       }
       if (timers.nowMs() >= deadlineMs) return { kind: 'not-copied', topic: to.topic, refusal: null, hasOthers }
-      await new Promise<void>((resolve) => timers.at(timers.nowMs() + AGAIN_MS, { expire: resolve }))
+      await new Promise<void>((resolve) => timers.at(timers.nowMs() + COPY_RETRY_INTERVAL_MS, { expire: resolve }))
     }
   }
 }
 
-interface Place {
+interface RecordLocation {
   readonly topic: string
   readonly topicId: TopicId
   readonly partition: number
@@ -160,23 +177,28 @@ interface Place {
 }
 
 /** Chooses the retry or dead-letter topic. A record from the retry topic carries its failure count in a header. */
-function targetOf({ group, attemptsMax }: RetryAsk, record: RecordSpans): { topic: string; attempts: number } {
-  const before = headerOf(record, ATTEMPTS) ?? '0'
+function targetOf({ group, attemptsMax }: GroupRetryRequest, record: RecordSpans): { topic: string; attempts: number } {
+  const before = readRecordHeader(record, ATTEMPTS_HEADER) ?? '0'
   const attempts = (/^\d{1,6}$/.test(before) ? Number(before) : 0) + 1
   const { retry, dead } = retryTopicsOf(group)
   return { topic: attemptsMax > 0 && attempts >= attemptsMax ? dead : retry, attempts }
 }
 
 /** Builds the headers of a copy. The origin headers always refer to the first record, however often it is copied. */
-function headersOf({ reason }: RetryAsk, place: Place, record: RecordSpans, attempts: number): Headers {
-  const origin: Headers = [
-    [ORIGIN, place.topic],
-    ['naru-retry-partition', String(place.partition)],
-    ['naru-retry-offset', String(place.offset)],
+function headersOf(
+  { reason }: GroupRetryRequest,
+  location: RecordLocation,
+  record: RecordSpans,
+  attempts: number,
+): CopyHeaders {
+  const origin: CopyHeaders = [
+    [ORIGIN_TOPIC_HEADER, location.topic],
+    ['naru-retry-partition', String(location.partition)],
+    ['naru-retry-offset', String(location.offset)],
   ]
   return [
-    ...(headerOf(record, ORIGIN) === null ? origin : []),
-    [ATTEMPTS, String(attempts)],
+    ...(readRecordHeader(record, ORIGIN_TOPIC_HEADER) === null ? origin : []),
+    [ATTEMPTS_HEADER, String(attempts)],
     ...(reason === null ? [] : [['naru-retry-reason', reason] as const]),
   ]
 }

@@ -5,57 +5,69 @@
 // a transaction marker. Idempotent batches are resent in order after a connection failure or a leader change. Other
 // batches are resent only if the leader confirms that it did not append them.
 
-import { isPlanted, type TopicId } from '../base/index.ts'
+import { isBugInjected, type TopicId } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { TimerHandle, Timers } from '../timers/index.ts'
-import { BATCH_HEADER_BYTES, findMeta, isMarker, isNumbered, metaBytesOf, MetaType } from '../record/index.ts'
-import { WaitingRoom, type AppendPlace, type Offered, type ProduceRefusal } from '../contracts/index.ts'
-import type { AppendWindows, WindowTurn } from './append-windows.ts'
-import type { Locator, Mover } from './locator.ts'
-import type { AnswerItem, PipePlace } from './message.ts'
-import type { PlacePeers } from './place-peers.ts'
+import {
+  BATCH_HEADER_BYTES,
+  findMetaEntry,
+  isTransactionMarker,
+  hasProducerSequence,
+  metaBytesOf,
+  MetaType,
+} from '../record/index.ts'
+import { WaitList, type PartitionWriter, type PartitionAppendResult, type ProduceRefusal } from '../contracts/index.ts'
+import type { AppendWindows, WindowReservation } from './append-windows.ts'
+import type { LeaderLocator, TopicChangeListener } from './locator.ts'
+import type { PeerResponseItem, PipePosition } from './message.ts'
+import type { PeerDataTransport } from './place-peers.ts'
 
 /** Interval between attempts to find a leader. */
-const AGAIN_MS = 50
+const LEADER_RETRY_INTERVAL_MS = 50
 /** How long a batch waits for a leader, unless the client's timeout is shorter. */
-const REACH_MS = 5_000
+const LEADER_WAIT_TIMEOUT_MS = 5_000
 /** How long a batch waits for a response if the client sets no timeout. */
-const ANSWER_MS = 15_000
+const RESPONSE_TIMEOUT_MS = 15_000
 /** Extra time for the response of a leader that waits for the client's full timeout. */
-const GRACE_MS = 250
+const RESPONSE_GRACE_MS = 250
 /** After a leader change, how long the old leader has to report the outcome of a batch that cannot be resent. */
-const LAST_WORD_MS = 1_000
+const OLD_LEADER_TIMEOUT_MS = 1_000
 /** An empty wait list shared by all pipes. An out-of-sequence batch waits at the leader, not on this broker. */
-const NOBODY_WAITS = new WaitingRoom()
+const EMPTY_WAIT_LIST = new WaitList()
 
 export interface AppendPipeContext {
-  readonly peers: PlacePeers
-  readonly locator: Locator
+  readonly peers: PeerDataTransport
+  readonly locator: LeaderLocator
   readonly timers: Timers
   readonly windows: AppendWindows
 }
 
-export interface PipeAsk {
+export interface AppendPipeOptions {
   readonly acks: 'all' | '1' | '0'
   readonly timeoutMs: number | null
 }
 
-class Forwarded {
+class ForwardedBatch {
   id = -1
   to = -1
   state: 'waiting' | 'sent' | 'over' = 'waiting'
   /** True if the batch was sent to a leader that was lost before it responded. */
-  mayBeIn = false
+  mayBeAppended = false
   /** True if the batch's leader was replaced and the shorter `OLD_LEADER_TIMEOUT_MS` applies. */
-  isLast = false
-  turn: WindowTurn | null = null
+  isAwaitingOldLeader = false
+  reservation: WindowReservation | null = null
   timer: TimerHandle | null = null
   readonly bytes: Uint8Array
   readonly expectOffset: number | null
   readonly sinceMs: number
-  readonly settle: (offered: Offered) => void
+  readonly settle: (offered: PartitionAppendResult) => void
 
-  constructor(bytes: Uint8Array, expectOffset: number | null, sinceMs: number, settle: (offered: Offered) => void) {
+  constructor(
+    bytes: Uint8Array,
+    expectOffset: number | null,
+    sinceMs: number,
+    settle: (offered: PartitionAppendResult) => void,
+  ) {
     this.bytes = bytes
     this.expectOffset = expectOffset
     this.sinceMs = sinceMs
@@ -63,27 +75,27 @@ class Forwarded {
   }
 
   /** Whether the leader can deduplicate a retry of this batch. */
-  get hasIdentity(): boolean {
+  get isIdempotent(): boolean {
     const metaEnd = BATCH_HEADER_BYTES + metaBytesOf(this.bytes, 0)
     return (
-      (NARU_PLANTS && isPlanted('repeat-blindly')) ||
-      isNumbered(this.bytes, 0) ||
-      isMarker(this.bytes, 0) ||
-      findMeta(this.bytes, BATCH_HEADER_BYTES, metaEnd, MetaType.idempotency) >= 0
+      (NARU_PLANTS && isBugInjected('repeat-blindly')) ||
+      hasProducerSequence(this.bytes, 0) ||
+      isTransactionMarker(this.bytes, 0) ||
+      findMetaEntry(this.bytes, BATCH_HEADER_BYTES, metaEnd, MetaType.idempotency) >= 0
     )
   }
 }
 
-export class AppendPipe implements AppendPlace, Mover {
+export class AppendPipe implements PartitionWriter, TopicChangeListener {
   readonly topicId: TopicId
   readonly partition: number
-  readonly isHere = false
-  readonly room = NOBODY_WAITS
+  readonly isLocal = false
+  readonly waitList = EMPTY_WAIT_LIST
   readonly #context: AppendPipeContext
   readonly #topic: string
-  readonly #ask: PipeAsk
+  readonly #options: AppendPipeOptions
   /** The batches that have no response yet, in order. */
-  readonly #batches: Forwarded[] = []
+  readonly #batches: ForwardedBatch[] = []
   /**
    * The id of the current sequence of batches at the leader. Negative before the first send and after an interruption.
    */
@@ -95,19 +107,19 @@ export class AppendPipe implements AppendPlace, Mover {
   #isBroken = false
   #isEnded = false
 
-  constructor(context: AppendPipeContext, { id, name }: TopicImage, partition: number, ask: PipeAsk) {
+  constructor(context: AppendPipeContext, { id, name }: TopicImage, partition: number, options: AppendPipeOptions) {
     this.#context = context
     this.topicId = id
     this.#topic = name
     this.partition = partition
-    this.#ask = ask
-    context.locator.attend(this)
+    this.#options = options
+    context.locator.addListener(this)
   }
 
-  append(batch: Uint8Array, expectOffset: number | null): Promise<Offered> {
+  append(batch: Uint8Array, expectOffset: number | null): Promise<PartitionAppendResult> {
     return new Promise((resolve) => {
-      const forwarded = new Forwarded(batch, expectOffset, this.#context.timers.nowMs(), resolve)
-      if (this.#isBroken) return resolve(this.#notEntered())
+      const forwarded = new ForwardedBatch(batch, expectOffset, this.#context.timers.nowMs(), resolve)
+      if (this.#isBroken) return resolve(this.#notAppended())
       this.#batches.push(forwarded)
       this.#pump()
       if (forwarded.state === 'waiting') this.#awaitLeader(forwarded)
@@ -120,7 +132,7 @@ export class AppendPipe implements AppendPlace, Mover {
     return true
   }
 
-  tellAcknowledged(): void {}
+  notifyWhenAcknowledged(): void {}
 
   forget(): void {}
 
@@ -142,13 +154,13 @@ export class AppendPipe implements AppendPlace, Mover {
   #close(): void {
     const { locator, timers } = this.#context
     this.#endPipe()
-    locator.leave(this)
+    locator.removeListener(this)
     if (this.#retry !== null) timers.cancel(this.#retry)
     this.#retry = null
   }
 
   #endPipe(): void {
-    if (this.#pipeId >= 0) this.#context.peers.sendUnhurried(this.#pipeTo, { kind: 'end-pipe', pipe: this.#pipeId })
+    if (this.#pipeId >= 0) this.#context.peers.sendLowPriority(this.#pipeTo, { kind: 'end-pipe', pipe: this.#pipeId })
     this.#pipeId = -1
   }
 
@@ -160,8 +172,8 @@ export class AppendPipe implements AppendPlace, Mover {
     const hasMoved = location.kind !== 'led' || location.nodeId !== first.to
     // Idempotent batches can be resent to the new leader. For other batches, only the old leader knows the outcome.
     if (!hasMoved) return
-    if (this.#canRepeat) this.#repeat()
-    else for (const batch of this.#batches) if (batch.state === 'sent') this.#expireWithin(batch, LAST_WORD_MS)
+    if (this.#canResend) this.#resendAll()
+    else for (const batch of this.#batches) if (batch.state === 'sent') this.#expireWithin(batch, OLD_LEADER_TIMEOUT_MS)
   }
 
   // --- Sending ---
@@ -172,7 +184,7 @@ export class AppendPipe implements AppendPlace, Mover {
   }
 
   /** Sends a batch. Returns false if it cannot be sent now, which also blocks all later batches. */
-  #send(batch: Forwarded): boolean {
+  #send(batch: ForwardedBatch): boolean {
     const { peers, windows } = this.#context
     const location = this.#locate()
     if (location.kind === 'gone') {
@@ -184,7 +196,7 @@ export class AppendPipe implements AppendPlace, Mover {
       // A new sequence starts only when no batch of the previous one is in flight.
       if (this.#batches.some(({ state }) => state === 'sent')) return false
       if (to === null) {
-        this.#later()
+        this.#scheduleRetry()
         return false
       }
       this.#endPipe()
@@ -192,16 +204,16 @@ export class AppendPipe implements AppendPlace, Mover {
       this.#pipeTo = to
       this.#nextNumber = 0
     }
-    batch.turn ??= windows.take(to, batch.bytes.length, () => this.#pump())
-    if (!batch.turn.isTaken) return false
+    batch.reservation ??= windows.take(to, batch.bytes.length, () => this.#pump())
+    if (!batch.reservation.isTaken) return false
     batch.state = 'sent'
     batch.to = to
-    batch.id = peers.ask(to, {
-      onAnswer: (item) => this.#answered(batch, item),
-      onLost: () => this.#lost(),
+    batch.id = peers.registerRequest(to, {
+      onResponse: (item) => this.#handleResponse(batch, item),
+      onLost: () => this.#onConnectionLost(),
     })
-    const { acks } = this.#ask
-    const pipe: PipePlace = { id: this.#pipeId, number: this.#nextNumber++ }
+    const { acks } = this.#options
+    const pipe: PipePosition = { id: this.#pipeId, number: this.#nextNumber++ }
     const { topicId, partition } = this
     const { expectOffset } = batch
     const timeoutMs = this.#rearm(batch)
@@ -214,37 +226,37 @@ export class AppendPipe implements AppendPlace, Mover {
   }
 
   /** Starts the timer that rejects an unappended batch if no leader is found in time. */
-  #awaitLeader(batch: Forwarded): void {
+  #awaitLeader(batch: ForwardedBatch): void {
     const { timers } = this.#context
-    const { timeoutMs } = this.#ask
-    const reachMs = timeoutMs === null ? REACH_MS : Math.min(REACH_MS, timeoutMs * 0.75)
+    const { timeoutMs } = this.#options
+    const reachMs = timeoutMs === null ? LEADER_WAIT_TIMEOUT_MS : Math.min(LEADER_WAIT_TIMEOUT_MS, timeoutMs * 0.75)
     if (batch.timer !== null) timers.cancel(batch.timer)
     batch.timer = timers.at(batch.sinceMs + reachMs, { expire: () => this.#expired(batch) })
   }
 
   /** Starts the response timer, and returns the time in milliseconds that remains for the leader to commit. */
-  #rearm(batch: Forwarded): number {
+  #rearm(batch: ForwardedBatch): number {
     const { timers } = this.#context
     if (batch.timer !== null) timers.cancel(batch.timer)
-    batch.isLast = false
+    batch.isAwaitingOldLeader = false
     // The deadline counts from the first attempt, so sending the batch again never moves it.
-    const byMs = batch.sinceMs + (this.#ask.timeoutMs ?? ANSWER_MS)
-    batch.timer = timers.at(byMs + GRACE_MS, { expire: () => this.#expired(batch) })
+    const byMs = batch.sinceMs + (this.#options.timeoutMs ?? RESPONSE_TIMEOUT_MS)
+    batch.timer = timers.at(byMs + RESPONSE_GRACE_MS, { expire: () => this.#expired(batch) })
     return Math.max(0, Math.floor(byMs - timers.nowMs()))
   }
 
-  #expireWithin(batch: Forwarded, ms: number): void {
+  #expireWithin(batch: ForwardedBatch, ms: number): void {
     const { timers } = this.#context
-    if (batch.isLast) return
-    batch.isLast = true
+    if (batch.isAwaitingOldLeader) return
+    batch.isAwaitingOldLeader = true
     if (batch.timer !== null) timers.cancel(batch.timer)
     batch.timer = timers.at(timers.nowMs() + ms, { expire: () => this.#expired(batch) })
   }
 
-  #later(): void {
+  #scheduleRetry(): void {
     if (this.#retry !== null) return
     const { timers } = this.#context
-    this.#retry = timers.at(timers.nowMs() + AGAIN_MS, {
+    this.#retry = timers.at(timers.nowMs() + LEADER_RETRY_INTERVAL_MS, {
       expire: () => {
         this.#retry = null
         this.#pump()
@@ -254,7 +266,7 @@ export class AppendPipe implements AppendPlace, Mover {
 
   // --- Responses ---
 
-  #answered(batch: Forwarded, item: AnswerItem): void {
+  #handleResponse(batch: ForwardedBatch, item: PeerResponseItem): void {
     if (batch.state !== 'sent') return
     if (item.kind === 'kept') {
       const { baseOffset, lastOffset, count, appendedAt } = item
@@ -264,74 +276,74 @@ export class AppendPipe implements AppendPlace, Mover {
     const { refusal } = item
     if (refusal.kind === 'not-leader' || refusal.kind === 'loading' || refusal.kind === 'closing') {
       // The leader did not append this batch, and will reject the later ones in the same way.
-      if (this.#isBroken) return this.#settle(batch, this.#notEntered())
+      if (this.#isBroken) return this.#settle(batch, this.#notAppended())
       this.#unsend(batch)
-      if (!batch.mayBeIn) this.#awaitLeader(batch)
+      if (!batch.mayBeAppended) this.#awaitLeader(batch)
       this.#endPipe()
-      return this.#later()
+      return this.#scheduleRetry()
     }
-    if (refusal.kind === 'commit-unknown' && refusal.reason === 'lead-ended' && this.#canRepeat && !this.#isBroken) {
-      return this.#repeat()
+    if (refusal.kind === 'commit-unknown' && refusal.reason === 'lead-ended' && this.#canResend && !this.#isBroken) {
+      return this.#resendAll()
     }
-    this.#refuse(batch, batch.mayBeIn && isUnjudged(refusal) ? this.#leaderLost() : refusal)
+    this.#refuse(batch, batch.mayBeAppended && precedesDuplicateCheck(refusal) ? this.#leaderLost() : refusal)
   }
 
   /** Handles a lost connection. Batches without a response may have been appended. */
-  #lost(): void {
+  #onConnectionLost(): void {
     if (this.#batches.length === 0) return
-    if (this.#canRepeat) return this.#repeat()
+    if (this.#canResend) return this.#resendAll()
     const first = this.#batches.find(({ state }) => state === 'sent')
     if (first !== undefined) this.#refuse(first, this.#leaderLost())
   }
 
-  get #canRepeat(): boolean {
-    return this.#batches.every(({ state, hasIdentity }) => state !== 'sent' || hasIdentity)
+  get #canResend(): boolean {
+    return this.#batches.every(({ state, isIdempotent: isIdempotent }) => state !== 'sent' || isIdempotent)
   }
 
   /** Resends all batches that have no response, in order. */
-  #repeat(): void {
+  #resendAll(): void {
     for (const batch of this.#batches) {
       if (batch.state !== 'sent') continue
-      batch.mayBeIn = true
+      batch.mayBeAppended = true
       this.#unsend(batch)
     }
     this.#endPipe()
-    this.#later()
+    this.#scheduleRetry()
   }
 
-  #unsend(batch: Forwarded): void {
+  #unsend(batch: ForwardedBatch): void {
     const { peers } = this.#context
     peers.forget(batch.id)
-    batch.turn?.end()
-    batch.turn = null
+    batch.reservation?.end()
+    batch.reservation = null
     batch.state = 'waiting'
   }
 
-  #expired(batch: Forwarded): void {
+  #expired(batch: ForwardedBatch): void {
     batch.timer = null
-    const mayBeIn = batch.mayBeIn || batch.state === 'sent'
-    this.#refuse(batch, mayBeIn ? this.#leaderLost() : this.#notEntered().refusal)
+    const mayBeIn = batch.mayBeAppended || batch.state === 'sent'
+    this.#refuse(batch, mayBeIn ? this.#leaderLost() : this.#notAppended().refusal)
   }
 
   /** Fails a batch, together with all later batches that have not been sent. */
-  #refuse(batch: Forwarded, refusal: ProduceRefusal): void {
+  #refuse(batch: ForwardedBatch, refusal: ProduceRefusal): void {
     this.#isBroken = true
     const at = this.#batches.indexOf(batch)
-    const behind = at < 0 ? [] : this.#batches.slice(at + 1)
+    const laterBatches = at < 0 ? [] : this.#batches.slice(at + 1)
     this.#settle(batch, { kind: 'refused', refusal })
-    for (const other of behind) {
+    for (const other of laterBatches) {
       // Batches that were sent will get their own response, unless the leader is lost.
-      if (other.state === 'waiting') this.#settle(other, this.#notEntered())
+      if (other.state === 'waiting') this.#settle(other, this.#notAppended())
       else if (refusal.kind === 'leader-lost') this.#settle(other, { kind: 'refused', refusal })
     }
   }
 
-  #settle(batch: Forwarded, offered: Offered): void {
+  #settle(batch: ForwardedBatch, offered: PartitionAppendResult): void {
     if (batch.state === 'over') return
     const { peers, timers } = this.#context
     if (batch.timer !== null) timers.cancel(batch.timer)
     if (batch.id >= 0) peers.forget(batch.id)
-    batch.turn?.end()
+    batch.reservation?.end()
     batch.state = 'over'
     const at = this.#batches.indexOf(batch)
     if (at >= 0) this.#batches.splice(at, 1)
@@ -339,20 +351,23 @@ export class AppendPipe implements AppendPlace, Mover {
     batch.settle(offered)
   }
 
-  #notEntered(): { kind: 'refused'; refusal: ProduceRefusal } {
-    return { kind: 'refused', refusal: this.#context.locator.notLed(this.topicId, this.#topic, this.partition) }
+  #notAppended(): { kind: 'refused'; refusal: ProduceRefusal } {
+    return {
+      kind: 'refused',
+      refusal: this.#context.locator.notLeaderRefusal(this.topicId, this.#topic, this.partition),
+    }
   }
 
   #leaderLost(): ProduceRefusal {
     return { kind: 'leader-lost', topic: this.#topic, partition: this.partition }
   }
 
-  #locate(): ReturnType<Locator['locate']> {
+  #locate(): ReturnType<LeaderLocator['locate']> {
     return this.#context.locator.locate(this.topicId, this.#topic, this.partition)
   }
 }
 
 /** Whether the leader returns this error before it checks for duplicates. */
-function isUnjudged({ kind }: ProduceRefusal): boolean {
+function precedesDuplicateCheck({ kind }: ProduceRefusal): boolean {
   return kind === 'busy' || kind === 'disk-low' || kind === 'damaged' || kind === 'not-enough-replicas'
 }

@@ -4,7 +4,7 @@
 import { Budget, limits } from '../base/index.ts'
 
 /** A batch's reservation in a send window. It is granted immediately or in FIFO order. */
-export interface WindowTurn {
+export interface WindowReservation {
   readonly isTaken: boolean
   /** Releases the reservation, or cancels the wait for it. */
   end(): void
@@ -17,9 +17,9 @@ export class AppendWindows {
    * Reserves bytes in the window of broker `to`. If the reservation has to wait, `onTaken` is called when it is
    * granted.
    */
-  take(to: number, bytes: number, onTaken: () => void): WindowTurn {
+  take(to: number, bytes: number, onTaken: () => void): WindowReservation {
     const window = this.#windowTo(to)
-    return window.tryTake(bytes) ? new Share(window, bytes, true) : Share.inTurn(window, bytes, onTaken)
+    return window.tryTake(bytes) ? new Reservation(window, bytes, true) : Reservation.queued(window, bytes, onTaken)
   }
 
   #windowTo(to: number): Budget {
@@ -32,11 +32,11 @@ export class AppendWindows {
   }
 }
 
-class Share implements WindowTurn {
+class Reservation implements WindowReservation {
   isTaken: boolean
   readonly #window: Budget
   readonly #bytes: number
-  #isOver = false
+  #isReleased = false
   #stopWaiting: (() => void) | null = null
 
   constructor(window: Budget, bytes: number, isTaken: boolean) {
@@ -45,8 +45,8 @@ class Share implements WindowTurn {
     this.isTaken = isTaken
   }
 
-  static inTurn(window: Budget, bytes: number, onTaken: () => void): Share {
-    const share = new Share(window, bytes, false)
+  static queued(window: Budget, bytes: number, onTaken: () => void): Reservation {
+    const share = new Reservation(window, bytes, false)
     const turn = window.wait(bytes)
     share.#stopWaiting = () => turn.end()
     void turn.taken.then((isTaken) => share.#taken(isTaken, onTaken))
@@ -54,8 +54,8 @@ class Share implements WindowTurn {
   }
 
   end(): void {
-    if (this.#isOver) return
-    this.#isOver = true
+    if (this.#isReleased) return
+    this.#isReleased = true
     if (this.isTaken) this.#window.release(this.#bytes)
     else this.#stopWaiting?.()
   }
@@ -64,7 +64,7 @@ class Share implements WindowTurn {
     this.#stopWaiting = null
     if (!isTaken) return
     // The reservation was granted at the same time as it was cancelled.
-    if (this.#isOver) return this.#window.release(this.#bytes)
+    if (this.#isReleased) return this.#window.release(this.#bytes)
     this.isTaken = true
     onTaken()
   }

@@ -1,7 +1,7 @@
 // Buffers the batches that a remote leader has sent until the session reads them. It also tracks their leader epochs,
 // so that a cursor can be built without another request.
 
-import { Deque, type Uses } from '../base/index.ts'
+import { Deque, type BorrowedBytesCallback } from '../base/index.ts'
 import { BATCH_HEADER_BYTES, baseOffsetOf, batchBytesOf, lastOffsetOf, leaderEpochOf } from '../record/index.ts'
 
 /** The assumed record size when estimating data that has not arrived yet. */
@@ -13,7 +13,7 @@ interface Chunk {
   readonly nextOffset: number
 }
 
-export class ArrivedBatches {
+export class RemoteFetchBuffer {
   readonly #chunks = new Deque<Chunk>()
   #bytes = 0
   /** The leader epochs with their start offsets, in ascending order. */
@@ -75,7 +75,7 @@ export class ArrivedBatches {
    * Passes complete batches to `use`, starting with the one that contains `from`, which must be buffered. Passes at
    * most `bytesMax` bytes, or a single larger batch.
    */
-  lend(from: number, bytesMax: number, use: Uses<Uint8Array>): void {
+  lend(from: number, bytesMax: number, use: BorrowedBytesCallback<Uint8Array>): void {
     const { bytes, nextOffset } = this.#chunks.first()!
     let at = 0
     while (lastOffsetOf(bytes, at) < from) at += batchBytesOf(bytes, at)
@@ -85,21 +85,21 @@ export class ArrivedBatches {
       last = end
       end += batchBytesOf(bytes, end)
     }
-    const behind = end === bytes.length ? nextOffset : lastOffsetOf(bytes, last) + 1
-    use(bytes.subarray(at, end) as Parameters<typeof use>[0], behind)
+    const endOffset = end === bytes.length ? nextOffset : lastOffsetOf(bytes, last) + 1
+    use(bytes.subarray(at, end) as Parameters<typeof use>[0], endOffset)
   }
 
   /** Estimates the stored bytes between two offsets from the buffered bytes plus a guess for the rest. */
   bytesBetween(from: number, to: number): number {
     let bytes = 0
-    let behind = from
+    let endOffset = from
     for (let i = 0; i < this.#chunks.count; i++) {
       const chunk = this.#chunks.at(i)
       if (chunk.nextOffset <= from || chunk.fromOffset >= to) continue
       bytes += chunk.bytes.length
-      behind = chunk.nextOffset
+      endOffset = chunk.nextOffset
     }
-    return bytes + Math.max(0, to - behind) * RECORD_BYTES_GUESS
+    return bytes + Math.max(0, to - endOffset) * RECORD_BYTES_GUESS
   }
 
   /**

@@ -1,23 +1,23 @@
 export { AppendPipe, type AppendPipeContext } from './append-pipe.ts'
 export { AppendWindows } from './append-windows.ts'
-export { Locator } from './locator.ts'
+export { LeaderLocator } from './locator.ts'
 export * as messageChecks from './message-checks.ts'
-export type { Shape } from './message-checks.ts'
+export type { MessageSchema } from './message-checks.ts'
 export type {
-  AnswerItem,
+  PeerResponseItem,
   AppendItem,
-  AskItem,
-  AskKeyItem,
+  PeerRequestItem,
+  KeyLookupRequestItem,
   CommandItem,
   CommandReply,
-  Ends,
-  HeldKeyPart,
-  HoldKeyItem,
-  OpenItem,
+  ReportedOffsets,
+  WireKeyPart,
+  LockKeyItem,
+  OpenFetchItem,
   TrimItem,
 } from './message.ts'
-export { PlacePeers, type PlaceServer } from './place-peers.ts'
-export { type KeyAsk, ThereKeys } from './there-keys.ts'
-export { ThereRead } from './there-read.ts'
-export { ThereReads } from './there-reads.ts'
-export { ThereTrims } from './there-trims.ts'
+export { PeerDataTransport, type PeerRequestServer } from './place-peers.ts'
+export { type IdempotencyKeyRequest, RemoteIdempotencyKeys } from './there-keys.ts'
+export { RemoteFetch } from './there-read.ts'
+export { RemoteFetchManager } from './there-reads.ts'
+export { RemotePartitionAdmin } from './there-trims.ts'

@@ -2,33 +2,33 @@
 
 import type { TopicId } from '../base/index.ts'
 import type { ClusterDelta, ClusterImage, TopicImage } from '../cluster/index.ts'
-import type { PlaceRefusal } from '../contracts/index.ts'
+import type { RoutingRefusal } from '../contracts/index.ts'
 
-export type Location =
+export type LeaderLocation =
   | { readonly kind: 'led'; readonly nodeId: number }
   /** The partition has no leader until one is elected or returns. */
   | { readonly kind: 'leaderless' }
   /** The topic or the partition has been deleted. */
-  | { readonly kind: 'gone'; readonly refusal: PlaceRefusal }
+  | { readonly kind: 'gone'; readonly refusal: RoutingRefusal }
 
 /** A listener that watches one topic for the duration of a request. */
-export interface Mover {
+export interface TopicChangeListener {
   readonly topicId: TopicId
   /** Called after any change to the topic, which may include a leader change. */
   topicChanged(): void
 }
 
-export class Locator {
+export class LeaderLocator {
   readonly #nodeId: number
   readonly #image: () => ClusterImage
-  readonly #movers = new Map<TopicId, Set<Mover>>()
+  readonly #listeners = new Map<TopicId, Set<TopicChangeListener>>()
 
   constructor(nodeId: number, image: () => ClusterImage) {
     this.#nodeId = nodeId
     this.#image = image
   }
 
-  locate(topicId: TopicId, name: string, partition: number): Location {
+  locate(topicId: TopicId, name: string, partition: number): LeaderLocation {
     const topic = this.#image().topicById(topicId)
     if (topic === null) return { kind: 'gone', refusal: { kind: 'unknown-topic', topic: name, recentlyDeleted: true } }
     const { partitions } = topic
@@ -56,12 +56,12 @@ export class Locator {
   }
 
   /** Whether the topic still has the same partition count as in the given image. */
-  isAsWide({ id, nextPartition }: TopicImage): boolean {
+  hasSamePartitionCount({ id, nextPartition }: TopicImage): boolean {
     return this.#image().topicById(id)?.nextPartition === nextPartition
   }
 
   /** Builds the error for a partition whose leader is missing or unresponsive. */
-  notLed(topicId: TopicId, name: string, partition: number): PlaceRefusal {
+  notLeaderRefusal(topicId: TopicId, name: string, partition: number): RoutingRefusal {
     const location = this.locate(topicId, name, partition)
     if (location.kind === 'gone') return location.refusal
     const broker = location.kind === 'led' ? this.#image().broker(location.nodeId) : null
@@ -69,21 +69,21 @@ export class Locator {
     return { kind: 'not-leader', topic: name, leader }
   }
 
-  attend(mover: Mover): void {
-    const movers = this.#movers.get(mover.topicId)
-    if (movers === undefined) this.#movers.set(mover.topicId, new Set([mover]))
-    else movers.add(mover)
+  addListener(listener: TopicChangeListener): void {
+    const listeners = this.#listeners.get(listener.topicId)
+    if (listeners === undefined) this.#listeners.set(listener.topicId, new Set([listener]))
+    else listeners.add(listener)
   }
 
-  leave(mover: Mover): void {
-    const movers = this.#movers.get(mover.topicId)
-    if (movers?.delete(mover) === true && movers.size === 0) this.#movers.delete(mover.topicId)
+  removeListener(listener: TopicChangeListener): void {
+    const listeners = this.#listeners.get(listener.topicId)
+    if (listeners?.delete(listener) === true && listeners.size === 0) this.#listeners.delete(listener.topicId)
   }
 
   /** Notifies the listeners of a metadata change. Called after the change is applied to the local replicas. */
   follow({ changed, removed }: ClusterDelta): void {
     for (const topicId of [...changed.map(({ id }) => id), ...removed]) {
-      for (const mover of [...(this.#movers.get(topicId) ?? [])]) mover.topicChanged()
+      for (const listener of [...(this.#listeners.get(topicId) ?? [])]) listener.topicChanged()
     }
   }
 }

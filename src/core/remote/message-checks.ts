@@ -3,59 +3,59 @@
 
 import { isTopicId, limits } from '../base/index.ts'
 
-export type Check = (value: unknown) => boolean
+export type FieldValidator = (value: unknown) => boolean
 /** One check for each field of an object. */
-export type Shape = Readonly<Record<string, Check>>
+export type MessageSchema = Readonly<Record<string, FieldValidator>>
 /** One schema for each value of the `kind` field. */
-export type Kinds = Readonly<Record<string, Shape>>
+export type SchemasByKind = Readonly<Record<string, MessageSchema>>
 
 const TEXT_CHARS_MAX = 1_024
 export const PARTITION_MAX = 65_535
 
 export const whole =
-  (min: number, max: number): Check =>
+  (min: number, max: number): FieldValidator =>
   (value) =>
     Number.isSafeInteger(value) && Number(value) >= min && Number(value) <= max
 /** Accepts a missing field, which brokers of an earlier version omit. */
 export const optional =
-  (check: Check): Check =>
+  (check: FieldValidator): FieldValidator =>
   (value) =>
     value === undefined || check(value)
 export const nullable =
-  (check: Check): Check =>
+  (check: FieldValidator): FieldValidator =>
   (value) =>
     value === null || check(value)
 export const listOf =
-  (check: Check, max: number): Check =>
+  (check: FieldValidator, max: number): FieldValidator =>
   (value) =>
     Array.isArray(value) && value.length <= max && value.every(check)
 export const oneOf =
-  (...values: readonly unknown[]): Check =>
+  (...values: readonly unknown[]): FieldValidator =>
   (value) =>
     values.includes(value)
 export const shaped =
-  (shape: Shape): Check =>
+  (shape: MessageSchema): FieldValidator =>
   (value) =>
-    isObject(value) && fits(value, shape)
+    isObject(value) && matchesSchema(value, shape)
 export const kindOf =
-  (kinds: Kinds): Check =>
+  (kinds: SchemasByKind): FieldValidator =>
   (value) =>
-    isObject(value) && shapeOf(value, kinds) !== null
+    isObject(value) && matchingSchema(value, kinds) !== null
 
 export const isCount = whole(0, Number.MAX_SAFE_INTEGER)
 export const isTime = whole(limits.TIMESTAMP_MS_MIN, limits.TIMESTAMP_MS_MAX)
 export const isPartition = whole(0, PARTITION_MAX)
-export const isBoolean: Check = (value) => typeof value === 'boolean'
-export const isText: Check = (value) => typeof value === 'string' && value.length <= TEXT_CHARS_MAX
-export const isId: Check = (value) => typeof value === 'string' && isTopicId(value)
-export const isNumber: Check = (value) => typeof value === 'number'
+export const isBoolean: FieldValidator = (value) => typeof value === 'boolean'
+export const isText: FieldValidator = (value) => typeof value === 'string' && value.length <= TEXT_CHARS_MAX
+export const isId: FieldValidator = (value) => typeof value === 'string' && isTopicId(value)
+export const isNumber: FieldValidator = (value) => typeof value === 'number'
 
-function shapeOf(value: Record<string, unknown>, kinds: Kinds): Shape | null {
-  return faultOf(value, kinds) === null ? kinds[String(value['kind'])] : null
+function matchingSchema(value: Record<string, unknown>, kinds: SchemasByKind): MessageSchema | null {
+  return findInvalidField(value, kinds) === null ? kinds[String(value['kind'])] : null
 }
 
 /** Returns a description of the first invalid field, or null if all fields are valid. */
-export function faultOf(value: Record<string, unknown>, kinds: Kinds): string | null {
+export function findInvalidField(value: Record<string, unknown>, kinds: SchemasByKind): string | null {
   const { kind } = value
   if (typeof kind !== 'string' || !Object.hasOwn(kinds, kind)) return 'kind'
   const shape = kinds[kind]
@@ -65,7 +65,7 @@ export function faultOf(value: Record<string, unknown>, kinds: Kinds): string | 
   return null
 }
 
-function fits(value: Record<string, unknown>, shape: Shape): boolean {
+function matchesSchema(value: Record<string, unknown>, shape: MessageSchema): boolean {
   for (const member in shape) if (!shape[member](value[member])) return false
   return true
 }

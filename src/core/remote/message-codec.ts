@@ -9,14 +9,14 @@
 // message closes the sender's channel. Batch payloads are validated when they are appended or read.
 
 import { limits, readU32, writeU32 } from '../base/index.ts'
-import type { BatchFault } from '../record/index.ts'
-import type { FetchRefusal, PlaceRefusal, ProduceRefusal, TransactionsRefusal } from '../contracts/index.ts'
-import type { Carried, PlaceItem } from './message.ts'
+import type { BatchValidationError } from '../record/index.ts'
+import type { FetchRefusal, RoutingRefusal, ProduceRefusal, TransactionsRefusal } from '../contracts/index.ts'
+import type { ItemWithPayload, PeerDataItem } from './message.ts'
 import {
-  type Check,
-  type Kinds,
-  type Shape,
-  faultOf,
+  type FieldValidator,
+  type SchemasByKind,
+  type MessageSchema,
+  findInvalidField,
   isBoolean,
   isCount,
   isId,
@@ -63,7 +63,7 @@ const isResult = shaped({
   appendedAt: isTime,
 })
 
-const PLACE_REFUSALS: { readonly [Kind in FetchRefusal['kind']]: Shape } = {
+const FETCH_REFUSAL_SCHEMAS: { readonly [Kind in FetchRefusal['kind']]: MessageSchema } = {
   'unknown-topic': { topic: isText, recentlyDeleted: isBoolean },
   'unknown-partition': { topic: isText, partition: isPartition, partitionCount: isCount },
   'internal-topic': { topic: isText },
@@ -83,13 +83,15 @@ const PLACE_REFUSALS: { readonly [Kind in FetchRefusal['kind']]: Shape } = {
   'trim-unconfirmed': { topic: isText, partition: isPartition, logStartOffset: isCount },
 }
 
-const FAULT_KINDS: readonly BatchFault['kind'][] = ['cut', 'magic', 'version', 'stamp', 'body', 'structure']
+const FAULT_KINDS: readonly BatchValidationError['kind'][] = ['cut', 'magic', 'version', 'stamp', 'body', 'structure']
 
 /** The transaction coordinator's error kinds, which a partition leader never returns. */
-type OfCoordinators = Exclude<TransactionsRefusal['kind'], PlaceRefusal['kind'] | 'transaction-ended'>
+type CoordinatorOnlyKind = Exclude<TransactionsRefusal['kind'], RoutingRefusal['kind'] | 'transaction-ended'>
 
-const PRODUCE_REFUSALS: { readonly [Kind in Exclude<ProduceRefusal['kind'], OfCoordinators>]: Shape } = {
-  ...PLACE_REFUSALS,
+const PRODUCE_REFUSAL_SCHEMAS: {
+  readonly [Kind in Exclude<ProduceRefusal['kind'], CoordinatorOnlyKind>]: MessageSchema
+} = {
+  ...FETCH_REFUSAL_SCHEMAS,
   'may-not-create': { topic: isText },
   'too-many-topics': { topicsMax: isCount },
   'too-many-partitions': { partitions: isCount, asked: isCount, partitionsMax: isCount },
@@ -112,9 +114,9 @@ const PRODUCE_REFUSALS: { readonly [Kind in Exclude<ProduceRefusal['kind'], OfCo
   'ack-timeout': { timeoutMs: isCount },
 }
 
-const isKeyHash: Check = (value) => typeof value === 'string' && /^[0-9a-f]{32}$/.test(value)
-const isDigest: Check = (value) => typeof value === 'string' && /^\d{1,20}$/.test(value)
-const isHeldPart = shaped({
+const isKeyHash: FieldValidator = (value) => typeof value === 'string' && /^[0-9a-f]{32}$/.test(value)
+const isDigest: FieldValidator = (value) => typeof value === 'string' && /^\d{1,20}$/.test(value)
+const isStoredKeyPart = shaped({
   partition: isPartition,
   partitionCount: whole(1, PARTITION_MAX + 1),
   nextOrdinal: isCount,
@@ -133,7 +135,7 @@ const isRanges = listOf(
   limits.PLACE_KEY_RANGES_MAX,
 )
 
-const areBehind = listOf(shaped({ nodeId: isCount, left: isCount }), REPLICAS_MAX)
+const isLaggingReplicaList = listOf(shaped({ nodeId: isCount, left: isCount }), REPLICAS_MAX)
 const logEnds = { startOffset: isCount, highWatermark: isCount }
 const ends = {
   ...logEnds,
@@ -143,7 +145,7 @@ const ends = {
   isEndUnknown: optional(isBoolean),
 }
 
-const ITEMS: { readonly [Kind in PlaceItem['kind']]: Shape } = {
+const ITEM_SCHEMAS: { readonly [Kind in PeerDataItem['kind']]: MessageSchema } = {
   append: {
     id: isCount,
     topicId: isId,
@@ -182,7 +184,7 @@ const ITEMS: { readonly [Kind in PlaceItem['kind']]: Shape } = {
   'key-told': {
     id: isCount,
     partitions: listOf(isPartition, limits.PARTITIONS_PER_TOPIC_MAX),
-    held: listOf(isHeldPart, limits.PARTITIONS_PER_TOPIC_MAX),
+    held: listOf(isStoredKeyPart, limits.PARTITIONS_PER_TOPIC_MAX),
   },
   'ask-status': { id: isCount, topicId: isId },
   command: { id: isCount, command: isText },
@@ -197,7 +199,7 @@ const ITEMS: { readonly [Kind in PlaceItem['kind']]: Shape } = {
         epochStart: isCount,
         isDamaged: isBoolean,
         bytes: isCount,
-        behind: areBehind,
+        behind: isLaggingReplicaList,
         lastStableOffset: optional(isCount),
         localStartOffset: optional(isCount),
         ...logEnds,
@@ -206,13 +208,13 @@ const ITEMS: { readonly [Kind in PlaceItem['kind']]: Shape } = {
     ),
   },
   kept: { id: isCount, baseOffset: isCount, lastOffset: isCount, count: isCount, appendedAt: isTime },
-  refused: { id: isCount, refusal: kindOf(PRODUCE_REFUSALS) },
+  refused: { id: isCount, refusal: kindOf(PRODUCE_REFUSAL_SCHEMAS) },
   placed: {
     id: isCount,
     offset: isCount,
     untilOffset: nullable(isCount),
     epoch: nullable(isCount),
-    jump: nullable(shaped({ from: isCount, refusal: kindOf(PLACE_REFUSALS) })),
+    jump: nullable(shaped({ from: isCount, refusal: kindOf(FETCH_REFUSAL_SCHEMAS) })),
     ...ends,
   },
   batches: {
@@ -224,18 +226,18 @@ const ITEMS: { readonly [Kind in PlaceItem['kind']]: Shape } = {
     ...ends,
   },
   ends: { id: isCount, ...ends },
-  stopped: { id: isCount, turn: isCount, offset: nullable(isCount), refusal: kindOf(PLACE_REFUSALS) },
+  stopped: { id: isCount, turn: isCount, offset: nullable(isCount), refusal: kindOf(FETCH_REFUSAL_SCHEMAS) },
   trimmed: { id: isCount, logStartOffset: isCount },
 }
 
 /** The item kinds that carry a non-empty payload. All other kinds have none. */
-const HAS_PAYLOAD: Partial<Record<PlaceItem['kind'], true>> = { append: true, batches: true, command: true }
+const HAS_PAYLOAD: Partial<Record<PeerDataItem['kind'], true>> = { append: true, batches: true, command: true }
 
-export type DecodedPlaces = { kind: 'items'; items: Carried[] } | { kind: 'malformed'; why: string }
+export type DecodedPeerItems = { kind: 'items'; items: ItemWithPayload[] } | { kind: 'malformed'; why: string }
 
-export const placeMessages = {
+export const peerDataCodec = {
   /** Encodes items as a list of buffers. Payloads are not copied. */
-  encode(items: readonly Carried[]): Uint8Array[] {
+  encode(items: readonly ItemWithPayload[]): Uint8Array[] {
     const head = encoder.encode(JSON.stringify(items.map(headOf)))
     const length = new Uint8Array(4)
     writeU32(length, 0, head.length)
@@ -248,7 +250,7 @@ export const placeMessages = {
    * Decodes a message. The payloads are views of `bytes`. `replies` lists the valid coordinator replies, and any other
    * reply is malformed.
    */
-  decode(bytes: Uint8Array, replies: Kinds = {}): DecodedPlaces {
+  decode(bytes: Uint8Array, replies: SchemasByKind = {}): DecodedPeerItems {
     if (bytes.length < 4) return malformed('the header is missing')
     const headBytes = readU32(bytes, 0)
     if (headBytes > HEAD_BYTES_MAX || 4 + headBytes > bytes.length) return malformed('the header is truncated')
@@ -259,13 +261,13 @@ export const placeMessages = {
       return malformed('the header is not valid JSON')
     }
     if (!Array.isArray(head) || head.length > ITEMS_MAX) return malformed('the header is not an array')
-    const items: Carried[] = []
+    const items: ItemWithPayload[] = []
     let at = 4 + headBytes
     for (const value of head as unknown[]) {
       if (!isObject(value)) return malformed('an item is not an object')
-      const wrong = faultOf(value, ITEMS)
+      const wrong = findInvalidField(value, ITEM_SCHEMAS)
       if (wrong !== null) return malformed(`${wrong} is invalid or unsupported by this version`)
-      const item = value as unknown as PlaceItem
+      const item = value as unknown as PeerDataItem
       if (item.kind === 'reply' && !kindOf(replies)(item.reply)) {
         return malformed('reply of reply is invalid or unsupported by this version')
       }
@@ -282,7 +284,7 @@ export const placeMessages = {
   },
 }
 
-function headOf({ item, bytes }: Carried): PlaceItem & { readonly payload?: number } {
+function headOf({ item, bytes }: ItemWithPayload): PeerDataItem & { readonly payload?: number } {
   if (bytes.length === 0) return item
   const payload = bytes.length
   if (item.kind !== 'append') return { ...item, payload }
@@ -293,6 +295,6 @@ function headOf({ item, bytes }: Carried): PlaceItem & { readonly payload?: numb
 
 const isPayload = whole(1, limits.FETCH_BYTES_MAX)
 
-function malformed(why: string): DecodedPlaces {
+function malformed(why: string): DecodedPeerItems {
   return { kind: 'malformed', why }
 }

@@ -6,11 +6,11 @@
 // the `bulk` channel. None is sent until the cluster's feature level supports this protocol.
 
 import type { TopicId } from '../base/index.ts'
-import type { HeldKey, PartitionStatus } from '../partition/index.ts'
+import type { IdempotencyKeyState, PartitionStatus } from '../partition/index.ts'
 import type { FetchStart, FetchUntil, FetchRefusal, ProduceRefusal } from '../contracts/index.ts'
 
 /** A batch's position in its pipe. The leader accepts the batches of one pipe in order of `number`, without gaps. */
-export interface PipePlace {
+export interface PipePosition {
   readonly id: number
   readonly number: number
 }
@@ -26,11 +26,11 @@ export interface AppendItem {
   readonly timeoutMs: number
   readonly expectOffset: number | null
   /** The batch's position in its pipe, or null if it is the request's only batch for this partition. */
-  readonly pipe: PipePlace | null
+  readonly pipe: PipePosition | null
 }
 
 /** Opens a streaming fetch of one partition. */
-export interface OpenItem {
+export interface OpenFetchItem {
   readonly kind: 'open'
   readonly id: number
   readonly topicId: TopicId
@@ -69,7 +69,7 @@ interface SeekItem {
  * Locks an Idempotency-Key at the leader of the topic's lowest partition until `free-key`. Both brokers must agree on
  * the partition count, because it determines routing, and a retry that was routed differently would store duplicates.
  */
-export interface HoldKeyItem {
+export interface LockKeyItem {
   readonly kind: 'hold-key'
   readonly id: number
   readonly topicId: TopicId
@@ -81,14 +81,14 @@ export interface HoldKeyItem {
 }
 
 /** Requests the records stored under an Idempotency-Key in the partitions that the receiver leads. */
-export interface AskKeyItem {
+export interface KeyLookupRequestItem {
   readonly kind: 'ask-key'
   readonly id: number
   readonly topicId: TopicId
   readonly keyHash: string
 }
 
-/** Carries a command for a coordinator on the receiver. The command is the payload (see `PeerCommands`). */
+/** Carries a command for a coordinator on the receiver. The command is the payload (see `PeerCommandRegistry`). */
 export interface CommandItem {
   readonly kind: 'command'
   readonly id: number
@@ -101,31 +101,31 @@ export interface CommandReply {
 }
 
 /** A request item sent to a partition leader or coordinator. */
-export type AskItem =
+export type PeerRequestItem =
   | AppendItem
   /** Ends a pipe. No more batches follow in it. */
   | { readonly kind: 'end-pipe'; readonly pipe: number }
-  | OpenItem
+  | OpenFetchItem
   /** Grants a streaming fetch credit for this many more bytes. */
   | { readonly kind: 'grant'; readonly id: number; readonly bytes: number }
   | SeekItem
   | { readonly kind: 'end'; readonly id: number }
   | TrimItem
-  | HoldKeyItem
+  | LockKeyItem
   | { readonly kind: 'free-key'; readonly id: number }
-  | AskKeyItem
+  | KeyLookupRequestItem
   /** Requests the status of the topic's partitions that the receiver leads. */
   | { readonly kind: 'ask-status'; readonly id: number; readonly topicId: TopicId }
   | CommandItem
 
 /** A partition's status as reported by its leader. Older brokers omit the last stable offset. */
-export type ToldStatus = Omit<PartitionStatus, 'lastStableOffset'> & {
+export type ReportedPartitionStatus = Omit<PartitionStatus, 'lastStableOffset'> & {
   readonly partition: number
   readonly lastStableOffset?: number
 }
 
 /** The partition offsets that bound a streaming fetch. */
-export interface Ends {
+export interface ReportedOffsets {
   readonly startOffset: number
   readonly highWatermark: number
   /** The end of the readable range. Omitted if it equals the high watermark, as it does without open transactions. */
@@ -139,7 +139,7 @@ export interface Ends {
 }
 
 /** Confirms that a batch was appended, and committed if `acks` requires it. */
-export interface KeptItem {
+export interface AppendAckItem {
   readonly kind: 'kept'
   readonly id: number
   readonly baseOffset: number
@@ -152,7 +152,7 @@ export interface KeptItem {
  * Reports the resolved start of a streaming fetch. `epoch` is that of the record before `offset`, or null if there is
  * none.
  */
-export interface PlacedItem extends Ends {
+export interface FetchPositionedItem extends ReportedOffsets {
   readonly kind: 'placed'
   readonly id: number
   readonly offset: number
@@ -163,7 +163,7 @@ export interface PlacedItem extends Ends {
 }
 
 /** Delivers stored batches as the item's payload. The first batch may start before `fromOffset`. */
-export interface BatchesItem extends Ends {
+export interface FetchBatchesItem extends ReportedOffsets {
   readonly kind: 'batches'
   readonly id: number
   readonly turn: number
@@ -174,7 +174,7 @@ export interface BatchesItem extends Ends {
 }
 
 /** Reports that a fetch failed at `offset` or could not start (`offset` is null), or that a trim was rejected. */
-export interface StoppedItem {
+export interface FetchStoppedItem {
   readonly kind: 'stopped'
   readonly id: number
   readonly turn: number
@@ -183,53 +183,53 @@ export interface StoppedItem {
 }
 
 /** The committed records that one partition stores under an Idempotency-Key. */
-export interface HeldKeyPart {
+export interface WireKeyPart {
   readonly partition: number
   readonly partitionCount: number
   readonly nextOrdinal: number
   /** The wall-clock append time of the first record. */
   readonly firstAppendedMs: number
   /** The stored ranges, with each digest as a decimal string. */
-  readonly ranges: readonly (Omit<HeldKey['ranges'][number], 'digest'> & { readonly digest: string })[]
+  readonly ranges: readonly (Omit<IdempotencyKeyState['ranges'][number], 'digest'> & { readonly digest: string })[]
 }
 
-export interface KeyToldItem {
+export interface KeyLookupResponseItem {
   readonly kind: 'key-told'
   readonly id: number
   /** All of the topic's partitions that the sender leads, including those with no records under the key. */
   readonly partitions: readonly number[]
-  readonly held: readonly HeldKeyPart[]
+  readonly held: readonly WireKeyPart[]
 }
 
-export interface StatusToldItem {
+export interface StatusResponseItem {
   readonly kind: 'status-told'
   readonly id: number
-  readonly partitions: readonly ToldStatus[]
+  readonly partitions: readonly ReportedPartitionStatus[]
 }
 
 /** A response item sent by a partition leader or coordinator. */
-export type AnswerItem =
-  | KeptItem
+export type PeerResponseItem =
+  | AppendAckItem
   | { readonly kind: 'refused'; readonly id: number; readonly refusal: ProduceRefusal }
-  | PlacedItem
-  | BatchesItem
-  | ({ readonly kind: 'ends'; readonly id: number } & Ends)
-  | StoppedItem
+  | FetchPositionedItem
+  | FetchBatchesItem
+  | ({ readonly kind: 'ends'; readonly id: number } & ReportedOffsets)
+  | FetchStoppedItem
   | { readonly kind: 'trimmed'; readonly id: number; readonly logStartOffset: number }
   | { readonly kind: 'key-held'; readonly id: number }
-  | KeyToldItem
-  | StatusToldItem
+  | KeyLookupResponseItem
+  | StatusResponseItem
   | { readonly kind: 'reply'; readonly id: number; readonly reply: CommandReply }
 
-export type PlaceItem = AskItem | AnswerItem
+export type PeerDataItem = PeerRequestItem | PeerResponseItem
 
 /** An item together with its payload, which is empty if the item's kind has none. */
-export interface Carried<Item extends PlaceItem = PlaceItem> {
+export interface ItemWithPayload<Item extends PeerDataItem = PeerDataItem> {
   readonly item: Item
   readonly bytes: Uint8Array
 }
 
-export function isAsk(item: PlaceItem): item is AskItem {
+export function isRequestItem(item: PeerDataItem): item is PeerRequestItem {
   switch (item.kind) {
     case 'append':
     case 'end-pipe':

@@ -15,41 +15,47 @@ import {
   type Clock,
   type Peer,
   type PeerListener,
-  PeerMessageRefused,
+  InvalidPeerMessageError,
   type Peers,
   type Random,
 } from '../ports/index.ts'
-import { placeMessages } from './message-codec.ts'
-import { type AnswerItem, type AskItem, type Carried, isAsk, type PlaceItem } from './message.ts'
-import type { Kinds, Shape } from './message-checks.ts'
+import { peerDataCodec } from './message-codec.ts'
+import {
+  type PeerResponseItem,
+  type PeerRequestItem,
+  type ItemWithPayload,
+  isRequestItem,
+  type PeerDataItem,
+} from './message.ts'
+import type { SchemasByKind, MessageSchema } from './message-checks.ts'
 
 /** A message is closed when it reaches this size or the item limit below. */
 const MESSAGE_BYTES = 512 * 1024
 const MESSAGE_ITEMS = 500
 /** Maximum number of event-loop ticks during which batches are collected for one message. */
-const TURNS_MAX = 4
+const BATCHING_TICKS_MAX = 4
 /** Delay before retrying a send if the channel's buffer is full. */
-const AGAIN_MS = 5
+const SEND_RETRY_INTERVAL_MS = 5
 /** Maximum time that a non-urgent item waits to share a message with other items. */
-const UNHURRIED_MS = 50
+const LOW_PRIORITY_DELAY_MS = 50
 
 const NO_BYTES = new Uint8Array(0)
 
 /** Receives the responses to one request. */
-export interface Asker {
-  onAnswer(item: AnswerItem, bytes: Uint8Array): void
+export interface PeerResponseListener {
+  onResponse(item: PeerResponseItem, bytes: Uint8Array): void
   /** Called if the connection fails. No more responses will arrive. */
   onLost(): void
 }
 
 /** Handles the requests of other brokers. */
-export interface PlaceServer {
-  take(from: number, item: AskItem, bytes: Uint8Array): void
+export interface PeerRequestServer {
+  handleRequest(from: number, item: PeerRequestItem, bytes: Uint8Array): void
   /** Called if the connection to a broker fails, so that its requests can be cancelled. */
-  lost(from: number): void
+  onPeerLost(from: number): void
 }
 
-export interface PlacePeersContext {
+export interface PeerDataTransportContext {
   readonly nodeId: number
   readonly peers: Peers
   readonly clock: Clock
@@ -57,15 +63,15 @@ export interface PlacePeersContext {
   readonly random: Random
 }
 
-interface Waiting {
+interface PendingRequest {
   readonly to: number
-  readonly asker: Asker
+  readonly asker: PeerResponseListener
 }
 
 /** The send queue for one connection to a broker. */
 class Outbox {
   readonly to: number
-  readonly queue = new Deque<Carried>()
+  readonly queue = new Deque<ItemWithPayload>()
   /** True if a flush is scheduled. */
   isDue = false
   /** True if a timer will flush the queue within `LOW_PRIORITY_DELAY_MS`. */
@@ -78,32 +84,32 @@ class Outbox {
   }
 }
 
-export class PlacePeers implements PeerListener {
-  readonly #context: PlacePeersContext
+export class PeerDataTransport implements PeerListener {
+  readonly #context: PeerDataTransportContext
   /** The send queues of the connected brokers. */
   readonly #outboxes = new Map<number, Outbox>()
-  readonly #asked = new Map<number, Waiting>()
-  readonly #replies: Record<string, Shape> = {}
+  readonly #pendingRequests = new Map<number, PendingRequest>()
+  readonly #replies: Record<string, MessageSchema> = {}
   /**
    * The next request id. It starts at a random value, so that a late response to an earlier process does not match a
    * new request. The start is below 2^30, because the runtime handles numbers from 2^31 upwards more slowly.
    */
   #nextId: number
-  #server: PlaceServer | null = null
+  #server: PeerRequestServer | null = null
 
-  constructor(context: PlacePeersContext) {
+  constructor(context: PeerDataTransportContext) {
     this.#context = context
     this.#nextId = context.random.u32() >>> 2
     this.#outboxes.set(context.nodeId, new Outbox(context.nodeId))
     context.peers.listen('place', this)
   }
 
-  serveWith(server: PlaceServer): void {
+  serveWith(server: PeerRequestServer): void {
     this.#server = server
   }
 
   /** Adds kinds of coordinator replies to accept. A peer that sends any other reply is disconnected. */
-  acceptReplies(replies: Kinds): void {
+  acceptReplies(replies: SchemasByKind): void {
     for (const [kind, shape] of Object.entries(replies)) {
       assert(!Object.hasOwn(this.#replies, kind), `the reply ${kind} is registered twice`)
       this.#replies[kind] = shape
@@ -115,39 +121,39 @@ export class PlacePeers implements PeerListener {
   }
 
   /** Number of requests that are in progress. */
-  get askedCount(): number {
-    return this.#asked.size
+  get pendingRequestCount(): number {
+    return this.#pendingRequests.size
   }
 
   /**
    * Registers a listener for responses from broker `to`, and returns the request id. It stays registered until
    * `forget`.
    */
-  ask(to: number, asker: Asker): number {
+  registerRequest(to: number, asker: PeerResponseListener): number {
     const id = this.#nextId++
-    this.#asked.set(id, { to, asker })
+    this.#pendingRequests.set(id, { to, asker })
     return id
   }
 
   forget(id: number): void {
-    this.#asked.delete(id)
+    this.#pendingRequests.delete(id)
   }
 
   /** Sends a request that has a single response. Resolves to null on timeout or if the connection fails. */
-  answer(
+  request(
     to: number,
     withinMs: number,
-    itemOf: (id: number) => AskItem,
+    itemOf: (id: number) => PeerRequestItem,
     bytes: Uint8Array = NO_BYTES,
-  ): Promise<AnswerItem | null> {
+  ): Promise<PeerResponseItem | null> {
     const { timers } = this.#context
     return new Promise((resolve) => {
-      const settle = (answer: AnswerItem | null): void => {
+      const settle = (request: PeerResponseItem | null): void => {
         this.forget(id)
         timers.cancel(timer)
-        resolve(answer)
+        resolve(request)
       }
-      const id = this.ask(to, { onAnswer: settle, onLost: () => settle(null) })
+      const id = this.registerRequest(to, { onResponse: settle, onLost: () => settle(null) })
       const timer = timers.at(timers.nowMs() + withinMs, { expire: () => settle(null) })
       this.send(to, itemOf(id), bytes)
     })
@@ -161,7 +167,7 @@ export class PlacePeers implements PeerListener {
    * Queues an item. It is dropped if the broker is not connected, in which case earlier requests have received
    * `onLost`.
    */
-  send(to: number, item: PlaceItem, bytes: Uint8Array = NO_BYTES): void {
+  send(to: number, item: PeerDataItem, bytes: Uint8Array = NO_BYTES): void {
     const outbox = this.#outboxes.get(to)
     if (outbox === undefined) return
     outbox.queue.push({ item, bytes })
@@ -170,7 +176,7 @@ export class PlacePeers implements PeerListener {
   }
 
   /** Queues a non-urgent item. It keeps its order, and is sent with the next message or after a short delay. */
-  sendUnhurried(to: number, item: PlaceItem): void {
+  sendLowPriority(to: number, item: PeerDataItem): void {
     const outbox = this.#outboxes.get(to)
     if (outbox === undefined) return
     outbox.queue.push({ item, bytes: NO_BYTES })
@@ -181,7 +187,7 @@ export class PlacePeers implements PeerListener {
       outbox.isTimed = false
       this.#flushSoon(outbox)
     }
-    timers.at(timers.nowMs() + UNHURRIED_MS, { expire })
+    timers.at(timers.nowMs() + LOW_PRIORITY_DELAY_MS, { expire })
   }
 
   onUp({ nodeId }: Peer): void {
@@ -190,22 +196,22 @@ export class PlacePeers implements PeerListener {
 
   onDown({ nodeId }: Peer): void {
     this.#outboxes.delete(nodeId)
-    this.#server?.lost(nodeId)
-    const lost = [...this.#asked].filter(([, { to }]) => to === nodeId)
-    for (const [id] of lost) this.#asked.delete(id)
+    this.#server?.onPeerLost(nodeId)
+    const lost = [...this.#pendingRequests].filter(([, { to }]) => to === nodeId)
+    for (const [id] of lost) this.#pendingRequests.delete(id)
     for (const [, { asker }] of lost) asker.onLost()
   }
 
   onMessage({ nodeId }: Peer, bytes: Uint8Array): void {
-    const decoded = placeMessages.decode(bytes, this.#replies)
-    if (decoded.kind === 'malformed') throw new PeerMessageRefused(decoded.why)
+    const decoded = peerDataCodec.decode(bytes, this.#replies)
+    if (decoded.kind === 'malformed') throw new InvalidPeerMessageError(decoded.why)
     for (const { item, bytes: payload } of decoded.items) this.#deliver(nodeId, item, payload)
   }
 
-  #deliver(from: number, item: PlaceItem, bytes: Uint8Array): void {
-    if (isAsk(item)) return this.#server?.take(from, item, bytes)
-    const waiting = this.#asked.get(item.id)
-    if (waiting?.to === from) waiting.asker.onAnswer(item, bytes)
+  #deliver(from: number, item: PeerDataItem, bytes: Uint8Array): void {
+    if (isRequestItem(item)) return this.#server?.handleRequest(from, item, bytes)
+    const waiting = this.#pendingRequests.get(item.id)
+    if (waiting?.to === from) waiting.asker.onResponse(item, bytes)
   }
 
   #flushSoon(outbox: Outbox): void {
@@ -215,10 +221,10 @@ export class PlacePeers implements PeerListener {
   }
 
   #gather(outbox: Outbox, turn: number): void {
-    this.#context.clock.nextTurn(() => {
+    this.#context.clock.yieldToEventLoop(() => {
       const { hasNewBatch } = outbox
       outbox.hasNewBatch = false
-      if (hasNewBatch && turn < TURNS_MAX) this.#gather(outbox, turn + 1)
+      if (hasNewBatch && turn < BATCHING_TICKS_MAX) this.#gather(outbox, turn + 1)
       else this.#flush(outbox)
     })
   }
@@ -237,18 +243,18 @@ export class PlacePeers implements PeerListener {
       return
     }
     while (queue.count > 0) {
-      const items: Carried[] = []
-      let held = 0
-      while (items.length < queue.count && items.length < MESSAGE_ITEMS && held < MESSAGE_BYTES) {
+      const items: ItemWithPayload[] = []
+      let payloadBytes = 0
+      while (items.length < queue.count && items.length < MESSAGE_ITEMS && payloadBytes < MESSAGE_BYTES) {
         const carried = queue.at(items.length)
-        if (items.length > 0 && held + carried.bytes.length > 2 * MESSAGE_BYTES) break
+        if (items.length > 0 && payloadBytes + carried.bytes.length > 2 * MESSAGE_BYTES) break
         items.push(carried)
-        held += carried.bytes.length
+        payloadBytes += carried.bytes.length
       }
-      if (!this.#context.peers.send(to, 'bulk', 'place', placeMessages.encode(items))) {
+      if (!this.#context.peers.send(to, 'bulk', 'place', peerDataCodec.encode(items))) {
         const { timers } = this.#context
         outbox.isDue = true
-        timers.at(timers.nowMs() + AGAIN_MS, { expire: () => this.#flush(outbox) })
+        timers.at(timers.nowMs() + SEND_RETRY_INTERVAL_MS, { expire: () => this.#flush(outbox) })
         return
       }
       for (let left = items.length; left > 0; left--) queue.shift()

@@ -9,61 +9,67 @@
 // request waits. If the position moves (a reset, a commit beyond the records read, or a fork), the fetch sends a seek
 // to the leader.
 
-import { limits, type TopicId, type Uses } from '../base/index.ts'
+import { limits, type TopicId, type BorrowedBytesCallback } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
-import type { Timed, TimerHandle, Timers } from '../timers/index.ts'
-import type { LogLending } from '../log/index.ts'
+import type { Expirable, TimerHandle, Timers } from '../timers/index.ts'
+import type { BorrowedLogReadResult } from '../log/index.ts'
 import {
   type FetchPosition,
   type FetchRequest,
   type FetchStart,
   type FetchUntil,
-  type Jump,
+  type OffsetJump,
   type ReadMode,
-  type Waiting,
-  WaitingRoom,
-  type Place,
+  type WaitManager,
+  WaitList,
+  type PartitionReader,
   type FetchRefusal,
-  type PlaceRefusal,
+  type RoutingRefusal,
 } from '../contracts/index.ts'
-import { ArrivedBatches } from './arrived-batches.ts'
-import type { Locator, Mover } from './locator.ts'
-import type { AnswerItem, BatchesItem, Ends, PlacedItem, StoppedItem } from './message.ts'
-import type { Asker, PlacePeers } from './place-peers.ts'
+import { RemoteFetchBuffer } from './arrived-batches.ts'
+import type { LeaderLocator, TopicChangeListener } from './locator.ts'
+import type {
+  PeerResponseItem,
+  FetchBatchesItem,
+  ReportedOffsets,
+  FetchPositionedItem,
+  FetchStoppedItem,
+} from './message.ts'
+import type { PeerResponseListener, PeerDataTransport } from './place-peers.ts'
 
 /** Interval between attempts to find a leader. */
-const AGAIN_MS = 50
+const LEADER_RETRY_INTERVAL_MS = 50
 /**
  * Initial timeout for opening the fetch. It doubles with each retry, because resolving the start offset can be slow.
  */
-const ANSWER_MS = 1_000
-const NOTHING: LogLending = { kind: 'nothing' }
-const LENT: LogLending = { kind: 'lent' }
+const INITIAL_OPEN_TIMEOUT_MS = 1_000
+const NOTHING: BorrowedLogReadResult = { kind: 'nothing' }
+const LENT: BorrowedLogReadResult = { kind: 'lent' }
 
-export interface ThereReadContext {
-  readonly peers: PlacePeers
-  readonly locator: Locator
+export interface RemoteFetchContext {
+  readonly peers: PeerDataTransport
+  readonly locator: LeaderLocator
   readonly timers: Timers
-  readonly waiting: Waiting
+  readonly waiting: WaitManager
   /** Creates another fetch of the partition with the same read mode. */
-  fork(topic: TopicImage, partition: number, mode: ReadMode): ThereRead
+  fork(topic: TopicImage, partition: number, mode: ReadMode): RemoteFetch
   /** Called when the fetch ends, to return its credit to the shared budget. */
   onEnd(): void
 }
 
 /** The options of a fetch for one partition. */
-export type ReadAsk = Pick<FetchRequest, 'start' | 'until' | 'clamp'> & ReadMode
+export type RemoteFetchOptions = Pick<FetchRequest, 'start' | 'until' | 'clamp'> & ReadMode
 
 /** The fields of a position that the leader's response determines. */
-type Guided = Pick<FetchPosition, 'offset' | 'untilOffset' | 'jump'>
+type ResolvedPositionFields = Pick<FetchPosition, 'offset' | 'untilOffset' | 'jump'>
 
 /** The start and end offsets that the leader resolved. */
-export type Placed = Readonly<Pick<FetchPosition, 'offset' | 'untilOffset'>>
+export type ResolvedFetchRange = Readonly<Pick<FetchPosition, 'offset' | 'untilOffset'>>
 
-export class ThereRead implements Place, Asker, Mover, Timed {
+export class RemoteFetch implements PartitionReader, PeerResponseListener, TopicChangeListener, Expirable {
   readonly topicId: TopicId
   readonly partition: number
-  readonly room = new WaitingRoom()
+  readonly waitList = new WaitList()
   startOffset = 0
   highWatermark = 0
   visibleEnd = 0
@@ -71,7 +77,7 @@ export class ThereRead implements Place, Asker, Mover, Timed {
   #readableEnd = 0
   /** The leader has not learned the commit point yet, so more may follow `#readableEnd`. */
   #isEndUnknown = false
-  readonly #context: ThereReadContext
+  readonly #context: RemoteFetchContext
   readonly #topic: string
   readonly #until: FetchUntil | null
   #clamp: boolean
@@ -87,60 +93,60 @@ export class ThereRead implements Place, Asker, Mover, Timed {
   #id = -1
   #leader = -1
   #retry: TimerHandle | null = null
-  #answerMs = ANSWER_MS
+  #openTimeoutMs = INITIAL_OPEN_TIMEOUT_MS
   /** Resolves the promise of `open` with the first response. Null afterwards. */
-  #onPlaced: ((placed: Placed | FetchRefusal) => void) | null = null
+  #onPositioned: ((placed: ResolvedFetchRange | FetchRefusal) => void) | null = null
   /** The session's position, which is updated with the offsets that the leader resolves. */
-  #position: Guided | null = null
-  #jump: Jump | null = null
-  readonly #arrived = new ArrivedBatches()
+  #position: ResolvedPositionFields | null = null
+  #jump: OffsetJump | null = null
+  readonly #buffer = new RemoteFetchBuffer()
   /** The offset at which the leader's next batches start. Negative until the start offset is known. */
   #streamOffset = -1
   /** The resolved start offset. */
   #beginOffset = 0
   #untilOffset = Infinity
-  #turn = 0
+  #seekGeneration = 0
   /** Bytes that were consumed but not yet granted as new credit. */
   #readBytes = 0
   #failure: { readonly offset: number; readonly refusal: FetchRefusal } | null = null
 
-  constructor(context: ThereReadContext, { id, name }: TopicImage, partition: number, ask: ReadAsk) {
+  constructor(context: RemoteFetchContext, { id, name }: TopicImage, partition: number, options: RemoteFetchOptions) {
     this.#context = context
     this.topicId = id
     this.#topic = name
     this.partition = partition
-    this.#start = ask.start
-    this.#until = ask.until
-    this.#clamp = ask.clamp
-    this.#isNearest = ask.isNearest
-    this.#isUncommitted = ask.isUncommitted
-    context.locator.attend(this)
+    this.#start = options.start
+    this.#until = options.until
+    this.#clamp = options.clamp
+    this.#isNearest = options.isNearest
+    this.#isUncommitted = options.isUncommitted
+    context.locator.addListener(this)
   }
 
   /**
    * Opens the fetch. Resolves when a leader responds or `timeOutOpen` is called. In the latter case the fetch keeps
    * trying.
    */
-  open(): Promise<Placed | FetchRefusal> {
+  open(): Promise<ResolvedFetchRange | FetchRefusal> {
     return new Promise((resolve) => {
-      this.#onPlaced = resolve
-      this.#seekLeader()
+      this.#onPositioned = resolve
+      this.#findLeader()
     })
   }
 
   /** Resolves a pending `open` with a timeout error. */
-  settleLate(): void {
-    this.#settle(this.late())
+  timeOutOpen(): void {
+    this.#settle(this.timeoutRefusal())
   }
 
   /** Opens the fetch at a known offset without waiting. `epoch` is that of the preceding record. */
   openAt(offset: number, epoch: number | null): void {
-    this.presume(offset, epoch)
-    this.#seekLeader()
+    this.assumeStart(offset, epoch)
+    this.#findLeader()
   }
 
   /** Binds a position to this fetch, so that it receives the resolved offsets now or when the leader responds. */
-  guides(position: Guided): void {
+  bindPosition(position: ResolvedPositionFields): void {
     this.#position = position
     if (this.#streamOffset >= 0) position.offset = this.#beginOffset
     position.untilOffset = this.#untilOffset
@@ -148,9 +154,9 @@ export class ThereRead implements Place, Asker, Mover, Timed {
   }
 
   /** Sets a provisional start offset while the leader is unavailable. */
-  presume(offset: number, epoch: number | null): void {
+  assumeStart(offset: number, epoch: number | null): void {
     if (this.#streamOffset >= 0) return
-    this.#arrived.beginAt(offset, epoch)
+    this.#buffer.beginAt(offset, epoch)
     this.#resumeAt(offset, epoch)
     if (this.#position !== null) this.#position.offset = offset
   }
@@ -159,42 +165,42 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     return this.#leader < 0 ? null : this.#leader
   }
 
-  get isPlaced(): boolean {
+  get isPositioned(): boolean {
     return this.#streamOffset >= 0
   }
 
-  late(): PlaceRefusal {
+  timeoutRefusal(): RoutingRefusal {
     if (this.#state === 'open' && this.#isEndUnknown) return { kind: 'loading' }
-    return this.#context.locator.notLed(this.topicId, this.#topic, this.partition)
+    return this.#context.locator.notLeaderRefusal(this.topicId, this.#topic, this.partition)
   }
 
   // --- Partition reader interface ---
 
   get isRemoved(): boolean {
-    return this.#gone() !== null
+    return this.#deletionRefusal() !== null
   }
 
   get isRetired(): boolean {
-    return this.#gone()?.kind === 'unknown-partition'
+    return this.#deletionRefusal()?.kind === 'unknown-partition'
   }
 
-  removal(): PlaceRefusal | null {
-    return this.#gone()
+  removal(): RoutingRefusal | null {
+    return this.#deletionRefusal()
   }
 
   problemAt(offset: number): FetchRefusal | null {
-    return this.#failure !== null && this.#failure.offset === offset && !this.isAtHand(offset)
+    return this.#failure !== null && this.#failure.offset === offset && !this.isAvailable(offset)
       ? this.#failure.refusal
       : null
   }
 
-  isAtHand(offset: number): boolean {
+  isAvailable(offset: number): boolean {
     this.#align(offset)
-    return this.#arrived.holds(offset)
+    return this.#buffer.holds(offset)
   }
 
   isPending(offset: number): boolean {
-    if (this.isAtHand(offset) || this.#state === 'ended') return false
+    if (this.isAvailable(offset) || this.#state === 'ended') return false
     if (this.#state === 'seeking' || this.#state === 'opening') return true
     return this.#failure === null && (offset < this.#readableEnd || this.#isEndUnknown)
   }
@@ -205,11 +211,11 @@ export class ThereRead implements Place, Asker, Mover, Timed {
   }
 
   epochAt(offset: number): number {
-    return this.#arrived.epochAt(offset) ?? -1
+    return this.#buffer.epochAt(offset) ?? -1
   }
 
   bytesBetween(from: number, to: number): number {
-    return this.#arrived.bytesBetween(from, to)
+    return this.#buffer.bytesBetween(from, to)
   }
 
   /** Returns the timestamp unchanged, because the leader applies time bounds. */
@@ -217,13 +223,13 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     return appendedAt
   }
 
-  lend(from: number, bytesMax: number, use: Uses<Uint8Array>): LogLending {
-    if (!this.isAtHand(from)) return NOTHING
-    this.#arrived.lend(from, bytesMax, use)
+  lend(from: number, bytesMax: number, use: BorrowedBytesCallback<Uint8Array>): BorrowedLogReadResult {
+    if (!this.isAvailable(from)) return NOTHING
+    this.#buffer.lend(from, bytesMax, use)
     return LENT
   }
 
-  fork(topic: TopicImage, offset: number): ThereRead {
+  fork(topic: TopicImage, offset: number): RemoteFetch {
     const fork = this.#context.fork(topic, this.partition, {
       isNearest: this.#isNearest,
       isUncommitted: this.#isUncommitted,
@@ -232,7 +238,7 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     fork.highWatermark = this.highWatermark
     fork.visibleEnd = this.visibleEnd
     fork.#readableEnd = this.#readableEnd
-    fork.openAt(offset, this.#arrived.epochAt(offset - 1))
+    fork.openAt(offset, this.#buffer.epochAt(offset - 1))
     return fork
   }
 
@@ -242,32 +248,32 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     if (this.#state === 'opening' || this.#state === 'open') this.#endAtLeader()
     if (this.#retry !== null) timers.cancel(this.#retry)
     this.#retry = null
-    locator.leave(this)
+    locator.removeListener(this)
     this.#state = 'ended'
-    this.#arrived.clear()
+    this.#buffer.clear()
     this.#settle({ kind: 'closing' })
     this.#context.onEnd()
   }
 
   // --- Leader communication ---
 
-  onAnswer(item: AnswerItem, bytes: Uint8Array): void {
+  onResponse(item: PeerResponseItem, bytes: Uint8Array): void {
     switch (item.kind) {
       case 'placed':
-        return this.#placed(item)
+        return this.#handlePositioned(item)
       case 'batches':
-        return this.#took(item, bytes)
+        return this.#handleBatches(item, bytes)
       case 'stopped':
-        return this.#stopped(item)
+        return this.#handleStopped(item)
       case 'ends':
-        this.#heard(item)
+        this.#updateOffsets(item)
         return this.#wake()
       default:
     }
   }
 
   onLost(): void {
-    if (this.#state !== 'ended') this.#seekAgain()
+    if (this.#state !== 'ended') this.#reconnect()
   }
 
   topicChanged(): void {
@@ -277,10 +283,10 @@ export class ThereRead implements Place, Asker, Mover, Timed {
       this.#settle(location.refusal)
       return this.#wake()
     }
-    if (this.#state === 'seeking') return this.#seekLeader()
+    if (this.#state === 'seeking') return this.#findLeader()
     if (this.#state === 'stopped' || (location.kind === 'led' && location.nodeId === this.#leader)) return
     this.#endAtLeader()
-    this.#seekAgain()
+    this.#reconnect()
   }
 
   #endAtLeader(): void {
@@ -289,21 +295,21 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     peers.send(this.#leader, { kind: 'end', id: this.#id })
   }
 
-  #seekAgain(): void {
+  #reconnect(): void {
     this.#state = 'seeking'
     this.#wake()
-    this.#seekLeader()
+    this.#findLeader()
   }
 
-  #seekLeader(): void {
+  #findLeader(): void {
     const { peers } = this.#context
     const location = this.#locate()
     if (location.kind === 'gone') return this.#settle(location.refusal)
     if (location.kind === 'led' && peers.isUp(location.nodeId)) return this.#openAt(location.nodeId)
-    this.#later(AGAIN_MS)
+    this.#scheduleRetry(LEADER_RETRY_INTERVAL_MS)
   }
 
-  #later(ms: number): void {
+  #scheduleRetry(ms: number): void {
     const { timers } = this.#context
     if (this.#retry !== null) timers.cancel(this.#retry)
     this.#retry = timers.at(timers.nowMs() + ms, this)
@@ -314,19 +320,19 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     if (this.#state === 'opening') {
       // Retry, because a starting broker accepts connections before it serves fetches and drops the requests that
       // arrive meanwhile.
-      this.#answerMs *= 2
+      this.#openTimeoutMs *= 2
       this.#endAtLeader()
       this.#state = 'seeking'
     }
-    if (this.#state === 'seeking') this.#seekLeader()
+    if (this.#state === 'seeking') this.#findLeader()
   }
 
   #openAt(nodeId: number): void {
     const { peers } = this.#context
     this.#state = 'opening'
     this.#leader = nodeId
-    this.#id = peers.ask(nodeId, this)
-    this.#turn = 0
+    this.#id = peers.registerRequest(nodeId, this)
+    this.#seekGeneration = 0
     this.#readBytes = 0
     peers.send(nodeId, {
       kind: 'open',
@@ -340,50 +346,50 @@ export class ThereRead implements Place, Asker, Mover, Timed {
       isNearest: this.#isNearest,
       isUncommitted: this.#isUncommitted,
     })
-    this.#later(this.#answerMs)
+    this.#scheduleRetry(this.#openTimeoutMs)
   }
 
   /** The credit to offer when opening. Bytes that are still buffered count against it. */
   get #creditBytes(): number {
-    return Math.max(1, limits.PLACE_CREDIT_BYTES_MAX - this.#arrived.bytes)
+    return Math.max(1, limits.PLACE_CREDIT_BYTES_MAX - this.#buffer.bytes)
   }
 
-  #placed({ offset, untilOffset, epoch, jump, ...ends }: PlacedItem): void {
+  #handlePositioned({ offset, untilOffset, epoch, jump, ...ends }: FetchPositionedItem): void {
     this.#state = 'open'
-    this.#answerMs = ANSWER_MS
-    this.#heard(ends)
-    if (!this.isPlaced) {
-      this.#arrived.beginAt(offset, epoch)
+    this.#openTimeoutMs = INITIAL_OPEN_TIMEOUT_MS
+    this.#updateOffsets(ends)
+    if (!this.isPositioned) {
+      this.#buffer.beginAt(offset, epoch)
       this.#resumeAt(offset, epoch)
       if (jump !== null) this.#jump = { topic: this.#topic, partition: this.partition, to: offset, ...jump }
-      if (this.#position !== null) this.guides(this.#position)
+      if (this.#position !== null) this.bindPosition(this.#position)
     } else if (offset !== this.#streamOffset) {
       // The position moved while the leader was resolving it.
       this.#seek(this.#streamOffset)
     }
-    this.#bound(untilOffset)
+    this.#setEndOffset(untilOffset)
     this.#settle({ offset, untilOffset: untilOffset ?? Infinity })
     this.#wake()
   }
 
-  #took({ turn, fromOffset, nextOffset, untilOffset, ...ends }: BatchesItem, bytes: Uint8Array): void {
-    this.#heard(ends)
-    if (turn !== this.#turn || fromOffset !== this.#streamOffset) return
-    if (!this.#arrived.add(bytes, fromOffset, nextOffset)) return
+  #handleBatches({ turn, fromOffset, nextOffset, untilOffset, ...ends }: FetchBatchesItem, bytes: Uint8Array): void {
+    this.#updateOffsets(ends)
+    if (turn !== this.#seekGeneration || fromOffset !== this.#streamOffset) return
+    if (!this.#buffer.add(bytes, fromOffset, nextOffset)) return
     this.#streamOffset = nextOffset
-    this.#start = this.#resumption(nextOffset, this.#arrived.epochAt(nextOffset - 1))
-    this.#bound(untilOffset)
+    this.#start = this.#cursorAt(nextOffset, this.#buffer.epochAt(nextOffset - 1))
+    this.#setEndOffset(untilOffset)
     this.#wake()
   }
 
-  #stopped({ turn, offset, refusal }: StoppedItem): void {
-    if (turn !== this.#turn) return
+  #handleStopped({ turn, offset, refusal }: FetchStoppedItem): void {
+    if (turn !== this.#seekGeneration) return
     if (refusal.kind === 'not-leader' || refusal.kind === 'loading' || refusal.kind === 'closing') {
       this.#context.peers.forget(this.#id)
       this.#state = 'seeking'
       this.#isNearest = false
       this.#wake()
-      return this.#later(AGAIN_MS)
+      return this.#scheduleRetry(LEADER_RETRY_INTERVAL_MS)
     }
     if (offset === null) {
       // The fetch could not start or resume. A later seek reopens it.
@@ -395,7 +401,12 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     this.#wake()
   }
 
-  #heard({ highWatermark, readableEnd = highWatermark, visibleEnd = readableEnd, ...ends }: Ends): void {
+  #updateOffsets({
+    highWatermark,
+    readableEnd = highWatermark,
+    visibleEnd = readableEnd,
+    ...ends
+  }: ReportedOffsets): void {
     this.startOffset = ends.startOffset
     this.sealedEnd = ends.sealedEnd ?? 0
     this.#isEndUnknown = ends.isEndUnknown === true
@@ -405,19 +416,19 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     this.visibleEnd = Math.max(this.visibleEnd, visibleEnd)
   }
 
-  #bound(untilOffset: number | null): void {
+  #setEndOffset(untilOffset: number | null): void {
     if (untilOffset === null) return
     this.#untilOffset = untilOffset
     if (this.#position !== null) this.#position.untilOffset = untilOffset
   }
 
   #wake(): void {
-    this.#context.waiting.wake(this.room)
+    this.#context.waiting.wake(this.waitList)
   }
 
-  #settle(placed: Placed | FetchRefusal): void {
-    this.#onPlaced?.(placed)
-    this.#onPlaced = null
+  #settle(placed: ResolvedFetchRange | FetchRefusal): void {
+    this.#onPositioned?.(placed)
+    this.#onPositioned = null
   }
 
   // --- Position and flow control ---
@@ -425,9 +436,9 @@ export class ThereRead implements Place, Asker, Mover, Timed {
   /** Discards buffered batches before `offset`, and seeks if the offset is outside the stream. */
   #align(offset: number): void {
     if (this.#streamOffset < 0 || this.#state === 'ended') return
-    this.#readBytes += this.#arrived.dropBelow(offset)
-    const expected = this.#arrived.fromOffset ?? this.#streamOffset
-    const isWithin = this.#arrived.isEmpty ? offset === expected : offset >= expected
+    this.#readBytes += this.#buffer.dropBelow(offset)
+    const expected = this.#buffer.fromOffset ?? this.#streamOffset
+    const isWithin = this.#buffer.isEmpty ? offset === expected : offset >= expected
     if (!isWithin) this.#seek(offset)
     else if (this.#state === 'open') this.#grant()
   }
@@ -445,28 +456,34 @@ export class ThereRead implements Place, Asker, Mover, Timed {
   }
 
   #seek(offset: number): void {
-    this.#arrived.clear()
+    this.#buffer.clear()
     this.#failure = null
-    this.#resumeAt(offset, this.#arrived.epochAt(offset - 1))
+    this.#resumeAt(offset, this.#buffer.epochAt(offset - 1))
     this.#readBytes = 0
-    if (this.#state === 'stopped') return this.#seekAgain()
+    if (this.#state === 'stopped') return this.#reconnect()
     if (this.#state !== 'open') return
     const creditBytes = limits.PLACE_CREDIT_BYTES_MAX
-    this.#context.peers.send(this.#leader, { kind: 'seek', id: this.#id, offset, creditBytes, turn: ++this.#turn })
+    this.#context.peers.send(this.#leader, {
+      kind: 'seek',
+      id: this.#id,
+      offset,
+      creditBytes,
+      turn: ++this.#seekGeneration,
+    })
   }
 
   #resumeAt(offset: number, epoch: number | null): void {
     if (this.#streamOffset < 0) this.#beginOffset = offset
     this.#streamOffset = offset
-    this.#start = this.#resumption(offset, epoch)
+    this.#start = this.#cursorAt(offset, epoch)
     this.#clamp = false
   }
 
-  #resumption(offset: number, epoch: number | null): FetchStart {
+  #cursorAt(offset: number, epoch: number | null): FetchStart {
     return { kind: 'cursor', entries: [{ topicId: this.topicId, partition: this.partition, offset, epoch }] }
   }
 
-  #locate(): ReturnType<Locator['locate']> {
+  #locate(): ReturnType<LeaderLocator['locate']> {
     const { locator, peers } = this.#context
     const location = locator.locate(this.topicId, this.#topic, this.partition)
     if (!this.#isNearest || location.kind === 'gone') return location
@@ -474,7 +491,7 @@ export class ThereRead implements Place, Asker, Mover, Timed {
     return nodeId === null ? location : { kind: 'led', nodeId }
   }
 
-  #gone(): PlaceRefusal | null {
+  #deletionRefusal(): RoutingRefusal | null {
     const location = this.#locate()
     return location.kind === 'gone' ? location.refusal : null
   }

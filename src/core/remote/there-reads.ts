@@ -4,20 +4,20 @@
 import { Budget, limits } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { ReadMode, FetchRefusal } from '../contracts/index.ts'
-import { type Placed, type ReadAsk, ThereRead, type ThereReadContext } from './there-read.ts'
+import { type ResolvedFetchRange, type RemoteFetchOptions, RemoteFetch, type RemoteFetchContext } from './there-read.ts'
 
 /** How long `open` waits for the leader before it returns an error. */
-const OPEN_MS = 2_000
+const OPEN_TIMEOUT_MS = 2_000
 const FROM_START = { start: { kind: 'earliest' }, until: null, clamp: false } as const
 
-export class ThereReads {
-  readonly #context: ThereReadContext
+export class RemoteFetchManager {
+  readonly #context: RemoteFetchContext
   readonly #budget = new Budget('reads at other brokers', limits.PLACE_READ_BYTES_MAX)
 
-  constructor(context: Omit<ThereReadContext, 'fork' | 'onEnd'>) {
+  constructor(context: Omit<RemoteFetchContext, 'fork' | 'onEnd'>) {
     this.#context = {
       ...context,
-      fork: (topic, partition, mode) => this.#forked(topic, partition, mode),
+      fork: (topic, partition, mode) => this.#createFetch(topic, partition, mode),
       onEnd: () => this.#budget.release(limits.PLACE_CREDIT_BYTES_MAX),
     }
   }
@@ -38,20 +38,20 @@ export class ThereReads {
   async open(
     topic: TopicImage,
     partition: number,
-    ask: ReadAsk,
-  ): Promise<{ read: ThereRead; placed: Placed | FetchRefusal } | FetchRefusal> {
+    options: RemoteFetchOptions,
+  ): Promise<{ read: RemoteFetch; placed: ResolvedFetchRange | FetchRefusal } | FetchRefusal> {
     if (!this.#budget.tryTake(limits.PLACE_CREDIT_BYTES_MAX)) return { kind: 'busy', topic: topic.name }
-    const read = new ThereRead(this.#context, topic, partition, ask)
+    const read = new RemoteFetch(this.#context, topic, partition, options)
     const { timers } = this.#context
-    const timer = timers.at(timers.nowMs() + OPEN_MS, { expire: () => read.settleLate() })
+    const timer = timers.at(timers.nowMs() + OPEN_TIMEOUT_MS, { expire: () => read.timeOutOpen() })
     const placed = await read.open()
     timers.cancel(timer)
     return { read, placed }
   }
 
   /** Opens a fetch of a new partition from its first record. */
-  begin(topic: TopicImage, partition: number, mode: ReadMode): ThereRead {
-    const read = this.#forked(topic, partition, mode)
+  openAtStart(topic: TopicImage, partition: number, mode: ReadMode): RemoteFetch {
+    const read = this.#createFetch(topic, partition, mode)
     void read.open()
     return read
   }
@@ -62,15 +62,15 @@ export class ThereReads {
     partition: number,
     { offset, epoch }: { offset: number; epoch: number | null },
     mode: ReadMode,
-  ): ThereRead {
-    const read = this.#forked(topic, partition, mode)
+  ): RemoteFetch {
+    const read = this.#createFetch(topic, partition, mode)
     read.openAt(offset, epoch)
     return read
   }
 
   /** Creates a fetch for an existing session. It counts against the budget but may exceed it. */
-  #forked(topic: TopicImage, partition: number, mode: ReadMode): ThereRead {
+  #createFetch(topic: TopicImage, partition: number, mode: ReadMode): RemoteFetch {
     this.#budget.take(limits.PLACE_CREDIT_BYTES_MAX)
-    return new ThereRead(this.#context, topic, partition, { ...FROM_START, ...mode })
+    return new RemoteFetch(this.#context, topic, partition, { ...FROM_START, ...mode })
   }
 }

@@ -4,22 +4,22 @@
 import type { TopicImage } from '../cluster/index.ts'
 import type { PartitionStatus } from '../partition/index.ts'
 import type { FetchRefusal } from '../contracts/index.ts'
-import type { Locator } from './locator.ts'
-import type { PlacePeers } from './place-peers.ts'
+import type { LeaderLocator } from './locator.ts'
+import type { PeerDataTransport } from './place-peers.ts'
 
-const TRIM_MS = 10_000
+const TRIM_TIMEOUT_MS = 10_000
 /** Timeout for status requests. A topic description omits the partitions whose leader takes longer. */
-const STATUS_MS = 1_000
+const STATUS_TIMEOUT_MS = 1_000
 
-interface ThereTrimsContext {
-  readonly peers: PlacePeers
-  readonly locator: Locator
+interface RemotePartitionAdminContext {
+  readonly peers: PeerDataTransport
+  readonly locator: LeaderLocator
 }
 
-export class ThereTrims {
-  readonly #context: ThereTrimsContext
+export class RemotePartitionAdmin {
+  readonly #context: RemotePartitionAdminContext
 
-  constructor(context: ThereTrimsContext) {
+  constructor(context: RemotePartitionAdminContext) {
     this.#context = context
   }
 
@@ -30,15 +30,15 @@ export class ThereTrims {
   ): Promise<FetchRefusal | { logStartOffset: number }> {
     const { peers, locator } = this.#context
     const location = locator.locate(topicId, name, partition)
-    const notLed = locator.notLed(topicId, name, partition)
+    const notLed = locator.notLeaderRefusal(topicId, name, partition)
     if (location.kind !== 'led' || !peers.isUp(location.nodeId)) return notLed
-    const answer = await peers.answer(location.nodeId, TRIM_MS, (id) => {
+    const response = await peers.request(location.nodeId, TRIM_TIMEOUT_MS, (id) => {
       return { kind: 'trim', id, topicId, partition, beforeOffset }
     })
-    if (answer?.kind === 'trimmed') return { logStartOffset: answer.logStartOffset }
-    if (answer?.kind !== 'stopped') return { kind: 'leader-lost', topic: name, partition }
+    if (response?.kind === 'trimmed') return { logStartOffset: response.logStartOffset }
+    if (response?.kind !== 'stopped') return { kind: 'leader-lost', topic: name, partition }
     // Use the local error, because the remote one lacks the topic name.
-    return answer.refusal.kind === 'not-leader' ? notLed : answer.refusal
+    return response.refusal.kind === 'not-leader' ? notLed : response.refusal
   }
 
   /**
@@ -47,21 +47,21 @@ export class ThereTrims {
    */
   async statuses(
     { id: topicId, name, partitions }: TopicImage,
-    isElsewhere: (partition: number) => boolean,
+    isRemote: (partition: number) => boolean,
   ): Promise<ReadonlyMap<number, PartitionStatus>> {
     const { peers, locator } = this.#context
     const leaders = new Set<number>()
     for (const { partition } of partitions) {
-      const location = isElsewhere(partition) ? locator.locate(topicId, name, partition) : null
+      const location = isRemote(partition) ? locator.locate(topicId, name, partition) : null
       if (location?.kind === 'led' && peers.isUp(location.nodeId)) leaders.add(location.nodeId)
     }
     const statuses = new Map<number, PartitionStatus>()
-    const asking = Array.from(leaders, (leader) =>
-      peers.answer(leader, STATUS_MS, (id) => ({ kind: 'ask-status', id, topicId })),
+    const requests = Array.from(leaders, (leader) =>
+      peers.request(leader, STATUS_TIMEOUT_MS, (id) => ({ kind: 'ask-status', id, topicId })),
     )
-    for (const answer of await Promise.all(asking)) {
-      if (answer?.kind !== 'status-told') continue
-      for (const { partition, ...status } of answer.partitions) {
+    for (const response of await Promise.all(requests)) {
+      if (response?.kind !== 'status-told') continue
+      for (const { partition, ...status } of response.partitions) {
         // Older brokers do not support transactions and omit the last stable offset.
         statuses.set(partition, { ...status, lastStableOffset: status.lastStableOffset ?? status.highWatermark })
       }

@@ -1,2 +1,2 @@
-export { Repairs, type ReplicaVerification } from './repairs.ts'
+export { ReplicaRepairManager, type ReplicaVerification } from './repairs.ts'
 export { Scrubber, type ScrubSettings } from './scrubber.ts'

@@ -1,7 +1,7 @@
 // Sends repair requests to other brokers, pairs the responses with them, and passes incoming requests to a handler.
 
 import type { Timers } from '../timers/index.ts'
-import { type Peer, type PeerListener, PeerMessageRefused, type Peers } from '../ports/index.ts'
+import { type Peer, type PeerListener, InvalidPeerMessageError, type Peers } from '../ports/index.ts'
 import { decodeRepairMessage, encodeRepairMessage, type RepairRequest, type RepairResponse } from './repair-codec.ts'
 
 export interface RepairReply {
@@ -10,9 +10,9 @@ export interface RepairReply {
 }
 
 export const NO_PAYLOAD = new Uint8Array(0)
-export const UNAVAILABLE: RepairReply = { body: { kind: 'unavailable' }, payload: NO_PAYLOAD }
+export const UNAVAILABLE_REPLY: RepairReply = { body: { kind: 'unavailable' }, payload: NO_PAYLOAD }
 
-export class RepairPeers implements PeerListener {
+export class RepairTransport implements PeerListener {
   readonly #peers: Peers
   readonly #timers: Timers
   readonly #handle: (request: RepairRequest) => Promise<RepairReply>
@@ -34,23 +34,23 @@ export class RepairPeers implements PeerListener {
 
   close(): void {
     this.#isClosed = true
-    for (const { resolve } of this.#pending.values()) resolve(UNAVAILABLE)
+    for (const { resolve } of this.#pending.values()) resolve(UNAVAILABLE_REPLY)
   }
 
   /** Sends a repair request. Resolves to `unavailable` if the broker is down or does not respond in time. */
   async request(nodeId: number, body: RepairRequest, timeoutMs: number): Promise<RepairReply> {
     const id = this.#nextId++
     const parts = encodeRepairMessage({ id, body, payload: NO_PAYLOAD })
-    if (this.#isClosed || !this.#peers.send(nodeId, 'bulk', 'repair', parts)) return UNAVAILABLE
+    if (this.#isClosed || !this.#peers.send(nodeId, 'bulk', 'repair', parts)) return UNAVAILABLE_REPLY
     const response = new Promise<RepairReply>((resolve) => this.#pending.set(id, { nodeId, resolve }))
     const reply = await this.#timers.within(timeoutMs, response)
     this.#pending.delete(id)
-    return reply ?? UNAVAILABLE
+    return reply ?? UNAVAILABLE_REPLY
   }
 
   async onMessage({ nodeId }: Peer, bytes: Uint8Array): Promise<void> {
     const message = decodeRepairMessage(bytes)
-    if (message === null) throw new PeerMessageRefused('malformed repair message')
+    if (message === null) throw new InvalidPeerMessageError('malformed repair message')
     const { id, body, payload } = message
     if ('topicId' in body && (body.kind === 'read' || body.kind === 'verify')) {
       const reply = await this.#handle(body)
@@ -62,6 +62,6 @@ export class RepairPeers implements PeerListener {
   }
 
   onDown({ nodeId }: Peer): void {
-    for (const pending of this.#pending.values()) if (pending.nodeId === nodeId) pending.resolve(UNAVAILABLE)
+    for (const pending of this.#pending.values()) if (pending.nodeId === nodeId) pending.resolve(UNAVAILABLE_REPLY)
   }
 }

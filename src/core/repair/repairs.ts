@@ -2,13 +2,13 @@
 // and verifies replicas on request. The README in this folder describes the policy.
 
 import { Budget, type TopicId } from '../base/index.ts'
-import { type ClusterImage, isCountedOn, type PartitionImage, RECOVERY_LEVEL } from '../cluster/index.ts'
+import { type ClusterImage, isEligibleReplica, type PartitionImage, RECOVERY_LEVEL } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { RepairSource } from '../log/index.ts'
 import type { Clock, Counter, Events, Meter, Peers } from '../ports/index.ts'
-import type { HeldPartition, RepairState } from '../replicas/index.ts'
+import type { LocalPartition, RepairState } from '../replicas/index.ts'
 import { CORRUPT_RANGES_MAX, type RepairRequest, type VerifyResponse } from './repair-codec.ts'
-import { NO_PAYLOAD, RepairPeers, type RepairReply, UNAVAILABLE } from './repair-peers.ts'
+import { NO_PAYLOAD, RepairTransport, type RepairReply, UNAVAILABLE_REPLY } from './repair-peers.ts'
 
 /** A corrupt replica stays in the ISR for this long, so that a quick repair causes no failover. */
 const ISR_GRACE_MS = 2_000
@@ -16,8 +16,8 @@ const ISR_GRACE_MS = 2_000
 const READER_WAIT_MS = 30_000
 const RETRY_MS_MIN = 250
 const RETRY_MS_MAX = 10_000
-const REPAIRS_AT_ONCE = 4
-const REQUESTS_AT_ONCE = 32
+const CONCURRENT_REPAIRS_MAX = 4
+const CONCURRENT_REQUESTS_MAX = 32
 const READ_BYTES = 1024 * 1024
 const READ_TIMEOUT_MS = 5_000
 /**
@@ -29,7 +29,7 @@ const VERIFY_MS = 3_000
 const VERIFY_REPAIR_WAIT_MS = 6_000
 const VERIFY_TIMEOUT_MS = 15_000
 
-export interface RepairsContext {
+export interface ReplicaRepairContext {
   readonly nodeId: number
   readonly peers: Peers
   readonly clock: Clock
@@ -37,7 +37,7 @@ export interface RepairsContext {
   readonly events: Events
   readonly meter: Meter
   image(): ClusterImage
-  heldOf(topicId: TopicId, partition: number): HeldPartition | null
+  heldOf(topicId: TopicId, partition: number): LocalPartition | null
   readonly halt: (why: string, error: unknown) => void
 }
 
@@ -49,7 +49,7 @@ export type ReplicaVerification = { readonly nodeId: number } & (
 )
 
 /** The repair of one replica, from the first corruption found until the replica is intact or closed. */
-interface Job {
+interface RepairJob {
   readonly startedMs: number
   retryMs: number
   /** The attempt in progress. */
@@ -59,21 +59,21 @@ interface Job {
   hasLoggedFailure: boolean
 }
 
-export class Repairs {
-  readonly #context: RepairsContext
-  readonly #peers: RepairPeers
-  readonly #jobs = new Map<HeldPartition, Job>()
-  readonly #repairCounts = new WeakMap<HeldPartition, number>()
-  readonly #slots = new Budget('repairs', REPAIRS_AT_ONCE)
+export class ReplicaRepairManager {
+  readonly #context: ReplicaRepairContext
+  readonly #peers: RepairTransport
+  readonly #jobs = new Map<LocalPartition, RepairJob>()
+  readonly #repairCounts = new WeakMap<LocalPartition, number>()
+  readonly #slots = new Budget('repairs', CONCURRENT_REPAIRS_MAX)
   readonly #repaired: Counter
   readonly #repairedBytes: Counter
   #requests = 0
   #isClosed = false
 
-  constructor(context: RepairsContext) {
+  constructor(context: ReplicaRepairContext) {
     const { peers, timers, clock, meter } = context
     this.#context = context
-    this.#peers = new RepairPeers(peers, timers, Math.floor(Math.abs(clock.now())) * 1_000, (request) =>
+    this.#peers = new RepairTransport(peers, timers, Math.floor(Math.abs(clock.now())) * 1_000, (request) =>
       this.#handle(request),
     )
     this.#repaired = meter.counter('naru_log_repairs_total')
@@ -87,28 +87,30 @@ export class Repairs {
   close(): void {
     this.#isClosed = true
     this.#peers.close()
-    for (const [held, job] of this.#jobs) this.#finish(held, job)
+    for (const [replica, job] of this.#jobs) this.#finish(replica, job)
   }
 
   /** Starts to repair a corrupt replica, unless it has no other replica or the cluster is below feature level 6. */
-  onDamaged(held: HeldPartition): void {
-    if (this.#jobs.has(held) || !this.#isRepairable(held)) return
+  onDamaged(replica: LocalPartition): void {
+    if (this.#jobs.has(replica) || !this.#isRepairable(replica)) return
     const { timers, halt } = this.#context
-    const job: Job = {
+    const job: RepairJob = {
       startedMs: timers.nowMs(),
       retryMs: RETRY_MS_MIN,
       attempt: null,
       unreachable: new Set(),
       hasLoggedFailure: false,
     }
-    this.#jobs.set(held, job)
-    held.setRepair({})
+    this.#jobs.set(replica, job)
+    replica.setRepair({})
     const after = (ms: number, change: Partial<RepairState>): void => {
-      timers.at(job.startedMs + ms, { expire: () => void (this.#jobs.get(held) === job && held.setRepair(change)) })
+      timers.at(job.startedMs + ms, {
+        expire: () => void (this.#jobs.get(replica) === job && replica.setRepair(change)),
+      })
     }
     after(ISR_GRACE_MS, { staysInSync: false })
     after(READER_WAIT_MS, { holdsReaders: false })
-    this.#run(held, job).catch((error: unknown) => halt('repair failed', error))
+    this.#run(replica, job).catch((error: unknown) => halt('repair failed', error))
   }
 
   /** Verifies part of every replica of a partition, starting at `offset`, and repairs the corruption that it finds. */
@@ -132,78 +134,79 @@ export class Repairs {
     return this.#context.image().featureLevel >= RECOVERY_LEVEL
   }
 
-  #isRepairable(held: HeldPartition): boolean {
-    if (this.#isClosed || held.isClosed || held.live.damage === null || held.live.isOfOtherHistory) return false
-    return this.#hasLevel && this.#otherReplicas(held).length > 0
+  #isRepairable(replica: LocalPartition): boolean {
+    if (this.#isClosed || replica.isClosed || replica.live.damage === null || replica.live.isOfOtherHistory)
+      return false
+    return this.#hasLevel && this.#otherReplicas(replica).length > 0
   }
 
   /** Lists the other replicas, in-sync ones first, because those are the most likely to be up and to have the batch. */
-  #otherReplicas({ topic, partition, image }: HeldPartition): number[] {
+  #otherReplicas({ topic, partition, image }: LocalPartition): number[] {
     const { isr = [], replicas = [] } = image ?? topic.partitions.find((one) => one.partition === partition) ?? {}
     return [...new Set([...isr, ...replicas])].filter((nodeId) => nodeId !== this.#context.nodeId)
   }
 
-  async #run(held: HeldPartition, job: Job): Promise<void> {
+  async #run(replica: LocalPartition, job: RepairJob): Promise<void> {
     // Yield first, because the read that found the corruption is still on the stack.
-    await new Promise<void>((resolve) => this.#context.clock.nextTurn(resolve))
-    const isActive = (): boolean => this.#jobs.get(held) === job && this.#isRepairable(held)
+    await new Promise<void>((resolve) => this.#context.clock.yieldToEventLoop(resolve))
+    const isActive = (): boolean => this.#jobs.get(replica) === job && this.#isRepairable(replica)
     let verifiedLeader: number | null = null
     while (isActive()) {
-      await this.#attempt(held, job)
-      const { leader } = held
+      await this.#attempt(replica, job)
+      const { leader } = replica
       if (leader !== verifiedLeader) {
-        verifiedLeader = isActive() && (await this.#isRebuildSafe(held, job.unreachable)) ? leader : null
+        verifiedLeader = isActive() && (await this.#isRebuildSafe(replica, job.unreachable)) ? leader : null
       }
       if (!isActive()) break
-      held.setRepair({ allowsRebuild: verifiedLeader !== null })
+      replica.setRepair({ allowsRebuild: verifiedLeader !== null })
       const { timers } = this.#context
       await new Promise<void>((resolve) => timers.at(timers.nowMs() + job.retryMs, { expire: resolve }))
       job.retryMs = Math.min(2 * job.retryMs, RETRY_MS_MAX)
     }
-    this.#finish(held, job)
+    this.#finish(replica, job)
   }
 
   /** Ends a repair job. Corruption found later starts a new job with new deadlines. */
-  #finish(held: HeldPartition, job: Job): void {
-    if (this.#jobs.get(held) !== job) return
-    this.#jobs.delete(held)
-    held.setRepair(null)
+  #finish(replica: LocalPartition, job: RepairJob): void {
+    if (this.#jobs.get(replica) !== job) return
+    this.#jobs.delete(replica)
+    replica.setRepair(null)
   }
 
   /** Starts a repair attempt, or joins the one in progress. */
-  #attempt(held: HeldPartition, job: Job): Promise<void> {
-    job.attempt ??= this.#repair(held, job).finally(() => (job.attempt = null))
+  #attempt(replica: LocalPartition, job: RepairJob): Promise<void> {
+    job.attempt ??= this.#repair(replica, job).finally(() => (job.attempt = null))
     return job.attempt
   }
 
-  async #repair(held: HeldPartition, job: Job): Promise<void> {
+  async #repair(replica: LocalPartition, job: RepairJob): Promise<void> {
     const { unreachable } = job
     unreachable.clear()
     const { events } = this.#context
-    const { topic, partition, live } = held
+    const { topic, partition, live } = replica
     if (!this.#slots.tryTake(1)) await this.#slots.wait(1).taken
     try {
-      const sources = this.#otherReplicas(held).map((nodeId) => this.#source(held, nodeId, unreachable))
+      const sources = this.#otherReplicas(replica).map((nodeId) => this.#source(replica, nodeId, unreachable))
       const intact = await live.repair(sources, (repair) => {
         events.warn('log-repaired', { topic: topic.name, partition, ...repair })
-        this.#repairCounts.set(held, (this.#repairCounts.get(held) ?? 0) + 1)
+        this.#repairCounts.set(replica, (this.#repairCounts.get(replica) ?? 0) + 1)
         this.#repaired.add(1)
         this.#repairedBytes.add(repair.bytes)
       })
-      if (intact.length > 0 && !held.isClosed) await live.clearDamage(intact)
+      if (intact.length > 0 && !replica.isClosed) await live.clearDamage(intact)
     } finally {
       this.#slots.release(1)
     }
-    if (!this.#isRepairable(held)) return this.#finish(held, job)
-    if (unreachable.size > 0) held.setRepair({ isPossible: true })
-    else held.setRepair({ isPossible: false, staysInSync: false, holdsReaders: false })
+    if (!this.#isRepairable(replica)) return this.#finish(replica, job)
+    if (unreachable.size > 0) replica.setRepair({ isPossible: true })
+    else replica.setRepair({ isPossible: false, staysInSync: false, holdsReaders: false })
     if (job.hasLoggedFailure) return
     job.hasLoggedFailure = true
     const { offset } = live.damage!
     events.warn('log-repair-failed', { topic: topic.name, partition, offset, unreachable: [...unreachable].join() })
   }
 
-  #source({ topicId, partition }: HeldPartition, nodeId: number, unreachable: Set<number>): RepairSource {
+  #source({ topicId, partition }: LocalPartition, nodeId: number, unreachable: Set<number>): RepairSource {
     return {
       nodeId,
       read: async (offset, anchorOffset) => {
@@ -221,9 +224,9 @@ export class Repairs {
    * only intact copies. The leader therefore first verifies its entire log, and repairs itself from this replica if
    * necessary.
    */
-  async #isRebuildSafe(held: HeldPartition, unreachable: ReadonlySet<number>): Promise<boolean> {
-    const { topicId, partition, leader, image } = held
-    if (leader === null || unreachable.has(leader) || isCountedOn(image!, this.#context.nodeId)) return false
+  async #isRebuildSafe(replica: LocalPartition, unreachable: ReadonlySet<number>): Promise<boolean> {
+    const { topicId, partition, leader, image } = replica
+    if (leader === null || unreachable.has(leader) || isEligibleReplica(image!, this.#context.nodeId)) return false
     const verifyLeader = async (offset: number): Promise<VerifyResponse | null> => {
       const { body } = await this.#peers.request(
         leader,
@@ -231,7 +234,7 @@ export class Repairs {
         VERIFY_TIMEOUT_MS,
       )
       const isIntact = body.kind === 'verified' && body.corrupt.length === 0 && !body.isRebuilding
-      return isIntact && held.leader === leader ? body : null
+      return isIntact && replica.leader === leader ? body : null
     }
     // An offset past the end reads nothing, so a leader with known corruption is not rescanned at every retry.
     if ((await verifyLeader(Number.MAX_SAFE_INTEGER)) === null) return false
@@ -246,45 +249,55 @@ export class Repairs {
   // --- Serving requests ---
 
   async #handle(request: RepairRequest): Promise<RepairReply> {
-    const held = this.#context.heldOf(request.topicId, request.partition)
-    if (held === null || held.isClosed || this.#isClosed || this.#requests >= REQUESTS_AT_ONCE) return UNAVAILABLE
+    const replica = this.#context.heldOf(request.topicId, request.partition)
+    if (replica === null || replica.isClosed || this.#isClosed || this.#requests >= CONCURRENT_REQUESTS_MAX)
+      return UNAVAILABLE_REPLY
     this.#requests++
     try {
-      const reply = await (request.kind === 'read' ? this.#read(held, request) : this.#verify(held, request.offset))
-      return held.isClosed ? UNAVAILABLE : reply
+      const reply = await (request.kind === 'read'
+        ? this.#read(replica, request)
+        : this.#verify(replica, request.offset))
+      return replica.isClosed ? UNAVAILABLE_REPLY : reply
     } finally {
       this.#requests--
     }
   }
 
   /** Serves any intact batch, even if this replica is out of sync or corrupt elsewhere. The requester checks it. */
-  async #read({ live }: HeldPartition, { offset, anchorOffset = offset }: RepairRequest): Promise<RepairReply> {
+  async #read({ live }: LocalPartition, { offset, anchorOffset = offset }: RepairRequest): Promise<RepairReply> {
     const read = await live.readForFollower(Math.max(offset, live.startOffset), READ_BYTES)
     if (read.kind !== 'batches') return { body: { kind: 'missing' }, payload: NO_PAYLOAD }
     const anchorEpoch = anchorOffset < live.endOffset ? live.epochAt(anchorOffset) : -1
     return { body: { kind: 'batches', anchorEpoch }, payload: read.bytes }
   }
 
-  async #verify(held: HeldPartition, offset: number): Promise<RepairReply> {
+  async #verify(replica: LocalPartition, offset: number): Promise<RepairReply> {
     const { timers } = this.#context
-    const { live } = held
-    const repairsBefore = this.#repairCounts.get(held) ?? 0
+    const { live } = replica
+    const repairsBefore = this.#repairCounts.get(replica) ?? 0
     const deadlineMs = timers.nowMs() + VERIFY_MS
     let bytes = 0
     let nextOffset: number | null = offset
-    while (nextOffset !== null && bytes < VERIFY_BYTES && timers.nowMs() < deadlineMs && !held.isClosed) {
+    while (nextOffset !== null && bytes < VERIFY_BYTES && timers.nowMs() < deadlineMs && !replica.isClosed) {
       const step = await live.verify(nextOffset)
       bytes += step.bytes
       nextOffset = step.nextOffset
     }
-    this.onDamaged(held)
-    const job = this.#jobs.get(held)
-    if (job !== undefined) await timers.within(VERIFY_REPAIR_WAIT_MS, this.#attempt(held, job))
+    this.onDamaged(replica)
+    const job = this.#jobs.get(replica)
+    if (job !== undefined) await timers.within(VERIFY_REPAIR_WAIT_MS, this.#attempt(replica, job))
     const corrupt = live.damages
       .slice(0, CORRUPT_RANGES_MAX)
       .map((damage) => ({ offset: damage.offset, endOffset: damage.nextReadableOffset }))
-    const repaired = (this.#repairCounts.get(held) ?? 0) - repairsBefore
-    const body: VerifyResponse = { kind: 'verified', bytes, nextOffset, repaired, corrupt, isRebuilding: held.isHollow }
+    const repaired = (this.#repairCounts.get(replica) ?? 0) - repairsBefore
+    const body: VerifyResponse = {
+      kind: 'verified',
+      bytes,
+      nextOffset,
+      repaired,
+      corrupt,
+      isRebuilding: replica.isRebuilding,
+    }
     return { body, payload: NO_PAYLOAD }
   }
 }

@@ -4,7 +4,7 @@
 import { readU32 } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Counter, Events, Meter, Random } from '../ports/index.ts'
-import type { HeldPartition } from '../replicas/index.ts'
+import type { LocalPartition } from '../replicas/index.ts'
 
 /** The first pass waits this long, or for the interval if that is shorter, so that it does not slow down a start. */
 const FIRST_PASS_DELAY_MS = 10 * 60_000
@@ -25,7 +25,7 @@ export interface ScrubberContext {
   readonly random: Random
   readonly events: Events
   readonly meter: Meter
-  held(): Iterable<HeldPartition>
+  held(): Iterable<LocalPartition>
   halt(why: string, error: unknown): void
 }
 
@@ -88,7 +88,7 @@ export class Scrubber {
    * Verifies one replica up to the end offset that it had at the start, because producers may append faster than the
    * scrub reads.
    */
-  async #scrub(held: HeldPartition): Promise<{ bytes: number; isCorrupt: boolean }> {
+  async #scrub(held: LocalPartition): Promise<{ bytes: number; isCorrupt: boolean }> {
     const { live } = held
     const { endOffset } = live
     let bytes = 0

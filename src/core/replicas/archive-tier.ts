@@ -1,7 +1,7 @@
 // The interface through which a leader replica reads archived records. `ArchivedLog` in `archive` implements it.
 
-import type { Uses } from '../base/index.ts'
-import type { Lending } from '../contracts/index.ts'
+import type { BorrowedBytesCallback } from '../base/index.ts'
+import type { PartitionReadResult } from '../contracts/index.ts'
 
 export interface ArchiveTier {
   /** Whether the list of archived parts has been loaded. */
@@ -15,7 +15,7 @@ export interface ArchiveTier {
   /** Waits a limited time for the list of archived parts. Resolves to whether it is loaded. */
   known(): Promise<boolean>
   /** Lends complete batches, starting with the one that contains `from`, which is below the local log. */
-  lend(from: number, bytesMax: number, use: Uses<Uint8Array>): Promise<Lending>
+  lend(from: number, bytesMax: number, use: BorrowedBytesCallback<Uint8Array>): Promise<PartitionReadResult>
   /** Finds the first offset at or after a time. `local` is the result for the local log. Null if the lookup failed. */
   offsetAtTime(ms: number, local: number): Promise<number | null>
   /** Estimates the offset of the first of the last `count` records below the local log. */

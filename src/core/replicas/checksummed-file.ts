@@ -3,7 +3,7 @@
 import type { LogContext } from '../log/index.ts'
 import { DiskError } from '../ports/index.ts'
 
-export type FileContext = Pick<LogContext, 'disk' | 'codec' | 'commits'>
+export type ChecksummedFileContext = Pick<LogContext, 'disk' | 'codec' | 'commits'>
 
 const ROOT = ''
 const HEADER_BYTES = 9
@@ -12,7 +12,7 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
 /** Returns the text of the file, or null if it is missing, unreadable or corrupt. */
-export function readChecksummed({ disk, codec }: FileContext, path: string): string | null {
+export function readChecksummedFile({ disk, codec }: ChecksummedFileContext, path: string): string | null {
   if (!disk.exists(path)) return null
   try {
     const file = disk.open(path, 'read')
@@ -32,8 +32,8 @@ export function readChecksummed({ disk, codec }: FileContext, path: string): str
 }
 
 /** Replaces the file durably. Resolves to false, and keeps the previous contents, if the disk is full. */
-export async function writeChecksummed(
-  { disk, codec, commits }: FileContext,
+export async function writeChecksummedFile(
+  { disk, codec, commits }: ChecksummedFileContext,
   path: string,
   text: string,
 ): Promise<boolean> {

@@ -4,10 +4,10 @@
 import type { TopicImage } from '../cluster/index.ts'
 import type { Partition } from '../partition/index.ts'
 import type { ReplicaRefusal } from '../contracts/index.ts'
-import { ReadReplica } from './read-replica.ts'
+import { ReadableReplica } from './read-replica.ts'
 import type { ReplicaContext } from './replica.ts'
 
-export class FollowedReplica extends ReadReplica {
+export class FollowerReplica extends ReadableReplica {
   readonly #onAdvance: ReplicaContext['onAdvance']
 
   constructor(topic: TopicImage, partition: number, live: Partition, { nodeId, onAdvance }: ReplicaContext) {
@@ -39,7 +39,7 @@ export class FollowedReplica extends ReadReplica {
 
   /** Stops serving reads, and wakes the readers so that they switch to another replica. */
   endReads(end: ReplicaRefusal['kind']): void {
-    this.ending ??= end
+    this.endReason ??= end
     this.moved()
   }
 }

@@ -3,48 +3,48 @@
 
 import type { TopicId } from '../base/index.ts'
 import {
-  isCountedOn,
-  isLastCountedOn,
+  isEligibleReplica,
+  isLastEligibleReplica,
   minInSyncReplicas,
   type PartitionImage,
   type TopicConfig,
   type TopicImage,
 } from '../cluster/index.ts'
-import type { Assignment, LagBounds, Partition, PartitionChange } from '../partition/index.ts'
+import type { LeaderAssignment, ReplicaLagLimits, Partition, PartitionChange } from '../partition/index.ts'
 import type { ReplicaRefusal } from '../contracts/index.ts'
-import { FollowedReplica } from './followed-replica.ts'
+import { FollowerReplica } from './followed-replica.ts'
 import { Replica, type ReplicaContext } from './replica.ts'
-import type { FolderState } from './start-history.ts'
+import type { DataFolderState } from './start-history.ts'
 
 /** Receives the events of replicated partitions. The replication module is the only implementation. */
 export interface ReplicationListener {
   /** Called when the partition's role, leader or assignment changes, or when it closes. */
-  onRole(held: HeldPartition): void
+  onRoleChanged(held: LocalPartition): void
   /** Called on the leader after an append. */
-  onAppended(held: HeldPartition): void
+  onAppended(held: LocalPartition): void
   /** Called on the leader after the high watermark advances. */
-  onCommitted(held: HeldPartition): void
+  onCommitted(held: LocalPartition): void
   /** Called on a follower after it syncs records to disk. */
-  onSynced(held: HeldPartition): void
+  onSynced(held: LocalPartition): void
   /** Called after the log is truncated, when fetching can resume from the new end offset. */
-  onCut(held: HeldPartition): void
+  onTruncated(held: LocalPartition): void
   /** Called when an append fails because the disk is full. */
-  onRefused(held: HeldPartition): void
+  onDiskFull(held: LocalPartition): void
 }
 
 /** The role that the metadata assigns to this broker for a partition. */
-type HeldAs =
-  | { readonly kind: 'leader'; readonly assignment: Assignment }
+type PartitionRole =
+  | { readonly kind: 'leader'; readonly assignment: LeaderAssignment }
   | { readonly kind: 'follower'; readonly leaderEpoch: number }
 
 /** The reasons why a replica that was just opened may be incomplete. */
-interface OpenedAs {
+interface OpenConditions {
   readonly isRenewed?: boolean
   readonly mayLack?: boolean
-  readonly folderState?: FolderState
+  readonly folderState?: DataFolderState
 }
 
-/** The consequences of an unfinished repair for a corrupt replica. `Repairs` sets them. */
+/** The consequences of an unfinished repair for a corrupt replica. `ReplicaRepairManager` sets them. */
 export interface RepairState {
   /** Whether another replica may still supply the corrupt batches. */
   readonly isPossible: boolean
@@ -57,7 +57,7 @@ export interface RepairState {
 
 const NEW_REPAIR: RepairState = { isPossible: true, staysInSync: true, holdsReaders: true, allowsRebuild: false }
 
-export class HeldPartition {
+export class LocalPartition {
   readonly topicId: TopicId
   readonly partition: number
   /** The partition's metadata as of the last applied change. Null until the first role is assigned. */
@@ -65,22 +65,22 @@ export class HeldPartition {
   /** The leader replica, or null if this broker is not the leader. */
   replica: Replica | null = null
   /** Serves nearest-replica reads. Null if this broker is the leader, or is out of sync while a leader exists. */
-  followed: FollowedReplica | null = null
+  followed: FollowerReplica | null = null
   isClosed = false
   /** Number of log comparison checks in this leader epoch. See `isComparingLogs`. */
-  looks = 0
+  comparisonChecks = 0
   /** The maximum lag of an in-sync follower. */
-  lagBounds: LagBounds = { lagMsMax: Infinity, lagMessagesMax: -1 }
+  lagBounds: ReplicaLagLimits = { lagMsMax: Infinity, lagMessagesMax: -1 }
   readonly live: Partition
   topic: TopicImage
   /** The current role, or null if none has been assumed. */
-  #as: HeldAs | null = null
+  #role: PartitionRole | null = null
   #replicates = false
-  #isHollow: boolean
+  #isRebuilding: boolean
   #repair: RepairState | null = null
-  #readersHeld: PromiseWithResolvers<void> | null = null
-  #mayLack: boolean
-  #folderState: FolderState
+  #blockedReaders: PromiseWithResolvers<void> | null = null
+  #mayLackTail: boolean
+  #folderState: DataFolderState
   readonly #context: ReplicaContext
   readonly #listener: ReplicationListener
 
@@ -90,11 +90,11 @@ export class HeldPartition {
     live: Partition,
     context: ReplicaContext,
     listener: ReplicationListener,
-    { isRenewed = false, mayLack = false, folderState = 'current' }: OpenedAs = {},
+    { isRenewed = false, mayLack = false, folderState = 'current' }: OpenConditions = {},
   ) {
     this.#folderState = folderState
-    this.#isHollow = isRenewed
-    this.#mayLack = mayLack
+    this.#isRebuilding = isRenewed
+    this.#mayLackTail = mayLack
     this.topic = topic
     this.topicId = topic.id
     this.partition = partition
@@ -107,9 +107,9 @@ export class HeldPartition {
    * Whether this replica replaces a corrupt one and has not yet caught up with the leader. The metadata may still list
    * it as in sync because of its predecessor, but it must not become the leader.
    */
-  get isHollow(): boolean {
-    if (this.#isHollow && this.live.following?.isWhole === true) this.#isHollow = false
-    return this.#isHollow
+  get isRebuilding(): boolean {
+    if (this.#isRebuilding && this.live.following?.hasAllCommitted === true) this.#isRebuilding = false
+    return this.#isRebuilding
   }
 
   /**
@@ -123,34 +123,35 @@ export class HeldPartition {
   /** Starts or updates the repair state. Null ends it. */
   setRepair(change: Partial<RepairState> | null): void {
     this.#repair = change === null ? null : { ...(this.#repair ?? NEW_REPAIR), ...change }
-    const released = this.#repair?.holdsReaders === true ? null : this.#readersHeld
-    this.#readersHeld = this.#repair?.holdsReaders === true ? (this.#readersHeld ?? Promise.withResolvers()) : null
-    this.#noteCopies()
+    const released = this.#repair?.holdsReaders === true ? null : this.#blockedReaders
+    this.#blockedReaders =
+      this.#repair?.holdsReaders === true ? (this.#blockedReaders ?? Promise.withResolvers()) : null
+    this.#updateReaderState()
     released?.resolve()
     if (this.isClosed) return
     if (released !== null || change === null) (this.replica ?? this.followed)?.moved()
     // A follower stops fetching while it is corrupt.
-    if (change === null) this.#listener.onCut(this)
+    if (change === null) this.#listener.onTruncated(this)
   }
 
   /** Whether this is the last eligible replica, so that no other is guaranteed to have its records. */
   get isLastCopy(): boolean {
-    return this.image !== null && isLastCountedOn(this.image, this.#context.nodeId)
+    return this.image !== null && isLastEligibleReplica(this.image, this.#context.nodeId)
   }
 
   /**
    * Whether this replica is the leader but may lack acknowledged records. It serves no requests until it has compared
    * its log with the other replicas (see `compareLogs`).
    */
-  get isAsking(): boolean {
-    return (this.#mayLack || this.isUnverified) && (this.live.inSync?.hasFollowers ?? false)
+  get isComparingLogs(): boolean {
+    return (this.#mayLackTail || this.isUnverified) && (this.live.inSync?.hasFollowers ?? false)
   }
 
   /**
    * Whether a power loss or recovery may have removed the end of the log, and the replica has not been in sync since.
    */
   get mayLackTail(): boolean {
-    return this.#mayLack
+    return this.#mayLackTail
   }
 
   /** Whether the data folder may be an older copy, and this log has not been checked against another replica since. */
@@ -170,10 +171,10 @@ export class HeldPartition {
    * Marks the log as complete after no reachable replica was found to have more records, and starts serving if this is
    * the leader.
    */
-  trust(): void {
-    this.#isWholeAgain()
-    this.live.inSync?.distrustBeyond(this.live.endOffset)
-    if (this.#as?.kind === 'leader' && !this.isClosed) this.#beginLead()
+  markComplete(): void {
+    this.#clearSuspicion()
+    this.live.inSync?.resetProgressBeyond(this.live.endOffset)
+    if (this.#role?.kind === 'leader' && !this.isClosed) this.#startLeading()
   }
 
   /** The broker to fetch from. Null if there is no leader or this broker is the leader. */
@@ -186,55 +187,55 @@ export class HeldPartition {
    * topic.
    */
   keepsRole(topic: TopicImage, image: PartitionImage, replicates: boolean): boolean {
-    if (this.#as === null || this.image !== image) return false
+    if (this.#role === null || this.image !== image) return false
     return this.topic.config === topic.config && this.#replicates === replicates
   }
 
   /** Applies the role that the metadata assigns. See `isAssignedToBroker` for `replicates`. */
-  async take(topic: TopicImage, image: PartitionImage, replicates: boolean): Promise<void> {
-    const as = heldAs(topic, image, this.#context.nodeId, replicates)
+  async applyRole(topic: TopicImage, image: PartitionImage, replicates: boolean): Promise<void> {
+    const as = deriveRole(topic, image, this.#context.nodeId, replicates)
     this.topic = topic
     this.#replicates = replicates
     // A sole replica is complete by definition.
-    const isAlone = as.kind === 'leader' && as.assignment.replicas.length === 1
-    if (isAlone || this.#isInSync) this.#isWholeAgain()
+    const isSoleReplica = as.kind === 'leader' && as.assignment.replicas.length === 1
+    if (isSoleReplica || this.#isInSync) this.#clearSuspicion()
     // A leader adds a replica to the ISR only if it has every committed record.
     const { nodeId } = this.#context
     const hasJoined = as.kind === 'follower' && image.isr.includes(nodeId) && this.image?.isr.includes(nodeId) === false
     if (hasJoined) this.#folderState = 'current'
-    const isSame = this.image?.leader === image.leader && this.#as !== null && isSameRole(this.#as, as)
+    const isSame = this.image?.leader === image.leader && this.#role !== null && isSameRole(this.#role, as)
     this.image = image
-    if (this.live.leaderEpoch !== image.leaderEpoch) this.looks = 0
-    if (isSame) return this.#putFollowed(topic)
-    this.#as = null
+    if (this.live.leaderEpoch !== image.leaderEpoch) this.comparisonChecks = 0
+    if (isSame) return this.#updateFollowerReplica(topic)
+    this.#role = null
     if (as.kind === 'follower') {
-      this.#endLead('lead-ended')
-      if (this.live.becomeFollower(as.leaderEpoch, image.lossAcceptedEpoch) === 'follows') this.#as = as
-    } else if (this.isHollow) {
-      this.#endLead('lead-ended')
+      this.#stopLeading('lead-ended')
+      if (this.live.becomeFollower(as.leaderEpoch, image.lossAcceptedEpoch) === 'follows') this.#role = as
+    } else if (this.isRebuilding) {
+      this.#stopLeading('lead-ended')
     } else if ((await this.live.becomeLeader(as.assignment)) === 'leads') {
-      this.#as = as
-      if (!this.isAsking) this.#beginLead()
+      this.#role = as
+      if (!this.isComparingLogs) this.#startLeading()
     }
-    this.#putFollowed(topic)
-    this.#listener.onRole(this)
+    this.#updateFollowerReplica(topic)
+    this.#listener.onRoleChanged(this)
   }
 
   /**
    * Whether this corrupt follower may be rebuilt from the leader. It may not while the metadata lists it as eligible,
    * because it could hold the only copy of some records.
    */
-  mayBeRenewed(nodeId: number): boolean {
+  canBeRebuilt(nodeId: number): boolean {
     const { image, live } = this
     if (image === null || live.damage === null || live.isOfOtherHistory || live.following === null) return false
-    return image.leader !== null && !isCountedOn(image, nodeId) && (this.#repair?.allowsRebuild ?? true)
+    return image.leader !== null && !isEligibleReplica(image, nodeId) && (this.#repair?.allowsRebuild ?? true)
   }
 
   /** Whether this replica is intact, is in the ISR, and either leads or has synced all committed records. */
-  isWhole(nodeId: number): boolean {
+  isIntactAndInSync(nodeId: number): boolean {
     const { image, live } = this
     if (image === null || live.damage !== null || !image.isr.includes(nodeId)) return false
-    return live.isLeading || (live.following?.isWhole ?? false)
+    return live.isLeading || (live.following?.hasAllCommitted ?? false)
   }
 
   configure(config: TopicConfig): void {
@@ -257,19 +258,19 @@ export class HeldPartition {
         this.#listener.onSynced(this)
         return
       case 'cut':
-        this.#listener.onCut(this)
+        this.#listener.onTruncated(this)
         return
       case 'refused':
-        this.#listener.onRefused(this)
+        this.#listener.onDiskFull(this)
     }
   }
 
   /** Stops serving reads and writes. `end` is the reason reported to callers. */
-  endTaking(end: ReplicaRefusal['kind']): void {
+  stopServing(end: ReplicaRefusal['kind']): void {
     this.isClosed = true
-    this.#endLead(end)
-    this.#endFollowed(end)
-    this.#listener.onRole(this)
+    this.#stopLeading(end)
+    this.#closeFollowerReplica(end)
+    this.#listener.onRoleChanged(this)
   }
 
   close(): Promise<void> {
@@ -280,51 +281,51 @@ export class HeldPartition {
    * Updates the repair and last-copy state of the readable replica. Readers at a corrupt batch wait for failover if
    * another replica exists.
    */
-  #noteCopies(): void {
+  #updateReaderState(): void {
     const { isLastCopy } = this
     const read = this.replica ?? this.followed
-    if (read !== null) read.repairing = this.#readersHeld?.promise ?? null
+    if (read !== null) read.repairing = this.#blockedReaders?.promise ?? null
     if (read === null || read.isLastCopy === isLastCopy) return
     read.isLastCopy = isLastCopy
     if (this.live.damage !== null) read.moved()
   }
 
-  #putFollowed(topic: TopicImage): void {
+  #updateFollowerReplica(topic: TopicImage): void {
     const { image, live } = this
     const isNearEnough = image !== null && (image.leader === null || image.isr.includes(this.#context.nodeId))
-    if (this.#as?.kind !== 'follower' || !isNearEnough) this.#endFollowed('lead-ended')
-    else this.followed ??= new FollowedReplica(topic, this.partition, live, this.#context)
-    this.#noteCopies()
+    if (this.#role?.kind !== 'follower' || !isNearEnough) this.#closeFollowerReplica('lead-ended')
+    else this.followed ??= new FollowerReplica(topic, this.partition, live, this.#context)
+    this.#updateReaderState()
   }
 
-  #endFollowed(end: ReplicaRefusal['kind']): void {
+  #closeFollowerReplica(end: ReplicaRefusal['kind']): void {
     this.followed?.endReads(end)
     this.followed = null
   }
 
   /** Whether this follower is in the ISR and has all committed records. */
   get #isInSync(): boolean {
-    return this.image?.isr.includes(this.#context.nodeId) === true && this.live.following?.isWhole === true
+    return this.image?.isr.includes(this.#context.nodeId) === true && this.live.following?.hasAllCommitted === true
   }
 
-  #isWholeAgain(): void {
-    this.#mayLack = false
+  #clearSuspicion(): void {
+    this.#mayLackTail = false
     this.#folderState = 'current'
     this.live.forgetCut()
   }
 
-  #beginLead(): void {
+  #startLeading(): void {
     this.replica ??= new Replica(this.topic, this.partition, this.live, this.#context)
-    this.#noteCopies()
+    this.#updateReaderState()
   }
 
-  #endLead(end: ReplicaRefusal['kind']): void {
-    this.replica?.endTaking(end)
+  #stopLeading(end: ReplicaRefusal['kind']): void {
+    this.replica?.stopServing(end)
     this.replica = null
   }
 }
 
-function isSameRole(a: HeldAs, b: HeldAs): boolean {
+function isSameRole(a: PartitionRole, b: PartitionRole): boolean {
   if (a.kind === 'follower') return b.kind === 'follower' && a.leaderEpoch === b.leaderEpoch
   if (b.kind === 'follower') return false
   const { leaderEpoch, partitionEpoch, replicas, isr, minInSync } = a.assignment
@@ -341,15 +342,15 @@ function isSameRole(a: HeldAs, b: HeldAs): boolean {
  * Whether the metadata assigns a replica to the broker. `replicates` is true if the feature level supports replication.
  * Otherwise only the leader has a replica.
  */
-export function isHeldBy(nodeId: number, { leader, replicas }: PartitionImage, replicates: boolean): boolean {
+export function isAssignedToBroker(nodeId: number, { leader, replicas }: PartitionImage, replicates: boolean): boolean {
   return leader === nodeId || (replicates && replicas.includes(nodeId))
 }
 
 /** Derives the role of a broker that has a replica of the partition. */
-function heldAs(topic: TopicImage, image: PartitionImage, nodeId: number, replicates: boolean): HeldAs {
+function deriveRole(topic: TopicImage, image: PartitionImage, nodeId: number, replicates: boolean): PartitionRole {
   const { leader, leaderEpoch, partitionEpoch, replicas, isr } = image
   if (leader !== nodeId) return { kind: 'follower', leaderEpoch }
-  const assignment: Assignment = replicates
+  const assignment: LeaderAssignment = replicates
     ? { leaderEpoch, partitionEpoch, replicas, isr, minInSync: minInSyncReplicas(topic, image) }
     : { leaderEpoch, partitionEpoch, replicas: [nodeId], isr: [nodeId], minInSync: 1 }
   return { kind: 'leader', assignment }

@@ -2,16 +2,16 @@
 // resulting leader counts each one, so that the sum over all brokers is correct.
 
 import type { PartitionImage } from '../cluster/index.ts'
-import type { ElectionKind, Traffic } from './traffic.ts'
+import type { ElectionKind, BrokerThroughputMetrics } from './traffic.ts'
 
 /** Classifies a leader change. Returns null if the leader is unchanged or there is none. */
-export function electionIn(before: PartitionImage, { leader, isr }: PartitionImage): ElectionKind | null {
+export function classifyElection(before: PartitionImage, { leader, isr }: PartitionImage): ElectionKind | null {
   if (leader === null || leader === before.leader) return null
   if (before.leader !== null) return isr.includes(before.leader) ? 'moved' : 'clean'
   return before.isr.includes(leader) || before.elr.includes(leader) ? 'clean' : 'unclean'
 }
 
-export function countInSync(traffic: Traffic, before: PartitionImage, after: PartitionImage): void {
+export function countIsrChanges(traffic: BrokerThroughputMetrics, before: PartitionImage, after: PartitionImage): void {
   if (before.isr.some((nodeId) => !after.isr.includes(nodeId))) traffic.isrShrinks++
   if (after.isr.some((nodeId) => !before.isr.includes(nodeId))) traffic.isrExpands++
 }

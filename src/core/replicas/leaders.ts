@@ -1,22 +1,22 @@
 // Determines the broker that must handle a request: the leader of all the requested partitions.
 
 import type { ClusterImage, TopicImage } from '../cluster/index.ts'
-import type { PlaceRefusal } from '../contracts/index.ts'
+import type { RoutingRefusal } from '../contracts/index.ts'
 
 /**
  * Returns null if `nodeId` leads all the requested partitions, and a routing error otherwise. Unknown topics count as
  * local.
  */
-export function elsewhere(
+export function checkLeaderOfTopics(
   image: ClusterImage,
   nodeId: number,
   topics: readonly string[],
   partition: number | null,
-): PlaceRefusal | null {
-  let found: PlaceRefusal | null = null
+): RoutingRefusal | null {
+  let found: RoutingRefusal | null = null
   for (const [i, name] of topics.entries()) {
     const topic = image.topicNamed(name)
-    const other = topic === null ? null : ledElsewhere(image, nodeId, topic, partition)
+    const other = topic === null ? null : checkLeaderOfTopic(image, nodeId, topic, partition)
     if (i > 0 && leaderIn(other) !== leaderIn(found)) return { kind: 'several-leaders', topic: name }
     found = other
   }
@@ -27,12 +27,12 @@ export function elsewhere(
  * Returns null if `nodeId` leads the given partition, or all partitions if `partition` is null. Otherwise returns a
  * routing error.
  */
-export function ledElsewhere(
+export function checkLeaderOfTopic(
   image: ClusterImage,
   nodeId: number,
   { name, partitions }: TopicImage,
   partition: number | null,
-): PlaceRefusal | null {
+): RoutingRefusal | null {
   let leader: number | null | undefined
   for (const one of partitions) {
     if (partition !== null && one.partition !== partition) continue
@@ -49,7 +49,7 @@ export function ledElsewhere(
 }
 
 /** Returns the leader named in a routing error, null if it names none, or undefined if there is no error. */
-function leaderIn(refusal: PlaceRefusal | null): number | null | undefined {
+function leaderIn(refusal: RoutingRefusal | null): number | null | undefined {
   if (refusal === null) return undefined
   return refusal.kind === 'not-leader' ? (refusal.leader?.nodeId ?? null) : null
 }

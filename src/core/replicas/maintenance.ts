@@ -3,38 +3,38 @@
 // `ROUND_DURATION_MS`. Compaction runs in the background, one log at a time, which bounds the memory used for key
 // tables.
 
-import { Slices } from '../base/index.ts'
-import type { Timed, Timers } from '../timers/index.ts'
+import { TimeSlicer } from '../base/index.ts'
+import type { Expirable, Timers } from '../timers/index.ts'
 import type { Clock } from '../ports/index.ts'
-import type { DiskSpace } from '../volume/index.ts'
-import type { HeldPartition } from './held-partition.ts'
-import type { Replicas } from './replicas.ts'
+import type { DiskSpaceMonitor } from '../volume/index.ts'
+import type { LocalPartition } from './held-partition.ts'
+import type { ReplicaManager } from './replicas.ts'
 
 const TICK_MS = 1_000
-const ROUND_MS = 10_000
+const ROUND_DURATION_MS = 10_000
 /** Number of ticks between high watermark checkpoints. */
 const CHECKPOINT_TICKS = 5
 
-export class Maintenance implements Timed {
+export class ReplicaMaintenance implements Expirable {
   readonly #clock: Clock
   readonly #timers: Timers
-  readonly #space: DiskSpace
-  readonly #replicas: Replicas
+  readonly #space: DiskSpaceMonitor
+  readonly #replicas: ReplicaManager
   readonly #halt: (why: string, error: unknown) => void
-  #round: HeldPartition[] = []
+  #round: LocalPartition[] = []
   #perTick = 0
   #ticks = 0
   #running: Promise<void> = Promise.resolve()
   /** The logs that are due for compaction, in FIFO order. */
-  readonly #due = new Set<HeldPartition>()
+  readonly #compactionQueue = new Set<LocalPartition>()
   #isCompacting = false
   #closed = false
 
   constructor(
     clock: Clock,
     timers: Timers,
-    space: DiskSpace,
-    replicas: Replicas,
+    space: DiskSpaceMonitor,
+    replicas: ReplicaManager,
     halt: (why: string, error: unknown) => void,
   ) {
     this.#clock = clock
@@ -65,22 +65,22 @@ export class Maintenance implements Timed {
 
   async #tick(): Promise<void> {
     this.#space.refresh()
-    await this.#replicas.openRest()
-    await this.#replicas.renewDamaged()
+    await this.#replicas.retryUnopened()
+    await this.#replicas.rebuildCorrupt()
     if (++this.#ticks % CHECKPOINT_TICKS === 0) await this.#replicas.checkpoint()
     if (this.#round.length === 0) {
-      this.#round = [...this.#replicas.held()]
-      this.#perTick = Math.ceil((this.#round.length * TICK_MS) / ROUND_MS)
+      this.#round = [...this.#replicas.localPartitions()]
+      this.#perTick = Math.ceil((this.#round.length * TICK_MS) / ROUND_DURATION_MS)
     }
     // If disk space is low, finish the entire round now, because retention frees space.
-    const slices = new Slices(this.#clock)
+    const slices = new TimeSlicer(this.#clock)
     const count = this.#space.isSoftLow ? this.#round.length : this.#perTick
     for (const held of this.#round.splice(0, count)) {
       if (this.#closed) return
       // Housekeeping may snapshot producer state, which is incomplete until the corrupt batches are repaired.
       if (held.isClosed || held.repair?.isPossible === true) continue
       await held.live.maintain()
-      if (held.live.isCompactionDue) this.#due.add(held)
+      if (held.live.isCompactionDue) this.#compactionQueue.add(held)
       await slices.pause()
     }
     this.#compactNext()
@@ -88,9 +88,9 @@ export class Maintenance implements Timed {
 
   /** Starts the next compaction. `close` does not wait for it, because closing the partition aborts it. */
   #compactNext(): void {
-    const [held] = this.#due
+    const [held] = this.#compactionQueue
     if (held === undefined || this.#isCompacting || this.#closed) return
-    this.#due.delete(held)
+    this.#compactionQueue.delete(held)
     this.#isCompacting = true
     held.live
       .compact()

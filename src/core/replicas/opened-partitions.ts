@@ -12,18 +12,18 @@ import type { LogContext } from '../log/index.ts'
 import { DiskError } from '../ports/index.ts'
 
 const PATH = 'partitions'
-const UNNAMED = 'partitions.new'
+const TEMPORARY_PATH = 'partitions.new'
 const ROOT = ''
 
 const encoder = new TextEncoder()
 
-export class OpenedPartitions {
-  readonly #world: LogContext
+export class CreatedPartitionRegistry {
+  readonly #context: LogContext
   readonly #known = new Set<string>()
   #bytes = 0
 
-  constructor(world: LogContext) {
-    this.#world = world
+  constructor(context: LogContext) {
+    this.#context = context
   }
 
   /**
@@ -31,13 +31,14 @@ export class OpenedPartitions {
    * versions, the existing folders are used instead.
    */
   async load(
-    foldersThere: () => Iterable<readonly [TopicId, number]>,
+    existingFolders: () => Iterable<readonly [TopicId, number]>,
     isWanted: (topicId: string) => boolean,
   ): Promise<void> {
     const bytes = this.#readFile()
-    const isWhole = bytes !== null && this.#take(bytes, isWanted)
-    if (bytes === null) for (const [topicId, partition] of foldersThere()) this.#known.add(nameOf(topicId, partition))
-    if (!isWhole) await this.#writeAnewIfRoom()
+    const isClean = bytes !== null && this.#parse(bytes, isWanted)
+    if (bytes === null)
+      for (const [topicId, partition] of existingFolders()) this.#known.add(nameOf(topicId, partition))
+    if (!isClean) await this.#rewriteUnlessDiskFull()
   }
 
   has(topicId: TopicId, partition: number): boolean {
@@ -45,15 +46,15 @@ export class OpenedPartitions {
   }
 
   /** Records newly created partitions. The entries are durable when this resolves. */
-  async note(made: readonly (readonly [TopicId, number])[]): Promise<void> {
-    const fresh = made
+  async record(created: readonly (readonly [TopicId, number])[]): Promise<void> {
+    const fresh = created
       .map(([topicId, partition]) => nameOf(topicId, partition))
       .filter((name) => !this.#known.has(name))
     if (fresh.length === 0) return
-    const file = this.#world.disk.open(PATH, 'create')
+    const file = this.#context.disk.open(PATH, 'create')
     const text = encoder.encode(fresh.map((name) => this.#line(name)).join(''))
     file.write(text, this.#bytes)
-    await this.#world.commits.syncNow([file], [])
+    await this.#context.commits.syncNow([file], [])
     file.close()
     this.#bytes += text.length
     for (const name of fresh) this.#known.add(name)
@@ -64,12 +65,12 @@ export class OpenedPartitions {
    * too full to persist this, a restart before that open treats the folder as lost.
    */
   async forget(topicId: TopicId, partition: number): Promise<void> {
-    if (this.#known.delete(nameOf(topicId, partition))) await this.#writeAnewIfRoom()
+    if (this.#known.delete(nameOf(topicId, partition))) await this.#rewriteUnlessDiskFull()
   }
 
   /** Reads the file. Returns null if it is missing or the read fails. */
   #readFile(): Uint8Array | null {
-    const { disk } = this.#world
+    const { disk } = this.#context
     if (!disk.exists(PATH)) return null
     const file = disk.open(PATH, 'read')
     try {
@@ -84,32 +85,32 @@ export class OpenedPartitions {
   }
 
   /** Parses the file. Returns false if it has corrupt or obsolete lines. */
-  #take(bytes: Uint8Array, isWanted: (topicId: string) => boolean): boolean {
+  #parse(bytes: Uint8Array, isWanted: (topicId: string) => boolean): boolean {
     this.#bytes = bytes.length
     const lines = new TextDecoder().decode(bytes).split('\n')
-    let isWhole = lines.pop() === ''
+    let isClean = lines.pop() === ''
     for (const line of lines) {
       const [topicId = '', partition = ''] = line.split(' ')
       const name = `${topicId} ${partition}`
       if (`${line}\n` === this.#line(name) && isWanted(topicId)) this.#known.add(name)
-      else isWhole = false
+      else isClean = false
     }
-    return isWhole
+    return isClean
   }
 
-  async #writeAnewIfRoom(): Promise<void> {
+  async #rewriteUnlessDiskFull(): Promise<void> {
     try {
-      await this.#writeAnew()
+      await this.#rewrite()
     } catch (error) {
       if (!(error instanceof DiskError && error.code === 'no-space')) throw error
-      this.#world.disk.remove(UNNAMED)
+      this.#context.disk.remove(TEMPORARY_PATH)
     }
   }
 
-  async #writeAnew(): Promise<void> {
-    const { disk, commits } = this.#world
+  async #rewrite(): Promise<void> {
+    const { disk, commits } = this.#context
     const text = encoder.encode([...this.#known].map((name) => this.#line(name)).join(''))
-    const file = disk.open(UNNAMED, 'create')
+    const file = disk.open(TEMPORARY_PATH, 'create')
     try {
       file.truncate(0)
       file.write(text, 0)
@@ -117,13 +118,13 @@ export class OpenedPartitions {
     } finally {
       file.close()
     }
-    disk.rename(UNNAMED, PATH)
+    disk.rename(TEMPORARY_PATH, PATH)
     await commits.syncNow([], [ROOT])
     this.#bytes = text.length
   }
 
   #line(name: string): string {
-    return `${name} ${this.#world.codec.crc32(encoder.encode(name)).toString(16)}\n`
+    return `${name} ${this.#context.codec.crc32(encoder.encode(name)).toString(16)}\n`
   }
 }
 

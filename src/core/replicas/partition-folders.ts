@@ -7,7 +7,7 @@
 //
 // The latest folder is in use. Partition folders are not renamed, because the disk journal may refer to their files.
 
-import { isTopicId, Serial, type TopicId } from '../base/index.ts'
+import { isTopicId, SerialExecutor, type TopicId } from '../base/index.ts'
 import type { ClusterImage, TopicImage } from '../cluster/index.ts'
 import type { LogContext } from '../log/index.ts'
 import { DiskError } from '../ports/index.ts'
@@ -19,12 +19,12 @@ function folderOf(topicId: TopicId, partition: number): string {
   return `${TOPICS_FOLDER}/${topicId}/${partition}`
 }
 
-const NAME = /^(\d+)(?:\.(\d+))?$/
+const FOLDER_NAME_PATTERN = /^(\d+)(?:\.(\d+))?$/
 
 export class PartitionFolders {
   readonly #context: LogContext
   /** Runs folder deletions one at a time in the background. */
-  readonly #sweeps = new Serial()
+  readonly #sweeps = new SerialExecutor()
   #isClosing = false
   /** The suffix of the folder in use, keyed by the partition's first folder. Absent if the first folder is in use. */
   readonly #latest = new Map<string, number>()
@@ -32,7 +32,7 @@ export class PartitionFolders {
    * The folders of corrupt replicas, keyed by the partition's first folder. Each is retained until its replacement is
    * complete.
    */
-  readonly #damaged = new Map<string, string>()
+  readonly #corruptFolders = new Map<string, string>()
 
   constructor(context: LogContext) {
     this.#context = context
@@ -48,7 +48,7 @@ export class PartitionFolders {
       const topic = isTopicId(name) ? image.topicById(name) : null
       if (topic !== null) {
         this.#sweepRetired(topic)
-        this.#findRenewed(topic.id)
+        this.#findReplacedFolders(topic.id)
         continue
       }
       if (isTopicId(name) && image.isDeleted(name)) {
@@ -64,10 +64,10 @@ export class PartitionFolders {
   }
 
   /** Yields the topic id and partition number of each existing folder whose topic is in the image. */
-  *there(image: ClusterImage): Generator<readonly [TopicId, number]> {
+  *existing(image: ClusterImage): Generator<readonly [TopicId, number]> {
     const { disk } = this.#context
     for (const { id } of image.topics()) {
-      const partitions = disk.list(`${TOPICS_FOLDER}/${id}`).map((name) => NAME.exec(name)?.[1])
+      const partitions = disk.list(`${TOPICS_FOLDER}/${id}`).map((name) => FOLDER_NAME_PATTERN.exec(name)?.[1])
       for (const partition of new Set(partitions)) if (partition !== undefined) yield [id, Number(partition)]
     }
   }
@@ -76,19 +76,19 @@ export class PartitionFolders {
    * Finds the replaced folders of a topic. The latest folder of a partition is in use, and the oldest belongs to a
    * corrupt replica.
    */
-  #findRenewed(topicId: TopicId): void {
+  #findReplacedFolders(topicId: TopicId): void {
     const numbers = new Map<string, number[]>()
     for (const name of this.#context.disk.list(`${TOPICS_FOLDER}/${topicId}`)) {
-      const [, partition, number = 0] = NAME.exec(name) ?? []
+      const [, partition, number = 0] = FOLDER_NAME_PATTERN.exec(name) ?? []
       if (partition === undefined) continue
       numbers.getOrInsertComputed(folderOf(topicId, Number(partition)), () => []).push(Number(number))
     }
-    for (const [first, there] of numbers) {
-      there.sort((a, b) => a - b)
-      const latest = there.pop()!
+    for (const [first, existing] of numbers) {
+      existing.sort((a, b) => a - b)
+      const latest = existing.pop()!
       if (latest > 0) this.#latest.set(first, latest)
-      const [oldest, ...others] = there.map((number) => (number === 0 ? first : `${first}.${number}`))
-      if (oldest !== undefined) this.#damaged.set(first, oldest)
+      const [oldest, ...others] = existing.map((number) => (number === 0 ? first : `${first}.${number}`))
+      if (oldest !== undefined) this.#corruptFolders.set(first, oldest)
       this.sweep(others)
     }
   }
@@ -103,32 +103,32 @@ export class PartitionFolders {
    * Makes the next open of a corrupt replica use a new folder. After repeated corruption, the first corrupt folder is
    * retained, because it has the most records.
    */
-  renew(topicId: TopicId, partition: number): void {
+  replaceCorrupt(topicId: TopicId, partition: number): void {
     const first = folderOf(topicId, partition)
     const before = this.inUse(topicId, partition)
-    if (this.#damaged.has(first)) this.sweep([before])
-    else this.#damaged.set(first, before)
+    if (this.#corruptFolders.has(first)) this.sweep([before])
+    else this.#corruptFolders.set(first, before)
     this.#latest.set(first, (this.#latest.get(first) ?? 0) + 1)
   }
 
   /** Whether the folder in use replaces a corrupt one that still exists. */
-  isRenewed(topicId: TopicId, partition: number): boolean {
-    return this.#damaged.has(folderOf(topicId, partition))
+  isReplacement(topicId: TopicId, partition: number): boolean {
+    return this.#corruptFolders.has(folderOf(topicId, partition))
   }
 
-  get isAnyRenewed(): boolean {
-    return this.#damaged.size > 0
+  get hasReplacements(): boolean {
+    return this.#corruptFolders.size > 0
   }
 
   /**
    * Deletes a corrupt folder once its replacement is complete. The deletion is synced, because the replacement would
    * not be trusted if the folder reappeared after a power loss. Returns false if there is no corrupt folder.
    */
-  removeDamaged(topicId: TopicId, partition: number): boolean {
+  removeCorrupt(topicId: TopicId, partition: number): boolean {
     const first = folderOf(topicId, partition)
-    const damaged = this.#damaged.get(first)
+    const damaged = this.#corruptFolders.get(first)
     if (damaged === undefined) return false
-    this.#damaged.delete(first)
+    this.#corruptFolders.delete(first)
     void this.#sweeps.run(async () => {
       await this.#trySweep(damaged)
       // The error can be ignored, because a failed sync has already halted the broker.
@@ -139,7 +139,7 @@ export class PartitionFolders {
 
   /** Deletes all folders of a partition. If the partition is assigned here again, it gets a new folder. */
   remove(topicId: TopicId, partition: number): void {
-    this.removeDamaged(topicId, partition)
+    this.removeCorrupt(topicId, partition)
     this.sweep([this.inUse(topicId, partition)])
     const first = folderOf(topicId, partition)
     this.#latest.set(first, (this.#latest.get(first) ?? 0) + 1)
@@ -176,7 +176,7 @@ export class PartitionFolders {
     for (const file of disk.list(folder)) {
       if (this.#isClosing) return
       disk.remove(`${folder}/${file}`)
-      await new Promise<void>((resolve) => clock.nextTurn(resolve))
+      await new Promise<void>((resolve) => clock.yieldToEventLoop(resolve))
     }
     if (!this.#isClosing) disk.remove(folder)
   }
@@ -184,10 +184,10 @@ export class PartitionFolders {
   /** Deletes the folders of partitions whose removal is committed. */
   #sweepRetired({ id, partitions, nextPartition }: TopicImage): void {
     if (partitions.length === nextPartition) return
-    const there = new Set(partitions.map(({ partition }) => String(partition)))
+    const existing = new Set(partitions.map(({ partition }) => String(partition)))
     for (const name of this.#context.disk.list(`${TOPICS_FOLDER}/${id}`)) {
-      const partition = NAME.exec(name)?.[1] ?? nextPartition
-      if (Number(partition) < nextPartition && !there.has(String(partition)))
+      const partition = FOLDER_NAME_PATTERN.exec(name)?.[1] ?? nextPartition
+      if (Number(partition) < nextPartition && !existing.has(String(partition)))
         this.sweep([`${TOPICS_FOLDER}/${id}/${name}`])
     }
   }

@@ -8,16 +8,16 @@
 
 import { limits } from '../base/index.ts'
 import type { ClusterImage, TopicCommand, TopicDefaults } from '../cluster/index.ts'
-import type { PartitionsRefusal } from '../contracts/index.ts'
+import type { PartitionLimitRefusal } from '../contracts/index.ts'
 
 /** The number of open partitions on this broker, in total and per topic. */
-export interface OpenPartitions {
+export interface OpenPartitionCounts {
   readonly count: number
   countOf(topic: string): number
 }
 
 /** The partitions requested by one command. Those that are already open are not counted twice. */
-interface Pending {
+interface PendingPartitions {
   readonly topic: string
   readonly asked: number
   /** Number of the topic's partitions that precede this command's, including those pending from earlier commands. */
@@ -28,7 +28,7 @@ export class PartitionQuota {
   readonly partitionsMax: number
   readonly #defaults: TopicDefaults
   /** The commands that are in flight or whose partitions are still being opened. */
-  readonly #pending = new Set<Pending>()
+  readonly #pending = new Set<PendingPartitions>()
 
   constructor(partitionsMax: number, defaults: TopicDefaults) {
     this.partitionsMax = partitionsMax
@@ -42,17 +42,17 @@ export class PartitionQuota {
   async submit<Reply>(
     command: TopicCommand,
     image: ClusterImage,
-    open: OpenPartitions,
+    open: OpenPartitionCounts,
     run: () => Promise<Reply>,
     followed: () => Promise<void>,
-  ): Promise<Reply | PartitionsRefusal> {
+  ): Promise<Reply | PartitionLimitRefusal> {
     const request = this.#requestIn(command, image)
     if (request === null) return run()
     const { topic, asked } = request
     const { partitionsMax } = this
-    const partitions = open.count + this.#pendingBeside(open, null)
+    const partitions = open.count + this.#countPending(open, null)
     if (partitions + asked > partitionsMax) return { kind: 'too-many-partitions', partitions, asked, partitionsMax }
-    const pending = { topic, asked, openBefore: open.countOf(topic) + this.#pendingBeside(open, topic) }
+    const pending = { topic, asked, openBefore: open.countOf(topic) + this.#countPending(open, topic) }
     this.#pending.add(pending)
     try {
       return await run()
@@ -62,7 +62,7 @@ export class PartitionQuota {
   }
 
   /** Counts the partitions that are requested but not yet open, for one topic, or for all if `only` is null. */
-  #pendingBeside(open: OpenPartitions, only: string | null): number {
+  #countPending(open: OpenPartitionCounts, only: string | null): number {
     let count = 0
     for (const { topic, asked, openBefore } of this.#pending) {
       if (only !== null && topic !== only) continue

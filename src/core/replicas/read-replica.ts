@@ -2,32 +2,32 @@
 // reference after the replica has ended, and detect that through `removal`. `Replica` implements it for leaders and
 // `FollowerReplica` for nearest-replica reads.
 
-import type { TopicId, Uses } from '../base/index.ts'
+import type { TopicId, BorrowedBytesCallback } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
-import type { Damage, LogRead, VisitBatch } from '../log/index.ts'
+import type { LogCorruption, LogReadResult, BatchVisitor } from '../log/index.ts'
 import type { Partition, PartitionStatus } from '../partition/index.ts'
 import {
-  WaitingRoom,
-  type Lending,
-  type Place,
+  WaitList,
+  type PartitionReadResult,
+  type PartitionReader,
   type FetchRefusal,
-  type PlaceRefusal,
+  type RoutingRefusal,
   type ReplicaRefusal,
 } from '../contracts/index.ts'
 
-export abstract class ReadReplica implements Place {
+export abstract class ReadableReplica implements PartitionReader {
   readonly topicId: TopicId
   readonly partition: number
   /** The id of this broker. */
   readonly servedBy: number
-  readonly room = new WaitingRoom()
+  readonly waitList = new WaitList()
   protected readonly live: Partition
   /** Whether this is the last eligible replica. See `LocalPartition.isLastCopy`. */
   isLastCopy = true
   /** Set while readers should wait for a repair. Resolves when the repair ends or the wait times out. */
   repairing: Promise<void> | null = null
   /** The reason why the replica stopped serving, or null while it is readable. */
-  protected ending: ReplicaRefusal['kind'] | null = null
+  protected endReason: ReplicaRefusal['kind'] | null = null
 
   protected constructor(topic: TopicImage, partition: number, live: Partition, nodeId: number) {
     this.topicId = topic.id
@@ -51,7 +51,7 @@ export abstract class ReadReplica implements Place {
    * Null if `startOffset` is already accurate. Otherwise a promise that resolves to whether the start offset could be
    * loaded.
    */
-  get starting(): Promise<boolean> | null {
+  get startOffsetLoad(): Promise<boolean> | null {
     return null
   }
 
@@ -60,24 +60,24 @@ export abstract class ReadReplica implements Place {
 
   /** Whether the replica has changed role or been deleted, or the broker is closing. */
   get hasEnded(): boolean {
-    return this.ending !== null
+    return this.endReason !== null
   }
 
   /** Whether the partition or its topic was deleted, or the replica changed role. */
   get isRemoved(): boolean {
-    return this.ending !== null && this.ending !== 'closing'
+    return this.endReason !== null && this.endReason !== 'closing'
   }
 
   /** Whether the partition's retirement has completed. */
   get isRetired(): boolean {
-    return this.ending === 'partition-removed'
+    return this.endReason === 'partition-removed'
   }
 
   /** Returns the error that explains why the replica was removed, or null if it was not. */
-  removal({ name: topic, partitions }: TopicImage): PlaceRefusal | null {
+  removal({ name: topic, partitions }: TopicImage): RoutingRefusal | null {
     if (!this.isRemoved) return null
-    if (this.ending === 'topic-removed') return { kind: 'unknown-topic', topic, recentlyDeleted: true }
-    if (this.ending === 'lead-ended') return { kind: 'not-leader', topic, leader: null }
+    if (this.endReason === 'topic-removed') return { kind: 'unknown-topic', topic, recentlyDeleted: true }
+    if (this.endReason === 'lead-ended') return { kind: 'not-leader', topic, leader: null }
     return { kind: 'unknown-partition', topic, partition: this.partition, partitionCount: partitions.length - 1 }
   }
 
@@ -128,7 +128,7 @@ export abstract class ReadReplica implements Place {
     return this.live.bytes
   }
 
-  get damage(): Damage | null {
+  get damage(): LogCorruption | null {
     return this.live.damage
   }
 
@@ -167,7 +167,7 @@ export abstract class ReadReplica implements Place {
 
   // --- Reads ---
 
-  read(from: number, bytesMax: number): LogRead | Promise<LogRead> {
+  read(from: number, bytesMax: number): LogReadResult | Promise<LogReadResult> {
     return this.live.read(from, bytesMax)
   }
 
@@ -175,40 +175,47 @@ export abstract class ReadReplica implements Place {
    * The offset of corrupt data at which readers must wait for a repair or failover instead of skipping it. Infinite if
    * the log is intact or no other copy exists, in which case readers get an error and may skip the corrupt range.
    */
-  get #heldFrom(): number {
+  get #blockedFromOffset(): number {
     return this.damage !== null && (!this.isLastCopy || this.repairing !== null) ? this.damage.offset : Infinity
   }
 
-  lend(from: number, bytesMax: number, use: Uses<Uint8Array>, isUncommitted: boolean): Lending | Promise<Lending> {
+  lend(
+    from: number,
+    bytesMax: number,
+    use: BorrowedBytesCallback<Uint8Array>,
+    isUncommitted: boolean,
+  ): PartitionReadResult | Promise<PartitionReadResult> {
     const lending = this.lendAny(from, bytesMax, use, isUncommitted)
-    return lending instanceof Promise ? lending.then((late) => this.#orWait(late)) : this.#orWait(lending)
+    return lending instanceof Promise
+      ? lending.then((late) => this.#hideTransientError(late))
+      : this.#hideTransientError(lending)
   }
 
   /**
    * Hides a corruption error if the reader should wait, or if the replica has ended and its files may have been
    * deleted.
    */
-  #orWait(lending: Lending): Lending {
+  #hideTransientError(lending: PartitionReadResult): PartitionReadResult {
     if (lending.kind !== 'damaged') return lending
-    return this.ending !== null || lending.offset >= this.#heldFrom ? { kind: 'nothing' } : lending
+    return this.endReason !== null || lending.offset >= this.#blockedFromOffset ? { kind: 'nothing' } : lending
   }
 
   protected lendAny(
     from: number,
     bytesMax: number,
-    use: Uses<Uint8Array>,
+    use: BorrowedBytesCallback<Uint8Array>,
     isUncommitted: boolean,
-  ): Lending | Promise<Lending> {
+  ): PartitionReadResult | Promise<PartitionReadResult> {
     return this.live.lend(from, bytesMax, use, isUncommitted)
   }
 
-  scan(from: number, upTo: number, visit: VisitBatch): Promise<void> {
+  scan(from: number, upTo: number, visit: BatchVisitor): Promise<void> {
     return this.live.scan(from, upTo, visit)
   }
 
   // --- Partition reader interface: a local replica needs no setup and outlives its requests ---
 
-  get isPlaced(): boolean {
+  get isPositioned(): boolean {
     return true
   }
 
@@ -216,16 +223,16 @@ export abstract class ReadReplica implements Place {
     return null
   }
 
-  late(): FetchRefusal {
+  timeoutRefusal(): FetchRefusal {
     return { kind: 'loading' }
   }
 
-  isAtHand(offset: number): boolean {
-    return offset < this.#heldFrom
+  isAvailable(offset: number): boolean {
+    return offset < this.#blockedFromOffset
   }
 
   isPending(offset: number): boolean {
-    return offset >= this.#heldFrom || (this.isEndUnknown && offset >= this.live.lastStableOffset)
+    return offset >= this.#blockedFromOffset || (this.isEndUnknown && offset >= this.live.lastStableOffset)
   }
 
   fork(): this {

@@ -1,31 +1,31 @@
 // The leader replica of a partition, as used by the produce and fetch paths. Requests may keep a reference after
 // leadership has ended. They detect that through `removal` and through the result of each append.
 
-import { isInternalName, isPlanted, type TopicId, type Uses } from '../base/index.ts'
+import { isInternalName, isBugInjected, type TopicId, type BorrowedBytesCallback } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type {
-  Appended,
+  AppendSuccess,
   AppendRefusal,
-  CommitFate,
+  CommitOutcome,
   CommitWaiter,
-  HeldKey,
+  IdempotencyKeyState,
   Partition,
   PartitionStatus,
 } from '../partition/index.ts'
-import { isControl, recordCountOf } from '../record/index.ts'
-import type { DiskSpace } from '../volume/index.ts'
-import type { AppendPlace, Lending, ProduceRefusal, ReplicaRefusal } from '../contracts/index.ts'
-import type { TopicTraffic, Traffic } from './traffic.ts'
-import { ReadReplica } from './read-replica.ts'
+import { isControlBatch, recordCountOf } from '../record/index.ts'
+import type { DiskSpaceMonitor } from '../volume/index.ts'
+import type { PartitionWriter, PartitionReadResult, ProduceRefusal, ReplicaRefusal } from '../contracts/index.ts'
+import type { TopicThroughputMetrics, BrokerThroughputMetrics } from './traffic.ts'
+import { ReadableReplica } from './read-replica.ts'
 import type { ArchiveTier } from './archive-tier.ts'
 
 export interface ReplicaContext {
   /** The id of this broker. */
   readonly nodeId: number
-  readonly traffic: Traffic
-  readonly space: DiskSpace
+  readonly traffic: BrokerThroughputMetrics
+  readonly space: DiskSpaceMonitor
   /** Called when the high watermark advances, appended batches are rolled back, or the replica ends. */
-  readonly onAdvance: (replica: ReadReplica) => void
+  readonly onAdvance: (replica: ReadableReplica) => void
   /**
    * Whether this broker may still act as a leader. After almost a session timeout without controller contact it may
    * have been replaced, and records that it acknowledged with acks=1 would later be truncated.
@@ -35,7 +35,7 @@ export interface ReplicaContext {
   readonly leadsNow: (topicId: TopicId, partition: number) => Promise<boolean>
 }
 
-export class Replica extends ReadReplica implements AppendPlace {
+export class Replica extends ReadableReplica implements PartitionWriter {
   /** Called when the high watermark advances, appended batches are rolled back, or the replica ends. */
   onMove: (() => void) | null = null
   readonly #context: ReplicaContext
@@ -44,21 +44,21 @@ export class Replica extends ReadReplica implements AppendPlace {
   /** The archived part of the partition. Null if nothing is archived and archiving is disabled. */
   archive: ArchiveTier | null = null
   readonly isInternal: boolean
-  readonly #ofTopic: TopicTraffic
+  readonly #topicMetrics: TopicThroughputMetrics
 
   constructor(topic: TopicImage, partition: number, live: Partition, context: ReplicaContext) {
     super(topic, partition, live, context.nodeId)
     this.isInternal = isInternalName(topic.name)
     this.#context = context
-    this.#ofTopic = context.traffic.topic(topic.name)
+    this.#topicMetrics = context.traffic.topic(topic.name)
     live.hasOlderArchived = () => this.archive?.mayAdjoin ?? false
   }
 
-  append(batch: Uint8Array, expectOffset: number | null): Appended | AppendRefusal | ReplicaRefusal {
-    if (this.ending !== null) return { kind: this.ending }
+  append(batch: Uint8Array, expectOffset: number | null): AppendSuccess | AppendRefusal | ReplicaRefusal {
+    if (this.endReason !== null) return { kind: this.endReason }
     if (!this.#context.hasLease()) return { kind: 'lead-ended' }
     // A retiring partition still accepts transaction markers.
-    const isRetiring = this.isRetiring && !isControl(batch, 0)
+    const isRetiring = this.isRetiring && !isControlBatch(batch, 0)
     const offer = expectOffset === null ? { isRetiring } : { isRetiring, expectOffset }
     const appended = this.live.append(batch, offer)
     // A retry will succeed after the repair, or after another replica has taken over.
@@ -67,7 +67,7 @@ export class Replica extends ReadReplica implements AppendPlace {
     return appended
   }
 
-  #count({ kind }: Appended | AppendRefusal, batch: Uint8Array): void {
+  #count({ kind }: AppendSuccess | AppendRefusal, batch: Uint8Array): void {
     const { traffic } = this.#context
     if (kind === 'duplicate') traffic.replayedBySequence++
     if (kind !== 'appended') return
@@ -75,8 +75,8 @@ export class Replica extends ReadReplica implements AppendPlace {
     const records = recordCountOf(batch, 0)
     traffic.producedRecords += records
     traffic.producedBytes += batch.length
-    this.#ofTopic.producedRecords += records
-    this.#ofTopic.producedBytes += batch.length
+    this.#topicMetrics.producedRecords += records
+    this.#topicMetrics.producedBytes += batch.length
   }
 
   /** Notifies the listeners that the high watermark advanced or appended batches were rolled back. */
@@ -86,8 +86,8 @@ export class Replica extends ReadReplica implements AppendPlace {
   }
 
   /** Stops accepting appends and wakes all waiting readers. */
-  endTaking(end: ReplicaRefusal['kind']): void {
-    this.ending ??= end
+  stopServing(end: ReplicaRefusal['kind']): void {
+    this.endReason ??= end
     this.archive?.end()
     this.moved()
   }
@@ -110,7 +110,7 @@ export class Replica extends ReadReplica implements AppendPlace {
     return this.archive?.startOffset ?? this.live.startOffset
   }
 
-  override get starting(): Promise<boolean> | null {
+  override get startOffsetLoad(): Promise<boolean> | null {
     return this.archive === null || this.archive.isKnown ? null : this.archive.known()
   }
 
@@ -124,15 +124,15 @@ export class Replica extends ReadReplica implements AppendPlace {
   protected override lendAny(
     from: number,
     bytesMax: number,
-    use: Uses<Uint8Array>,
+    use: BorrowedBytesCallback<Uint8Array>,
     isUncommitted: boolean,
-  ): Lending | Promise<Lending> {
+  ): PartitionReadResult | Promise<PartitionReadResult> {
     const { archive } = this
     if (archive === null) return super.lendAny(from, bytesMax, use, isUncommitted)
     if (from < this.live.startOffset) return archive.lend(from, bytesMax, use)
     const lending = this.live.lend(from, bytesMax, use, isUncommitted)
     // Retention may have deleted the local segment during the read.
-    const lent = (one: Lending): Lending | Promise<Lending> =>
+    const lent = (one: PartitionReadResult): PartitionReadResult | Promise<PartitionReadResult> =>
       one.kind === 'below-start' ? archive.lend(from, bytesMax, use) : one
     return lending instanceof Promise ? lending.then(lent) : lent(lending)
   }
@@ -195,18 +195,22 @@ export class Replica extends ReadReplica implements AppendPlace {
   }
 
   /** Reads reader-visible batches from the local disk only. */
-  lendLocal(from: number, bytesMax: number, use: Uses<Uint8Array>): Lending | Promise<Lending> {
+  lendLocal(
+    from: number,
+    bytesMax: number,
+    use: BorrowedBytesCallback<Uint8Array>,
+  ): PartitionReadResult | Promise<PartitionReadResult> {
     return this.live.lend(from, bytesMax, use)
   }
 
   /** Marks all offsets below `endOffset` as archived, which allows retention to delete them locally. */
-  archivedTo(endOffset: number): void {
+  markArchived(endOffset: number): void {
     this.live.archivedEnd = endOffset
   }
 
   // --- Partition writer interface ---
 
-  get isHere(): boolean {
+  get isLocal(): boolean {
     return true
   }
 
@@ -219,8 +223,8 @@ export class Replica extends ReadReplica implements AppendPlace {
     return this.live.isLoading
   }
 
-  keyHeld(keyHash: Uint8Array): HeldKey | null {
-    return this.live.keyHeld(keyHash)
+  findStoredKey(keyHash: Uint8Array): IdempotencyKeyState | null {
+    return this.live.lookupIdempotencyKey(keyHash)
   }
 
   /** True until this broker learns of another leader. */
@@ -251,24 +255,24 @@ export class Replica extends ReadReplica implements AppendPlace {
     return this.live.isCommitUnknown || !this.#context.hasLease()
   }
 
-  whenCommitted(lastOffset: number): 'committed' | Promise<CommitFate> {
+  whenCommitted(lastOffset: number): 'committed' | Promise<CommitOutcome> {
     return this.live.whenCommitted(lastOffset)
   }
 
   /** Whether a batch has the durability that `acks` requires: committed for `all`, and synced locally otherwise. */
   isAcknowledged(lastOffset: number, acks: 'all' | '1' | '0'): boolean {
-    return lastOffset < (isForAll(acks) ? this.live.highWatermark : this.live.syncedEnd)
+    return lastOffset < (waitsForAllReplicas(acks) ? this.live.highWatermark : this.live.syncedEnd)
   }
 
   /** Notifies `waiter` of the outcome of a batch that has not yet reached the durability that `acks` requires. */
-  tellAcknowledged(waiter: CommitWaiter, acks: 'all' | '1' | '0'): void {
-    if (isForAll(acks)) this.live.tellCommitted(waiter)
-    else this.live.tellSynced(waiter)
+  notifyWhenAcknowledged(waiter: CommitWaiter, acks: 'all' | '1' | '0'): void {
+    if (waitsForAllReplicas(acks)) this.live.notifyWhenCommitted(waiter)
+    else this.live.notifyWhenSynced(waiter)
   }
 
   forget(waiter: CommitWaiter, acks: 'all' | '1' | '0'): void {
-    if (isForAll(acks)) this.live.forget(waiter)
-    else this.live.forgetSynced(waiter)
+    if (waitsForAllReplicas(acks)) this.live.cancelCommitWaiter(waiter)
+    else this.live.cancelSyncWaiter(waiter)
   }
 
   /** Number of requests that are waiting for a commit. */
@@ -282,13 +286,13 @@ export class Replica extends ReadReplica implements AppendPlace {
    */
   async settled(): Promise<void> {
     const { endOffset } = this.live
-    if (endOffset > 0 && this.ending === null) await this.live.whenCommitted(endOffset - 1)
+    if (endOffset > 0 && this.endReason === null) await this.live.whenCommitted(endOffset - 1)
   }
 
   /** Returns the error for a batch that was appended but not acknowledged. */
-  refusalOf(fate: Exclude<CommitFate, 'committed'>): ProduceRefusal {
-    if (fate === 'disk-full') return this.diskLow()
-    return { kind: 'commit-unknown', reason: fate === 'lead-ended' ? fate : 'not-enough-replicas' }
+  refusalOf(outcome: Exclude<CommitOutcome, 'committed'>): ProduceRefusal {
+    if (outcome === 'disk-full') return this.diskLow()
+    return { kind: 'commit-unknown', reason: outcome === 'lead-ended' ? outcome : 'not-enough-replicas' }
   }
 
   diskLow(): ProduceRefusal {
@@ -312,12 +316,12 @@ export class Replica extends ReadReplica implements AppendPlace {
    * Notifies `waiter` when every in-sync replica has persisted a log start offset above the waiter's offset, or when
    * this replica loses leadership.
    */
-  tellTrimmed(waiter: CommitWaiter): void {
-    this.live.tellTrimmed(waiter)
+  notifyWhenTrimmed(waiter: CommitWaiter): void {
+    this.live.notifyWhenTrimmed(waiter)
   }
 
   forgetTrimmed(waiter: CommitWaiter): void {
-    this.live.forgetTrimmed(waiter)
+    this.live.cancelTrimWaiter(waiter)
   }
 
   /** Runs one round of housekeeping on this replica. */
@@ -327,6 +331,6 @@ export class Replica extends ReadReplica implements AppendPlace {
 }
 
 /** Whether the acknowledgement must wait for all in-sync replicas instead of only the local disk. */
-function isForAll(acks: 'all' | '1' | '0'): boolean {
-  return acks === 'all' && !(NARU_PLANTS && isPlanted('answer-before-watermark'))
+function waitsForAllReplicas(acks: 'all' | '1' | '0'): boolean {
+  return acks === 'all' && !(NARU_PLANTS && isBugInjected('answer-before-watermark'))
 }

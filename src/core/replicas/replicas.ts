@@ -2,34 +2,34 @@
 // image. A role change does not close a partition. Up to feature level 1 only leaders have a replica. From level 2
 // every assigned broker has one.
 
-import { inSlices, isTopicId, Serial, Slices, type TopicId } from '../base/index.ts'
+import { forEachTimeSliced, isTopicId, SerialExecutor, TimeSlicer, type TopicId } from '../base/index.ts'
 import {
   type ClusterDelta,
   type ClusterImage,
-  type DamagedReplica,
+  type CorruptReplica,
   type PartitionImage,
   RECOVERY_LEVEL,
-  REPLICAS_LEVEL,
+  REPLICATION_FEATURE_LEVEL,
   resolveTopicConfig,
   type TopicConfigPatch,
   type TopicImage,
 } from '../cluster/index.ts'
 import type { LogContext } from '../log/index.ts'
-import { KeyBudget, Partition } from '../partition/index.ts'
+import { IdempotencyKeyBudget, Partition } from '../partition/index.ts'
 import { DiskError } from '../ports/index.ts'
-import { HeldPartition, isHeldBy, type ReplicationListener } from './held-partition.ts'
-import { countInSync, electionIn } from './lead-changes.ts'
-import { OpenedPartitions } from './opened-partitions.ts'
+import { LocalPartition, isAssignedToBroker, type ReplicationListener } from './held-partition.ts'
+import { countIsrChanges, classifyElection } from './lead-changes.ts'
+import { CreatedPartitionRegistry } from './opened-partitions.ts'
 import { PartitionFolders } from './partition-folders.ts'
 import type { ReplicaContext } from './replica.ts'
 import { TopicRoute } from './routing.ts'
-import type { FolderState } from './start-history.ts'
+import type { DataFolderState } from './start-history.ts'
 import { WatermarkCheckpoint } from './watermark-checkpoint.ts'
 
 /** Maximum number of partitions opened concurrently. Some concurrency hides disk latency, and more would only queue. */
-const OPENS_AT_ONCE = 16
+const CONCURRENT_OPENS_MAX = 16
 
-export interface ReplicasOptions extends ReplicaContext {
+export interface ReplicaManagerOptions extends ReplicaContext {
   world: LogContext
   topicDefaults: TopicConfigPatch
   /** Returns the cluster's current feature level. */
@@ -38,47 +38,47 @@ export interface ReplicasOptions extends ReplicaContext {
   onRouted: (topic: TopicImage) => void
   onRemoved: () => void
   /** Called when a replica is found to be corrupt, and every second while it stays so. */
-  onDamaged: (held: HeldPartition) => void
+  onDamaged: (held: LocalPartition) => void
   /** True if the host crashed or lost power during the previous run. */
   isUnclean: boolean
   /** Whether the data folder may have been rolled back before this start. */
-  folderState: FolderState
+  folderState: DataFolderState
   /** Copies data between the replicas of a partition. */
   replication: ReplicationListener
 }
 
 /** A topic whose local partitions are being reconciled with its metadata. */
-interface Put {
+interface TopicUpdate {
   readonly topic: TopicImage
   /** The partitions that are assigned to this broker. */
   readonly wanted: readonly PartitionImage[]
-  readonly held: Map<number, HeldPartition>
+  readonly held: Map<number, LocalPartition>
   /** Whether the feature level supports replication. See `isAssignedToBroker`. */
   readonly replicates: boolean
 }
 
-export class Replicas {
-  readonly #options: ReplicasOptions
-  readonly #held = new Map<TopicId, Map<number, HeldPartition>>()
+export class ReplicaManager {
+  readonly #options: ReplicaManagerOptions
+  readonly #partitions = new Map<TopicId, Map<number, LocalPartition>>()
   /** The routes of the topics in which this broker leads partitions. */
   readonly #routes = new Map<TopicId, TopicRoute>()
-  readonly #keyBudget = new KeyBudget()
+  readonly #keyBudget = new IdempotencyKeyBudget()
   /** Topics with partitions that could not be opened because the disk was full. */
   readonly #unopened = new Map<TopicId, TopicImage>()
-  readonly #opened: OpenedPartitions
+  readonly #opened: CreatedPartitionRegistry
   readonly #folders: PartitionFolders
   /** The partitions that may be corrupt or rebuilding, so that finding them needs no full scan. */
-  readonly #suspects = new Set<HeldPartition>()
-  readonly #changes = new Serial()
+  readonly #suspects = new Set<LocalPartition>()
+  readonly #changes = new SerialExecutor()
   readonly #checkpoint: WatermarkCheckpoint
   /** The partitions, as "<topic id> <partition>", to which `folderState` applies and that have not been opened yet. */
   readonly #unverified = new Set<string>()
   /** The partitions, by topic, that `activateLeader` has queued for a route update. */
-  readonly #showing = new Map<TopicId, Set<HeldPartition>>()
+  readonly #pendingActivations = new Map<TopicId, Set<LocalPartition>>()
 
-  constructor(options: ReplicasOptions) {
+  constructor(options: ReplicaManagerOptions) {
     this.#options = options
-    this.#opened = new OpenedPartitions(options.world)
+    this.#opened = new CreatedPartitionRegistry(options.world)
     this.#folders = new PartitionFolders(options.world)
     this.#checkpoint = new WatermarkCheckpoint(options.world)
   }
@@ -86,13 +86,13 @@ export class Replicas {
   /** Number of open partitions on this broker, in any role. */
   get count(): number {
     let count = 0
-    for (const held of this.#held.values()) count += held.size
+    for (const localPartitions of this.#partitions.values()) count += localPartitions.size
     return count
   }
 
   /** Returns the number of open partitions of one topic. */
   countOf(topicId: TopicId): number {
-    return this.#held.get(topicId)?.size ?? 0
+    return this.#partitions.get(topicId)?.size ?? 0
   }
 
   /** Returns the topic's route, or null if this broker leads none of its partitions. */
@@ -100,14 +100,15 @@ export class Replicas {
     return this.#routes.get(topicId) ?? null
   }
 
-  *held(): Iterable<HeldPartition> {
-    for (const held of this.#held.values()) for (const one of held.values()) yield one
+  *localPartitions(): Iterable<LocalPartition> {
+    for (const localPartitions of this.#partitions.values()) for (const one of localPartitions.values()) yield one
   }
 
   /** Yields the open partitions that are corrupt or are being rebuilt. */
-  *unusable(): Iterable<HeldPartition> {
+  *unusable(): Iterable<LocalPartition> {
     for (const one of this.#suspects) {
-      if (this.heldOf(one.topicId, one.partition) === one && (one.live.damage !== null || one.isHollow)) yield one
+      if (this.localPartition(one.topicId, one.partition) === one && (one.live.damage !== null || one.isRebuilding))
+        yield one
       else this.#suspects.delete(one)
     }
   }
@@ -116,16 +117,16 @@ export class Replicas {
    * Yields the replicas that should leave the ISR. A corrupt last copy stays in service, because its intact records are
    * still readable.
    */
-  *unfit(): Iterable<DamagedReplica> {
-    for (const { topicId, partition, isHollow, isLastCopy, repair } of this.unusable()) {
-      if (isHollow || (repair === null && !isLastCopy)) yield { topicId, partition }
+  *ineligibleReplicas(): Iterable<CorruptReplica> {
+    for (const { topicId, partition, isRebuilding: isRebuilding, isLastCopy, repair } of this.unusable()) {
+      if (isRebuilding || (repair === null && !isLastCopy)) yield { topicId, partition }
       else if (!isLastCopy && repair?.staysInSync === false) yield { topicId, partition, keepIfLast: true }
     }
   }
 
   /** Returns the partition if it is open on this broker, and null otherwise. */
-  heldOf(topicId: TopicId, partition: number): HeldPartition | null {
-    return this.#held.get(topicId)?.get(partition) ?? null
+  localPartition(topicId: TopicId, partition: number): LocalPartition | null {
+    return this.#partitions.get(topicId)?.get(partition) ?? null
   }
 
   /** Opens the partitions in the image and moves unknown folders aside. Call it once before any other method. */
@@ -133,12 +134,12 @@ export class Replicas {
     return this.#changes.run(async () => {
       this.#folders.setStraysAside(image)
       await this.#opened.load(
-        () => this.#folders.there(image),
+        () => this.#folders.existing(image),
         (topicId) => isTopicId(topicId) && image.topicById(topicId) !== null,
       )
       await this.#checkpoint.load()
       if (this.#options.folderState !== 'current') this.#markUnverified(image)
-      await this.#put([...image.topics()])
+      await this.#reconcile([...image.topics()])
       await this.#removeMoved(image)
     })
   }
@@ -157,127 +158,130 @@ export class Replicas {
 
   /** Whether any replica may still lack records because the data folder was rolled back. */
   get hasUnverified(): boolean {
-    return this.#unverified.size > 0 || [...this.held()].some((one) => one.isUnverified)
+    return this.#unverified.size > 0 || [...this.localPartitions()].some((one) => one.isUnverified)
   }
 
   /** Writes the high watermarks to disk if they have changed. */
   async checkpoint(): Promise<void> {
-    if (this.#options.featureLevel() >= RECOVERY_LEVEL) await this.#checkpoint.save(this.held())
+    if (this.#options.featureLevel() >= RECOVERY_LEVEL) await this.#checkpoint.save(this.localPartitions())
   }
 
   /** Applies a metadata change to the local replicas. */
   follow(delta: ClusterDelta): Promise<void> {
     return this.#changes.run(async () => {
-      await this.#put(delta.changed)
+      await this.#reconcile(delta.changed)
       for (const topicId of delta.removed) await this.#remove(topicId)
       for (const { id } of delta.changed) {
-        for (const one of this.#held.get(id)?.values() ?? []) {
-          if (one.mayBeRenewed(this.#options.nodeId)) await this.#renew(one)
+        for (const one of this.#partitions.get(id)?.values() ?? []) {
+          if (one.canBeRebuilt(this.#options.nodeId)) await this.#rebuild(one)
         }
       }
     })
   }
 
   /** Makes a leader replica available to requests after its log has been confirmed as complete. */
-  show(held: HeldPartition): Promise<void> {
-    held.trust()
+  activateLeader(localPartitions: LocalPartition): Promise<void> {
+    localPartitions.markComplete()
     // After a cold start all partitions of a topic arrive together, and one pass over the topic serves them all.
-    const { topicId } = held
-    const isQueued = this.#showing.has(topicId)
-    const shown = this.#showing.getOrInsertComputed(topicId, () => new Set()).add(held)
+    const { topicId } = localPartitions
+    const isQueued = this.#pendingActivations.has(topicId)
+    const shown = this.#pendingActivations.getOrInsertComputed(topicId, () => new Set()).add(localPartitions)
     if (isQueued) return Promise.resolve()
     return this.#changes.run(async () => {
-      this.#showing.delete(topicId)
+      this.#pendingActivations.delete(topicId)
       // The partitions may have been closed while this task was queued.
-      const open = [...shown].find((one) => this.heldOf(topicId, one.partition) === one)
-      if (open !== undefined) await this.#put([open.topic])
+      const open = [...shown].find((one) => this.localPartition(topicId, one.partition) === one)
+      if (open !== undefined) await this.#reconcile([open.topic])
     })
   }
 
   /** Retries opening the partitions that failed because the disk was full. */
-  openRest(): Promise<void> {
+  retryUnopened(): Promise<void> {
     if (this.#unopened.size === 0 || this.#options.space.isLow) return Promise.resolve()
-    return this.#changes.run(() => this.#put([...this.#unopened.values()]))
+    return this.#changes.run(() => this.#reconcile([...this.#unopened.values()]))
   }
 
   /**
    * Rebuilds corrupt replicas from their leaders once the metadata no longer lists them as eligible. The corrupt folder
    * is retained until the new replica is complete.
    */
-  async renewDamaged(): Promise<void> {
+  async rebuildCorrupt(): Promise<void> {
     const { nodeId, world } = this.#options
     for (const one of [...this.unusable()]) {
       this.#options.onDamaged(one)
-      if (one.mayBeRenewed(nodeId)) await this.#changes.run(() => this.#renew(one))
+      if (one.canBeRebuilt(nodeId)) await this.#changes.run(() => this.#rebuild(one))
     }
-    if (!this.#folders.isAnyRenewed) return
-    await inSlices(world.clock, this.held(), (one) => {
+    if (!this.#folders.hasReplacements) return
+    await forEachTimeSliced(world.clock, this.localPartitions(), (one) => {
       const { topicId, partition } = one
-      const isRenewed = one.isWhole(nodeId) && this.#folders.removeDamaged(topicId, partition)
+      const isRenewed = one.isIntactAndInSync(nodeId) && this.#folders.removeCorrupt(topicId, partition)
       if (isRenewed) world.events.info('replica-renewed', { topicId, partition })
     })
   }
 
-  async #renew(one: HeldPartition): Promise<void> {
+  async #rebuild(one: LocalPartition): Promise<void> {
     const { topicId, partition, topic, live } = one
-    const held = this.#held.get(topicId)
+    const localPartitions = this.#partitions.get(topicId)
     // The metadata may have changed while this task was queued.
-    if (held?.get(partition) !== one || !one.mayBeRenewed(this.#options.nodeId)) return
+    if (localPartitions?.get(partition) !== one || !one.canBeRebuilt(this.#options.nodeId)) return
     this.#options.world.events.warn('replica-renewing', { topicId, partition, why: live.damage?.detail ?? '' })
-    held.delete(partition)
-    one.endTaking('lead-ended')
+    localPartitions.delete(partition)
+    one.stopServing('lead-ended')
     await one.close()
-    this.#folders.renew(topicId, partition)
+    this.#folders.replaceCorrupt(topicId, partition)
     await this.#opened.forget(topicId, partition)
-    await this.#put([topic])
+    await this.#reconcile([topic])
   }
 
-  async #put(topics: readonly TopicImage[]): Promise<void> {
-    const puts = topics.map((topic) => this.#putOf(topic))
-    const slices = new Slices(this.#options.world.clock)
+  async #reconcile(topics: readonly TopicImage[]): Promise<void> {
+    const puts = topics.map((topic) => this.#planUpdate(topic))
+    const slices = new TimeSlicer(this.#options.world.clock)
     // Assign roles to open partitions before opening others, so that a failover does not wait for disk I/O.
-    for (const put of puts) await this.#takeRoles(put, slices)
+    for (const put of puts) await this.#applyRoles(put, slices)
     await this.#openMissing(puts)
     for (const put of puts) {
-      await this.#takeRoles(put, slices)
-      this.#putRoute(put)
-      await this.#letGo(put)
+      await this.#applyRoles(put, slices)
+      this.#publishRoute(put)
+      await this.#closeUnassigned(put)
       await slices.pause()
     }
   }
 
-  #putOf(topic: TopicImage): Put {
+  #planUpdate(topic: TopicImage): TopicUpdate {
     const { nodeId } = this.#options
-    const replicates = this.#options.featureLevel() >= REPLICAS_LEVEL
-    const wanted = topic.partitions.filter((image) => isHeldBy(nodeId, image, replicates))
-    let held = this.#held.get(topic.id)
-    if (held === undefined) this.#held.set(topic.id, (held = new Map()))
-    return { topic, wanted, held, replicates }
+    const replicates = this.#options.featureLevel() >= REPLICATION_FEATURE_LEVEL
+    const wanted = topic.partitions.filter((image) => isAssignedToBroker(nodeId, image, replicates))
+    let localPartitions = this.#partitions.get(topic.id)
+    if (localPartitions === undefined) this.#partitions.set(topic.id, (localPartitions = new Map()))
+    return { topic, wanted, held: localPartitions, replicates }
   }
 
-  async #takeRoles({ topic, wanted, held, replicates }: Put, slices: Slices): Promise<void> {
+  async #applyRoles(
+    { topic, wanted, held: localPartitions, replicates }: TopicUpdate,
+    slices: TimeSlicer,
+  ): Promise<void> {
     for (const image of wanted) {
-      const one = held.get(image.partition)
+      const one = localPartitions.get(image.partition)
       if (one === undefined) continue
       if (one.keepsRole(topic, image, replicates)) {
         one.topic = topic
         continue
       }
       if (one.image !== null && image.leader === this.#options.nodeId) this.#countChanges(one.image, topic, image)
-      await one.take(topic, image, replicates)
+      await one.applyRole(topic, image, replicates)
       await slices.pause()
     }
   }
 
   #countChanges(before: PartitionImage, topic: TopicImage, after: PartitionImage): void {
     const { traffic, world } = this.#options
-    countInSync(traffic, before, after)
-    const election = electionIn(before, after)
+    countIsrChanges(traffic, before, after)
+    const election = classifyElection(before, after)
     if (election === null) return
     traffic.elections[election]++
     if (election !== 'unclean') return
     const { partition } = after
-    const lostFrom = this.heldOf(topic.id, partition)?.live.endOffset ?? 0
+    const lostFrom = this.localPartition(topic.id, partition)?.live.endOffset ?? 0
     world.events.warn('partition-recovered', { topic: topic.name, partition, lostFrom })
   }
 
@@ -285,23 +289,24 @@ export class Replicas {
    * Publishes the topic's route for the locally led partitions. If some are not open yet, the route covers only the
    * preceding ones, as if the topic had not grown.
    */
-  #putRoute({ topic, wanted, held }: Put): void {
+  #publishRoute({ topic, wanted, held: localPartitions }: TopicUpdate): void {
     const led = wanted.filter(({ partition, leader }) => {
-      const replica = held.get(partition)?.replica
+      const replica = localPartitions.get(partition)?.replica
       return leader === this.#options.nodeId && replica !== null
     })
-    const openCount = led.findIndex(({ partition }) => !held.has(partition))
+    const openCount = led.findIndex(({ partition }) => !localPartitions.has(partition))
     const partitions = openCount < 0 ? led : led.slice(0, openCount)
-    if (openCount < 0 && wanted.every(({ partition }) => held.has(partition))) this.#unopened.delete(topic.id)
+    if (openCount < 0 && wanted.every(({ partition }) => localPartitions.has(partition)))
+      this.#unopened.delete(topic.id)
     else this.#unopened.set(topic.id, topic)
     const { config } = resolveTopicConfig(topic.config, this.#options.topicDefaults)
-    for (const one of held.values()) one.configure(config)
+    for (const one of localPartitions.values()) one.configure(config)
     if (partitions.length === 0) {
       if (openCount !== 0) this.#routes.delete(topic.id)
       if (openCount !== 0) this.#options.onRouted(topic)
       return
     }
-    const replicas = partitions.map(({ partition }) => held.get(partition)!.replica!)
+    const replicas = partitions.map(({ partition }) => localPartitions.get(partition)!.replica!)
     const nextPartition = openCount < 0 ? topic.nextPartition : partitions.at(-1)!.partition + 1
     const isAll = partitions.length === topic.partitions.length
     const seen = isAll ? topic : { ...topic, partitions, nextPartition }
@@ -316,18 +321,19 @@ export class Replicas {
    * Closes the partitions that are no longer assigned to this broker, and deletes the data of those that were removed
    * or have moved.
    */
-  async #letGo({ topic, wanted, held, replicates }: Put): Promise<void> {
+  async #closeUnassigned({ topic, wanted, held: localPartitions, replicates }: TopicUpdate): Promise<void> {
     // Fast path: usually all open partitions are still assigned.
-    if (held.size === wanted.length && wanted.every(({ partition }) => held.has(partition))) return
+    if (localPartitions.size === wanted.length && wanted.every(({ partition }) => localPartitions.has(partition)))
+      return
     const keep = new Set(wanted.map(({ partition }) => partition))
-    const there = new Set(topic.partitions.map(({ partition }) => partition))
-    for (const one of [...held.values()].filter(({ partition }) => !keep.has(partition))) {
+    const existing = new Set(topic.partitions.map(({ partition }) => partition))
+    for (const one of [...localPartitions.values()].filter(({ partition }) => !keep.has(partition))) {
       const { partition } = one
-      const isRemoved = !there.has(partition)
-      held.delete(partition)
-      one.endTaking(isRemoved ? 'partition-removed' : 'lead-ended')
+      const isRemoved = !existing.has(partition)
+      localPartitions.delete(partition)
+      one.stopServing(isRemoved ? 'partition-removed' : 'lead-ended')
       await one.close()
-      if (!isRemoved && !(replicates && isElsewhere(topic, partition))) continue
+      if (!isRemoved && !(replicates && hasLeader(topic, partition))) continue
       this.#folders.remove(topic.id, partition)
       await this.#opened.forget(topic.id, partition)
     }
@@ -338,21 +344,21 @@ export class Replicas {
    * deletions.
    */
   async #removeMoved(image: ClusterImage): Promise<void> {
-    if (this.#options.featureLevel() < REPLICAS_LEVEL) return
-    for (const [topicId, partition] of this.#folders.there(image)) {
+    if (this.#options.featureLevel() < REPLICATION_FEATURE_LEVEL) return
+    for (const [topicId, partition] of this.#folders.existing(image)) {
       const topic = image.topicById(topicId)!
       const isMine = topic.partitions.some((one) => {
-        return one.partition === partition && isHeldBy(this.#options.nodeId, one, true)
+        return one.partition === partition && isAssignedToBroker(this.#options.nodeId, one, true)
       })
-      if (isMine || !isElsewhere(topic, partition)) continue
+      if (isMine || !hasLeader(topic, partition)) continue
       this.#folders.remove(topicId, partition)
       await this.#opened.forget(topicId, partition)
     }
   }
 
   /** Opens the assigned partitions that are not open yet. Some may stay closed if the disk is full. */
-  async #openMissing(puts: readonly Put[]): Promise<void> {
-    const opened: HeldPartition[] = []
+  async #openMissing(puts: readonly TopicUpdate[]): Promise<void> {
+    const opened: LocalPartition[] = []
     const jobs = puts.flatMap(({ topic, wanted, held }) =>
       wanted
         .filter(({ partition }) => !held.has(partition))
@@ -360,13 +366,13 @@ export class Replicas {
           const one = await this.#open(topic, image)
           if (one === null) return
           held.set(image.partition, one)
-          if (one.live.damage !== null || one.isHollow) this.#suspects.add(one)
+          if (one.live.damage !== null || one.isRebuilding) this.#suspects.add(one)
           if (one.live.damage !== null) this.#options.onDamaged(one)
           opened.push(one)
         }),
     )
-    await this.#inTurns(jobs)
-    await this.#noteOpened(opened)
+    await this.#runConcurrently(jobs)
+    await this.#recordCreated(opened)
     for (const { topic, wanted, held } of puts) {
       const openCount = wanted.filter(({ partition }) => held.has(partition)).length
       if (openCount === wanted.length) continue
@@ -378,9 +384,9 @@ export class Replicas {
    * Records the partitions as created, so that a missing folder counts as data loss from now on. Skipped if the disk is
    * full.
    */
-  async #noteOpened(opened: readonly HeldPartition[]): Promise<void> {
+  async #recordCreated(opened: readonly LocalPartition[]): Promise<void> {
     try {
-      await this.#opened.note(opened.map(({ topicId, partition }) => [topicId, partition] as const))
+      await this.#opened.record(opened.map(({ topicId, partition }) => [topicId, partition] as const))
     } catch (error) {
       if (!(error instanceof DiskError && error.code === 'no-space')) throw error
     }
@@ -391,35 +397,35 @@ export class Replicas {
    * forever.
    */
   async #remove(topicId: TopicId): Promise<void> {
-    const held = [...(this.#held.get(topicId)?.values() ?? [])]
-    this.#held.delete(topicId)
+    const localPartitions = [...(this.#partitions.get(topicId)?.values() ?? [])]
+    this.#partitions.delete(topicId)
     this.#routes.delete(topicId)
     this.#unopened.delete(topicId)
-    for (const one of held) one.endTaking('topic-removed')
+    for (const one of localPartitions) one.stopServing('topic-removed')
     this.#options.onRemoved()
-    await this.#closeAll(held)
+    await this.#closeAll(localPartitions)
     this.#folders.sweepTopic(topicId)
   }
 
   /** Closes all replicas. Requests that still use one receive `closing`. */
   async close(): Promise<void> {
     const closing = this.#folders.close()
-    const held = [...this.held()]
-    for (const one of held) one.endTaking('closing')
-    await this.#closeAll(held)
+    const localPartitions = [...this.localPartitions()]
+    for (const one of localPartitions) one.stopServing('closing')
+    await this.#closeAll(localPartitions)
     await this.checkpoint()
     await closing
     this.#routes.clear()
-    this.#held.clear()
+    this.#partitions.clear()
   }
 
   /** Opens one partition. Returns null if the disk is too full to create it. */
-  async #open(topic: TopicImage, image: PartitionImage): Promise<HeldPartition | null> {
+  async #open(topic: TopicImage, image: PartitionImage): Promise<LocalPartition | null> {
     const { nodeId, world, topicDefaults, replication } = this.#options
     const { partition, leaderEpoch } = image
-    const isRenewed = this.#folders.isRenewed(topic.id, partition)
+    const isRenewed = this.#folders.isReplacement(topic.id, partition)
     const mustExist = this.#opened.has(topic.id, partition)
-    let held: HeldPartition | null = null
+    let localPartitions: LocalPartition | null = null
     try {
       const live = await Partition.open({
         nodeId,
@@ -432,29 +438,29 @@ export class Replicas {
         committed: this.#checkpoint.take(topic.id, partition),
         keyBudget: this.#keyBudget,
         onChange: (change) => {
-          if (held === null) return
-          if (change !== 'damaged') return held.onChange(change)
-          this.#suspects.add(held)
-          this.#options.onDamaged(held)
+          if (localPartitions === null) return
+          if (change !== 'damaged') return localPartitions.onChange(change)
+          this.#suspects.add(localPartitions)
+          this.#options.onDamaged(localPartitions)
         },
       })
       const mayLack = mustExist && (this.#options.isUnclean || live.isCutShort)
       const folderState = this.#unverified.delete(`${topic.id} ${partition}`) ? this.#options.folderState : 'current'
       const openedAs = { isRenewed, mayLack, folderState }
-      return (held = new HeldPartition(topic, partition, live, this.#options, replication, openedAs))
+      return (localPartitions = new LocalPartition(topic, partition, live, this.#options, replication, openedAs))
     } catch (error) {
       if (error instanceof DiskError && error.code === 'no-space') return null
       throw error
     }
   }
 
-  #closeAll(held: readonly HeldPartition[]): Promise<void> {
-    return this.#inTurns(held.map((one) => () => one.close()))
+  #closeAll(localPartitions: readonly LocalPartition[]): Promise<void> {
+    return this.#runConcurrently(localPartitions.map((one) => () => one.close()))
   }
 
   /** Runs jobs with limited concurrency, and yields to the event loop even if they do no I/O. */
-  async #inTurns(jobs: readonly (() => Promise<void>)[]): Promise<void> {
-    const slices = new Slices(this.#options.world.clock)
+  async #runConcurrently(jobs: readonly (() => Promise<void>)[]): Promise<void> {
+    const slices = new TimeSlicer(this.#options.world.clock)
     let next = 0
     const worker = async (): Promise<void> => {
       while (next < jobs.length) {
@@ -462,12 +468,12 @@ export class Replicas {
         await slices.pause()
       }
     }
-    await Promise.all(Array.from({ length: Math.min(OPENS_AT_ONCE, jobs.length) }, worker))
+    await Promise.all(Array.from({ length: Math.min(CONCURRENT_OPENS_MAX, jobs.length) }, worker))
   }
 }
 
 /** Whether a partition that is no longer assigned here has a leader, so that the local copy can be deleted. */
-function isElsewhere({ partitions }: TopicImage, partition: number): boolean {
+function hasLeader({ partitions }: TopicImage, partition: number): boolean {
   const image = partitions.find((one) => one.partition === partition)
   return image !== undefined && image.leader !== null
 }

@@ -3,7 +3,7 @@
 // references keep the old one.
 
 import {
-  minInSyncReplicasInForce,
+  effectiveMinInSyncReplicas,
   type ResolvedTopicConfig,
   resolveTopicConfig,
   type TopicConfig,
@@ -11,11 +11,11 @@ import {
   type TopicImage,
 } from '../cluster/index.ts'
 import { SlotTable } from '../record/index.ts'
-import type { PlaceRefusal, ProduceRefusal } from '../contracts/index.ts'
+import type { RoutingRefusal, ProduceRefusal } from '../contracts/index.ts'
 import type { Replica } from './replica.ts'
 
 /** The replica count of an unreplicated partition. */
-const REPLICAS_ALONE = 1
+const SINGLE_REPLICA_COUNT = 1
 
 export class TopicRoute {
   readonly topic: TopicImage
@@ -35,13 +35,13 @@ export class TopicRoute {
     topic: TopicImage,
     defaults: TopicConfigPatch,
     replicas: readonly Replica[],
-    active: readonly number[] = activeIn(topic),
+    active: readonly number[] = activePartitions(topic),
   ) {
     this.topic = topic
     this.#defaults = defaults
     this.resolved = resolveTopicConfig(topic.config, defaults)
     this.config = this.resolved.config
-    this.minInSyncReplicas = minInSyncReplicasInForce(this.resolved, REPLICAS_ALONE)
+    this.minInSyncReplicas = effectiveMinInSyncReplicas(this.resolved, SINGLE_REPLICA_COUNT)
     this.replicas = replicas
     this.active = active
   }
@@ -77,7 +77,7 @@ export class TopicRoute {
   }
 
   /** Whether other brokers lead some of the topic's partitions. */
-  get isSpanning(): boolean {
+  get hasRemotePartitions(): boolean {
     return this.replicas.length < this.topic.partitions.length
   }
 
@@ -102,7 +102,7 @@ export class TopicRoute {
   }
 
   /** Returns the error for a partition without a local replica: it either does not exist or is not open yet. */
-  missing(partition: number): PlaceRefusal {
+  missingPartitionRefusal(partition: number): RoutingRefusal {
     if (this.has(partition)) return { kind: 'loading' }
     return {
       kind: 'unknown-partition',
@@ -118,6 +118,6 @@ export class TopicRoute {
   }
 }
 
-function activeIn({ partitions }: TopicImage): number[] {
+function activePartitions({ partitions }: TopicImage): number[] {
   return partitions.filter(({ state }) => state === 'active').map(({ partition }) => partition)
 }

@@ -2,7 +2,7 @@
 // lists the incarnation ids of the latest processes that ran on the folder, and names the last one that stopped
 // cleanly. It is compared with the previous incarnation that the controller returns on registration.
 
-import { type FileContext, readChecksummed, writeChecksummed } from './checksummed-file.ts'
+import { type ChecksummedFileContext, readChecksummedFile, writeChecksummedFile } from './checksummed-file.ts'
 
 /**
  * The result of comparing the data folder with the controller's record of this broker:
@@ -10,7 +10,7 @@ import { type FileContext, readChecksummed, writeChecksummed } from './checksumm
  * - `unproven`: it did not stop cleanly. A crash cannot be distinguished from a snapshot taken while it was running.
  * - `rolled-back`: it never ran on this folder, which is therefore an older copy.
  */
-export type FolderState = 'current' | 'unproven' | 'rolled-back'
+export type DataFolderState = 'current' | 'unproven' | 'rolled-back'
 
 interface StoredStarts {
   /** The incarnation ids of recent processes, oldest first. */
@@ -26,16 +26,16 @@ const PATH = 'starts'
 const INCARNATIONS_MAX = 64
 
 export class StartHistory {
-  readonly #context: FileContext
+  readonly #context: ChecksummedFileContext
   readonly #incarnationId: string
   /** The file as this process found it. Null if it was missing or corrupt. */
   readonly #found: StoredStarts | null
   #isRecorded = false
 
-  constructor(context: FileContext, incarnationId: string) {
+  constructor(context: ChecksummedFileContext, incarnationId: string) {
     this.#context = context
     this.#incarnationId = incarnationId
-    const text = readChecksummed(context, PATH)
+    const text = readChecksummedFile(context, PATH)
     this.#found = text === null ? null : (JSON.parse(text) as StoredStarts)
   }
 
@@ -48,7 +48,7 @@ export class StartHistory {
    * Determines the folder's state. `previous` is the incarnation that was registered before this one, if the controller
    * recorded one.
    */
-  judge(previous: string | undefined): FolderState {
+  classifyFolder(previous: string | undefined): DataFolderState {
     if (this.#found === null || previous === undefined) return 'unproven'
     if (this.#found.stoppedCleanly === previous) return 'current'
     const { incarnations } = this.#found
@@ -74,6 +74,6 @@ export class StartHistory {
   #write(stoppedCleanly: string | null): Promise<boolean> {
     const incarnations = [...(this.#found?.incarnations ?? []), this.#incarnationId].slice(-INCARNATIONS_MAX)
     const stored: StoredStarts = { incarnations, stoppedCleanly }
-    return writeChecksummed(this.#context, PATH, JSON.stringify(stored))
+    return writeChecksummedFile(this.#context, PATH, JSON.stringify(stored))
   }
 }

@@ -1,20 +1,20 @@
 // Resolves a topic name or id to its route or to a routing error. The produce and fetch paths, groups and the edge
 // layer all use it, so that they agree on where a topic is served.
 
-import { isName, type TopicId } from '../base/index.ts'
+import { isValidResourceName, type TopicId } from '../base/index.ts'
 import { type ClusterImage, mayBeArchived, type TopicDefaults, type TopicImage } from '../cluster/index.ts'
-import type { PlaceRefusal } from '../contracts/index.ts'
-import type { FollowedReplica } from './followed-replica.ts'
-import { elsewhere, ledElsewhere } from './leaders.ts'
-import type { Replicas } from './replicas.ts'
+import type { RoutingRefusal } from '../contracts/index.ts'
+import type { FollowerReplica } from './followed-replica.ts'
+import { checkLeaderOfTopics, checkLeaderOfTopic } from './leaders.ts'
+import type { ReplicaManager } from './replicas.ts'
 import { TopicRoute } from './routing.ts'
 
 export interface TopicRoutesContext {
   readonly nodeId: number
   /** True if this is a standalone broker. */
-  readonly isAlone: boolean
+  readonly isStandalone: boolean
   readonly topicDefaults: TopicDefaults
-  readonly replicas: Replicas
+  readonly replicas: ReplicaManager
   /** The current metadata. `followed` resolves once the image has been applied to the local replicas. */
   readonly metadata: { readonly image: ClusterImage; readonly followed: Promise<unknown> }
 }
@@ -22,7 +22,7 @@ export interface TopicRoutesContext {
 /**
  * The feature level from which brokers forward reads and writes per partition. Below it they forward entire requests.
  */
-const PLACES_LEVEL = 2
+const PARTITION_FORWARDING_LEVEL = 2
 
 export class TopicRoutes {
   readonly #context: TopicRoutesContext
@@ -47,39 +47,41 @@ export class TopicRoutes {
   }
 
   /** Returns the local follower replica for nearest-replica reads, or null if there is no usable one. */
-  followed(topicId: TopicId, partition: number): FollowedReplica | null {
-    const held = this.#context.replicas.heldOf(topicId, partition)
-    const followed = held?.followed ?? null
+  followerReplica(topicId: TopicId, partition: number): FollowerReplica | null {
+    const held = this.#context.replicas.localPartition(topicId, partition)
+    const followerReplica = held?.followed ?? null
     // Only the leader knows the archived range, and therefore the log start offset.
-    if (held !== null && mayBeArchived(held.topic.config, this.pictureOf(held.topic).config)) return null
-    return followed === null || followed.isCommitUnknown || followed.damage !== null ? null : followed
+    if (held !== null && mayBeArchived(held.topic.config, this.metadataRouteOf(held.topic).config)) return null
+    return followerReplica === null || followerReplica.isCommitUnknown || followerReplica.damage !== null
+      ? null
+      : followerReplica
   }
 
   /** Returns the route over the topic's locally led partitions, or an error if there are none. */
-  routeOf(topic: string): TopicRoute | PlaceRefusal {
+  routeOf(topic: string): TopicRoute | RoutingRefusal {
     const { image } = this
     const found = image.topicNamed(topic)
     const route = found === null ? null : this.route(found.id)
     if (route !== null) return route
-    if (found !== null) return ledElsewhere(image, this.#context.nodeId, found, null) ?? { kind: 'loading' }
-    if (!isName(topic)) return { kind: 'invalid-name', topic }
+    if (found !== null) return checkLeaderOfTopic(image, this.#context.nodeId, found, null) ?? { kind: 'loading' }
+    if (!isValidResourceName(topic)) return { kind: 'invalid-name', topic }
     return { kind: 'unknown-topic', topic, recentlyDeleted: false }
   }
 
   /** Whether this broker serves remote partitions by forwarding to their leaders per partition. */
-  get spans(): boolean {
-    return !this.#context.isAlone && this.image.featureLevel >= PLACES_LEVEL
+  get forwardsPerPartition(): boolean {
+    return !this.#context.isStandalone && this.image.featureLevel >= PARTITION_FORWARDING_LEVEL
   }
 
   /** Returns the route over all local and remote partitions of the named topic, or an error. */
-  dataRouteOf(topic: string): TopicRoute | PlaceRefusal {
-    const found = this.spans ? this.image.topicNamed(topic) : null
+  dataRouteOf(topic: string): TopicRoute | RoutingRefusal {
+    const found = this.forwardsPerPartition ? this.image.topicNamed(topic) : null
     return found === null ? this.routeOf(topic) : this.#spanningRoute(found)
   }
 
   /** Returns the route over all local and remote partitions of the topic, or null if there is none. */
   dataRoute(topicId: TopicId): TopicRoute | null {
-    const found = this.spans ? this.image.topicById(topicId) : null
+    const found = this.forwardsPerPartition ? this.image.topicById(topicId) : null
     return found === null ? this.route(topicId) : this.#spanningRoute(found)
   }
 
@@ -94,7 +96,7 @@ export class TopicRoutes {
   }
 
   /** Like `dataRouteOf`, but waits for the partitions of a newly created topic to open. */
-  async openedRouteOf(topic: string): Promise<TopicRoute | PlaceRefusal> {
+  async openedRouteOf(topic: string): Promise<TopicRoute | RoutingRefusal> {
     const route = this.dataRouteOf(topic)
     if (route instanceof TopicRoute || route.kind !== 'loading') return route
     await this.#context.metadata.followed
@@ -102,20 +104,20 @@ export class TopicRoutes {
   }
 
   /** Returns a route for describing a topic. It contains the locally led replicas, which may be none. */
-  pictureOf(topic: TopicImage): TopicRoute {
+  metadataRouteOf(topic: TopicImage): TopicRoute {
     return this.route(topic.id) ?? new TopicRoute(topic, this.#context.topicDefaults.config, [])
   }
 
   /** Returns the topic's name if a single other broker leads it, and null otherwise. */
-  ledByOther(topicId: TopicId): string | null {
+  remoteTopicName(topicId: TopicId): string | null {
     const topic = this.image.topicById(topicId)
-    const other = topic === null ? null : this.elsewhere([topic.name], null)
+    const other = topic === null ? null : this.checkLocalLeadership([topic.name], null)
     return other?.kind === 'not-leader' && other.leader !== null ? other.topic : null
   }
 
   /** Returns null if this broker leads all the requested partitions. Otherwise returns the routing error. */
-  elsewhere(topics: readonly string[], partition: number | null): PlaceRefusal | null {
-    const { isAlone, nodeId } = this.#context
-    return isAlone ? null : elsewhere(this.image, nodeId, topics, partition)
+  checkLocalLeadership(topics: readonly string[], partition: number | null): RoutingRefusal | null {
+    const { isStandalone: isAlone, nodeId } = this.#context
+    return isAlone ? null : checkLeaderOfTopics(this.image, nodeId, topics, partition)
   }
 }

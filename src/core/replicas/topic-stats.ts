@@ -2,7 +2,7 @@
 // Sum over all brokers for the topic's totals.
 
 import type { TopicRoute } from './routing.ts'
-import type { TopicCounts, Traffic } from './traffic.ts'
+import type { TopicCounts, BrokerThroughputMetrics } from './traffic.ts'
 
 export interface TopicStats {
   /** Number of offsets between the start and the end of the logs. A compacted topic has fewer records than this. */
@@ -16,7 +16,11 @@ export interface TopicStats {
 }
 
 /** Computes a topic's local statistics. `route` is null if this broker leads none of its partitions. */
-export function topicStats(name: string, route: TopicRoute | null, traffic: Traffic): TopicStats {
+export function computeTopicStats(
+  name: string,
+  route: TopicRoute | null,
+  traffic: BrokerThroughputMetrics,
+): TopicStats {
   let records = 0
   let bytes = 0
   let lastAppendedAt = -1

@@ -1,16 +1,16 @@
 // Throughput counters since the broker started. They are plain numbers, because they are incremented on hot paths and
 // read only on demand.
 
-import { inSlices } from '../base/index.ts'
+import { forEachTimeSliced } from '../base/index.ts'
 import type { Clock } from '../ports/index.ts'
 
 /**
  * The way in which records are delivered: a poll, a streamed response, server-sent events, a WebSocket, a consumer
  * group poll or a queue.
  */
-export type FetchWay = 'poll' | 'follow' | 'sse' | 'ws' | 'group' | 'queue'
+export type DeliveryMode = 'poll' | 'follow' | 'sse' | 'ws' | 'group' | 'queue'
 
-export const FETCH_WAYS: readonly FetchWay[] = ['poll', 'follow', 'sse', 'ws', 'group', 'queue']
+export const DELIVERY_MODES: readonly DeliveryMode[] = ['poll', 'follow', 'sse', 'ws', 'group', 'queue']
 
 /**
  * The cause of a leader change. `clean`: failover after the leader was lost. `moved`: transfer from a healthy leader.
@@ -28,28 +28,28 @@ export interface TopicCounts {
   readonly fetchedBytes: number
 }
 
-const NOTHING: TopicCounts = { producedRecords: 0, producedBytes: 0, fetchedRecords: 0, fetchedBytes: 0 }
+const ZERO_COUNTS: TopicCounts = { producedRecords: 0, producedBytes: 0, fetchedRecords: 0, fetchedBytes: 0 }
 
-const RECENT_S = 600
+const DECAY_TIME_S = 600
 
-export class TopicTraffic implements TopicCounts {
+export class TopicThroughputMetrics implements TopicCounts {
   producedRecords = 0
   producedBytes = 0
   fetchedRecords = 0
   fetchedBytes = 0
   /** The rates per second between the last two calls of `sample`. */
-  rates: TopicCounts = NOTHING
+  rates: TopicCounts = ZERO_COUNTS
   /** Bytes produced and fetched recently, decaying exponentially with a time constant of ten minutes. */
   recentBytes = 0
-  #before: TopicCounts = NOTHING
+  #before: TopicCounts = ZERO_COUNTS
 
   sample(seconds: number): void {
     const { producedRecords, producedBytes, fetchedRecords, fetchedBytes } = this
     const before = this.#before
     const isIdle = producedRecords === before.producedRecords && fetchedRecords === before.fetchedRecords
     const bytes = producedBytes + fetchedBytes - before.producedBytes - before.fetchedBytes
-    this.recentBytes = this.recentBytes * Math.exp(-seconds / RECENT_S) + bytes
-    if (isIdle) return void (this.rates = NOTHING)
+    this.recentBytes = this.recentBytes * Math.exp(-seconds / DECAY_TIME_S) + bytes
+    if (isIdle) return void (this.rates = ZERO_COUNTS)
     this.rates = {
       producedRecords: (producedRecords - before.producedRecords) / seconds,
       producedBytes: (producedBytes - before.producedBytes) / seconds,
@@ -60,11 +60,11 @@ export class TopicTraffic implements TopicCounts {
   }
 }
 
-export class Traffic {
+export class BrokerThroughputMetrics {
   /** Number of records delivered to readers. A raw batch counts as the number of offsets that it spans. */
   fetchedRecords = 0
   /** Encoded bytes delivered to readers, by delivery mode. */
-  readonly fetchedBytes: Record<FetchWay, number> = { poll: 0, follow: 0, sse: 0, ws: 0, group: 0, queue: 0 }
+  readonly fetchedBytes: Record<DeliveryMode, number> = { poll: 0, follow: 0, sse: 0, ws: 0, group: 0, queue: 0 }
   /** Number of records appended as leader, excluding internal topics. */
   producedRecords = 0
   producedBytes = 0
@@ -77,35 +77,35 @@ export class Traffic {
   isrShrinks = 0
   isrExpands = 0
   /** The counters of each topic that has been used, by topic name. */
-  readonly #topics = new Map<string, TopicTraffic>()
+  readonly #topics = new Map<string, TopicThroughputMetrics>()
   /** The time of the last sample. Rates are available from the second sample on. */
   #sampledAtMs = Number.NEGATIVE_INFINITY
 
-  fetched(way: FetchWay, topic: string, records: number, bytes: number): void {
+  recordFetch(mode: DeliveryMode, topic: string, records: number, bytes: number): void {
     this.fetchedRecords += records
-    this.fetchedBytes[way] += bytes
+    this.fetchedBytes[mode] += bytes
     const ofTopic = this.topic(topic)
     ofTopic.fetchedRecords += records
     ofTopic.fetchedBytes += bytes
   }
 
-  topic(name: string): TopicTraffic {
-    return this.#topics.getOrInsertComputed(name, () => new TopicTraffic())
+  topic(name: string): TopicThroughputMetrics {
+    return this.#topics.getOrInsertComputed(name, () => new TopicThroughputMetrics())
   }
 
   /** Returns the counters of all topics that were used or queried, including internal ones. */
-  topics(): Iterable<readonly [topic: string, traffic: TopicTraffic]> {
+  topics(): Iterable<readonly [topic: string, traffic: TopicThroughputMetrics]> {
     return this.#topics
   }
 
   /** Updates the rates and removes deleted topics. Called every few seconds. */
-  async sample(clock: Clock, isThere: (topic: string) => boolean): Promise<void> {
+  async sample(clock: Clock, topicExists: (topic: string) => boolean): Promise<void> {
     const nowMs = clock.monotonic()
     const seconds = (nowMs - this.#sampledAtMs) / 1_000
     this.#sampledAtMs = nowMs
     if (seconds <= 0) return
-    await inSlices(clock, this.#topics, ([name, traffic]) => {
-      if (isThere(name)) traffic.sample(seconds)
+    await forEachTimeSliced(clock, this.#topics, ([name, traffic]) => {
+      if (topicExists(name)) traffic.sample(seconds)
       else this.#topics.delete(name)
     })
   }

@@ -4,11 +4,11 @@
 // The file is written periodically and at a clean stop, never on the path of a request, so each value is a lower bound.
 // After a restart it lets a leader serve the committed records, and keeps a follower from truncating them.
 
-import { inSlices, Serial, type TopicId } from '../base/index.ts'
+import { forEachTimeSliced, SerialExecutor, type TopicId } from '../base/index.ts'
 import type { LogContext } from '../log/index.ts'
 import type { CommitPoint } from '../partition/index.ts'
-import { readChecksummed, writeChecksummed } from './checksummed-file.ts'
-import type { HeldPartition } from './held-partition.ts'
+import { readChecksummedFile, writeChecksummedFile } from './checksummed-file.ts'
+import type { LocalPartition } from './held-partition.ts'
 
 const PATH = 'high-watermarks'
 
@@ -16,7 +16,7 @@ export class WatermarkCheckpoint {
   readonly #context: LogContext
   /** Entries read at startup whose partitions have not been opened yet. */
   readonly #loaded = new Map<string, CommitPoint>()
-  readonly #writes = new Serial()
+  readonly #writes = new SerialExecutor()
   #text = ''
 
   constructor(context: LogContext) {
@@ -24,8 +24,8 @@ export class WatermarkCheckpoint {
   }
 
   async load(): Promise<void> {
-    this.#text = readChecksummed(this.#context, PATH) ?? ''
-    await inSlices(this.#context.clock, this.#text.split('\n').slice(0, -1), (line) => {
+    this.#text = readChecksummedFile(this.#context, PATH) ?? ''
+    await forEachTimeSliced(this.#context.clock, this.#text.split('\n').slice(0, -1), (line) => {
       const [topicId, partition, offset, epoch] = line.split(' ')
       this.#loaded.set(`${topicId} ${partition}`, { offset: Number(offset), epoch: Number(epoch) })
     })
@@ -43,14 +43,14 @@ export class WatermarkCheckpoint {
    * Writes the file if a value has changed. A sole replica needs no entry, because all of its synced records are
    * committed.
    */
-  save(partitions: Iterable<HeldPartition>): Promise<void> {
+  save(partitions: Iterable<LocalPartition>): Promise<void> {
     return this.#writes.run(async () => {
       let text = ''
-      await inSlices(this.#context.clock, partitions, ({ topicId, partition, image, live }) => {
+      await forEachTimeSliced(this.#context.clock, partitions, ({ topicId, partition, image, live }) => {
         const point = image?.replicas.length === 1 ? null : live.commitPoint
         if (point !== null) text += `${topicId} ${partition} ${point.offset} ${point.epoch}\n`
       })
-      if (text !== this.#text && (await writeChecksummed(this.#context, PATH, text))) this.#text = text
+      if (text !== this.#text && (await writeChecksummedFile(this.#context, PATH, text))) this.#text = text
     })
   }
 }

@@ -3,10 +3,10 @@
 
 const BYTES_MIN = 64 << 10
 
-export class CatchUpPace {
+export class CatchUpThrottle {
   /** The rate limit, or 0 for unlimited. */
   readonly #bytesPerS: number
-  #freeAtMs = 0
+  #nextSendAtMs = 0
 
   constructor(bytesPerS: number) {
     this.#bytesPerS = bytesPerS
@@ -19,11 +19,12 @@ export class CatchUpPace {
 
   /** Returns how long to wait before the next send, or 0 if it may happen now. */
   waitMs(nowMs: number): number {
-    return Math.max(0, this.#freeAtMs - nowMs)
+    return Math.max(0, this.#nextSendAtMs - nowMs)
   }
 
   /** Accounts for sent bytes. They are charged after the send, so that a large batch can be sent at any rate limit. */
-  note(bytes: number, nowMs: number): void {
-    if (this.#bytesPerS > 0) this.#freeAtMs = Math.max(this.#freeAtMs, nowMs) + (bytes * 1_000) / this.#bytesPerS
+  recordSent(bytes: number, nowMs: number): void {
+    if (this.#bytesPerS > 0)
+      this.#nextSendAtMs = Math.max(this.#nextSendAtMs, nowMs) + (bytes * 1_000) / this.#bytesPerS
   }
 }

@@ -1,20 +1,20 @@
 // The leader's replication state for one follower and one partition.
 
-import type { FetchVerdict, LeaderEnds } from '../partition/index.ts'
-import type { HeldPartition } from '../replicas/index.ts'
-import type { AnswerEntry, FetchEntry, PartitionName } from './fetch-codec.ts'
+import type { FetchPositionCheck, LeaderLogOffsets } from '../partition/index.ts'
+import type { LocalPartition } from '../replicas/index.ts'
+import type { ReplicaResponseEntry, ReplicaFetchEntry, PartitionName } from './fetch-codec.ts'
 
-export const NOTHING_TOLD: LeaderEnds = { highWatermark: -1, startOffset: -1, stableEnd: -1 }
+export const NO_OFFSETS_SENT: LeaderLogOffsets = { highWatermark: -1, startOffset: -1, stableEnd: -1 }
 /** The result for a follower that is partway through a state transfer. */
-const BEGINS: FetchVerdict = { kind: 'below-start' }
+const STATE_TRANSFER_RESULT: FetchPositionCheck = { kind: 'below-start' }
 
-export class FeedEntry {
-  readonly held: HeldPartition | null
-  place!: FetchEntry
+export class FollowerPartitionState {
+  readonly held: LocalPartition | null
+  position!: ReplicaFetchEntry
   /** True until the follower's position has been validated against the leader's log. */
-  isNews = true
+  needsValidation = true
   /** If true, nothing more is sent until the follower reports its position again. */
-  isAnswered = false
+  isAwaitingPosition = false
   /** The next offset to send. */
   next = 0
   /**
@@ -23,9 +23,9 @@ export class FeedEntry {
    */
   readonly unsynced: { readonly end: number; readonly bytes: number }[] = []
   /** The leader's offsets as last sent to the follower. */
-  told = NOTHING_TOLD
+  sentOffsets = NO_OFFSETS_SENT
 
-  constructor(held: HeldPartition | null) {
+  constructor(held: LocalPartition | null) {
     this.held = held
   }
 
@@ -33,12 +33,12 @@ export class FeedEntry {
    * Restarts from a position that the follower reported. The offsets must be sent again if the epoch changed, or if the
    * session is streaming, because the follower then discards in-flight responses.
    */
-  goFrom(place: FetchEntry, isStreamed: boolean): void {
-    if (isStreamed || place.leaderEpoch !== this.place?.leaderEpoch) this.told = NOTHING_TOLD
-    this.place = place
-    this.next = place.offset
-    this.isNews = true
-    this.isAnswered = false
+  resetTo(position: ReplicaFetchEntry, isStreamed: boolean): void {
+    if (isStreamed || position.leaderEpoch !== this.position?.leaderEpoch) this.sentOffsets = NO_OFFSETS_SENT
+    this.position = position
+    this.next = position.offset
+    this.needsValidation = true
+    this.isAwaitingPosition = false
   }
 
   /**
@@ -46,57 +46,61 @@ export class FeedEntry {
    * epoch, an empty response must follow, from which the follower learns that it has reached the start of this leader's
    * epoch.
    */
-  tell(ends: LeaderEnds, end: number | null): void {
+  recordSent(ends: LeaderLogOffsets, end: number | null): void {
     const { live } = this.held!
     const isOwed = end === live.endOffset && live.epochAt(end - 1) !== live.leaderEpoch
-    this.told = isOwed ? NOTHING_TOLD : ends
+    this.sentOffsets = isOwed ? NO_OFFSETS_SENT : ends
   }
 
   /** Whether there are batches or log offsets that must still be sent to the follower. */
   get isBehind(): boolean {
-    return this.held!.live.endOffset > this.next || this.told === NOTHING_TOLD
+    return this.held!.live.endOffset > this.next || this.sentOffsets === NO_OFFSETS_SENT
   }
 
   /** Whether the leader's offsets have changed since they were last sent. */
   get isStale(): boolean {
     if (this.held === null) return false
     const { highWatermark, startOffset, stableEnd } = this.held.live
-    const { told } = this
-    return highWatermark !== told.highWatermark || startOffset !== told.startOffset || stableEnd !== told.stableEnd
+    const { sentOffsets: sentOffsets } = this
+    return (
+      highWatermark !== sentOffsets.highWatermark ||
+      startOffset !== sentOffsets.startOffset ||
+      stableEnd !== sentOffsets.stableEnd
+    )
   }
 }
 
 /** The part of a response that was prepared for one partition. */
-export interface Gathered {
-  readonly entry: FeedEntry
+export interface PreparedPartitionResponse {
+  readonly entry: FollowerPartitionState
   /** The follower's position from which the data was read. */
-  readonly place: FetchEntry
-  readonly answer: AnswerEntry
+  readonly position: ReplicaFetchEntry
+  readonly response: ReplicaResponseEntry
   /** The offset after the last batch. */
   readonly end: number
 }
 
-export type ServedEntry = FeedEntry & { readonly held: HeldPartition }
+export type ServableFollowerState = FollowerPartitionState & { readonly held: LocalPartition }
 
 /** Whether this broker leads the partition in the follower's epoch, and the follower is an assigned replica. */
-export function isServed(entry: FeedEntry, follower: number): entry is ServedEntry {
-  const { held, place } = entry
-  if (held === null || held.isClosed || held.live.leaderEpoch !== place.leaderEpoch) return false
+export function canServeFollower(entry: FollowerPartitionState, follower: number): entry is ServableFollowerState {
+  const { held, position: position } = entry
+  if (held === null || held.isClosed || held.live.leaderEpoch !== position.leaderEpoch) return false
   return held.live.inSync?.has(follower) ?? false
 }
 
-export function isInSync({ held }: FeedEntry, follower: number): boolean {
+export function isFollowerInSync({ held }: FollowerPartitionState, follower: number): boolean {
   return held?.live.inSync?.isr.includes(follower) ?? false
 }
 
-export function verdictOn({ held, place }: ServedEntry): FetchVerdict {
-  return place.stateBytes > 0 ? BEGINS : held.live.judgeFetch(place)
+export function validateFollowerPosition({ held, position: position }: ServableFollowerState): FetchPositionCheck {
+  return position.stateBytes > 0 ? STATE_TRANSFER_RESULT : held.live.checkFetchPosition(position)
 }
 
-export function nameOf({ place: { topicId, partition } }: FeedEntry): PartitionName {
+export function partitionNameOf({ position: { topicId, partition } }: FollowerPartitionState): PartitionName {
   return { topicId, partition }
 }
 
-export function keyOf({ topicId, partition }: PartitionName): string {
+export function partitionKeyOf({ topicId, partition }: PartitionName): string {
   return `${topicId} ${partition}`
 }

@@ -21,10 +21,10 @@
 // This is the only decoder for these messages. A message that violates the layout is `malformed` and closes the
 // sender's channel. An unknown kind or version is ignored, because it comes from a newer broker.
 
-import { type LeaderEnds, SNAPSHOT_BYTES_MAX, type StatePart } from '../partition/index.ts'
+import { type LeaderLogOffsets, SNAPSHOT_BYTES_MAX, type ProducerStatePart } from '../partition/index.ts'
 import {
   isTopicId,
-  lengthOf,
+  totalByteLength,
   readU16,
   readU32,
   readU64,
@@ -40,7 +40,7 @@ export interface PartitionName {
 }
 
 /** A follower's position in one partition. It is sent only if it is new or has changed within the session. */
-export interface FetchEntry extends PartitionName {
+export interface ReplicaFetchEntry extends PartitionName {
   /** The action. `synced` confirms that the records up to `offset` are on disk, without changing the fetch position. */
   readonly what: 'follows' | 'goes' | 'synced'
   readonly leaderEpoch: number
@@ -50,7 +50,7 @@ export interface FetchEntry extends PartitionName {
   readonly stateBytes: number
 }
 
-export interface ReplicaFetch {
+export interface ReplicaFetchRequest {
   readonly kind: 'fetch'
   readonly isStreamed: boolean
   readonly session: number
@@ -64,60 +64,65 @@ export interface ReplicaFetch {
   readonly brokerEpoch: number
   /** True for a full fetch, which starts the session. Partitions that it omits are not replicated. */
   readonly isWhole: boolean
-  readonly entries: readonly FetchEntry[]
+  readonly entries: readonly ReplicaFetchEntry[]
 }
 
-export type AnswerEntry = PartitionName &
+export type ReplicaResponseEntry = PartitionName &
   (
     | {
         readonly kind: 'batches'
-        readonly ends: LeaderEnds
+        readonly ends: LeaderLogOffsets
         /** Consecutive complete batches, in the leader's own buffers. The follower receives them as one buffer. */
         readonly pieces: readonly Uint8Array[]
       }
     | { readonly kind: 'diverged'; readonly epoch: number; readonly endOffset: number }
-    | { readonly kind: 'begins'; readonly part: StatePart }
+    | { readonly kind: 'begins'; readonly part: ProducerStatePart }
     | { readonly kind: 'refused' }
   )
 
-export interface ReplicaAnswer {
+export interface ReplicaFetchResponse {
   readonly kind: 'answer'
   readonly session: number
   readonly number: number
   /** The sequence number of the response in a streaming session, starting at 1. It is 0 in other sessions. */
   readonly count: number
-  readonly entries: readonly AnswerEntry[]
+  readonly entries: readonly ReplicaResponseEntry[]
 }
 
-export interface UnknownSession {
+export interface UnknownSessionResponse {
   readonly kind: 'unknown'
   readonly session: number
   readonly number: number
 }
 
-export type ReplicaMessage = ReplicaFetch | ReplicaAnswer | UnknownSession
+export type ReplicaMessage = ReplicaFetchRequest | ReplicaFetchResponse | UnknownSessionResponse
 
 export type DecodedReplicaMessage = ReplicaMessage | { readonly kind: 'passed-over' } | { readonly kind: 'malformed' }
 
 /** Maximum number of entries per message. A follower with more partitions sends the rest in later fetches. */
-export const ENTRIES_MAX = 4_096
+export const REPLICA_FETCH_ENTRIES_MAX = 4_096
 
 /** The feature level from which all brokers support protocol version 2. */
-export const STREAMS_LEVEL = 4
+export const REPLICATION_STREAMING_LEVEL = 4
 
 const VERSION = 1
 const STREAMED_VERSION = 2
 const KINDS: readonly ReplicaMessage['kind'][] = ['fetch', 'answer', 'unknown']
-const PLACES: readonly FetchEntry['what'][] = ['follows', 'goes', 'synced']
-const WHATS: readonly AnswerEntry['kind'][] = ['batches', 'diverged', 'begins', 'refused']
+const FETCH_ACTIONS: readonly ReplicaFetchEntry['what'][] = ['follows', 'goes', 'synced']
+const RESPONSE_ENTRY_KINDS: readonly ReplicaResponseEntry['kind'][] = ['batches', 'diverged', 'begins', 'refused']
 const HEAD_BYTES = 10
 const TOPIC_ID_BYTES = 20
 const NAME_BYTES = TOPIC_ID_BYTES + 2
 const FETCH_ENTRY_BYTES = NAME_BYTES + 29
 /** Size of each entry type's fixed fields, which follow the partition and the type byte. */
-const ENTRY_BYTES: Readonly<Record<AnswerEntry['kind'], number>> = { batches: 28, diverged: 12, begins: 20, refused: 0 }
+const ENTRY_BYTES: Readonly<Record<ReplicaResponseEntry['kind'], number>> = {
+  batches: 28,
+  diverged: 12,
+  begins: 20,
+  refused: 0,
+}
 const NO_EPOCH = 0xffff_ffff
-const PASSED_OVER = { kind: 'passed-over' } as const
+const IGNORED = { kind: 'passed-over' } as const
 const MALFORMED = { kind: 'malformed' } as const
 
 const decoder = new TextDecoder()
@@ -129,7 +134,7 @@ export function encodeReplicaMessage(message: ReplicaMessage): Uint8Array[] {
   bytes[1] = isStreamed(message) ? STREAMED_VERSION : VERSION
   writeU32(bytes, 2, message.session)
   writeU32(bytes, 6, message.number)
-  if (message.kind === 'answer') return writeAnswer(bytes, message)
+  if (message.kind === 'answer') return writeResponse(bytes, message)
   if (message.kind === 'fetch') writeFetch(bytes, message)
   return [bytes]
 }
@@ -144,7 +149,7 @@ function headBytesOf(message: ReplicaMessage): number {
     case 'fetch':
       return HEAD_BYTES + 13 + message.entries.length * FETCH_ENTRY_BYTES
     case 'answer': {
-      let bytes = answerHeadBytes(message.count > 0)
+      let bytes = responseHeaderBytes(message.count > 0)
       for (const { kind } of message.entries) bytes += NAME_BYTES + 1 + ENTRY_BYTES[kind]
       return bytes
     }
@@ -153,24 +158,24 @@ function headBytesOf(message: ReplicaMessage): number {
   }
 }
 
-function answerHeadBytes(isCounted: boolean): number {
+function responseHeaderBytes(isCounted: boolean): number {
   return isCounted ? HEAD_BYTES + 4 : HEAD_BYTES
 }
 
 /** Returns the payload that follows an entry's fixed fields. */
-function carriedBy(entry: AnswerEntry): readonly Uint8Array[] {
+function payloadOf(entry: ReplicaResponseEntry): readonly Uint8Array[] {
   if (entry.kind === 'batches') return entry.pieces
   return entry.kind === 'begins' ? [entry.part.bytes] : []
 }
 
-function writeFetch(bytes: Uint8Array, { answered, brokerEpoch, isWhole, entries }: ReplicaFetch): void {
+function writeFetch(bytes: Uint8Array, { answered, brokerEpoch, isWhole, entries }: ReplicaFetchRequest): void {
   writeU32(bytes, HEAD_BYTES, answered)
   writeU64(bytes, HEAD_BYTES + 4, brokerEpoch)
   bytes[HEAD_BYTES + 12] = isWhole ? 1 : 0
   let at = HEAD_BYTES + 13
   for (const entry of entries) {
     at = writeName(bytes, at, entry)
-    bytes[at] = PLACES.indexOf(entry.what)
+    bytes[at] = FETCH_ACTIONS.indexOf(entry.what)
     writeU32(bytes, at + 1, entry.leaderEpoch)
     writeU64(bytes, at + 5, entry.offset)
     writeU32(bytes, at + 13, entry.lastEpoch < 0 ? NO_EPOCH : entry.lastEpoch)
@@ -180,20 +185,20 @@ function writeFetch(bytes: Uint8Array, { answered, brokerEpoch, isWhole, entries
   }
 }
 
-function writeAnswer(bytes: Uint8Array, { count, entries }: ReplicaAnswer): Uint8Array[] {
+function writeResponse(bytes: Uint8Array, { count, entries }: ReplicaFetchResponse): Uint8Array[] {
   const parts: Uint8Array[] = []
   let from = 0
-  let at = answerHeadBytes(count > 0)
+  let at = responseHeaderBytes(count > 0)
   if (count > 0) writeU32(bytes, HEAD_BYTES, count)
   for (const entry of entries) {
     at = writeName(bytes, at, entry)
-    bytes[at++] = WHATS.indexOf(entry.kind)
+    bytes[at++] = RESPONSE_ENTRY_KINDS.indexOf(entry.kind)
     switch (entry.kind) {
       case 'batches':
         writeU64(bytes, at, entry.ends.highWatermark)
         writeU64(bytes, at + 8, entry.ends.startOffset)
         writeU64(bytes, at + 16, entry.ends.stableEnd)
-        writeU32(bytes, at + 24, lengthOf(entry.pieces))
+        writeU32(bytes, at + 24, totalByteLength(entry.pieces))
         break
       case 'diverged':
         writeU32(bytes, at, entry.epoch < 0 ? NO_EPOCH : entry.epoch)
@@ -208,7 +213,7 @@ function writeAnswer(bytes: Uint8Array, { count, entries }: ReplicaAnswer): Uint
       case 'refused':
     }
     at += ENTRY_BYTES[entry.kind]
-    const carried = carriedBy(entry)
+    const carried = payloadOf(entry)
     if (carried.length === 0) continue
     parts.push(partOf(bytes, from, at), ...carried)
     from = at
@@ -235,16 +240,16 @@ export function decodeReplicaMessage(bytes: Uint8Array): DecodedReplicaMessage {
   if (bytes.length < HEAD_BYTES) return MALFORMED
   const kind = KINDS[bytes[0]]
   const isStreamed = bytes[1] === STREAMED_VERSION
-  if (kind === undefined || (bytes[1] !== VERSION && !isStreamed)) return PASSED_OVER
+  if (kind === undefined || (bytes[1] !== VERSION && !isStreamed)) return IGNORED
   const session = readU32(bytes, 2)
   const number = readU32(bytes, 6)
   switch (kind) {
     case 'fetch':
       return readFetch(bytes, isStreamed, session, number) ?? MALFORMED
     case 'answer': {
-      const headBytes = answerHeadBytes(isStreamed)
+      const headBytes = responseHeaderBytes(isStreamed)
       const count = isStreamed && bytes.length >= headBytes ? readU32(bytes, HEAD_BYTES) : 0
-      const entries = isStreamed && count === 0 ? null : readAnswer(bytes, headBytes)
+      const entries = isStreamed && count === 0 ? null : readResponse(bytes, headBytes)
       return entries === null ? MALFORMED : { kind, session, number, count, entries }
     }
     case 'unknown':
@@ -252,16 +257,21 @@ export function decodeReplicaMessage(bytes: Uint8Array): DecodedReplicaMessage {
   }
 }
 
-function readFetch(bytes: Uint8Array, isStreamed: boolean, session: number, number: number): ReplicaFetch | null {
+function readFetch(
+  bytes: Uint8Array,
+  isStreamed: boolean,
+  session: number,
+  number: number,
+): ReplicaFetchRequest | null {
   const count = (bytes.length - HEAD_BYTES - 13) / FETCH_ENTRY_BYTES
-  if (!Number.isInteger(count) || count < 0 || count > ENTRIES_MAX) return null
+  if (!Number.isInteger(count) || count < 0 || count > REPLICA_FETCH_ENTRIES_MAX) return null
   const brokerEpoch = readU64(bytes, HEAD_BYTES + 4)
   const whole = bytes[HEAD_BYTES + 12]
   if (!Number.isSafeInteger(brokerEpoch) || whole > 1) return null
-  const entries: FetchEntry[] = []
+  const entries: ReplicaFetchEntry[] = []
   for (let at = HEAD_BYTES + 13; at < bytes.length; at += FETCH_ENTRY_BYTES) {
     const name = readName(bytes, at)
-    const what = PLACES[bytes[at + NAME_BYTES]]
+    const what = FETCH_ACTIONS[bytes[at + NAME_BYTES]]
     const offset = readU64(bytes, at + NAME_BYTES + 5)
     const startOffset = readU64(bytes, at + NAME_BYTES + 17)
     if (name === null || what === undefined || (what === 'synced' && !isStreamed)) return null
@@ -281,28 +291,28 @@ function readFetch(bytes: Uint8Array, isStreamed: boolean, session: number, numb
   return { kind: 'fetch', isStreamed, session, number, answered, brokerEpoch, isWhole: whole === 1, entries }
 }
 
-function readAnswer(bytes: Uint8Array, headBytes: number): AnswerEntry[] | null {
-  const entries: AnswerEntry[] = []
+function readResponse(bytes: Uint8Array, headBytes: number): ReplicaResponseEntry[] | null {
+  const entries: ReplicaResponseEntry[] = []
   for (let at = headBytes; at < bytes.length;) {
-    if (at + NAME_BYTES + 1 > bytes.length || entries.length === ENTRIES_MAX) return null
+    if (at + NAME_BYTES + 1 > bytes.length || entries.length === REPLICA_FETCH_ENTRIES_MAX) return null
     const name = readName(bytes, at)
-    const kind = WHATS[bytes[at + NAME_BYTES]]
+    const kind = RESPONSE_ENTRY_KINDS[bytes[at + NAME_BYTES]]
     if (name === null || kind === undefined) return null
     at += NAME_BYTES + 1
-    const entry = readAnswerEntry(bytes, at, name, kind)
+    const entry = readResponseEntry(bytes, at, name, kind)
     if (entry === null) return null
     entries.push(entry)
-    at += ENTRY_BYTES[kind] + lengthOf(carriedBy(entry))
+    at += ENTRY_BYTES[kind] + totalByteLength(payloadOf(entry))
   }
   return entries
 }
 
-function readAnswerEntry(
+function readResponseEntry(
   bytes: Uint8Array,
   at: number,
   { topicId, partition }: PartitionName,
-  kind: AnswerEntry['kind'],
-): AnswerEntry | null {
+  kind: ReplicaResponseEntry['kind'],
+): ReplicaResponseEntry | null {
   const left = bytes.length - at
   switch (kind) {
     case 'batches': {
@@ -333,7 +343,7 @@ function readAnswerEntry(
 }
 
 /** Decodes one part of a state transfer. Returns null if it is empty or extends beyond the total size. */
-function readStatePart(bytes: Uint8Array, at: number): StatePart | null {
+function readStatePart(bytes: Uint8Array, at: number): ProducerStatePart | null {
   const startOffset = readU64(bytes, at)
   const stateBytes = readU32(bytes, at + 8)
   const position = readU32(bytes, at + 12)

@@ -1,2 +1,2 @@
 export type { ReplicationStatus } from './replication-status.ts'
-export { Replication } from './replication.ts'
+export { ReplicationManager } from './replication.ts'

@@ -13,16 +13,16 @@
 
 import type { TimerHandle, Timers } from '../timers/index.ts'
 import type { Random } from '../ports/index.ts'
-import type { HeldPartition } from '../replicas/index.ts'
+import type { LocalPartition } from '../replicas/index.ts'
 import {
-  type AnswerEntry,
-  ENTRIES_MAX,
-  type FetchEntry,
-  type ReplicaAnswer,
+  type ReplicaResponseEntry,
+  REPLICA_FETCH_ENTRIES_MAX,
+  type ReplicaFetchEntry,
+  type ReplicaFetchResponse,
   type ReplicaMessage,
-  type UnknownSession,
+  type UnknownSessionResponse,
 } from './fetch-codec.ts'
-import { PARK_MS } from './follower-feed.ts'
+import { REPLICA_FETCH_WAIT_MS } from './follower-feed.ts'
 
 export interface LeaderLinkContext {
   readonly timers: Timers
@@ -31,11 +31,11 @@ export interface LeaderLinkContext {
   readonly random: Random
   /** Returns this broker's current broker epoch. */
   brokerEpoch(): number
-  heldOf(entry: AnswerEntry): HeldPartition | null
+  localPartition(entry: ReplicaResponseEntry): LocalPartition | null
   /** Sends a message to the leader. Returns false if it was not sent. */
   send(leader: number, message: ReplicaMessage): boolean
   /** Called if a response is invalid. No part of it was applied. */
-  onFault(held: HeldPartition, why: string): void
+  onInvalidResponse(held: LocalPartition, why: string): void
   /** Overrides the limit on message numbers, for tests. */
   readonly numbersMax?: number
 }
@@ -44,43 +44,43 @@ export interface LeaderLinkContext {
  * Limit on message numbers. They have 32 bits, which a busy session exhausts in weeks, so a new session starts at this
  * limit.
  */
-const NUMBERS_MAX = 2 ** 31
+const MESSAGE_NUMBER_MAX = 2 ** 31
 
 /** If the leader is silent for this long, the session or a response is assumed lost, and a new session starts. */
-const LOST_MS = PARK_MS + 1_500
+const SESSION_TIMEOUT_MS = REPLICA_FETCH_WAIT_MS + 1_500
 /** Delay before retrying a failed fetch. */
-const AGAIN_MS = 50
+const FETCH_RETRY_INTERVAL_MS = 50
 /** Delay before retrying after the disk was full. */
-const NO_ROOM_MS = 1_000
+const DISK_FULL_RETRY_MS = 1_000
 
 /** Marks a partition that has no valid position at the leader. */
-const NOT_PLACED = Infinity
+const NO_POSITION = Infinity
 
-const NOWHERE = { leaderEpoch: 0, offset: 0, lastEpoch: -1, startOffset: 0, stateBytes: 0 }
+const EMPTY_POSITION = { leaderEpoch: 0, offset: 0, lastEpoch: -1, startOffset: 0, stateBytes: 0 }
 
 export class LeaderLink {
   /** Total size of the batches fetched from this leader. */
   fetchedBytes = 0
   readonly #leader: number
   readonly #context: LeaderLinkContext
-  readonly #followed = new Set<HeldPartition>()
+  readonly #followed = new Set<LocalPartition>()
   /** The partitions to include in the next fetch. */
-  readonly #changed = new Set<HeldPartition>()
+  readonly #changed = new Set<LocalPartition>()
   /** The partitions to remove from the session in the next fetch. */
-  readonly #gone: HeldPartition[] = []
+  readonly #removed: LocalPartition[] = []
   /** For each partition, the number of the fetch that last sent its position. */
-  readonly #placed = new Map<HeldPartition, number>()
+  readonly #positionFetchNumbers = new Map<LocalPartition, number>()
   #session = 0
   #isStreamed = false
   #number = 0
-  #answered = 0
+  #lastResponseNumber = 0
   /** Number of responses received in the current streaming session. */
-  #answerCount = 0
-  #heardMs = 0
-  #isWhole = true
-  #isOut = false
+  #responseCount = 0
+  #lastResponseAtMs = 0
+  #isFullFetch = true
+  #isInFlight = false
   #isUp = false
-  #isAskDue = false
+  #isFetchScheduled = false
   #timer: TimerHandle | null = null
   #isClosed = false
 
@@ -94,49 +94,49 @@ export class LeaderLink {
   }
 
   /** Starts replicating the partition in its current leader epoch. */
-  follow(held: HeldPartition): void {
+  follow(held: LocalPartition): void {
     this.#followed.add(held)
-    this.placeAnew(held)
+    this.resetPosition(held)
   }
 
-  unfollow(held: HeldPartition): void {
+  unfollow(held: LocalPartition): void {
     if (!this.#followed.delete(held)) return
     this.#changed.delete(held)
-    if (this.#placed.delete(held)) this.#gone.push(held)
-    this.#askSoon()
+    if (this.#positionFetchNumbers.delete(held)) this.#removed.push(held)
+    this.#scheduleFetch()
   }
 
   /**
    * Pauses the partition after the disk was full, so that the leader does not keep resending data that cannot be
    * stored.
    */
-  refused(held: HeldPartition): void {
-    this.#unplace(held)
-    this.#later(held, NO_ROOM_MS)
+  onDiskFull(held: LocalPartition): void {
+    this.#invalidatePosition(held)
+    this.#retryLater(held, DISK_FULL_RETRY_MS)
   }
 
   /** Restarts the partition's fetch from its log end offset. */
-  placeAnew(held: HeldPartition): void {
-    this.#unplace(held)
+  resetPosition(held: LocalPartition): void {
+    this.#invalidatePosition(held)
     this.changed(held)
   }
 
   /** Includes the partition in the next fetch, for example after it has synced more records. */
-  changed(held: HeldPartition): void {
+  changed(held: LocalPartition): void {
     if (!this.#followed.has(held)) return
     this.#changed.add(held)
-    this.#askSoon()
+    this.#scheduleFetch()
   }
 
   up(): void {
     this.#isUp = true
-    this.#beginAnew()
+    this.#restartSession()
   }
 
   /** Called when the connection fails. In-flight messages are lost. */
   down(): void {
     this.#isUp = false
-    this.#isOut = false
+    this.#isInFlight = false
     this.#disarm()
   }
 
@@ -145,57 +145,58 @@ export class LeaderLink {
     this.#disarm()
   }
 
-  onUnknown({ session, number }: UnknownSession): void {
-    if (session === this.#session && number === this.#number) this.#beginAnewLater()
+  onUnknown({ session, number }: UnknownSessionResponse): void {
+    if (session === this.#session && number === this.#number) this.#restartSessionLater()
   }
 
-  onAnswer(answer: ReplicaAnswer): void {
+  onResponse(answer: ReplicaFetchResponse): void {
     if (answer.session !== this.#session || this.#isClosed || answer.count > 0 !== this.#isStreamed) return
     if (this.#isStreamed) this.#onStreamed(answer)
-    else if (answer.number === this.#number && this.#isOut) this.#onAnswered(answer)
+    else if (answer.number === this.#number && this.#isInFlight) this.#onSingleResponse(answer)
   }
 
-  #onStreamed({ number, count, entries }: ReplicaAnswer): void {
-    if (count !== ++this.#answerCount) return this.#beginAnew()
-    this.#heardMs = this.#context.timers.nowMs()
-    this.#answered = number
+  #onStreamed({ number, count, entries }: ReplicaFetchResponse): void {
+    if (count !== ++this.#responseCount) return this.#restartSession()
+    this.#lastResponseAtMs = this.#context.timers.nowMs()
+    this.#lastResponseNumber = number
     for (const entry of entries) {
-      const held = this.#context.heldOf(entry)
-      if (held !== null && number >= (this.#placed.get(held) ?? NOT_PLACED)) this.#takeStreamed(held, entry)
+      const held = this.#context.localPartition(entry)
+      if (held !== null && number >= (this.#positionFetchNumbers.get(held) ?? NO_POSITION))
+        this.#applyStreamed(held, entry)
     }
   }
 
-  #takeStreamed(held: HeldPartition, entry: AnswerEntry): void {
+  #applyStreamed(held: LocalPartition, entry: ReplicaResponseEntry): void {
     const { live } = held
     const { endOffset } = live
-    if (entry.kind !== 'batches') this.#unplace(held)
+    if (entry.kind !== 'batches') this.#invalidatePosition(held)
     // The operation that blocks appends will signal when fetching can resume.
-    else if (live.following?.takes !== true) return this.#unplace(held)
-    const isAppended = this.#take(held, entry) && live.endOffset > endOffset
-    if (entry.kind === 'batches' && entry.pieces[0].length > 0 && !isAppended) this.#unplace(held)
+    else if (live.following?.acceptsBatches !== true) return this.#invalidatePosition(held)
+    const isAppended = this.#applyEntry(held, entry) && live.endOffset > endOffset
+    if (entry.kind === 'batches' && entry.pieces[0].length > 0 && !isAppended) this.#invalidatePosition(held)
   }
 
   /** Ignores responses for the partition until it sends a new position. */
-  #unplace(held: HeldPartition): void {
-    if (this.#placed.has(held)) this.#placed.set(held, NOT_PLACED)
+  #invalidatePosition(held: LocalPartition): void {
+    if (this.#positionFetchNumbers.has(held)) this.#positionFetchNumbers.set(held, NO_POSITION)
   }
 
-  #onAnswered({ number, entries }: ReplicaAnswer): void {
-    this.#isOut = false
-    this.#answered = number
+  #onSingleResponse({ number, entries }: ReplicaFetchResponse): void {
+    this.#isInFlight = false
+    this.#lastResponseNumber = number
     this.#disarm()
     let mustWait = false
     for (const entry of entries) {
-      const held = this.#context.heldOf(entry)
-      if (held !== null && this.#followed.has(held) && this.#take(held, entry)) mustWait = true
+      const held = this.#context.localPartition(entry)
+      if (held !== null && this.#followed.has(held) && this.#applyEntry(held, entry)) mustWait = true
     }
     // Appended partitions are fetched again after their sync. The timer keeps a slow sync from delaying the others.
-    if (!mustWait || this.#changed.size > 0) this.#askSoon()
-    else this.#arm(AGAIN_MS, () => this.#ask())
+    if (!mustWait || this.#changed.size > 0) this.#scheduleFetch()
+    else this.#arm(FETCH_RETRY_INTERVAL_MS, () => this.#sendFetch())
   }
 
   /** Applies one response entry. Returns true if the partition's position will change asynchronously as a result. */
-  #take(held: HeldPartition, entry: AnswerEntry): boolean {
+  #applyEntry(held: LocalPartition, entry: ReplicaResponseEntry): boolean {
     const { live } = held
     const { following } = live
     if (following === null) return false
@@ -203,11 +204,11 @@ export class LeaderLink {
       case 'batches': {
         const [bytes] = entry.pieces
         this.fetchedBytes += bytes.length
-        const fault = live.takeFromLeader(bytes, entry.ends)
+        const fault = live.appendFromLeader(bytes, entry.ends)
         if (fault !== null) {
-          this.#context.onFault(held, fault)
-          this.#unplace(held)
-          this.#later(held)
+          this.#context.onInvalidResponse(held, fault)
+          this.#invalidatePosition(held)
+          this.#retryLater(held)
         }
         return fault === null && bytes.length > 0
       }
@@ -215,107 +216,107 @@ export class LeaderLink {
         void following.truncate(entry)
         return true
       case 'begins': {
-        const begun = following.begin(entry.part)
-        if (begun === 'no-room') this.#later(held)
+        const begun = following.receiveStatePart(entry.part)
+        if (begun === 'no-room') this.#retryLater(held)
         else if (begun === 'asks-on') this.changed(held)
         return begun instanceof Promise
       }
       case 'refused':
-        this.#later(held)
+        this.#retryLater(held)
         return false
     }
   }
 
-  #later(held: HeldPartition, ms = AGAIN_MS): void {
+  #retryLater(held: LocalPartition, ms = FETCH_RETRY_INTERVAL_MS): void {
     const { timers } = this.#context
     timers.at(timers.nowMs() + ms, { expire: () => this.changed(held) })
   }
 
-  #beginAnewLater(): void {
-    this.#isOut = false
-    this.#arm(AGAIN_MS, () => this.#beginAnew())
+  #restartSessionLater(): void {
+    this.#isInFlight = false
+    this.#arm(FETCH_RETRY_INTERVAL_MS, () => this.#restartSession())
   }
 
   /** Starts a new session with a full fetch of all partitions. */
-  #beginAnew(): void {
+  #restartSession(): void {
     if (!this.#isUp || this.#isClosed) return
     this.#session = this.#context.random.u32()
     this.#isStreamed = this.#context.mayStream()
     this.#number = 0
-    this.#answered = 0
-    this.#answerCount = 0
-    this.#isWhole = true
-    this.#isOut = false
-    this.#gone.length = 0
-    this.#placed.clear()
+    this.#lastResponseNumber = 0
+    this.#responseCount = 0
+    this.#isFullFetch = true
+    this.#isInFlight = false
+    this.#removed.length = 0
+    this.#positionFetchNumbers.clear()
     for (const held of this.#followed) this.#changed.add(held)
-    this.#askSoon()
+    this.#scheduleFetch()
   }
 
   /** Schedules a fetch in a microtask, so that all partitions synced in one round share it. */
-  #askSoon(): void {
-    if (this.#isAskDue) return
-    this.#isAskDue = true
+  #scheduleFetch(): void {
+    if (this.#isFetchScheduled) return
+    this.#isFetchScheduled = true
     void Promise.resolve().then(() => {
-      this.#isAskDue = false
-      this.#ask()
+      this.#isFetchScheduled = false
+      this.#sendFetch()
     })
   }
 
-  #ask(): void {
+  #sendFetch(): void {
     if (!this.#isUp || this.#isClosed) return
-    if (this.#isWhole && this.#followed.size === 0) return
-    const { numbersMax = NUMBERS_MAX } = this.#context
-    const isUsedUp = Math.max(this.#number, this.#answerCount) >= numbersMax
-    if (isUsedUp || (!this.#isStreamed && this.#context.mayStream())) return this.#beginAnew()
+    if (this.#isFullFetch && this.#followed.size === 0) return
+    const { numbersMax = MESSAGE_NUMBER_MAX } = this.#context
+    const isUsedUp = Math.max(this.#number, this.#responseCount) >= numbersMax
+    if (isUsedUp || (!this.#isStreamed && this.#context.mayStream())) return this.#restartSession()
     const entries = this.#entries(this.#number + 1)
-    if (entries.length === 0 && !this.#isWhole && (this.#isOut || this.#isStreamed)) return
+    if (entries.length === 0 && !this.#isFullFetch && (this.#isInFlight || this.#isStreamed)) return
     this.#number++
     const isSent = this.#context.send(this.#leader, {
       kind: 'fetch',
       isStreamed: this.#isStreamed,
       session: this.#session,
       number: this.#number,
-      answered: this.#answered,
+      answered: this.#lastResponseNumber,
       brokerEpoch: this.#context.brokerEpoch(),
-      isWhole: this.#isWhole,
+      isWhole: this.#isFullFetch,
       entries,
     })
-    if (!isSent) return this.#beginAnewLater()
-    if (!this.#isStreamed) this.#arm(LOST_MS, () => this.#beginAnew())
-    else if (this.#isWhole) this.#listen()
-    this.#isWhole = false
-    this.#isOut = true
-    if (this.#changed.size > 0 && entries.length === ENTRIES_MAX) this.#askSoon()
+    if (!isSent) return this.#restartSessionLater()
+    if (!this.#isStreamed) this.#arm(SESSION_TIMEOUT_MS, () => this.#restartSession())
+    else if (this.#isFullFetch) this.#startWatchdog()
+    this.#isFullFetch = false
+    this.#isInFlight = true
+    if (this.#changed.size > 0 && entries.length === REPLICA_FETCH_ENTRIES_MAX) this.#scheduleFetch()
   }
 
   /** Starts a watchdog that restarts the session if the leader stays silent or does not process a fetch. */
-  #listen(): void {
-    this.#heardMs = this.#context.timers.nowMs()
+  #startWatchdog(): void {
+    this.#lastResponseAtMs = this.#context.timers.nowMs()
     let sent = this.#number
-    const look = (): void => {
-      const silentMs = this.#context.timers.nowMs() - this.#heardMs
-      if (silentMs >= LOST_MS || this.#answered < sent) return this.#beginAnew()
+    const check = (): void => {
+      const silentMs = this.#context.timers.nowMs() - this.#lastResponseAtMs
+      if (silentMs >= SESSION_TIMEOUT_MS || this.#lastResponseNumber < sent) return this.#restartSession()
       sent = this.#number
-      this.#arm(LOST_MS - silentMs, look)
+      this.#arm(SESSION_TIMEOUT_MS - silentMs, check)
     }
-    this.#arm(LOST_MS, look)
+    this.#arm(SESSION_TIMEOUT_MS, check)
   }
 
   /** Drains the queues into fetch entries. A partition is omitted until it has a position. */
-  #entries(number: number): FetchEntry[] {
-    const entries: FetchEntry[] = []
-    for (const { topicId, partition } of this.#gone.splice(0, ENTRIES_MAX)) {
-      entries.push({ topicId, partition, what: 'goes', ...NOWHERE })
+  #entries(number: number): ReplicaFetchEntry[] {
+    const entries: ReplicaFetchEntry[] = []
+    for (const { topicId, partition } of this.#removed.splice(0, REPLICA_FETCH_ENTRIES_MAX)) {
+      entries.push({ topicId, partition, what: 'goes', ...EMPTY_POSITION })
     }
     for (const held of this.#changed) {
-      if (entries.length >= ENTRIES_MAX) break
+      if (entries.length >= REPLICA_FETCH_ENTRIES_MAX) break
       this.#changed.delete(held)
       const { topicId, partition, live } = held
       const { following, startOffset } = live
       if (following === null) continue
       const { leaderEpoch } = following
-      if (this.#isStreamed && (this.#placed.get(held) ?? NOT_PLACED) !== NOT_PLACED) {
+      if (this.#isStreamed && (this.#positionFetchNumbers.get(held) ?? NO_POSITION) !== NO_POSITION) {
         const offset = following.syncedEnd
         entries.push({
           topicId,
@@ -329,10 +330,10 @@ export class LeaderLink {
         })
         continue
       }
-      const { place } = following
-      if (place === null) continue
-      this.#placed.set(held, number)
-      entries.push({ topicId, partition, what: 'follows', leaderEpoch, startOffset, ...place })
+      const { fetchPosition: fetchPosition } = following
+      if (fetchPosition === null) continue
+      this.#positionFetchNumbers.set(held, number)
+      entries.push({ topicId, partition, what: 'follows', leaderEpoch, startOffset, ...fetchPosition })
     }
     return entries
   }

@@ -4,12 +4,12 @@
 // rolled back, then either this replica or any other eligible one still has them, and the log with the higher (last
 // leader epoch, end offset) is the one to keep. Followers report both values in their fetch requests.
 
-import { isPlanted } from '../base/index.ts'
-import { type ClusterImage, isCountedOn, type PartitionImage, RECOVERY_LEVEL } from '../cluster/index.ts'
+import { isBugInjected } from '../base/index.ts'
+import { type ClusterImage, isEligibleReplica, type PartitionImage, RECOVERY_LEVEL } from '../cluster/index.ts'
 import type { DivergentEnd } from '../partition/index.ts'
-import type { HeldPartition } from '../replicas/index.ts'
+import type { LocalPartition } from '../replicas/index.ts'
 
-export type Comparison =
+export type LogComparisonResult =
   /** No follower has a better log. */
   | { readonly kind: 'lead' }
   /** The follower has a better log. It joins the ISR and becomes the leader. */
@@ -26,17 +26,17 @@ interface Candidate extends DivergentEnd {
  * has passed.
  */
 export function compareLogs(
-  held: HeldPartition,
+  held: LocalPartition,
   partition: PartitionImage,
   cluster: ClusterImage,
   hasWaited: boolean,
-): Comparison {
+): LogComparisonResult {
   const { live } = held
-  if (NARU_PLANTS && isPlanted('trust-restored-folder') && !held.mayLackTail) return { kind: 'lead' }
+  if (NARU_PLANTS && isBugInjected('trust-restored-folder') && !held.mayLackTail) return { kind: 'lead' }
   const inSync = live.inSync!
   const isSilent = (nodeId: number): boolean => inSync.brokerEpochOf(nodeId) === null
   const followers = partition.replicas.filter((nodeId) => inSync.has(nodeId))
-  const eligible = followers.filter((nodeId) => isCountedOn(partition, nodeId))
+  const eligible = followers.filter((nodeId) => isEligibleReplica(partition, nodeId))
   const hasWitness = !eligible.every(isSilent)
   // Below level 6 a broker cannot prove a clean stop and an operator cannot end the wait, so the wait is always
   // limited.

@@ -1,9 +1,9 @@
 // Replication lag and throughput for metrics. The values are collected at scrape time from the leaders' view of their
 // followers.
 
-import { inSlices } from '../base/index.ts'
+import { forEachTimeSliced } from '../base/index.ts'
 import type { Clock } from '../ports/index.ts'
-import type { HeldPartition } from '../replicas/index.ts'
+import type { LocalPartition } from '../replicas/index.ts'
 
 export interface ReplicationStatus {
   /** For each follower broker, its maximum lag across the partitions that this broker leads. */
@@ -18,14 +18,14 @@ export interface ReplicationStatus {
   readonly fetchedBytes: ReadonlyMap<number, number>
 }
 
-export async function lagsOf(
-  held: Iterable<HeldPartition>,
+export async function measureReplicationLag(
+  held: Iterable<LocalPartition>,
   clock: Clock,
 ): Promise<Pick<ReplicationStatus, 'lags' | 'movingBytes' | 'damagedCount'>> {
   const lags = new Map<number, { bytes: number; ms: number }>()
   let movingBytes = 0
   let damagedCount = 0
-  await inSlices(clock, held, ({ live, image }) => {
+  await forEachTimeSliced(clock, held, ({ live, image }) => {
     if (live.damage !== null) damagedCount++
     for (const { nodeId, bytes, ms } of live.followerLags) {
       const worst = lags.get(nodeId) ?? { bytes: 0, ms: 0 }

@@ -1,28 +1,28 @@
 // Replicates partition data between brokers, from feature level 2 on. As a follower, this broker has one `LeaderLink`
 // per leader. As a leader, it has one `FollowerFeed` per follower and proposes ISR changes to the controller.
 
-import { inSlices } from '../base/index.ts'
+import { forEachTimeSliced } from '../base/index.ts'
 import type { ClusterImage } from '../cluster/index.ts'
 import type { ClusterMember } from '../control/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { InSyncProposal, ProposalFate } from '../partition/index.ts'
+import type { InSyncProposal, IsrProposalOutcome } from '../partition/index.ts'
 import {
   type Clock,
   type Events,
   type Peer,
   type PeerListener,
-  PeerMessageRefused,
+  InvalidPeerMessageError,
   type Peers,
   type Random,
 } from '../ports/index.ts'
 import type { GroupCommit } from '../volume/index.ts'
-import type { HeldPartition, ReplicationListener } from '../replicas/index.ts'
-import { CatchUpPace } from './catch-up-pace.ts'
-import { decodeReplicaMessage, encodeReplicaMessage, STREAMS_LEVEL } from './fetch-codec.ts'
+import type { LocalPartition, ReplicationListener } from '../replicas/index.ts'
+import { CatchUpThrottle } from './catch-up-pace.ts'
+import { decodeReplicaMessage, encodeReplicaMessage, REPLICATION_STREAMING_LEVEL } from './fetch-codec.ts'
 import { FollowerFeed, type FollowerFeedContext } from './follower-feed.ts'
 import { LeaderLink, type LeaderLinkContext } from './leader-link.ts'
-import { type Comparison, compareLogs } from './log-comparison.ts'
-import { lagsOf, type ReplicationStatus } from './replication-status.ts'
+import { type LogComparisonResult, compareLogs } from './log-comparison.ts'
+import { measureReplicationLag, type ReplicationStatus } from './replication-status.ts'
 
 export interface ReplicationContext {
   readonly nodeId: number
@@ -31,30 +31,30 @@ export interface ReplicationContext {
   readonly clock: Clock
   readonly random: Random
   readonly events: Events
-  readonly commits: Pick<GroupCommit, 'atOnce'>
+  readonly commits: Pick<GroupCommit, 'commitImmediately'>
   /** Rate limit for out-of-sync replicas, or 0 for unlimited. */
   readonly catchUpBytesPerS: number
   readonly forwarding: Pick<ClusterMember['forwarding'], 'submit'>
   /** Called when this broker leads the partition and has confirmed that no other replica has records that it lacks. */
-  onSure(held: HeldPartition): void
+  onLogConfirmed(localPartitions: LocalPartition): void
   /** Whether this broker has a valid lease and may act as a leader. */
   hasLease(): boolean
   image(): ClusterImage
-  held(): Iterable<HeldPartition>
-  heldOf(topicId: HeldPartition['topicId'], partition: number): HeldPartition | null
+  localPartitions(): Iterable<LocalPartition>
+  localPartition(topicId: LocalPartition['topicId'], partition: number): LocalPartition | null
 }
 
 /** Interval at which lagging followers are checked and ISR proposals with an unknown outcome are retried. */
-const CHECK_MS = 500
+const ISR_CHECK_INTERVAL_MS = 500
 /** Number of checks for which a leader that may lack records waits for all followers to report their logs. */
-const LOOKS_MAX = 10
+const COMPARISON_CHECKS_MAX = 10
 /**
  * After this long without a lease, the quorum is down or this broker is isolated, and requests that wait for a commit
  * fail with an unknown outcome. A controller election takes much less time.
  */
-const ABANDONED_MS = 10_000
+const LEASE_LOSS_TIMEOUT_MS = 10_000
 
-export class Replication implements ReplicationListener, PeerListener {
+export class ReplicationManager implements ReplicationListener, PeerListener {
   readonly #context: ReplicationContext
   readonly #links = new Map<number, LeaderLink>()
   readonly #feeds = new Map<number, FollowerFeed>()
@@ -63,7 +63,7 @@ export class Replication implements ReplicationListener, PeerListener {
    * The locally led partitions that have followers. Tracked separately, because a broker may have very many without
    * any.
    */
-  readonly #followed = new Set<HeldPartition>()
+  readonly #followed = new Set<LocalPartition>()
   readonly #shared: LeaderLinkContext & FollowerFeedContext
   #hadLeaseMs: number
   #isClosed = false
@@ -75,16 +75,16 @@ export class Replication implements ReplicationListener, PeerListener {
     this.#shared = {
       timers,
       random,
-      pace: new CatchUpPace(context.catchUpBytesPerS),
+      throttle: new CatchUpThrottle(context.catchUpBytesPerS),
       brokerEpoch: () => context.image().broker(nodeId)?.brokerEpoch ?? 0,
-      heldOf: ({ topicId, partition }) => context.heldOf(topicId, partition),
-      nextTurn: (run) => clock.nextTurn(run),
+      localPartition: ({ topicId, partition }) => context.localPartition(topicId, partition),
+      yieldToEventLoop: (run) => clock.yieldToEventLoop(run),
       send: (to, message) => {
         return !this.#isClosed && peers.send(to, 'bulk', 'replication', encodeReplicaMessage(message))
       },
-      onFault: (held, why) => this.#onFault(held, why),
+      onInvalidResponse: (held, why) => this.#logInvalidResponse(held, why),
       onBehind: (held) => this.#propose(held),
-      mayStream: () => context.image().featureLevel >= STREAMS_LEVEL,
+      mayStream: () => context.image().featureLevel >= REPLICATION_STREAMING_LEVEL,
     }
   }
 
@@ -102,7 +102,7 @@ export class Replication implements ReplicationListener, PeerListener {
   async measure(): Promise<ReplicationStatus> {
     const { clock } = this.#context
     return {
-      ...(await lagsOf(this.#context.held(), clock)),
+      ...(await measureReplicationLag(this.#context.localPartitions(), clock)),
       sentBytes: new Map(Array.from(this.#feeds, ([nodeId, { sentBytes }]) => [nodeId, sentBytes])),
       fetchedBytes: new Map(Array.from(this.#links, ([nodeId, { fetchedBytes }]) => [nodeId, fetchedBytes])),
     }
@@ -110,7 +110,7 @@ export class Replication implements ReplicationListener, PeerListener {
 
   // --- Partition events ---
 
-  onRole(held: HeldPartition): void {
+  onRoleChanged(held: LocalPartition): void {
     const { leader, live } = held
     if (!held.isClosed && live.inSync?.hasFollowers === true) this.#followed.add(held)
     else this.#followed.delete(held)
@@ -119,27 +119,27 @@ export class Replication implements ReplicationListener, PeerListener {
     if (leader !== null) this.#linkTo(leader).follow(held)
   }
 
-  onAppended(held: HeldPartition): void {
+  onAppended(held: LocalPartition): void {
     for (const feed of this.#feeds.values()) feed.wake(held)
   }
 
-  onCommitted(held: HeldPartition): void {
+  onCommitted(held: LocalPartition): void {
     for (const feed of this.#feeds.values()) feed.committed(held)
   }
 
-  onSynced(held: HeldPartition): void {
+  onSynced(held: LocalPartition): void {
     const { leader } = held
     if (leader !== null) this.#links.get(leader)?.changed(held)
   }
 
-  onCut(held: HeldPartition): void {
+  onTruncated(held: LocalPartition): void {
     const { leader } = held
-    if (leader !== null) this.#links.get(leader)?.placeAnew(held)
+    if (leader !== null) this.#links.get(leader)?.resetPosition(held)
   }
 
-  onRefused(held: HeldPartition): void {
+  onDiskFull(held: LocalPartition): void {
     const { leader } = held
-    if (leader !== null) this.#links.get(leader)?.refused(held)
+    if (leader !== null) this.#links.get(leader)?.onDiskFull(held)
   }
 
   // --- Peer events ---
@@ -160,7 +160,7 @@ export class Replication implements ReplicationListener, PeerListener {
     const message = decodeReplicaMessage(bytes)
     switch (message.kind) {
       case 'malformed':
-        throw new PeerMessageRefused('invalid replication message')
+        throw new InvalidPeerMessageError('invalid replication message')
       case 'passed-over':
         return
       case 'fetch':
@@ -170,7 +170,7 @@ export class Replication implements ReplicationListener, PeerListener {
         else this.#feedOf(nodeId).refuse(message)
         return
       case 'answer':
-        this.#context.commits.atOnce(() => this.#links.get(nodeId)?.onAnswer(message))
+        this.#context.commits.commitImmediately(() => this.#links.get(nodeId)?.onResponse(message))
         return
       case 'unknown':
         this.#links.get(nodeId)?.onUnknown(message)
@@ -192,7 +192,7 @@ export class Replication implements ReplicationListener, PeerListener {
     return feed
   }
 
-  #onFault({ topicId, partition }: HeldPartition, why: string): void {
+  #logInvalidResponse({ topicId, partition }: LocalPartition, why: string): void {
     this.#context.events.warn('replica-answer-refused', { topicId, partition, why })
   }
 
@@ -200,38 +200,38 @@ export class Replication implements ReplicationListener, PeerListener {
 
   #checkLater(): void {
     const { timers } = this.#context
-    timers.at(timers.nowMs() + CHECK_MS, {
+    timers.at(timers.nowMs() + ISR_CHECK_INTERVAL_MS, {
       expire: () => void this.#check(),
     })
   }
 
   async #check(): Promise<void> {
-    const isAbandoned = this.#isAbandoned()
-    await inSlices(this.#context.clock, this.#followed, (held) => {
+    const isAbandoned = this.#hasLeaseTimedOut()
+    await forEachTimeSliced(this.#context.clock, this.#followed, (held) => {
       if (this.#isClosed || !held.live.isLeading) return
-      if (held.isAsking) this.#hear(held)
+      if (held.isComparingLogs) this.#checkLogComparison(held)
       this.#propose(held)
-      if (isAbandoned) held.live.endWaiting()
+      if (isAbandoned) held.live.abortWaiters()
     })
     if (!this.#isClosed) this.#checkLater()
   }
 
   /** Compares the logs of a partition. Returns null unless this broker is its leader and still has to do so. */
-  #compare(held: HeldPartition): Comparison | null {
-    if (!held.isAsking || held.image === null) return null
-    return compareLogs(held, held.image, this.#context.image(), held.looks >= LOOKS_MAX)
+  #compare(held: LocalPartition): LogComparisonResult | null {
+    if (!held.isComparingLogs || held.image === null) return null
+    return compareLogs(held, held.image, this.#context.image(), held.comparisonChecks >= COMPARISON_CHECKS_MAX)
   }
 
   /**
    * Runs periodically for a leader that is comparing logs. Logs a long wait, and transfers leadership to a follower
    * with a better log.
    */
-  #hear(held: HeldPartition): void {
+  #checkLogComparison(held: LocalPartition): void {
     const { live, topic, partition } = held
     const { forwarding, events } = this.#context
     const comparison = this.#compare(held)
     const from = live.endOffset
-    if (comparison?.kind === 'wait' && held.looks++ === LOOKS_MAX) {
+    if (comparison?.kind === 'wait' && held.comparisonChecks++ === COMPARISON_CHECKS_MAX) {
       events.warn('leader-waits', { topic: topic.name, partition, from, waitsFor: comparison.required.join() })
     }
     if (comparison?.kind !== 'hand-over' || live.inSync?.isr.includes(comparison.nodeId) !== true) return
@@ -240,20 +240,20 @@ export class Replication implements ReplicationListener, PeerListener {
     void forwarding.submit({ kind: 'move-leader', name: topic.name, partition, nodeId })
   }
 
-  #isAbandoned(): boolean {
+  #hasLeaseTimedOut(): boolean {
     const nowMs = this.#context.clock.monotonic()
     if (this.#context.hasLease()) this.#hadLeaseMs = nowMs
-    return nowMs - this.#hadLeaseMs > ABANDONED_MS
+    return nowMs - this.#hadLeaseMs > LEASE_LOSS_TIMEOUT_MS
   }
 
-  #propose(held: HeldPartition): void {
+  #propose(held: LocalPartition): void {
     const { live } = held
     const { inSync } = live
     if (inSync === null || !inSync.hasFollowers || this.#isClosed) return
     const comparison = this.#compare(held)
     // A larger ISR would clear the ELR, and with it the list of replicas to wait for.
     if (comparison?.kind === 'wait') return
-    if (comparison?.kind === 'lead') this.#context.onSure(held)
+    if (comparison?.kind === 'lead') this.#context.onLogConfirmed(held)
     const successor = comparison?.kind === 'hand-over' ? comparison.nodeId : null
     const image = this.#context.image()
     // Progress that a follower reported before a restart may not match its current log.
@@ -266,7 +266,7 @@ export class Replication implements ReplicationListener, PeerListener {
     if (proposal !== null) void this.#submit(held, proposal)
   }
 
-  async #submit({ topicId, partition, live }: HeldPartition, proposal: InSyncProposal): Promise<void> {
+  async #submit({ topicId, partition, live }: LocalPartition, proposal: InSyncProposal): Promise<void> {
     const { nodeId, forwarding } = this.#context
     const { leaderEpoch, partitionEpoch, isr } = proposal
     const image = this.#context.image()
@@ -283,11 +283,11 @@ export class Replication implements ReplicationListener, PeerListener {
       isr,
       brokerEpochs,
     })
-    live.inSync?.settle(proposal, fateOf(reply.kind))
+    live.inSync?.settle(proposal, toProposalOutcome(reply.kind))
   }
 }
 
-function fateOf(reply: string): ProposalFate {
+function toProposalOutcome(reply: string): IsrProposalOutcome {
   switch (reply) {
     case 'not-eligible':
       return 'refused'

@@ -16,12 +16,12 @@ export type SchedulesRefusal =
   | { readonly kind: 'schedules-need-upgrade'; readonly featureLevel: number; readonly needed: number }
 
 /** A request to a topic's schedule coordinator on another broker to store records atomically. */
-export interface KeepAsk {
+export interface StoreScheduledRequest {
   readonly topicId: TopicId
-  readonly records: readonly SentScheduled[]
+  readonly records: readonly ForwardedScheduledRecord[]
 }
 
-export interface SentScheduled {
+export interface ForwardedScheduledRecord {
   /** The record in its stored format, encoded as Base64. */
   readonly record: string
   /**
@@ -32,27 +32,27 @@ export interface SentScheduled {
 }
 
 /** Confirms that records were scheduled, and lists their positions in request order. */
-export interface KeptScheduled {
+export interface StoreScheduledResult {
   readonly kind: 'kept-scheduled'
   readonly places: readonly number[]
 }
 
 /** Identifies a scheduled record by its client-assigned id, or by its position if it has no id. */
-export type ScheduledName = { readonly id: string } | { readonly place: number }
+export type ScheduledRecordRef = { readonly id: string } | { readonly place: number }
 
 /** The due time and position of a pending record, which together are the sort key of listings. */
-export interface DuePlace {
+export interface ScheduledListCursor {
   readonly dueMs: number
   readonly place: number
 }
 
-export interface ScheduledPage {
-  readonly scheduled: readonly FoundScheduled[]
+export interface ScheduledRecordPage {
+  readonly scheduled: readonly PendingScheduledRecord[]
   /** The last record examined, from which the next page continues. Null if there are no more records. */
-  readonly after: DuePlace | null
+  readonly after: ScheduledListCursor | null
 }
 
-export interface FoundScheduled extends ScheduledFields {
+export interface PendingScheduledRecord extends ScheduledFields {
   readonly place: number
   /** A stored batch that contains only this record. */
   readonly batch: Uint8Array

@@ -1,8 +1,8 @@
 // Derives the outcome of a sequenced batch of scheduled records from the response of its target partition.
 
-import type { Offered } from '../contracts/index.ts'
+import type { PartitionAppendResult } from '../contracts/index.ts'
 
-export type BatchFate =
+export type ScheduledBatchOutcome =
   /** The batch is committed at `baseOffset`. The offset is null if it was appended too long ago to be remembered. */
   | { readonly kind: 'kept'; readonly baseOffset: number | null }
   /** The partition has expired the producer's state and did not append the batch. */
@@ -14,16 +14,16 @@ export type BatchFate =
   /** The batch may have been appended, or may still be. The same batch must be resent. */
   | { readonly kind: 'unknown' }
 
-const SEQUENCES = 0x1_0000_0000
+const SEQUENCE_MODULUS = 0x1_0000_0000
 
-export function fateOf(offered: Offered, sequence: number): BatchFate {
+export function classifyAppendResult(offered: PartitionAppendResult, sequence: number): ScheduledBatchOutcome {
   if (offered.kind === 'kept') return { kind: 'kept', baseOffset: offered.baseOffset }
-  const told = offered.kind === 'refused' ? offered.refusal : offered
-  switch (told.kind) {
+  const result = offered.kind === 'refused' ? offered.refusal : offered
+  switch (result.kind) {
     case 'sequence-gap': {
       // If the partition expects a later sequence, it appended the batch long ago. If it expects an earlier one, it has
       // lost committed records.
-      const isBehind = (told.expectedSequence - sequence + SEQUENCES) % SEQUENCES < SEQUENCES / 2
+      const isBehind = (result.expectedSequence - sequence + SEQUENCE_MODULUS) % SEQUENCE_MODULUS < SEQUENCE_MODULUS / 2
       return isBehind ? { kind: 'kept', baseOffset: null } : { kind: 'forgotten' }
     }
     case 'producer-unknown':

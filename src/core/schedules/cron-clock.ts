@@ -7,22 +7,22 @@ import { RecordSpans } from '../record/index.ts'
 import type { CronChanged } from './machine/records.ts'
 import type { NewScheduled } from './machine/new-scheduled.ts'
 import { readScheduled, scheduledFields, ScheduledWriter } from './machine/scheduled-record.ts'
-import { recordRefusal } from '../produce/index.ts'
+import { validateRecordForTopic } from '../produce/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
 import type { SchedulesRefusal } from './asks.ts'
-import { dueTimes, isBeyondNext } from './cron-rules.ts'
-import type { DeliveryHost } from './delivery-host.ts'
+import { dueCronOccurrences, skipsFutureOccurrence } from './cron-rules.ts'
+import type { ScheduledDeliveryHost } from './delivery-host.ts'
 
-const AGAIN_MS = 1_000
+const FIRE_RETRY_INTERVAL_MS = 1_000
 /** Maximum interval between checks of the wall clock, which may jump. */
-const LOOK_MS = 10_000
+const CLOCK_CHECK_INTERVAL_MS = 10_000
 
-export class CronClock {
-  readonly #host: DeliveryHost
+export class CronTrigger {
+  readonly #host: ScheduledDeliveryHost
   readonly #timers = new Map<string, TimerHandle>()
 
-  constructor(host: DeliveryHost) {
+  constructor(host: ScheduledDeliveryHost) {
     this.#host = host
   }
 
@@ -40,27 +40,28 @@ export class CronClock {
    * Sets the timer of a schedule. `verifiedAt` is the wall-clock time at which its next occurrence was last verified,
    * because the broker that computed it may have had a different clock.
    */
-  #arm(name: string, atLeastMs = 0, rightAt = Infinity): void {
+  #arm(name: string, atLeastMs = 0, verifiedAt = Infinity): void {
     const { timers, clock, machine } = this.#host
     const before = this.#timers.get(name)
     if (before !== undefined) timers.cancel(before)
     this.#timers.delete(name)
     const cron = machine.crons.byName.get(name)
     if (cron === undefined || cron.isPaused || this.#host.isOver) return
-    const afterMs = Math.max(atLeastMs, Math.min((cron.nextAt ?? Infinity) - clock.now(), LOOK_MS))
-    this.#timers.set(name, timers.at(timers.nowMs() + afterMs, { expire: () => this.#look(name, rightAt) }))
+    const afterMs = Math.max(atLeastMs, Math.min((cron.nextAt ?? Infinity) - clock.now(), CLOCK_CHECK_INTERVAL_MS))
+    this.#timers.set(name, timers.at(timers.nowMs() + afterMs, { expire: () => this.#check(name, verifiedAt) }))
   }
 
-  #look(name: string, rightAt: number): void {
+  #check(name: string, verifiedAt: number): void {
     const { clock, machine, cronTimes } = this.#host
     const cron = machine.crons.byName.get(name)
     if (cron === undefined) return
     const nowMs = clock.now()
     const isDue = cron.nextAt !== null && cron.nextAt <= nowMs
-    if (!isDue && (nowMs >= rightAt || !isBeyondNext(cronTimes, cron, nowMs))) return this.#arm(name, 0, nowMs)
+    if (!isDue && (nowMs >= verifiedAt || !skipsFutureOccurrence(cronTimes, cron, nowMs)))
+      return this.#arm(name, 0, nowMs)
     fireCron(this.#host, cron, cron.nextAt).then(
       (refusal) => {
-        if (refusal !== null) this.#arm(name, AGAIN_MS)
+        if (refusal !== null) this.#arm(name, FIRE_RETRY_INTERVAL_MS)
       },
       (error: unknown) => this.#host.events.error('schedule-failed', { schedule: name, why: String(error) }),
     )
@@ -72,23 +73,23 @@ export class CronClock {
  * error after which the call must be retried.
  */
 export async function fireCron(
-  host: Pick<DeliveryHost, 'clock' | 'codec' | 'cronTimes' | 'routes' | 'events' | 'submit'>,
+  host: Pick<ScheduledDeliveryHost, 'clock' | 'codec' | 'cronTimes' | 'routes' | 'events' | 'submit'>,
   cron: CronChanged,
   dueAt: number | null,
 ): Promise<SchedulesRefusal | ProduceRefusal | null> {
   const { clock, cronTimes, routes, events } = host
   const { name, rule, missed } = cron
-  const { due, nextAt } = dueTimes(cronTimes, rule, missed, dueAt, clock.now())
+  const { due, nextAt } = dueCronOccurrences(cronTimes, rule, missed, dueAt, clock.now())
   const stored = Uint8Array.fromBase64(cron.record)
   const topic = routes.image.topicNamed(cron.topic)
   if (topic === null) events.warn('schedule-without-topic', { schedule: name, topic: cron.topic })
   const topicId = topic?.id ?? scheduledFields(stored).topicId
   const route = topic === null ? null : routes.dataRoute(topicId)
   if (topic !== null && route === null) return { kind: 'loading' }
-  const refusal = route === null ? null : cronRefusal(route, stored, routes.image.featureLevel)
+  const refusal = route === null ? null : validateCronRecord(route, stored, routes.image.featureLevel)
   if (refusal !== null) events.warn('schedule-refused', { schedule: name, topic: cron.topic, why: refusal.kind })
   const isTaken = topic !== null && refusal === null
-  const { parts } = recordsOf(stored, topicId, isTaken ? due : [], host)
+  const { parts } = buildCronRecords(stored, topicId, isTaken ? due : [], host)
   const lastAt = parts.length === 0 ? null : due.at(-1)!
   const reply = await host.submit({ kind: 'fire-cron', name, dueAt, topicId, parts, lastAt, nextAt })
   return reply.kind === 'done' || reply.kind === 'nothing' ? null : (reply as SchedulesRefusal)
@@ -98,21 +99,21 @@ export async function fireCron(
  * Validates a schedule's record against its topic, which may have been recreated with other settings. Returns null if
  * the record is accepted.
  */
-export function cronRefusal(route: TopicRoute, stored: Uint8Array, featureLevel: number): ProduceRefusal | null {
+export function validateCronRecord(route: TopicRoute, stored: Uint8Array, featureLevel: number): ProduceRefusal | null {
   const record = new RecordSpans()
   readScheduled(stored, record)
-  return recordRefusal(route, record, 0, featureLevel)
+  return validateRecordForTopic(route, record, 0, featureLevel)
 }
 
 /**
  * Builds one scheduled record for each of `times`. It uses `topicId`, because the topic may have been recreated under
  * the same name.
  */
-export function recordsOf(
+export function buildCronRecords(
   stored: Uint8Array,
   topicId: TopicId,
   times: readonly number[],
-  { clock, codec }: Pick<DeliveryHost, 'clock' | 'codec'>,
+  { clock, codec }: Pick<ScheduledDeliveryHost, 'clock' | 'codec'>,
 ): NewScheduled {
   const record = new RecordSpans()
   readScheduled(stored, record)

@@ -1,25 +1,29 @@
 // Computes the occurrences of a recurring schedule from its rule.
 
 import { limits } from '../base/index.ts'
-import type { CronTimes } from '../ports/index.ts'
+import type { CronEvaluator } from '../ports/index.ts'
 import type { CronChanged, CronRule, MissedTimes } from './machine/records.ts'
 
 /** An occurrence counts as missed if it has not fired within this time. */
-const LATE_MS = 60_000
+const MISSED_AFTER_MS = 60_000
 /** Factor by which the search window for the latest occurrence grows. */
-const WIDER = 8
+const WINDOW_GROWTH_FACTOR = 8
 
 /** Returns the first occurrence after `afterMs`, or null if there is none. */
-export function nextTime(times: CronTimes, rule: CronRule, afterMs: number): number | null {
+export function nextCronOccurrence(times: CronEvaluator, rule: CronRule, afterMs: number): number | null {
   const { cron, everyMs, timeZone, from, until } = rule
   const after = from === null ? afterMs : Math.max(afterMs, from - 1)
   const next = everyMs === null ? times.next(cron!, timeZone, after) : (Math.floor(after / everyMs) + 1) * everyMs
   return next === null || (until !== null && next >= until) ? null : next
 }
 
-export function nextTimes(times: CronTimes, rule: CronRule, afterMs: number, count: number): number[] {
+export function nextCronOccurrences(times: CronEvaluator, rule: CronRule, afterMs: number, count: number): number[] {
   const found: number[] = []
-  for (let at = nextTime(times, rule, afterMs); at !== null && found.length < count; at = nextTime(times, rule, at)) {
+  for (
+    let at = nextCronOccurrence(times, rule, afterMs);
+    at !== null && found.length < count;
+    at = nextCronOccurrence(times, rule, at)
+  ) {
     found.push(at)
   }
   return found
@@ -29,8 +33,8 @@ export function nextTimes(times: CronTimes, rule: CronRule, afterMs: number, cou
  * Whether the stored next occurrence was computed with a clock that ran ahead and therefore skips future occurrences.
  * Differences below a minute are ignored, because each small clock correction would otherwise fire an occurrence twice.
  */
-export function isBeyondNext(times: CronTimes, { rule, nextAt }: CronChanged, nowMs: number): boolean {
-  const next = nextTime(times, rule, nowMs + LATE_MS)
+export function skipsFutureOccurrence(times: CronEvaluator, { rule, nextAt }: CronChanged, nowMs: number): boolean {
+  const next = nextCronOccurrence(times, rule, nowMs + MISSED_AFTER_MS)
   return next !== null && (nextAt === null || next < nextAt)
 }
 
@@ -38,35 +42,39 @@ export function isBeyondNext(times: CronTimes, { rule, nextAt }: CronChanged, no
  * Returns the occurrences between `dueAt` and `nowMs` that produce a record, and the next occurrence. With `missed:
  * all`, each one does. Otherwise only the latest does, unless it is missed and `missed` is `skip`.
  */
-export function dueTimes(
-  times: CronTimes,
+export function dueCronOccurrences(
+  times: CronEvaluator,
   rule: CronRule,
   missed: MissedTimes,
   dueAt: number | null,
   nowMs: number,
 ): { readonly due: readonly number[]; readonly nextAt: number | null } {
-  if (dueAt === null || dueAt > nowMs) return { due: [], nextAt: nextTime(times, rule, nowMs) }
+  if (dueAt === null || dueAt > nowMs) return { due: [], nextAt: nextCronOccurrence(times, rule, nowMs) }
   if (missed === 'all') {
     const due = [dueAt]
-    let nextAt = nextTime(times, rule, dueAt)
+    let nextAt = nextCronOccurrence(times, rule, dueAt)
     while (nextAt !== null && nextAt <= nowMs && due.length < limits.CRON_TIMES_MAX) {
       due.push(nextAt)
-      nextAt = nextTime(times, rule, nextAt)
+      nextAt = nextCronOccurrence(times, rule, nextAt)
     }
     return { due, nextAt }
   }
-  const latest = latestTime(times, rule, dueAt, nowMs)
-  const isMissed = missed === 'skip' && nowMs - latest > LATE_MS
-  return { due: isMissed ? [] : [latest], nextAt: nextTime(times, rule, nowMs) }
+  const latest = latestOccurrence(times, rule, dueAt, nowMs)
+  const isMissed = missed === 'skip' && nowMs - latest > MISSED_AFTER_MS
+  return { due: isMissed ? [] : [latest], nextAt: nextCronOccurrence(times, rule, nowMs) }
 }
 
 /** Finds the latest occurrence up to `nowMs`. Searches backwards, because there may be millions since `dueAt`. */
-function latestTime(times: CronTimes, rule: CronRule, dueAt: number, nowMs: number): number {
-  for (let span = LATE_MS; ; span *= WIDER) {
+function latestOccurrence(times: CronEvaluator, rule: CronRule, dueAt: number, nowMs: number): number {
+  for (let span = MISSED_AFTER_MS; ; span *= WINDOW_GROWTH_FACTOR) {
     const from = Math.max(dueAt - 1, nowMs - span)
     let latest = dueAt
     let isFound = from < dueAt
-    for (let at = nextTime(times, rule, from); at !== null && at <= nowMs; at = nextTime(times, rule, at)) {
+    for (
+      let at = nextCronOccurrence(times, rule, from);
+      at !== null && at <= nowMs;
+      at = nextCronOccurrence(times, rule, at)
+    ) {
       latest = at
       isFound = true
     }

@@ -2,30 +2,30 @@
 // the `__schedules` partition that its name hashes to, which also delivers its records.
 
 import type { TopicId } from '../base/index.ts'
-import type { Clock, Codec, CronTimes, Events } from '../ports/index.ts'
+import type { Clock, Codec, CronEvaluator, Events } from '../ports/index.ts'
 import type { RecordSpans } from '../record/index.ts'
 import type { CronChanged, CronRule, MissedTimes } from './machine/records.ts'
 import type { CronReply, ScheduleCommand } from './machine/commands.ts'
 import { scheduledBatch, ScheduledWriter } from './machine/scheduled-record.ts'
-import type { Coordinators, NotCoordinator } from '../coordinator/index.ts'
+import type { CoordinatorRegistry, NotCoordinatorRefusal } from '../coordinator/index.ts'
 import type { TopicRoutes } from '../replicas/index.ts'
 import type { SchedulesRefusal } from './asks.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
-import { cronRefusal, fireCron, recordsOf } from './cron-clock.ts'
-import { nextTime, nextTimes as nextTimesOf } from './cron-rules.ts'
+import { validateCronRecord, fireCron, buildCronRecords } from './cron-clock.ts'
+import { nextCronOccurrence, nextCronOccurrences as nextTimesOf } from './cron-rules.ts'
 import { ScheduleCoordinator } from './schedule-coordinator.ts'
 
 export interface CronSchedulesContext {
   readonly clock: Clock
   readonly codec: Codec
-  readonly cronTimes: CronTimes
+  readonly cronTimes: CronEvaluator
   readonly events: Events
   readonly routes: TopicRoutes
-  readonly coordinators: Coordinators<ScheduleCoordinator>
+  readonly coordinators: CoordinatorRegistry<ScheduleCoordinator>
   make(): Promise<SchedulesRefusal | null>
 }
 
-export interface PutCron {
+export interface PutCronRequest {
   readonly name: string
   readonly rule: CronRule
   readonly missed: MissedTimes
@@ -38,7 +38,7 @@ export type CronsRefusal =
   SchedulesRefusal | ProduceRefusal | Exclude<CronReply, { kind: 'cron-put' | 'cron-changed' | 'cron-deleted' }>
 
 /** A recurring schedule with the derived fields that the API returns. */
-export interface ShownCron extends Omit<CronChanged, 'record'> {
+export interface CronScheduleView extends Omit<CronChanged, 'record'> {
   /** Whether the topic exists. If not, occurrences produce no record. */
   readonly hasTopic: boolean
   /** Whether the topic's current settings reject the record. */
@@ -49,7 +49,7 @@ export interface ShownCron extends Omit<CronChanged, 'record'> {
   readonly batch: Uint8Array
 }
 
-const NEXT_SHOWN = 5
+const LISTED_OCCURRENCES = 5
 const LOADING = { kind: 'loading' } as const
 
 export class CronSchedules {
@@ -63,45 +63,50 @@ export class CronSchedules {
    * Returns a `not-coordinator` error if another broker coordinates the schedule. Returns null if this broker does, or
    * if `__schedules` does not exist yet.
    */
-  elsewhere(name: string): NotCoordinator | null {
-    return this.#context.coordinators.elsewhere(keyOf(name))
+  remoteCoordinator(name: string): NotCoordinatorRefusal | null {
+    return this.#context.coordinators.remoteCoordinator(keyOf(name))
   }
 
   /** Returns the addresses of the other brokers that coordinate schedules. */
-  others(): ReturnType<Coordinators<ScheduleCoordinator>['others']> {
-    return this.#context.coordinators.others()
+  otherCoordinators(): ReturnType<CoordinatorRegistry<ScheduleCoordinator>['remoteAddresses']> {
+    return this.#context.coordinators.remoteAddresses()
   }
 
   /** Validates the cron expression and time zone of a rule. Returns null if they are valid. */
-  faultOf({ cron, timeZone }: CronRule): ReturnType<CronTimes['faultOf']> {
-    return this.#context.cronTimes.faultOf(cron ?? '* * * * *', timeZone)
+  validateRule({ cron, timeZone }: CronRule): ReturnType<CronEvaluator['validate']> {
+    return this.#context.cronTimes.validate(cron ?? '* * * * *', timeZone)
   }
 
   /** Encodes a record as the template for a schedule's occurrences. */
-  recordOf(topicId: TopicId, record: RecordSpans): Uint8Array {
+  encodeTemplate(topicId: TopicId, record: RecordSpans): Uint8Array {
     const writer = new ScheduledWriter(this.#context.codec, { scheduledAt: 0, topicId, partition: null })
     writer.add(record, null, 0)
     return writer.written.parts[0].stored(0)
   }
 
-  #shown({ record, ...cron }: CronChanged): ShownCron {
+  #toView({ record, ...cron }: CronChanged): CronScheduleView {
     const { cronTimes, clock, codec, routes } = this.#context
     const { image } = routes
     const topic = image.topicNamed(cron.topic)
     const route = topic && routes.dataRoute(topic.id)
     const stored = Uint8Array.fromBase64(record)
-    const isRefused = route !== null && cronRefusal(route, stored, image.featureLevel) !== null
-    const nextTimes = cron.isPaused ? [] : nextTimesOf(cronTimes, cron.rule, clock.now(), NEXT_SHOWN)
+    const isRefused = route !== null && validateCronRecord(route, stored, image.featureLevel) !== null
+    const nextTimes = cron.isPaused ? [] : nextTimesOf(cronTimes, cron.rule, clock.now(), LISTED_OCCURRENCES)
     return { ...cron, hasTopic: topic !== null, isRefused, nextTimes, batch: scheduledBatch(stored, codec) }
   }
 
   /** Creates or replaces a schedule. A paused schedule stays paused, and an identical definition changes nothing. */
-  async put({ name, record, rule, ...rest }: PutCron): Promise<{ isNew: boolean; cron: ShownCron } | CronsRefusal> {
+  async put({
+    name,
+    record,
+    rule,
+    ...rest
+  }: PutCronRequest): Promise<{ isNew: boolean; cron: CronScheduleView } | CronsRefusal> {
     const { clock, cronTimes } = this.#context
     const refusal = await this.#context.make()
     if (refusal !== null) return refusal
     for (;;) {
-      const found = await this.#caughtUp(name)
+      const found = await this.#catchUp(name)
       if (!('cron' in found) && found.kind !== 'unknown-cron') return found
       const createdAt = clock.now()
       const cron: CronChanged = {
@@ -111,35 +116,35 @@ export class CronSchedules {
         ...rest,
         record: record.toBase64(),
         isPaused: false,
-        nextAt: nextTime(cronTimes, rule, createdAt),
+        nextAt: nextCronOccurrence(cronTimes, rule, createdAt),
         lastAt: null,
         createdAt,
       }
       const before = 'cron' in found ? found.cron : null
       const reply = await this.#submit(name, { kind: 'put-cron', name, cron, before })
-      if (reply.kind === 'cron-put') return { isNew: reply.isNew, cron: this.#shown(reply.cron) }
+      if (reply.kind === 'cron-put') return { isNew: reply.isNew, cron: this.#toView(reply.cron) }
       if (reply.kind !== 'cron-changed') return reply as CronsRefusal
     }
   }
 
-  async get(name: string): Promise<{ cron: ShownCron } | CronsRefusal> {
-    const found = await this.#found(name)
-    return 'cron' in found ? { cron: this.#shown(found.cron) } : found
+  async get(name: string): Promise<{ cron: CronScheduleView } | CronsRefusal> {
+    const found = await this.#find(name)
+    return 'cron' in found ? { cron: this.#toView(found.cron) } : found
   }
 
-  async #found(name: string): Promise<{ cron: CronChanged } | CronsRefusal> {
+  async #find(name: string): Promise<{ cron: CronChanged } | CronsRefusal> {
     const settled = await this.#submit(name, { kind: 'settle' })
     if (settled.kind !== 'done') return settled as CronsRefusal
-    const cron = this.#context.coordinators.led(keyOf(name))?.machine.crons.byName.get(name)
+    const cron = this.#context.coordinators.localCoordinator(keyOf(name))?.machine.crons.byName.get(name)
     return cron === undefined ? { kind: 'unknown-cron', name } : { cron }
   }
 
   /**
    * Fires all due occurrences and then returns the schedule. They must use the old definition, whatever change follows.
    */
-  async #caughtUp(name: string): Promise<{ cron: CronChanged } | CronsRefusal> {
+  async #catchUp(name: string): Promise<{ cron: CronChanged } | CronsRefusal> {
     for (;;) {
-      const found = await this.#found(name)
+      const found = await this.#find(name)
       if (!('cron' in found)) return found
       const { nextAt } = found.cron
       if (nextAt === null || nextAt > this.#context.clock.now()) return found
@@ -151,12 +156,12 @@ export class CronSchedules {
   }
 
   /** Lists the schedules that this broker coordinates. */
-  async list(): Promise<readonly ShownCron[] | CronsRefusal> {
-    const crons: ShownCron[] = []
+  async list(): Promise<readonly CronScheduleView[] | CronsRefusal> {
+    const crons: CronScheduleView[] = []
     for (const coordinator of this.#context.coordinators.all()) {
       const settled = await coordinator.submit({ kind: 'settle' })
       if (settled.kind !== 'done') return settled as CronsRefusal
-      for (const cron of coordinator.machine.crons.byName.values()) crons.push(this.#shown(cron))
+      for (const cron of coordinator.machine.crons.byName.values()) crons.push(this.#toView(cron))
     }
     return crons
   }
@@ -166,18 +171,18 @@ export class CronSchedules {
   }
 
   /** Pauses or resumes a schedule. Occurrences during a pause produce no record and do not count as missed. */
-  async pause(name: string, isPaused: boolean): Promise<{ cron: ShownCron } | CronsRefusal> {
-    const found = await this.#caughtUp(name)
+  async pause(name: string, isPaused: boolean): Promise<{ cron: CronScheduleView } | CronsRefusal> {
+    const found = await this.#catchUp(name)
     if (!('cron' in found)) return found
     const { clock, cronTimes } = this.#context
-    const nextAt = isPaused ? null : nextTime(cronTimes, found.cron.rule, clock.now())
+    const nextAt = isPaused ? null : nextCronOccurrence(cronTimes, found.cron.rule, clock.now())
     const reply = await this.#submit(name, { kind: 'pause-cron', name, isPaused, nextAt })
-    return reply.kind === 'cron-put' ? { cron: this.#shown(reply.cron) } : (reply as CronsRefusal)
+    return reply.kind === 'cron-put' ? { cron: this.#toView(reply.cron) } : (reply as CronsRefusal)
   }
 
   /** Delivers the schedule's record immediately, in addition to its regular occurrences. */
-  async run(name: string): Promise<{ cron: ShownCron } | CronsRefusal> {
-    const found = await this.#found(name)
+  async run(name: string): Promise<{ cron: CronScheduleView } | CronsRefusal> {
+    const found = await this.#find(name)
     if (!('cron' in found)) return found
     const { clock, routes } = this.#context
     const { topic, record } = found.cron
@@ -185,11 +190,11 @@ export class CronSchedules {
     if (image === null) return { kind: 'cron-without-topic', topic }
     const stored = Uint8Array.fromBase64(record)
     const route = routes.dataRoute(image.id)
-    const refusal = route === null ? LOADING : cronRefusal(route, stored, routes.image.featureLevel)
+    const refusal = route === null ? LOADING : validateCronRecord(route, stored, routes.image.featureLevel)
     if (refusal !== null) return refusal
-    const { parts } = recordsOf(stored, image.id, [clock.now()], this.#context)
+    const { parts } = buildCronRecords(stored, image.id, [clock.now()], this.#context)
     const reply = await this.#submit(name, { kind: 'schedule', topicId: image.id, parts })
-    return reply.kind === 'scheduled' ? { cron: this.#shown(found.cron) } : (reply as CronsRefusal)
+    return reply.kind === 'scheduled' ? { cron: this.#toView(found.cron) } : (reply as CronsRefusal)
   }
 
   async #submit(name: string, command: ScheduleCommand): ReturnType<ScheduleCoordinator['submit']> {

@@ -2,31 +2,31 @@
 
 import type { TopicId } from '../base/index.ts'
 import type { ScheduleMachine } from './machine/schedule-machine.ts'
-import { CronClock } from './cron-clock.ts'
-import type { DeliveryContext, DeliveryHost } from './delivery-host.ts'
+import { CronTrigger } from './cron-clock.ts'
+import type { ScheduledDeliveryContext, ScheduledDeliveryHost } from './delivery-host.ts'
 import type { StoredRecords } from './stored-records.ts'
 import { TopicDelivery } from './topic-delivery.ts'
 
-const AGAIN_MS = 100
+const START_RETRY_INTERVAL_MS = 100
 
-export class Deliveries {
+export class ScheduledDeliveries {
   readonly machine: ScheduleMachine
-  readonly #host: DeliveryHost
+  readonly #host: ScheduledDeliveryHost
   readonly #topics = new Map<TopicId, TopicDelivery>()
-  readonly #crons: CronClock
+  readonly #crons: CronTrigger
   #hasBegun = false
   #isBeginning = false
-  #isOver = false
+  #isStopped = false
 
   constructor(
-    context: DeliveryContext,
+    context: ScheduledDeliveryContext,
     machine: ScheduleMachine,
     stored: StoredRecords,
-    submit: DeliveryHost['submit'],
+    submit: ScheduledDeliveryHost['submit'],
   ) {
     this.machine = machine
     const { timers, clock } = context
-    const isOver = (): boolean => this.#isOver
+    const isOver = (): boolean => this.#isStopped
     this.#host = {
       ...context,
       machine,
@@ -37,11 +37,11 @@ export class Deliveries {
       },
       wait: (ms) =>
         new Promise((resolve) => {
-          if (ms === 0) clock.nextTurn(resolve)
+          if (ms === 0) clock.yieldToEventLoop(resolve)
           else timers.at(timers.nowMs() + ms, { expire: resolve })
         }),
     }
-    this.#crons = new CronClock(this.#host)
+    this.#crons = new CronTrigger(this.#host)
   }
 
   /** Wakes the affected deliveries. Called after every committed change. */
@@ -63,7 +63,7 @@ export class Deliveries {
   }
 
   end(): void {
-    this.#isOver = true
+    this.#isStopped = true
     this.#crons.end()
     for (const delivery of this.#topics.values()) delivery.end()
   }
@@ -75,9 +75,9 @@ export class Deliveries {
   async #begin(): Promise<void> {
     if (this.#isBeginning) return
     this.#isBeginning = true
-    while (!this.#isOver && (await this.#host.submit({ kind: 'settle' })).kind !== 'done')
-      await this.#host.wait(AGAIN_MS)
-    if (this.#isOver) return
+    while (!this.#isStopped && (await this.#host.submit({ kind: 'settle' })).kind !== 'done')
+      await this.#host.wait(START_RETRY_INTERVAL_MS)
+    if (this.#isStopped) return
     this.#hasBegun = true
     for (const { topicId } of [...this.machine.topics]) this.#deliveryOf(topicId)?.wake()
     this.#crons.wake()

@@ -1,8 +1,8 @@
 // The broker services and coordinator state that the delivery of scheduled records depends on.
 
-import type { ProducerIds } from '../control/index.ts'
+import type { ProducerIdAllocator } from '../control/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { Clock, Codec, CronTimes, Events } from '../ports/index.ts'
+import type { Clock, Codec, CronEvaluator, Events } from '../ports/index.ts'
 import type { ScheduleCommand, ScheduleReply } from './machine/commands.ts'
 import type { ScheduleMachine } from './machine/schedule-machine.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
@@ -12,21 +12,21 @@ import type { TopicRoutes } from '../replicas/index.ts'
 import type { ScheduleTraffic } from './schedule-traffic.ts'
 import type { StoredRecords } from './stored-records.ts'
 
-export interface DeliveryContext {
+export interface ScheduledDeliveryContext {
   readonly clock: Clock
   readonly codec: Codec
   readonly events: Events
   readonly timers: Timers
   readonly routes: TopicRoutes
-  readonly producerIds: ProducerIds
-  readonly cronTimes: CronTimes
+  readonly producerIds: ProducerIdAllocator
+  readonly cronTimes: CronEvaluator
   readonly producePath: Pick<ProducePath, 'appendRefusal' | 'builders'>
   /** Used to append to partitions that other brokers lead. */
   readonly pipes: AppendPipeContext
   readonly traffic: ScheduleTraffic
 }
 
-export interface DeliveryHost extends DeliveryContext {
+export interface ScheduledDeliveryHost extends ScheduledDeliveryContext {
   /** The most recently loaded state machine. If an append is lost, it is replaced and deliveries restart. */
   readonly machine: ScheduleMachine
   readonly stored: StoredRecords

@@ -1,5 +1,5 @@
-export type { DuePlace, FoundScheduled, ScheduledName, SchedulesRefusal } from './asks.ts'
-export type { CronsRefusal, ShownCron } from './cron-schedules.ts'
+export type { ScheduledListCursor, PendingScheduledRecord, ScheduledRecordRef, SchedulesRefusal } from './asks.ts'
+export type { CronsRefusal, CronScheduleView } from './cron-schedules.ts'
 export type { ScheduleCommand, ScheduleReply } from './machine/commands.ts'
 export { NewScheduled, ScheduledPart } from './machine/new-scheduled.ts'
 export { type CronRule, type MissedTimes, type ScheduleRecord, scheduleRecords } from './machine/records.ts'

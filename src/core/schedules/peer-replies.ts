@@ -3,7 +3,7 @@
 import { limits } from '../base/index.ts'
 import type { ReplyChecks } from '../coordinator/index.ts'
 import { messageChecks } from '../remote/index.ts'
-import type { KeptScheduled, SchedulesRefusal } from './asks.ts'
+import type { StoreScheduledResult, SchedulesRefusal } from './asks.ts'
 
 const { isBoolean, isCount, isId, isPartition, isText, isTime, listOf, nullable, oneOf, shaped } = messageChecks
 
@@ -18,7 +18,7 @@ const isEnded = shaped({
   offset: nullable(isCount),
 })
 
-export const SCHEDULE_REPLIES: ReplyChecks<KeptScheduled | SchedulesRefusal> = {
+export const SCHEDULE_REPLIES: ReplyChecks<StoreScheduledResult | SchedulesRefusal> = {
   'kept-scheduled': { places: listOf(isCount, limits.SCHEDULED_PER_REQUEST_MAX) },
   'scheduled-ended': { id: nullable(isText), ended: nullable(isEnded) },
   'too-many-scheduled': { scheduledMax: isCount },

@@ -7,19 +7,24 @@ import type { Disk } from '../ports/index.ts'
 import type { ScheduleCommand, ScheduleReply } from './machine/commands.ts'
 import { ScheduleMachine } from './machine/schedule-machine.ts'
 import { type ScheduleRecord, scheduleRecords } from './machine/records.ts'
-import { Coordinator, type CoordinatorRefusal, type NotCoordinator, type JournalPen } from '../coordinator/index.ts'
+import {
+  Coordinator,
+  type CoordinatorRefusal,
+  type NotCoordinatorRefusal,
+  type StateBatchEncoder,
+} from '../coordinator/index.ts'
 import type { Replica } from '../replicas/index.ts'
-import type { DeliveryContext } from './delivery-host.ts'
-import { Deliveries } from './deliveries.ts'
+import type { ScheduledDeliveryContext } from './delivery-host.ts'
+import { ScheduledDeliveries } from './deliveries.ts'
 import { StoredRecords } from './stored-records.ts'
 
 /** Dependencies shared by all schedule coordinators of a broker. */
-export interface ScheduleCoordinatorContext extends DeliveryContext {
-  readonly pen: JournalPen
+export interface ScheduleCoordinatorContext extends ScheduledDeliveryContext {
+  readonly batchEncoder: StateBatchEncoder
   readonly disk: Disk
   /** Number of appended bytes after which a new snapshot is written. */
   readonly snapshotBytes: number
-  readonly notCoordinator: (partition: number) => NotCoordinator
+  readonly notCoordinator: (partition: number) => NotCoordinatorRefusal
   readonly hasLease: () => boolean
 }
 
@@ -29,12 +34,12 @@ export class ScheduleCoordinator {
   readonly #coordinator: Coordinator<ScheduleCommand, ScheduleRecord, ScheduleReply, null>
   /** The most recent state machine, which may still be loading. */
   #machine: ScheduleMachine
-  #deliveries: Deliveries | null = null
+  #deliveries: ScheduledDeliveries | null = null
 
   constructor(replica: Replica, context: ScheduleCoordinatorContext) {
     this.#context = context
-    const { clock, timers, codec, events, pen, disk, snapshotBytes, notCoordinator, hasLease } = context
-    this.stored = new StoredRecords(replica, codec, () => new Promise((resolve) => clock.nextTurn(resolve)))
+    const { clock, timers, codec, events, batchEncoder, disk, snapshotBytes, notCoordinator, hasLease } = context
+    this.stored = new StoredRecords(replica, codec, () => new Promise((resolve) => clock.yieldToEventLoop(resolve)))
     this.#machine = new ScheduleMachine(clock.now())
     this.#coordinator = new Coordinator({
       topic: SCHEDULES_TOPIC,
@@ -43,7 +48,7 @@ export class ScheduleCoordinator {
       clock,
       timers,
       events,
-      pen,
+      batchEncoder,
       hasLease,
       create: () => (this.#machine = new ScheduleMachine(clock.now())),
       records: scheduleRecords,
@@ -77,7 +82,9 @@ export class ScheduleCoordinator {
   #wake(): void {
     if (this.#deliveries?.machine !== this.#machine) {
       this.#deliveries?.end()
-      this.#deliveries = new Deliveries(this.#context, this.#machine, this.stored, (command) => this.submit(command))
+      this.#deliveries = new ScheduledDeliveries(this.#context, this.#machine, this.stored, (command) =>
+        this.submit(command),
+      )
     }
     this.#deliveries.wake()
   }

@@ -4,13 +4,13 @@
 import { limits } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { Codec } from '../ports/index.ts'
-import { HeaderSharing, type RecordSpans } from '../record/index.ts'
+import { SharedHeaderMerger, type RecordSpans } from '../record/index.ts'
 import type { NewScheduled, SpareParts } from './machine/new-scheduled.ts'
 import { ScheduledWriter } from './machine/scheduled-record.ts'
-import { recordRefusal, type ProduceRequest } from '../produce/index.ts'
+import { validateRecordForTopic, type ProduceRequest } from '../produce/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
-import type { KeptScheduled, SchedulesRefusal } from './asks.ts'
+import type { StoreScheduledResult, SchedulesRefusal } from './asks.ts'
 
 export interface ScheduleHost {
   readonly codec: Codec
@@ -19,7 +19,7 @@ export interface ScheduleHost {
   readonly featureLevel: number
   /** Resolves to true if `timeoutMs` passes before the promise settles. */
   expired(promise: Promise<unknown>, timeoutMs: number): Promise<boolean>
-  schedule(topic: TopicImage, records: NewScheduled): Promise<KeptScheduled | SchedulesRefusal>
+  schedule(topic: TopicImage, records: NewScheduled): Promise<StoreScheduledResult | SchedulesRefusal>
 }
 
 export class ScheduleSession {
@@ -31,7 +31,7 @@ export class ScheduleSession {
   readonly #route: TopicRoute
   readonly #request: ProduceRequest
   readonly #writer: ScheduledWriter
-  readonly #sharing = new HeaderSharing()
+  readonly #sharing = new SharedHeaderMerger()
 
   constructor(host: ScheduleHost, route: TopicRoute, request: ProduceRequest, created: boolean, nowMs: number) {
     this.#host = host
@@ -60,7 +60,7 @@ export class ScheduleSession {
     if (this.refusal !== null) return
     const { records } = this
     if (record.ttlMs === 0) record.ttlMs = this.#request.ttlMs ?? 0
-    this.refusal = recordRefusal(this.#route, record, records.count, this.#host.featureLevel)
+    this.refusal = validateRecordForTopic(this.#route, record, records.count, this.#host.featureLevel)
     if (this.refusal !== null) return
     if (this.#request.headers !== undefined) this.#sharing.add(record, this.#request.headers)
     this.#writer.add(record, id, deliverAt, delayMs)
@@ -75,7 +75,7 @@ export class ScheduleSession {
   }
 
   /** Stores the records. Resolves once all are committed and their buffers released, or when the request times out. */
-  async finish(): Promise<KeptScheduled | SchedulesRefusal | ProduceRefusal> {
+  async finish(): Promise<StoreScheduledResult | SchedulesRefusal | ProduceRefusal> {
     const keeping = this.#host.schedule(this.topic, this.records)
     const { timeoutMs } = this.#request
     const isLate = timeoutMs !== null && (await this.#host.expired(keeping, timeoutMs))

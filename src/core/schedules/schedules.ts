@@ -4,29 +4,29 @@
 // Any broker accepts new records. Other calls fail with `not-coordinator` if another broker coordinates the topic, and
 // the edge is responsible for forwarding them.
 
-import { isPlanted, limits, type TopicId } from '../base/index.ts'
-import { KEEP_ELSEWHERE_LEVEL, SCHEDULES_LEVEL, SCHEDULES_TOPIC, type TopicImage } from '../cluster/index.ts'
+import { isBugInjected, limits, type TopicId } from '../base/index.ts'
+import { REMOTE_SCHEDULING_LEVEL, SCHEDULES_LEVEL, SCHEDULES_TOPIC, type TopicImage } from '../cluster/index.ts'
 import type { Meter } from '../ports/index.ts'
 import { addStored, scheduledBatch, scheduledFields } from './machine/scheduled-record.ts'
 import { NewScheduled, NO_DELAY, SpareParts } from './machine/new-scheduled.ts'
 import { ScheduleMachine } from './machine/schedule-machine.ts'
 import { type ScheduleRecord, scheduleRecords } from './machine/records.ts'
 import {
-  Coordinators,
-  type CoordinatorsContext,
-  type NotCoordinator,
-  FollowedSnapshots,
-  JournalPen,
+  CoordinatorRegistry,
+  type CoordinatorRegistryContext,
+  type NotCoordinatorRefusal,
+  FollowerSnapshotter,
+  StateBatchEncoder,
 } from '../coordinator/index.ts'
 import { type ProducePath, type ProduceRequest, ProduceSession } from '../produce/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type {
-  DuePlace,
-  FoundScheduled,
-  KeepAsk,
-  KeptScheduled,
-  ScheduledName,
-  ScheduledPage,
+  ScheduledListCursor,
+  PendingScheduledRecord,
+  StoreScheduledRequest,
+  StoreScheduledResult,
+  ScheduledRecordRef,
+  ScheduledRecordPage,
   SchedulesRefusal,
 } from './asks.ts'
 import { CronSchedules } from './cron-schedules.ts'
@@ -36,7 +36,7 @@ import { ScheduleTraffic } from './schedule-traffic.ts'
 import type { ScheduleCommandSender } from './peer-commands.ts'
 
 export interface SchedulesOptions
-  extends CoordinatorsContext, Omit<ScheduleCoordinatorContext, 'pen' | 'notCoordinator' | 'traffic'> {
+  extends CoordinatorRegistryContext, Omit<ScheduleCoordinatorContext, 'batchEncoder' | 'notCoordinator' | 'traffic'> {
   readonly meter: Meter
   readonly producePath: ProducePath
   readonly askOther: ScheduleCommandSender
@@ -51,8 +51,8 @@ export class Schedules {
   readonly traffic: ScheduleTraffic
   readonly #options: SchedulesOptions
   readonly crons: CronSchedules
-  readonly #coordinators: Coordinators<ScheduleCoordinator>
-  readonly #followed: FollowedSnapshots<ScheduleRecord>
+  readonly #coordinators: CoordinatorRegistry<ScheduleCoordinator>
+  readonly #followed: FollowerSnapshotter<ScheduleRecord>
   readonly #spare = new SpareParts()
 
   constructor(options: SchedulesOptions) {
@@ -62,15 +62,15 @@ export class Schedules {
     const context: ScheduleCoordinatorContext = {
       ...options,
       traffic: this.traffic,
-      pen: new JournalPen(codec, clock),
+      batchEncoder: new StateBatchEncoder(codec, clock),
       notCoordinator: (partition) => this.#coordinators.notCoordinator(partition),
     }
-    this.#coordinators = new Coordinators(
+    this.#coordinators = new CoordinatorRegistry(
       options,
       SCHEDULES_TOPIC,
       (replica) => new ScheduleCoordinator(replica, context),
     )
-    this.#followed = new FollowedSnapshots({
+    this.#followed = new FollowerSnapshotter({
       ...context,
       followed: () => this.#coordinators.followed(),
       create: () => new ScheduleMachine(clock.now()),
@@ -87,7 +87,7 @@ export class Schedules {
 
   /** Called when a topic is created or its leaders change. */
   topicChanged(topic: string): void {
-    if (topic === SCHEDULES_TOPIC) this.#coordinators.follow()
+    if (topic === SCHEDULES_TOPIC) this.#coordinators.syncWithMetadata()
   }
 
   topicRemoved(): void {
@@ -103,7 +103,7 @@ export class Schedules {
   async make(): Promise<SchedulesRefusal | null> {
     const { featureLevel } = this.#options.routes.image
     if (featureLevel < SCHEDULES_LEVEL) return { kind: 'schedules-need-upgrade', featureLevel, needed: SCHEDULES_LEVEL }
-    return this.#coordinators.make()
+    return this.#coordinators.ensureTopic()
   }
 
   /**
@@ -123,13 +123,13 @@ export class Schedules {
     if (partition !== null && !route.active.includes(partition)) {
       return route.has(partition)
         ? { kind: 'partition-retiring', topic: topic.name, partition }
-        : route.missing(partition)
+        : route.missingPartitionRefusal(partition)
     }
     const host = {
       codec,
       spare: this.#spare,
       featureLevel: routes.image.featureLevel,
-      expired: (promise: Promise<unknown>, timeoutMs: number) => producePath.expired(promise, timeoutMs),
+      expired: (promise: Promise<unknown>, timeoutMs: number) => producePath.timesOut(promise, timeoutMs),
       schedule: ({ id }: TopicImage, records: NewScheduled) => this.keep(id, records),
     }
     return new ScheduleSession(host, route, request, created, clock.now())
@@ -139,21 +139,21 @@ export class Schedules {
    * Returns a `not-coordinator` error if another broker coordinates the topic's scheduled records. Returns null if this
    * broker does, or if `__schedules` does not exist yet.
    */
-  elsewhere(topicId: TopicId): NotCoordinator | null {
-    return this.#coordinators.elsewhere(topicId)
+  elsewhere(topicId: TopicId): NotCoordinatorRefusal | null {
+    return this.#coordinators.remoteCoordinator(topicId)
   }
 
   /**
    * Stores the delayed records at the topic's schedule coordinator, which may be another broker. All are stored or
    * none. Resolves when they are committed.
    */
-  async keep(topicId: TopicId, records: NewScheduled): Promise<KeptScheduled | SchedulesRefusal> {
+  async keep(topicId: TopicId, records: NewScheduled): Promise<StoreScheduledResult | SchedulesRefusal> {
     const refusal = await this.make()
     if (refusal !== null) return refusal
     const elsewhere = this.elsewhere(topicId)
     if (elsewhere === null) return this.#keep(topicId, records)
     const { askOther, routes } = this.#options
-    if (routes.image.featureLevel < KEEP_ELSEWHERE_LEVEL) return elsewhere
+    if (routes.image.featureLevel < REMOTE_SCHEDULING_LEVEL) return elsewhere
     const sent = records.parts.flatMap((part) =>
       part.delays.map((delayMs, i) => {
         return { record: part.stored(i).toBase64(), delayMs: delayMs === NO_DELAY ? null : delayMs }
@@ -163,7 +163,7 @@ export class Schedules {
   }
 
   /** Stores delayed records that another broker has forwarded. */
-  async keepHere({ topicId, records }: KeepAsk): Promise<KeptScheduled | SchedulesRefusal> {
+  async keepHere({ topicId, records }: StoreScheduledRequest): Promise<StoreScheduledResult | SchedulesRefusal> {
     const nowMs = this.#options.clock.now()
     const kept = new NewScheduled()
     for (const { record, delayMs } of records) {
@@ -172,7 +172,7 @@ export class Schedules {
     return this.elsewhere(topicId) ?? this.#keep(topicId, kept)
   }
 
-  async #keep(topicId: TopicId, { parts }: NewScheduled): Promise<KeptScheduled | SchedulesRefusal> {
+  async #keep(topicId: TopicId, { parts }: NewScheduled): Promise<StoreScheduledResult | SchedulesRefusal> {
     const coordinator = await this.#coordinators.of(topicId, true)
     if (!(coordinator instanceof ScheduleCoordinator)) return coordinator ?? { kind: 'coordinator-loading' }
     const requestIds = parts.length === 1 ? [] : parts.flatMap(({ ids }) => ids.filter((id) => id !== null))
@@ -195,7 +195,7 @@ export class Schedules {
     return isOpen || !isUndone ? { kind: 'unknown-outcome' } : (refused as SchedulesRefusal)
   }
 
-  async find(topicId: TopicId, name: ScheduledName): Promise<FoundScheduled | SchedulesRefusal> {
+  async find(topicId: TopicId, name: ScheduledRecordRef): Promise<PendingScheduledRecord | SchedulesRefusal> {
     const coordinator = await this.#coordinators.of(topicId, false)
     if (coordinator === null) return { kind: 'unknown-scheduled' }
     if (!(coordinator instanceof ScheduleCoordinator)) return coordinator
@@ -205,7 +205,7 @@ export class Schedules {
     const place = 'id' in name ? machine.placeOf(topicId, name.id) : name.place
     if (place === undefined) return { kind: 'unknown-scheduled' }
     const id = 'id' in name ? name.id : null
-    const isBoundToo = NARU_PLANTS && isPlanted('cancel-bound') && machine.isBound(place)
+    const isBoundToo = NARU_PLANTS && isBugInjected('cancel-bound') && machine.isBound(place)
     const isWaiting = machine.isWaiting(place) || isBoundToo
     const ended = machine.endOf(place)
     if (ended !== null && ended.topicId === topicId) return { kind: 'scheduled-ended', id, ended }
@@ -219,7 +219,7 @@ export class Schedules {
   }
 
   /** Cancels a scheduled record, which is then never delivered. The call is idempotent. */
-  async cancel(topicId: TopicId, name: ScheduledName): Promise<{ kind: 'cancelled' } | SchedulesRefusal> {
+  async cancel(topicId: TopicId, name: ScheduledRecordRef): Promise<{ kind: 'cancelled' } | SchedulesRefusal> {
     if ('place' in name) {
       // Look up the record first, because the position may belong to another topic or to a record that has an id.
       const found = await this.find(topicId, name)
@@ -258,8 +258,8 @@ export class Schedules {
     topicId: TopicId,
     untilMs: number,
     limit: number,
-    after: DuePlace | null = null,
-  ): Promise<ScheduledPage | SchedulesRefusal> {
+    after: ScheduledListCursor | null = null,
+  ): Promise<ScheduledRecordPage | SchedulesRefusal> {
     const coordinator = await this.#coordinators.of(topicId, false)
     if (coordinator === null) return { scheduled: [], after: null }
     if (!(coordinator instanceof ScheduleCoordinator)) return coordinator
@@ -267,7 +267,7 @@ export class Schedules {
     if (settled.kind !== 'done') return settled as SchedulesRefusal
     const waiting = await this.#earliest(coordinator, topicId, untilMs, limit + 1, after)
     const listed = waiting.slice(0, limit)
-    const scheduled: FoundScheduled[] = []
+    const scheduled: PendingScheduledRecord[] = []
     let bytes = 0
     for (let at = 0; at < listed.length; at += READ_AT_ONCE) {
       const some = listed.slice(at, at + READ_AT_ONCE).map(({ place }) => place)
@@ -288,9 +288,9 @@ export class Schedules {
     topicId: TopicId,
     untilMs: number,
     limit: number,
-    after: DuePlace | null,
-  ): Promise<readonly DuePlace[]> {
-    let waiting: DuePlace[] = []
+    after: ScheduledListCursor | null,
+  ): Promise<readonly ScheduledListCursor[]> {
+    let waiting: ScheduledListCursor[] = []
     const sort = (): void => {
       waiting = waiting.sort(inOrder).slice(0, limit)
     }
@@ -301,12 +301,12 @@ export class Schedules {
       if (waiting.length >= limit * 2 + 1_000) sort()
       return true
     })
-    for (const _ of steps ?? []) await new Promise<void>((resolve) => this.#options.clock.nextTurn(resolve))
+    for (const _ of steps ?? []) await new Promise<void>((resolve) => this.#options.clock.yieldToEventLoop(resolve))
     sort()
     return waiting
   }
 
-  #found(place: number, value: Uint8Array): FoundScheduled {
+  #found(place: number, value: Uint8Array): PendingScheduledRecord {
     return { ...scheduledFields(value), place, batch: scheduledBatch(value, this.#options.codec) }
   }
 
@@ -325,6 +325,6 @@ export class Schedules {
   }
 }
 
-function inOrder(a: DuePlace, b: DuePlace): number {
+function inOrder(a: ScheduledListCursor, b: ScheduledListCursor): number {
   return a.dueMs - b.dueMs || a.place - b.place
 }

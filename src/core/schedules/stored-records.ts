@@ -13,13 +13,13 @@ const AT_ONCE = 64
 export class StoredRecords {
   readonly #replica: Replica
   readonly #codec: Codec
-  readonly #nextTurn: () => Promise<void>
+  readonly #yieldToEventLoop: () => Promise<void>
   readonly #reader = new RecordReader()
 
-  constructor(replica: Replica, codec: Codec, nextTurn: () => Promise<void>) {
+  constructor(replica: Replica, codec: Codec, yieldToEventLoop: () => Promise<void>) {
     this.#replica = replica
     this.#codec = codec
-    this.#nextTurn = nextTurn
+    this.#yieldToEventLoop = yieldToEventLoop
   }
 
   /** Positions below this offset are committed and readable. */
@@ -54,7 +54,7 @@ export class StoredRecords {
         if (!(error instanceof DiskError)) throw error
       }
       if (values.length === before) values.push(null)
-      if (reads % READS_PER_TURN === 0) await this.#nextTurn()
+      if (reads % READS_PER_TURN === 0) await this.#yieldToEventLoop()
     }
     return values
   }

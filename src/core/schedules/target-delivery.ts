@@ -7,16 +7,16 @@
 // The partition detects duplicates by sequence number, so any broker can safely resend a batch at any time. See
 // README.md.
 
-import { Deque, isPlanted, limits } from '../base/index.ts'
+import { Deque, isBugInjected, limits } from '../base/index.ts'
 import { RecordSpans } from '../record/index.ts'
 import { readScheduled, scheduledFields, scheduledTags, scheduledTtlMs } from './machine/scheduled-record.ts'
 import type { TargetChanged, TargetName } from './machine/records.ts'
-import type { AppendPlace, Offered } from '../contracts/index.ts'
+import type { PartitionWriter, PartitionAppendResult } from '../contracts/index.ts'
 import { AppendPipe } from '../remote/index.ts'
-import { keptAppend } from '../produce/index.ts'
+import { awaitCommittedAppend } from '../produce/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
-import { type BatchFate, fateOf } from './batch-fate.ts'
-import type { DeliveryHost } from './delivery-host.ts'
+import { type ScheduledBatchOutcome, classifyAppendResult } from './batch-fate.ts'
+import type { ScheduledDeliveryHost } from './delivery-host.ts'
 
 /** Maximum number of records per batch. The last record may exceed the byte limit below. */
 const BATCH_RECORDS = 1_000
@@ -32,10 +32,10 @@ export interface TargetListener {
   retired(places: readonly number[]): void
 }
 
-type Reply = Awaited<ReturnType<DeliveryHost['submit']>>
+type Reply = Awaited<ReturnType<ScheduledDeliveryHost['submit']>>
 
 export class TargetDelivery {
-  readonly #host: DeliveryHost
+  readonly #host: ScheduledDeliveryHost
   readonly #name: TargetName
   readonly #listener: TargetListener
   /** Positions of the due records that are not bound yet, in delivery order. */
@@ -48,7 +48,7 @@ export class TargetDelivery {
   #isRunning = false
   #failures = 0
 
-  constructor(host: DeliveryHost, name: TargetName, listener: TargetListener) {
+  constructor(host: ScheduledDeliveryHost, name: TargetName, listener: TargetListener) {
     this.#host = host
     this.#name = name
     this.#listener = listener
@@ -119,7 +119,7 @@ export class TargetDelivery {
     for (;;) {
       const places = await this.#next()
       const binding = host.submit({ kind: 'hand-over', ...this.#name, places, freshProducerId })
-      const isHasty = NARU_PLANTS && isPlanted('deliver-unbound')
+      const isHasty = NARU_PLANTS && isBugInjected('deliver-unbound')
       const reply = await (isHasty ? Promise.race([binding, this.#whenApplied(binding)]) : binding)
       if (reply.kind === 'needs-producer-id') {
         const next = await host.producerIds.next()
@@ -141,7 +141,7 @@ export class TargetDelivery {
 
   /** For an injected bug only: returns the binding as applied one tick later, even if it is not committed. */
   async #whenApplied(binding: Promise<Reply>): Promise<Reply> {
-    await new Promise<void>((resolve) => this.#host.clock.nextTurn(resolve))
+    await new Promise<void>((resolve) => this.#host.clock.yieldToEventLoop(resolve))
     const target = this.#host.machine.topic(this.#name.topicId)?.targets.get(this.#name.partition)
     return target === undefined || target.places.length === 0 ? binding : { kind: 'handing-over', target }
   }
@@ -217,11 +217,11 @@ export class TargetDelivery {
       return builder.finish({ producerId, producerEpoch, baseSequence: sequence })
     } finally {
       builder.clear()
-      builders.give(builder)
+      builders.release(builder)
     }
   }
 
-  async #append({ sequence }: TargetChanged, batch: Uint8Array): Promise<BatchFate> {
+  async #append({ sequence }: TargetChanged, batch: Uint8Array): Promise<ScheduledBatchOutcome> {
     const { routes } = this.#host
     const { topicId, partition } = this.#name
     if (routes.image.isDeleted(topicId)) return { kind: 'gone' }
@@ -230,15 +230,15 @@ export class TargetDelivery {
     const place = this.#placeIn(route)
     const refusal = route.acksRefusal('all', partition) ?? this.#host.producePath.appendRefusal(place)
     try {
-      const offered: Offered =
-        refusal === null ? await keptAppend(place, place.append(batch, null)) : { kind: 'refused', refusal }
-      return fateOf(offered, sequence)
+      const offered: PartitionAppendResult =
+        refusal === null ? await awaitCommittedAppend(place, place.append(batch, null)) : { kind: 'refused', refusal }
+      return classifyAppendResult(offered, sequence)
     } finally {
       place.end()
     }
   }
 
-  #placeIn(route: TopicRoute): AppendPlace {
+  #placeIn(route: TopicRoute): PartitionWriter {
     const { partition } = this.#name
     return (
       route.replica(partition) ??

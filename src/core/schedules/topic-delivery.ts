@@ -1,12 +1,12 @@
 // Delivers the scheduled records of one topic when they are due. It routes each record by the topic's current
 // partitions and queues it for that partition. A partition that rejects records does not block the others.
 
-import type { TimerHandle, Timed } from '../timers/index.ts'
+import type { TimerHandle, Expirable } from '../timers/index.ts'
 import { RecordSpans, slotOfKey } from '../record/index.ts'
 import { readScheduled, scheduledFields } from './machine/scheduled-record.ts'
 import type { TopicSchedule } from './machine/topic-schedule.ts'
 import type { TopicRoute } from '../replicas/index.ts'
-import type { DeliveryHost } from './delivery-host.ts'
+import type { ScheduledDeliveryHost } from './delivery-host.ts'
 import { TargetDelivery, type TargetListener } from './target-delivery.ts'
 
 /** Maximum number of records taken from the timing wheel at a time. */
@@ -23,8 +23,8 @@ const STALE_MIN = 100_000
 /** Maximum interval between checks of the wall clock, which may jump. */
 const LOOK_MS = 10_000
 
-export class TopicDelivery implements Timed, TargetListener {
-  readonly #host: DeliveryHost
+export class TopicDelivery implements Expirable, TargetListener {
+  readonly #host: ScheduledDeliveryHost
   readonly #topic: TopicSchedule
   /** The delivery of each target partition. */
   readonly #targets = new Map<number, TargetDelivery>()
@@ -37,7 +37,7 @@ export class TopicDelivery implements Timed, TargetListener {
   /** Round-robin counter that spreads batches of records without a key over the partitions. */
   #turn = 0
 
-  constructor(host: DeliveryHost, topic: TopicSchedule) {
+  constructor(host: ScheduledDeliveryHost, topic: TopicSchedule) {
     this.#host = host
     this.#topic = topic
     for (const { partition, places } of topic.targets.values()) if (places.length > 0) this.#target(partition).run()
@@ -218,7 +218,7 @@ export class TopicDelivery implements Timed, TargetListener {
     if (!host.isOver) host.machine.leave(topic)
   }
 
-  async #untilDone(command: Parameters<DeliveryHost['submit']>[0]): Promise<void> {
+  async #untilDone(command: Parameters<ScheduledDeliveryHost['submit']>[0]): Promise<void> {
     while (!this.#host.isOver) {
       const reply = await this.#host.submit(command)
       if (reply.kind === 'done') return

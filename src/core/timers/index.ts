@@ -1,1 +1,1 @@
-export { type Timed, type TimerHandle, Timers } from './timers.ts'
+export { type Expirable, type TimerHandle, Timers } from './timers.ts'

@@ -5,16 +5,16 @@
 import { TimingWheel, type TimingWheelHandle } from '../base/index.ts'
 import type { Clock } from '../ports/index.ts'
 
-export interface Timed {
+export interface Expirable {
   /** Called once when the deadline has passed, unless cancelled. */
   expire(): void
 }
 
-export type TimerHandle = TimingWheelHandle<Timed>
+export type TimerHandle = TimingWheelHandle<Expirable>
 
 export class Timers {
   readonly #clock: Clock
-  readonly #wheel: TimingWheel<Timed>
+  readonly #wheel: TimingWheel<Expirable>
   #alarmAtMs = Number.POSITIVE_INFINITY
   #cancelAlarm: (() => void) | null = null
   #closed = false
@@ -41,7 +41,7 @@ export class Timers {
   }
 
   /** Schedules `timed` to expire at `deadlineMs`. No timer fires after `close`. */
-  at(deadlineMs: number, timed: Timed): TimerHandle {
+  at(deadlineMs: number, timed: Expirable): TimerHandle {
     const handle = this.#wheel.add(deadlineMs, timed)
     if (deadlineMs < this.#alarmAtMs && !this.#closed) this.#arm(deadlineMs)
     return handle
@@ -59,7 +59,7 @@ export class Timers {
   #arm(deadlineMs: number): void {
     this.#cancelAlarm?.()
     this.#alarmAtMs = deadlineMs
-    this.#cancelAlarm = this.#clock.wakeAt(deadlineMs, () => this.#clock.nextTurn(() => this.#fire()))
+    this.#cancelAlarm = this.#clock.wakeAt(deadlineMs, () => this.#clock.yieldToEventLoop(() => this.#fire()))
   }
 
   #fire(): void {

@@ -5,12 +5,12 @@
 import type { TopicId } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Codec } from '../ports/index.ts'
-import { transactionMarker } from '../record/index.ts'
+import { createTransactionMarker } from '../record/index.ts'
 import type { TransactionChanged } from './machine/records.ts'
 import { wasCommitted } from './machine/transaction-machine.ts'
-import type { AppendPlace } from '../contracts/index.ts'
+import type { PartitionWriter } from '../contracts/index.ts'
 import { AppendPipe, type AppendPipeContext } from '../remote/index.ts'
-import { keptAppend } from '../produce/index.ts'
+import { awaitCommittedAppend } from '../produce/index.ts'
 import type { TopicRoutes } from '../replicas/index.ts'
 
 export interface EndTellerContext {
@@ -84,10 +84,10 @@ export class EndTeller {
     if (topic === null) return (await this.#context.isUpToDate()) && routes.image.topicById(topicId) === null
     if (!topic.partitions.some((one) => one.partition === partition)) return partition < topic.nextPartition
     const replica = routes.route(topicId)?.replica(partition) ?? null
-    if (replica === null && !routes.spans) return false
-    const place: AppendPlace = replica ?? new AppendPipe(pipes, topic, partition, { acks: 'all', timeoutMs: null })
-    const marker = transactionMarker(codec, { ...end, atMs: clock.now() })
-    const offered = await keptAppend(place, place.append(marker, null))
+    if (replica === null && !routes.forwardsPerPartition) return false
+    const place: PartitionWriter = replica ?? new AppendPipe(pipes, topic, partition, { acks: 'all', timeoutMs: null })
+    const marker = createTransactionMarker(codec, { ...end, atMs: clock.now() })
+    const offered = await awaitCommittedAppend(place, place.append(marker, null))
     place.end()
     const { kind } = offered.kind === 'refused' ? offered.refusal : offered
     return kind === 'kept' || kind === 'transaction-ended' || kind === 'producer-fenced'

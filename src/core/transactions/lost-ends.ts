@@ -3,15 +3,15 @@
 // resends the marker, so readers would be blocked forever. The partition leader therefore queries the coordinators
 // about long-running open transactions.
 
-import { inSlices, type TopicId } from '../base/index.ts'
+import { forEachTimeSliced, type TopicId } from '../base/index.ts'
 import { TRANSACTIONS_TOPIC } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { OpenTransaction } from '../partition/index.ts'
 import type { Clock, Codec, Events } from '../ports/index.ts'
-import { transactionMarker } from '../record/index.ts'
+import { createTransactionMarker } from '../record/index.ts'
 import { isComplete } from './machine/transaction-machine.ts'
-import { keptAppend } from '../produce/index.ts'
-import type { HeldPartition, Replica, TopicRoutes } from '../replicas/index.ts'
+import { awaitCommittedAppend } from '../produce/index.ts'
+import type { LocalPartition, Replica, TopicRoutes } from '../replicas/index.ts'
 import type { Transactions } from './transactions.ts'
 
 export interface LostEndsContext {
@@ -21,7 +21,7 @@ export interface LostEndsContext {
   readonly events: Events
   readonly routes: Pick<TopicRoutes, 'image'>
   readonly transactions: Pick<Transactions, 'describe'>
-  held(): Iterable<HeldPartition>
+  held(): Iterable<LocalPartition>
 }
 
 /**
@@ -53,7 +53,7 @@ export class LostEnds {
   async #look(): Promise<void> {
     const open = new Set<string>()
     const old: { readonly replica: Replica; readonly transaction: OpenTransaction }[] = []
-    await inSlices(this.#context.clock, this.#context.held(), ({ replica, live }) => {
+    await forEachTimeSliced(this.#context.clock, this.#context.held(), ({ replica, live }) => {
       if (replica === null) return
       for (const transaction of live.openTransactions) {
         const name = nameOf(replica.topicId, replica.partition, transaction)
@@ -71,7 +71,7 @@ export class LostEnds {
     const { codec, clock, events } = this.#context
     const { producerId, producerEpoch } = transaction
     const end = { producerId, producerEpoch, isCommitted: fate === 'committed', atMs: clock.now() }
-    const { kind } = await keptAppend(replica, replica.append(transactionMarker(codec, end), null))
+    const { kind } = await awaitCommittedAppend(replica, replica.append(createTransactionMarker(codec, end), null))
     const { topicId, partition } = replica
     if (kind === 'kept') events.warn('transaction-end-lost', { topicId, partition, producerId, producerEpoch, fate })
   }

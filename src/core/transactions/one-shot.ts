@@ -50,7 +50,7 @@ export interface OneShot<Besides = never> {
    * Extra work that runs after all appends and may run again if the commit is lost. Resolves to an error, or to null on
    * success.
    */
-  readonly besides?: () => Promise<Besides | null>
+  readonly additionalStep?: () => Promise<Besides | null>
 }
 
 interface Refused<Besides> {
@@ -110,7 +110,7 @@ export async function runOneShot<Besides = never>(
  */
 async function append<Besides>(
   transactions: Transactions,
-  { sessions, transaction, offsets, more, besides }: OneShot<Besides>,
+  { sessions, transaction, offsets, more, additionalStep: besides }: OneShot<Besides>,
   lateness: () => Refused<never> | null,
 ): Promise<{ readonly kind: 'appended'; readonly outcomes: readonly ProduceOutcome[] } | Refused<Besides>> {
   const refuse = (refused: Refused<Besides>): Refused<Besides> => {

@@ -1,7 +1,7 @@
 // The commands that a broker sends to a transaction coordinator, on the same broker or another one.
 
-import { isTopicField, type AskOther, type PeerProtocol } from '../coordinator/index.ts'
-import { storedChecks } from '../machine/index.ts'
+import { isTopicIdField, type RemoteCoordinatorCall, type PeerProtocol } from '../coordinator/index.ts'
+import { storedFieldValidators } from '../machine/index.ts'
 import type { TransactionsRefusal } from '../contracts/index.ts'
 import type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, JoinAsk } from './asks.ts'
 import { TRANSACTION_REPLIES } from './peer-replies.ts'
@@ -26,10 +26,10 @@ interface Replies {
 
 export type TransactionsReply<Command extends TransactionsCommand> = Replies[Command['kind']]
 
-export type TransactionCommandSender = AskOther<TransactionsCommand, Replies>
+export type TransactionCommandSender = RemoteCoordinatorCall<TransactionsCommand, Replies>
 
-const { isWhole, isFlag, isText, orNull, optional, oneOf, listOf, objectOf } = storedChecks
-const areJoined = listOf(objectOf({ topicId: isTopicField, partition: isWhole }))
+const { isWhole, isFlag, isText, orNull, optional, oneOf, listOf, objectOf } = storedFieldValidators
+const areJoined = listOf(objectOf({ topicId: isTopicIdField, partition: isWhole }))
 const transactionId = { producerId: isWhole, producerEpoch: isWhole, token: isText }
 const isAnyId = objectOf({ ...transactionId, token: orNull(isText) })
 

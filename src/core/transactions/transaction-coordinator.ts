@@ -2,16 +2,21 @@
 // decision is committed, it notifies every partition and group through the marker writer, also after a failover. The
 // transaction is complete only when all have confirmed. This class also tracks the requests that wait for completion.
 
-import { isPlanted, type TransactionId } from '../base/index.ts'
+import { isBugInjected, type TransactionId } from '../base/index.ts'
 import { TRANSACTIONS_TOPIC } from '../cluster/index.ts'
-import type { ProducerIds } from '../control/index.ts'
+import type { ProducerIdAllocator } from '../control/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Codec, Events, Random } from '../ports/index.ts'
 import type { FreshProducer, JoinedPartition, TransactionCommand, TransactionReply } from './machine/commands.ts'
 import { hasJoined } from './machine/joining.ts'
 import { isComplete, TransactionMachine, type TransactionsView } from './machine/transaction-machine.ts'
 import { type Runner, type TransactionChanged, transactionRecords, type TransactionsRecord } from './machine/records.ts'
-import { Coordinator, type CoordinatorRefusal, type NotCoordinator, type JournalPen } from '../coordinator/index.ts'
+import {
+  Coordinator,
+  type CoordinatorRefusal,
+  type NotCoordinatorRefusal,
+  type StateBatchEncoder,
+} from '../coordinator/index.ts'
 import type { Replica } from '../replicas/index.ts'
 import type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, JoinAsk } from './asks.ts'
 import type { EndTeller } from './end-teller.ts'
@@ -26,11 +31,11 @@ export interface TransactionCoordinatorContext {
   readonly events: Events
   readonly random: Random
   readonly timers: Timers
-  readonly producerIds: ProducerIds
-  readonly pen: JournalPen
+  readonly producerIds: ProducerIdAllocator
+  readonly pen: StateBatchEncoder
   readonly teller: EndTeller
   readonly traffic: TransactionTraffic
-  readonly notCoordinator: (partition: number) => NotCoordinator
+  readonly notCoordinator: (partition: number) => NotCoordinatorRefusal
   readonly hasLease: () => boolean
   /** Whether a broker was fenced or restarted after it began a transaction. */
   readonly isGone: (runner: Runner) => boolean
@@ -74,7 +79,7 @@ export class TransactionCoordinator {
       clock,
       timers,
       events,
-      pen,
+      batchEncoder: pen,
       hasLease,
       create: () =>
         new TransactionMachine({ tokenOf: (...of) => this.#tokenOf(...of), countsRows: context.countsRows }),
@@ -161,7 +166,7 @@ export class TransactionCoordinator {
   }
 
   async #end({ id, by, isCommitted, result, waitMs }: EndAsk): Promise<Ended | TransactionsRefusal> {
-    if (NARU_PLANTS && isPlanted('mark-undecided')) this.#tellUndecided(id, isCommitted)
+    if (NARU_PLANTS && isBugInjected('mark-undecided')) this.#tellUndecided(id, isCommitted)
     const reply = await this.#submit({ kind: 'end', id, by, isCommitted, result })
     if (reply.kind !== 'ended') return reply as TransactionsRefusal
     const isVisible = reply.isComplete || (await this.#isTold(id, waitMs))
@@ -246,7 +251,7 @@ export class TransactionCoordinator {
     this.#view = view
     if (before === null) for (const transaction of view.values()) this.#changed(transaction)
     else
-      view.differencesFrom(before, (_key, now, earlier) => {
+      view.forEachDifference(before, (_key, now, earlier) => {
         if (now === undefined) return
         this.#context.traffic.changed(earlier, now)
         this.#changed(now)

@@ -2,14 +2,19 @@
 // coordinator is the leader of the `__transactions` partition that its name or idempotency key hashes to, or of any
 // partition if it has neither. Calls for a remote coordinator are forwarded.
 
-import { OUTCOME_ROWS_LEVEL, RUNNERS_LEVEL, TRANSACTIONS_LEVEL, TRANSACTIONS_TOPIC } from '../cluster/index.ts'
+import {
+  OUTCOME_STREAK_LEVEL,
+  TRANSACTION_RUNNER_LEVEL,
+  TRANSACTIONS_LEVEL,
+  TRANSACTIONS_TOPIC,
+} from '../cluster/index.ts'
 import { isComplete } from './machine/transaction-machine.ts'
 import type { JoinedPartition } from './machine/commands.ts'
 import type { Runner } from './machine/records.ts'
 import type { Timers } from '../timers/index.ts'
-import { Coordinators, type CoordinatorsContext, JournalPen } from '../coordinator/index.ts'
-import type { NotCoordinator, TransactionHandle, TransactionsRefusal } from '../contracts/index.ts'
-import type { Groups } from '../groups/index.ts'
+import { CoordinatorRegistry, type CoordinatorRegistryContext, StateBatchEncoder } from '../coordinator/index.ts'
+import type { NotCoordinatorRefusal, TransactionHandle, TransactionsRefusal } from '../contracts/index.ts'
+import type { GroupService } from '../groups/index.ts'
 import type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, OffsetsAsk, OffsetsRefusal } from './asks.ts'
 import { TransactionCoordinator, type TransactionCoordinatorContext } from './transaction-coordinator.ts'
 import { TransactionTraffic } from './transaction-traffic.ts'
@@ -17,10 +22,10 @@ import type { TransactionCommandSender, TransactionsCommand, TransactionsReply }
 
 export interface TransactionsOptions
   extends
-    CoordinatorsContext,
+    CoordinatorRegistryContext,
     Omit<TransactionCoordinatorContext, 'pen' | 'notCoordinator' | 'traffic' | 'isGone' | 'countsRows'> {
   readonly nodeId: number
-  readonly groups: Pick<Groups, 'hold'>
+  readonly groups: Pick<GroupService, 'hold'>
   /** Sends a command to a coordinator on another broker. */
   readonly askOther: TransactionCommandSender
 }
@@ -33,7 +38,7 @@ export class Transactions {
   /** Transaction counters for the metrics endpoint. */
   readonly traffic = new TransactionTraffic()
   readonly #options: TransactionsOptions
-  readonly #coordinators: Coordinators<TransactionCoordinator>
+  readonly #coordinators: CoordinatorRegistry<TransactionCoordinator>
   /** Round-robin counter that spreads transactions without a name or key over the local coordinators. */
   #turn = 0
   /** One callback per in-flight remote call, which checks whether its coordinator has moved. */
@@ -45,14 +50,14 @@ export class Transactions {
     const context: TransactionCoordinatorContext = {
       ...options,
       traffic: this.traffic,
-      pen: new JournalPen(codec, clock),
+      pen: new StateBatchEncoder(codec, clock),
       notCoordinator: (partition) => this.#coordinators.notCoordinator(partition),
       isGone: (runner) => this.#isGone(runner),
-      countsRows: () => options.routes.image.featureLevel >= OUTCOME_ROWS_LEVEL,
+      countsRows: () => options.routes.image.featureLevel >= OUTCOME_STREAK_LEVEL,
     }
     const open = (replica: ConstructorParameters<typeof TransactionCoordinator>[0]): TransactionCoordinator =>
       new TransactionCoordinator(replica, context)
-    this.#coordinators = new Coordinators(options, TRANSACTIONS_TOPIC, open)
+    this.#coordinators = new CoordinatorRegistry(options, TRANSACTIONS_TOPIC, open)
   }
 
   /** Starts loading the `__transactions` partitions that this broker leads and completes their decided transactions. */
@@ -67,7 +72,7 @@ export class Transactions {
   /** Called when a topic is created or its leaders change. */
   topicChanged(topic: string): void {
     if (topic !== TRANSACTIONS_TOPIC) return
-    this.#coordinators.follow()
+    this.#coordinators.syncWithMetadata()
     for (const look of this.#asking) look()
   }
 
@@ -89,7 +94,9 @@ export class Transactions {
     const { nodeId, routes, random } = this.#options
     const { featureLevel, nextEpoch } = routes.image
     const isUp = routes.image.broker(nodeId)?.isFenced === false
-    return isUp && featureLevel >= RUNNERS_LEVEL ? { nodeId, epoch: nextEpoch, attempt: random.u32() } : undefined
+    return isUp && featureLevel >= TRANSACTION_RUNNER_LEVEL
+      ? { nodeId, epoch: nextEpoch, attempt: random.u32() }
+      : undefined
   }
 
   /**
@@ -109,7 +116,7 @@ export class Transactions {
     if (featureLevel < TRANSACTIONS_LEVEL) {
       return { kind: 'transactions-need-upgrade', featureLevel, needed: TRANSACTIONS_LEVEL }
     }
-    const refusal = await this.#coordinators.make()
+    const refusal = await this.#coordinators.ensureTopic()
     if (refusal !== null) return refusal
     const coordinator = this.#partitionFor(ask)
     const begun = await this.#ask({ kind: 'begin-transaction', coordinator, ...ask })
@@ -167,8 +174,8 @@ export class Transactions {
   }
 
   /** Returns the addresses of the other brokers that coordinate transactions. */
-  others(): ReturnType<Coordinators<TransactionCoordinator>['others']> {
-    return this.#coordinators.others()
+  others(): ReturnType<CoordinatorRegistry<TransactionCoordinator>['remoteAddresses']> {
+    return this.#coordinators.remoteAddresses()
   }
 
   /** Yields the latest transaction of each producer id that this broker coordinates. */
@@ -212,7 +219,7 @@ export class Transactions {
    * without responding.
    */
   async #askOther<Command extends TransactionsCommand>(
-    asked: NotCoordinator,
+    asked: NotCoordinatorRefusal,
     command: Command,
   ): Promise<TransactionsReply<Command> | { kind: 'unknown-outcome' }> {
     let look!: () => void

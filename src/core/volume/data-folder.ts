@@ -12,7 +12,7 @@
 // The directory id is random, so a node that restarts with a different disk is not mistaken for the one that had the
 // data. A non-empty folder without an identity is rejected.
 
-import { topicIdOf } from '../base/index.ts'
+import { topicIdFromRandomBytes } from '../base/index.ts'
 import { type Codec, type Disk, DiskError, type Events, type Random } from '../ports/index.ts'
 import { StorageRefusal, UNUSABLE_FOLDER_ADVICE } from './storage-refusal.ts'
 
@@ -90,11 +90,11 @@ export class DataFolder {
     expected: { clusterId?: string; nodeId?: number; isFounder?: boolean } = {},
     ignored: readonly string[] = [],
   ): Promise<DataFolder> {
-    const refusals: DiskError[] = []
-    const found = FILES.map((name) => readIdentity(dependencies, name, refusals))
+    const readErrors: DiskError[] = []
+    const found = FILES.map((name) => readIdentity(dependencies, name, readErrors))
     const good = found.filter((stored) => stored !== null).map(({ identity }) => identity)
     const isUsed = found.some((stored) => stored?.isUsed === true)
-    if (good.length === 0 && refusals.length > 0) throw refusals[0]
+    if (good.length === 0 && readErrors.length > 0) throw readErrors[0]
     if (good.length === 0) {
       const created = await create(dependencies, expected, ignored)
       return new DataFolder(dependencies, created, false, expected.isFounder === true)
@@ -107,7 +107,7 @@ export class DataFolder {
         `the two identity files in the data directory do not match; ${UNUSABLE_FOLDER_ADVICE}`,
       )
     }
-    refuseOther(identity, expected)
+    checkExpectedIdentity(identity, expected)
     for (const [i, name] of FILES.entries()) {
       if (found[i]?.isUsed === isUsed) continue
       dependencies.events.warn('identity-copy-restored', { file: name })
@@ -122,14 +122,14 @@ async function create(
   expected: { clusterId?: string; nodeId?: number; isFounder?: boolean },
   ignored: readonly string[],
 ): Promise<DataFolderIdentity> {
-  const known: readonly string[] = [...FILES, ...FILES.map(newName), ...ignored]
+  const known: readonly string[] = [...FILES, ...FILES.map(tempFileName), ...ignored]
   const others = dependencies.disk.list(ROOT).filter((name) => !known.includes(name))
   if (others.length > 0) {
-    const isThere = FILES.some((name) => dependencies.disk.exists(name))
+    const hasIdentityFile = FILES.some((name) => dependencies.disk.exists(name))
     throw new StorageRefusal(
-      isThere ? 'identity-unreadable' : 'identity-missing',
+      hasIdentityFile ? 'identity-unreadable' : 'identity-missing',
       `the data directory contains ${others.slice(0, 5).join(', ')}, but ` +
-        (isThere
+        (hasIdentityFile
           ? 'its identity files cannot be read'
           : 'no Naru identity file. Use an empty directory or an existing Naru data directory.'),
     )
@@ -146,10 +146,10 @@ async function create(
 function randomId(random: Random): string {
   const bytes = new Uint8Array(20)
   random.fill(bytes)
-  return topicIdOf(bytes)
+  return topicIdFromRandomBytes(bytes)
 }
 
-function newName(name: string): string {
+function tempFileName(name: string): string {
   return `${name}.new`
 }
 
@@ -169,17 +169,17 @@ async function write(
     ...(isUsed && { used: true }),
     ...(isFounder && { founder: true }),
   })
-  const bytes = encoder.encode(`${line}\n${sumOf(codec, line)}\n`)
-  const file = disk.open(newName(name), 'create')
+  const bytes = encoder.encode(`${line}\n${formatChecksum(codec, line)}\n`)
+  const file = disk.open(tempFileName(name), 'create')
   file.truncate(0)
   file.write(bytes, 0)
   await disk.sync([file])
   file.close()
-  disk.rename(newName(name), name)
+  disk.rename(tempFileName(name), name)
   await disk.syncFolder(ROOT)
 }
 
-function sumOf(codec: Codec, line: string): string {
+function formatChecksum(codec: Codec, line: string): string {
   return codec.crc32(encoder.encode(line)).toString(16).padStart(8, '0')
 }
 
@@ -189,7 +189,7 @@ function sumOf(codec: Codec, line: string): string {
 function readIdentity(
   { disk, codec }: DataFolderDependencies,
   name: string,
-  refusals: DiskError[],
+  readErrors: DiskError[],
 ): { identity: DataFolderIdentity; isUsed: boolean; isFounder: boolean } | null {
   if (!disk.exists(name)) return null
   const file = disk.open(name, 'read')
@@ -199,13 +199,13 @@ function readIdentity(
     count = file.read(bytes, 0)
   } catch (error) {
     if (!(error instanceof DiskError)) throw error
-    refusals.push(error)
+    readErrors.push(error)
   } finally {
     file.close()
   }
   const text = textOf(bytes.subarray(0, count))
   const [line, sum, rest] = text.split('\n')
-  if (line === undefined || rest !== '' || sum !== sumOf(codec, line)) return null
+  if (line === undefined || rest !== '' || sum !== formatChecksum(codec, line)) return null
   const fields = JSON.parse(line) as {
     format: number
     clusterId: string
@@ -236,7 +236,7 @@ function isSame(a: DataFolderIdentity, b: DataFolderIdentity): boolean {
   return a.clusterId === b.clusterId && a.nodeId === b.nodeId && a.directoryId === b.directoryId
 }
 
-function refuseOther(identity: DataFolderIdentity, expected: { clusterId?: string; nodeId?: number }): void {
+function checkExpectedIdentity(identity: DataFolderIdentity, expected: { clusterId?: string; nodeId?: number }): void {
   if (expected.clusterId !== undefined && expected.clusterId !== identity.clusterId) {
     throw new StorageRefusal(
       'foreign-cluster',

@@ -34,7 +34,7 @@ const LEVELS = ['critical', 'hard', 'soft'] as const
 const HYSTERESIS_PERCENT = 2
 const FLOOR_PERCENT_MAX = 5
 
-export class DiskSpace {
+export class DiskSpaceMonitor {
   readonly #disk: Disk
   readonly #events: Events
   #settings: DiskSpaceSettings
@@ -71,12 +71,12 @@ export class DiskSpace {
 
   /** The free space below which produce requests are rejected. */
   get freeBytesMin(): number {
-    return this.#mark('hard')
+    return this.#watermark('hard')
   }
 
   /** The free space at which produce requests are accepted again after being rejected. */
-  get freeBytesAgain(): number {
-    return this.#markToLeave('hard')
+  get resumeAtFreeBytes(): number {
+    return this.#exitWatermark('hard')
   }
 
   configure(settings: DiskSpaceSettings): void {
@@ -88,7 +88,7 @@ export class DiskSpace {
     const { freeBytes, totalBytes } = this.#disk.space()
     this.#freeBytes = freeBytes
     this.#totalBytes = totalBytes
-    this.#enter(this.#judge())
+    this.#enter(this.#computeLevel())
   }
 
   /**
@@ -108,20 +108,20 @@ export class DiskSpace {
     if (!this.isLow) this.#enter('hard')
   }
 
-  #judge(): DiskLevel {
+  #computeLevel(): DiskLevel {
     for (const level of LEVELS) {
       const isInside = LEVELS.indexOf(level) >= (this.#level === 'ok' ? LEVELS.length : LEVELS.indexOf(this.#level))
-      if (this.#freeBytes < (isInside ? this.#markToLeave(level) : this.#mark(level))) return level
+      if (this.#freeBytes < (isInside ? this.#exitWatermark(level) : this.#watermark(level))) return level
     }
     return 'ok'
   }
 
-  #markToLeave(level: Exclude<DiskLevel, 'ok'>): number {
-    const mark = this.#mark(level)
+  #exitWatermark(level: Exclude<DiskLevel, 'ok'>): number {
+    const mark = this.#watermark(level)
     return mark + Math.min(mark, (this.#totalBytes * HYSTERESIS_PERCENT) / 100)
   }
 
-  #mark(level: Exclude<DiskLevel, 'ok'>): number {
+  #watermark(level: Exclude<DiskLevel, 'ok'>): number {
     const { bytes, percent } = this.#settings[level]
     const floor = Math.min(this.#settings.floorBytes, (this.#totalBytes * FLOOR_PERCENT_MAX) / 100)
     return Math.ceil(Math.max(Math.min(bytes, (this.#totalBytes * percent) / 100), floor))

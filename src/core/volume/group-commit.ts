@@ -19,7 +19,7 @@ import {
 } from '../ports/index.ts'
 import { ReadBuffer } from './read-buffer.ts'
 
-export interface CommitMember {
+export interface GroupCommitMember {
   /** Writes pending batches to the page cache. `gather` is a scratch buffer for coalescing small batches. */
   write(gather: Uint8Array): void
   /** Adds the files and folders with unsynced writes to `round`. Returns false if there is nothing to sync. */
@@ -37,14 +37,14 @@ export interface SyncRound {
   readonly folders: Set<string>
 }
 
-const TURNS_MAX = 4
+const ROUND_TICKS_MAX = 4
 const GATHER_BYTES = 256 * 1024
 
 export class GroupCommit {
   /** Shared buffer for synchronous reads. Its contents are valid until the reader yields. */
   readonly readBuffer = new ReadBuffer()
   /** Shared buffer for reads that return only a filtered part of the batches. */
-  readonly shownBuffer = new ReadBuffer()
+  readonly filteredReadBuffer = new ReadBuffer()
   readonly #disk: Disk
   readonly #clock: Clock
   readonly #halt: (why: string, error: unknown) => void
@@ -52,18 +52,18 @@ export class GroupCommit {
   readonly #syncedFiles: Counter
   readonly #gather = new Uint8Array(GATHER_BYTES)
   /** Members with pending writes, in arrival order. */
-  #dirty = new Set<CommitMember>()
-  #spare = new Set<CommitMember>()
+  #dirty = new Set<GroupCommitMember>()
+  #spare = new Set<GroupCommitMember>()
   /** Members that have written and are waiting for the next sync. */
-  #written = new Set<CommitMember>()
-  #syncing: CommitMember[] = []
+  #written = new Set<GroupCommitMember>()
+  #syncing: GroupCommitMember[] = []
   #isSyncing = false
   #syncEndedMs = -Infinity
   /** Members that have acknowledged and are waiting for their `settle` call. */
-  #acknowledged: CommitMember[] = []
-  #isTurnDue = false
-  #isAtOnce = false
-  #turns = 0
+  #acknowledged: GroupCommitMember[] = []
+  #isTickScheduled = false
+  #isImmediate = false
+  #ticks = 0
   #failure: { error: unknown } | null = null
   /** Callbacks that are waiting for the end of a round. */
   readonly #watchers = new Set<() => void>()
@@ -88,25 +88,25 @@ export class GroupCommit {
   }
 
   /** Adds a member that has data to write or sync to the next round. */
-  add(member: CommitMember): void {
+  add(member: GroupCommitMember): void {
     if (this.#failure !== null) {
       member.abandon(this.#failure.error)
       return
     }
     this.#dirty.add(member)
-    this.#scheduleTurn()
+    this.#scheduleTick()
   }
 
   /**
    * Runs `append` and writes its batches immediately. The sync also starts immediately, unless one is already in
    * progress.
    */
-  atOnce(append: () => void): void {
-    this.#isAtOnce = true
+  commitImmediately(append: () => void): void {
+    this.#isImmediate = true
     try {
       append()
     } finally {
-      this.#isAtOnce = false
+      this.#isImmediate = false
       if (this.#failure === null && this.#dirty.size > 0 && this.#writeDirty() && !this.#isSyncing) this.#startSync()
     }
   }
@@ -140,7 +140,7 @@ export class GroupCommit {
   }
 
   /** Writes a member's pending batches without waiting for the next tick, for example to serve a read. */
-  writeNow(member: CommitMember): boolean {
+  writeNow(member: GroupCommitMember): boolean {
     try {
       member.write(this.#gather)
       return true
@@ -163,14 +163,14 @@ export class GroupCommit {
     for (const waiter of this.#idle.splice(0)) waiter.reject(error)
   }
 
-  #scheduleTurn(): void {
-    if (this.#isTurnDue || this.#isAtOnce) return
-    this.#isTurnDue = true
-    this.#clock.nextTurn(() => this.#turn())
+  #scheduleTick(): void {
+    if (this.#isTickScheduled || this.#isImmediate) return
+    this.#isTickScheduled = true
+    this.#clock.yieldToEventLoop(() => this.#tick())
   }
 
-  #turn(): void {
-    this.#isTurnDue = false
+  #tick(): void {
+    this.#isTickScheduled = false
     if (this.#failure !== null) return
     if (this.#acknowledged.length > 0) {
       for (const run of this.#watchers) run()
@@ -181,8 +181,8 @@ export class GroupCommit {
     if (!isQuiet && !this.#writeDirty()) return
     // Writes that arrive during a sync accumulate until it ends.
     if (this.#isSyncing) return
-    this.#turns++
-    if (!isQuiet && this.#turns < TURNS_MAX) this.#scheduleTurn()
+    this.#ticks++
+    if (!isQuiet && this.#ticks < ROUND_TICKS_MAX) this.#scheduleTick()
     else this.#startSync()
   }
 
@@ -199,13 +199,13 @@ export class GroupCommit {
   }
 
   #startSync(): void {
-    this.#turns = 0
+    this.#ticks = 0
     const round: SyncRound = { files: [], folders: new Set() }
-    const idle: CommitMember[] = []
+    const idle: GroupCommitMember[] = []
     for (const member of this.#written) (member.beginSync(round) ? this.#syncing : idle).push(member)
     this.#written.clear()
     for (const member of idle) member.settle()
-    if (this.#syncing.length === 0) return this.#goOn()
+    if (this.#syncing.length === 0) return this.#continueOrIdle()
     this.#isSyncing = true
     this.#syncedFiles.add(round.files.length)
     const startedMs = this.#clock.monotonic()
@@ -231,11 +231,11 @@ export class GroupCommit {
     this.#isSyncing = false
     for (const member of members) member.onSynced()
     this.#acknowledged.push(...members)
-    this.#scheduleTurn()
+    this.#scheduleTick()
   }
 
-  #goOn(): void {
-    if (this.#dirty.size > 0 || this.#written.size > 0) this.#scheduleTurn()
+  #continueOrIdle(): void {
+    if (this.#dirty.size > 0 || this.#written.size > 0) this.#scheduleTick()
     else if (this.#idle.length > 0) for (const waiter of this.#idle.splice(0)) waiter.resolve()
   }
 

@@ -9,25 +9,25 @@ import type { Codec, Disk } from '../ports/index.ts'
 import type { GroupCommit } from './group-commit.ts'
 import { folderOf } from './path-map.ts'
 
-export interface Loss {
+export interface JournalDataLoss {
   readonly path: string
   /** The file's size before the loss. Null if it is unknown, in which case the newest bytes may be lost. */
   readonly end: number | null
 }
 
-const NAME = 'lost'
+const FILE_NAME = 'lost'
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
 /** Adds each loss to the record in its log's folder. Resolves when the records are durable. */
-export async function noteLosses(losses: readonly Loss[], disk: Disk, codec: Codec): Promise<void> {
+export async function recordJournalLosses(losses: readonly JournalDataLoss[], disk: Disk, codec: Codec): Promise<void> {
   for (const [folder, fresh] of Map.groupBy(losses, ({ path }) => folderOf(path))) {
     if (!disk.exists(folder)) continue
-    const path = `${folder}/${NAME}`
-    const line = JSON.stringify([...lossesIn(folder, disk, codec), ...fresh])
+    const path = `${folder}/${FILE_NAME}`
+    const line = JSON.stringify([...readJournalLosses(folder, disk, codec), ...fresh])
     const file = disk.open(`${path}.new`, 'create')
     file.truncate(0)
-    file.write(encoder.encode(`${line}\n${sumOf(line, codec)}`), 0)
+    file.write(encoder.encode(`${line}\n${formatChecksum(line, codec)}`), 0)
     await disk.sync([file])
     file.close()
     disk.rename(`${path}.new`, path)
@@ -35,24 +35,24 @@ export async function noteLosses(losses: readonly Loss[], disk: Disk, codec: Cod
   }
 }
 
-export function lossesIn(folder: string, disk: Disk, codec: Codec): readonly Loss[] {
-  const path = `${folder}/${NAME}`
+export function readJournalLosses(folder: string, disk: Disk, codec: Codec): readonly JournalDataLoss[] {
+  const path = `${folder}/${FILE_NAME}`
   if (!disk.exists(path)) return []
   const file = disk.open(path, 'read')
   const bytes = new Uint8Array(file.size())
   file.read(bytes, 0)
   file.close()
   const [line, sum] = decoder.decode(bytes).split('\n')
-  return sum === sumOf(line, codec) ? (JSON.parse(line) as Loss[]) : [{ path: folder, end: null }]
+  return sum === formatChecksum(line, codec) ? (JSON.parse(line) as JournalDataLoss[]) : [{ path: folder, end: null }]
 }
 
 /** Deletes the folder's loss record. Resolves when the deletion is durable. */
-export async function forgetLosses(folder: string, disk: Disk, commits: GroupCommit): Promise<void> {
-  if (!disk.exists(`${folder}/${NAME}`)) return
-  disk.remove(`${folder}/${NAME}`)
+export async function clearJournalLosses(folder: string, disk: Disk, commits: GroupCommit): Promise<void> {
+  if (!disk.exists(`${folder}/${FILE_NAME}`)) return
+  disk.remove(`${folder}/${FILE_NAME}`)
   await commits.syncNow([], [folder])
 }
 
-function sumOf(line: string, codec: Codec): string {
+function formatChecksum(line: string, codec: Codec): string {
   return codec.crc32(encoder.encode(line)).toString(16)
 }

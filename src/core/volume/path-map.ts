@@ -3,7 +3,7 @@
 
 export class PathMap<Value> extends Map<string, Value> {
   /** Maps each ancestor folder of an entry to its children that are entries or contain entries. */
-  readonly #inside = new Map<string, Set<string>>()
+  readonly #children = new Map<string, Set<string>>()
 
   override set(path: string, value: Value): this {
     if (!this.has(path)) this.#link(path)
@@ -11,37 +11,37 @@ export class PathMap<Value> extends Map<string, Value> {
   }
 
   override delete(path: string): boolean {
-    const wasThere = super.delete(path)
-    if (wasThere) this.#unlink(path)
-    return wasThere
+    const existed = super.delete(path)
+    if (existed) this.#unlink(path)
+    return existed
   }
 
   override clear(): void {
     super.clear()
-    this.#inside.clear()
+    this.#children.clear()
   }
 
   /** Returns the paths of all entries at or below `path`. */
   below(path: string): string[] {
     const found = this.has(path) ? [path] : []
-    for (const inner of this.#inside.get(path) ?? []) found.push(...this.below(inner))
+    for (const inner of this.#children.get(path) ?? []) found.push(...this.below(inner))
     return found
   }
 
   #link(path: string): void {
     for (let at = path; at !== ''; at = folderOf(at)) {
-      const beside = this.#inside.getOrInsertComputed(folderOf(at), () => new Set())
-      if (beside.has(at)) return
-      beside.add(at)
+      const siblings = this.#children.getOrInsertComputed(folderOf(at), () => new Set())
+      if (siblings.has(at)) return
+      siblings.add(at)
     }
   }
 
   #unlink(path: string): void {
-    for (let at = path; at !== '' && !this.has(at) && !this.#inside.has(at); at = folderOf(at)) {
+    for (let at = path; at !== '' && !this.has(at) && !this.#children.has(at); at = folderOf(at)) {
       const folder = folderOf(at)
-      const beside = this.#inside.get(folder)!
-      beside.delete(at)
-      if (beside.size === 0) this.#inside.delete(folder)
+      const siblings = this.#children.get(folder)!
+      siblings.delete(at)
+      if (siblings.size === 0) this.#children.delete(folder)
     }
   }
 }

@@ -3,7 +3,7 @@
 // callback, so that code which retains a view fails immediately. In that mode the callback receives a copy, because the
 // bytes may belong to a log's cache.
 
-import type { Lent, Uses } from '../base/index.ts'
+import type { Lent, BorrowedBytesCallback } from '../base/index.ts'
 
 const BYTES_MIN = 64 * 1024
 
@@ -14,14 +14,14 @@ export class ReadBuffer {
   /** Returns a view of the buffer to fill. It must be lent before the next read. */
   take(bytes: number): Uint8Array {
     if (bytes > this.#bytes.length) {
-      let room = Math.max(BYTES_MIN, this.#bytes.length)
-      while (room < bytes) room *= 2
-      this.#bytes = new Uint8Array(room)
+      let capacity = Math.max(BYTES_MIN, this.#bytes.length)
+      while (capacity < bytes) capacity *= 2
+      this.#bytes = new Uint8Array(capacity)
     }
     return this.#bytes.subarray(0, bytes)
   }
 
-  lend(bytes: Uint8Array, nextOffset: number, use: Uses<Uint8Array>): void {
+  lend(bytes: Uint8Array, nextOffset: number, use: BorrowedBytesCallback<Uint8Array>): void {
     const lent = this.onReturned === null ? bytes : bytes.slice()
     use(lent as Lent<Uint8Array>, nextOffset)
     this.onReturned?.(lent)

@@ -1,16 +1,16 @@
 // Reads the admin key from a file. It grants all permissions on brokers started with it, regardless of the cluster
 // metadata. It is used to create the first API key and to recover access if all other keys are lost.
 
-import { type KeyParts, keyPartsOf } from './key-text.ts'
+import { type ParsedApiKey, parseApiKey } from './key-text.ts'
 import { readSecretFile } from '../host/index.ts'
 
-export type AdminKey =
-  { readonly kind: 'key'; readonly key: KeyParts } | { readonly kind: 'unusable'; readonly why: string }
+export type AdminKeyReadResult =
+  { readonly kind: 'key'; readonly key: ParsedApiKey } | { readonly kind: 'unusable'; readonly why: string }
 
-export function readAdminKey(path: string): AdminKey {
+export function readAdminKey(path: string): AdminKeyReadResult {
   const read = readSecretFile(path)
   if (read.kind === 'unusable') return read
-  const key = keyPartsOf(read.text)
+  const key = parseApiKey(read.text)
   return key === null
     ? { kind: 'unusable', why: `${path} does not contain an API key. Create one with: naru key new > ${path}` }
     : { kind: 'key', key }

@@ -5,7 +5,7 @@
 import { closeSync, constants, openSync, writeSync } from 'node:fs'
 import type { Meter } from '../../core/ports/index.ts'
 
-export interface Audited {
+export interface AuditEntry {
   readonly principal: string
   /** The client's network address. */
   readonly address: string
@@ -24,23 +24,23 @@ export interface Audited {
  * because unauthenticated clients can cause any number.
  */
 const REFUSALS_PER_S = 10
-const TOLD_MAX = 10_000
+const TRACKED_SOURCES_MAX = 10_000
 const MODE = 0o600
 /**
  * Non-blocking, so that a slow pipe reader cannot stall the broker. A line that does not fit in the pipe is dropped.
  */
 const FLAGS = constants.O_APPEND | constants.O_CREAT | constants.O_WRONLY | constants.O_NONBLOCK
 
-interface Told {
+interface RejectionCount {
   readonly second: number
   count: number
 }
 
-export class Audit {
+export class AuditLog {
   readonly #path: string
   readonly #nowMs: () => number
   readonly #lost: { add(amount: number): void }
-  readonly #refusals = new Map<string, Told>()
+  readonly #refusals = new Map<string, RejectionCount>()
   #file: number
 
   /** Opens the audit file. Throws if it cannot be opened. */
@@ -62,26 +62,26 @@ export class Audit {
     }
   }
 
-  changed(audited: Audited): void {
+  logChange(audited: AuditEntry): void {
     this.#write(audited)
   }
 
-  refused(audited: Audited): void {
+  logRejection(audited: AuditEntry): void {
     const which = `${audited.principal} ${audited.address} ${audited.code}`
     const second = Math.floor(this.#nowMs() / 1_000)
-    const told = this.#refusals.get(which)
-    if (told !== undefined && told.second === second) {
-      told.count++
-      if (told.count <= REFUSALS_PER_S) this.#write(audited)
+    const counter = this.#refusals.get(which)
+    if (counter !== undefined && counter.second === second) {
+      counter.count++
+      if (counter.count <= REFUSALS_PER_S) this.#write(audited)
       return
     }
-    if (told === undefined && this.#refusals.size >= TOLD_MAX) this.#refusals.clear()
+    if (counter === undefined && this.#refusals.size >= TRACKED_SOURCES_MAX) this.#refusals.clear()
     this.#refusals.set(which, { second, count: 1 })
-    const suppressed = Math.max(0, (told?.count ?? 0) - REFUSALS_PER_S)
+    const suppressed = Math.max(0, (counter?.count ?? 0) - REFUSALS_PER_S)
     this.#write(suppressed === 0 ? audited : { ...audited, suppressed })
   }
 
-  #write(audited: Audited & { readonly suppressed?: number }): void {
+  #write(audited: AuditEntry & { readonly suppressed?: number }): void {
     const line = `${JSON.stringify({ time: new Date(this.#nowMs()).toISOString(), ...audited })}\n`
     try {
       writeSync(this.#file, line)

@@ -7,25 +7,25 @@ import {
   type ClusterAction,
   type Grant,
   type GroupAction,
-  mayOnCluster,
-  mayOnGroup,
-  mayOnSomeTopic,
-  mayOnTopic,
+  isClusterActionAllowed,
+  isGroupActionAllowed,
+  isAllowedOnAnyTopic,
+  isTopicActionAllowed,
   type Quota,
   type TopicAction,
 } from '../../core/access/index.ts'
 import type { TopicId } from '../../core/base/index.ts'
-import { ANONYMOUS, type ClusterImage, OWNERS_LEVEL } from '../../core/cluster/index.ts'
-import { epochBy, proofBy } from './proof.ts'
+import { ANONYMOUS_PRINCIPAL, type ClusterImage, MEMBER_OWNERSHIP_LEVEL } from '../../core/cluster/index.ts'
+import { deriveProducerEpoch, deriveOwnershipProof } from './proof.ts'
 import { isSameHash } from './key-text.ts'
-import { type Holder, Problem } from '../wire/index.ts'
-import type { Allowance } from './quotas.ts'
+import { type ResourceOwner, Problem } from '../wire/index.ts'
+import type { PrincipalQuota } from './quotas.ts'
 
 /** How far a producer may raise its granted epoch. The epoch proves ownership, so most values must stay invalid. */
 const EPOCH_BUMPS_MAX = 1_000
 
 /** A snapshot of a caller's permissions and credential status. */
-export interface Standing {
+export interface CallerPermissions {
   readonly grants: readonly Grant[]
   /** True if access is open, in which case grants are not enforced. */
   readonly isFree: boolean
@@ -43,7 +43,7 @@ export interface Standing {
 }
 
 /** The authenticated identity of a caller, independent of its current permissions. */
-export interface Proven {
+export interface AuthenticatedIdentity {
   /** `key:<id>`, `jwt:<issuer>/<subject>`, or `anonymous` without a credential. */
   readonly principal: string
   /** The serialized identity that is sent to other brokers. See identity.ts. */
@@ -52,43 +52,43 @@ export interface Proven {
   secrets(): readonly string[]
 }
 
-export class Caller implements Holder {
+export class Caller implements ResourceOwner {
   /** The caller's quota on this broker. Null if it is unlimited. */
-  readonly allowance: Allowance | null
-  readonly #who: Proven
-  readonly #now: () => Standing
+  readonly allowance: PrincipalQuota | null
+  readonly #authenticated: AuthenticatedIdentity
+  readonly #currentPermissions: () => CallerPermissions
 
-  constructor(who: Proven, now: () => Standing, allowance: Allowance | null = null) {
+  constructor(who: AuthenticatedIdentity, now: () => CallerPermissions, allowance: PrincipalQuota | null = null) {
     this.allowance = allowance
-    this.#who = who
-    this.#now = now
+    this.#authenticated = who
+    this.#currentPermissions = now
   }
 
   /** Creates a caller whose permissions never change. */
   static fixed(principal: string, grants: readonly Grant[], isFree: boolean): Caller {
-    const standing = { grants, isFree, expiresAt: null, ended: null, allowed: new WeakSet() }
-    return new Caller({ principal, identity: principal, secrets: () => [] }, () => standing)
+    const permissions = { grants, isFree, expiresAt: null, ended: null, allowed: new WeakSet() }
+    return new Caller({ principal, identity: principal, secrets: () => [] }, () => permissions)
   }
 
   /** Returns a copy of this caller whose usage counts against `allowance`. */
-  metered(allowance: Allowance | null): Caller {
-    return new Caller(this.#who, this.#now, allowance)
+  withQuota(allowance: PrincipalQuota | null): Caller {
+    return new Caller(this.#authenticated, this.#currentPermissions, allowance)
   }
 
   get principal(): string {
-    return this.#who.principal
+    return this.#authenticated.principal
   }
 
   get identity(): string {
-    return this.#who.identity
+    return this.#authenticated.identity
   }
 
-  get standing(): Standing {
-    return this.#now()
+  get permissions(): CallerPermissions {
+    return this.#currentPermissions()
   }
 
   get isAnonymous(): boolean {
-    return this.principal === ANONYMOUS
+    return this.principal === ANONYMOUS_PRINCIPAL
   }
 
   /**
@@ -100,19 +100,23 @@ export class Caller implements Holder {
   }
 
   /** Returns the owner to record for group members that this caller adds. Empty if callers are not distinguished. */
-  askerAt(featureLevel: number): { readonly by?: string } {
-    return featureLevel < OWNERS_LEVEL || this.isAnonymous || this.#now().isFree ? {} : { by: this.principal }
+  memberOwnerAt(featureLevel: number): { readonly by?: string } {
+    return featureLevel < MEMBER_OWNERSHIP_LEVEL || this.isAnonymous || this.#currentPermissions().isFree
+      ? {}
+      : { by: this.principal }
   }
 
   proofOf(thing: string): string {
-    const [secret] = this.#who.secrets()
-    return secret === undefined ? '' : proofBy(secret, thing)
+    const [secret] = this.#authenticated.secrets()
+    return secret === undefined ? '' : deriveOwnershipProof(secret, thing)
   }
 
-  holds(thing: string, proof: string): boolean {
-    if (this.#now().isFree) return true
-    const secrets = this.#who.secrets()
-    return secrets.length === 0 ? proof === '' : secrets.some((secret) => isSameHash(proofBy(secret, thing), proof))
+  verifyProof(thing: string, proof: string): boolean {
+    if (this.#currentPermissions().isFree) return true
+    const secrets = this.#authenticated.secrets()
+    return secrets.length === 0
+      ? proof === ''
+      : secrets.some((secret) => isSameHash(deriveOwnershipProof(secret, thing), proof))
   }
 
   /**
@@ -120,8 +124,8 @@ export class Caller implements Holder {
    * the id.
    */
   producerEpochOf(producerId: number): number {
-    const [secret] = this.#who.secrets()
-    return secret === undefined ? 0 : epochBy(secret, producerId)
+    const [secret] = this.#authenticated.secrets()
+    return secret === undefined ? 0 : deriveProducerEpoch(secret, producerId)
   }
 
   /**
@@ -129,30 +133,30 @@ export class Caller implements Holder {
    * it was granted, which fences its earlier epochs. If access is open, every caller counts as the owner.
    */
   producerRefusal(producerId: number, epoch: number): 'foreign-producer' | null {
-    if (this.#now().isFree) return null
-    const secrets = this.#who.secrets()
-    const granted = secrets.length === 0 ? [0] : secrets.map((secret) => epochBy(secret, producerId))
+    if (this.#currentPermissions().isFree) return null
+    const secrets = this.#authenticated.secrets()
+    const granted = secrets.length === 0 ? [0] : secrets.map((secret) => deriveProducerEpoch(secret, producerId))
     return granted.some((first) => epoch >= first && epoch - first <= EPOCH_BUMPS_MAX) ? null : 'foreign-producer'
   }
 
   mayOnTopic(action: TopicAction, topic: string): boolean {
-    const { isFree, grants } = this.#now()
-    return isFree || mayOnTopic(grants, action, topic)
+    const { isFree, grants } = this.#currentPermissions()
+    return isFree || isTopicActionAllowed(grants, action, topic)
   }
 
   mayOnSomeTopic(action: TopicAction): boolean {
-    const { isFree, grants } = this.#now()
-    return isFree || mayOnSomeTopic(grants, action)
+    const { isFree, grants } = this.#currentPermissions()
+    return isFree || isAllowedOnAnyTopic(grants, action)
   }
 
   mayOnGroup(action: GroupAction, group: string): boolean {
-    const { isFree, grants } = this.#now()
-    return isFree || mayOnGroup(grants, action, group)
+    const { isFree, grants } = this.#currentPermissions()
+    return isFree || isGroupActionAllowed(grants, action, group)
   }
 
   /** Returns the error for the first topic on which the action is forbidden, or null if it is allowed on all. */
   topicsRefusal(action: TopicAction, topics: readonly string[]): Problem | null {
-    if (this.#now().isFree) return null
+    if (this.#currentPermissions().isFree) return null
     const forbidden = topics.find((topic) => !this.mayOnTopic(action, topic))
     return forbidden === undefined ? null : this.refusal(action, { topic: forbidden })
   }
@@ -162,7 +166,7 @@ export class Caller implements Holder {
    * names and end offsets. Ids of deleted topics are left for the later lookup to reject.
    */
   positionsRefusal(places: Iterable<{ readonly topicId: TopicId | null }>, image: ClusterImage): Problem | null {
-    if (this.#now().isFree) return null
+    if (this.#currentPermissions().isFree) return null
     for (const { topicId } of places) {
       const topic = topicId === null ? null : image.topicById(topicId)
       if (topic !== null && !this.mayOnTopic('describe', topic.name))
@@ -172,8 +176,8 @@ export class Caller implements Holder {
   }
 
   clusterRefusal(action: ClusterAction): Problem | null {
-    const { isFree, grants } = this.#now()
-    return isFree || mayOnCluster(grants, action) ? null : this.refusal(action, { cluster: true })
+    const { isFree, grants } = this.#currentPermissions()
+    return isFree || isClusterActionAllowed(grants, action) ? null : this.refusal(action, { cluster: true })
   }
 
   groupRefusal(action: GroupAction, group: string): Problem | null {
@@ -188,7 +192,7 @@ export class Caller implements Holder {
     action: string,
     resource: { topic: string } | { group: string } | { schedule: string } | { cluster: true },
   ): Problem {
-    const { ended } = this.#now()
+    const { ended } = this.#currentPermissions()
     if (ended !== null) return ended
     if (this.isAnonymous) return tokenMissing()
     const { principal } = this
@@ -209,7 +213,7 @@ function tokenMissing(): Problem {
   return new Problem('token-missing', detail, {}, 'none', { 'www-authenticate': CHALLENGE })
 }
 
-export function tokenRefused(code: 'token-invalid' | 'token-expired', detail: string): Problem {
+export function credentialProblem(code: 'token-invalid' | 'token-expired', detail: string): Problem {
   const challenge = `${CHALLENGE}, error="invalid_token", error_description="${detail}"`
   return new Problem(code, detail, {}, 'none', { 'www-authenticate': challenge })
 }

@@ -2,8 +2,8 @@
 // principal suffices, because keys are in the metadata. JWT claims are not stored, so they are serialized with the
 // principal.
 
-import { type Grant, grantFaults, isGrants } from '../../core/access/index.ts'
-import { TOKEN_PRINCIPAL } from '../../core/cluster/index.ts'
+import { type Grant, validateGrants, isGrantList } from '../../core/access/index.ts'
+import { TOKEN_PRINCIPAL_PREFIX } from '../../core/cluster/index.ts'
 
 /** The identity and claims of a caller that authenticated with a JWT. */
 export interface TokenIdentity {
@@ -18,27 +18,27 @@ export interface TokenIdentity {
 
 const ROLES_MAX = 256
 
-export function textOfIdentity({ principal, expiresAt, roles, grants }: TokenIdentity): string {
+export function serializeTokenIdentity({ principal, expiresAt, roles, grants }: TokenIdentity): string {
   return JSON.stringify([principal, expiresAt, roles, grants])
 }
 
 /** Parses a serialized JWT identity. Returns null if the text is a plain principal or is malformed. */
-export function tokenIdentityIn(text: string): TokenIdentity | null {
+export function parseTokenIdentity(text: string): TokenIdentity | null {
   if (!text.startsWith('[')) return null
   try {
     const [principal, expiresAt, roles, grants] = JSON.parse(text) as unknown[]
-    if (typeof principal !== 'string' || !principal.startsWith(TOKEN_PRINCIPAL)) return null
-    if (!Number.isSafeInteger(expiresAt) || !isRoles(roles) || !isWholeGrants(grants)) return null
+    if (typeof principal !== 'string' || !principal.startsWith(TOKEN_PRINCIPAL_PREFIX)) return null
+    if (!Number.isSafeInteger(expiresAt) || !isRoleList(roles) || !isValidGrantList(grants)) return null
     return { principal, expiresAt: Number(expiresAt), roles, grants }
   } catch {
     return null
   }
 }
 
-export function isRoles(value: unknown): value is string[] {
+export function isRoleList(value: unknown): value is string[] {
   return Array.isArray(value) && value.length <= ROLES_MAX && value.every((role) => typeof role === 'string')
 }
 
-export function isWholeGrants(value: unknown): value is readonly Grant[] {
-  return isGrants(value) && grantFaults(value).length === 0
+export function isValidGrantList(value: unknown): value is readonly Grant[] {
+  return isGrantList(value) && validateGrants(value).length === 0
 }

@@ -11,9 +11,9 @@ import { readFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { z } from 'zod'
 import type { Grant } from '../../core/access/index.ts'
-import { isWholeGrants } from './identity.ts'
+import { isValidGrantList } from './identity.ts'
 
-export interface Issuer {
+export interface JwtIssuer {
   /** The required value of the `iss` claim. */
   readonly issuer: string
   /** A value that the `aud` claim must contain. */
@@ -24,9 +24,9 @@ export interface Issuer {
   readonly roles: string
 }
 
-export interface Trust {
+export interface JwtTrustConfig {
   /** The issuers, keyed by the name used in `jwt:<issuer>/…` principals. */
-  readonly issuers: ReadonlyMap<string, Issuer>
+  readonly issuers: ReadonlyMap<string, JwtIssuer>
   readonly roles: ReadonlyMap<string, readonly Grant[]>
   /** The raw file content, used to detect changes. */
   readonly text: string
@@ -37,7 +37,7 @@ export interface Trust {
  */
 const KEYS_URL = /^https:\/\/|^http:\/\/(?:localhost|127\.0\.0\.1|\[::1\])[:/]/
 
-const FileShape = z.strictObject({
+const IssuerFileSchema = z.strictObject({
   issuers: z.record(
     z.string().regex(/^[A-Za-z0-9._-]{1,64}$/, 'must have 1 to 64 letters, digits, ".", "_" or "-"'),
     z.strictObject({
@@ -51,7 +51,7 @@ const FileShape = z.strictObject({
     .record(
       z.string(),
       z.custom<readonly Grant[]>(
-        isWholeGrants,
+        isValidGrantList,
         'must be a list of grants, such as [{"actions":["read"],"topics":["orders"]}]',
       ),
     )
@@ -59,28 +59,28 @@ const FileShape = z.strictObject({
 })
 
 /** Reads and validates the issuer file. Throws an error with a message for the operator if it is invalid. */
-export function readTrust(path: string): Trust {
+export function readJwtTrustConfig(path: string): JwtTrustConfig {
   const text = readFileSync(path, 'utf8')
-  const read = FileShape.safeParse(jsonOf(path, text))
+  const read = IssuerFileSchema.safeParse(parseJsonFile(path, text))
   if (!read.success) {
     const [{ path: at, message }] = read.error.issues
     throw new Error(`${path}: /${at.join('/')}: ${message}`)
   }
   const { issuers, roles } = read.data
   const named = Object.entries(issuers).map(([name, { jwks, ...issuer }]) => {
-    return [name, { ...issuer, jwks: keysOf(path, jwks) }] as const
+    return [name, { ...issuer, jwks: resolveJwks(path, jwks) }] as const
   })
   return { issuers: new Map(named), roles: new Map(Object.entries(roles)), text }
 }
 
-function keysOf(path: string, jwks: string): Issuer['jwks'] {
+function resolveJwks(path: string, jwks: string): JwtIssuer['jwks'] {
   if (KEYS_URL.test(jwks)) return new URL(jwks)
   if (jwks.includes('://')) throw new Error(`${path}: the key set URL ${jwks} must use https`)
   const file = resolve(dirname(path), jwks)
-  return jsonOf(file, readFileSync(file, 'utf8')) as object
+  return parseJsonFile(file, readFileSync(file, 'utf8')) as object
 }
 
-function jsonOf(path: string, text: string): unknown {
+function parseJsonFile(path: string, text: string): unknown {
   try {
     return JSON.parse(text)
   } catch {

@@ -3,7 +3,7 @@
 
 import { createHash, timingSafeEqual } from 'node:crypto'
 
-export interface KeyParts {
+export interface ParsedApiKey {
   readonly id: string
   /** The SHA-256 of the entire key, in hexadecimal. */
   readonly hash: string
@@ -20,17 +20,17 @@ const CHECK_CHARS = 6
  * Generates an API key. Pass `id` to rotate the secret of an existing key. `fill` must supply cryptographically random
  * bytes.
  */
-export function newKeyText(fill: (bytes: Uint8Array) => void, id = newId(fill)): string {
+export function generateApiKey(fill: (bytes: Uint8Array) => void, id = newId(fill)): string {
   const secret = new Uint8Array(SECRET_BYTES)
   fill(secret)
   const text = Buffer.from(secret).toString('base64url')
-  return `naru_${id}_${text}${checkOf(id + text)}`
+  return `naru_${id}_${text}${computeChecksum(id + text)}`
 }
 
 /** Parses an API key. Returns null if its format or checksum is invalid. */
-export function keyPartsOf(text: string): KeyParts | null {
+export function parseApiKey(text: string): ParsedApiKey | null {
   const [, id, secret, check] = KEY.exec(text) ?? []
-  if (id === undefined || checkOf(id + secret) !== check) return null
+  if (id === undefined || computeChecksum(id + secret) !== check) return null
   return { id, hash: createHash('sha256').update(text).digest('hex') }
 }
 
@@ -45,7 +45,7 @@ function newId(fill: (bytes: Uint8Array) => void): string {
   return [...bytes].map((byte) => ID_ALPHABET[byte & 31]).join('')
 }
 
-function checkOf(text: string): string {
+function computeChecksum(text: string): string {
   let rest = Bun.hash.crc32(text)
   let check = ''
   for (let i = 0; i < CHECK_CHARS; i++) {

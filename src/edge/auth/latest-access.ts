@@ -6,14 +6,14 @@
 
 import type { Clock } from '../../core/ports/index.ts'
 
-const AGAIN_MS = 20
+const REFRESH_INTERVAL_MS = 20
 /** If the controller does not respond in this time, the local metadata decides. */
-const PATIENCE_MS = 1_000
+const REFRESH_TIMEOUT_MS = 1_000
 
-export class LatestAccess {
+export class AccessMetadataRefresher {
   readonly #clock: Clock
   readonly #catchUp: () => Promise<unknown>
-  #askedAtMs = -Infinity
+  #requestedAtMs = -Infinity
   /** The next catch-up request, which has not been sent yet and can still be shared. */
   #next: Promise<void> | null = null
 
@@ -23,19 +23,19 @@ export class LatestAccess {
   }
 
   /** Resolves when this broker has applied all metadata changes acknowledged before the call, or after a timeout. */
-  known(): Promise<void> {
-    this.#next ??= this.#ask()
+  refresh(): Promise<void> {
+    this.#next ??= this.#requestCatchUp()
     return this.#next
   }
 
-  async #ask(): Promise<void> {
-    await this.#wait(this.#askedAtMs + AGAIN_MS - this.#clock.monotonic()).over
+  async #requestCatchUp(): Promise<void> {
+    await this.#wait(this.#requestedAtMs + REFRESH_INTERVAL_MS - this.#clock.monotonic()).over
     // Later callers need a new request, because they may depend on changes newer than this response.
     this.#next = null
-    this.#askedAtMs = this.#clock.monotonic()
-    const patience = this.#wait(PATIENCE_MS)
-    await Promise.race([this.#catchUp(), patience.over])
-    patience.cancel()
+    this.#requestedAtMs = this.#clock.monotonic()
+    const timeout = this.#wait(REFRESH_TIMEOUT_MS)
+    await Promise.race([this.#catchUp(), timeout.over])
+    timeout.cancel()
   }
 
   #wait(ms: number): { readonly over: Promise<void>; cancel(): void } {

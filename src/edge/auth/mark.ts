@@ -7,7 +7,7 @@
 
 import { createHmac, hkdfSync, timingSafeEqual } from 'node:crypto'
 
-export interface PassedRequest {
+export interface SignedRequestTarget {
   readonly method: string
   /** The path and query, exactly as sent. */
   readonly target: string
@@ -16,17 +16,17 @@ export interface PassedRequest {
 const VERSION = '1'
 const KEY_BYTES = 32
 
-export class Marks {
-  readonly #secretsNow: () => readonly string[]
+export class ForwardingSigner {
+  readonly #currentSecrets: () => readonly string[]
   /** Caches the keys derived from each cluster secret. */
   readonly #keys = new Map<string, { readonly forward: Buffer; readonly ticket: string }>()
 
   /**
-   * `secretsNow` returns the current cluster secrets. All are accepted for verification, and the first is used for
+   * `currentSecrets` returns the current cluster secrets. All are accepted for verification, and the first is used for
    * signing.
    */
-  constructor(secretsNow: () => readonly string[]) {
-    this.#secretsNow = secretsNow
+  constructor(currentSecrets: () => readonly string[]) {
+    this.#currentSecrets = currentSecrets
   }
 
   /**
@@ -34,11 +34,11 @@ export class Marks {
    * signing.
    */
   get ticketKeys(): readonly string[] {
-    return this.#secretsNow().map((secret) => this.#keysOf(secret).ticket)
+    return this.#currentSecrets().map((secret) => this.#deriveKeys(secret).ticket)
   }
 
-  markOf(identity: string, request: PassedRequest): string {
-    const [secret] = this.#secretsNow()
+  sign(identity: string, request: SignedRequestTarget): string {
+    const [secret] = this.#currentSecrets()
     return `${VERSION}.${Buffer.from(identity).toString('base64url')}.${this.#signature(secret, identity, request)}`
   }
 
@@ -46,24 +46,24 @@ export class Marks {
    * Verifies a forwarding signature and returns its identity. Returns null if no broker of this cluster signed it for
    * this request.
    */
-  identityOf(mark: string, request: PassedRequest): string | null {
+  verify(mark: string, request: SignedRequestTarget): string | null {
     const [version, named, signature = ''] = mark.split('.')
     if (version !== VERSION || named === undefined) return null
     const identity = Buffer.from(named, 'base64url').toString()
     const given = Buffer.from(signature)
-    const isSigned = this.#secretsNow().some((secret) => {
+    const isSigned = this.#currentSecrets().some((secret) => {
       const expected = Buffer.from(this.#signature(secret, identity, request))
       return given.length === expected.length && timingSafeEqual(given, expected)
     })
     return isSigned ? identity : null
   }
 
-  #signature(secret: string, identity: string, { method, target }: PassedRequest): string {
-    const { forward } = this.#keysOf(secret)
+  #signature(secret: string, identity: string, { method, target }: SignedRequestTarget): string {
+    const { forward } = this.#deriveKeys(secret)
     return createHmac('sha256', forward).update(`${method}\n${target}\n${identity}`).digest('base64url')
   }
 
-  #keysOf(secret: string): { readonly forward: Buffer; readonly ticket: string } {
+  #deriveKeys(secret: string): { readonly forward: Buffer; readonly ticket: string } {
     let keys = this.#keys.get(secret)
     if (keys === undefined) {
       const keyFor = (what: string): Buffer => Buffer.from(hkdfSync('sha256', secret, '', what, KEY_BYTES))

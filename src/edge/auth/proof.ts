@@ -2,19 +2,19 @@
 // principal (see wire/holder.ts). They can be short, because each guess costs a rejected request.
 
 import { createHmac } from 'node:crypto'
-import { letters } from '../../core/base/index.ts'
+import { toBase32Letters } from '../../core/base/index.ts'
 
-const LETTERS = 8
+const PROOF_LENGTH = 8
 
-export function proofBy(secret: string, thing: string): string {
-  return letters(madeOf(secret, thing).subarray(0, LETTERS))
+export function deriveOwnershipProof(secret: string, thing: string): string {
+  return toBase32Letters(hmacSha256(secret, thing).subarray(0, PROOF_LENGTH))
 }
 
 /** Derives the 32-bit epoch that proves ownership of a producer id. Callers without a secret use epoch 0. */
-export function epochBy(secret: string, producerId: number): number {
-  return madeOf(secret, `producer ${producerId}`).readUInt32LE()
+export function deriveProducerEpoch(secret: string, producerId: number): number {
+  return hmacSha256(secret, `producer ${producerId}`).readUInt32LE()
 }
 
-function madeOf(secret: string, thing: string): Buffer {
+function hmacSha256(secret: string, thing: string): Buffer {
   return createHmac('sha256', secret).update(thing).digest()
 }

@@ -8,10 +8,10 @@
 import type { Quota } from '../../core/access/index.ts'
 import { Problem } from '../wire/index.ts'
 
-export type Metered = 'requests' | 'produceBytes' | 'fetchBytes'
+export type QuotaDimension = 'requests' | 'produceBytes' | 'fetchBytes'
 
 /** Quota limits. A value of 0 means unlimited. */
-export type Rates = Readonly<Required<Quota>>
+export type QuotaLimits = Readonly<Required<Quota>>
 
 const BURST_S = 2
 /**
@@ -19,11 +19,11 @@ const BURST_S = 2
  */
 const ALLOWANCES_MAX = 10_000
 /** How often a throttled response checks whether its client has disconnected. */
-const LOOK_MS = 1_000
+const THROTTLE_CHECK_INTERVAL_MS = 1_000
 /**
  * The Retry-After for the concurrency quota. It is fixed, because the end of a long-lived request cannot be predicted.
  */
-const WAITING_AGAIN_MS = 1_000
+const CONCURRENCY_RETRY_AFTER_MS = 1_000
 
 interface Bucket {
   perS: number
@@ -31,18 +31,18 @@ interface Bucket {
   atMs: number
 }
 
-export class Allowance {
-  readonly #buckets: Readonly<Record<Metered, Bucket>>
+export class PrincipalQuota {
+  readonly #buckets: Readonly<Record<QuotaDimension, Bucket>>
   readonly #nowMs: () => number
-  #rates: Rates
+  #rates: QuotaLimits
   /** The key's own quota overrides, from which `#rates` was computed. */
-  #own: Quota | undefined
+  #keyQuota: Quota | undefined
   #waitingCount = 0
 
-  constructor(rates: Rates, own: Quota | undefined, nowMs: () => number) {
+  constructor(rates: QuotaLimits, own: Quota | undefined, nowMs: () => number) {
     const bucket = (perS: number): Bucket => ({ perS, left: perS * BURST_S, atMs: nowMs() })
     this.#rates = { ...rates, ...own }
-    this.#own = own
+    this.#keyQuota = own
     this.#nowMs = nowMs
     const { requestsPerS, produceBytesPerS, fetchBytesPerS } = this.#rates
     this.#buckets = {
@@ -52,14 +52,14 @@ export class Allowance {
     }
   }
 
-  get rates(): Rates {
+  get rates(): QuotaLimits {
     return this.#rates
   }
 
   /** Applies a changed key quota, including to requests in progress. */
-  renew(rates: Rates, own: Quota | undefined): void {
-    if (own === this.#own) return
-    this.#own = own
+  renew(rates: QuotaLimits, own: Quota | undefined): void {
+    if (own === this.#keyQuota) return
+    this.#keyQuota = own
     this.#rates = { ...rates, ...own }
     this.#buckets.requests.perS = this.#rates.requestsPerS
     this.#buckets.produceBytes.perS = this.#rates.produceBytesPerS
@@ -71,12 +71,12 @@ export class Allowance {
    */
   get isFull(): boolean {
     const buckets = Object.values(this.#buckets)
-    const isRested = buckets.every((bucket) => bucket.perS === 0 || this.#leftOf(bucket) >= bucket.perS * BURST_S)
+    const isRested = buckets.every((bucket) => bucket.perS === 0 || this.#refill(bucket) >= bucket.perS * BURST_S)
     return this.#waitingCount === 0 && isRested
   }
 
   /** Counts the start (1) or end (-1) of a socket, stream or long poll. */
-  waits(change: 1 | -1): void {
+  countLongLived(change: 1 | -1): void {
     this.#waitingCount += change
   }
 
@@ -87,44 +87,44 @@ export class Allowance {
     const detail =
       `You have reached the quota of ${waiting} concurrent WebSockets, streams and long-polling requests on this ` +
       'broker. Close one and retry.'
-    const numbers = { quota: 'waiting', limit: waiting, retryAfterMs: WAITING_AGAIN_MS }
-    return new Problem('quota', detail, numbers, 'none', { 'retry-after': String(WAITING_AGAIN_MS / 1_000) })
+    const numbers = { quota: 'waiting', limit: waiting, retryAfterMs: CONCURRENCY_RETRY_AFTER_MS }
+    return new Problem('quota', detail, numbers, 'none', { 'retry-after': String(CONCURRENCY_RETRY_AFTER_MS / 1_000) })
   }
 
   /** Returns a quota error if the bucket is empty, or null otherwise. */
-  refusal(metered: Metered): Problem | null {
+  refusal(metered: QuotaDimension): Problem | null {
     const waitMs = this.waitMs(metered)
     if (waitMs === 0) return null
     const { perS } = this.#buckets[metered]
     const detail =
-      `You have exceeded the quota of ${perS} ${WORDS[metered]} per second on this broker. The request had no ` +
+      `You have exceeded the quota of ${perS} ${UNIT_LABELS[metered]} per second on this broker. The request had no ` +
       'effect. Retry after the time in Retry-After.'
     const numbers = { quota: metered, limitPerS: perS, retryAfterMs: waitMs }
     return new Problem('quota', detail, numbers, 'none', { 'retry-after': String(Math.ceil(waitMs / 1_000)) })
   }
 
-  take(metered: Metered, amount: number): void {
+  take(metered: QuotaDimension, amount: number): void {
     const bucket = this.#buckets[metered]
-    if (bucket.perS > 0) bucket.left = this.#leftOf(bucket) - amount
+    if (bucket.perS > 0) bucket.left = this.#refill(bucket) - amount
   }
 
   /** Returns the time until the bucket is positive again. */
-  waitMs(metered: Metered): number {
+  waitMs(metered: QuotaDimension): number {
     const bucket = this.#buckets[metered]
     if (bucket.perS === 0) return 0
-    const left = this.#leftOf(bucket)
+    const left = this.#refill(bucket)
     return left > 0 ? 0 : Math.ceil((-left * 1_000) / bucket.perS) + 1
   }
 
   /** Charges `amount`, then waits until the bucket is positive or `isOver` returns true. */
-  async pace(metered: Metered, amount: number, isOver: () => boolean = () => false): Promise<void> {
+  async throttle(metered: QuotaDimension, amount: number, isOver: () => boolean = () => false): Promise<void> {
     this.take(metered, amount)
     for (let waitMs = this.waitMs(metered); waitMs > 0 && !isOver(); waitMs = this.waitMs(metered)) {
-      await Bun.sleep(Math.min(waitMs, LOOK_MS))
+      await Bun.sleep(Math.min(waitMs, THROTTLE_CHECK_INTERVAL_MS))
     }
   }
 
-  #leftOf(bucket: Bucket): number {
+  #refill(bucket: Bucket): number {
     const nowMs = this.#nowMs()
     bucket.left = Math.min(bucket.perS * BURST_S, bucket.left + ((nowMs - bucket.atMs) * bucket.perS) / 1_000)
     bucket.atMs = nowMs
@@ -132,18 +132,18 @@ export class Allowance {
   }
 }
 
-const WORDS = { requests: 'requests', produceBytes: 'produced bytes', fetchBytes: 'fetched bytes' }
+const UNIT_LABELS = { requests: 'requests', produceBytes: 'produced bytes', fetchBytes: 'fetched bytes' }
 
-export class Quotas {
-  readonly #rates: Rates
-  readonly #boundsAll: boolean
+export class QuotaRegistry {
+  readonly #rates: QuotaLimits
+  readonly #hasDefaultRateLimit: boolean
   readonly #nowMs: () => number
-  readonly #allowances = new Map<string, Allowance>()
+  readonly #allowances = new Map<string, PrincipalQuota>()
 
-  constructor(rates: Rates, nowMs: () => number) {
+  constructor(rates: QuotaLimits, nowMs: () => number) {
     const { waiting: _, ...perS } = rates
     this.#rates = rates
-    this.#boundsAll = Object.values(perS).some((most) => most > 0)
+    this.#hasDefaultRateLimit = Object.values(perS).some((most) => most > 0)
     this.#nowMs = nowMs
   }
 
@@ -151,22 +151,22 @@ export class Quotas {
    * Whether usage must be tracked. If access is open (`isFree`), only explicit rate limits or a key quota require it,
    * and long-lived requests are otherwise bounded by the broker-wide limits.
    */
-  counts(own: Quota | undefined, isFree: boolean): boolean {
-    return !isFree || own !== undefined || this.#boundsAll
+  needsTracking(own: Quota | undefined, isFree: boolean): boolean {
+    return !isFree || own !== undefined || this.#hasDefaultRateLimit
   }
 
-  of(who: string, own?: Quota): Allowance {
+  of(who: string, own?: Quota): PrincipalQuota {
     const known = this.#allowances.get(who)
     known?.renew(this.#rates, own)
     if (known !== undefined) return known
-    if (this.#allowances.size >= ALLOWANCES_MAX) this.#forget()
-    const allowance = new Allowance(this.#rates, own, this.#nowMs)
+    if (this.#allowances.size >= ALLOWANCES_MAX) this.#evict()
+    const allowance = new PrincipalQuota(this.#rates, own, this.#nowMs)
     this.#allowances.set(who, allowance)
     return allowance
   }
 
   /** Evicts idle entries, or the oldest entry if none is idle. */
-  #forget(): void {
+  #evict(): void {
     for (const [who, allowance] of this.#allowances) if (allowance.isFull) this.#allowances.delete(who)
     const [oldest] = this.#allowances.keys()
     if (this.#allowances.size >= ALLOWANCES_MAX) this.#allowances.delete(oldest)

@@ -7,14 +7,14 @@ const WINDOW_MS = 60_000
 const TRIES_MAX = 20
 const ADDRESSES_MAX = 10_000
 
-interface Tries {
+interface FailedAttempts {
   readonly sinceMs: number
   readonly shown: Set<number | bigint>
 }
 
-export class Strangers {
+export class AuthFailureThrottle {
   readonly #nowMs: () => number
-  readonly #tries = new Map<string, Tries>()
+  readonly #tries = new Map<string, FailedAttempts>()
 
   constructor(nowMs: () => number) {
     this.#nowMs = nowMs
@@ -27,7 +27,7 @@ export class Strangers {
     return Math.max(0, Math.ceil(tries.sinceMs + WINDOW_MS - this.#nowMs()))
   }
 
-  failed(address: string, credential: string): void {
+  recordFailure(address: string, credential: string): void {
     const nowMs = this.#nowMs()
     let tries = this.#tries.get(address)
     if (tries === undefined || nowMs - tries.sinceMs >= WINDOW_MS) {

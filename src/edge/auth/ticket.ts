@@ -6,7 +6,7 @@
 
 import { createHmac, timingSafeEqual } from 'node:crypto'
 
-export interface Ticket {
+export interface ReadTicket {
   /** The serialized identity of the issuer. See identity.ts. */
   readonly identity: string
   readonly topics: readonly string[]
@@ -15,13 +15,13 @@ export interface Ticket {
 
 const VERSION = 'nt1'
 
-export function ticketText({ identity, topics, expiresAt }: Ticket, hash: string): string {
+export function encodeTicket({ identity, topics, expiresAt }: ReadTicket, hash: string): string {
   const payload = Buffer.from(JSON.stringify([identity, expiresAt, ...topics])).toString('base64url')
   return `${VERSION}.${payload}.${signature(payload, hash)}`
 }
 
 /** Parses a ticket without verifying its signature. Returns null if the text is not a ticket. */
-export function claimedTicket(text: string): Ticket | null {
+export function parseUnverifiedTicket(text: string): ReadTicket | null {
   const [version, payload = ''] = text.split('.')
   if (version !== VERSION) return null
   try {
@@ -34,11 +34,11 @@ export function claimedTicket(text: string): Ticket | null {
 }
 
 /** Whether the ticket was signed with `hash`, the hash of one of the issuer's valid secrets. */
-export function isSigned(text: string, hash: string): boolean {
+export function isTicketSignatureValid(text: string, hash: string): boolean {
   const [, payload = '', given = ''] = text.split('.')
   const expected = Buffer.from(signature(payload, hash))
-  const shown = Buffer.from(given)
-  return shown.length === expected.length && timingSafeEqual(shown, expected)
+  const presented = Buffer.from(given)
+  return presented.length === expected.length && timingSafeEqual(presented, expected)
 }
 
 function signature(payload: string, hash: string): string {

@@ -14,11 +14,11 @@ import {
   jwtVerify,
 } from 'jose'
 import type { Grant } from '../../core/access/index.ts'
-import { isPrincipal, TOKEN_PRINCIPAL } from '../../core/cluster/index.ts'
+import { isPrincipal, TOKEN_PRINCIPAL_PREFIX } from '../../core/cluster/index.ts'
 import { Problem } from '../wire/index.ts'
-import { tokenRefused } from './caller.ts'
-import { isRoles, isWholeGrants, type TokenIdentity } from './identity.ts'
-import { type Issuer, readTrust, type Trust } from './issuers.ts'
+import { credentialProblem } from './caller.ts'
+import { isRoleList, isValidGrantList, type TokenIdentity } from './identity.ts'
+import { type JwtIssuer, readJwtTrustConfig, type JwtTrustConfig } from './issuers.ts'
 
 const ALGORITHMS = ['EdDSA', 'Ed25519', 'ES256', 'RS256', 'PS256']
 const SKEW_S = 30
@@ -28,29 +28,29 @@ const KEYS_TIMEOUT_MS = 5_000
 /**
  * Minimum interval between key set fetches, because an unauthenticated client can send any number of unknown key ids.
  */
-const KEYS_AGAIN_MS = 5_000
+const KEYS_COOLDOWN_MS = 5_000
 const KEYS_BYTES_MAX = 1 << 20
 const GRANTS_CLAIM = 'naru'
 
 type LocalKeys = ReturnType<typeof createLocalJWKSet>
 type RemoteKeys = ReturnType<typeof createRemoteJWKSet>
 
-interface Known extends Issuer {
+interface LoadedIssuer extends JwtIssuer {
   readonly name: string
   readonly keys: LocalKeys | RemoteKeys
-  askedAtMs: number
+  refreshedAtMs: number
 }
 
-export class Tokens {
+export class JwtVerifier {
   readonly #path: string
-  #trust: Trust
-  #issuers: readonly Known[]
+  #trust: JwtTrustConfig
+  #issuers: readonly LoadedIssuer[]
 
   /** Loads the issuer file. Throws an error with a message for the operator if it is invalid. */
   constructor(path: string) {
     this.#path = path
-    this.#trust = readTrust(path)
-    this.#issuers = knownOf(this.#trust)
+    this.#trust = readJwtTrustConfig(path)
+    this.#issuers = loadIssuers(this.#trust)
   }
 
   /**
@@ -58,9 +58,9 @@ export class Tokens {
    * configuration.
    */
   renew(): boolean {
-    const trust = readTrust(this.#path)
+    const trust = readJwtTrustConfig(this.#path)
     if (trust.text === this.#trust.text) return false
-    const issuers = knownOf(trust)
+    const issuers = loadIssuers(trust)
     this.#trust = trust
     this.#issuers = issuers
     return true
@@ -71,17 +71,17 @@ export class Tokens {
    * trusted.
    */
   grantsOf({ principal, roles, grants }: TokenIdentity): readonly Grant[] | null {
-    const [name] = principal.slice(TOKEN_PRINCIPAL.length).split('/')
+    const [name] = principal.slice(TOKEN_PRINCIPAL_PREFIX.length).split('/')
     if (!this.#trust.issuers.has(name)) return null
     return [...grants, ...roles.flatMap((role) => this.#trust.roles.get(role) ?? [])]
   }
 
   async verify(token: string, nowMs: number): Promise<TokenIdentity | Problem> {
     const issuer = this.#issuerOf(token)
-    if (issuer === null) return tokenRefused('token-invalid', 'The token was not issued by a trusted issuer')
-    if ('reload' in issuer.keys && nowMs - issuer.askedAtMs > KEYS_REFRESH_MS) {
-      const isFirst = issuer.askedAtMs === 0
-      issuer.askedAtMs = nowMs
+    if (issuer === null) return credentialProblem('token-invalid', 'The token was not issued by a trusted issuer')
+    if ('reload' in issuer.keys && nowMs - issuer.refreshedAtMs > KEYS_REFRESH_MS) {
+      const isFirst = issuer.refreshedAtMs === 0
+      issuer.refreshedAtMs = nowMs
       // The first fetch is made and awaited by `jwtVerify` below.
       if (!isFirst) issuer.keys.reload().catch(() => {})
     }
@@ -94,13 +94,13 @@ export class Tokens {
         requiredClaims: ['exp', 'sub'],
         currentDate: new Date(nowMs),
       })
-      return identityOf(issuer, payload, nowMs)
+      return identityFromClaims(issuer, payload, nowMs)
     } catch (error) {
-      return refusalOf(issuer, error)
+      return verificationProblem(issuer, error)
     }
   }
 
-  #issuerOf(token: string): Known | null {
+  #issuerOf(token: string): LoadedIssuer | null {
     try {
       const { iss } = decodeJwt(token)
       return this.#issuers.find(({ issuer }) => issuer === iss) ?? null
@@ -110,15 +110,15 @@ export class Tokens {
   }
 }
 
-function knownOf({ issuers }: Trust): Known[] {
-  return [...issuers].map(([name, issuer]) => ({ ...issuer, name, keys: keysOf(issuer), askedAtMs: 0 }))
+function loadIssuers({ issuers }: JwtTrustConfig): LoadedIssuer[] {
+  return [...issuers].map(([name, issuer]) => ({ ...issuer, name, keys: createKeySet(issuer), refreshedAtMs: 0 }))
 }
 
-function keysOf({ jwks }: Issuer): LocalKeys | RemoteKeys {
+function createKeySet({ jwks }: JwtIssuer): LocalKeys | RemoteKeys {
   if (!(jwks instanceof URL)) return createLocalJWKSet(jwks as JSONWebKeySet)
   return createRemoteJWKSet(jwks, {
     timeoutDuration: KEYS_TIMEOUT_MS,
-    cooldownDuration: KEYS_AGAIN_MS,
+    cooldownDuration: KEYS_COOLDOWN_MS,
     cacheMaxAge: DAY_MS,
     [customFetch]: boundedFetch,
   })
@@ -137,27 +137,28 @@ async function boundedFetch(url: string, options: RequestInit): Promise<Response
   return new Response(Buffer.concat(parts), { status: response.status })
 }
 
-function identityOf(
-  { name, roles: path }: Known,
+function identityFromClaims(
+  { name, roles: path }: LoadedIssuer,
   claims: Record<string, unknown>,
   nowMs: number,
 ): TokenIdentity | Problem {
   const { sub } = claims
-  if (typeof sub !== 'string') return tokenRefused('token-invalid', 'The sub claim of the token must be a string')
-  const principal = `${TOKEN_PRINCIPAL}${name}/${plain(sub)}`
-  if (!isPrincipal(principal)) return tokenRefused('token-invalid', 'The sub claim of the token is too long')
+  if (typeof sub !== 'string') return credentialProblem('token-invalid', 'The sub claim of the token must be a string')
+  const principal = `${TOKEN_PRINCIPAL_PREFIX}${name}/${escapeSubject(sub)}`
+  if (!isPrincipal(principal)) return credentialProblem('token-invalid', 'The sub claim of the token is too long')
   const expiresAt = Math.floor((Number(claims['exp']) + SKEW_S) * 1_000)
   if (expiresAt > nowMs + DAY_MS + 2 * SKEW_S * 1_000) {
-    return tokenRefused(
+    return credentialProblem(
       'token-invalid',
       'The token expires more than one day from now. Request a token with a shorter lifetime.',
     )
   }
   const roles = claimAt(claims, path) ?? []
   const grants = claims[GRANTS_CLAIM] ?? []
-  if (!isRoles(roles)) return tokenRefused('token-invalid', `The ${path} claim of the token must be a list of roles`)
-  if (!isWholeGrants(grants))
-    return tokenRefused('token-invalid', `The ${GRANTS_CLAIM} claim of the token must be a list of grants`)
+  if (!isRoleList(roles))
+    return credentialProblem('token-invalid', `The ${path} claim of the token must be a list of roles`)
+  if (!isValidGrantList(grants))
+    return credentialProblem('token-invalid', `The ${GRANTS_CLAIM} claim of the token must be a list of grants`)
   return { principal, expiresAt, roles, grants }
 }
 
@@ -165,7 +166,7 @@ function identityOf(
  * Escapes a JWT subject for use in a principal. Each disallowed character, including `+`, becomes `+` and its UTF-8
  * bytes in hexadecimal.
  */
-function plain(subject: string): string {
+function escapeSubject(subject: string): string {
   return subject.replace(/[^A-Za-z0-9._:/@-]/gu, (char) => `+${Buffer.from(char).toString('hex')}`)
 }
 
@@ -179,15 +180,15 @@ function claimAt(claims: Record<string, unknown>, path: string): unknown {
   return value
 }
 
-function refusalOf({ name }: Known, error: unknown): Problem {
-  if (error instanceof errors.JWTExpired) return tokenRefused('token-expired', 'The token has expired')
+function verificationProblem({ name }: LoadedIssuer, error: unknown): Problem {
+  if (error instanceof errors.JWTExpired) return credentialProblem('token-expired', 'The token has expired')
   if (error instanceof errors.JWTClaimValidationFailed) {
-    return tokenRefused(
+    return credentialProblem(
       'token-invalid',
       `The ${error.claim} claim of the token is missing or has a value that the broker does not accept`,
     )
   }
-  const isOfToken =
+  const isTokenError =
     error instanceof errors.JWSSignatureVerificationFailed ||
     error instanceof errors.JWKSNoMatchingKey ||
     error instanceof errors.JWKSMultipleMatchingKeys ||
@@ -195,7 +196,8 @@ function refusalOf({ name }: Known, error: unknown): Problem {
     error instanceof errors.JOSENotSupported ||
     error instanceof errors.JWSInvalid ||
     error instanceof errors.JWTInvalid
-  if (isOfToken) return tokenRefused('token-invalid', 'The signature of the token does not match any key of its issuer')
+  if (isTokenError)
+    return credentialProblem('token-invalid', 'The signature of the token does not match any key of its issuer')
   return new Problem(
     'issuer-unreachable',
     `The broker cannot fetch the public keys of issuer ${name} to verify the token. Retry later.`,

@@ -2,11 +2,11 @@
 // is denied, the exit code is the same as for any unauthorized command.
 
 import type { Command } from 'commander'
-import { escaped } from '../../core/base/index.ts'
-import { EXIT, print, printJson } from './output.ts'
-import { KEY_FILE, Remote, type RemoteOptions, SERVER_DEFAULT } from './remote.ts'
+import { escapeControlChars } from '../../core/base/index.ts'
+import { EXIT_CODES, print, printJson } from './output.ts'
+import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from './remote.ts'
 
-interface CheckOptions extends RemoteOptions {
+interface CheckOptions extends ApiClientOptions {
   topic?: string
   group?: string
   principal?: string
@@ -24,18 +24,22 @@ export function addAccessCommand(program: Command): void {
     .option('--topic <topic>', 'topic to check')
     .option('--group <group>', 'consumer group to check; without --topic or --group, the cluster is checked')
     .option('--principal <name>', 'principal to check, such as key:ID (default: the caller)')
-    .option('--server <url>', 'broker URL', SERVER_DEFAULT)
-    .option(...KEY_FILE)
+    .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
+    .option(...KEY_FILE_OPTION)
     .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  naru access check write --topic orders --key-file shop.key')
-    .action(check)
+    .action(checkAccess)
 }
 
-async function check(action: string, options: CheckOptions): Promise<void> {
+async function checkAccess(action: string, options: CheckOptions): Promise<void> {
   const { topic, group, principal } = options
-  const asked = { action, topic, group, principal }
-  const told = await new Remote(options).call<{ allowed: boolean; because: string }>('POST', '/v1/access/check', asked)
-  if (options.json === true) await printJson(told)
-  else await print(`${told.allowed ? 'yes' : 'no'}: ${escaped(told.because)}\n`)
-  if (!told.allowed) process.exitCode = EXIT.notAllowed
+  const request = { action, topic, group, principal }
+  const result = await new ApiClient(options).call<{ allowed: boolean; because: string }>(
+    'POST',
+    '/v1/access/check',
+    request,
+  )
+  if (options.json === true) await printJson(result)
+  else await print(`${result.allowed ? 'yes' : 'no'}: ${escapeControlChars(result.because)}\n`)
+  if (!result.allowed) process.exitCode = EXIT_CODES.notAllowed
 }

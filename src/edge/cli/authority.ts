@@ -5,10 +5,10 @@
 
 import { X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
-import { CommandFailed } from './output.ts'
+import { CommandError } from './output.ts'
 
-export function trustOnly(path: string): void {
-  const tls = { ca: certificatesIn(path) }
+export function useCustomCa(path: string): void {
+  const tls = { ca: readPemCertificates(path) }
   const plainFetch = fetch
   globalThis.fetch = Object.assign(
     (input: string | URL | Request, init?: BunFetchRequestInit) =>
@@ -20,12 +20,12 @@ export function trustOnly(path: string): void {
   })
 }
 
-function certificatesIn(path: string): string {
+function readPemCertificates(path: string): string {
   try {
     const text = readFileSync(path, 'utf8')
     void new X509Certificate(text)
     return text
   } catch {
-    throw new CommandFailed(`--ca: ${path} is not a readable PEM certificate file`)
+    throw new CommandError(`--ca: ${path} is not a readable PEM certificate file`)
   }
 }

@@ -3,17 +3,17 @@
 // or fails, it prints nothing.
 
 import type { Command, Option } from 'commander'
-import { isName } from '../../core/base/index.ts'
+import { isValidResourceName } from '../../core/base/index.ts'
 import type { GroupListView } from '../api/groups/index.ts'
 import type { TopicListView } from '../wire/index.ts'
-import { CommandFailed, EXIT, print } from './output.ts'
-import { Remote, SERVER_DEFAULT } from './remote.ts'
+import { CommandError, EXIT_CODES, print } from './output.ts'
+import { ApiClient, DEFAULT_SERVER_URL } from './remote.ts'
 
 const NAMES_MAX = 100
 /** Timeout for fetching names. A longer wait would make the shell appear to hang. */
-const ANSWER_MS = 300
-const NAMED = ['topic', 'group'] as const
-type Named = (typeof NAMED)[number]
+const COMPLETION_TIMEOUT_MS = 300
+const RESOURCE_KINDS = ['topic', 'group'] as const
+type ResourceKind = (typeof RESOURCE_KINDS)[number]
 
 export function addCompletionCommand(program: Command): void {
   program
@@ -21,38 +21,41 @@ export function addCompletionCommand(program: Command): void {
     .description('print a completion script for bash, zsh or fish')
     .addHelpText('after', '\nExample:\n  naru completion bash > /etc/bash_completion.d/naru')
     .action(async (shell: string) => {
-      const words = wordsOf(program)
-      const names = namesOf(program)
-      if (shell === 'bash') await print(bash(words, names))
-      else if (shell === 'zsh') await print(`autoload -U +X bashcompinit && bashcompinit\n${bash(words, names)}`)
-      else if (shell === 'fish') await print(fish(words, names))
-      else throw new CommandFailed(`unsupported shell "${shell}": expected bash, zsh or fish`, EXIT.usage)
+      const words = wordsByCommand(program)
+      const names = resourceKindsByCommand(program)
+      if (shell === 'bash') await print(bashScript(words, names))
+      else if (shell === 'zsh') await print(`autoload -U +X bashcompinit && bashcompinit\n${bashScript(words, names)}`)
+      else if (shell === 'fish') await print(fishScript(words, names))
+      else throw new CommandError(`unsupported shell "${shell}": expected bash, zsh or fish`, EXIT_CODES.usage)
     })
   program
     .command('__complete <kind> [prefix]', { hidden: true })
-    .action(async (kind: string, prefix = '') => print(await completed(kind, prefix).catch(() => '')))
+    .action(async (kind: string, prefix = '') => print(await fetchCompletions(kind, prefix).catch(() => '')))
 }
 
-async function completed(kind: string, prefix: string): Promise<string> {
-  const remote = new Remote({ server: SERVER_DEFAULT })
+async function fetchCompletions(kind: string, prefix: string): Promise<string> {
+  const remote = new ApiClient({ server: DEFAULT_SERVER_URL })
   const query = new URLSearchParams({ prefix, limit: String(NAMES_MAX) }).toString()
-  const signal = AbortSignal.timeout(ANSWER_MS)
-  const answer = await remote.send(`/v1/${kind === 'group' ? 'groups' : 'topics'}?${query}`, { method: 'GET', signal })
-  const page = (await answer.json()) as Partial<TopicListView & GroupListView>
+  const signal = AbortSignal.timeout(COMPLETION_TIMEOUT_MS)
+  const response = await remote.send(`/v1/${kind === 'group' ? 'groups' : 'topics'}?${query}`, {
+    method: 'GET',
+    signal,
+  })
+  const page = (await response.json()) as Partial<TopicListView & GroupListView>
   const names = page.topics?.map(({ topic }) => topic) ?? page.groups?.map(({ group }) => group) ?? []
   // The shell expands this output, so accept only valid names from the server.
   return names
-    .filter(isName)
+    .filter(isValidResourceName)
     .map((name) => `${name}\n`)
     .join('')
 }
 
 /** Maps each command path to the kind of resource (topic or group) that its first argument names. */
-function namesOf(program: Command): Map<string, Named> {
-  const names = new Map<string, Named>()
+function resourceKindsByCommand(program: Command): Map<string, ResourceKind> {
+  const names = new Map<string, ResourceKind>()
   const visit = (command: Command, path: string): void => {
     const first = command.registeredArguments[0]?.name()
-    const named = NAMED.find((kind) => kind === first)
+    const named = RESOURCE_KINDS.find((kind) => kind === first)
     if (named !== undefined) names.set(path, named)
     for (const sub of command.commands) visit(sub, `${path} ${sub.name()}`.trim())
   }
@@ -61,7 +64,7 @@ function namesOf(program: Command): Map<string, Named> {
 }
 
 /** Maps each command path, such as `topic create`, to the subcommands and options that may follow it. */
-function wordsOf(program: Command): Map<string, string[]> {
+function wordsByCommand(program: Command): Map<string, string[]> {
   const words = new Map<string, string[]>()
   const visit = (command: Command, path: string): void => {
     const subs = command.commands.map((sub) => sub.name()).filter((name) => !name.startsWith('__'))
@@ -79,7 +82,7 @@ function wordsOf(program: Command): Map<string, string[]> {
  * Generates the bash script, with one case per command path. The script appends each non-option word to the path until
  * it reaches a command without subcommands. The remaining words are arguments.
  */
-function bash(words: ReadonlyMap<string, string[]>, names: ReadonlyMap<string, Named>): string {
+function bashScript(words: ReadonlyMap<string, string[]>, names: ReadonlyMap<string, ResourceKind>): string {
   const cases = [...words].map(([path, next]) => {
     const named = names.get(path)
     const live = named === undefined ? '' : ` $([[ "$cur" == -* ]] || naru __complete ${named} "$cur" 2>/dev/null)`
@@ -105,7 +108,7 @@ complete -o default -F _naru naru
 }
 
 /** A fish function that tests whether the non-option words before the cursor match one of the given patterns. */
-const FISH_AT = `function __naru_at
+const FISH_MATCH_FUNCTION = `function __naru_at
   set -l at
   for word in (commandline -opc)[2..]
     string match -q -- '-*' $word; or set -a at $word
@@ -121,8 +124,8 @@ end
  * Generates the fish script, with one line per word and the condition under which it is offered. Words after a command
  * without subcommands are arguments.
  */
-function fish(words: ReadonlyMap<string, string[]>, names: ReadonlyMap<string, Named>): string {
-  let script = `${FISH_AT}complete -c naru -f\n`
+function fishScript(words: ReadonlyMap<string, string[]>, names: ReadonlyMap<string, ResourceKind>): string {
+  let script = `${FISH_MATCH_FUNCTION}complete -c naru -f\n`
   const isLeaf = (path: string): boolean => ![...words.keys()].some((other) => other.startsWith(`${path} `))
   const at = (path: string): string => `__naru_at "${path}"${isLeaf(path) && path !== '' ? ` "${path} *"` : ''}`
   for (const [path, next] of words) {

@@ -2,22 +2,25 @@
 // prompted.
 
 import { isatty } from 'node:tty'
-import { CommandFailed } from './output.ts'
+import { CommandError } from './output.ts'
 
 const STANDARD_INPUT = 0
 
-export const YES = ['--yes', 'skip the confirmation prompt (shown only if standard input is a terminal)'] as const
+export const YES_OPTION = [
+  '--yes',
+  'skip the confirmation prompt (shown only if standard input is a terminal)',
+] as const
 
 /**
  * Prompts the user to type `name` and throws if the input differs. `question` is called only if a prompt is shown, so
  * it may query the broker for the data that would be lost.
  */
-export async function confirm(
+export async function confirmByTypingName(
   { yes }: { readonly yes?: boolean },
   name: string,
   question: () => string | Promise<string>,
 ): Promise<void> {
   if (yes === true || !isatty(STANDARD_INPUT)) return
   if (prompt(`${await question()} Type "${name}" to confirm:`) !== name)
-    throw new CommandFailed('cancelled; nothing was changed')
+    throw new CommandError('cancelled; nothing was changed')
 }

@@ -11,6 +11,6 @@ const exact = JSON as unknown as ExactJson
 /**
  * Parses `text` and wraps each number as raw JSON. The result is suitable for `JSON.stringify`, but not for arithmetic.
  */
-export function parseExactly(text: string): unknown {
+export function parseJsonLossless(text: string): unknown {
   return exact.parse(text, (_, value, { source }) => (typeof value === 'number' ? exact.rawJSON(source!) : value))
 }

@@ -3,12 +3,12 @@
 
 import { fchmodSync, fstatSync } from 'node:fs'
 import { type Command, InvalidArgumentError } from 'commander'
-import { newKeyText } from '../auth/index.ts'
+import { generateApiKey } from '../auth/index.ts'
 import { hostRandom } from '../host/index.ts'
 import type { KeyView, WhoAmIView } from '../wire/index.ts'
-import { durationOf } from './duration.ts'
-import { CommandFailed, isTerminal, print, printJson, printTable } from './output.ts'
-import { KEY_FILE, Remote, SERVER_DEFAULT } from './remote.ts'
+import { parseDurationOption } from './duration.ts'
+import { CommandError, isTerminal, print, printJson, printTable } from './output.ts'
+import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from './remote.ts'
 
 interface KeyOptions {
   server: string
@@ -31,31 +31,35 @@ export function addKeyCommand(program: Command): void {
     .command('new')
     .description('generate an admin key for --admin-key-file, without a running broker')
     .addHelpText('after', '\nExample:\n  naru key new > admin.key && naru serve --admin-key-file admin.key')
-    .action(() => printSecret(newKeyText((bytes) => hostRandom.fill(bytes))))
+    .action(() => printSecret(generateApiKey((bytes) => hostRandom.fill(bytes))))
 
   const sub = (usage: string, description: string): Command =>
     key
       .command(usage)
       .description(description)
-      .option('--server <url>', 'broker URL', SERVER_DEFAULT)
-      .option(...KEY_FILE)
+      .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
+      .option(...KEY_FILE_OPTION)
 
   sub('create <name>', 'create an API key and print its secret, which cannot be retrieved later')
-    .requiredOption('--actions <names>', 'comma-separated actions to allow, such as read,write,create', words)
-    .option('--topics <patterns>', 'comma-separated topic names or prefixes ending in *, such as orders,logs.*', words)
-    .option('--groups <patterns>', 'comma-separated consumer group names or prefixes ending in *', words)
+    .requiredOption('--actions <names>', 'comma-separated actions to allow, such as read,write,create', parseCommaList)
+    .option(
+      '--topics <patterns>',
+      'comma-separated topic names or prefixes ending in *, such as orders,logs.*',
+      parseCommaList,
+    )
+    .option('--groups <patterns>', 'comma-separated consumer group names or prefixes ending in *', parseCommaList)
     .option('--cluster', 'grant the actions on the cluster; required for monitor, operate and access')
-    .option('--quota <amounts>', 'per-broker quotas for the key, such as requestsPerS=100,waiting=20', words)
+    .option('--quota <amounts>', 'per-broker quotas for the key, such as requestsPerS=100,waiting=20', parseCommaList)
     .addHelpText('after', '\nExample:\n  naru key create shop --actions read,write --topics "orders,logs.*" > shop.key')
     .action(async (name: string, options: KeyOptions & GrantOptions) => {
-      refuseTerminal()
+      failIfTerminal()
       const { actions, topics, groups, cluster, quota } = options
       const grants = [{ actions, topics, groups, cluster }]
-      const remote = new Remote(options)
+      const remote = new ApiClient(options)
       const made = await remote.call<{ key: string }>('POST', '/v1/keys', {
         name,
         grants,
-        quota: quota && amounts(quota),
+        quota: quota && parseQuotas(quota),
       })
       await printSecret(made.key)
       const { access } = await remote.call<WhoAmIView>('GET', '/v1/whoami')
@@ -70,31 +74,31 @@ export function addKeyCommand(program: Command): void {
   sub('list', 'list API keys and their permissions, without their secrets')
     .option('--json', 'print JSON')
     .action(async (options: KeyOptions) => {
-      const keys = await listAll(new Remote(options))
+      const keys = await listAll(new ApiClient(options))
       if (options.json === true) return printJson(keys)
       return printTable(
         ['ID', 'NAME', 'PERMISSIONS'],
-        keys.map(({ id, name, grants }) => [id, name, grants.map(grantText).join('; ')]),
+        keys.map(({ id, name, grants }) => [id, name, grants.map(formatGrant).join('; ')]),
       )
     })
 
   sub('rotate <id>', 'replace the secret of an API key and print the new secret')
-    .option('--overlap <duration>', 'how long the old secret remains valid, such as 1h', durationOf)
+    .option('--overlap <duration>', 'how long the old secret remains valid, such as 1h', parseDurationOption)
     .addHelpText('after', '\nExample:\n  naru key rotate ID --overlap 1h > shop-new.key')
     .action(async (id: string, options: KeyOptions & { overlap?: number }) => {
-      refuseTerminal()
+      failIfTerminal()
       const path = `/v1/keys/${encodeURIComponent(id)}/rotate`
-      const made = await new Remote(options).call<{ key: string }>('POST', path, { overlapMs: options.overlap })
+      const made = await new ApiClient(options).call<{ key: string }>('POST', path, { overlapMs: options.overlap })
       await printSecret(made.key)
     })
 
   sub('revoke <id>', 'revoke an API key permanently').action(async (id: string, options: KeyOptions) => {
-    await new Remote(options).call('DELETE', `/v1/keys/${encodeURIComponent(id)}`)
+    await new ApiClient(options).call('DELETE', `/v1/keys/${encodeURIComponent(id)}`)
     await print(`revoked ${id}\n`)
   })
 }
 
-async function listAll(remote: Remote): Promise<KeyView[]> {
+async function listAll(remote: ApiClient): Promise<KeyView[]> {
   const keys: KeyView[] = []
   for (let after: string | null = ''; after !== null;) {
     const page: { keys: KeyView[]; after: string | null } = await remote.call(
@@ -107,25 +111,25 @@ async function listAll(remote: Remote): Promise<KeyView[]> {
   return keys
 }
 
-function grantText({ actions, topics = [], groups = [], cluster }: KeyView['grants'][number]): string {
+function formatGrant({ actions, topics = [], groups = [], cluster }: KeyView['grants'][number]): string {
   const on = [...topics, ...groups.map((group) => `group ${group}`), ...(cluster === true ? ['the cluster'] : [])]
   return `${actions.join(',')} on ${on.join(', ')}`
 }
 
-function words(text: string): string[] {
+function parseCommaList(text: string): string[] {
   const given = text.split(',').filter((word) => word !== '')
   if (given.length === 0) throw new InvalidArgumentError('Expected a comma-separated list.')
   return given
 }
 
 /** Parses `name=number` pairs into a quota object. The broker validates the names. */
-function amounts(given: readonly string[]): Record<string, number> {
+function parseQuotas(given: readonly string[]): Record<string, number> {
   return Object.fromEntries(given.map((one) => one.split('=')).map(([name, most]) => [name, Number(most)]))
 }
 
-function refuseTerminal(): void {
+function failIfTerminal(): void {
   if (isTerminal)
-    throw new CommandFailed(
+    throw new CommandError(
       'refusing to print a secret key to a terminal. Redirect the output to a file, for example > admin.key',
     )
 }
@@ -135,7 +139,7 @@ function refuseTerminal(): void {
  * creates world-readable files.
  */
 async function printSecret(text: string): Promise<void> {
-  refuseTerminal()
+  failIfTerminal()
   if (fstatSync(1).isFile()) fchmodSync(1, FILE_MODE)
   await print(`${text}\n`)
 }

@@ -3,12 +3,12 @@
 // broker messages) is escaped wherever a terminal could interpret it.
 
 import { isatty } from 'node:tty'
-import { escaped, escapedLines } from '../../core/base/index.ts'
-import { outputPipe } from '../host/index.ts'
+import { escapeControlChars, escapeControlCharsPerLine } from '../../core/base/index.ts'
+import { inspectOutputPipe } from '../host/index.ts'
 
 const STANDARD_OUTPUT = 1
 /** Interval between checks of whether the output pipe still has a reader. */
-const READER_LOOK_MS = 200
+const READER_CHECK_INTERVAL_MS = 200
 
 /**
  * True if standard output is a terminal. Uses the descriptor because accessing `process.stdout` makes it non-blocking,
@@ -21,11 +21,11 @@ export const isTerminal: boolean = isatty(STANDARD_OUTPUT)
  * exit right afterwards. Exits silently if the reader has closed the pipe, as `head` does.
  */
 export async function print(output: string | Uint8Array): Promise<void> {
-  if (!(await isPrinted(output))) process.exit(0)
+  if (!(await tryPrint(output))) process.exit(0)
 }
 
 /** Writes to standard output. Returns false if the reader has closed the pipe. */
-export async function isPrinted(output: string | Uint8Array): Promise<boolean> {
+export async function tryPrint(output: string | Uint8Array): Promise<boolean> {
   // If standard output is a file, Bun would truncate it on an empty write.
   if (output.length === 0) return true
   try {
@@ -33,9 +33,7 @@ export async function isPrinted(output: string | Uint8Array): Promise<boolean> {
     return true
   } catch (error) {
     if (error instanceof Error && 'code' in error && error.code === 'EPIPE') return false
-    throw new CommandFailed(
-      `cannot write to standard output: ${error instanceof Error ? error.message : String(error)}`,
-    )
+    throw new CommandError(`cannot write to standard output: ${error instanceof Error ? error.message : String(error)}`)
   }
 }
 
@@ -43,14 +41,14 @@ export async function isPrinted(output: string | Uint8Array): Promise<boolean> {
  * Calls `act` once when the reader closes standard output. Polls the pipe, because a command that is waiting for
  * records would otherwise notice only at its next write. Returns a function that stops polling.
  */
-export function onReaderGone(act: () => void): () => void {
-  const pipe = outputPipe(STANDARD_OUTPUT)
+export function onStdoutClosed(act: () => void): () => void {
+  const pipe = inspectOutputPipe(STANDARD_OUTPUT)
   if (pipe === null) return () => {}
   const timer = setInterval(() => {
     if (!pipe.isReaderGone) return
     clearInterval(timer)
     act()
-  }, READER_LOOK_MS)
+  }, READER_CHECK_INTERVAL_MS)
   return () => clearInterval(timer)
 }
 
@@ -60,7 +58,7 @@ export function warn(message: string): void {
 }
 
 /** The `--quiet` option of every command that prints progress or a summary. */
-export const QUIET = [
+export const QUIET_OPTION = [
   '-q, --quiet',
   'do not print progress or a summary; warnings and errors are still printed',
 ] as const
@@ -72,12 +70,12 @@ export function setQuiet(): void {
 }
 
 /** Prints a success summary to standard error, unless `--quiet` is set. */
-export function sumUp(line: string): void {
+export function printSummary(line: string): void {
   if (!isQuiet) process.stderr.write(`${line}\n`)
 }
 
 /** Warns if the response headers show that an open transaction blocks later records. */
-export function warnIfHeld(headers: Headers): void {
+export function warnIfBlockedByTransaction(headers: Headers): void {
   if (headers.get('naru-held-by') === null) return
   warn('later records are not readable until an open transaction ends. Run naru transaction list to see it.')
 }
@@ -87,21 +85,21 @@ export function warnIfHeld(headers: Headers): void {
  * JSON equivalent.
  */
 export function printRecords(lines: string | Uint8Array): Promise<void> {
-  return print(recordsShown(lines))
+  return print(escapeRecordsForTerminal(lines))
 }
 
-export function recordsShown(lines: string | Uint8Array): string | Uint8Array {
+export function escapeRecordsForTerminal(lines: string | Uint8Array): string | Uint8Array {
   if (!isTerminal) return lines
-  return escapedLines(typeof lines === 'string' ? lines : new TextDecoder().decode(lines))
+  return escapeControlCharsPerLine(typeof lines === 'string' ? lines : new TextDecoder().decode(lines))
 }
 
-export const FORMS = ['table', 'wide', 'json', 'ndjson'] as const
-type Form = (typeof FORMS)[number]
-let form: Form = 'table'
+export const OUTPUT_FORMATS = ['table', 'wide', 'json', 'ndjson'] as const
+type OutputFormat = (typeof OUTPUT_FORMATS)[number]
+let outputFormat: OutputFormat = 'table'
 
 /** Sets the output format chosen with `-o`. `program.ts` calls this before the command runs. */
-export function setForm(asked: Form): void {
-  form = asked
+export function setOutputFormat(format: OutputFormat): void {
+  outputFormat = format
 }
 
 /**
@@ -109,60 +107,62 @@ export function setForm(asked: Form): void {
  * Control characters are replaced by equivalent JSON escapes.
  */
 export function printJson(value: unknown): Promise<void> {
-  if (form !== 'ndjson') return print(`${escapedLines(JSON.stringify(value, null, 2))}\n`)
+  if (outputFormat !== 'ndjson') return print(`${escapeControlCharsPerLine(JSON.stringify(value, null, 2))}\n`)
   const all: unknown[] = Array.isArray(value) ? value : [value]
-  return print(escapedLines(all.map((one) => `${JSON.stringify(one)}\n`).join('')))
+  return print(escapeControlCharsPerLine(all.map((one) => `${JSON.stringify(one)}\n`).join('')))
 }
 
-export type Cell = string | number | boolean | null | undefined
-export type Table = readonly [header: readonly string[], rows: readonly (readonly Cell[])[]]
+export type TableCell = string | number | boolean | null | undefined
+export type TableData = readonly [header: readonly string[], rows: readonly (readonly TableCell[])[]]
 
 /** Prints a table, truncated to the terminal width unless `-o wide` is given. Output to a pipe is never truncated. */
-export function printTable(header: readonly string[], rows: readonly (readonly Cell[])[]): Promise<void> {
-  return print(`${tableText(header, rows, tableWidthMax()).join('\n')}\n`)
+export function printTable(header: readonly string[], rows: readonly (readonly TableCell[])[]): Promise<void> {
+  return print(`${formatTable(header, rows, tableWidthMax()).join('\n')}\n`)
 }
 
 export function tableWidthMax(): number {
   // A terminal of unknown size reports 0 columns.
-  return (isTerminal && form !== 'wide' && process.stdout.columns) || Infinity
+  return (isTerminal && outputFormat !== 'wide' && process.stdout.columns) || Infinity
 }
 
 /** Columns up to this width are never truncated, so that IDs, times and addresses stay complete. */
-const WHOLE_CHARS_MAX = 24
+const UNTRUNCATED_CHARS_MAX = 24
 /** Minimum width of a truncated column. */
-const CUT_CHARS_MIN = 12
+const TRUNCATED_CHARS_MIN = 12
 
 /** Matches a number with a fraction or a unit. A string of digits alone is treated as a name or a one-element list. */
-const AMOUNT = /^\d+(?:\.\d+|(?:\.\d+)? ?(?:[KMGT]iB|[Bsmhd%×]))$/
+const QUANTITY_PATTERN = /^\d+(?:\.\d+|(?:\.\d+)? ?(?:[KMGT]iB|[Bsmhd%×]))$/
 
-function isAmount(cell: Cell): boolean {
-  return typeof cell === 'number' || (typeof cell === 'string' && AMOUNT.test(cell))
+function isQuantity(cell: TableCell): boolean {
+  return typeof cell === 'number' || (typeof cell === 'string' && QUANTITY_PATTERN.test(cell))
 }
 
 /**
  * Formats a table as lines. Each column is as wide as its longest cell, numeric columns are right-aligned, and missing
  * values appear as `-`. If the table exceeds `widthMax`, the widest columns are truncated with `…`.
  */
-export function tableText(
+export function formatTable(
   header: readonly string[],
-  rows: readonly (readonly Cell[])[],
+  rows: readonly (readonly TableCell[])[],
   widthMax = Infinity,
 ): string[] {
   const cells = [
     header,
-    ...rows.map((row) => row.map((cell) => (cell === null || cell === undefined ? '-' : escaped(String(cell))))),
+    ...rows.map((row) =>
+      row.map((cell) => (cell === null || cell === undefined ? '-' : escapeControlChars(String(cell)))),
+    ),
   ]
   const widths = header.map((_, column) => Math.max(...cells.map((row) => (row[column] ?? '').length)))
-  const cuttable = [...widths.keys()].filter((at) => widths[at] > WHOLE_CHARS_MAX)
+  const cuttable = [...widths.keys()].filter((at) => widths[at] > UNTRUNCATED_CHARS_MAX)
   for (let over = widths.reduce((sum, width) => sum + width + 2, -2) - widthMax; over > 0; over--) {
     const widest = cuttable.toSorted((a, b) => widths[b] - widths[a]).at(0)
-    if (widest === undefined || widths[widest] <= CUT_CHARS_MIN) break
+    if (widest === undefined || widths[widest] <= TRUNCATED_CHARS_MIN) break
     widths[widest]--
   }
   const shown = (cell: string, width: number): string => (cell.length > width ? `${cell.slice(0, width - 1)}…` : cell)
   const isRight = header.map((_, column) => {
     const given = rows.map((row) => row[column]).filter((cell) => cell !== null && cell !== undefined)
-    return given.length > 0 && given.every(isAmount)
+    return given.length > 0 && given.every(isQuantity)
   })
   const placed = (cell: string, at: number): string =>
     isRight[at] ? cell.padStart(widths[at]) : shown(cell, widths[at]).padEnd(widths[at])
@@ -170,27 +170,27 @@ export function tableText(
 }
 
 /** Process exit codes. `program.ts` documents their meanings. */
-export const EXIT = { failed: 1, usage: 2, unhealthy: 3, notAllowed: 4, tryAgain: 5, settings: 78 } as const
+export const EXIT_CODES = { failed: 1, usage: 2, unhealthy: 3, notAllowed: 4, tryAgain: 5, settings: 78 } as const
 
 /** Returns the exit code for a graceful stop after a signal: 128 plus the signal number, as shells report it. */
-export function exitCodeAfter(signal: NodeJS.Signals): number {
+export function exitCodeForSignal(signal: NodeJS.Signals): number {
   return signal === 'SIGINT' ? 130 : 143
 }
 
 /** An error whose message is shown to the user unchanged. */
-export class CommandFailed extends Error {
+export class CommandError extends Error {
   readonly exitCode: number
 
-  constructor(message: string, exitCode: number = EXIT.failed) {
+  constructor(message: string, exitCode: number = EXIT_CODES.failed) {
     super(message)
     this.exitCode = exitCode
   }
 }
 
 /** An error for invalid or conflicting command-line arguments. */
-export class Misused extends CommandFailed {
+export class UsageError extends CommandError {
   constructor(message: string) {
-    super(message, EXIT.usage)
+    super(message, EXIT_CODES.usage)
   }
 }
 
@@ -198,7 +198,7 @@ export class Misused extends CommandFailed {
  * A progress display on standard error that redraws over its previous output. Disabled by `-q` or if standard error is
  * not a terminal.
  */
-export class Progress {
+export class ProgressDisplay {
   readonly #isShown = process.stderr.isTTY && !isQuiet
   #shownAtMs = -Infinity
   /** Escape sequence that erases the text currently displayed. */
@@ -225,12 +225,12 @@ export class Progress {
 }
 
 /** Formats a record count, such as `1 record` or `2 records`. */
-export function recordsText(count: number): string {
+export function formatRecordCount(count: number): string {
   return `${count} ${count === 1 ? 'record' : 'records'}`
 }
 
 /** Formats a byte count for display, such as `4.2 MiB`. The result is not meant to be parsed. */
-export function bytesText(bytes: number): string {
+export function formatBytes(bytes: number): string {
   if (bytes < 1024) return `${bytes} B`
   const units = ['KiB', 'MiB', 'GiB', 'TiB']
   let value = bytes / 1024
@@ -243,7 +243,7 @@ export function bytesText(bytes: number): string {
 }
 
 /** Formats a duration in a single unit, rounded down, such as `3m` or `2h`. */
-export function ageText(ms: number | null | undefined): string | undefined {
+export function formatAge(ms: number | null | undefined): string | undefined {
   if (ms === null || ms === undefined) return undefined
   const seconds = Math.floor(ms / 1_000)
   if (seconds < 60) return `${seconds}s`
@@ -255,8 +255,8 @@ export function ageText(ms: number | null | undefined): string | undefined {
  * Formats a transfer rate and the time left, such as `4.0 MiB/s, 2m to go`. Omits the time if `leftBytes` is null or
  * the rate is zero.
  */
-export function paceText(bytesPerS: number, leftBytes: number | null): string {
+export function formatTransferRate(bytesPerS: number, leftBytes: number | null): string {
   const left =
-    leftBytes === null || bytesPerS <= 0 ? '' : `, ${ageText((1_000 * Math.max(0, leftBytes)) / bytesPerS)} to go`
-  return `${bytesText(Math.round(bytesPerS))}/s${left}`
+    leftBytes === null || bytesPerS <= 0 ? '' : `, ${formatAge((1_000 * Math.max(0, leftBytes)) / bytesPerS)} to go`
+  return `${formatBytes(Math.round(bytesPerS))}/s${left}`
 }

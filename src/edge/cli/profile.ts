@@ -7,22 +7,22 @@ import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import type { Command } from 'commander'
-import { isName } from '../../core/base/index.ts'
-import { CommandFailed, EXIT, print, printTable } from './output.ts'
+import { isValidResourceName } from '../../core/base/index.ts'
+import { CommandError, EXIT_CODES, print, printTable } from './output.ts'
 
-export interface Profile {
+export interface ConnectionProfile {
   readonly server: string
   /** Path of the API key file, or null if the broker requires no key. */
   readonly keyFile: string | null
 }
 
-interface Profiles {
+interface ProfilesFile {
   /** Name of the selected profile, or null if none is selected. */
   readonly used: string | null
-  readonly profiles: Readonly<Record<string, Profile>>
+  readonly profiles: Readonly<Record<string, ConnectionProfile>>
 }
 
-const NONE: Profiles = { used: null, profiles: {} }
+const NO_PROFILES: ProfilesFile = { used: null, profiles: {} }
 
 export function addProfileCommand(program: Command): void {
   const profile = program.command('profile').description('manage named connection profiles (broker URL and key file)')
@@ -36,10 +36,10 @@ export function addProfileCommand(program: Command): void {
       '\nExample:\n  naru profile add shop --server https://naru.shop.example --key-file ~/shop.key',
     )
     .action(async (name: string, { server, keyFile }: { server: string; keyFile?: string }) => {
-      if (!isName(name))
-        throw new CommandFailed(
+      if (!isValidResourceName(name))
+        throw new CommandError(
           `invalid profile name "${name}": use only letters, digits, dots, dashes and underscores`,
-          EXIT.usage,
+          EXIT_CODES.usage,
         )
       const { used, profiles } = readProfiles()
       const added = { server, keyFile: keyFile === undefined ? null : resolve(keyFile) }
@@ -51,7 +51,7 @@ export function addProfileCommand(program: Command): void {
     .description('select the default profile for all commands; omit the name to clear the selection')
     .action(async (name?: string) => {
       const { profiles } = readProfiles()
-      if (name !== undefined && !Object.hasOwn(profiles, name)) throw unknown(name)
+      if (name !== undefined && !Object.hasOwn(profiles, name)) throw unknownProfileError(name)
       writeProfiles({ used: name ?? null, profiles })
       await print(
         name === undefined ? 'no profile is selected\n' : `using profile ${name} (${profiles[name].server})\n`,
@@ -72,18 +72,21 @@ export function addProfileCommand(program: Command): void {
     .description('remove a profile without deleting its key file')
     .action(async (name: string) => {
       const { used, profiles } = readProfiles()
-      if (!Object.hasOwn(profiles, name)) throw unknown(name)
+      if (!Object.hasOwn(profiles, name)) throw unknownProfileError(name)
       const { [name]: _, ...others } = profiles
       writeProfiles({ used: used === name ? null : used, profiles: others })
       await print(`removed profile ${name}\n`)
     })
 }
 
-function unknown(name: string): CommandFailed {
-  return new CommandFailed(`profile "${name}" does not exist. Run naru profile list to see all profiles.`, EXIT.usage)
+function unknownProfileError(name: string): CommandError {
+  return new CommandError(
+    `profile "${name}" does not exist. Run naru profile list to see all profiles.`,
+    EXIT_CODES.usage,
+  )
 }
 
-function pathOf(): string {
+function profilesPath(): string {
   return join(process.env['XDG_CONFIG_HOME'] || join(homedir(), '.config'), 'naru', 'profiles.json')
 }
 
@@ -91,22 +94,22 @@ function pathOf(): string {
  * Reads the profiles file. Throws if it exists but is invalid, so that a command never runs against an unintended
  * cluster.
  */
-function readProfiles(): Profiles {
-  const path = pathOf()
+function readProfiles(): ProfilesFile {
+  const path = profilesPath()
   let text: string
   try {
     text = readFileSync(path, 'utf8')
   } catch (error) {
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return NONE
-    throw new CommandFailed(`cannot read the profiles file: ${String(error)}`)
+    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return NO_PROFILES
+    throw new CommandError(`cannot read the profiles file: ${String(error)}`)
   }
-  const read = parsed(text)
-  if (read === null) throw new CommandFailed(`${path} is not a valid profiles file. Fix or delete it.`)
+  const read = parseProfiles(text)
+  if (read === null) throw new CommandError(`${path} is not a valid profiles file. Fix or delete it.`)
   return read
 }
 
-function writeProfiles(profiles: Profiles): void {
-  const path = pathOf()
+function writeProfiles(profiles: ProfilesFile): void {
+  const path = profilesPath()
   mkdirSync(dirname(path), { recursive: true, mode: 0o700 })
   const next = `${path}.${process.pid}`
   writeFileSync(next, `${JSON.stringify(profiles, null, 2)}\n`, { mode: 0o600 })
@@ -117,30 +120,30 @@ function writeProfiles(profiles: Profiles): void {
  * Returns the selected profile, or null if there is none. `NARU_PROFILE` overrides the selection in the file. Errors
  * are returned instead of thrown.
  */
-export function profileInUse(): Profile | CommandFailed | null {
+export function loadActiveProfile(): ConnectionProfile | CommandError | null {
   try {
-    return inUse()
+    return readActiveProfile()
   } catch (error) {
-    if (error instanceof CommandFailed) return error
+    if (error instanceof CommandError) return error
     throw error
   }
 }
 
-function inUse(): Profile | null {
+function readActiveProfile(): ConnectionProfile | null {
   const { used, profiles } = readProfiles()
   const name = process.env['NARU_PROFILE'] || used
   if (name === null) return null
-  if (!Object.hasOwn(profiles, name)) throw unknown(name)
+  if (!Object.hasOwn(profiles, name)) throw unknownProfileError(name)
   return profiles[name]
 }
 
-function parsed(text: string): Profiles | null {
+function parseProfiles(text: string): ProfilesFile | null {
   try {
-    const { used, profiles } = JSON.parse(text) as Partial<Profiles>
-    const isRight = (name: string, { server, keyFile }: Partial<Profile>): boolean =>
-      isName(name) && typeof server === 'string' && (keyFile === null || typeof keyFile === 'string')
+    const { used, profiles } = JSON.parse(text) as Partial<ProfilesFile>
+    const isValid = (name: string, { server, keyFile }: Partial<ConnectionProfile>): boolean =>
+      isValidResourceName(name) && typeof server === 'string' && (keyFile === null || typeof keyFile === 'string')
     if (typeof used !== 'string' && used !== null) return null
-    if (profiles === undefined || !Object.entries(profiles).every(([name, one]) => isRight(name, one))) return null
+    if (profiles === undefined || !Object.entries(profiles).every(([name, one]) => isValid(name, one))) return null
     return { used, profiles }
   } catch {
     return null

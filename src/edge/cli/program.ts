@@ -5,10 +5,10 @@
 // unreachable, 78 invalid settings or data directory, 130 interrupted.
 
 import { Command, CommanderError } from 'commander'
-import { escaped, escapedLines } from '../../core/base/index.ts'
-import { NotStarted } from '../node/index.ts'
+import { escapeControlChars, escapeControlCharsPerLine } from '../../core/base/index.ts'
+import { StartupError } from '../node/index.ts'
 import { addAccessCommand } from './access.ts'
-import { trustOnly } from './authority.ts'
+import { useCustomCa } from './authority.ts'
 import { addBenchCommand } from './bench/bench.ts'
 import { addArchiveCommands } from './cluster/archive.ts'
 import { addClusterCommand } from './cluster/cluster.ts'
@@ -16,8 +16,8 @@ import { addRejoinCommand } from './cluster/rejoin.ts'
 import { addCompletionCommand } from './completion.ts'
 import { addGroupCommand } from './groups/group.ts'
 import { addKeyCommand } from './key.ts'
-import { CommandFailed, EXIT, FORMS, Misused, setForm, setQuiet, warn } from './output.ts'
-import { durationOf } from './duration.ts'
+import { CommandError, EXIT_CODES, OUTPUT_FORMATS, UsageError, setOutputFormat, setQuiet, warn } from './output.ts'
+import { parseDurationOption } from './duration.ts'
 import { addDoctorCommand } from './operate/doctor.ts'
 import { addDebugCommand } from './operate/bundle.ts'
 import { addReadyCommand } from './operate/ready.ts'
@@ -30,22 +30,22 @@ import { addConsumeCommand } from './records/consume.ts'
 import { addDumpCommand } from './records/dump.ts'
 import { addProduceCommand } from './records/produce.ts'
 import { addTopicCommand } from './records/topic.ts'
-import { Refused } from './remote.ts'
+import { BrokerResponseError } from './remote.ts'
 import { addServeCommand } from './serve.ts'
 import { addTransactionCommand } from './transactions/transaction.ts'
 
 /** Builds the Commander program with all commands and their options. */
-export function programOf(version: string): Command {
+export function buildProgram(version: string): Command {
   const program = new Command('naru')
     .description('A message queue and event log with an HTTP API, in one executable.')
     .version(version, '--version')
     .configureOutput({
       outputError: (text) => {
-        const said = text
+        const message = text
           .trim()
           .replace(/^error: /, '')
           .replaceAll('\n', ' ')
-        warn(`${escaped(said)} (run naru help for usage)`)
+        warn(`${escapeControlChars(message)} (run naru help for usage)`)
       },
     })
     .addHelpText(
@@ -97,31 +97,31 @@ Exit codes:
   addSharedOptions(program)
   program.hook('preAction', (_, command) => {
     const { ca, quiet } = command.opts<{ ca?: string; quiet?: boolean }>()
-    if (ca !== undefined) trustOnly(ca)
+    if (ca !== undefined) useCustomCa(ca)
     if (quiet === true) setQuiet()
   })
-  exitOverridden(program)
+  overrideExit(program)
   return program
 }
 
 /** Runs the command that `args` names and returns its exit code. `main.ts` is the only caller. */
 export async function runProgram(args: readonly string[], version: string): Promise<number> {
-  const program = programOf(version)
+  const program = buildProgram(version)
   // Report errors outside the command's promise in the same way. `naru serve` replaces these handlers with its own,
   // which shut the broker down gracefully.
   const fail = (error: unknown): void => {
-    tell(error)
+    printError(error)
     process.exit(1)
   }
   process.on('uncaughtException', fail)
   process.on('unhandledRejection', fail)
   try {
-    await program.parseAsync(withForm(args), { from: 'user' })
+    await program.parseAsync(applyOutputOption(args), { from: 'user' })
     return Number(process.exitCode ?? 0)
   } catch (error) {
     if (error instanceof CommanderError) return error.exitCode === 0 ? 0 : 2
-    tell(error)
-    return error instanceof CommandFailed || error instanceof NotStarted ? error.exitCode : EXIT.failed
+    printError(error)
+    return error instanceof CommandError || error instanceof StartupError ? error.exitCode : EXIT_CODES.failed
   }
 }
 
@@ -129,54 +129,56 @@ export async function runProgram(args: readonly string[], version: string): Prom
  * Applies `-o FORMAT` and removes it from the arguments, replacing `json` and `ndjson` with `--json`. Ignores arguments
  * after `--`, which belong to another program, and the `-o` of `naru debug bundle`, which names a file.
  */
-function withForm(args: readonly string[]): string[] {
+function applyOutputOption(args: readonly string[]): string[] {
   const at = args.findIndex((arg) => /^(?:-o|--output(?:=|$)|--$)/.test(arg))
   if (at < 0 || args[at] === '--' || args[0] === 'debug') return [...args]
   const attached = args[at].replace(/^(?:--output|-o)=?/, '')
-  const form = FORMS.find((one) => one === (attached || args[at + 1]))
+  const form = OUTPUT_FORMATS.find((one) => one === (attached || args[at + 1]))
   if (form === undefined) {
     // An argument that only starts with `-o` may be the value of another option.
     if (attached !== '') return [...args]
-    throw new Misused('-o must be table, wide, json or ndjson')
+    throw new UsageError('-o must be table, wide, json or ndjson')
   }
-  setForm(form)
+  setOutputFormat(form)
   return args.toSpliced(at, attached === '' ? 2 : 1, ...(form.endsWith('json') ? ['--json'] : []))
 }
 
 /** Prints an error without a stack trace. Only messages written by a command may span several lines. */
-function tell(error: unknown): void {
+function printError(error: unknown): void {
   const message = error instanceof Error ? error.message : String(error)
-  const isOwn = error instanceof CommandFailed || error instanceof NotStarted
-  if (error instanceof Refused) warn(escaped(message + hintFor(error) + namesOf(error)))
-  else warn(isOwn ? escapedLines(message) : escaped(message))
+  const isOwn = error instanceof CommandError || error instanceof StartupError
+  if (error instanceof BrokerResponseError)
+    warn(escapeControlChars(message + hintFor(error) + formatErrorSuffix(error)))
+  else warn(isOwn ? escapeControlCharsPerLine(message) : escapeControlChars(message))
 }
 
 /** Adds the command-line remedy to a broker error that describes only the HTTP one. */
-function hintFor({ code }: Refused): string {
+function hintFor({ code }: BrokerResponseError): string {
   return code === 'token-missing' ? ' With the naru command, pass --key-file or set NARU_KEY_FILE.' : ''
 }
 
 /** Formats the error code (for scripts) and the request ID (for searching the broker's log). */
-function namesOf({ code, requestId }: Refused): string {
+function formatErrorSuffix({ code, requestId }: BrokerResponseError): string {
   if (code === '') return ''
   return requestId === null ? ` (${code})` : ` (${code}, request ${requestId})`
 }
 
 /** Commands that run indefinitely or have their own time limit. */
-const LASTING = new Set(['produce', 'consume', 'work', 'bench'])
+const LONG_RUNNING_COMMANDS = new Set(['produce', 'consume', 'work', 'bench'])
 
 /** Adds `--ca` to every command that contacts a broker, and `--timeout` to those that are not long-running. */
-function addSharedOptions(command: Command, isLasting = false): void {
+function addSharedOptions(command: Command, isLongRunning = false): void {
   if (command.name() === 'profile') return
   if (command.options.some(({ long }) => long === '--server')) {
     command.option('--ca <file>', 'CA certificates (PEM) to trust instead of the system CAs')
-    if (!isLasting) command.option('--timeout <duration>', 'timeout for each request, such as 10s', durationOf)
+    if (!isLongRunning)
+      command.option('--timeout <duration>', 'timeout for each request, such as 10s', parseDurationOption)
   }
-  for (const sub of command.commands) addSharedOptions(sub, isLasting || LASTING.has(sub.name()))
+  for (const sub of command.commands) addSharedOptions(sub, isLongRunning || LONG_RUNNING_COMMANDS.has(sub.name()))
 }
 
 /** Makes Commander throw instead of exiting, including in subcommands, so that `runProgram` chooses the exit code. */
-function exitOverridden(command: Command): void {
+function overrideExit(command: Command): void {
   command.exitOverride()
-  for (const sub of command.commands) exitOverridden(sub)
+  for (const sub of command.commands) overrideExit(sub)
 }

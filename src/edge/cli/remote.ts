@@ -6,30 +6,30 @@
 // response may have been applied.
 
 import { readSecretFile } from '../host/index.ts'
-import { certificateFault } from './certificate-fault.ts'
-import { CommandFailed, EXIT, Misused } from './output.ts'
-import { profileInUse } from './profile.ts'
+import { describeCertificateError } from './certificate-fault.ts'
+import { CommandError, EXIT_CODES, UsageError } from './output.ts'
+import { loadActiveProfile } from './profile.ts'
 
 const KEY_FILE_VARIABLE = 'NARU_KEY_FILE'
 const SERVER_VARIABLE = process.env['NARU_SERVER'] || null
-const profile = SERVER_VARIABLE === null ? profileInUse() : null
+const profile = SERVER_VARIABLE === null ? loadActiveProfile() : null
 /** URL of a local broker on the default port. */
-export const SERVER_USUAL = 'http://localhost:7070'
+export const LOCAL_BROKER_URL = 'http://localhost:7070'
 /** Default value of `--server`: `NARU_SERVER`, then the selected profile, then the local broker. */
-export const SERVER_DEFAULT =
-  SERVER_VARIABLE ?? (profile instanceof CommandFailed ? null : profile?.server) ?? SERVER_USUAL
+export const DEFAULT_SERVER_URL =
+  SERVER_VARIABLE ?? (profile instanceof CommandError ? null : profile?.server) ?? LOCAL_BROKER_URL
 
 /** Timeout for the readiness probes that choose one of several brokers. */
-const CHOICE_MS = 5_000
+const READINESS_PROBE_TIMEOUT_MS = 5_000
 
 /** Maps an HTTP error status to an exit code. The status alone determines whether a retry is worthwhile. */
 function exitCodeOf(status: number): number {
-  if (status === 401 || status === 403) return EXIT.notAllowed
-  return [429, 503, 504].includes(status) ? EXIT.tryAgain : EXIT.failed
+  if (status === 401 || status === 403) return EXIT_CODES.notAllowed
+  return [429, 503, 504].includes(status) ? EXIT_CODES.tryAgain : EXIT_CODES.failed
 }
 
 /** An error response from the broker, with the broker's message. */
-export class Refused extends CommandFailed {
+export class BrokerResponseError extends CommandError {
   constructor(
     /** The problem code, or an empty string if the response was not a problem document. */
     readonly code: string,
@@ -44,7 +44,7 @@ export class Refused extends CommandFailed {
   }
 }
 
-export interface RemoteOptions {
+export interface ApiClientOptions {
   /** One or more comma-separated broker URLs as entered by the user. The scheme is optional. */
   server: string
   /**
@@ -58,9 +58,12 @@ export interface RemoteOptions {
 }
 
 /** The `--key-file` option of every command that contacts a broker. */
-export const KEY_FILE = ['--key-file <file>', `file that contains the API key (or set ${KEY_FILE_VARIABLE})`] as const
+export const KEY_FILE_OPTION = [
+  '--key-file <file>',
+  `file that contains the API key (or set ${KEY_FILE_VARIABLE})`,
+] as const
 
-export class Remote {
+export class ApiClient {
   /** Base URLs of the brokers, without a trailing slash. */
   readonly bases: readonly string[]
   /** The API key, or undefined if none is configured. */
@@ -68,19 +71,19 @@ export class Remote {
   readonly #keyFile: string
   readonly #timeoutMs: number | undefined
   readonly #protocol: { protocol: 'http2' } | null
-  #chosen: Choice | null = null
+  #chosen: BrokerChoice | null = null
 
-  constructor(options: RemoteOptions) {
+  constructor(options: ApiClientOptions) {
     const { server, keyFile = process.env[KEY_FILE_VARIABLE] ?? keyFileFor(server), timeout, http2 = false } = options
     this.#protocol = http2 ? { protocol: 'http2' } : null
     this.#timeoutMs = timeout
     // The profile could not be loaded, so the intended cluster is unknown.
-    if (profile instanceof CommandFailed && server === SERVER_DEFAULT) throw profile
+    if (profile instanceof CommandError && server === DEFAULT_SERVER_URL) throw profile
     this.#keyFile = keyFile ?? ''
-    this.key = this.#keyFile === '' ? undefined : keyIn(this.#keyFile)
-    this.bases = server.split(',').map(baseOf)
-    for (const base of this.bases) passByProxy(base)
-    if (http2 && !this.bases.every(isSealed)) throw new Misused('--http2 requires an https:// broker URL')
+    this.key = this.#keyFile === '' ? undefined : readKeyFile(this.#keyFile)
+    this.bases = server.split(',').map(parseBaseUrl)
+    for (const base of this.bases) bypassProxyForLoopback(base)
+    if (http2 && !this.bases.every(usesTls)) throw new UsageError('--http2 requires an https:// broker URL')
   }
 
   /** Base URL of the broker that currently receives requests. */
@@ -92,11 +95,11 @@ export class Remote {
    * Creates a client for another broker of the same cluster. Throws if an API key used over TLS would be sent without
    * TLS.
    */
-  beside(server: string, timeoutMs: number): Remote {
-    if (this.key !== undefined && isSealed(this.base) && !isSealed(server)) {
-      throw new CommandFailed(`refusing to send the API key to ${server}, which does not use TLS`)
+  forBroker(server: string, timeoutMs: number): ApiClient {
+    if (this.key !== undefined && usesTls(this.base) && !usesTls(server)) {
+      throw new CommandError(`refusing to send the API key to ${server}, which does not use TLS`)
     }
-    return new Remote({ server, keyFile: this.#keyFile, timeout: this.#timeoutMs ?? timeoutMs })
+    return new ApiClient({ server, keyFile: this.#keyFile, timeout: this.#timeoutMs ?? timeoutMs })
   }
 
   /**
@@ -114,12 +117,12 @@ export class Remote {
       ...(body === undefined ? null : { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }),
     })
     const text = await response.text().catch(() => {
-      throw new CommandFailed(`the response from ${this.base} was interrupted`, EXIT.tryAgain)
+      throw new CommandError(`the response from ${this.base} was interrupted`, EXIT_CODES.tryAgain)
     })
     try {
       return (text === '' ? null : parse(text)) as Answer
     } catch {
-      throw new CommandFailed(`the server at ${this.base} is not a Naru broker: its response is not JSON`)
+      throw new CommandError(`the server at ${this.base} is not a Naru broker: its response is not JSON`)
     }
   }
 
@@ -133,30 +136,33 @@ export class Remote {
     const either = signal && init.signal ? AbortSignal.any([signal, init.signal]) : (init.signal ?? signal)
     if (this.bases.length > 1 && this.#chosen?.isReady !== true) this.#chosen = await chooseBroker(this.bases, either)
     const { base } = this
-    const asked = this.#chosen?.base ?? this.bases.join(' or ')
+    const target = this.#chosen?.base ?? this.bases.join(' or ')
     try {
-      response = await fetch(base + path, this.#signed({ ...this.#protocol, ...init, signal: either }))
+      response = await fetch(base + path, this.#withAuthorization({ ...this.#protocol, ...init, signal: either }))
     } catch (error) {
       this.#chosen = null
       if (signal?.aborted === true) {
-        const fate = init.method === 'GET' ? '' : '; the broker may still have applied the request'
-        throw new CommandFailed(`request to ${asked} timed out after ${this.#timeoutMs} ms${fate}`, EXIT.tryAgain)
+        const outcomeHint = init.method === 'GET' ? '' : '; the broker may still have applied the request'
+        throw new CommandError(
+          `request to ${target} timed out after ${this.#timeoutMs} ms${outcomeHint}`,
+          EXIT_CODES.tryAgain,
+        )
       }
       if (error instanceof Error && error.name === 'AbortError') throw error
       if (error instanceof Error && 'code' in error && error.code === 'HTTP2Unsupported') {
-        throw new CommandFailed(`the server at ${base} does not support HTTP/2`)
+        throw new CommandError(`the server at ${base} does not support HTTP/2`)
       }
-      const fault = await certificateFault(base, error)
-      if (fault !== null) throw new CommandFailed(fault)
+      const fault = await describeCertificateError(base, error)
+      if (fault !== null) throw new CommandError(fault)
       const hint =
         'check that it is running (naru serve) and that --server is correct (https:// if the broker uses TLS)'
-      throw new CommandFailed(`cannot connect to a broker at ${asked}: ${hint}`, EXIT.tryAgain)
+      throw new CommandError(`cannot connect to a broker at ${target}: ${hint}`, EXIT_CODES.tryAgain)
     }
-    if (!response.ok) throw await refusalOf(response)
+    if (!response.ok) throw await parseErrorResponse(response)
     return response
   }
 
-  #signed(init: RequestInit): RequestInit {
+  #withAuthorization(init: RequestInit): RequestInit {
     if (this.key === undefined) return init
     const headers = new Headers(init.headers)
     headers.set('authorization', `Bearer ${this.key}`)
@@ -164,14 +170,17 @@ export class Remote {
   }
 }
 
-function isSealed(base: string): boolean {
+function usesTls(base: string): boolean {
   return /^https:/i.test(base)
 }
 
-function baseOf(server: string): string {
+function parseBaseUrl(server: string): string {
   const base = (server.includes('://') ? server.trim() : `http://${server.trim()}`).replace(/\/+$/, '')
   if (/^https?:\/\//i.test(base) && URL.canParse(base)) return base
-  throw new CommandFailed(`invalid --server URL "${server}": expected a URL such as http://localhost:7070`, EXIT.usage)
+  throw new CommandError(
+    `invalid --server URL "${server}": expected a URL such as http://localhost:7070`,
+    EXIT_CODES.usage,
+  )
 }
 
 /**
@@ -180,7 +189,7 @@ function baseOf(server: string): string {
  */
 const FALLBACK_ORDER = ['no-leader', 'shutting-down', 'loading']
 
-interface Choice {
+interface BrokerChoice {
   readonly base: string
   readonly isReady: boolean
 }
@@ -189,13 +198,13 @@ interface Choice {
  * Probes all brokers concurrently and returns the first that is ready. If none is, returns the best one that responded,
  * or null if none responded.
  */
-function chooseBroker(bases: readonly string[], given: AbortSignal | null): Promise<Choice | null> {
-  const signal = AbortSignal.any([AbortSignal.timeout(CHOICE_MS), ...(given === null ? [] : [given])])
+function chooseBroker(bases: readonly string[], given: AbortSignal | null): Promise<BrokerChoice | null> {
+  const signal = AbortSignal.any([AbortSignal.timeout(READINESS_PROBE_TIMEOUT_MS), ...(given === null ? [] : [given])])
   const codes = new Map<string, string>()
-  const ifReady = async (base: string): Promise<Choice> => {
+  const ifReady = async (base: string): Promise<BrokerChoice> => {
     const response = await fetch(`${base}/readyz`, { signal })
     if (response.ok) return { base, isReady: true }
-    const refusal = await refusalOf(response)
+    const refusal = await parseErrorResponse(response)
     codes.set(base, refusal.code)
     throw refusal
   }
@@ -208,15 +217,15 @@ function chooseBroker(bases: readonly string[], given: AbortSignal | null): Prom
 
 /** Returns the selected profile's key file, but only if `server` is that profile's broker. */
 function keyFileFor(server: string): string | undefined {
-  if (profile instanceof CommandFailed || server !== profile?.server) return undefined
+  if (profile instanceof CommandError || server !== profile?.server) return undefined
   return profile.keyFile ?? undefined
 }
 
-function keyIn(path: string): string {
+function readKeyFile(path: string): string {
   const read = readSecretFile(path)
-  if (read.kind === 'unusable') throw new CommandFailed(`cannot use the key file: ${read.why}`)
+  if (read.kind === 'unusable') throw new CommandError(`cannot use the key file: ${read.why}`)
   // Other characters are invalid in a header, and the resulting error would look like a connection failure.
-  if (!/^[!-~]+$/.test(read.text)) throw new CommandFailed(`cannot use the key file: ${path} must contain only the key`)
+  if (!/^[!-~]+$/.test(read.text)) throw new CommandError(`cannot use the key file: ${path} must contain only the key`)
   return read.text
 }
 
@@ -226,7 +235,7 @@ const LOOPBACK = /^(localhost|.*\.localhost|127(\.[0-9]+){3}|\[::1\])$/
  * Adds a loopback address to `NO_PROXY`, because a proxy cannot reach this host's loopback interface. Bun reads the
  * variable for every request.
  */
-export function passByProxy(base: string): void {
+export function bypassProxyForLoopback(base: string): void {
   const { hostname } = new URL(base)
   if (!LOOPBACK.test(hostname)) return
   const before = process.env['NO_PROXY'] ?? process.env['no_proxy'] ?? ''
@@ -236,24 +245,24 @@ export function passByProxy(base: string): void {
 }
 
 /** Builds an error from a problem document (RFC 9457) or from any other error response, such as a proxy's. */
-async function refusalOf(response: Response): Promise<Refused> {
+async function parseErrorResponse(response: Response): Promise<BrokerResponseError> {
   const text = await response.text()
   try {
-    const problem = JSON.parse(text) as Told
-    const said = problem.detail ?? problem.title ?? `status ${response.status}`
+    const problem = JSON.parse(text) as ProblemFields
+    const summary = problem.detail ?? problem.title ?? `status ${response.status}`
     // The first field error often repeats the detail, so omit duplicates.
     const others = (problem.errors ?? []).filter(
-      ({ pointer, message }) => !said.includes(pointer) || !said.includes(message),
+      ({ pointer, message }) => !summary.includes(pointer) || !summary.includes(message),
     )
-    return new Refused(
+    return new BrokerResponseError(
       problem.code ?? '',
       problem.retryable === true,
-      [said, ...others.map(({ pointer, message }) => `${pointer}: ${message}`)].join('; '),
+      [summary, ...others.map(({ pointer, message }) => `${pointer}: ${message}`)].join('; '),
       response.status,
       response.headers.get('naru-request-id'),
     )
   } catch {
-    return new Refused(
+    return new BrokerResponseError(
       '',
       false,
       `the server returned status ${response.status}: ${text.slice(0, 200).replaceAll(/\s+/g, ' ')}`,
@@ -263,7 +272,7 @@ async function refusalOf(response: Response): Promise<Refused> {
 }
 
 /** The fields of a problem document that the CLI uses. */
-interface Told {
+interface ProblemFields {
   code?: string
   retryable?: boolean
   title?: string

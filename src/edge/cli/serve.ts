@@ -1,9 +1,9 @@
 // `naru serve`: reads the broker settings from flags, the environment and a config file, and runs the broker.
 
 import type { Command } from 'commander'
-import { type Config, flagOf, resolveConfig, SETTINGS, variableOf } from '../config.ts'
+import { type Config, settingFlagName, resolveConfig, SETTINGS, settingEnvVarName } from '../config.ts'
 import { serve } from '../node/index.ts'
-import { bytesText, CommandFailed, EXIT } from './output.ts'
+import { formatBytes, CommandError, EXIT_CODES } from './output.ts'
 
 export function addServeCommand(program: Command): void {
   const command = program
@@ -14,7 +14,7 @@ export function addServeCommand(program: Command): void {
     .addHelpText(
       'after',
       `
-You can also set each option with an environment variable (${variableOf('port')} for --port)
+You can also set each option with an environment variable (${settingEnvVarName('port')} for --port)
 or in the config file ("port": 7070). Flags override environment variables,
 which override the config file.
 
@@ -26,11 +26,14 @@ Examples:
   naru serve --data ./naru-data --host 0.0.0.0 --admin-key-file admin.key`,
     )
   for (const [name, setting] of Object.entries(SETTINGS)) {
-    command.option(`${flagOf(name)} <${setting.argument}>`, `${setting.about} ${rangeOf(setting)}`.trimEnd())
+    command.option(
+      `${settingFlagName(name)} <${setting.argument}>`,
+      `${setting.about} ${formatDefaultAndRange(setting)}`.trimEnd(),
+    )
   }
   command.action(async (flags: Record<string, unknown>) => {
     if (flags['color'] === false) process.env['NO_COLOR'] = '1'
-    await serve(await configOf(flags))
+    await serve(await loadBrokerConfig(flags))
   })
 }
 
@@ -38,9 +41,9 @@ Examples:
  * Formats a setting's default and range for the help text, such as `(default 10000; 0 to 600000)`. Returns an empty
  * string if the default is empty.
  */
-function rangeOf(setting: (typeof SETTINGS)[keyof typeof SETTINGS]): string {
+function formatDefaultAndRange(setting: (typeof SETTINGS)[keyof typeof SETTINGS]): string {
   const shown = (value: number): string =>
-    setting.argument === 'bytes' ? `${value} = ${bytesText(value).replace('.0', '')}` : String(value)
+    setting.argument === 'bytes' ? `${value} = ${formatBytes(value).replace('.0', '')}` : String(value)
   const { default: fallback } = setting
   if ('bounds' in setting) {
     const { min, max } = setting.bounds
@@ -49,26 +52,26 @@ function rangeOf(setting: (typeof SETTINGS)[keyof typeof SETTINGS]): string {
   return String(fallback) === '' ? '' : `(default ${String(fallback)})`
 }
 
-export async function configOf(flags: Record<string, unknown>): Promise<Config> {
-  const resolved = resolveConfig(flags, process.env, await fileOf(flags['config']))
+export async function loadBrokerConfig(flags: Record<string, unknown>): Promise<Config> {
+  const resolved = resolveConfig(flags, process.env, await readConfigFile(flags['config']))
   if (resolved.kind === 'config') return resolved.config
-  throw new CommandFailed(`invalid settings:\n  ${resolved.problems.join('\n  ')}`, EXIT.settings)
+  throw new CommandError(`invalid settings:\n  ${resolved.problems.join('\n  ')}`, EXIT_CODES.settings)
 }
 
 /**
  * Reads the config file, which must contain a JSON object. Returns an empty object if no file is given. `resolveConfig`
  * validates the fields.
  */
-async function fileOf(path: unknown): Promise<Record<string, unknown>> {
+async function readConfigFile(path: unknown): Promise<Record<string, unknown>> {
   if (typeof path !== 'string') return {}
   try {
     const value: unknown = await Bun.file(path).json()
     if (typeof value === 'object' && value !== null && !Array.isArray(value)) return { ...value }
   } catch (error) {
-    throw new CommandFailed(
+    throw new CommandError(
       `cannot read config file ${path}: ${error instanceof Error ? error.message : String(error)}`,
-      EXIT.settings,
+      EXIT_CODES.settings,
     )
   }
-  throw new CommandFailed(`config file ${path} must contain a JSON object`, EXIT.settings)
+  throw new CommandError(`config file ${path} must contain a JSON object`, EXIT_CODES.settings)
 }

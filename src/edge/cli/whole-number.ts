@@ -2,7 +2,7 @@
 
 import { InvalidArgumentError } from 'commander'
 
-export function wholeNumber(text: string): number {
+export function parseNonNegativeIntegerOption(text: string): number {
   if (!/^[0-9]{1,15}$/.test(text)) throw new InvalidArgumentError('Expected a non-negative integer.')
   return Number(text)
 }

@@ -5,17 +5,17 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 
-const FOLDER = join(import.meta.dir, 'page')
+const PAGE_DIRECTORY = join(import.meta.dir, 'page')
 
 /** Bundles a script or style sheet and all its imports into one minified string. */
-export function bundled(name: string): string {
-  const command = [process.execPath, 'build', join(FOLDER, name), '--target=browser', '--minify']
+export function bundlePageAsset(name: string): string {
+  const command = [process.execPath, 'build', join(PAGE_DIRECTORY, name), '--target=browser', '--minify']
   const built = Bun.spawnSync(command)
   if (!built.success) throw new Error(`${name} cannot be bundled: ${built.stderr.toString()}`)
   return built.stdout.toString()
 }
 
 /** Returns the unmodified contents of a file in the `page` directory. */
-export function text(name: string): string {
-  return readFileSync(join(FOLDER, name), 'utf8')
+export function readPageAsset(name: string): string {
+  return readFileSync(join(PAGE_DIRECTORY, name), 'utf8')
 }

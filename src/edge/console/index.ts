@@ -1,1 +1,1 @@
-export { manualPageResponse, pageAnswer, pagePaths } from './pages.ts'
+export { manualPageResponse, pageResponse, pagePaths } from './pages.ts'

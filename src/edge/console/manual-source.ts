@@ -7,7 +7,7 @@ import { basename, join, posix } from 'node:path'
 const DOCS = join(import.meta.dir, '../../../docs')
 const INDEX = 'README.md'
 
-export interface CompiledPage {
+export interface CompiledManualPage {
   /** The file name without its folder and extension. It is empty for the index. */
   readonly name: string
   /** The heading of the sidebar section that lists the page. */
@@ -17,7 +17,7 @@ export interface CompiledPage {
 }
 
 /** Returns the index, followed by the pages in the order in which the index lists them. */
-export function compiledPages(): CompiledPage[] {
+export function compileManualPages(): CompiledManualPage[] {
   const sections = read(INDEX).split(/^## /m).slice(1)
   const listed = sections.flatMap((text) =>
     [...text.matchAll(/^- \[[^\]]+\]\(([^)]+)\)/gm)].map(([, file]) => compile(file, text.split('\n', 1)[0])),
@@ -26,18 +26,18 @@ export function compiledPages(): CompiledPage[] {
 }
 
 /** Returns the JSON that page/manual.ts searches, with one entry for each section of each page. */
-export function searchIndex(): string {
-  const entries = compiledPages()
+export function buildManualSearchIndex(): string {
+  const entries = compileManualPages()
     .slice(1)
     .flatMap(({ name, section: group, title, html }) =>
       html.split(/(?=<h[23] id=)/).map((section) => {
-        const [whole, anchor, heading] = /^<h\d id="([^"]*)">(.*?)<\/h\d>/.exec(section)!
+        const [headingHtml, anchor, heading] = /^<h\d id="([^"]*)">(.*?)<\/h\d>/.exec(section)!
         return {
           id: `${name}#${anchor}`,
           title,
           isReference: group === 'Reference',
           heading: plainText(heading),
-          text: plainText(section.slice(whole.length)),
+          text: plainText(section.slice(headingHtml.length)),
         }
       }),
     )
@@ -48,7 +48,7 @@ function read(file: string): string {
   return readFileSync(join(DOCS, file), 'utf8')
 }
 
-function compile(file: string, section: string): CompiledPage {
+function compile(file: string, section: string): CompiledManualPage {
   const source = read(file).replaceAll(/^<!--.*-->\n/gm, '')
   const html = Bun.markdown
     .html(source, { headings: { ids: true } })

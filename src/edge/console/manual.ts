@@ -1,12 +1,12 @@
 // Defines the URLs and the page layout of the manual. All links are relative, so the pages work under any proxy path
 // prefix.
 
-import { compiledPages } from './manual-source.ts' with { type: 'macro' }
+import { compileManualPages } from './manual-source.ts' with { type: 'macro' }
 
 export const MANUAL_PATH = '/docs/manual'
 
 /** Maps the manual URLs of earlier versions to the pages that they redirect to. */
-export const MOVED_PAGES: ReadonlyMap<string, string> = new Map([
+export const MANUAL_REDIRECTS: ReadonlyMap<string, string> = new Map([
   [`${MANUAL_PATH}/promises`, `${MANUAL_PATH}/guarantees`],
   [`${MANUAL_PATH}/groups`, `${MANUAL_PATH}/consumer-groups`],
   [`${MANUAL_PATH}/operating`, `${MANUAL_PATH}/running`],
@@ -24,7 +24,7 @@ interface Link {
   readonly title: string
 }
 
-const PAGES = compiledPages().map(({ name, ...page }) => ({
+const PAGES = compileManualPages().map(({ name, ...page }) => ({
   ...page,
   path: name === '' ? MANUAL_PATH : `${MANUAL_PATH}/${name}`,
 }))
@@ -45,7 +45,7 @@ export function relativeLink(from: string, to: string): string {
 }
 
 /** Wraps the content of the page at `path` in a complete document with the sidebar and the search box. */
-export function manualLayout(path: string, title: string, html: string): string {
+export function renderManualLayout(path: string, title: string, html: string): string {
   const href = (to: string): string => relativeLink(path, to)
   const item = (link: Link): string =>
     `<a href="${href(link.path)}"${link.path === path ? ' aria-current="page"' : ''}>${link.title}</a>`

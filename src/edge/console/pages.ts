@@ -5,9 +5,9 @@
 
 import swaggerScript from 'swagger-ui-dist/swagger-ui-bundle.js' with { type: 'file' }
 import swaggerStyle from 'swagger-ui-dist/swagger-ui.css' with { type: 'file' }
-import { bundled, text } from './embedded.ts' with { type: 'macro' }
-import { MANUAL_PATH, manualLayout, manualPages, MOVED_PAGES, relativeLink } from './manual.ts'
-import { searchIndex } from './manual-source.ts' with { type: 'macro' }
+import { bundlePageAsset, readPageAsset } from './embedded.ts' with { type: 'macro' }
+import { MANUAL_PATH, renderManualLayout, manualPages, MANUAL_REDIRECTS, relativeLink } from './manual.ts'
+import { buildManualSearchIndex } from './manual-source.ts' with { type: 'macro' }
 
 interface Page {
   /** Returns the page's text, or an embedded file that is sent without copying. */
@@ -15,7 +15,7 @@ interface Page {
   readonly headers: Readonly<Record<string, string>>
 }
 
-const POLICY = [
+const CONTENT_SECURITY_POLICY = [
   "default-src 'none'",
   "script-src 'self'",
   "style-src 'self'",
@@ -29,35 +29,37 @@ const POLICY = [
  * Requires Trusted Types and allows no policy, so the browser refuses to build HTML from strings. Swagger UI cannot run
  * under this rule.
  */
-const CONSOLE_POLICY = [...POLICY, "require-trusted-types-for 'script'", "trusted-types 'none'"]
+const CONSOLE_POLICY = [...CONTENT_SECURITY_POLICY, "require-trusted-types-for 'script'", "trusted-types 'none'"]
 
 const HTML = 'text/html; charset=utf-8'
 const SCRIPT = 'text/javascript; charset=utf-8'
 const STYLE = 'text/css; charset=utf-8'
 
 const PAGES: ReadonlyMap<string, Page> = new Map([
-  ['/', written(HTML, text('console.html'), CONSOLE_POLICY)],
-  ['/console/console.js', written(SCRIPT, bundled('console.tsx'))],
-  ['/console/console.css', written(STYLE, bundled('console.css'))],
-  ['/docs', written(HTML, text('docs.html'), POLICY)],
-  ['/docs/docs.js', written(SCRIPT, bundled('docs.ts'))],
-  ['/docs/docs.css', written(STYLE, bundled('docs.css'))],
-  ['/docs/swagger-ui.js', stored(SCRIPT, swaggerScript)],
-  ['/docs/swagger-ui.css', stored(STYLE, swaggerStyle)],
-  ['/docs/manual.css', written(STYLE, bundled('manual.css'))],
-  ['/docs/manual.js', written(SCRIPT, bundled('manual.ts'))],
-  [`${MANUAL_PATH}/search.json`, written('application/json', searchIndex())],
-  ...manualPages().map(({ path, title, html }) => [path, rendered(() => manualLayout(path, title, html))] as const),
+  ['/', textPage(HTML, readPageAsset('console.html'), CONSOLE_POLICY)],
+  ['/console/console.js', textPage(SCRIPT, bundlePageAsset('console.tsx'))],
+  ['/console/console.css', textPage(STYLE, bundlePageAsset('console.css'))],
+  ['/docs', textPage(HTML, readPageAsset('docs.html'), CONTENT_SECURITY_POLICY)],
+  ['/docs/docs.js', textPage(SCRIPT, bundlePageAsset('docs.ts'))],
+  ['/docs/docs.css', textPage(STYLE, bundlePageAsset('docs.css'))],
+  ['/docs/swagger-ui.js', filePage(SCRIPT, swaggerScript)],
+  ['/docs/swagger-ui.css', filePage(STYLE, swaggerStyle)],
+  ['/docs/manual.css', textPage(STYLE, bundlePageAsset('manual.css'))],
+  ['/docs/manual.js', textPage(SCRIPT, bundlePageAsset('manual.ts'))],
+  [`${MANUAL_PATH}/search.json`, textPage('application/json', buildManualSearchIndex())],
+  ...manualPages().map(
+    ({ path, title, html }) => [path, lazyPage(() => renderManualLayout(path, title, html))] as const,
+  ),
 ])
 
-export const pagePaths: readonly string[] = [...PAGES.keys(), ...MOVED_PAGES.keys()]
+export const pagePaths: readonly string[] = [...PAGES.keys(), ...MANUAL_REDIRECTS.keys()]
 
 /**
  * Returns the response for `path`, which must be one of `pagePaths`. Responds with 304 if the browser's cached copy is
  * current.
  */
-export function pageAnswer(path: string, ifNoneMatch: string | undefined): Response {
-  const movedTo = MOVED_PAGES.get(path)
+export function pageResponse(path: string, ifNoneMatch: string | undefined): Response {
+  const movedTo = MANUAL_REDIRECTS.get(path)
   if (movedTo !== undefined)
     return new Response(null, { status: 301, headers: { location: relativeLink(path, movedTo) } })
   const { body, headers } = PAGES.get(path)!
@@ -67,14 +69,14 @@ export function pageAnswer(path: string, ifNoneMatch: string | undefined): Respo
 
 /** Serves generated HTML, such as a runbook, in the layout of the manual. `title` and `html` must be escaped. */
 export function manualPageResponse(path: string, title: string, html: string): Response {
-  const { body, headers } = written(HTML, manualLayout(path, title, html), POLICY)
+  const { body, headers } = textPage(HTML, renderManualLayout(path, title, html), CONTENT_SECURITY_POLICY)
   return new Response(body(), { headers })
 }
 
 /** Creates an HTML page that is rendered on its first request, so that it does not delay the broker's start. */
-function rendered(render: () => string): Page {
+function lazyPage(render: () => string): Page {
   let page: Page | undefined
-  const load = (): Page => (page ??= written(HTML, render(), POLICY))
+  const load = (): Page => (page ??= textPage(HTML, render(), CONTENT_SECURITY_POLICY))
   return {
     body: () => load().body(),
     get headers() {
@@ -84,7 +86,7 @@ function rendered(render: () => string): Page {
 }
 
 /** Creates a page from a string that is compiled into the code. */
-function written(type: string, content: string, policy?: readonly string[]): Page {
+function textPage(type: string, content: string, policy?: readonly string[]): Page {
   return { body: () => content, headers: headersOf(type, Bun.hash(content).toString(36), policy) }
 }
 
@@ -92,7 +94,7 @@ function written(type: string, content: string, policy?: readonly string[]): Pag
  * Creates a page from an embedded package file. The ETag is derived from the path and size. In the executable, the path
  * contains a content hash. When running from source, only the size detects a change.
  */
-function stored(type: string, path: string): Page {
+function filePage(type: string, path: string): Page {
   const file = Bun.file(path)
   return { body: () => file, headers: headersOf(type, Bun.hash(`${path} ${file.size}`).toString(36)) }
 }

@@ -36,14 +36,14 @@ const SO_ATTACH_REUSEPORT_CBPF = 51
 const BPF_RETURN = 6
 
 /** Creates an inspector for the connections accepted on `port`. Returns null on unsupported platforms. */
-export function acceptedSockets(port: number): AcceptedSockets | null {
-  const libc = process.platform === 'linux' ? libcOf() : null
+export function inspectAcceptedSockets(port: number): AcceptedSockets | null {
+  const libc = process.platform === 'linux' ? loadLibc() : null
   if (libc === null) return null
   const address = new Uint8Array(ADDRESS_BYTES)
   const length = new Uint32Array(1)
-  const portOf = (ask: typeof libc.getpeername, descriptor: number): number => {
+  const portOf = (getAddress: typeof libc.getpeername, descriptor: number): number => {
     length[0] = ADDRESS_BYTES
-    if (ask(descriptor, address, length) !== 0) return 0
+    if (getAddress(descriptor, address, length) !== 0) return 0
     const [family, , portHigh, portLow] = address
     return family === FAMILY_INET || family === FAMILY_INET6 ? (portHigh << 8) | portLow : 0
   }
@@ -64,7 +64,7 @@ export function acceptedSockets(port: number): AcceptedSockets | null {
  * `descriptors` is the process's descriptor limit.
  */
 export function preferNewestListener(port: number, listeners: number, descriptors: number): void {
-  const libc = process.platform === 'linux' ? libcOf() : null
+  const libc = process.platform === 'linux' ? loadLibc() : null
   if (libc === null) return
   // A one-instruction BPF filter that returns the index of the newest listener in the port's reuse group.
   const instruction = new Uint32Array([BPF_RETURN, listeners - 1])
@@ -79,7 +79,7 @@ export function preferNewestListener(port: number, listeners: number, descriptor
   }
 }
 
-function libcOf() {
+function loadLibc() {
   for (const name of LIBC_NAMES) {
     try {
       return dlopen(name, FUNCTIONS).symbols

@@ -4,7 +4,7 @@
 import { readFileSync } from 'node:fs'
 
 /** Returns the kernel's boot id, or null if the platform does not provide one. */
-export function bootId(): string | null {
+export function readBootId(): string | null {
   try {
     return readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim()
   } catch {

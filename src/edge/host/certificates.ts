@@ -21,7 +21,7 @@ export interface TlsSettings {
   readonly rejectUnauthorized?: true
 }
 
-interface Loaded {
+interface LoadedCertificate {
   readonly cert: string
   readonly key: string
   readonly clientCa: string | null
@@ -30,15 +30,15 @@ interface Loaded {
 }
 
 /** The result of a reload. `same`: the files are unchanged. `changed`: a new certificate is now in use. */
-export type Renewal = { kind: 'same' } | { kind: 'changed' } | { kind: 'unusable'; why: string }
+export type CertificateReloadResult = { kind: 'same' } | { kind: 'changed' } | { kind: 'unusable'; why: string }
 
-export class Certificates {
+export class TlsCertificateStore {
   readonly #files: CertificateFiles
-  #loaded: Loaded
+  #loaded: LoadedCertificate
   /**
    * The previous certificate chain. It stays trusted because brokers renew independently and others may still serve it.
    */
-  #chainBefore = ''
+  #previousChain = ''
 
   /**
    * Loads the files, and throws an error for the operator if they are invalid. An expired certificate is still served,
@@ -53,7 +53,7 @@ export class Certificates {
     return this.#loaded.notAfterMs
   }
 
-  get ofServer(): TlsSettings {
+  get serverTls(): TlsSettings {
     const { cert, key, clientCa } = this.#loaded
     return { cert, key, ...(clientCa !== null && { ca: clientCa, requestCert: true, rejectUnauthorized: true }) }
   }
@@ -61,13 +61,13 @@ export class Certificates {
   /**
    * TLS options for connections to other brokers. This broker presents its own certificate and trusts its own chain.
    */
-  get ofClient(): TlsSettings {
+  get clientTls(): TlsSettings {
     const { cert, key } = this.#loaded
-    return { cert, key, ca: cert + this.#chainBefore }
+    return { cert, key, ca: cert + this.#previousChain }
   }
 
-  renew(nowMs: number): Renewal {
-    let loaded: Loaded
+  renew(nowMs: number): CertificateReloadResult {
+    let loaded: LoadedCertificate
     try {
       loaded = load(this.#files)
     } catch (error) {
@@ -88,30 +88,30 @@ export class Certificates {
         why: `the certificate in ${certPath} is not valid before ${new Date(notBeforeMs).toISOString()}`,
       }
     }
-    if (cert !== before.cert) this.#chainBefore = `\n${before.cert}`
+    if (cert !== before.cert) this.#previousChain = `\n${before.cert}`
     this.#loaded = loaded
     return { kind: 'changed' }
   }
 }
 
-function load({ certPath, keyPath, clientCaPath }: CertificateFiles): Loaded {
+function load({ certPath, keyPath, clientCaPath }: CertificateFiles): LoadedCertificate {
   const cert = readFileSync(certPath, 'utf8')
   const key = readFileSync(keyPath, 'utf8')
-  const first = certificatesIn(certPath, cert)[0]
-  if (!first.checkPrivateKey(orSay(keyPath, 'a valid private key', () => createPrivateKey(key)))) {
+  const first = parseCertificates(certPath, cert)[0]
+  if (!first.checkPrivateKey(parseOrThrow(keyPath, 'a valid private key', () => createPrivateKey(key)))) {
     throw new Error(`the private key in ${keyPath} does not match the certificate in ${certPath}`)
   }
   const clientCa = clientCaPath === '' ? null : readFileSync(clientCaPath, 'utf8')
-  if (clientCa !== null) certificatesIn(clientCaPath, clientCa)
+  if (clientCa !== null) parseCertificates(clientCaPath, clientCa)
   return { cert, key, clientCa, notBeforeMs: Date.parse(first.validFrom), notAfterMs: Date.parse(first.validTo) }
 }
 
-function certificatesIn(path: string, text: string): X509Certificate[] {
+function parseCertificates(path: string, text: string): X509Certificate[] {
   const blocks = text.match(/-----BEGIN CERTIFICATE-----[\s\S]*?-----END CERTIFICATE-----/g) ?? ['']
-  return blocks.map((block) => orSay(path, 'a valid PEM certificate', () => new X509Certificate(block)))
+  return blocks.map((block) => parseOrThrow(path, 'a valid PEM certificate', () => new X509Certificate(block)))
 }
 
-function orSay<Read>(path: string, what: string, read: () => Read): Read {
+function parseOrThrow<Read>(path: string, what: string, read: () => Read): Read {
   try {
     return read()
   } catch {

@@ -19,5 +19,5 @@ export const hostClock: Clock = {
     arm()
     return () => clearTimeout(timer)
   },
-  nextTurn: (run) => void setImmediate(run),
+  yieldToEventLoop: (run) => void setImmediate(run),
 }

@@ -15,14 +15,14 @@ import {
   zstdDecompressSync,
 } from 'node:zlib'
 import type { Codec } from '../../core/ports/index.ts'
-import { isWholeZstdFrame } from './zstd-frame.ts'
+import { isCompleteZstdFrame } from './zstd-frame.ts'
 
 /** Batches are small and often decompressed. Levels above 6 for gzip and 3 for zstd cost more time for little gain. */
 const GZIP = { level: 6 }
-const gzipLater = promisify<Uint8Array, { level: number }, Buffer>(gzip)
-const gunzipLater = promisify<Uint8Array, { maxOutputLength: number }, Buffer>(gunzip)
-const zstdCompressLater = promisify<Uint8Array, Buffer>(zstdCompress)
-const zstdDecompressLater = promisify<Uint8Array, { maxOutputLength: number }, Buffer>(zstdDecompress)
+const gzipAsync = promisify<Uint8Array, { level: number }, Buffer>(gzip)
+const gunzipAsync = promisify<Uint8Array, { maxOutputLength: number }, Buffer>(gunzip)
+const zstdCompressAsync = promisify<Uint8Array, Buffer>(zstdCompress)
+const zstdDecompressAsync = promisify<Uint8Array, { maxOutputLength: number }, Buffer>(zstdDecompress)
 const nativeCopy = Buffer.prototype.copy
 
 export const hostCodec: Codec = {
@@ -31,7 +31,7 @@ export const hostCodec: Codec = {
   isUtf8: (bytes) => isUtf8(bytes),
   copy: (into, at, from, start, end) => void nativeCopy.call(from, into, at, start, end),
   sha256: (bytes) => new Uint8Array(new Bun.CryptoHasher('sha256').update(bytes).digest()),
-  compress: (codec, bytes) => plain(codec === 'gzip' ? gzipSync(bytes, GZIP) : zstdCompressSync(bytes)),
+  compress: (codec, bytes) => asUint8Array(codec === 'gzip' ? gzipSync(bytes, GZIP) : zstdCompressSync(bytes)),
   inflate(codec, bytes, bytesMax) {
     // zlib rejects a limit of zero.
     const limit = { maxOutputLength: Math.max(bytesMax, 1) }
@@ -39,25 +39,25 @@ export const hostCodec: Codec = {
     try {
       if (codec === 'gzip') inflated = gunzipSync(bytes, limit)
       // Check the frame first, because a truncated zstd frame decompresses partially without an error.
-      else if (isWholeZstdFrame(bytes, bytesMax)) inflated = zstdDecompressSync(bytes, limit)
+      else if (isCompleteZstdFrame(bytes, bytesMax)) inflated = zstdDecompressSync(bytes, limit)
       else return null
     } catch {
       return null
     }
-    return inflated.length > bytesMax ? null : plain(inflated)
+    return inflated.length > bytesMax ? null : asUint8Array(inflated)
   },
-  async compressLater(codec, bytes) {
-    return plain(await (codec === 'gzip' ? gzipLater(bytes, GZIP) : zstdCompressLater(bytes)))
+  async compressAsync(codec, bytes) {
+    return asUint8Array(await (codec === 'gzip' ? gzipAsync(bytes, GZIP) : zstdCompressAsync(bytes)))
   },
-  async inflateLater(codec, bytes, bytesMax) {
+  async inflateAsync(codec, bytes, bytesMax) {
     const limit = { maxOutputLength: Math.max(bytesMax, 1) }
-    if (codec === 'zstd' && !isWholeZstdFrame(bytes, bytesMax)) return null
-    const inflated = await (codec === 'gzip' ? gunzipLater : zstdDecompressLater)(bytes, limit).catch(() => null)
-    return inflated === null || inflated.length > bytesMax ? null : plain(inflated)
+    if (codec === 'zstd' && !isCompleteZstdFrame(bytes, bytesMax)) return null
+    const inflated = await (codec === 'gzip' ? gunzipAsync : zstdDecompressAsync)(bytes, limit).catch(() => null)
+    return inflated === null || inflated.length > bytesMax ? null : asUint8Array(inflated)
   },
 }
 
 /** Returns a plain `Uint8Array` view of a Buffer, because `Buffer.slice` does not copy as `Uint8Array.slice` does. */
-function plain(buffer: Buffer): Uint8Array {
+function asUint8Array(buffer: Buffer): Uint8Array {
   return new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length)
 }

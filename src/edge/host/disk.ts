@@ -8,16 +8,16 @@ import * as fs from 'node:fs'
 import { join } from 'node:path'
 import { assert, Budget } from '../../core/base/index.ts'
 import { type Disk, DiskError, type DiskFile } from '../../core/ports/index.ts'
-import { descriptorLimit, filesWithin, type OpenFile, OpenFiles } from './open-files.ts'
+import { descriptorLimit, maxOpenFilesFor, type EvictableFile, FileDescriptorCache } from './open-files.ts'
 
 /**
  * Maximum concurrent file syncs. With a two-thread pool, syncing 256 files took 43 ms sequentially, 24 ms with 2 at
  * once and 22 ms with 8. More concurrency would only delay cold reads.
  */
-const SYNCS_AT_ONCE = 4
-const LARGE_BYTES = 16 * 1024 * 1024
+const SYNC_CONCURRENCY = 4
+const LARGE_FILE_BYTES = 16 * 1024 * 1024
 /** Maximum concurrent directory syncs. Each needs a descriptor, and one flush round may create thousands of files. */
-const FOLDER_SYNCS_AT_ONCE = 16
+const FOLDER_SYNC_CONCURRENCY = 16
 
 /** Rejects symbolic links, which could point to any file on the host. The flag does not exist on Windows. */
 const NO_LINK = fs.constants.O_NOFOLLOW ?? 0
@@ -33,21 +33,21 @@ const FOLDER_MODE = 0o700
 
 export class HostDisk implements Disk {
   readonly #root: string
-  readonly openFiles: OpenFiles
-  readonly #folderSyncs = new Budget('folder syncs', FOLDER_SYNCS_AT_ONCE)
+  readonly openFiles: FileDescriptorCache
+  readonly #folderSyncs = new Budget('folder syncs', FOLDER_SYNC_CONCURRENCY)
   /** All unclosed files by path, including those whose descriptor has been evicted. */
   readonly #files = new Map<string, Set<HostFile>>()
 
   /** Creates the root directory if needed. At most `filesMax` files hold a descriptor at a time. */
-  constructor(root: string, filesMax = filesWithin(descriptorLimit())) {
+  constructor(root: string, filesMax = maxOpenFilesFor(descriptorLimit())) {
     this.#root = root
-    this.openFiles = new OpenFiles(filesMax)
-    attempt('create', root, () => fs.mkdirSync(root, { recursive: true, mode: FOLDER_MODE }))
+    this.openFiles = new FileDescriptorCache(filesMax)
+    withDiskErrors('create', root, () => fs.mkdirSync(root, { recursive: true, mode: FOLDER_MODE }))
   }
 
   list(folder: string): string[] {
     try {
-      return this.openFiles.opening(() => fs.readdirSync(join(this.#root, folder))).sort()
+      return this.openFiles.withFreeDescriptor(() => fs.readdirSync(join(this.#root, folder))).sort()
     } catch (error) {
       // If the path is a regular file, list it as empty. Creating a file under it will report the error.
       if (codeOf(error) === 'ENOENT' || codeOf(error) === 'ENOTDIR') return []
@@ -64,7 +64,7 @@ export class HostDisk implements Disk {
    * the inode number of the file that it replaces.
    */
   fileId(path: string): string | null {
-    const stat = attempt('stat', path, () =>
+    const stat = withDiskErrors('stat', path, () =>
       fs.lstatSync(join(this.#root, path), { bigint: true, throwIfNoEntry: false }),
     )
     if (stat === undefined) return null
@@ -72,11 +72,13 @@ export class HostDisk implements Disk {
   }
 
   createFolder(folder: string): void {
-    attempt('create', folder, () => fs.mkdirSync(join(this.#root, folder), { recursive: true, mode: FOLDER_MODE }))
+    withDiskErrors('create', folder, () =>
+      fs.mkdirSync(join(this.#root, folder), { recursive: true, mode: FOLDER_MODE }),
+    )
   }
 
   open(path: string, mode: 'read' | 'write' | 'create'): DiskFile {
-    const file = attempt('open', path, () => new HostFile(this, path, mode))
+    const file = withDiskErrors('open', path, () => new HostFile(this, path, mode))
     this.#files.getOrInsertComputed(path, () => new Set()).add(file)
     return file
   }
@@ -100,7 +102,7 @@ export class HostDisk implements Disk {
 
   /** Opens a descriptor and returns it with the file's status. Called by `HostFile`. */
   descriptor(path: string, mode: keyof typeof FLAGS): { number: number; stat: fs.Stats } {
-    const number = this.openFiles.opening(() => fs.openSync(join(this.#root, path), FLAGS[mode], FILE_MODE))
+    const number = this.openFiles.withFreeDescriptor(() => fs.openSync(join(this.#root, path), FLAGS[mode], FILE_MODE))
     const stat = fs.fstatSync(number)
     if (!stat.isDirectory()) return { number, stat }
     fs.closeSync(number)
@@ -108,7 +110,7 @@ export class HostDisk implements Disk {
   }
 
   rename(from: string, to: string): void {
-    attempt('rename', from, () => {
+    withDiskErrors('rename', from, () => {
       this.#pin(from)
       this.#pin(to)
       fs.renameSync(join(this.#root, from), join(this.#root, to))
@@ -116,11 +118,11 @@ export class HostDisk implements Disk {
   }
 
   remove(path: string): void {
-    attempt('remove', path, () => {
+    withDiskErrors('remove', path, () => {
       this.#pin(path)
-      const giveBack = this.#holdBlocks(path)
-      this.openFiles.opening(() => fs.rmSync(join(this.#root, path), { recursive: true, force: true }))
-      giveBack?.()
+      const releaseBlocks = this.#deferBlockRelease(path)
+      this.openFiles.withFreeDescriptor(() => fs.rmSync(join(this.#root, path), { recursive: true, force: true }))
+      releaseBlocks?.()
     })
   }
 
@@ -128,10 +130,10 @@ export class HostDisk implements Disk {
    * Keeps a large file open during its removal, and returns a function that closes it asynchronously. Freeing the
    * blocks takes many milliseconds, and this moves that work off the event loop. Returns null for small files.
    */
-  #holdBlocks(path: string): (() => void) | null {
+  #deferBlockRelease(path: string): (() => void) | null {
     const size = fs.lstatSync(join(this.#root, path), { throwIfNoEntry: false })?.size ?? 0
-    if (size < LARGE_BYTES) return null
-    const number = this.openFiles.opening(() => fs.openSync(join(this.#root, path), FLAGS.read))
+    if (size < LARGE_FILE_BYTES) return null
+    const number = this.openFiles.withFreeDescriptor(() => fs.openSync(join(this.#root, path), FLAGS.read))
     return () => fs.close(number, () => {})
   }
 
@@ -146,8 +148,8 @@ export class HostDisk implements Disk {
     const syncRest = async () => {
       for (let file = files[next++]; file !== undefined; file = files[next++]) await syncOne(file)
     }
-    const lanes = Array.from({ length: Math.min(SYNCS_AT_ONCE, files.length) }, syncRest)
-    for (const lane of await Promise.allSettled(lanes)) if (lane.status === 'rejected') throw lane.reason
+    const workers = Array.from({ length: Math.min(SYNC_CONCURRENCY, files.length) }, syncRest)
+    for (const lane of await Promise.allSettled(workers)) if (lane.status === 'rejected') throw lane.reason
   }
 
   async syncFolder(folder: string): Promise<void> {
@@ -165,31 +167,31 @@ export class HostDisk implements Disk {
 
   async #syncFolder(folder: string): Promise<void> {
     const path = join(this.#root, folder)
-    const number = attempt('open', folder, () => this.openFiles.opening(() => fs.openSync(path, 'r')))
+    const number = withDiskErrors('open', folder, () => this.openFiles.withFreeDescriptor(() => fs.openSync(path, 'r')))
     const sync = (): Promise<void> =>
       new Promise((resolve, reject) =>
         fs.fsync(number, (error) => (error ? reject(diskError('sync', folder, error)) : resolve())),
       )
-    await this.openFiles.holding(number, sync)
+    await this.openFiles.withTemporaryDescriptor(number, sync)
   }
 
   space(): { freeBytes: number; totalBytes: number } {
-    const volume = attempt('measure', this.#root, () => fs.statfsSync(this.#root))
+    const volume = withDiskErrors('measure', this.#root, () => fs.statfsSync(this.#root))
     return { freeBytes: volume.bavail * volume.bsize, totalBytes: volume.blocks * volume.bsize }
   }
 }
 
-class HostFile implements DiskFile, OpenFile {
+class HostFile implements DiskFile, EvictableFile {
   readonly path: string
   readonly #disk: HostDisk
   readonly #mode: 'read' | 'write'
   /** Identifies the originally opened file, to detect that the path now refers to a different one. */
   readonly #identity: string
   /** The file descriptor, or null while it is evicted. */
-  #number: number | null
+  #descriptor: number | null
   #size: number
   /** The number of syncs and cold reads in progress. */
-  #uses = 0
+  #operationsInFlight = 0
   #isUsed = true
   #isPinned = false
   #closed = false
@@ -199,7 +201,7 @@ class HostFile implements DiskFile, OpenFile {
     this.#disk = disk
     this.#mode = mode === 'read' ? 'read' : 'write'
     const { number, stat } = disk.descriptor(path, mode)
-    this.#number = number
+    this.#descriptor = number
     this.#identity = identityOf(stat)
     this.#size = stat.size
     disk.openFiles.add(this)
@@ -212,7 +214,7 @@ class HostFile implements DiskFile, OpenFile {
   write(bytes: Uint8Array, position: number): void {
     assert(!this.#closed, 'write to a closed file')
     let written = 0
-    attempt('write', this.path, () => {
+    withDiskErrors('write', this.path, () => {
       const number = this.#open()
       while (written < bytes.length) {
         written += fs.writeSync(number, bytes, written, bytes.length - written, position + written)
@@ -224,7 +226,7 @@ class HostFile implements DiskFile, OpenFile {
   writeParts(parts: readonly Uint8Array[], position: number): void {
     if (parts.length === 1) return this.write(parts[0], position)
     assert(!this.#closed, 'write to a closed file')
-    const writtenEnd = position + attempt('write', this.path, () => fs.writevSync(this.#open(), parts, position))
+    const writtenEnd = position + withDiskErrors('write', this.path, () => fs.writevSync(this.#open(), parts, position))
     this.#size = Math.max(this.#size, writtenEnd)
     // `writev` may have written only a prefix. Writing the remainder either succeeds or throws the underlying error.
     for (const part of parts) {
@@ -236,16 +238,16 @@ class HostFile implements DiskFile, OpenFile {
 
   read(into: Uint8Array, position: number): number {
     assert(!this.#closed, 'read of a closed file')
-    return attempt('read', this.path, () => fs.readSync(this.#open(), into, 0, into.length, position))
+    return withDiskErrors('read', this.path, () => fs.readSync(this.#open(), into, 0, into.length, position))
   }
 
   async readCold(into: Uint8Array, position: number): Promise<number> {
     assert(!this.#closed, 'read of a closed file')
-    const number = attempt('open', this.path, () => this.#open())
-    this.#uses++
+    const number = withDiskErrors('open', this.path, () => this.#open())
+    this.#operationsInFlight++
     return new Promise((resolve, reject) =>
       fs.read(number, into, 0, into.length, position, (error, count) => {
-        this.#used()
+        this.#endOperation()
         if (error) reject(diskError('read', this.path, error))
         else resolve(count)
       }),
@@ -254,17 +256,17 @@ class HostFile implements DiskFile, OpenFile {
 
   truncate(size: number): void {
     assert(!this.#closed, 'truncation of a closed file')
-    attempt('truncate', this.path, () => fs.ftruncateSync(this.#open(), size))
+    withDiskErrors('truncate', this.path, () => fs.ftruncateSync(this.#open(), size))
     this.#size = size
   }
 
   sync(): Promise<void> {
     assert(!this.#closed, 'sync of a closed file')
-    const number = attempt('open', this.path, () => this.#open())
-    this.#uses++
+    const number = withDiskErrors('open', this.path, () => this.#open())
+    this.#operationsInFlight++
     return new Promise((resolve, reject) =>
       fs.fdatasync(number, (error) => {
-        this.#used()
+        this.#endOperation()
         if (error) reject(diskError('sync', this.path, error))
         else resolve()
       }),
@@ -274,17 +276,17 @@ class HostFile implements DiskFile, OpenFile {
   close(): void {
     if (this.#closed) return
     this.#closed = true
-    if (this.#uses === 0) this.#end()
+    if (this.#operationsInFlight === 0) this.#end()
   }
 
-  takeUse(): boolean {
+  takeRecentlyUsed(): boolean {
     const isUsed = this.#isUsed
     this.#isUsed = false
     return isUsed
   }
 
   get isBusy(): boolean {
-    return this.#uses > 0 || this.#isPinned
+    return this.#operationsInFlight > 0 || this.#isPinned
   }
 
   /**
@@ -296,17 +298,17 @@ class HostFile implements DiskFile, OpenFile {
     this.#isPinned = true
   }
 
-  letGo(): void {
-    fs.closeSync(this.#number!)
-    this.#number = null
+  evictDescriptor(): void {
+    fs.closeSync(this.#descriptor!)
+    this.#descriptor = null
   }
 
   #open(): number {
     this.#isUsed = true
-    return (this.#number ??= this.#openAgain())
+    return (this.#descriptor ??= this.#reopen())
   }
 
-  #openAgain(): number {
+  #reopen(): number {
     const { number, stat } = this.#disk.descriptor(this.path, this.#mode)
     if (identityOf(stat) !== this.#identity) {
       fs.closeSync(number)
@@ -316,15 +318,16 @@ class HostFile implements DiskFile, OpenFile {
     return number
   }
 
-  #used(): void {
-    this.#uses--
-    if (this.#closed && this.#uses === 0) this.#end()
+  #endOperation(): void {
+    this.#operationsInFlight--
+    if (this.#closed && this.#operationsInFlight === 0) this.#end()
   }
 
   #end(): void {
-    if (this.#number !== null && this.#isPinned && this.#size >= LARGE_BYTES) fs.close(this.#number, () => {})
-    else if (this.#number !== null) fs.closeSync(this.#number)
-    this.#number = null
+    if (this.#descriptor !== null && this.#isPinned && this.#size >= LARGE_FILE_BYTES)
+      fs.close(this.#descriptor, () => {})
+    else if (this.#descriptor !== null) fs.closeSync(this.#descriptor)
+    this.#descriptor = null
     this.#disk.openFiles.remove(this)
     this.#disk.closed(this)
   }
@@ -348,7 +351,7 @@ function hasCreationTimes(): boolean {
   })
 }
 
-function attempt<T>(what: string, path: string, run: () => T): T {
+function withDiskErrors<T>(what: string, path: string, run: () => T): T {
   try {
     return run()
   } catch (error) {

@@ -4,7 +4,7 @@
 // comes from other hosts, so both formats escape control characters and bidirectional marks to prevent terminal and log
 // injection.
 
-import { escaped } from '../../core/base/index.ts'
+import { escapeControlChars } from '../../core/base/index.ts'
 import type { EventFields, EventLevel, EventSink } from '../../core/ports/index.ts'
 
 /** The log format. `coloured` is text with ANSI escape sequences, for terminals only. */
@@ -24,7 +24,7 @@ const COLOURS: Palette = {
 }
 const NO_COLOURS: Palette = { info: '', warn: '', error: '', dim: '', plain: '' }
 
-export function hostEvents(format: EventFormat, write: (line: string) => void, now: () => number): EventSink {
+export function createHostEventSink(format: EventFormat, write: (line: string) => void, now: () => number): EventSink {
   const palette = format === 'coloured' ? COLOURS : NO_COLOURS
   return (level, event, fields) => {
     const time = new Date(now()).toISOString()
@@ -33,17 +33,20 @@ export function hostEvents(format: EventFormat, write: (line: string) => void, n
 }
 
 function jsonLine(time: string, level: EventLevel, event: string, fields: EventFields): string {
-  return `${escaped(JSON.stringify({ time, level, event, ...fields }))}\n`
+  return `${escapeControlChars(JSON.stringify({ time, level, event, ...fields }))}\n`
 }
 
 function textLine(time: string, level: EventLevel, event: string, fields: EventFields, palette: Palette): string {
   const { dim, plain } = palette
-  let line = `${dim}${time.slice(11, 23)}${plain} ${palette[level]}${level.padEnd(5)}${plain} ${escaped(event)}`
-  for (const [name, value] of Object.entries(fields)) line += ` ${dim}${escaped(name)}=${plain}${shown(value)}`
+  let line = `${dim}${time.slice(11, 23)}${plain} ${palette[level]}${level.padEnd(5)}${plain} ${escapeControlChars(event)}`
+  for (const [name, value] of Object.entries(fields))
+    line += ` ${dim}${escapeControlChars(name)}=${plain}${formatValue(value)}`
   return `${line}\n`
 }
 
 /** Formats a field value, and quotes strings that are not a single plain word. */
-function shown(value: string | number | boolean | null): string {
-  return typeof value === 'string' && !/^[\w./:@+-]+$/.test(value) ? escaped(JSON.stringify(value)) : String(value)
+function formatValue(value: string | number | boolean | null): string {
+  return typeof value === 'string' && !/^[\w./:@+-]+$/.test(value)
+    ? escapeControlChars(JSON.stringify(value))
+    : String(value)
 }

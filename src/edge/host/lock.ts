@@ -9,20 +9,20 @@
 import { Database, SQLiteError } from 'bun:sqlite'
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { linkIn } from './own-files.ts'
+import { findSymlink } from './own-files.ts'
 
 /** The files that the lock creates in the data directory. */
 export const LOCK_FILES: readonly string[] = ['lock', 'lock.holder', 'lock-journal']
 
-export type FolderLock =
+export type FolderLockResult =
   | { kind: 'locked'; release: () => void }
   | { kind: 'held'; holder: string }
   /** One of the lock files is a symbolic link. */
   | { kind: 'link'; path: string }
 
-export function lockFolder(folder: string): FolderLock {
+export function lockFolder(folder: string): FolderLockResult {
   mkdirSync(folder, { recursive: true, mode: 0o700 })
-  const link = linkIn(folder, LOCK_FILES)
+  const link = findSymlink(folder, LOCK_FILES)
   if (link !== null) return { kind: 'link', path: link }
   const holderPath = join(folder, 'lock.holder')
   const database = new Database(join(folder, 'lock'))
@@ -34,7 +34,7 @@ export function lockFolder(folder: string): FolderLock {
   } catch (error) {
     database.close()
     if (error instanceof SQLiteError && error.code === 'SQLITE_BUSY')
-      return { kind: 'held', holder: holderOf(holderPath) }
+      return { kind: 'held', holder: readLockOwner(holderPath) }
     throw error
   }
   // Always create a new file, and never write to one left by a killed process.
@@ -50,7 +50,7 @@ export function lockFolder(folder: string): FolderLock {
   }
 }
 
-function holderOf(path: string): string {
+function readLockOwner(path: string): string {
   try {
     return readFileSync(path, 'utf8').trim()
   } catch {

@@ -11,29 +11,29 @@
 import * as fs from 'node:fs'
 import { limits } from '../../core/base/index.ts'
 
-export interface OpenFile {
+export interface EvictableFile {
   /** Whether a read or sync in progress needs the descriptor. */
   readonly isBusy: boolean
   /** Returns whether the file was used since the last call, and clears that flag. */
-  takeUse(): boolean
+  takeRecentlyUsed(): boolean
   /** Closes the file's descriptor. The file reopens on its next use. */
-  letGo(): void
+  evictDescriptor(): void
 }
 
 const SPARES = 16
-const NOTHING_FILE = '/dev/null'
-const DESCRIPTORS_UNKNOWN = 1024
+const NULL_DEVICE = '/dev/null'
+const FALLBACK_DESCRIPTOR_LIMIT = 1024
 const FILES_MIN = 16
 const FILES_MAX = 65_536
 const PARTITIONS_PER_FILE = 32
 
-export class OpenFiles {
+export class FileDescriptorCache {
   readonly limit: number
   /** Files that hold a descriptor, in second-chance eviction order. */
-  readonly #files = new Set<OpenFile>()
+  readonly #files = new Set<EvictableFile>()
   readonly #spares: number[] = []
   /** The number of descriptors in use by `withTemporaryDescriptor`. */
-  #heldCount = 0
+  #temporaryCount = 0
 
   constructor(limit: number) {
     this.limit = limit
@@ -46,40 +46,40 @@ export class OpenFiles {
 
   /** The number of descriptors currently used by files, directories and spares. */
   get descriptorCount(): number {
-    return this.#files.size + this.#spares.length + this.#heldCount
+    return this.#files.size + this.#spares.length + this.#temporaryCount
   }
 
   /**
    * Runs a one-off operation, such as a directory sync, and then closes its descriptor. The descriptor is counted until
    * then.
    */
-  async holding(number: number, use: () => Promise<void>): Promise<void> {
-    this.#heldCount++
+  async withTemporaryDescriptor(number: number, use: () => Promise<void>): Promise<void> {
+    this.#temporaryCount++
     try {
       await use()
     } finally {
       fs.closeSync(number)
-      this.#heldCount--
+      this.#temporaryCount--
     }
   }
 
   /** Runs a function that opens one descriptor, and frees one first if the limit is reached. */
-  opening<T>(open: () => T): T {
-    while (this.#files.size >= this.limit && this.#letOneGo());
+  withFreeDescriptor<T>(open: () => T): T {
+    while (this.#files.size >= this.limit && this.#evictOne());
     for (;;) {
       try {
         return open()
       } catch (error) {
-        if (!isExhausted(error) || !(this.#letOneGo() || this.#useSpare())) throw error
+        if (!isExhausted(error) || !(this.#evictOne() || this.#useSpare())) throw error
       }
     }
   }
 
-  add(file: OpenFile): void {
+  add(file: EvictableFile): void {
     this.#files.add(file)
   }
 
-  remove(file: OpenFile): void {
+  remove(file: EvictableFile): void {
     this.#files.delete(file)
     if (this.#spares.length < SPARES) this.#refill()
   }
@@ -89,16 +89,16 @@ export class OpenFiles {
   }
 
   /** Evicts one descriptor with the second-chance algorithm. Returns false if all files are busy. */
-  #letOneGo(): boolean {
+  #evictOne(): boolean {
     let left = 2 * this.#files.size
     for (const file of this.#files) {
       if (left-- === 0) break
       this.#files.delete(file)
-      if (file.isBusy || file.takeUse()) {
+      if (file.isBusy || file.takeRecentlyUsed()) {
         this.#files.add(file)
         continue
       }
-      file.letGo()
+      file.evictDescriptor()
       return true
     }
     return false
@@ -114,7 +114,7 @@ export class OpenFiles {
     // Windows has no practical descriptor limit.
     if (process.platform === 'win32') return
     try {
-      while (this.#spares.length < SPARES) this.#spares.push(fs.openSync(NOTHING_FILE, 'r'))
+      while (this.#spares.length < SPARES) this.#spares.push(fs.openSync(NULL_DEVICE, 'r'))
     } catch (error) {
       if (!isExhausted(error)) throw error
     }
@@ -130,13 +130,13 @@ export function descriptorLimit(): number {
     // /proc is not available on this platform.
   }
   if (process.platform === 'win32') return Number.MAX_SAFE_INTEGER
-  const said = Bun.spawnSync(['sh', '-c', 'ulimit -n']).stdout.toString().trim()
-  if (said === 'unlimited') return Number.MAX_SAFE_INTEGER
-  return Number(said) > 0 ? Number(said) : DESCRIPTORS_UNKNOWN
+  const output = Bun.spawnSync(['sh', '-c', 'ulimit -n']).stdout.toString().trim()
+  if (output === 'unlimited') return Number.MAX_SAFE_INTEGER
+  return Number(output) > 0 ? Number(output) : FALLBACK_DESCRIPTOR_LIMIT
 }
 
 /** Returns the number of descriptors that files may use: half of the limit. The rest is for sockets and other uses. */
-export function filesWithin(descriptors: number): number {
+export function maxOpenFilesFor(descriptors: number): number {
   return Math.min(Math.max(Math.floor(descriptors / 2), FILES_MIN), FILES_MAX)
 }
 
@@ -144,7 +144,7 @@ export function filesWithin(descriptors: number): number {
  * Returns the partition limit for a file descriptor budget. Each partition has two or three frequently used files, so
  * with many more partitions almost every access would reopen a file.
  */
-export function partitionsWithin(files: number): number {
+export function maxPartitionsFor(files: number): number {
   return Math.min(files * PARTITIONS_PER_FILE, limits.PARTITIONS_MAX)
 }
 

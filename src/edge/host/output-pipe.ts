@@ -26,10 +26,10 @@ const POLLERR = 0x08
 const POLLHUP = 0x10
 
 /** Creates an inspector for `fd`. Returns null if it is a file or terminal, or if the platform is unsupported. */
-export function outputPipe(fd: number): OutputPipe | null {
+export function inspectOutputPipe(fd: number): OutputPipe | null {
   const kind = fstatSync(fd)
   if (process.platform !== 'linux' || !(kind.isFIFO() || kind.isSocket())) return null
-  const libc = libcOf()
+  const libc = loadLibc()
   if (libc === null) return null
   const request = kind.isFIFO() ? FIONREAD : TIOCOUTQ
   const count = new Int32Array(1)
@@ -48,7 +48,7 @@ export function outputPipe(fd: number): OutputPipe | null {
   }
 }
 
-function libcOf() {
+function loadLibc() {
   for (const name of LIBC_NAMES) {
     try {
       return dlopen(name, FUNCTIONS).symbols

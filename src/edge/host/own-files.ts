@@ -10,7 +10,7 @@ const FOLDER_MODE = 0o700
 const OTHERS = 0o077
 
 /** Returns the path of the first of `names` that is a symbolic link, or null if there is none. */
-export function linkIn(folder: string, names: readonly string[]): string | null {
+export function findSymlink(folder: string, names: readonly string[]): string | null {
   for (const name of names) {
     const path = join(folder, name)
     if (fs.lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() === true) return path
@@ -21,7 +21,7 @@ export function linkIn(folder: string, names: readonly string[]): string | null 
 /**
  * Creates the directory if it is missing and checks access to it. Returns why it is unusable, or null if it is usable.
  */
-export function folderFault(folder: string): string | null {
+export function checkFolderAccess(folder: string): string | null {
   let path = folder
   try {
     fs.mkdirSync(folder, { recursive: true, mode: FOLDER_MODE })
@@ -43,28 +43,28 @@ export function folderFault(folder: string): string | null {
  * Recursively removes group and other permissions, without following links. Returns the number of entries changed, and
  * the number that could not be changed because another user owns them.
  */
-export function tightenFolder(folder: string): { tightened: number; refused: number } {
-  const told = { tightened: 0, refused: 0 }
+export function restrictFolderPermissions(folder: string): { tightened: number; refused: number } {
+  const counts = { tightened: 0, refused: 0 }
   // Windows has no mode bits. A directory inherits the permissions of its parent.
-  if (process.platform !== 'win32') tighten(folder, told)
-  return told
+  if (process.platform !== 'win32') tighten(folder, counts)
+  return counts
 }
 
-function tighten(path: string, told: { tightened: number; refused: number }): void {
+function tighten(path: string, counts: { tightened: number; refused: number }): void {
   const stat = fs.lstatSync(path, { throwIfNoEntry: false })
   if (stat === undefined || !(stat.isFile() || stat.isDirectory())) return
   if ((stat.mode & OTHERS) !== 0) {
     try {
       fs.chmodSync(path, stat.isDirectory() ? FOLDER_MODE : FILE_MODE)
-      told.tightened++
+      counts.tightened++
     } catch {
-      told.refused++
+      counts.refused++
     }
   }
   if (!stat.isDirectory()) return
   try {
-    for (const name of fs.readdirSync(path)) tighten(join(path, name), told)
+    for (const name of fs.readdirSync(path)) tighten(join(path, name), counts)
   } catch {
-    told.refused++
+    counts.refused++
   }
 }

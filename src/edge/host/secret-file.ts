@@ -6,12 +6,12 @@ import { readFileSync, statSync } from 'node:fs'
  * The permission bits for other users, which must be clear. Group access is allowed, because orchestrators mount
  * secrets that way.
  */
-const EVERYONE = 0o007
+const WORLD_PERMISSION_BITS = 0o007
 
-export type SecretFile = { kind: 'secret'; text: string } | { kind: 'unusable'; why: string }
+export type SecretFileResult = { kind: 'secret'; text: string } | { kind: 'unusable'; why: string }
 
 /** Reads a secret file and trims surrounding whitespace. */
-export function readSecretFile(path: string, { allowsWorldAccess = false } = {}): SecretFile {
+export function readSecretFile(path: string, { allowsWorldAccess = false } = {}): SecretFileResult {
   try {
     if (!allowsWorldAccess && isWorldAccessible(path)) {
       return { kind: 'unusable', why: `${path} is accessible to all users on this host. Run chmod o= ${path}` }
@@ -23,5 +23,5 @@ export function readSecretFile(path: string, { allowsWorldAccess = false } = {})
 }
 
 export function isWorldAccessible(path: string): boolean {
-  return process.platform !== 'win32' && (statSync(path).mode & EVERYONE) !== 0
+  return process.platform !== 'win32' && (statSync(path).mode & WORLD_PERMISSION_BITS) !== 0
 }

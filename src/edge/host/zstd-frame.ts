@@ -14,7 +14,7 @@ const DICTIONARY_ID_BYTES = [0, 1, 2, 4] as const
 const BLOCK_REPEAT = 1
 const BLOCK_RESERVED = 3
 
-export function isWholeZstdFrame(bytes: Uint8Array, contentBytesMax: number): boolean {
+export function isCompleteZstdFrame(bytes: Uint8Array, contentBytesMax: number): boolean {
   if (bytes.length < 6 || readU32(bytes, 0) !== MAGIC) return false
   const descriptor = bytes[4]
   const single = (descriptor & 0x20) !== 0

@@ -2,10 +2,10 @@
 
 import type { ClusterAction, GroupAction, TopicAction } from '../../core/access/index.ts'
 
-export type Method = 'GET' | 'HEAD' | 'POST' | 'PUT' | 'PATCH' | 'DELETE'
+export type HttpMethod = 'GET' | 'HEAD' | 'POST' | 'PUT' | 'PATCH' | 'DELETE'
 
 /** The path parameters of a request, parsed and validated by the router. Absent parameters are empty, null or 0. */
-export interface Address {
+export interface RouteParams {
   readonly topic: string
   readonly partition: number | null
   readonly offset: number
@@ -33,7 +33,7 @@ export interface Address {
  * - All others: the leader of the resource in the path, or in the query for `topics`. At feature levels with remote
  *   partition access, the receiving broker serves the request and contacts the partition leaders.
  */
-export type Leader =
+export type RouteTarget =
   | 'any'
   | 'metadata'
   | 'topic-view'
@@ -51,7 +51,7 @@ export type Leader =
  * authorized as a group of the same name. `topics` come from the query. `listed-…` resources are omitted from the
  * response if forbidden. `group-topics` are checked individually by the handler.
  */
-export type Need =
+export type RequiredPermission =
   | readonly [TopicAction, 'topic' | 'topics' | 'any-topic' | 'listed-topics' | 'group-topics']
   | readonly [GroupAction, 'group' | 'queue' | 'listed-groups']
   | readonly [ClusterAction, 'cluster']
@@ -60,7 +60,7 @@ export type Need =
  * The permissions that a route requires, all of which must be granted. `open` skips authentication. `admitted` accepts
  * any authenticated caller, and each operation is then authorized separately, as on a WebSocket.
  */
-export type Needs = 'open' | 'admitted' | readonly Need[]
+export type RoutePermissions = 'open' | 'admitted' | readonly RequiredPermission[]
 
 /** The route label in metrics. Data routes are labelled by operation, and all others share `control`. */
 export type RouteLabel =

@@ -8,16 +8,16 @@
 // each is counted at the size of the largest. All other responses are streamed and counted exactly.
 
 import { Budget, limits } from '../../core/base/index.ts'
-import type { Allowance, Caller } from '../auth/index.ts'
+import type { PrincipalQuota, Caller } from '../auth/index.ts'
 import { type ByteWriter, Problem } from '../wire/index.ts'
-import { bodyAnswer, jsonText } from './answer.ts'
-import type { AnswerBuffers } from './answer-buffers.ts'
+import { bodyResponse, jsonTextResponse } from './answer.ts'
+import type { ResponseBufferPool } from './answer-buffers.ts'
 
 /** The part of the budget that is reserved for buffered responses. */
-const ALL_WHOLE_BYTES_MAX = 64 * 1024 * 1024
+const BUFFERED_TOTAL_BYTES_MAX = 64 * 1024 * 1024
 /** Responses up to this size are always buffered, because a stream would use more memory than the response. */
 const SMALL_BYTES_MAX = 16 * 1024
-const PIECE_BYTES = 256 * 1024
+const STREAM_CHUNK_BYTES = 256 * 1024
 /** Bun always sends a body of up to this size in the same write as the headers. */
 const JOINED_BYTES_MAX = 15 * 1024
 /** Maximum size for a direct stream. Above it, copying the body costs more than sending the headers in many packets. */
@@ -26,43 +26,43 @@ const JSON_TYPE = 'application/json'
 const LINES_TYPE = 'application/x-ndjson'
 
 /** The connection information that Bun's server provides. */
-export interface Receivers {
+export interface ServerConnectionInfo {
   /** The number of requests, across all connections, whose response has not been completely sent. */
   readonly pendingRequests: number
   requestIP(request: Request): { readonly address: string; readonly port: number } | null
 }
 
 /** The request for which a response is being built. */
-interface Answered {
+interface TrackedRequest {
   readonly request: Request
-  readonly connection: Receivers | null
+  readonly connection: ServerConnectionInfo | null
   readonly caller: Caller
 }
 
-export class AnswersInFlight {
-  readonly #counted = new Budget('answers in flight', limits.ANSWER_BYTES_MAX - ALL_WHOLE_BYTES_MAX)
-  readonly #ofConnections = new Map<string, number>()
+export class ResponseMemoryBudget {
+  readonly #counted = new Budget('answers in flight', limits.ANSWER_BYTES_MAX - BUFFERED_TOTAL_BYTES_MAX)
+  readonly #bytesByConnection = new Map<string, number>()
   /** The server that accepted the requests. Null for in-process requests, whose responses are received immediately. */
-  #connection: Receivers | null = null
+  #connection: ServerConnectionInfo | null = null
   /** The number of requests still in their handler. Bun counts them as pending, so they are subtracted. */
   #handled = 0
   /** The number of open response streams, which Bun also counts as pending. */
   #streams = 0
-  readonly buffers: AnswerBuffers
+  readonly buffers: ResponseBufferPool
   readonly #pushedStreams: () => number
   /** An upper bound on the size of any buffered response that may be unsent. */
-  #largestWhole = 0
+  #largestBuffered = 0
   #latest: Request | null = null
 
   /** `pushedStreams` returns the number of open event streams, which Bun also counts as pending requests. */
-  constructor(buffers: AnswerBuffers, pushedStreams: () => number) {
+  constructor(buffers: ResponseBufferPool, pushedStreams: () => number) {
     this.buffers = buffers
     this.#pushedStreams = pushedStreams
   }
 
   /** An upper bound on the total size of unsent responses. */
   get usedBytes(): number {
-    return this.#counted.used + Math.min(ALL_WHOLE_BYTES_MAX, this.#unsentCount() * this.#largestWhole)
+    return this.#counted.used + Math.min(BUFFERED_TOTAL_BYTES_MAX, this.#unsentCount() * this.#largestBuffered)
   }
 
   /**
@@ -73,7 +73,7 @@ export class AnswersInFlight {
     return this.#counted.used > 0
   }
 
-  began(request: Request): void {
+  requestStarted(request: Request): void {
     this.#handled++
     this.#latest = request
   }
@@ -83,7 +83,7 @@ export class AnswersInFlight {
     return this.#latest !== request
   }
 
-  ended(): void {
+  requestEnded(): void {
     this.#handled--
   }
 
@@ -95,20 +95,20 @@ export class AnswersInFlight {
     this.#streams--
   }
 
-  share({ request, connection, caller }: Answered): AnswerShare {
+  reserve({ request, connection, caller }: TrackedRequest): ResponseReservation {
     if (connection !== null) this.#connection = connection
-    return new AnswerShare(this, request, connection, caller.allowance)
+    return new ResponseReservation(this, request, connection, caller.allowance)
   }
 
   isFullFor(key: string | null): boolean {
     if (this.#counted.isFull) return true
-    return key !== null && (this.#ofConnections.get(key) ?? 0) >= limits.CONNECTION_ANSWER_BYTES_MAX
+    return key !== null && (this.#bytesByConnection.get(key) ?? 0) >= limits.CONNECTION_ANSWER_BYTES_MAX
   }
 
   fits(key: string | null, bytes: number): boolean {
     if (this.#counted.used > 0 && this.#counted.used + bytes > this.#counted.limit) return false
     if (key === null) return true
-    const used = this.#ofConnections.get(key) ?? 0
+    const used = this.#bytesByConnection.get(key) ?? 0
     return used === 0 || used + bytes <= limits.CONNECTION_ANSWER_BYTES_MAX
   }
 
@@ -117,20 +117,20 @@ export class AnswersInFlight {
     if (bytes > 0) this.#counted.take(bytes)
     else this.#counted.release(-bytes)
     if (key === null) return
-    const left = (this.#ofConnections.get(key) ?? 0) + bytes
-    if (left > 0) this.#ofConnections.set(key, left)
-    else this.#ofConnections.delete(key)
+    const left = (this.#bytesByConnection.get(key) ?? 0) + bytes
+    if (left > 0) this.#bytesByConnection.set(key, left)
+    else this.#bytesByConnection.delete(key)
   }
 
-  mayGoWhole(bytes: number): boolean {
+  canSendBuffered(bytes: number): boolean {
     if (bytes <= SMALL_BYTES_MAX) return true
     const unsent = this.#unsentCount()
-    if (unsent === 0) this.#largestWhole = 0
-    return (unsent + 1) * Math.max(this.#largestWhole, bytes) <= ALL_WHOLE_BYTES_MAX
+    if (unsent === 0) this.#largestBuffered = 0
+    return (unsent + 1) * Math.max(this.#largestBuffered, bytes) <= BUFFERED_TOTAL_BYTES_MAX
   }
 
-  goesWhole(bytes: number): void {
-    this.#largestWhole = Math.max(this.#largestWhole, bytes)
+  recordBuffered(bytes: number): void {
+    this.#largestBuffered = Math.max(this.#largestBuffered, bytes)
   }
 
   #unsentCount(): number {
@@ -141,41 +141,46 @@ export class AnswersInFlight {
 }
 
 /** Tracks the memory of one response, from the start of encoding until it has been sent. */
-export class AnswerShare {
-  readonly #answers: AnswersInFlight
+export class ResponseReservation {
+  readonly #budget: ResponseMemoryBudget
   readonly #request: Request
-  readonly #connection: Receivers | null
+  readonly #connection: ServerConnectionInfo | null
   /** The client's address and port, looked up only when bytes must be counted. */
   #key: string | null = null
   #bytes = 0
   #buffer: ByteWriter | null = null
   #isSending = false
-  readonly #allowance: Allowance | null
+  readonly #allowance: PrincipalQuota | null
 
-  constructor(answers: AnswersInFlight, request: Request, connection: Receivers | null, allowance: Allowance | null) {
+  constructor(
+    answers: ResponseMemoryBudget,
+    request: Request,
+    connection: ServerConnectionInfo | null,
+    allowance: PrincipalQuota | null,
+  ) {
     this.#allowance = allowance
-    this.#answers = answers
+    this.#budget = answers
     this.#request = request
     this.#connection = connection
   }
 
   /** Whether the broker-wide budget or this connection's limit is exhausted. */
   get isFull(): boolean {
-    return this.#answers.hasCounted && this.#answers.isFullFor(this.#keyOf())
+    return this.#budget.hasCounted && this.#budget.isFullFor(this.#keyOf())
   }
 
   /** Records the size encoded so far, even if it exceeds the budget. Called before each yield during encoding. */
   set(bytes: number): void {
     if (bytes === this.#bytes) return
     const key = this.#keyOf()
-    this.#answers.add(key, bytes - this.#bytes)
+    this.#budget.add(key, bytes - this.#bytes)
     this.#bytes = bytes
   }
 
   /** Whether a response of about `bytes` may be built or sent. */
   admits(bytes: number): boolean {
-    if (this.isFull || this.#isOver()) return false
-    return this.#answers.mayGoWhole(bytes) || this.#answers.fits(this.#keyOf(), bytes - this.#bytes)
+    if (this.isFull || this.#isOverQuota()) return false
+    return this.#budget.canSendBuffered(bytes) || this.#budget.fits(this.#keyOf(), bytes - this.#bytes)
   }
 
   refusal(): Problem {
@@ -193,14 +198,14 @@ export class AnswerShare {
 
   /** Returns an empty buffer for the response. It returns to the pool after sending, or on `releaseBuffer` or `end`. */
   buffer(): ByteWriter {
-    this.#buffer ??= this.#answers.buffers.take()
+    this.#buffer ??= this.#budget.buffers.take()
     this.#buffer.clear()
     return this.#buffer
   }
 
   /** Returns the buffer to the pool, for example while the request waits for records. */
-  rest(): void {
-    if (this.#buffer !== null) this.#answers.buffers.give(this.#buffer)
+  releaseBuffer(): void {
+    if (this.#buffer !== null) this.#budget.buffers.release(this.#buffer)
     this.#buffer = null
     this.set(0)
   }
@@ -208,37 +213,41 @@ export class AnswerShare {
   /** Creates a JSON response from the buffer's contents. */
   json(): Response {
     const bytes = this.#buffer!.view()
-    const body = this.#goesWhole(bytes.length) ? this.#whole(bytes) : this.#stream(bytes)
-    return body === bytes ? jsonText(bytes) : bodyAnswer(body, JSON_TYPE)
+    const body = this.#trySendBuffered(bytes.length) ? this.#bufferedBody(bytes) : this.#stream(bytes)
+    return body === bytes ? jsonTextResponse(bytes) : bodyResponse(body, JSON_TYPE)
   }
 
   lines(headers: Readonly<Record<string, string>>): Response {
     const bytes = this.#buffer!.view()
-    return bodyAnswer(this.#goesWhole(bytes.length) ? this.#whole(bytes) : this.#stream(bytes), LINES_TYPE, headers)
+    return bodyResponse(
+      this.#trySendBuffered(bytes.length) ? this.#bufferedBody(bytes) : this.#stream(bytes),
+      LINES_TYPE,
+      headers,
+    )
   }
 
   /** Creates a response from a copy of `bytes`. */
   send(bytes: Uint8Array, contentType: string, headers: Readonly<Record<string, string>>): Response {
-    const body = this.#goesWhole(bytes.length) ? this.#whole(bytes) : this.#stream(bytes.slice())
-    return bodyAnswer(body, contentType, headers)
+    const body = this.#trySendBuffered(bytes.length) ? this.#bufferedBody(bytes) : this.#stream(bytes.slice())
+    return bodyResponse(body, contentType, headers)
   }
 
   /** Must be called when the handler finishes. Releases the buffer unless the response is being streamed. */
   end(): void {
-    if (!this.#isSending) this.rest()
+    if (!this.#isSending) this.releaseBuffer()
   }
 
-  #isOver(): boolean {
+  #isOverQuota(): boolean {
     return this.#allowance !== null && this.#allowance.waitMs('fetchBytes') > 0
   }
 
   /**
    * Charges the fetch quota and returns whether the response may be sent buffered. Called once, with the final size.
    */
-  #goesWhole(bytes: number): boolean {
+  #trySendBuffered(bytes: number): boolean {
     this.#allowance?.take('fetchBytes', bytes)
-    if (!this.#answers.mayGoWhole(bytes)) return false
-    this.#answers.goesWhole(bytes)
+    if (!this.#budget.canSendBuffered(bytes)) return false
+    this.#budget.recordBuffered(bytes)
     return true
   }
 
@@ -246,9 +255,9 @@ export class AnswerShare {
    * Returns the body of a buffered response, which copies `bytes`. If a large response is returned in a later tick than
    * its request, Bun sends its headers in about thirty packets, unless the body is a direct stream.
    */
-  #whole(bytes: Uint8Array): Uint8Array | ReadableStream<Uint8Array> {
+  #bufferedBody(bytes: Uint8Array): Uint8Array | ReadableStream<Uint8Array> {
     if (bytes.length <= JOINED_BYTES_MAX || bytes.length > DIRECT_BYTES_MAX) return bytes
-    if (!this.#answers.isLate(this.#request)) return bytes
+    if (!this.#budget.isLate(this.#request)) return bytes
     const copy = bytes.slice() as Uint8Array<ArrayBuffer>
     return new ReadableStream<Uint8Array>({
       type: 'direct',
@@ -267,12 +276,12 @@ export class AnswerShare {
     let at = 0
     this.#isSending = true
     this.set(this.#buffer?.bytes.length ?? bytes.length)
-    this.#answers.streamOpened()
+    this.#budget.streamOpened()
     return new ReadableStream<Uint8Array>(
       {
         pull: (controller) => {
           if (at < bytes.length) {
-            const end = Math.min(at + PIECE_BYTES, bytes.length)
+            const end = Math.min(at + STREAM_CHUNK_BYTES, bytes.length)
             controller.enqueue(bytes.subarray(at, end))
             at = end
             return
@@ -290,8 +299,8 @@ export class AnswerShare {
   #sent(): void {
     if (!this.#isSending) return
     this.#isSending = false
-    this.#answers.streamClosed()
-    this.rest()
+    this.#budget.streamClosed()
+    this.releaseBuffer()
   }
 
   #keyOf(): string | null {

@@ -3,23 +3,23 @@
 import type { Budget } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
 import type { FetchStart, ReadMode } from '../../core/contracts/index.ts'
-import type { Caller, Gate } from '../auth/index.ts'
-import type { Problem, RecordsWriter } from '../wire/index.ts'
-import type { BodyRoom } from './body/body-room.ts'
-import type { Bodies } from './body/body.ts'
-import type { BodyKinds } from './body/media-type.ts'
-import type { AnswerBuffers } from './answer-buffers.ts'
-import type { AnswersInFlight, Receivers } from './answers-in-flight.ts'
-import type { Span } from './span.ts'
+import type { Caller, RequestAuthenticator } from '../auth/index.ts'
+import type { Problem, RecordsJsonWriter } from '../wire/index.ts'
+import type { BodyMemoryBudget } from './body/body-room.ts'
+import type { RequestBodyReader } from './body/body.ts'
+import type { BodyKindCache } from './body/media-type.ts'
+import type { ResponseBufferPool } from './answer-buffers.ts'
+import type { ResponseMemoryBudget, ServerConnectionInfo } from './answers-in-flight.ts'
+import type { RequestSpan } from './span.ts'
 
 /**
  * Header values by lower-case name. Copying all headers once is cheaper than eight lookups, and exposes the
  * `Naru-Header-*` ones.
  */
-export type HeaderBag = Readonly<Record<string, string | undefined>>
+export type RequestHeaderMap = Readonly<Record<string, string | undefined>>
 
 /** The server's connection controls. In-process requests have none. */
-export interface Connection extends Receivers {
+export interface Connection extends ServerConnectionInfo {
   timeout(request: Request, seconds: number): void
   upgrade(request: Request, options: object): boolean
 }
@@ -34,7 +34,7 @@ export interface StreamRequest extends ReadMode {
 }
 
 /** The entry point of the push module, which serves WebSockets and event streams. */
-export interface PushDoor {
+export interface PushUpgradeHandler {
   /** Upgrades the request to a WebSocket. Returns null on success, in which case no HTTP response is needed. */
   upgrade(
     request: Request,
@@ -43,41 +43,41 @@ export interface PushDoor {
     connection: Connection,
   ): Problem | null
   /** Opens an event stream. `onEnd` is called once, when the stream ends or the request is rejected. */
-  stream(asked: StreamRequest, caller: Caller, onEnd: () => void): Promise<Response | Problem>
+  stream(request: StreamRequest, caller: Caller, onEnd: () => void): Promise<Response | Problem>
   /** The number of open event streams. */
   readonly streamCount: number
 }
 
-export interface Call {
+export interface RequestCall {
   readonly request: Request
   /** The authenticated caller. It has no permissions on open routes, or until a new credential has been verified. */
   caller: Caller
-  readonly headers: HeaderBag
+  readonly headers: RequestHeaderMap
   /** The request path, not percent-decoded. */
   readonly path: string
   /** The query string, without the question mark. */
   readonly queryText: string
   readonly connection: Connection | null
   /** The trace span, or null if the request is not traced. */
-  readonly span: Span | null
+  readonly span: RequestSpan | null
 }
 
 /** The dependencies shared by all data-path handlers. */
-export interface DataPath {
+export interface DataPathDeps {
   readonly broker: Broker
-  readonly gate: Gate
-  readonly bodies: Bodies
-  readonly kinds: BodyKinds
-  readonly room: BodyRoom
-  readonly buffers: AnswerBuffers
-  readonly answers: AnswersInFlight
-  readonly records: RecordsWriter
+  readonly authenticator: RequestAuthenticator
+  readonly bodies: RequestBodyReader
+  readonly kinds: BodyKindCache
+  readonly bodyMemory: BodyMemoryBudget
+  readonly buffers: ResponseBufferPool
+  readonly responseMemory: ResponseMemoryBudget
+  readonly records: RecordsJsonWriter
   /** Limits the number of concurrent topic searches. */
   readonly searches: Budget
   readonly lingerMs: number
   readonly heartbeatMs: number
   /** Forwards a client's request to the broker at `address`. */
-  askOther(request: Request, caller: Caller, address: string): Promise<Response>
+  forwardToBroker(request: Request, caller: Caller, address: string): Promise<Response>
   /** Reports an unexpected error that can no longer be returned in a response. */
   onFailure(error: unknown): void
 }

@@ -1,19 +1,19 @@
 // Process-level state that the operator routes expose: health, statistics, log events and settings. The composition
 // root supplies it.
 
-import type { Health } from '../../core/health/index.ts'
+import type { HealthMonitor } from '../../core/health/index.ts'
 import type { SettingsView } from '../wire/index.ts'
 
-export interface Monitor {
-  readonly health: Health
+export interface ProcessMonitor {
+  readonly health: HealthMonitor
   readonly stats: StatsSource
-  readonly events: EventSource
+  readonly events: RecentEventSource
   readonly settings: Omit<SettingsView, 'broker'>
 }
 
 /** Provides time series of statistics. NaN marks a missing sample. */
 export interface StatsSource {
-  since(ask: {
+  since(query: {
     /** The topic or group to report on, or null for the broker. */
     readonly of: { readonly kind: 'topic' | 'group'; readonly name: string } | null
     readonly sinceMs: number
@@ -25,7 +25,7 @@ export interface StatsSource {
 }
 
 /** Provides the most recent log events. */
-export interface EventSource {
+export interface RecentEventSource {
   after(id: string): Iterable<{
     readonly id: string
     readonly atMs: number

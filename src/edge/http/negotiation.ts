@@ -4,9 +4,9 @@
 import { parse } from 'content-type'
 import Negotiator from 'negotiator'
 
-export type Form = 'json' | 'lines' | 'events'
+export type ResponseFormat = 'json' | 'lines' | 'events'
 
-export const LINE_TYPES = [
+export const NDJSON_MEDIA_TYPES = [
   'application/x-ndjson',
   'application/ndjson',
   'application/jsonl',
@@ -14,9 +14,9 @@ export const LINE_TYPES = [
   'application/jsonlines',
   'application/x-jsonl',
 ]
-const TYPES: Readonly<Record<Form, readonly string[]>> = {
+const TYPES: Readonly<Record<ResponseFormat, readonly string[]>> = {
   json: ['application/json'],
-  lines: LINE_TYPES,
+  lines: NDJSON_MEDIA_TYPES,
   events: ['text/event-stream'],
 }
 
@@ -24,7 +24,7 @@ const TYPES: Readonly<Record<Form, readonly string[]>> = {
  * Returns the offered format that the client prefers. Returns the first if it has no preference, or null if it accepts
  * none.
  */
-export function preferredForm<Offered extends Form>(
+export function negotiateFormat<Offered extends ResponseFormat>(
   accept: string | undefined,
   offered: readonly Offered[],
 ): Offered | null {

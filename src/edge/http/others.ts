@@ -2,16 +2,16 @@
 // receives the caller's identity, omits data that the caller may not see, and does not forward the request further.
 
 import { Problem } from '../wire/index.ts'
-import { jsonAnswer, problemAnswer } from './answer.ts'
-import type { ControlCall, ControlPath } from './operation/table.ts'
-import { PASSED_ON } from './passed-on.ts'
+import { jsonResponse, problemResponse } from './answer.ts'
+import type { ControlCall, ControlPathDeps } from './operation/table.ts'
+import { FORWARDED_HEADER } from './passed-on.ts'
 
 /** Timeout for each broker's response. A healthy broker responds immediately. */
-const ANSWER_MS = 2_000
+const FAN_OUT_TIMEOUT_MS = 2_000
 /** The highest valid broker id. */
-export const BROKER_MAX = 1_000_000
+export const BROKER_ID_MAX = 1_000_000
 
-export interface Told<View> {
+export interface FanOutResponse<View> {
   readonly broker: number
   /** The HTTP status, or 0 if the broker did not respond. */
   readonly status: number
@@ -20,33 +20,36 @@ export interface Told<View> {
 }
 
 /** Whether another broker forwarded this request, in which case the response must cover only this broker. */
-export function isPassedOn({ headers }: ControlCall): boolean {
-  return headers[PASSED_ON] !== undefined
+export function isForwardedRequest({ headers }: ControlCall): boolean {
+  return headers[FORWARDED_HEADER] !== undefined
 }
 
 /** Sends the request to all other live brokers, or to broker `only`. If `search` is given, it replaces the query. */
-export async function askOthers<View>(
-  path: ControlPath,
+export async function fanOutToBrokers<View>(
+  path: ControlPathDeps,
   { request, caller }: ControlCall,
   { only = null, search }: { readonly only?: number | null; readonly search?: URLSearchParams } = {},
-): Promise<Told<View>[]> {
+): Promise<FanOutResponse<View>[]> {
   const url = new URL(request.url)
   if (search !== undefined) url.search = search.toString()
   const others = [...path.broker.image.liveBrokers()].filter(({ nodeId, address }) => {
     return address !== '' && nodeId !== path.nodeId && (only === null || only === nodeId)
   })
   return Promise.all(
-    others.map(async ({ nodeId, address }): Promise<Told<View>> => {
-      const asked = new Request(url.href, { headers: request.headers, signal: AbortSignal.timeout(ANSWER_MS) })
+    others.map(async ({ nodeId, address }): Promise<FanOutResponse<View>> => {
+      const forwarded = new Request(url.href, {
+        headers: request.headers,
+        signal: AbortSignal.timeout(FAN_OUT_TIMEOUT_MS),
+      })
       try {
-        const answer = await path.askOther(asked, caller, address)
-        const { status } = answer
+        const response = await path.forwardToBroker(forwarded, caller, address)
+        const { status } = response
         // The forwarder on this broker generates a 503 if the other broker is unreachable.
         const isReached = status !== 503
         return {
           broker: nodeId,
           status: isReached ? status : 0,
-          view: status === 200 ? ((await answer.json()) as View) : null,
+          view: status === 200 ? ((await response.json()) as View) : null,
         }
       } catch {
         return { broker: nodeId, status: 0, view: null }
@@ -56,12 +59,12 @@ export async function askOthers<View>(
 }
 
 /** Relays the request to one specific broker, for data that only that broker has. */
-export async function answerOfOther(path: ControlPath, call: ControlCall, only: number): Promise<Response> {
-  const [told] = isPassedOn(call) ? [] : await askOthers<object>(path, call, { only })
-  const view = told?.view ?? null
-  return view === null ? problemAnswer(notLive(only)) : jsonAnswer(view)
+export async function relayToBroker(path: ControlPathDeps, call: ControlCall, only: number): Promise<Response> {
+  const [result] = isForwardedRequest(call) ? [] : await fanOutToBrokers<object>(path, call, { only })
+  const view = result?.view ?? null
+  return view === null ? problemResponse(brokerNotLiveProblem(only)) : jsonResponse(view)
 }
 
-export function notLive(broker: number): Problem {
+export function brokerNotLiveProblem(broker: number): Problem {
   return new Problem('unknown-broker', `Broker ${broker} does not exist or is not responding`, { broker })
 }

@@ -1,9 +1,9 @@
 // The header that marks a request as forwarded by another broker and identifies its caller. Such a request is never
 // forwarded again.
 
-export const PASSED_ON = 'naru-passed-on'
+export const FORWARDED_HEADER = 'naru-passed-on'
 /**
  * The header value that means the forwarding broker created the topic for this request, which the response must report.
  * Other values do not affect the response.
  */
-export const TOPIC_CREATED = 'created'
+export const FORWARDED_TOPIC_CREATED = 'created'

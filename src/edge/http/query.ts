@@ -1,14 +1,21 @@
 // Parses a query string and validates it against the operation's parameters. An unknown name is rejected with a
 // suggestion, because ignoring a typo such as `form=latest` would start the read at the wrong end of the log.
 
-import { durationMs, nearestName, notADuration, notASize, Problem, sizeBytes } from '../wire/index.ts'
+import {
+  parseDurationMs,
+  nearestName,
+  invalidDurationProblem,
+  invalidSizeProblem,
+  Problem,
+  parseSizeBytes,
+} from '../wire/index.ts'
 
 /** The only parameter that may be repeated. Its values are not split at commas. */
 const REPEATABLE = 'tag'
 const NOTHING: ReadonlyMap<string, string> = new Map()
 const NONE: readonly string[] = []
 
-export class Query {
+export class QueryParams {
   readonly #values: ReadonlyMap<string, string>
   /** Every value of `tag`, in the order given. */
   readonly tag: readonly string[]
@@ -18,18 +25,18 @@ export class Query {
     this.tag = tag
   }
 
-  static readonly none = new Query(NOTHING, NONE)
+  static readonly none = new QueryParams(NOTHING, NONE)
 
   /** Parses and validates a query string, given without the question mark. */
-  static parse(text: string, known: readonly string[]): Query | Problem {
-    if (text === '') return Query.none
+  static parse(text: string, known: readonly string[]): QueryParams | Problem {
+    if (text === '') return QueryParams.none
     const values = new Map<string, string>()
     const tag: string[] = []
     for (const pair of text.split('&')) {
       if (pair === '') continue
       const equals = pair.indexOf('=')
-      const name = decoded(equals < 0 ? pair : pair.slice(0, equals))
-      const value = decoded(equals < 0 ? '' : pair.slice(equals + 1))
+      const name = decodeComponent(equals < 0 ? pair : pair.slice(0, equals))
+      const value = decodeComponent(equals < 0 ? '' : pair.slice(equals + 1))
       if (name === null || value === null) {
         return new Problem('malformed', 'The query string has invalid percent-encoding')
       }
@@ -39,21 +46,21 @@ export class Query {
         return new Problem('malformed', `The query parameter ${name} appears more than once`, { parameter: name })
       values.set(name, value)
     }
-    return new Query(values, tag)
+    return new QueryParams(values, tag)
   }
 
   /** Returns one parameter's value without validating the others. Returns null if it is absent or cannot be decoded. */
   static valueIn(text: string, name: string): string | null {
     for (const pair of text.split('&')) {
       const equals = pair.indexOf('=')
-      if (equals >= 0 && decoded(pair.slice(0, equals)) === name) return decoded(pair.slice(equals + 1))
+      if (equals >= 0 && decodeComponent(pair.slice(0, equals)) === name) return decodeComponent(pair.slice(equals + 1))
     }
     return null
   }
 
   /** Returns the query string with one parameter removed. */
   static without(text: string, name: string): string {
-    const others = text.split('&').filter((pair) => decoded(pair.split('=', 1)[0]) !== name)
+    const others = text.split('&').filter((pair) => decodeComponent(pair.split('=', 1)[0]) !== name)
     return others.join('&')
   }
 
@@ -83,16 +90,16 @@ export class Query {
   duration(name: string, fallback: number, maxMs: number): number | Problem {
     const text = this.#values.get(name)
     if (text === undefined) return fallback
-    const ms = durationMs(text)
-    if (ms === null) return notADuration(name)
+    const ms = parseDurationMs(text)
+    if (ms === null) return invalidDurationProblem(name)
     return ms <= maxMs ? ms : new Problem('malformed', `${name} must be at most ${maxMs / 1_000}s`, { parameter: name })
   }
 
   size(name: string, fallback: number, maxBytes: number): number | Problem {
     const text = this.#values.get(name)
     if (text === undefined) return fallback
-    const bytes = sizeBytes(text)
-    if (bytes === null) return notASize(name)
+    const bytes = parseSizeBytes(text)
+    if (bytes === null) return invalidSizeProblem(name)
     return bytes <= maxBytes
       ? bytes
       : new Problem('malformed', `${name} must be at most ${maxBytes}B`, { parameter: name })
@@ -106,7 +113,7 @@ export class Query {
   }
 }
 
-function decoded(text: string): string | null {
+function decodeComponent(text: string): string | null {
   if (!text.includes('%') && !text.includes('+')) return text
   try {
     return decodeURIComponent(text.replaceAll('+', ' '))

@@ -1,7 +1,7 @@
 // Parses and formats the `traceparent` and `tracestate` headers of W3C Trace Context.
 
-import { type HeaderText, sharedHeaders } from '../../core/record/index.ts'
-import type { HeaderBag } from './call.ts'
+import { type HeaderText, encodeSharedHeaders } from '../../core/record/index.ts'
+import type { RequestHeaderMap } from './call.ts'
 
 export interface TraceContext {
   /** The trace id, as 32 hexadecimal digits. */
@@ -15,19 +15,19 @@ export interface TraceContext {
 /** Matches a `tracestate` of up to 512 characters, the length that the standard requires systems to propagate. */
 const TRACESTATE = /^[\x20-\x7e]{1,512}$/
 /** Matches a `traceparent`. Future versions may append fields. */
-const FORM = /^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$/
+const TRACEPARENT_PATTERN = /^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$/
 const ZEROS = /^0+$/
 const SAMPLED = 1
 
 /** Parses a `traceparent` header. Returns null if it is invalid, and the request is then treated as having none. */
 export function readTraceparent(text: string): TraceContext | null {
-  const [, version, traceId, spanId, flags, more] = FORM.exec(text) ?? []
+  const [, version, traceId, spanId, flags, more] = TRACEPARENT_PATTERN.exec(text) ?? []
   if (version === undefined || version === 'ff' || (version === '00' && more !== undefined)) return null
   if (ZEROS.test(traceId) || ZEROS.test(spanId)) return null
   return { traceId, spanId, isSampled: (Number.parseInt(flags, 16) & SAMPLED) !== 0 }
 }
 
-export function traceparentOf({ traceId, spanId }: Pick<TraceContext, 'traceId' | 'spanId'>): string {
+export function formatTraceparent({ traceId, spanId }: Pick<TraceContext, 'traceId' | 'spanId'>): string {
   return `00-${traceId}-${spanId}-01`
 }
 
@@ -35,12 +35,12 @@ export function traceparentOf({ traceId, spanId }: Pick<TraceContext, 'traceId' 
  * Encodes the request's trace headers as record headers, so that consumers can continue the trace. Returns undefined if
  * there is no valid `traceparent`.
  */
-export function traceHeaders({ traceparent, tracestate }: HeaderBag): Uint8Array | undefined {
+export function traceHeaders({ traceparent, tracestate }: RequestHeaderMap): Uint8Array | undefined {
   if (traceparent === undefined || readTraceparent(traceparent) === null) return undefined
-  const state: HeaderText[] = isKept(tracestate) ? [['tracestate', tracestate]] : []
-  return sharedHeaders([['traceparent', traceparent], ...state])
+  const state: HeaderText[] = isValidTracestate(tracestate) ? [['tracestate', tracestate]] : []
+  return encodeSharedHeaders([['traceparent', traceparent], ...state])
 }
 
-export function isKept(tracestate: string | undefined): tracestate is string {
+export function isValidTracestate(tracestate: string | undefined): tracestate is string {
   return tracestate !== undefined && TRACESTATE.test(tracestate)
 }

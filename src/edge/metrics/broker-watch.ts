@@ -2,33 +2,33 @@
 // cost nothing between scrapes.
 
 import type { Broker } from '../../core/broker/index.ts'
-import { FETCH_WAYS } from '../../core/replicas/index.ts'
+import { DELIVERY_MODES } from '../../core/replicas/index.ts'
 import type { MetricLabels } from '../../core/ports/index.ts'
-import { watchGroups } from './coordinators/group-watch.ts'
-import { watchQueues } from './coordinators/queue-watch.ts'
-import { PartitionCounts } from './partition-counts.ts'
-import { watchReplication } from './replication-watch.ts'
+import { registerGroupMetrics } from './coordinators/group-watch.ts'
+import { registerQueueMetrics } from './coordinators/queue-watch.ts'
+import { PartitionStateCounter } from './partition-counts.ts'
+import { registerReplicationMetrics } from './replication-watch.ts'
 import type { MetricsRegistry } from './registry.ts'
-import { watchSchedules } from './coordinators/schedule-watch.ts'
-import { watchTopics } from './topic-watch.ts'
-import { watchTransactions } from './coordinators/transaction-watch.ts'
+import { registerScheduleMetrics } from './coordinators/schedule-watch.ts'
+import { registerTopicMetrics } from './topic-watch.ts'
+import { registerTransactionMetrics } from './coordinators/transaction-watch.ts'
 
 const DISK_STATES = ['ok', 'low', 'refusing'] as const
 
 /** Broker properties that are constant for the life of the process. Most are exported as labels. */
-export interface BrokerFacts {
+export interface StaticBrokerInfo {
   readonly version: string
   readonly commit: string
   readonly bun: string
   readonly rack: string
   readonly featureLevelNewest: number
   /** Maximum number of topics, and of queues, that get their own series. */
-  readonly namesMax: number
+  readonly trackedNamesMax: number
 }
 
 /** Registers all metrics that are read from the broker. Call it once, after the broker has been created. */
-export function watchBroker(registry: MetricsRegistry, broker: Broker, facts: BrokerFacts): void {
-  const { version, commit, bun, rack, featureLevelNewest, namesMax } = facts
+export function registerBrokerMetrics(registry: MetricsRegistry, broker: Broker, facts: StaticBrokerInfo): void {
+  const { version, commit, bun, rack, featureLevelNewest, trackedNamesMax: trackedNamesMax } = facts
   const { clusterId, nodeId } = broker.identity
   registry.gauge('naru_build_info', () => 1, { version, commit, bun })
   registry.gauge('naru_broker_info', () => 1, { cluster_id: clusterId, broker: String(nodeId), rack })
@@ -36,28 +36,28 @@ export function watchBroker(registry: MetricsRegistry, broker: Broker, facts: Br
   registry.gauge('naru_feature_level', () => broker.image.featureLevel, { level: 'in_force' })
   registry.gauge('naru_time_seconds', () => broker.nowMs() / 1_000)
   registry.gauge('naru_fetch_waiting', () => broker.status.waiters)
-  watchTraffic(registry, broker)
-  watchStorage(registry, broker)
-  watchCluster(registry, broker)
-  watchReplication(registry, broker)
-  watchTopics(registry, broker, namesMax)
-  watchGroups(registry, broker)
-  watchTransactions(registry, broker)
-  watchQueues(registry, broker, namesMax)
-  watchSchedules(registry, broker)
+  registerThroughputMetrics(registry, broker)
+  registerDiskMetrics(registry, broker)
+  registerClusterMetrics(registry, broker)
+  registerReplicationMetrics(registry, broker)
+  registerTopicMetrics(registry, broker, trackedNamesMax)
+  registerGroupMetrics(registry, broker)
+  registerTransactionMetrics(registry, broker)
+  registerQueueMetrics(registry, broker, trackedNamesMax)
+  registerScheduleMetrics(registry, broker)
 }
 
 /** Registers the counters of produced and fetched records and bytes. They exclude internal topics. */
-function watchTraffic(registry: MetricsRegistry, { traffic }: Broker): void {
+function registerThroughputMetrics(registry: MetricsRegistry, { traffic }: Broker): void {
   registry.total('naru_produce_records_total', () => traffic.producedRecords)
   registry.total('naru_produce_bytes_total', () => traffic.producedBytes)
   registry.total('naru_produce_batches_total', () => traffic.producedBatches)
   registry.total('naru_fetch_records_total', () => traffic.fetchedRecords)
-  for (const via of FETCH_WAYS) registry.total('naru_fetch_bytes_total', () => traffic.fetchedBytes[via], { via })
+  for (const via of DELIVERY_MODES) registry.total('naru_fetch_bytes_total', () => traffic.fetchedBytes[via], { via })
   registry.total('naru_produce_replayed_total', () => traffic.replayedBySequence, { by: 'sequence' })
 }
 
-function watchStorage(registry: MetricsRegistry, broker: Broker): void {
+function registerDiskMetrics(registry: MetricsRegistry, broker: Broker): void {
   const disk = (): Broker['status']['disk'] => broker.status.disk
   registry.gauge('naru_disk_free_bytes', () => disk().freeBytes)
   registry.gauge('naru_disk_size_bytes', () => disk().totalBytes)
@@ -68,7 +68,7 @@ function watchStorage(registry: MetricsRegistry, broker: Broker): void {
 
 /**
  * Returns `low` if free space is below the soft limit, and `refusing` if it is below the hard limit, at which produce
- * requests are rejected. See `DiskSpace`.
+ * requests are rejected. See `DiskSpaceMonitor`.
  */
 function diskState({ level, isLow }: Broker['status']['disk']): (typeof DISK_STATES)[number] {
   if (level === 'ok') return 'ok'
@@ -79,12 +79,12 @@ function diskState({ level, isLow }: Broker['status']['disk']): (typeof DISK_STA
  * Registers the cluster metrics, most of which come from this broker's metadata. Only the controller reports offline
  * partitions and reassignments, so that a sum across brokers is correct.
  */
-function watchCluster(registry: MetricsRegistry, broker: Broker): void {
+function registerClusterMetrics(registry: MetricsRegistry, broker: Broker): void {
   const { nodeId } = broker.identity
   const isController = (): boolean => broker.member.controller === nodeId
   registry.gauge('naru_topics', () => broker.image.topicCount)
-  const partitions = new PartitionCounts(broker)
-  registry.beforeEachPage(() => partitions.measure())
+  const partitions = new PartitionStateCounter(broker)
+  registry.beforeScrape(() => partitions.measure())
   registry.gauge('naru_partitions_held', () => partitions.latest.held)
   registry.gauge('naru_partitions_led', () => partitions.latest.led)
   registry.gauge('naru_partitions_under_min_isr', () => partitions.latest.underMinIsr)

@@ -1,14 +1,14 @@
 // The catalogue of all metrics. A metric cannot be registered unless it is listed here. Dashboards and alerts depend on
-// the names and labels, so a renamed metric is also served under its old name (see `ALIASES`).
+// the names and labels, so a renamed metric is also served under its old name (see `DEPRECATED_METRIC_ALIASES`).
 //
 // Label values come from fixed sets, broker ids, or a bounded number of tracked group and topic names. Client
 // addresses, principals, members, keys and partitions are never labels, because clients must not be able to create an
 // unbounded number of series. Counter names end in `_total`, and the base units are seconds and bytes.
 
-export type FamilyType = 'counter' | 'gauge' | 'histogram'
+export type MetricType = 'counter' | 'gauge' | 'histogram'
 
-export interface Family {
-  readonly type: FamilyType
+export interface MetricFamily {
+  readonly type: MetricType
   /** The HELP text of the metric, including its unit. */
   readonly help: string
   readonly labels: readonly string[]
@@ -16,21 +16,21 @@ export interface Family {
   readonly buckets: readonly number[]
 }
 
-const counter = (help: string, ...labels: string[]): Family => ({ type: 'counter', help, labels, buckets: [] })
-const gauge = (help: string, ...labels: string[]): Family => ({ type: 'gauge', help, labels, buckets: [] })
-const histogram = (help: string, buckets: readonly number[], ...labels: string[]): Family => ({
+const counter = (help: string, ...labels: string[]): MetricFamily => ({ type: 'counter', help, labels, buckets: [] })
+const gauge = (help: string, ...labels: string[]): MetricFamily => ({ type: 'gauge', help, labels, buckets: [] })
+const histogram = (help: string, buckets: readonly number[], ...labels: string[]): MetricFamily => ({
   type: 'histogram',
   help,
   labels,
   buckets,
 })
 
-const REQUEST_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 2.5, 10]
-const SYNC_SECONDS = [0.0001, 0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 1]
-const LATENESS_SECONDS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5, 60, 3600]
-const LAG_SECONDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5]
+const REQUEST_BUCKETS_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 2.5, 10]
+const SYNC_BUCKETS_SECONDS = [0.0001, 0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 1]
+const LATENESS_BUCKETS_SECONDS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5, 60, 3600]
+const LAG_BUCKETS_SECONDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5]
 
-export const CATALOGUE = {
+export const METRIC_CATALOGUE = {
   // --- Process metrics ---
   naru_build_info: gauge(
     'Always 1. The labels contain the version and commit of the executable and the Bun version.',
@@ -57,14 +57,14 @@ export const CATALOGUE = {
   process_start_time_seconds: gauge('Start time of the process in seconds since the Unix epoch.'),
   naru_time_seconds: gauge('Clock that this broker uses for record timestamps, in seconds since the Unix epoch.'),
   naru_memory_bytes: gauge('Memory used by the JavaScript runtime in bytes, by kind.', 'kind'),
-  naru_loop_lag_seconds: histogram('Event loop lag in seconds, measured with a 100 ms timer.', LAG_SECONDS),
+  naru_loop_lag_seconds: histogram('Event loop lag in seconds, measured with a 100 ms timer.', LAG_BUCKETS_SECONDS),
   naru_loop_step_seconds: histogram(
     'Duration in seconds of the longest task that delayed the 100 ms event loop timer, by kind of task.',
-    LAG_SECONDS,
+    LAG_BUCKETS_SECONDS,
     'kind',
   ),
   naru_loop_stalls_total: counter('Number of times the event loop lag exceeded 50 ms.'),
-  naru_metrics_scrape_seconds: histogram('Time to render the /metrics response in seconds.', LAG_SECONDS),
+  naru_metrics_scrape_seconds: histogram('Time to render the /metrics response in seconds.', LAG_BUCKETS_SECONDS),
   naru_tls_not_after_seconds: gauge('Expiry time of the TLS certificate in seconds since the Unix epoch.'),
   naru_log_events_total: counter('Log lines written by the broker, by level.', 'level'),
 
@@ -72,7 +72,7 @@ export const CATALOGUE = {
   naru_http_requests_total: counter('Completed HTTP requests, by route and status class.', 'route', 'status'),
   naru_http_request_seconds: histogram(
     'HTTP request latency in seconds. Excludes long polls and streams.',
-    REQUEST_SECONDS,
+    REQUEST_BUCKETS_SECONDS,
     'route',
     'status',
   ),
@@ -173,7 +173,7 @@ export const CATALOGUE = {
   naru_reassignment_remaining_bytes: gauge(
     'Bytes still to be copied to new replicas of the partitions that this broker leads.',
   ),
-  naru_log_sync_seconds: histogram('Duration of one group commit (batched fsync) in seconds.', SYNC_SECONDS),
+  naru_log_sync_seconds: histogram('Duration of one group commit (batched fsync) in seconds.', SYNC_BUCKETS_SECONDS),
   naru_log_synced_files_total: counter('Files fsynced by group commits.'),
   naru_log_synced_files: counter('Deprecated alias of naru_log_synced_files_total.'),
   naru_log_open_files: gauge('Open partition log files.'),
@@ -238,7 +238,7 @@ export const CATALOGUE = {
   // --- Archive metrics ---
   naru_archive_request_seconds: histogram(
     'Latency of requests to the archive storage in seconds, by operation and result.',
-    REQUEST_SECONDS,
+    REQUEST_BUCKETS_SECONDS,
     'op',
     'result',
   ),
@@ -265,7 +265,7 @@ export const CATALOGUE = {
   naru_schedule_dropped_total: counter('Delayed records dropped because their topic was deleted.'),
   naru_schedule_lateness_seconds: histogram(
     'Time between the due time and the delivery of a delayed record, in seconds.',
-    LATENESS_SECONDS,
+    LATENESS_BUCKETS_SECONDS,
   ),
 
   // --- Cluster metrics ---
@@ -287,17 +287,17 @@ export const CATALOGUE = {
 
   // --- This metric must be last, because it counts the series rendered before it. ---
   naru_metrics_series: gauge('Number of series in the /metrics response.'),
-} as const satisfies Readonly<Record<string, Family>>
+} as const satisfies Readonly<Record<string, MetricFamily>>
 
-export type MetricName = keyof typeof CATALOGUE
+export type MetricName = keyof typeof METRIC_CATALOGUE
 
-export function familyOf(name: string): Family {
-  if (!Object.hasOwn(CATALOGUE, name)) throw new Error(`${name} is not in the catalogue of metrics`)
-  return CATALOGUE[name as MetricName]
+export function getMetricFamily(name: string): MetricFamily {
+  if (!Object.hasOwn(METRIC_CATALOGUE, name)) throw new Error(`${name} is not in the catalogue of metrics`)
+  return METRIC_CATALOGUE[name as MetricName]
 }
 
 /** Maps each deprecated metric name to the current metric whose samples it repeats. */
-export const ALIASES: ReadonlyMap<string, string> = new Map([
+export const DEPRECATED_METRIC_ALIASES: ReadonlyMap<string, string> = new Map([
   ['naru_waiters', 'naru_fetch_waiting'],
   ['naru_log_synced_files', 'naru_log_synced_files_total'],
 ])

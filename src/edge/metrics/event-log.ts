@@ -7,11 +7,11 @@ import {
   type EventLevel,
   type Events,
   type EventSink,
-  eventsInto,
+  createEventLogger,
   type Meter,
 } from '../../core/ports/index.ts'
 
-export interface KeptEvent {
+export interface RetainedLogEvent {
   /** Has the form `<process start time in base 36>-<sequence number>`. */
   readonly id: string
   readonly atMs: number
@@ -20,33 +20,33 @@ export interface KeptEvent {
   readonly fields: EventFields
 }
 
-const KEPT_MAX = 1_000
+const RETAINED_EVENTS_MAX = 1_000
 /** Maximum length of a string field in a retained event. Longer values, such as stack traces, are truncated. */
-const TEXT_CHARS_MAX = 1_000
+const FIELD_CHARS_MAX = 1_000
 
 export class EventLog {
   /** The logger that other components use to emit events. */
   readonly events: Events
-  readonly #kept: KeptEvent[] = []
-  readonly #began = Date.now().toString(36)
+  readonly #retained: RetainedLogEvent[] = []
+  readonly #processId = Date.now().toString(36)
   #count = 0
 
   constructor(meter: Meter, write: EventSink) {
     const lines = (level: EventLevel): Counter => meter.counter('naru_log_events_total', { level })
     const counts = { info: lines('info'), warn: lines('warn'), error: lines('error') }
-    this.events = eventsInto((level, event, fields) => {
+    this.events = createEventLogger((level, event, fields) => {
       counts[level].add(1)
-      this.#keep(level, event, fields)
+      this.#retain(level, event, fields)
       write(level, event, fields)
     })
   }
 
-  #keep(level: EventLevel, event: string, fields: EventFields): void {
+  #retain(level: EventLevel, event: string, fields: EventFields): void {
     const short = Object.entries(fields).map(([name, value]) => {
-      return [name, typeof value === 'string' ? value.slice(0, TEXT_CHARS_MAX) : value] as const
+      return [name, typeof value === 'string' ? value.slice(0, FIELD_CHARS_MAX) : value] as const
     })
-    this.#kept[this.#count % KEPT_MAX] = {
-      id: `${this.#began}-${this.#count++}`,
+    this.#retained[this.#count % RETAINED_EVENTS_MAX] = {
+      id: `${this.#processId}-${this.#count++}`,
       atMs: Date.now(),
       level,
       event,
@@ -58,11 +58,11 @@ export class EventLog {
    * Yields the retained events after `id`, oldest first. Yields all of them if `id` is empty or belongs to an earlier
    * process.
    */
-  *after(id: string): Iterable<KeptEvent> {
+  *after(id: string): Iterable<RetainedLogEvent> {
     const [began, number] = id.split('-')
-    const first = began === this.#began ? Number(number) + 1 : 0
-    for (let next = Math.max(first, this.#count - KEPT_MAX); next < this.#count; next++) {
-      yield this.#kept[next % KEPT_MAX]
+    const first = began === this.#processId ? Number(number) + 1 : 0
+    for (let next = Math.max(first, this.#count - RETAINED_EVENTS_MAX); next < this.#count; next++) {
+      yield this.#retained[next % RETAINED_EVENTS_MAX]
     }
   }
 }

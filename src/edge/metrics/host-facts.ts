@@ -1,18 +1,18 @@
 // Collects the process statistics that health checks evaluate. They come from the same sources as the metrics, so that
 // health findings and alerts agree.
 
-import type { HostFacts } from '../../core/health/index.ts'
+import type { HostMeasurements } from '../../core/health/index.ts'
 import type { MetricsRegistry } from './registry.ts'
-import type { Stats } from './stats/stats.ts'
+import type { StatsHistory } from './stats/stats.ts'
 
-const SYNCS_MS = 120_000
+const SYNC_WINDOW_MS = 120_000
 /**
  * Minimum number of two-second samples with an fsync that are needed to report a latency, so that one spike does not
  * mark the disk as slow.
  */
-const SYNCS_STEPS_MIN = 20
+const SYNC_SAMPLES_MIN = 20
 
-export function hostFacts(registry: MetricsRegistry, stats: Stats): HostFacts {
+export function collectHostFacts(registry: MetricsRegistry, stats: StatsHistory): HostMeasurements {
   const one = (name: Parameters<MetricsRegistry['valuesOf']>[0]): number =>
     registry.valuesOf(name)[0]?.[1] ?? Number.NaN
   const limits = new Map(registry.valuesOf('naru_budget_limit_bytes').map(([{ pool }, bytes]) => [pool, bytes]))
@@ -21,7 +21,7 @@ export function hostFacts(registry: MetricsRegistry, stats: Stats): HostFacts {
     startedAt: performance.timeOrigin,
     residentBytes: one('process_resident_memory_bytes'),
     isJitOn: one('naru_jit_enabled') !== 0,
-    syncMs: usualSyncMs(stats),
+    syncMs: medianSyncP99Ms(stats),
     openDescriptors: one('process_open_fds'),
     descriptorsMax: one('process_max_fds'),
     connections: one('naru_http_connections'),
@@ -37,8 +37,8 @@ export function hostFacts(registry: MetricsRegistry, stats: Stats): HostFacts {
   }
 }
 
-function usualSyncMs(stats: Stats): number {
-  const { series } = stats.since({ of: null, sinceMs: Date.now() - SYNCS_MS })
+function medianSyncP99Ms(stats: StatsHistory): number {
+  const { series } = stats.since({ of: null, sinceMs: Date.now() - SYNC_WINDOW_MS })
   const known = (series['syncP99Ms'] ?? []).filter((ms) => !Number.isNaN(ms)).sort((a, b) => a - b)
-  return known.length < SYNCS_STEPS_MIN ? Number.NaN : known[known.length >> 1]
+  return known.length < SYNC_SAMPLES_MIN ? Number.NaN : known[known.length >> 1]
 }

@@ -3,7 +3,7 @@
 // number of series.
 
 import type { Counter, Histogram, Meter } from '../../core/ports/index.ts'
-import type { LoopWatch } from './loop-watch.ts'
+import type { EventLoopMonitor } from './loop-watch.ts'
 
 /** The metrics for one route and status class. */
 interface RouteSeries {
@@ -11,42 +11,42 @@ interface RouteSeries {
   readonly seconds: Histogram
 }
 
-export class HttpCounts {
+export class HttpRequestMetrics {
   readonly #meter: Meter
-  readonly #loop: LoopWatch
+  readonly #loop: EventLoopMonitor
   /** Indexed by route and then by status class, so that a lookup does not have to build a string key. */
   readonly #series = new Map<string, RouteSeries[]>()
   readonly #refusals = new Map<string, Counter>()
   readonly #bodyBytes: Counter
   #inFlight = 0
 
-  constructor(meter: Meter, loop: LoopWatch) {
+  constructor(meter: Meter, loop: EventLoopMonitor) {
     this.#meter = meter
     this.#loop = loop
     this.#bodyBytes = meter.counter('naru_http_request_bytes_total')
     meter.gauge('naru_http_in_flight', () => this.#inFlight)
   }
 
-  began(route: string, nowMs: number): void {
+  recordStart(route: string, nowMs: number): void {
     this.#inFlight++
-    this.#loop.begin(route, nowMs)
+    this.#loop.beginTask(route, nowMs)
   }
 
   /**
    * Records a completed request. If `seconds` is NaN, as for a long poll, the request is counted but its latency is not
    * recorded.
    */
-  finished(route: string, status: number, seconds: number, bodyBytes: number): void {
+  recordCompletion(route: string, status: number, seconds: number, bodyBytes: number): void {
     this.#inFlight--
     const statusClass = Math.trunc(status / 100)
-    const series = this.#series.get(route)?.[statusClass] ?? this.#begin(route, statusClass)
+    const series = this.#series.get(route)?.[statusClass] ?? this.#createSeries(route, statusClass)
     series.requests.add(1)
     if (seconds >= 0) series.seconds.observe(seconds)
     if (bodyBytes > 0) this.#bodyBytes.add(bodyBytes)
   }
 
-  /** Counts an error response by its code. Call it in addition to `finished`. */
-  refused(code: string): void {
+  /** Counts an error response by its code. Call it in addition to `recordCompletion`. */
+  recordError(code: string): void {
     let counter = this.#refusals.get(code)
     if (counter === undefined) {
       counter = this.#meter.counter('naru_http_refusals_total', { code })
@@ -55,11 +55,11 @@ export class HttpCounts {
     counter.add(1)
   }
 
-  #begin(route: string, statusClass: number): RouteSeries {
-    const ofRoute = this.#series.get(route) ?? []
-    this.#series.set(route, ofRoute)
+  #createSeries(route: string, statusClass: number): RouteSeries {
+    const routeSeries = this.#series.get(route) ?? []
+    this.#series.set(route, routeSeries)
     const labels = { route, status: `${statusClass}xx` }
-    return (ofRoute[statusClass] = {
+    return (routeSeries[statusClass] = {
       requests: this.#meter.counter('naru_http_requests_total', labels),
       seconds: this.#meter.histogram('naru_http_request_seconds', labels),
     })

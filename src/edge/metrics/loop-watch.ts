@@ -8,21 +8,21 @@
 
 import type { Clock, Codec, Histogram, Meter } from '../../core/ports/index.ts'
 
-const EVERY_MS = 100
-const STALL_MS = 50
+const TIMER_INTERVAL_MS = 100
+const STALL_THRESHOLD_MS = 50
 /** The task kind that applies after each timer tick, until a task sets its own. */
-const OTHER = 'other'
+const UNLABELLED_TASK_KIND = 'other'
 
-export class LoopWatch {
+export class EventLoopMonitor {
   readonly #meter: Meter
-  readonly #steps = new Map<string, Histogram>()
+  readonly #taskHistograms = new Map<string, Histogram>()
   #dueMs = Infinity
   /** Kind of the task that is currently running. */
-  #kind = OTHER
-  #sinceMs = 0
+  #kind = UNLABELLED_TASK_KIND
+  #taskStartMs = 0
   /** Duration of the longest task since the timer became due. */
   #longestMs = 0
-  #longestKind = OTHER
+  #longestKind = UNLABELLED_TASK_KIND
 
   constructor(meter: Meter) {
     this.#meter = meter
@@ -32,49 +32,49 @@ export class LoopWatch {
   start(): () => void {
     const lag = this.#meter.histogram('naru_loop_lag_seconds')
     const stalls = this.#meter.counter('naru_loop_stalls_total')
-    this.#stepsOf(OTHER)
-    this.#dueMs = performance.now() + EVERY_MS
+    this.#histogramFor(UNLABELLED_TASK_KIND)
+    this.#dueMs = performance.now() + TIMER_INTERVAL_MS
     const timer = setInterval(() => {
       const nowMs = performance.now()
       const lateMs = Math.max(0, nowMs - this.#dueMs)
       lag.observe(lateMs / 1000)
-      if (lateMs > STALL_MS) stalls.add(1)
-      this.begin(OTHER, nowMs)
-      if (this.#longestMs > 0) this.#stepsOf(this.#longestKind).observe(this.#longestMs / 1000)
+      if (lateMs > STALL_THRESHOLD_MS) stalls.add(1)
+      this.beginTask(UNLABELLED_TASK_KIND, nowMs)
+      if (this.#longestMs > 0) this.#histogramFor(this.#longestKind).observe(this.#longestMs / 1000)
       this.#longestMs = 0
-      this.#dueMs = nowMs + EVERY_MS
-    }, EVERY_MS)
+      this.#dueMs = nowMs + TIMER_INTERVAL_MS
+    }, TIMER_INTERVAL_MS)
     timer.unref()
     return () => clearInterval(timer)
   }
 
   /** Marks the start of a task. `kind` becomes a metric label, so it must come from a fixed set. */
-  begin(kind: string, nowMs = performance.now()): void {
+  beginTask(kind: string, nowMs = performance.now()): void {
     if (nowMs > this.#dueMs) {
-      const heldMs = nowMs - Math.max(this.#sinceMs, this.#dueMs)
-      if (heldMs > this.#longestMs) {
-        this.#longestMs = heldMs
+      const blockedMs = nowMs - Math.max(this.#taskStartMs, this.#dueMs)
+      if (blockedMs > this.#longestMs) {
+        this.#longestMs = blockedMs
         this.#longestKind = this.#kind
       }
     }
     this.#kind = kind
-    this.#sinceMs = nowMs
+    this.#taskStartMs = nowMs
   }
 
   /** Wraps `clock` so that each callback inherits the kind of the task that scheduled it. */
-  marked(clock: Clock): Clock {
-    const marked = (run: () => void): (() => void) => {
+  instrumentClock(clock: Clock): Clock {
+    const instrumentClock = (run: () => void): (() => void) => {
       const kind = this.#kind
       return () => {
-        this.begin(kind)
+        this.beginTask(kind)
         run()
       }
     }
     return {
       now: () => clock.now(),
       monotonic: () => clock.monotonic(),
-      wakeAt: (monotonicMs, wake) => clock.wakeAt(monotonicMs, marked(wake)),
-      nextTurn: (run) => clock.nextTurn(marked(run)),
+      wakeAt: (monotonicMs, wake) => clock.wakeAt(monotonicMs, instrumentClock(wake)),
+      yieldToEventLoop: (run) => clock.yieldToEventLoop(instrumentClock(run)),
     }
   }
 
@@ -82,25 +82,25 @@ export class LoopWatch {
    * Wraps `codec` so that the code that runs after an asynchronous compression or decompression inherits the kind of
    * the calling task.
    */
-  markedCodec(codec: Codec): Codec {
-    const marked = async <Result>(asked: Promise<Result>): Promise<Result> => {
+  instrumentCodec(codec: Codec): Codec {
+    const instrumentClock = async <Result>(pending: Promise<Result>): Promise<Result> => {
       const kind = this.#kind
-      const result = await asked
-      this.begin(kind)
+      const result = await pending
+      this.beginTask(kind)
       return result
     }
     return {
       ...codec,
-      compressLater: (kind, bytes) => marked(codec.compressLater(kind, bytes)),
-      inflateLater: (kind, bytes, bytesMax) => marked(codec.inflateLater(kind, bytes, bytesMax)),
+      compressAsync: (kind, bytes) => instrumentClock(codec.compressAsync(kind, bytes)),
+      inflateAsync: (kind, bytes, bytesMax) => instrumentClock(codec.inflateAsync(kind, bytes, bytesMax)),
     }
   }
 
-  #stepsOf(kind: string): Histogram {
-    const known = this.#steps.get(kind)
+  #histogramFor(kind: string): Histogram {
+    const known = this.#taskHistograms.get(kind)
     if (known !== undefined) return known
     const steps = this.#meter.histogram('naru_loop_step_seconds', { kind })
-    this.#steps.set(kind, steps)
+    this.#taskHistograms.set(kind, steps)
     return steps
   }
 }

@@ -2,9 +2,9 @@
 // the event loop between slices and runs only if the metadata has changed.
 
 import type { Broker } from '../../core/broker/index.ts'
-import { type ClusterImage, healthOf, type TopicImage } from '../../core/cluster/index.ts'
+import { type ClusterImage, partitionHealth, type TopicImage } from '../../core/cluster/index.ts'
 
-interface Counts {
+interface PartitionStateCounts {
   held: number
   led: number
   offline: number
@@ -13,13 +13,20 @@ interface Counts {
   moving: number
 }
 
-const none = (): Counts => ({ held: 0, led: 0, offline: 0, underMinIsr: 0, underReplicated: 0, moving: 0 })
+const emptyCounts = (): PartitionStateCounts => ({
+  held: 0,
+  led: 0,
+  offline: 0,
+  underMinIsr: 0,
+  underReplicated: 0,
+  moving: 0,
+})
 
-export class PartitionCounts {
+export class PartitionStateCounter {
   /** The most recent counts. `offline` and `moving` cover the entire cluster, and the others cover only this broker. */
-  latest: Readonly<Counts> = none()
+  latest: Readonly<PartitionStateCounts> = emptyCounts()
   readonly #broker: Broker
-  #of: ClusterImage | null = null
+  #countedImage: ClusterImage | null = null
 
   constructor(broker: Broker) {
     this.#broker = broker
@@ -27,14 +34,14 @@ export class PartitionCounts {
 
   async measure(): Promise<void> {
     const { image } = this.#broker
-    if (image === this.#of) return
-    const counts = none()
+    if (image === this.#countedImage) return
+    const counts = emptyCounts()
     await this.#broker.inSlices(image.topics(), (topic) => this.#add(topic, counts))
     this.latest = counts
-    this.#of = image
+    this.#countedImage = image
   }
 
-  #add(topic: TopicImage, counts: Counts): void {
+  #add(topic: TopicImage, counts: PartitionStateCounts): void {
     const { nodeId } = this.#broker.identity
     for (const partition of topic.partitions) {
       const { leader, replicas, adding, removing } = partition
@@ -43,7 +50,7 @@ export class PartitionCounts {
       if (adding.length > 0 || removing.length > 0) counts.moving++
       if (leader !== nodeId) continue
       counts.led++
-      const health = healthOf(topic, partition)
+      const health = partitionHealth(topic, partition)
       if (health === 'under-min-isr') counts.underMinIsr++
       if (health === 'under-min-isr' || health === 'under-replicated') counts.underReplicated++
     }

@@ -7,14 +7,14 @@ import { readFileSync, statSync } from 'node:fs'
 import type { MetricsRegistry } from './registry.ts'
 
 /** The value that `numberOfDFGCompiles` returns if the JIT compiler is disabled. */
-const NO_JIT = 1_000_000
+const JIT_DISABLED_RESULT = 1_000_000
 const PAGE_BYTES = 4096
 
-export function watchProcess(registry: MetricsRegistry): void {
+export function registerProcessMetrics(registry: MetricsRegistry): void {
   const startedAtS = Date.now() / 1000 - process.uptime()
   // `numberOfDFGCompiles` works only for a function that has run recently, so call the function first.
   cpuSeconds()
-  const isJitOn = numberOfDFGCompiles(cpuSeconds) === NO_JIT ? 0 : 1
+  const isJitOn = numberOfDFGCompiles(cpuSeconds) === JIT_DISABLED_RESULT ? 0 : 1
   registry.total('process_cpu_seconds_total', cpuSeconds)
   registry.gauge('process_resident_memory_bytes', () => memoryBytes('rss'))
   registry.gauge('process_virtual_memory_bytes', virtualBytes)
@@ -44,7 +44,7 @@ function memoryBytes(kind: keyof NodeJS.MemoryUsage): number {
 
 /** Returns the virtual memory size, or NaN if /proc is not available. */
 function virtualBytes(): number {
-  return Number(procFile('/proc/self/statm').split(' ')[0] || Number.NaN) * PAGE_BYTES
+  return Number(readProcFile('/proc/self/statm').split(' ')[0] || Number.NaN) * PAGE_BYTES
 }
 
 /** Returns the number of open file descriptors, or NaN on older kernels and other operating systems. */
@@ -57,10 +57,10 @@ function openDescriptors(): number {
 }
 
 function descriptorLimit(): number {
-  return Number(/^Max open files\s+(\d+)/m.exec(procFile('/proc/self/limits'))?.[1] ?? Number.NaN)
+  return Number(/^Max open files\s+(\d+)/m.exec(readProcFile('/proc/self/limits'))?.[1] ?? Number.NaN)
 }
 
-function procFile(path: string): string {
+function readProcFile(path: string): string {
   try {
     return readFileSync(path, 'utf8')
   } catch {

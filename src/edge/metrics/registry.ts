@@ -6,11 +6,11 @@
 
 import { type Metric, Registry as TextWriter } from 'prom-client'
 import type { Counter, Histogram, Meter, MetricLabels } from '../../core/ports/index.ts'
-import { ALIASES, CATALOGUE, type Family, familyOf } from './catalogue.ts'
+import { DEPRECATED_METRIC_ALIASES, METRIC_CATALOGUE, type MetricFamily, getMetricFamily } from './catalogue.ts'
 
-const KEPT_MS = 1_000
+const RESPONSE_CACHE_MS = 1_000
 
-export interface Page {
+export interface MetricsResponse {
   readonly contentType: string
   readonly text: string
 }
@@ -33,9 +33,9 @@ interface Sample {
 export class MetricsRegistry implements Meter {
   readonly #families = new Map<string, Map<string, Series>>()
   /** Sources of metrics whose label sets can change between scrapes, for example when peers join or leave. */
-  readonly #changing = new Map<string, () => Iterable<readonly [MetricLabels, number]>>()
-  readonly #pages = new Map<Format, { readonly atMs: number; readonly page: Promise<Page> }>()
-  readonly #preparations: (() => Promise<void>)[] = []
+  readonly #dynamicSources = new Map<string, () => Iterable<readonly [MetricLabels, number]>>()
+  readonly #cachedResponses = new Map<Format, { readonly atMs: number; readonly scrape: Promise<MetricsResponse> }>()
+  readonly #scrapeHooks: (() => Promise<void>)[] = []
   readonly #scrapeSeconds: Histogram
   /** Number of series rendered so far in the current scrape. */
   #seriesCount = 0
@@ -46,50 +46,50 @@ export class MetricsRegistry implements Meter {
   }
 
   counter(name: string, labels: MetricLabels = {}): Counter {
-    return this.#series(name, 'counter', labels, () => new CountedSeries(labels))
+    return this.#getOrCreateSeries(name, 'counter', labels, () => new CounterSeries(labels))
   }
 
   gauge(name: string, read: () => number, labels: MetricLabels = {}): void {
-    this.#series(name, 'gauge', labels, () => new ReadSeries(labels, read))
+    this.#getOrCreateSeries(name, 'gauge', labels, () => new CallbackSeries(labels, read))
   }
 
   /** Registers a counter whose total is maintained elsewhere. `read` is called during each scrape. */
   total(name: string, read: () => number, labels: MetricLabels = {}): void {
-    this.#series(name, 'counter', labels, () => new ReadSeries(labels, read))
+    this.#getOrCreateSeries(name, 'counter', labels, () => new CallbackSeries(labels, read))
   }
 
   histogram(name: string, labels: MetricLabels = {}): Histogram {
-    return this.#series(name, 'histogram', labels, (family) => new BucketedSeries(labels, family.buckets))
+    return this.#getOrCreateSeries(name, 'histogram', labels, (family) => new HistogramSeries(labels, family.buckets))
   }
 
   /** Registers a gauge with a changing set of series. `read` returns the current series during each scrape. */
   gauges(name: string, read: () => Iterable<readonly [MetricLabels, number]>): void {
     this.#familyOf(name, 'gauge')
-    this.#changing.set(name, read)
+    this.#dynamicSources.set(name, read)
   }
 
   /** Registers a counter with a changing set of series whose totals are maintained elsewhere. */
   totals(name: string, read: () => Iterable<readonly [MetricLabels, number]>): void {
     this.#familyOf(name, 'counter')
-    this.#changing.set(name, read)
+    this.#dynamicSources.set(name, read)
   }
 
   /**
    * Registers a hook that refreshes values which are too expensive to maintain continuously. Each scrape waits for the
    * hook.
    */
-  beforeEachPage(prepare: () => Promise<void>): void {
-    this.#preparations.push(prepare)
+  beforeScrape(prepare: () => Promise<void>): void {
+    this.#scrapeHooks.push(prepare)
   }
 
   /** Names of the metrics that have a registered source, in catalogue order. */
   get names(): readonly string[] {
-    const hasSource = (name: string): boolean => this.#families.has(name) || this.#changing.has(name)
-    return Object.keys(CATALOGUE).filter((name) => hasSource(ALIASES.get(name) ?? name))
+    const hasSource = (name: string): boolean => this.#families.has(name) || this.#dynamicSources.has(name)
+    return Object.keys(METRIC_CATALOGUE).filter((name) => hasSource(DEPRECATED_METRIC_ALIASES.get(name) ?? name))
   }
 
   /** Returns the current samples of a metric. */
-  valuesOf(name: keyof typeof CATALOGUE): readonly (readonly [MetricLabels, number])[] {
+  valuesOf(name: keyof typeof METRIC_CATALOGUE): readonly (readonly [MetricLabels, number])[] {
     return this.#samplesOf(name, name).map(({ labels, value }) => [labels, value])
   }
 
@@ -97,24 +97,24 @@ export class MetricsRegistry implements Meter {
    * Returns the /metrics response in the format that the Accept header selects. Reuses the cached response if it is
    * recent.
    */
-  page(accept: string | undefined): Promise<Page> {
+  scrape(accept: string | undefined): Promise<MetricsResponse> {
     const format: Format = accept?.includes('application/openmetrics-text') === true ? 'openmetrics' : 'text'
-    const kept = this.#pages.get(format)
+    const cached = this.#cachedResponses.get(format)
     const nowMs = performance.now()
-    if (kept !== undefined && nowMs - kept.atMs < KEPT_MS) return kept.page
-    const page = this.#write(format)
-    this.#pages.set(format, { atMs: nowMs, page })
-    return page
+    if (cached !== undefined && nowMs - cached.atMs < RESPONSE_CACHE_MS) return cached.scrape
+    const scrape = this.#render(format)
+    this.#cachedResponses.set(format, { atMs: nowMs, scrape: scrape })
+    return scrape
   }
 
-  async #write(format: Format): Promise<Page> {
+  async #render(format: Format): Promise<MetricsResponse> {
     const startedMs = performance.now()
-    const isOpen = format === 'openmetrics'
-    const contentType = isOpen ? TextWriter.OPENMETRICS_CONTENT_TYPE : TextWriter.PROMETHEUS_CONTENT_TYPE
+    const isOpenMetrics = format === 'openmetrics'
+    const contentType = isOpenMetrics ? TextWriter.OPENMETRICS_CONTENT_TYPE : TextWriter.PROMETHEUS_CONTENT_TYPE
     // Run the hooks one at a time, because each may use a full time slice of the event loop.
-    for (const prepare of this.#preparations) {
+    for (const prepare of this.#scrapeHooks) {
       await prepare()
-      await nextTurn()
+      await yieldToEventLoop()
     }
     const writer = new TextWriter()
     writer.setContentType(contentType as typeof TextWriter.PROMETHEUS_CONTENT_TYPE)
@@ -122,24 +122,25 @@ export class MetricsRegistry implements Meter {
     let seriesCount = 0
     for (const name of this.names) {
       // OpenMetrics names a counter without its suffix, which prom-client then adds to its samples.
-      const type = isOpen ? openMetricsType(name) : familyOf(name).type
-      const shown = isOpen && type === 'counter' ? name.replace(/_total$/, '') : name
+      const type = isOpenMetrics ? openMetricsType(name) : getMetricFamily(name).type
+      const exposedName = isOpenMetrics && type === 'counter' ? name.replace(/_total$/, '') : name
       this.#seriesCount = seriesCount
-      const values = this.#samplesOf(ALIASES.get(name) ?? name, shown)
+      const values = this.#samplesOf(DEPRECATED_METRIC_ALIASES.get(name) ?? name, exposedName)
       seriesCount += values.length
-      writer.registerMetric(scraped(name, shown, type, values))
-      texts.push(await writer.getSingleMetricAsString(shown))
-      await nextTurn()
+      writer.registerMetric(toPromClientMetric(name, exposedName, type, values))
+      texts.push(await writer.getSingleMetricAsString(exposedName))
+      await yieldToEventLoop()
     }
-    if (isOpen) texts.push('# EOF')
+    if (isOpenMetrics) texts.push('# EOF')
     this.#scrapeSeconds.observe((performance.now() - startedMs) / 1000)
     return { contentType, text: `${texts.join('\n')}\n` }
   }
 
-  #samplesOf(name: string, shown: string): Sample[] {
+  #samplesOf(name: string, exposedName: string): Sample[] {
     const samples: Sample[] = []
-    for (const series of this.#families.get(name)?.values() ?? []) series.sample(shown, samples)
-    for (const [labels, value] of this.#changing.get(name)?.() ?? []) samples.push({ metricName: shown, labels, value })
+    for (const series of this.#families.get(name)?.values() ?? []) series.sample(exposedName, samples)
+    for (const [labels, value] of this.#dynamicSources.get(name)?.() ?? [])
+      samples.push({ metricName: exposedName, labels, value })
     return samples
   }
 
@@ -147,11 +148,11 @@ export class MetricsRegistry implements Meter {
    * Returns the series with these labels, and creates it if it does not exist. Throws if the name, type or labels do
    * not match the catalogue, which indicates a bug.
    */
-  #series<Made extends Series>(
+  #getOrCreateSeries<Made extends Series>(
     name: string,
-    type: Family['type'],
+    type: MetricFamily['type'],
     labels: MetricLabels,
-    make: (f: Family) => Made,
+    make: (f: MetricFamily) => Made,
   ): Made {
     const family = this.#familyOf(name, type)
     const given = Object.keys(labels)
@@ -163,31 +164,31 @@ export class MetricsRegistry implements Meter {
     const key = family.labels.map((label) => labels[label]).join('\n')
     const known = series.get(key)
     if (known !== undefined) return known as Made
-    const made = make(family)
-    series.set(key, made)
-    return made
+    const created = make(family)
+    series.set(key, created)
+    return created
   }
 
-  #familyOf(name: string, type: Family['type']): Family {
-    const family = familyOf(name)
+  #familyOf(name: string, type: MetricFamily['type']): MetricFamily {
+    const family = getMetricFamily(name)
     if (family.type !== type) throw new Error(`${name} is a ${family.type}`)
     return family
   }
 }
 
 /** Adapts a metric family to the small part of the `Metric` interface that prom-client needs for formatting. */
-function scraped(name: string, shown: string, type: string, values: readonly Sample[]): Metric {
-  const { help } = familyOf(name)
-  const described = { name: shown, help, type, values, aggregator: 'sum' }
-  return { name: shown, get: () => described } as unknown as Metric
+function toPromClientMetric(name: string, exposedName: string, type: string, values: readonly Sample[]): Metric {
+  const { help } = getMetricFamily(name)
+  const described = { name: exposedName, help, type, values, aggregator: 'sum' }
+  return { name: exposedName, get: () => described } as unknown as Metric
 }
 
-function nextTurn(): Promise<void> {
+function yieldToEventLoop(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve))
 }
 
 /** A counter series that stores its own total. */
-class CountedSeries implements Series, Counter {
+class CounterSeries implements Series, Counter {
   readonly labels: MetricLabels
   #total = 0
 
@@ -205,7 +206,7 @@ class CountedSeries implements Series, Counter {
 }
 
 /** A gauge or counter series whose value is read from a callback during each scrape. */
-class ReadSeries implements Series, Counter {
+class CallbackSeries implements Series, Counter {
   readonly labels: MetricLabels
   readonly #read: () => number
 
@@ -226,7 +227,7 @@ class ReadSeries implements Series, Counter {
 }
 
 /** A histogram series with fixed bucket bounds. */
-class BucketedSeries implements Series, Histogram {
+class HistogramSeries implements Series, Histogram {
   readonly labels: MetricLabels
   readonly #bounds: readonly number[]
   /** Non-cumulative count per bucket. The last element counts values above the highest bound. */
@@ -263,6 +264,6 @@ class BucketedSeries implements Series, Histogram {
  * which is the only valid way to keep both series.
  */
 function openMetricsType(name: string): string {
-  const { type } = familyOf(name)
-  return type === 'counter' && ALIASES.has(name.replace(/_total$/, '')) ? 'unknown' : type
+  const { type } = getMetricFamily(name)
+  return type === 'counter' && DEPRECATED_METRIC_ALIASES.has(name.replace(/_total$/, '')) ? 'unknown' : type
 }

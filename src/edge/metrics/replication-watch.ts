@@ -7,17 +7,21 @@ import type { ReplicationStatus } from '../../core/replication/index.ts'
 import type { MetricLabels } from '../../core/ports/index.ts'
 import type { MetricsRegistry } from './registry.ts'
 
-export function watchReplication(registry: MetricsRegistry, broker: Broker): void {
+export function registerReplicationMetrics(registry: MetricsRegistry, broker: Broker): void {
   let status: ReplicationStatus | null = null
-  registry.beforeEachPage(async () => {
+  registry.beforeScrape(async () => {
     status = await broker.measureReplication()
   })
   const { traffic } = broker
   registry.gauge('naru_log_damaged_partitions', () => status?.damagedCount ?? 0)
-  registry.gauges('naru_replica_lag_bytes', () => labelled('follower', status?.lags, ({ bytes }) => bytes))
-  registry.gauges('naru_replica_lag_seconds', () => labelled('follower', status?.lags, ({ ms }) => ms / 1000))
-  registry.totals('naru_replica_sent_bytes_total', () => labelled('follower', status?.sentBytes, (bytes) => bytes))
-  registry.totals('naru_replica_fetch_bytes_total', () => labelled('leader', status?.fetchedBytes, (bytes) => bytes))
+  registry.gauges('naru_replica_lag_bytes', () => samplesByBroker('follower', status?.lags, ({ bytes }) => bytes))
+  registry.gauges('naru_replica_lag_seconds', () => samplesByBroker('follower', status?.lags, ({ ms }) => ms / 1000))
+  registry.totals('naru_replica_sent_bytes_total', () =>
+    samplesByBroker('follower', status?.sentBytes, (bytes) => bytes),
+  )
+  registry.totals('naru_replica_fetch_bytes_total', () =>
+    samplesByBroker('leader', status?.fetchedBytes, (bytes) => bytes),
+  )
   registry.total('naru_isr_shrinks_total', () => traffic.isrShrinks)
   registry.total('naru_isr_expands_total', () => traffic.isrExpands)
   for (const kind of ELECTION_KINDS)
@@ -25,7 +29,7 @@ export function watchReplication(registry: MetricsRegistry, broker: Broker): voi
   registry.gauge('naru_reassignment_remaining_bytes', () => status?.movingBytes ?? 0)
 }
 
-function labelled<Value>(
+function samplesByBroker<Value>(
   label: string,
   values: ReadonlyMap<number, Value> | undefined,
   read: (value: Value) => number,

@@ -10,13 +10,13 @@ import type { MetricsRegistry } from './registry.ts'
 
 type Sample = readonly [MetricLabels, number]
 
-const STAYS_BELOW = 2
+const TRACKED_TOPIC_WEIGHT = 2
 
-export function watchTopics(registry: MetricsRegistry, broker: Broker, namesMax: number): void {
+export function registerTopicMetrics(registry: MetricsRegistry, broker: Broker, namesMax: number): void {
   const { traffic } = broker
   let tracked: ReadonlySet<string> = new Set()
-  registry.beforeEachPage(async () => {
-    const busiest = new Busiest(tracked, namesMax)
+  registry.beforeScrape(async () => {
+    const busiest = new BusiestTopicSelector(tracked, namesMax)
     await broker.inSlices(traffic.topics(), ([topic, { recentBytes }]) => busiest.add(topic, recentBytes))
     tracked = busiest.topics()
   })
@@ -54,7 +54,7 @@ export function watchTopics(registry: MetricsRegistry, broker: Broker, namesMax:
  * Selects the busiest topics. It retains at most twice `namesMax` candidates, so that memory use does not grow with the
  * number of topics.
  */
-export class Busiest {
+export class BusiestTopicSelector {
   readonly #tracked: ReadonlySet<string>
   readonly #namesMax: number
   #ranked: { readonly topic: string; readonly rank: number }[] = []
@@ -68,16 +68,16 @@ export class Busiest {
   add(topic: string, recentBytes: number): void {
     const isTracked = this.#tracked.has(topic)
     if (recentBytes === 0 && !isTracked) return
-    this.#ranked.push({ topic, rank: isTracked ? recentBytes * STAYS_BELOW : recentBytes })
-    if (this.#ranked.length > 2 * this.#namesMax) this.#cut()
+    this.#ranked.push({ topic, rank: isTracked ? recentBytes * TRACKED_TOPIC_WEIGHT : recentBytes })
+    if (this.#ranked.length > 2 * this.#namesMax) this.#keepTopRanked()
   }
 
   topics(): ReadonlySet<string> {
-    this.#cut()
+    this.#keepTopRanked()
     return new Set(this.#ranked.map(({ topic }) => topic))
   }
 
-  #cut(): void {
+  #keepTopRanked(): void {
     this.#ranked = this.#ranked.sort((a, b) => b.rank - a.rank).slice(0, this.#namesMax)
   }
 }

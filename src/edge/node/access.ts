@@ -3,33 +3,43 @@
 // an access mode has been chosen.
 
 import type { Broker } from '../../core/broker/index.ts'
-import { type AccessMode, ADMIN_PRINCIPAL, ANONYMOUS } from '../../core/cluster/index.ts'
+import { type AccessMode, ADMIN_PRINCIPAL, ANONYMOUS_PRINCIPAL } from '../../core/cluster/index.ts'
 import type { Clock, Events, Meter } from '../../core/ports/index.ts'
-import { type KeyParts, Audit, Quotas, readAdminKey, Strangers, Tokens } from '../auth/index.ts'
+import {
+  type ParsedApiKey,
+  AuditLog,
+  QuotaRegistry,
+  readAdminKey,
+  AuthFailureThrottle,
+  JwtVerifier,
+} from '../auth/index.ts'
 import type { Config } from '../config.ts'
 import { isLoopback } from '../peer/index.ts'
-import { NotStarted, UNUSABLE } from './not-started.ts'
+import { StartupError, INVALID_CONFIGURATION } from './not-started.ts'
 
 /** Reads the admin key. Returns null if `--admin-key-file` is not set. */
-export function adminKeyOf({ adminKeyFile }: Config): KeyParts | null {
+export function loadAdminKey({ adminKeyFile }: Config): ParsedApiKey | null {
   if (adminKeyFile === '') return null
   const read = readAdminKey(adminKeyFile)
-  if (read.kind === 'unusable') throw new NotStarted(`--admin-key-file: ${read.why}`, UNUSABLE)
+  if (read.kind === 'unusable') throw new StartupError(`--admin-key-file: ${read.why}`, INVALID_CONFIGURATION)
   return read.key
 }
 
 /** Loads the trusted JWT issuers. Returns null if `--jwt-file` is not set, in which case no token is accepted. */
-export function tokensOf({ jwtFile }: Config): Tokens | null {
+export function loadTokenVerifier({ jwtFile }: Config): JwtVerifier | null {
   if (jwtFile === '') return null
   try {
-    return new Tokens(jwtFile)
+    return new JwtVerifier(jwtFile)
   } catch (error) {
-    throw new NotStarted(`--jwt-file: ${error instanceof Error ? error.message : String(error)}`, UNUSABLE)
+    throw new StartupError(
+      `--jwt-file: ${error instanceof Error ? error.message : String(error)}`,
+      INVALID_CONFIGURATION,
+    )
   }
 }
 
 /** Creates the rate limiters for authenticated and unauthenticated clients. */
-export function quotasOf(config: Config, clock: Clock) {
+export function createQuotas(config: Config, clock: Clock) {
   const rates = {
     requestsPerS: config.quotaRequestsPerS,
     produceBytesPerS: config.quotaProduceBytesPerS,
@@ -37,22 +47,25 @@ export function quotasOf(config: Config, clock: Clock) {
     waiting: config.quotaWaiting,
   }
   const nowMs = (): number => clock.monotonic()
-  return { quotas: new Quotas(rates, nowMs), strangers: new Strangers(nowMs) }
+  return { quotas: new QuotaRegistry(rates, nowMs), strangers: new AuthFailureThrottle(nowMs) }
 }
 
 /** Returns the quota settings as `GET /v1/limits` reports them. */
-export function quotasView(config: Config) {
+export function describeQuotaSettings(config: Config) {
   const { quotaRequestsPerS, quotaProduceBytesPerS, quotaFetchBytesPerS, quotaWaiting } = config
   return { quotaRequestsPerS, quotaProduceBytesPerS, quotaFetchBytesPerS, quotaWaiting }
 }
 
 /** Opens the audit log. Returns null if `--audit-file` is not set. */
-export function auditOf({ auditFile }: Config, clock: Clock, meter: Meter): Audit | null {
+export function openAuditLog({ auditFile }: Config, clock: Clock, meter: Meter): AuditLog | null {
   if (auditFile === '') return null
   try {
-    return new Audit(auditFile, () => clock.now(), meter)
+    return new AuditLog(auditFile, () => clock.now(), meter)
   } catch (error) {
-    throw new NotStarted(`--audit-file: ${error instanceof Error ? error.message : String(error)}`, UNUSABLE)
+    throw new StartupError(
+      `--audit-file: ${error instanceof Error ? error.message : String(error)}`,
+      INVALID_CONFIGURATION,
+    )
   }
 }
 
@@ -60,41 +73,41 @@ export function auditOf({ auditFile }: Config, clock: Clock, meter: Meter): Audi
  * Checks the access settings against the cluster's access mode, and sets the mode if the cluster has none. Throws
  * `StartupError` if the settings conflict with the cluster or are unsafe.
  */
-export async function settleAccess(
+export async function initializeAccessMode(
   broker: Broker,
   config: Config,
-  adminKey: KeyParts | null,
+  adminKey: ParsedApiKey | null,
   events: Events,
 ): Promise<void> {
   const { host, access: asked, allowOrigins, join, tlsCert } = config
   const known = broker.image.access.mode
   if (known !== null && asked !== 'auto' && asked !== known) {
-    throw new NotStarted(
+    throw new StartupError(
       `--access ${asked} conflicts with the access mode of the cluster, which is ${known}. Remove --access, ` +
         'and use PUT /v1/access to change the mode.',
     )
   }
-  const wanted = known ?? wantedOf(broker, config, adminKey)
+  const wanted = known ?? chooseInitialAccessMode(broker, config, adminKey)
   const isOpenToOthers = !isLoopback(host) && wanted !== 'required'
   if (isOpenToOthers && wanted === null) {
-    throw new NotStarted(
+    throw new StartupError(
       `--host ${host} accepts remote connections, but authentication is off. To require API keys, ` +
-        `${howToDecide(config, adminKey)}. To allow unauthenticated access, pass --access open.`,
+        `${explainHowToRequireKeys(config, adminKey)}. To allow unauthenticated access, pass --access open.`,
     )
   }
   if (isOpenToOthers && allowOrigins.includes('*')) {
-    throw new NotStarted(
+    throw new StartupError(
       `--allow-origins * with open access on ${host} would give every website full access. List specific ` +
         'origins, or require API keys.',
     )
   }
   if (known === null && wanted === 'required' && join.length > 0) {
-    throw new NotStarted(
+    throw new StartupError(
       '--access required conflicts with the cluster being joined, which has open access. Remove --access, and ' +
         'use PUT /v1/access to change the mode.',
     )
   }
-  if (known === null && wanted !== null) await decide(broker, wanted, adminKey)
+  if (known === null && wanted !== null) await setInitialAccessMode(broker, wanted, adminKey)
   if (isOpenToOthers) {
     events.warn('open-to-everyone', {
       host,
@@ -116,7 +129,7 @@ export async function settleAccess(
  * Describes how to enable authentication, for an error message. If a key file is set, the operator must still choose,
  * because both open access and locking out existing clients would be surprising.
  */
-function howToDecide({ join }: Config, adminKey: KeyParts | null): string {
+function explainHowToRequireKeys({ join }: Config, adminKey: ParsedApiKey | null): string {
   if (join.length > 0) {
     return 'first send PUT /v1/access {"mode":"required"} to the cluster being joined'
   }
@@ -125,21 +138,29 @@ function howToDecide({ join }: Config, adminKey: KeyParts | null): string {
 }
 
 /** Chooses the access mode for a cluster that has none. Returns null to leave it unset, which means open access. */
-function wantedOf({ image }: Broker, { access, join }: Config, adminKey: KeyParts | null): AccessMode | null {
+function chooseInitialAccessMode(
+  { image }: Broker,
+  { access, join }: Config,
+  adminKey: ParsedApiKey | null,
+): AccessMode | null {
   if (access !== 'auto') return access
   // A joining broker does not change the mode, and the clients of a cluster that has topics have no keys yet.
   return adminKey !== null && join.length === 0 && image.topicCount === 0 ? 'required' : null
 }
 
-async function decide({ member }: Broker, mode: AccessMode, adminKey: KeyParts | null): Promise<void> {
-  const by = adminKey === null ? ANONYMOUS : ADMIN_PRINCIPAL
+async function setInitialAccessMode(
+  { member }: Broker,
+  mode: AccessMode,
+  adminKey: ParsedApiKey | null,
+): Promise<void> {
+  const by = adminKey === null ? ANONYMOUS_PRINCIPAL : ADMIN_PRINCIPAL
   const reply = await member.changeAccess({ kind: 'set-access', by, mode, isFirst: true })
   if (reply.kind === 'access' && reply.mode === mode) return
   if (reply.kind === 'access-refused' && reply.why === 'level-too-low' && mode === 'open') return
-  throw new NotStarted(notDecided(reply.kind === 'access-refused' ? reply.why : reply.kind))
+  throw new StartupError(explainAccessModeFailure(reply.kind === 'access-refused' ? reply.why : reply.kind))
 }
 
-function notDecided(why: string): string {
+function explainAccessModeFailure(why: string): string {
   switch (why) {
     case 'would-lock-out':
       return '--access required needs --admin-key-file, because creating the first API key requires an admin key'

@@ -1,7 +1,7 @@
 // Derives the node id and the addresses of a broker from its settings and its host name.
 
 import type { Config } from '../config.ts'
-import { NotStarted, UNUSABLE } from './not-started.ts'
+import { StartupError, INVALID_CONFIGURATION } from './not-started.ts'
 
 const WILDCARD_HOSTS = new Set(['0.0.0.0', '::', '[::]'])
 
@@ -13,9 +13,9 @@ export function resolveNodeId({ nodeId }: Pick<Config, 'nodeId'>, hostname: stri
   if (nodeId !== 'hostname') return nodeId === 0 ? null : nodeId
   const ordinal = /-([0-9]{1,6})$/.exec(firstLabel(hostname))
   if (ordinal !== null) return Number(ordinal[1]) + 1
-  throw new NotStarted(
+  throw new StartupError(
     `--node-id hostname needs a host name that ends in a dash and a number, such as naru-2, but it is "${hostname}"`,
-    UNUSABLE,
+    INVALID_CONFIGURATION,
   )
 }
 
@@ -25,7 +25,8 @@ export function seedAddresses({ seeds, join, tlsCert }: Pick<Config, 'seeds' | '
   const addresses = entries.map((entry) => {
     const seed = entry.trim()
     const url = URL.parse(seed.includes('://') ? seed : `${tlsCert === '' ? 'http' : 'https'}://${seed}`)
-    if (url === null || url.origin === 'null') throw new NotStarted(`${flag}: "${entry}" is not host:port`, UNUSABLE)
+    if (url === null || url.origin === 'null')
+      throw new StartupError(`${flag}: "${entry}" is not host:port`, INVALID_CONFIGURATION)
     return url.origin
   })
   return [...new Set(addresses)]
@@ -47,10 +48,10 @@ export function advertisedAddress(
     return firstLabel(url.hostname) === firstLabel(hostname) && url.port === URL.parse(listenUrl)?.port
   })
   if (own.length === 1) return own[0]
-  throw new NotStarted(
+  throw new StartupError(
     `other brokers cannot connect to ${config.host}: pass --advertise with the URL of this broker, or list its host name ` +
       `"${hostname}" in --seeds`,
-    UNUSABLE,
+    INVALID_CONFIGURATION,
   )
 }
 

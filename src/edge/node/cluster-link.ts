@@ -6,46 +6,46 @@
 
 import { createHash } from 'node:crypto'
 import { hostname } from 'node:os'
-import { type BrokerCluster, findCluster, type Formation, type SeedStatus } from '../../core/control/index.ts'
+import { type BrokerClusterOptions, findCluster, type Formation, type SeedStatus } from '../../core/control/index.ts'
 import { isRecoveredClusterId } from '../../core/base/index.ts'
 import type { Disk, Events, Meter } from '../../core/ports/index.ts'
 import { DataFolder } from '../../core/volume/index.ts'
-import { Marks } from '../auth/index.ts'
+import { ForwardingSigner } from '../auth/index.ts'
 import type { Config } from '../config.ts'
-import { bootId, hostClock, hostCodec, hostRandom } from '../host/index.ts'
+import { readBootId, hostClock, hostCodec, hostRandom } from '../host/index.ts'
 import {
-  AddressBook,
+  PeerAddressBook,
   ClusterSecrets,
-  type DialWorld,
-  FormationListener,
-  introduce,
-  isFinal,
-  isSafeAddress,
-  isUndecided,
-  needsMend,
-  needsReplacement,
-  nonceOf,
+  type PeerDialDeps,
+  ClusterFormationListener,
+  introduceToPeer,
+  isFatalRejection,
+  isTlsOrLoopback,
+  isDecisionPending,
+  needsConfigChange,
+  needsBrokerReplacement,
+  generateNonce,
   type PeerAcceptor,
   type PeerIdentity,
   PeerTransport,
   type PeerTransportOptions,
-  RequestLane,
+  ForwardedRequestChannel,
 } from '../peer/index.ts'
 import { advertisedAddress, resolveNodeId, seedAddresses } from './cluster-address.ts'
-import { NotStarted, UNUSABLE } from './not-started.ts'
+import { StartupError, INVALID_CONFIGURATION } from './not-started.ts'
 
 export interface ClusterLink {
-  readonly cluster: BrokerCluster
+  readonly cluster: BrokerClusterOptions
   readonly transport: PeerTransport
   /** Verifies the signatures of requests that other brokers forward. */
-  readonly marks: Marks
+  readonly marks: ForwardingSigner
   /** Forwards client requests over the peer link if HTTP between the brokers is not encrypted. */
-  readonly requests: RequestLane
+  readonly requests: ForwardedRequestChannel
   readonly secrets: ClusterSecrets
 }
 
 /** The parts of the starting broker that the link uses. */
-export interface LinkHooks extends Pick<PeerTransportOptions, 'directoryOf' | 'speaksOld'> {
+export interface ClusterLinkHooks extends Pick<PeerTransportOptions, 'directoryOf' | 'acceptsLegacyHandshake'> {
   /** Routes incoming peer sockets to `acceptor` from now on. */
   acceptPeers(acceptor: PeerAcceptor): void
   /** Sets the explanation that clients receive while the broker cannot join a cluster. Null clears it. */
@@ -67,8 +67,8 @@ export async function linkToCluster(
   foreignFiles: readonly string[],
   events: Events,
   meter: Meter,
-  hooks: LinkHooks,
-  tls: DialWorld['tls'],
+  hooks: ClusterLinkHooks,
+  tls: PeerDialDeps['tls'],
 ): Promise<ClusterLink | null> {
   const dependencies = { disk, codec: hostCodec, random: hostRandom, events }
   const nodeId = resolveNodeId(config, hostname())
@@ -79,13 +79,13 @@ export async function linkToCluster(
     return null
   }
   const address = advertisedAddress(config, url, hostname())
-  const processId = nonceOf(hostRandom)
+  const processId = generateNonce(hostRandom)
   const seeds = seedAddresses(config)
-  const isExposed = config.tlsCert === '' && ![url, address, ...seeds].every(isSafeAddress)
+  const isExposed = config.tlsCert === '' && ![url, address, ...seeds].every(isTlsOrLoopback)
   const secrets = readSecrets(config.clusterSecretFile, isExposed)
   if (secrets.isWorldAccessible) events.warn('cluster-secret-exposed', { file: config.clusterSecretFile })
-  const world: DialWorld = { clock: hostClock, random: hostRandom, secretsNow: () => secrets.now, tls }
-  const book = new AddressBook(config.data, events)
+  const world: PeerDialDeps = { clock: hostClock, random: hostRandom, currentSecrets: () => secrets.current, tls }
+  const book = new PeerAddressBook(config.data, events)
   const isEmpty = !disk.exists('identity') && !disk.exists('identity.copy')
   const self = { clusterId: null, nodeId: nodeId ?? 1, directoryId: null, address, processId }
   const revealsSeeds = config.adminKeyFile === ''
@@ -104,7 +104,7 @@ export async function linkToCluster(
   // A broker with seeds or known peers never forms a cluster, unless it is the founder and has not finished its first
   // start.
   const joins = !folder.isFounder && (seeds.length > 0 || knowsPeers)
-  const { directoryOf, speaksOld } = hooks
+  const { directoryOf, acceptsLegacyHandshake: acceptsLegacyHandshake } = hooks
   const transport = new PeerTransport({
     ...world,
     ...identity,
@@ -114,16 +114,16 @@ export async function linkToCluster(
     seeds,
     events,
     directoryOf,
-    speaksOld,
+    acceptsLegacyHandshake: acceptsLegacyHandshake,
     meter,
   })
   hooks.acceptPeers(transport)
   const rack = config.rack === '' ? null : config.rack
   return {
-    cluster: { peers: transport, joins, address, rack, bootId: bootId() },
+    cluster: { peers: transport, joins, address, rack, bootId: readBootId() },
     transport,
-    marks: new Marks(() => secrets.now),
-    requests: new RequestLane(transport),
+    marks: new ForwardingSigner(() => secrets.current),
+    requests: new ForwardedRequestChannel(transport),
     secrets,
   }
 }
@@ -132,7 +132,10 @@ function readSecrets(path: string, isExposed: boolean): ClusterSecrets {
   try {
     return new ClusterSecrets(path, isExposed)
   } catch (error) {
-    throw new NotStarted(`--cluster-secret-file: ${error instanceof Error ? error.message : String(error)}`, UNUSABLE)
+    throw new StartupError(
+      `--cluster-secret-file: ${error instanceof Error ? error.message : String(error)}`,
+      INVALID_CONFIGURATION,
+    )
   }
 }
 
@@ -141,7 +144,7 @@ function readSecrets(path: string, isExposed: boolean): ClusterSecrets {
  * quorum without the secret, and would wait for a controller indefinitely.
  */
 function warnOfMissingSecret(config: Config, events: Events): void {
-  const others = [...new AddressBook(config.data, events).entries()].map(([nodeId]) => nodeId)
+  const others = [...new PeerAddressBook(config.data, events).entries()].map(([nodeId]) => nodeId)
   if (others.length === 0) return
   events.error('cluster-secret-missing', {
     others: others.join(','),
@@ -150,28 +153,28 @@ function warnOfMissingSecret(config: Config, events: Events): void {
   })
 }
 
-interface Search {
-  readonly world: DialWorld
+interface ClusterSearchOptions {
+  readonly world: PeerDialDeps
   readonly self: PeerIdentity & { readonly processId: string }
   readonly seeds: readonly string[]
   readonly mayForm: boolean
   /** Whether responses may name seeds. A starting broker cannot authenticate its clients. */
   readonly revealsSeeds: boolean
-  readonly book: AddressBook
+  readonly book: PeerAddressBook
   readonly events: Events
-  readonly hooks: LinkHooks
+  readonly hooks: ClusterLinkHooks
 }
 
 /**
  * Runs `findCluster` over the network and logs each reason for waiting once. Throws `StartupError` only for a rejection
  * from a broker that has proved that it has the cluster secret.
  */
-async function searchCluster(search: Search): Promise<Formation> {
+async function searchCluster(search: ClusterSearchOptions): Promise<Formation> {
   const { world, self, seeds, mayForm, book, events, hooks } = search
   const seedsDigest = createHash('sha256')
     .update(JSON.stringify([mayForm, seeds.toSorted()]))
     .digest('hex')
-  const listener = new FormationListener(world, { ...self, seedsDigest })
+  const listener = new ClusterFormationListener(world, { ...self, seedsDigest })
   hooks.acceptPeers(listener)
   const logged = new Set<string>()
   const isFirstTime = (reason: string): boolean => {
@@ -179,8 +182,8 @@ async function searchCluster(search: Search): Promise<Formation> {
     logged.add(reason)
     return true
   }
-  const blockers = new Map<string, Blocker>()
-  const setBlocker = (address: string, blocker: Blocker | null): void => {
+  const blockers = new Map<string, JoinBlocker>()
+  const setBlocker = (address: string, blocker: JoinBlocker | null): void => {
     if (blocker === null) blockers.delete(address)
     else blockers.set(address, blocker)
     hooks.setStartBlocker(explainBlockers(blockers, search))
@@ -191,7 +194,7 @@ async function searchCluster(search: Search): Promise<Formation> {
   }
   const peersOfCluster = new Map<string, readonly { nodeId: number; address: string }[]>()
   const probe = async (address: string): Promise<SeedStatus> => {
-    const result = await introduce(world, self, address)
+    const result = await introduceToPeer(world, self, address)
     if (result.kind === 'met') {
       setBlocker(address, null)
       const { peer, peers } = result
@@ -202,12 +205,12 @@ async function searchCluster(search: Search): Promise<Formation> {
     }
     const { refused } = result
     const why = refused.reason
-    if (isFinal(refused)) throw new NotStarted(`${address}: ${why}`)
-    setBlocker(address, needsReplacement(refused) ? 'replacement' : 'seed')
-    if (needsReplacement(refused)) {
+    if (isFatalRejection(refused)) throw new StartupError(`${address}: ${why}`)
+    setBlocker(address, needsBrokerReplacement(refused) ? 'replacement' : 'seed')
+    if (needsBrokerReplacement(refused)) {
       const command = `naru cluster replace ${self.nodeId} --server ${address}`
       if (isFirstTime('replacement')) events.error('replacement-required', { nodeId: self.nodeId, command })
-    } else if (!needsMend(refused)) onBlocked(address, why)
+    } else if (!needsConfigChange(refused)) onBlocked(address, why)
     else if (isFirstTime(`${address} ${why}`)) events.error('join-refused', { seed: new URL(address).host, why })
     return { kind: 'unavailable' }
   }
@@ -228,10 +231,13 @@ async function searchCluster(search: Search): Promise<Formation> {
 }
 
 /** Why the broker at an address prevents a join: it requires a replacement, or it is silent or misconfigured. */
-type Blocker = 'replacement' | 'seed'
+type JoinBlocker = 'replacement' | 'seed'
 
 /** Describes the wait for clients. It omits the reasons that seeds report, because those are not authenticated. */
-function explainBlockers(blockers: ReadonlyMap<string, Blocker>, { self, revealsSeeds }: Search): string | null {
+function explainBlockers(
+  blockers: ReadonlyMap<string, JoinBlocker>,
+  { self, revealsSeeds }: ClusterSearchOptions,
+): string | null {
   if (blockers.size === 0) return null
   if ([...blockers.values()].includes('replacement')) {
     return (
@@ -254,7 +260,7 @@ function explainBlockers(blockers: ReadonlyMap<string, Blocker>, { self, reveals
  * directory to that cluster. A seed that does not respond is ignored.
  */
 async function checkSeeds(
-  world: DialWorld,
+  world: PeerDialDeps,
   self: PeerIdentity,
   seeds: readonly string[],
   ignoresOtherClusters: boolean,
@@ -263,16 +269,16 @@ async function checkSeeds(
   const check = async (address: string): Promise<void> => {
     const seed = new URL(address).host
     for (let isWaiting = false; ; isWaiting = true) {
-      const result = await introduce(world, self, address)
+      const result = await introduceToPeer(world, self, address)
       if (result.kind === 'met') return
       const { refused } = result
       if (refused.isOtherCluster === true && ignoresOtherClusters)
         return events.warn('seed-ignored', { seed, why: refused.reason })
-      if (isFinal(refused)) {
+      if (isFatalRejection(refused)) {
         const remedy = refused.isOtherCluster === true ? ': only an empty data directory can join another cluster' : ''
-        throw new NotStarted(`${address}: ${refused.reason}${remedy}`)
+        throw new StartupError(`${address}: ${refused.reason}${remedy}`)
       }
-      if (!isUndecided(refused)) return
+      if (!isDecisionPending(refused)) return
       if (!isWaiting) events.warn('join-waiting', { seed, why: refused.reason })
       await Bun.sleep(RETRY_INTERVAL_MS)
     }

@@ -12,73 +12,73 @@
 // are pruned when the table grows large.
 
 import { readdirSync, statSync } from 'node:fs'
-import { type AcceptedSockets, acceptedSockets, type OpenFiles } from '../host/index.ts'
+import { type AcceptedSockets, inspectAcceptedSockets, type FileDescriptorCache } from '../host/index.ts'
 import { Problem } from '../wire/index.ts'
 
-interface Sender {
+interface RemoteAddressSource {
   requestIP(request: Request): { readonly address: string; readonly port: number } | null
 }
 
 /** Descriptors reserved for connections to other brokers and for other uses besides log files. */
-const RESERVED = 64
+const RESERVED_DESCRIPTORS = 64
 const CONNECTIONS_MIN = 8
 /**
  * Extra connections allowed over the limit if their first request is for a monitoring path, so that operators can
  * diagnose the overload.
  */
-const MONITORING_MAX = 16
-const MONITORING = new Set(['/healthz', '/readyz', '/metrics', '/v1/health'])
-const KNOWN_MIN = 1_024
+const MONITORING_CONNECTIONS_MAX = 16
+const MONITORING_PATHS = new Set(['/healthz', '/readyz', '/metrics', '/v1/health'])
+const PRUNE_THRESHOLD_MIN = 1_024
 /**
  * Interval between checks for silent connections. While the limit is exceeded, a client has at least this long to send
  * its first request.
  */
-const LOOK_MS = 250
+const SILENCE_CHECK_INTERVAL_MS = 250
 /** Number of descriptors inspected per event-loop tick. */
-const SLICE = 1_024
-const DESCRIPTORS_ASKED_MAX = 1 << 20
+const DESCRIPTORS_PER_TICK = 1_024
+const DESCRIPTORS_SCANNED_MAX = 1 << 20
 
-export class Connections {
+export class ConnectionLimiter {
   readonly connectionsMax: number
-  readonly #files: Pick<OpenFiles, 'descriptorCount'>
+  readonly #files: Pick<FileDescriptorCache, 'descriptorCount'>
   readonly #descriptors: number
   /** Number of descriptors that are neither log files nor connections. */
-  #besides = 0
+  #otherDescriptors = 0
   /** Remote addresses of admitted connections, keyed by remote port. */
-  readonly #known = new Map<number, string[]>()
-  #knownCount = 0
+  readonly #admitted = new Map<number, string[]>()
+  #admittedCount = 0
   /** Ports that sent a request during the current pruning pass. Null if no pass is running. */
-  #usedSince: Set<number> | null = null
+  #usedDuringPrune: Set<number> | null = null
   #port = 0
   /** Silent connections are closed only while the number of open connections exceeds this value. */
   #silentMax: number
   /** Access to the accepted sockets. Undefined until first use, and null if the platform does not support it. */
   #sockets: AcceptedSockets | null | undefined
-  #end: () => void = () => {}
+  #stopTimer: () => void = () => {}
 
   /** `descriptors` is the file descriptor limit of the process. */
-  constructor(descriptors: number, files: Pick<OpenFiles, 'limit' | 'descriptorCount'>) {
-    this.connectionsMax = Math.max(descriptors - files.limit - RESERVED, CONNECTIONS_MIN)
+  constructor(descriptors: number, files: Pick<FileDescriptorCache, 'limit' | 'descriptorCount'>) {
+    this.connectionsMax = Math.max(descriptors - files.limit - RESERVED_DESCRIPTORS, CONNECTIONS_MIN)
     this.#silentMax = this.connectionsMax
-    this.#descriptors = Math.min(descriptors, DESCRIPTORS_ASKED_MAX)
+    this.#descriptors = Math.min(descriptors, DESCRIPTORS_SCANNED_MAX)
     this.#files = files
   }
 
   /** Starts the periodic checks. Call it right after `port` is opened, before any connection is accepted. */
-  begin(port: number): void {
+  start(port: number): void {
     this.#port = port
-    this.#besides = openDescriptors() - this.#files.descriptorCount
-    let isLooking = false
+    this.#otherDescriptors = openDescriptors() - this.#files.descriptorCount
+    let isChecking = false
     let silent: ReadonlySet<number> = new Set()
-    const look = async (): Promise<void> => {
-      if (isLooking || (silent.size === 0 && this.count <= this.#silentMax)) return
-      isLooking = true
+    const check = async (): Promise<void> => {
+      if (isChecking || (silent.size === 0 && this.count <= this.#silentMax)) return
+      isChecking = true
       silent = await this.#closeSilent(silent)
-      isLooking = false
+      isChecking = false
     }
-    const timer = setInterval(() => void look(), LOOK_MS)
+    const timer = setInterval(() => void check(), SILENCE_CHECK_INTERVAL_MS)
     timer.unref()
-    this.#end = () => clearInterval(timer)
+    this.#stopTimer = () => clearInterval(timer)
   }
 
   /** Starts closing silent connections regardless of the limit, so that they do not delay a shutdown. */
@@ -86,51 +86,51 @@ export class Connections {
     this.#silentMax = -Infinity
   }
 
-  end(): void {
-    this.#end()
+  stop(): void {
+    this.#stopTimer()
   }
 
   /** Number of open sockets, including connections to other brokers. */
   get count(): number {
-    return Math.max(0, openDescriptors() - this.#files.descriptorCount - this.#besides)
+    return Math.max(0, openDescriptors() - this.#files.descriptorCount - this.#otherDescriptors)
   }
 
   /**
    * Returns null if the request's connection was admitted earlier or can be admitted now. Otherwise returns a `busy`
    * error.
    */
-  refusalOf(request: Request, sender: Sender): Problem | null {
+  admitOrReject(request: Request, sender: RemoteAddressSource): Problem | null {
     const from = sender.requestIP(request)
-    if (from === null || this.#isKnown(from.address, from.port)) return null
+    if (from === null || this.#isAdmitted(from.address, from.port)) return null
     const { connectionsMax, count } = this
-    if (count > connectionsMax + MONITORING_MAX || (count > connectionsMax && !isMonitoring(request))) {
+    if (count > connectionsMax + MONITORING_CONNECTIONS_MAX || (count > connectionsMax && !isMonitoring(request))) {
       const detail =
         `The broker has reached its limit of ${connectionsMax} connections, which is derived from its file ` +
         'descriptor limit. The request was not processed. Retry later.'
       return new Problem('busy', detail, { connectionsMax }, 'none', { connection: 'close' })
     }
-    this.#letIn(from.address, from.port)
+    this.#admit(from.address, from.port)
     return null
   }
 
   /** Admits a connection from another broker, regardless of the limit. */
-  letInPeer(request: Request, sender: Sender): void {
+  admitPeer(request: Request, sender: RemoteAddressSource): void {
     const from = sender.requestIP(request)
-    if (from !== null && !this.#isKnown(from.address, from.port)) this.#letIn(from.address, from.port)
+    if (from !== null && !this.#isAdmitted(from.address, from.port)) this.#admit(from.address, from.port)
   }
 
-  #isKnown(address: string, port: number): boolean {
-    this.#usedSince?.add(port)
-    return this.#known.get(port)?.includes(address) === true
+  #isAdmitted(address: string, port: number): boolean {
+    this.#usedDuringPrune?.add(port)
+    return this.#admitted.get(port)?.includes(address) === true
   }
 
-  #letIn(address: string, port: number): void {
-    const addresses = this.#known.get(port)
-    if (addresses === undefined) this.#known.set(port, [address])
+  #admit(address: string, port: number): void {
+    const addresses = this.#admitted.get(port)
+    if (addresses === undefined) this.#admitted.set(port, [address])
     else addresses.push(address)
-    this.#knownCount++
-    const isMany = this.#knownCount >= Math.max(2 * this.connectionsMax, KNOWN_MIN)
-    if (isMany && this.#usedSince === null) void this.#forget()
+    this.#admittedCount++
+    const isMany = this.#admittedCount >= Math.max(2 * this.connectionsMax, PRUNE_THRESHOLD_MIN)
+    if (isMany && this.#usedDuringPrune === null) void this.#pruneAdmitted()
   }
 
   /**
@@ -142,7 +142,7 @@ export class Connections {
     const silent = new Set<number>()
     if (this.count <= this.#silentMax) return silent
     await this.#eachSocket((port, descriptor, sockets) => {
-      if (this.#known.has(port)) return
+      if (this.#admitted.has(port)) return
       if (silentBefore.has(port)) sockets.shutDown(descriptor)
       else silent.add(port)
     })
@@ -153,18 +153,18 @@ export class Connections {
    * Removes the entries of ports that have no open connection. If the platform cannot list sockets, removes the older
    * half.
    */
-  async #forget(): Promise<void> {
+  async #pruneAdmitted(): Promise<void> {
     const used = new Set<number>()
-    this.#usedSince = used
+    this.#usedDuringPrune = used
     const isOpen = new Set<number>()
-    const ports = [...this.#known.keys()]
+    const ports = [...this.#admitted.keys()]
     const areSeen = await this.#eachSocket((port) => isOpen.add(port))
     for (const port of areSeen ? ports : ports.slice(0, ports.length / 2)) {
       if (isOpen.has(port) || used.has(port)) continue
-      this.#knownCount -= this.#known.get(port)?.length ?? 0
-      this.#known.delete(port)
+      this.#admittedCount -= this.#admitted.get(port)?.length ?? 0
+      this.#admitted.delete(port)
     }
-    this.#usedSince = null
+    this.#usedDuringPrune = null
   }
 
   /**
@@ -172,11 +172,12 @@ export class Connections {
    * platform cannot list sockets.
    */
   async #eachSocket(visit: (port: number, descriptor: number, sockets: AcceptedSockets) => void): Promise<boolean> {
-    if (this.#sockets === undefined) this.#sockets = acceptedSockets(this.#port)
+    if (this.#sockets === undefined) this.#sockets = inspectAcceptedSockets(this.#port)
     const sockets = this.#sockets
     if (sockets === null) return false
     for (let descriptor = 0; descriptor < this.#descriptors; descriptor++) {
-      if (descriptor % SLICE === SLICE - 1) await new Promise((resolve) => setImmediate(resolve))
+      if (descriptor % DESCRIPTORS_PER_TICK === DESCRIPTORS_PER_TICK - 1)
+        await new Promise((resolve) => setImmediate(resolve))
       const port = sockets.peerPortOf(descriptor)
       if (port !== 0) visit(port, descriptor, sockets)
     }
@@ -189,7 +190,7 @@ export class Connections {
  * Host header.
  */
 function isMonitoring({ url }: Request): boolean {
-  return MONITORING.has(URL.parse(url)?.pathname ?? '')
+  return MONITORING_PATHS.has(URL.parse(url)?.pathname ?? '')
 }
 
 /**

@@ -2,20 +2,20 @@
 // settings.
 
 import type { Broker } from '../../core/broker/index.ts'
-import { Health } from '../../core/health/index.ts'
+import { HealthMonitor } from '../../core/health/index.ts'
 import { targetVoterCount } from '../../core/control/index.ts'
 import type { Config } from '../config.ts'
-import type { Monitor } from '../http/index.ts'
-import { type EventLog, hostFacts, type MetricsRegistry, Stats } from '../metrics/index.ts'
-import { settingsOf } from './settings.ts'
+import type { ProcessMonitor } from '../http/index.ts'
+import { type EventLog, collectHostFacts, type MetricsRegistry, StatsHistory } from '../metrics/index.ts'
+import { describeSettings } from './settings.ts'
 
 /**
  * Interval between background health checks and throughput samples. They run even without requests, so that each
  * finding has an accurate start time and each topic has a current throughput.
  */
-const LOOK_MS = 10_000
+const HEALTH_CHECK_INTERVAL_MS = 10_000
 
-export interface Monitoring extends Monitor {
+export interface MonitoringHandle extends ProcessMonitor {
   end(): void
 }
 
@@ -24,21 +24,21 @@ export function startMonitoring(
   metrics: MetricsRegistry,
   events: EventLog,
   config: Config,
-): Monitoring {
-  const stats = new Stats(metrics, broker)
-  const health = new Health(broker, () => hostFacts(metrics, stats))
+): MonitoringHandle {
+  const stats = new StatsHistory(metrics, broker)
+  const health = new HealthMonitor(broker, () => collectHostFacts(metrics, stats))
   metrics.gauge('naru_partitions_hot', () => health.hotPartitions)
   metrics.gauge('naru_raft_voters_target', () => targetVoterCount([...broker.image.brokers()]))
   metrics.gauge('naru_rack_loss_risks', () => health.rackLossRisks)
   const endStats = stats.start()
   const timer = setInterval(() => {
-    void health.look()
+    void health.evaluate()
     void broker.sampleTraffic()
-  }, LOOK_MS)
+  }, HEALTH_CHECK_INTERVAL_MS)
   timer.unref()
   const end = (): void => {
     endStats()
     clearInterval(timer)
   }
-  return { health, stats, events, settings: settingsOf(config), end }
+  return { health, stats, events, settings: describeSettings(config), end }
 }

@@ -5,67 +5,81 @@
 // lets running ones finish. It then syncs and closes all files, closes the peer connections and releases the lock.
 
 import { Broker } from '../../core/broker/index.ts'
-import { ACCESS_LEVEL, isVacant, NEWEST_FEATURE_LEVEL } from '../../core/cluster/index.ts'
+import { ACCESS_LEVEL, isBrokerVacant, NEWEST_FEATURE_LEVEL } from '../../core/cluster/index.ts'
 import { isSegmentPath } from '../../core/log/index.ts'
 import type { Disk, Events, Meter } from '../../core/ports/index.ts'
 import { JOURNAL_PATH, JournaledDisk } from '../../core/volume/index.ts'
 import type { Config } from '../config.ts'
 import {
-  type Certificates,
+  type TlsCertificateStore,
   descriptorLimit,
-  filesWithin,
-  folderFault,
+  maxOpenFilesFor,
+  checkFolderAccess,
   hostClock,
   hostCodec,
   hostCronTimes,
   HostDisk,
-  hostEvents,
+  createHostEventSink,
   hostRandom,
   LOCK_FILES,
   lockFolder,
   openArchive,
-  partitionsWithin,
+  maxPartitionsFor,
   preferNewestListener,
-  tightenFolder,
+  restrictFolderPermissions,
 } from '../host/index.ts'
-import { Gate } from '../auth/index.ts'
-import { type HttpServer, listen, SpanExport, Tracer } from '../server/index.ts'
-import { EventLog, HttpCounts, LoopWatch, MetricsRegistry, watchBroker, watchProcess } from '../metrics/index.ts'
-import { BOOK_FILES, PEER_PATH } from '../peer/index.ts'
-import { Push, type PushOptions } from '../push/index.ts'
-import { type ClusterLink, type LinkHooks, linkToCluster } from './cluster-link.ts'
-import { adminKeyOf, auditOf, quotasOf, quotasView, settleAccess, tokensOf } from './access.ts'
-import { Connections } from './connections.ts'
+import { RequestAuthenticator } from '../auth/index.ts'
+import { type HttpServer, startHttpServer, SpanExporter, Tracer } from '../server/index.ts'
+import {
+  EventLog,
+  HttpRequestMetrics,
+  EventLoopMonitor,
+  MetricsRegistry,
+  registerBrokerMetrics,
+  registerProcessMetrics,
+} from '../metrics/index.ts'
+import { ADDRESS_BOOK_FILES, PEER_PATH } from '../peer/index.ts'
+import { PushServer, type PushServerOptions } from '../push/index.ts'
+import { type ClusterLink, type ClusterLinkHooks, linkToCluster } from './cluster-link.ts'
+import {
+  loadAdminKey,
+  openAuditLog,
+  createQuotas,
+  describeQuotaSettings,
+  initializeAccessMode,
+  loadTokenVerifier,
+} from './access.ts'
+import { ConnectionLimiter } from './connections.ts'
 import { startMonitoring } from './monitoring.ts'
 import {
-  adminKeyRenewal,
-  certificateRenewal,
-  certificatesOf,
-  onRenewal,
-  secretRenewal,
-  trustRenewal,
+  createAdminKeyReloader,
+  createCertificateReloader,
+  loadCertificates,
+  scheduleReloads,
+  createClusterSecretReloader,
+  createIssuerReloader,
 } from './renewal.ts'
-import { NotStarted, orNotStarted, UNUSABLE } from './not-started.ts'
-import { BUILD, settingsText, withoutSecrets } from './settings.ts'
-import { Sockets } from './sockets.ts'
-import { topicDefaultsOf } from './topic-defaults.ts'
+import { StartupError, wrapStartupErrors, INVALID_CONFIGURATION } from './not-started.ts'
+import { BUILD_INFO, formatChangedSettings, redactUrl } from './settings.ts'
+import { WebSocketRouter } from './sockets.ts'
+import { parseTopicDefaults } from './topic-defaults.ts'
 
 /** Interval between heartbeats on push connections. It is shorter than the idle timeout of common proxies. */
-const HEARTBEAT_MS = 15_000
+const PUSH_HEARTBEAT_INTERVAL_MS = 15_000
 /** A socket is closed if it receives nothing, not even a pong, for this many seconds. */
-const IDLE_S = 60
-const FOREIGN_FILES = [...LOCK_FILES, JOURNAL_PATH, ...BOOK_FILES]
+const SOCKET_IDLE_TIMEOUT_S = 60
+const FOREIGN_FILES = [...LOCK_FILES, JOURNAL_PATH, ...ADDRESS_BOOK_FILES]
 
 /**
  * Throws if an environment variable enables Bun's debugger, which also works in compiled executables. `BUN_BE_BUN`
  * cannot be rejected here, because it prevents this code from running.
  */
-function refuseDebugger(): void {
+function assertDebuggerDisabled(): void {
   const { BUN_OPTIONS: options = '', ...others } = process.env
   const isSet = ([name, value]: [string, string | undefined]): boolean => name.startsWith('BUN_INSPECT') && value !== ''
   const name = options.includes('--inspect') ? 'BUN_OPTIONS' : Object.entries(others).find(isSet)?.[0]
   if (name !== undefined)
-    throw new NotStarted(`a broker cannot run with the debugger enabled. Unset the environment variable ${name}.`)
+    throw new StartupError(`a broker cannot run with the debugger enabled. Unset the environment variable ${name}.`)
 }
 
 /** Returns true if standard error is a terminal that should get coloured output. Follows https://no-color.org. */
@@ -74,36 +88,36 @@ function hasColour(): boolean {
 }
 
 export async function serve(config: Config): Promise<void> {
-  refuseDebugger()
+  assertDebuggerDisabled()
   const isText = config.logFormat === 'text' || (config.logFormat === 'auto' && process.stderr.isTTY)
   const format = !isText ? 'json' : hasColour() ? 'coloured' : 'text'
   const metrics = new MetricsRegistry()
   // If standard error is closed or its disk is full, log lines are lost but the broker keeps serving.
   process.stderr.on('error', () => {})
-  const lines = hostEvents(format, (line) => void process.stderr.write(line), Date.now)
+  const lines = createHostEventSink(format, (line) => void process.stderr.write(line), Date.now)
   const log = new EventLog(metrics, lines)
   const { events } = log
   // A broker connects only to other brokers, and never through a proxy.
   process.env['NO_PROXY'] = '*'
   // Restricts all new files to the owner, including those that the lock database creates.
   process.umask(0o077)
-  const adminKey = adminKeyOf(config)
-  const tokens = tokensOf(config)
-  const audit = auditOf(config, hostClock, metrics)
-  const certificates = certificatesOf(config)
-  const fault = folderFault(config.data)
+  const adminKey = loadAdminKey(config)
+  const tokens = loadTokenVerifier(config)
+  const audit = openAuditLog(config, hostClock, metrics)
+  const certificates = loadCertificates(config)
+  const fault = checkFolderAccess(config.data)
   if (fault !== null) {
-    throw new NotStarted(`cannot write to the data directory ${config.data}: ${fault}`, UNUSABLE)
+    throw new StartupError(`cannot write to the data directory ${config.data}: ${fault}`, INVALID_CONFIGURATION)
   }
   const lock = lockFolder(config.data)
   if (lock.kind === 'held') {
-    throw new NotStarted(
+    throw new StartupError(
       `the data directory ${config.data} is in use by another broker (${lock.holder}). Stop that broker or use a ` +
         'different --data.',
     )
   }
   if (lock.kind === 'link')
-    throw new NotStarted(`the lock file ${lock.path} is a link instead of a regular file. Remove it.`)
+    throw new StartupError(`the lock file ${lock.path} is a link instead of a regular file. Remove it.`)
   const halt = (why: string, error: unknown): void => {
     events.error('halt', { why, error: String(error) })
     process.exit(70)
@@ -113,103 +127,103 @@ export async function serve(config: Config): Promise<void> {
   process.removeAllListeners('unhandledRejection')
   process.on('uncaughtException', (error) => halt('uncaught exception', error.stack ?? error))
   process.on('unhandledRejection', (error) => halt('unhandled rejection', error instanceof Error ? error.stack : error))
-  events.info('starting', { version: BUILD.version, settings: settingsText(config) })
-  const { tightened, refused } = tightenFolder(config.data)
+  events.info('starting', { version: BUILD_INFO.version, settings: formatChangedSettings(config) })
+  const { tightened, refused } = restrictFolderPermissions(config.data)
   if (tightened > 0) events.info('data-folder-tightened', { tightened })
   if (refused > 0) events.warn('data-folder-open', { refused, why: 'owned by another user' })
   const descriptors = descriptorLimit()
-  const filesMax = filesWithin(descriptors)
-  const files = await orNotStarted(async () => new HostDisk(config.data, filesMax))
+  const filesMax = maxOpenFilesFor(descriptors)
+  const files = await wrapStartupErrors(async () => new HostDisk(config.data, filesMax))
   const disk = await openDisk(files, events)
-  const loop = new LoopWatch(metrics)
-  const clock = loop.marked(hostClock)
-  const sockets = new Sockets(IDLE_S, loop)
-  const connections = new Connections(descriptors, files.openFiles)
+  const loop = new EventLoopMonitor(metrics)
+  const clock = loop.instrumentClock(hostClock)
+  const sockets = new WebSocketRouter(SOCKET_IDLE_TIMEOUT_S, loop)
+  const connections = new ConnectionLimiter(descriptors, files.openFiles)
   let startBlocker: string | null = null
-  const server = listening(config, sockets, connections, certificates, () => startBlocker)
-  connections.begin(server.port)
+  const server = openListener(config, sockets, connections, certificates, () => startBlocker)
+  connections.start(server.port)
   let broker: Broker | null = null
-  const hooks: LinkHooks = {
+  const hooks: ClusterLinkHooks = {
     acceptPeers: (acceptor) => sockets.openToPeers(acceptor, clock),
     setStartBlocker(explanation) {
       startBlocker = explanation
     },
     directoryOf(nodeId) {
       const registered = broker?.image.broker(nodeId) ?? null
-      return registered === null || isVacant(registered) ? null : registered.directoryId
+      return registered === null || isBrokerVacant(registered) ? null : registered.directoryId
     },
-    speaksOld: () => (broker?.image.featureLevel ?? 0) < ACCESS_LEVEL,
+    acceptsLegacyHandshake: () => (broker?.image.featureLevel ?? 0) < ACCESS_LEVEL,
   }
-  const tls = certificates && (() => certificates.ofClient)
-  const link = await orNotStarted(() =>
+  const tls = certificates && (() => certificates.clientTls)
+  const link = await wrapStartupErrors(() =>
     linkToCluster(config, disk, server.url, FOREIGN_FILES, events, metrics, hooks, tls),
   )
   link?.transport.start()
-  broker = await startBroker(disk, loop, config, partitionsWithin(filesMax), link, events, metrics, halt)
-  await settleAccess(broker, config, adminKey, events)
-  const gate = new Gate(broker, clock, adminKey, link?.marks, tokens)
+  broker = await startBroker(disk, loop, config, maxPartitionsFor(filesMax), link, events, metrics, halt)
+  await initializeAccessMode(broker, config, adminKey, events)
+  const gate = new RequestAuthenticator(broker, clock, adminKey, link?.marks, tokens)
   const push = startPush({ broker, gate, audit, clock, events, meter: metrics }, config)
   sockets.openToClients(push)
-  watchAll(metrics, broker, disk, link, config)
+  registerAllMetrics(metrics, broker, disk, link, config)
   metrics.gauge('naru_http_connections', () => connections.count)
   metrics.gauge('naru_http_connections_limit', () => connections.connectionsMax)
   metrics.gauge('naru_log_open_files', () => files.openFiles.count)
   metrics.gauge('naru_log_open_files_limit', () => filesMax)
-  metrics.gauge('naru_partitions_limit', () => partitionsWithin(filesMax))
+  metrics.gauge('naru_partitions_limit', () => maxPartitionsFor(filesMax))
   const monitor = startMonitoring(broker, metrics, log, config)
-  const spans = spanExportOf(config, broker, events, metrics)
+  const spans = createSpanExporter(config, broker, events, metrics)
   server.open(broker, {
     monitor,
     gate,
     audit,
-    ...quotasOf(config, hostClock),
+    ...createQuotas(config, hostClock),
     events,
     push,
     limits: {
       openFilesMax: filesMax,
       connectionsMax: connections.connectionsMax,
-      ...quotasView(config),
+      ...describeQuotaSettings(config),
     },
-    counts: new HttpCounts(metrics, loop),
+    counts: new HttpRequestMetrics(metrics, loop),
     meter: metrics,
-    metrics: (accept) => metrics.page(accept),
+    metrics: (accept) => metrics.scrape(accept),
     certificates,
     askPeer: link === null ? undefined : (url, init) => link.requests.fetch(url, init),
     tracer: spans && new Tracer(spans, config.traceRatio),
   })
-  link?.requests.open((request) => server.answer(request))
+  link?.requests.open((request) => server.handleRequest(request))
   const renewals = [
-    ...(certificates === null ? [] : [certificateRenewal(certificates, server, events)]),
-    ...(tokens === null ? [] : [trustRenewal(tokens, gate, events)]),
-    ...(adminKey === null ? [] : [adminKeyRenewal(config.adminKeyFile, adminKey, gate, events)]),
-    ...(link === null ? [] : [secretRenewal(link.secrets, events)]),
+    ...(certificates === null ? [] : [createCertificateReloader(certificates, server, events)]),
+    ...(tokens === null ? [] : [createIssuerReloader(tokens, gate, events)]),
+    ...(adminKey === null ? [] : [createAdminKeyReloader(config.adminKeyFile, adminKey, gate, events)]),
+    ...(link === null ? [] : [createClusterSecretReloader(link.secrets, events)]),
     () => audit?.reopen(),
   ]
   if (certificates !== null) metrics.gauge('naru_tls_not_after_seconds', () => certificates.notAfterMs / 1_000)
-  const endRenewal = onRenewal(renewals)
+  const endRenewal = scheduleReloads(renewals)
   const unwatch = loop.start()
   events.info('listening', { url: server.url, port: server.port })
-  await endOf(server, connections, push, broker, link, config, events)
+  await shutDownOnSignal(server, connections, push, broker, link, config, events)
   monitor.end()
   await spans?.close()
   unwatch()
   endRenewal()
-  connections.end()
+  connections.stop()
   await disk.close()
   events.info('stopped')
   lock.release()
 }
 
-function watchAll(
+function registerAllMetrics(
   metrics: MetricsRegistry,
   broker: Broker,
   disk: JournaledDisk,
   link: ClusterLink | null,
   { rack, metricsTop }: Config,
 ): void {
-  watchProcess(metrics)
-  const facts = { ...BUILD, rack, featureLevelNewest: NEWEST_FEATURE_LEVEL, namesMax: metricsTop }
-  watchBroker(metrics, broker, facts)
+  registerProcessMetrics(metrics)
+  const facts = { ...BUILD_INFO, rack, featureLevelNewest: NEWEST_FEATURE_LEVEL, trackedNamesMax: metricsTop }
+  registerBrokerMetrics(metrics, broker, facts)
   metrics.gauges('naru_peer_up', () =>
     [...broker.image.brokers()]
       .filter(({ nodeId }) => nodeId !== broker.identity.nodeId)
@@ -220,50 +234,52 @@ function watchAll(
 }
 
 /** Creates the trace exporter. Returns null if no OTLP endpoint is configured. */
-function spanExportOf(
+function createSpanExporter(
   { otlpEndpoint: endpoint }: Config,
   { identity: { clusterId, nodeId } }: Broker,
   events: Events,
   meter: Meter,
-): SpanExport | null {
-  const { version } = BUILD
-  const collector = withoutSecrets(endpoint)
-  return endpoint === '' ? null : new SpanExport({ endpoint, collector, clusterId, nodeId, version, events, meter })
+): SpanExporter | null {
+  const { version } = BUILD_INFO
+  const collector = redactUrl(endpoint)
+  return endpoint === '' ? null : new SpanExporter({ endpoint, collector, clusterId, nodeId, version, events, meter })
 }
 
 async function openDisk(files: HostDisk, events: Events): Promise<JournaledDisk> {
-  return orNotStarted(() => JournaledDisk.open(files, { codec: hostCodec, random: hostRandom, events }, isSegmentPath))
+  return wrapStartupErrors(() =>
+    JournaledDisk.open(files, { codec: hostCodec, random: hostRandom, events }, isSegmentPath),
+  )
 }
 
-function listening(
+function openListener(
   config: Config,
-  sockets: Sockets,
-  connections: Connections,
-  certificates: Certificates | null,
+  sockets: WebSocketRouter,
+  connections: ConnectionLimiter,
+  certificates: TlsCertificateStore | null,
   startBlocker: () => string | null,
 ): HttpServer {
   try {
-    return listen(config, {
+    return startHttpServer(config, {
       websocket: sockets.websocket,
       peerPath: PEER_PATH,
       startBlocker,
       upgradePeer: (request, connection) => {
-        connections.letInPeer(request, connection)
+        connections.admitPeer(request, connection)
         return sockets.upgradePeer(request, connection)
       },
-      connectionRefusalOf: (request, connection) => connections.refusalOf(request, connection),
+      checkConnection: (request, connection) => connections.admitOrReject(request, connection),
       certificates,
       preferNewest: (port, listeners) => preferNewestListener(port, listeners, descriptorLimit()),
     })
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error)
-    throw new NotStarted(`cannot listen on ${config.host}:${config.port}: ${why}`, UNUSABLE)
+    throw new StartupError(`cannot listen on ${config.host}:${config.port}: ${why}`, INVALID_CONFIGURATION)
   }
 }
 
 async function startBroker(
   disk: Disk,
-  loop: LoopWatch,
+  loop: EventLoopMonitor,
   config: Config,
   partitionsMax: number,
   link: ClusterLink | null,
@@ -271,18 +287,18 @@ async function startBroker(
   meter: Meter,
   halt: (why: string, error: unknown) => void,
 ): Promise<Broker> {
-  return orNotStarted(() =>
+  return wrapStartupErrors(() =>
     Broker.start({
       disk,
-      clock: loop.marked(hostClock),
+      clock: loop.instrumentClock(hostClock),
       random: hostRandom,
-      codec: loop.markedCodec(hostCodec),
+      codec: loop.instrumentCodec(hostCodec),
       cronTimes: hostCronTimes,
       meter,
       events,
       settings: {
         autoCreateTopics: config.autoCreateTopics,
-        topicDefaults: topicDefaultsOf(config),
+        topicDefaults: parseTopicDefaults(config),
         foreignFiles: FOREIGN_FILES,
         raisePolicy: config.featureLevel,
         partitionsMax,
@@ -301,16 +317,16 @@ async function startBroker(
 }
 
 function startPush(
-  parts: Pick<PushOptions, 'broker' | 'gate' | 'audit' | 'clock' | 'events' | 'meter'>,
+  parts: Pick<PushServerOptions, 'broker' | 'gate' | 'audit' | 'clock' | 'events' | 'meter'>,
   config: Config,
-): Push {
-  return new Push({
+): PushServer {
+  return new PushServer({
     ...parts,
     nodeId: parts.broker.identity.nodeId,
     connectionsMax: config.pushConnectionsMax,
     slowMs: config.slowMs,
-    heartbeatMs: HEARTBEAT_MS,
-    idleS: IDLE_S,
+    heartbeatMs: PUSH_HEARTBEAT_INTERVAL_MS,
+    idleS: SOCKET_IDLE_TIMEOUT_S,
   })
 }
 
@@ -318,10 +334,10 @@ function startPush(
  * Waits for SIGTERM or SIGINT, and resolves when the broker has shut down gracefully. A second signal exits
  * immediately.
  */
-async function endOf(
+async function shutDownOnSignal(
   server: HttpServer,
-  connections: Connections,
-  push: Push,
+  connections: ConnectionLimiter,
+  push: PushServer,
   broker: Broker,
   link: ClusterLink | null,
   config: Config,
@@ -335,7 +351,7 @@ async function endOf(
   process.once('SIGINT', () => process.exit(130))
   events.info('stopping', { signal })
   // Transfer leadership before the port closes, so that rejected clients can find a leader on another broker.
-  await broker.giveUpLeads()
+  await broker.transferLeaderships()
   broker.stopTakingWork()
   connections.drain()
   const close = async (): Promise<void> => {

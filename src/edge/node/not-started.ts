@@ -8,10 +8,10 @@ import { StorageRefusal } from '../../core/volume/index.ts'
 const EX_CONFIG = 78
 
 /** Options for a `StartupError` that a retry cannot fix, because a setting or the resource that it names is invalid. */
-export const UNUSABLE = { mayPass: false }
+export const INVALID_CONFIGURATION = { mayPass: false }
 
 /** Thrown if the broker cannot start. The message is shown to the user unchanged. */
-export class NotStarted extends Error {
+export class StartupError extends Error {
   readonly exitCode: number
 
   constructor(message: string, { mayPass = true }: { readonly mayPass?: boolean } = {}) {
@@ -21,12 +21,12 @@ export class NotStarted extends Error {
 }
 
 /** Calls `run` and converts expected failures, such as a corrupt data directory or a disk error, to `StartupError`. */
-export async function orNotStarted<T>(run: () => Promise<T>): Promise<T> {
+export async function wrapStartupErrors<T>(run: () => Promise<T>): Promise<T> {
   try {
     return await run()
   } catch (error) {
     if (error instanceof StartRefused || error instanceof StorageRefusal || error instanceof DiskError)
-      throw new NotStarted(error.message)
+      throw new StartupError(error.message)
     throw error
   }
 }

@@ -4,24 +4,24 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { type QuorumRecoveryReport, recoverQuorum } from '../../core/control/index.ts'
 import { isSegmentPath } from '../../core/log/index.ts'
-import { eventsInto } from '../../core/ports/index.ts'
+import { createEventLogger } from '../../core/ports/index.ts'
 import { GroupCommit, JournaledDisk } from '../../core/volume/index.ts'
-import { hostClock, hostCodec, HostDisk, hostEvents, hostRandom, lockFolder } from '../host/index.ts'
+import { hostClock, hostCodec, HostDisk, createHostEventSink, hostRandom, lockFolder } from '../host/index.ts'
 import { MetricsRegistry } from '../metrics/index.ts'
-import { BOOK_FILES } from '../peer/index.ts'
-import { NotStarted, orNotStarted } from './not-started.ts'
+import { ADDRESS_BOOK_FILES } from '../peer/index.ts'
+import { StartupError, wrapStartupErrors } from './not-started.ts'
 
-/** Throws `NotStarted` if the folder is in use or cannot be recovered. */
-export async function recoverFolder(data: string, isDryRun: boolean): Promise<QuorumRecoveryReport> {
+/** Throws `StartupError` if the folder is in use or cannot be recovered. */
+export async function recoverQuorumOffline(data: string, isDryRun: boolean): Promise<QuorumRecoveryReport> {
   if (!['identity', 'identity.copy'].some((name) => existsSync(join(data, name))))
-    throw new NotStarted(`${data} is not the data directory of a broker`)
+    throw new StartupError(`${data} is not the data directory of a broker`)
   process.umask(0o077)
   const lock = lockFolder(data)
   if (lock.kind === 'held')
-    throw new NotStarted(`the data directory ${data} is in use by a broker (${lock.holder}): stop the broker first`)
-  if (lock.kind === 'link') throw new NotStarted(`${lock.path} is a symbolic link: remove it`)
-  const log = hostEvents('text', (line) => void process.stderr.write(line), Date.now)
-  const events = eventsInto((level, event, fields) => {
+    throw new StartupError(`the data directory ${data} is in use by a broker (${lock.holder}): stop the broker first`)
+  if (lock.kind === 'link') throw new StartupError(`${lock.path} is a symbolic link: remove it`)
+  const log = createHostEventSink('text', (line) => void process.stderr.write(line), Date.now)
+  const events = createEventLogger((level, event, fields) => {
     if (level !== 'info') log(level, event, fields)
   })
   const halt = (why: string, error: unknown): void => {
@@ -29,13 +29,13 @@ export async function recoverFolder(data: string, isDryRun: boolean): Promise<Qu
     process.exit(70)
   }
   try {
-    return await orNotStarted(async () => {
+    return await wrapStartupErrors(async () => {
       const dependencies = { codec: hostCodec, random: hostRandom, events }
       const disk = await JournaledDisk.open(new HostDisk(data), dependencies, isSegmentPath)
       try {
         const commits = new GroupCommit(disk, hostClock, new MetricsRegistry(), halt)
         const context = { disk, codec: hostCodec, clock: hostClock, events, commits }
-        return await recoverQuorum({ context, random: hostRandom, isDryRun, peerFiles: BOOK_FILES })
+        return await recoverQuorum({ context, random: hostRandom, isDryRun, peerFiles: ADDRESS_BOOK_FILES })
       } finally {
         await disk.close()
       }

@@ -2,30 +2,30 @@
 // and the cluster secret. They are checked on SIGHUP and also periodically, because renewal tools rarely send a signal.
 
 import type { Events } from '../../core/ports/index.ts'
-import { type Gate, type KeyParts, readAdminKey, type Tokens } from '../auth/index.ts'
+import { type RequestAuthenticator, type ParsedApiKey, readAdminKey, type JwtVerifier } from '../auth/index.ts'
 import type { Config } from '../config.ts'
-import { Certificates } from '../host/index.ts'
+import { TlsCertificateStore } from '../host/index.ts'
 import type { HttpServer } from '../server/index.ts'
 import type { ClusterSecrets } from '../peer/index.ts'
-import { NotStarted, UNUSABLE } from './not-started.ts'
+import { StartupError, INVALID_CONFIGURATION } from './not-started.ts'
 
-const LOOK_MS = 60_000
+const RELOAD_INTERVAL_MS = 60_000
 
 /** Loads the TLS certificates. Returns null if TLS is not configured. Throws `StartupError` if they are unusable. */
-export function certificatesOf({ tlsCert, tlsKey, tlsClientCa }: Config): Certificates | null {
+export function loadCertificates({ tlsCert, tlsKey, tlsClientCa }: Config): TlsCertificateStore | null {
   if (tlsCert === '') return null
   try {
-    return new Certificates({ certPath: tlsCert, keyPath: tlsKey, clientCaPath: tlsClientCa })
+    return new TlsCertificateStore({ certPath: tlsCert, keyPath: tlsKey, clientCaPath: tlsClientCa })
   } catch (error) {
-    throw new NotStarted(`TLS: ${error instanceof Error ? error.message : String(error)}`, UNUSABLE)
+    throw new StartupError(`TLS: ${error instanceof Error ? error.message : String(error)}`, INVALID_CONFIGURATION)
   }
 }
 
 /**
  * Returns a function that reloads the TLS certificates. If a reload fails, the server keeps using the previous ones.
  */
-export function certificateRenewal(
-  certificates: Certificates,
+export function createCertificateReloader(
+  certificates: TlsCertificateStore,
   server: Pick<HttpServer, 'renewTls'>,
   events: Events,
 ): () => void {
@@ -46,39 +46,43 @@ export function certificateRenewal(
 }
 
 /** Returns a function that reloads the file of trusted JWT issuers. */
-export function trustRenewal(tokens: Tokens, gate: Pick<Gate, 'trustChanged'>, events: Events): () => void {
-  return fileRenewal('issuers', events, () => {
-    const isOther = tokens.renew()
-    if (isOther) gate.trustChanged()
-    return isOther
+export function createIssuerReloader(
+  tokens: JwtVerifier,
+  gate: Pick<RequestAuthenticator, 'trustChanged'>,
+  events: Events,
+): () => void {
+  return createFileReloader('issuers', events, () => {
+    const hasChanged = tokens.renew()
+    if (hasChanged) gate.trustChanged()
+    return hasChanged
   })
 }
 
 /** Returns a function that reloads the admin key file. */
-export function adminKeyRenewal(
+export function createAdminKeyReloader(
   path: string,
-  key: KeyParts,
-  gate: Pick<Gate, 'replaceAdminKey'>,
+  key: ParsedApiKey,
+  gate: Pick<RequestAuthenticator, 'replaceAdminKey'>,
   events: Events,
 ): () => void {
   let { hash } = key
-  return fileRenewal('admin-key', events, () => {
+  return createFileReloader('admin-key', events, () => {
     const read = readAdminKey(path)
     if (read.kind === 'unusable') throw new Error(read.why)
-    const isOther = read.key.hash !== hash
+    const hasChanged = read.key.hash !== hash
     hash = read.key.hash
-    if (isOther) gate.replaceAdminKey(read.key)
-    return isOther
+    if (hasChanged) gate.replaceAdminKey(read.key)
+    return hasChanged
   })
 }
 
 /** Returns a function that reloads the cluster secret file. Established peer connections stay open. */
-export function secretRenewal(secrets: ClusterSecrets, events: Events): () => void {
-  return fileRenewal('cluster-secret', events, () => secrets.renew())
+export function createClusterSecretReloader(secrets: ClusterSecrets, events: Events): () => void {
+  return createFileReloader('cluster-secret', events, () => secrets.reload())
 }
 
 /** Wraps a reload function with logging. If the file cannot be read, the previous contents stay in effect. */
-function fileRenewal(
+function createFileReloader(
   what: 'issuers' | 'admin-key' | 'cluster-secret',
   events: Events,
   renew: () => boolean,
@@ -96,13 +100,13 @@ function fileRenewal(
  * Calls each function periodically and on SIGHUP, and returns a function that stops the calls. On a terminal, SIGHUP
  * means that the terminal has closed, so it still terminates the process.
  */
-export function onRenewal(renewals: readonly (() => void)[]): () => void {
-  const look = (): void => renewals.forEach((renew) => renew())
-  const timer = setInterval(look, LOOK_MS)
+export function scheduleReloads(renewals: readonly (() => void)[]): () => void {
+  const reloadAll = (): void => renewals.forEach((renew) => renew())
+  const timer = setInterval(reloadAll, RELOAD_INTERVAL_MS)
   timer.unref()
-  if (!process.stderr.isTTY) process.on('SIGHUP', look)
+  if (!process.stderr.isTTY) process.on('SIGHUP', reloadAll)
   return () => {
     clearInterval(timer)
-    process.off('SIGHUP', look)
+    process.off('SIGHUP', reloadAll)
   }
 }

@@ -2,51 +2,57 @@
 // port opens before those handlers exist, and no request is upgraded until its handler is registered.
 
 import type { Clock } from '../../core/ports/index.ts'
-import type { LoopWatch } from '../metrics/index.ts'
-import { type PeerAcceptor, type PeerSocketData, peerSockets, type PeerUpgrading, upgradePeer } from '../peer/index.ts'
-import { type Push, type SocketData, socketSettings } from '../push/index.ts'
+import type { EventLoopMonitor } from '../metrics/index.ts'
+import {
+  type PeerAcceptor,
+  type PeerSocketData,
+  createPeerSocketHandler,
+  type PeerUpgradeServer,
+  upgradePeerRequest,
+} from '../peer/index.ts'
+import { type PushServer, type PushSocketData, createWebSocketSettings } from '../push/index.ts'
 import { Problem } from '../wire/index.ts'
 
-type Raw = Bun.ServerWebSocket<SocketData | PeerSocketData>
+type RawSocket = Bun.ServerWebSocket<PushSocketData | PeerSocketData>
 type Handler = Pick<Bun.WebSocketHandler<unknown>, 'open' | 'message' | 'drain' | 'close'>
 
-export class Sockets {
+export class WebSocketRouter {
   readonly websocket: Bun.WebSocketHandler<unknown>
   #push: Handler | null = null
   #peers: Handler | null = null
 
-  constructor(idleS: number, loop: LoopWatch) {
-    const of = ({ data }: Raw): Handler => {
+  constructor(idleS: number, loop: EventLoopMonitor) {
+    const handlerFor = ({ data }: RawSocket): Handler => {
       const isPeer = 'peer' in data
-      loop.begin(isPeer ? 'peer' : 'socket')
+      loop.beginTask(isPeer ? 'peer' : 'socket')
       return isPeer ? this.#peers! : this.#push!
     }
-    const handler: Bun.WebSocketHandler<SocketData | PeerSocketData> = {
-      ...socketSettings(idleS),
-      open: (raw) => of(raw).open!(raw),
-      message: (raw, message) => of(raw).message!(raw, message),
-      drain: (raw) => of(raw).drain?.(raw),
-      close: (raw, code, reason) => of(raw).close!(raw, code, reason),
+    const handler: Bun.WebSocketHandler<PushSocketData | PeerSocketData> = {
+      ...createWebSocketSettings(idleS),
+      open: (raw) => handlerFor(raw).open!(raw),
+      message: (raw, message) => handlerFor(raw).message!(raw, message),
+      drain: (raw) => handlerFor(raw).drain?.(raw),
+      close: (raw, code, reason) => handlerFor(raw).close!(raw, code, reason),
     }
     this.websocket = handler as Bun.WebSocketHandler<unknown>
   }
 
-  openToClients(push: Push): void {
+  openToClients(push: PushServer): void {
     this.#push = push.websocket as Handler
   }
 
   openToPeers(acceptor: PeerAcceptor, clock: Clock): void {
-    this.#peers = peerSockets(acceptor, clock) as Handler
+    this.#peers = createPeerSocketHandler(acceptor, clock) as Handler
   }
 
-  upgradePeer(request: Request, connection: PeerUpgrading): Problem | null {
+  upgradePeer(request: Request, connection: PeerUpgradeServer): Problem | null {
     if (this.#peers === null) {
       return new Problem(
         'unsupported',
         'This broker does not accept other brokers: start it with --cluster-secret-file',
       )
     }
-    if (upgradePeer(request, connection)) return null
+    if (upgradePeerRequest(request, connection)) return null
     return new Problem('malformed', 'This path accepts only WebSocket connections from other brokers')
   }
 }

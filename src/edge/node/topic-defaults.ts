@@ -1,25 +1,25 @@
 import type { Broker } from '../../core/broker/index.ts'
 import { checkTopicConfig } from '../../core/cluster/index.ts'
 import type { Config } from '../config.ts'
-import { NotStarted, UNUSABLE } from './not-started.ts'
+import { StartupError, INVALID_CONFIGURATION } from './not-started.ts'
 
 /** Parses `--topic-defaults partitions=4,retentionMs=86400000`. The values are checked by the same table as a topic's own settings. */
-export function topicDefaultsOf({
+export function parseTopicDefaults({
   topicDefaults,
 }: Config): Parameters<typeof Broker.start>[0]['settings']['topicDefaults'] {
   const given: Record<string, unknown> = {}
   for (const pair of topicDefaults) {
     const equals = pair.indexOf('=')
-    if (equals < 1) throw new NotStarted(`--topic-defaults: expected key=value, got "${pair}"`, UNUSABLE)
+    if (equals < 1) throw new StartupError(`--topic-defaults: expected key=value, got "${pair}"`, INVALID_CONFIGURATION)
     const value = pair.slice(equals + 1)
     given[pair.slice(0, equals)] = /^-?[0-9]+$/.test(value) ? Number(value) : value
   }
   const { partitions = 1, replicationFactor = 3, ...rest } = given
   const { patch, errors } = checkTopicConfig(rest, '', false)
   if (errors.length > 0) {
-    throw new NotStarted(
+    throw new StartupError(
       `--topic-defaults: ${errors.map((e) => `${e.pointer.slice(1)}: ${e.message}`).join('; ')}`,
-      UNUSABLE,
+      INVALID_CONFIGURATION,
     )
   }
   return { partitions: Number(partitions), replicationFactor: Number(replicationFactor), config: patch }

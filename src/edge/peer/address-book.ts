@@ -9,19 +9,19 @@ import type { Events } from '../../core/ports/index.ts'
 import { isPeerAddress } from './trust/hello.ts'
 
 /** The files that the address book creates in the data directory. */
-export const BOOK_FILES: readonly string[] = ['peers', 'peers.new']
+export const ADDRESS_BOOK_FILES: readonly string[] = ['peers', 'peers.new']
 
-const BookShape = z.record(z.string().regex(/^[1-9][0-9]{0,8}$/), z.string().max(512))
+const AddressBookSchema = z.record(z.string().regex(/^[1-9][0-9]{0,8}$/), z.string().max(512))
 
-export class AddressBook {
+export class PeerAddressBook {
   readonly #path: string
   readonly #events: Events
   readonly #addresses: Map<number, string>
 
   constructor(folder: string, events: Events) {
-    this.#path = join(folder, BOOK_FILES[0])
+    this.#path = join(folder, ADDRESS_BOOK_FILES[0])
     this.#events = events
-    this.#addresses = readBook(this.#path)
+    this.#addresses = readAddressBook(this.#path)
   }
 
   entries(): Iterable<[nodeId: number, address: string]> {
@@ -41,21 +41,21 @@ export class AddressBook {
   }
 
   #save(): void {
-    const beside = `${this.#path}.new`
+    const temporaryPath = `${this.#path}.new`
     try {
-      rmSync(beside, { force: true })
+      rmSync(temporaryPath, { force: true })
       const line = `${JSON.stringify(Object.fromEntries(this.#addresses))}\n`
-      writeFileSync(beside, line, { flag: 'wx', mode: 0o600 })
-      renameSync(beside, this.#path)
+      writeFileSync(temporaryPath, line, { flag: 'wx', mode: 0o600 })
+      renameSync(temporaryPath, this.#path)
     } catch (error) {
       this.#events.warn('peers-not-kept', { error: String(error) })
     }
   }
 }
 
-function readBook(path: string): Map<number, string> {
+function readAddressBook(path: string): Map<number, string> {
   try {
-    const book = BookShape.parse(JSON.parse(readFileSync(path, 'utf8')))
+    const book = AddressBookSchema.parse(JSON.parse(readFileSync(path, 'utf8')))
     const good = Object.entries(book).filter(([, address]) => isPeerAddress(address))
     return new Map(good.map(([nodeId, address]) => [Number(nodeId), address]))
   } catch {

@@ -3,14 +3,14 @@
 
 import type { Clock, Random } from '../../core/ports/index.ts'
 
-const FIRST_MS = 100
+const INITIAL_RETRY_DELAY_MS = 100
 /**
  * Maximum retry delay. It must stay well below `FORMATION_LISTEN_MS`, so that a broker that lost its disk is probed
  * before it forms a new cluster.
  */
 export const RETRY_INTERVAL_MS_MAX = 300
 
-export class Attempts {
+export class PeerRetryScheduler {
   readonly #clock: Clock
   readonly #random: Random
   readonly #delays = new Map<string, number>()
@@ -22,30 +22,30 @@ export class Attempts {
     this.#random = random
   }
 
-  isPending(who: string): boolean {
-    return this.#pending.has(who)
+  isPending(key: string): boolean {
+    return this.#pending.has(key)
   }
 
   /** Schedules `run` after the key's current backoff delay. Does nothing if a retry is already pending for the key. */
-  later(who: string, run: () => void): void {
-    if (this.#isClosed || this.#pending.has(who)) return
-    const delay = this.#delays.get(who) ?? FIRST_MS
-    this.#delays.set(who, Math.min(delay * 2, RETRY_INTERVAL_MS_MAX))
+  schedule(key: string, run: () => void): void {
+    if (this.#isClosed || this.#pending.has(key)) return
+    const delay = this.#delays.get(key) ?? INITIAL_RETRY_DELAY_MS
+    this.#delays.set(key, Math.min(delay * 2, RETRY_INTERVAL_MS_MAX))
     const jittered = (delay * (1 + (this.#random.u32() % 1_000) / 1_000)) / 2
     const cancel = this.#clock.wakeAt(this.#clock.monotonic() + jittered, () => {
-      this.#pending.delete(who)
+      this.#pending.delete(key)
       run()
     })
-    this.#pending.set(who, cancel)
+    this.#pending.set(key, cancel)
   }
 
   /**
    * Cancels the pending retry and resets the backoff, for example after a successful connection or an address change.
    */
-  forget(who: string): void {
-    this.#delays.delete(who)
-    this.#pending.get(who)?.()
-    this.#pending.delete(who)
+  reset(key: string): void {
+    this.#delays.delete(key)
+    this.#pending.get(key)?.()
+    this.#pending.delete(key)
   }
 
   close(): void {

@@ -2,62 +2,66 @@
 
 import { connect } from 'node:net'
 import type { Clock, Random } from '../../core/ports/index.ts'
-import { Dialing } from './trust/handshake.ts'
-import { type HelloLane, isSafeAddress, type KnownPeer, type PeerIdentity } from './trust/hello.ts'
-import { CloseCode, type Refused } from './refused.ts'
-import { Exchange } from './trust/seal.ts'
-import { PeerSocket, type RawSocket, type SocketOwner } from './socket.ts'
+import { DialerHandshake } from './trust/handshake.ts'
+import { type RequestedChannel, isTlsOrLoopback, type KnownPeer, type PeerIdentity } from './trust/hello.ts'
+import { PeerCloseCode, type PeerCloseReason } from './refused.ts'
+import { EphemeralKeyExchange } from './trust/seal.ts'
+import { PeerSocket, type RawPeerSocket, type PeerSocketOwner } from './socket.ts'
 
 export const PEER_PATH = '/v1/peer'
 export const PEER_PROTOCOL = 'naru.peer'
 
-const INTRODUCTION_MS = 5_000
+const INTRODUCTION_TIMEOUT_MS = 5_000
 /** Timeout for a TCP probe. It can be short, because a refused connection takes only one round trip. */
-const PROBE_MS = 500
+const PROBE_TIMEOUT_MS = 500
 
-export interface DialWorld {
+export interface PeerDialDeps {
   readonly clock: Clock
   readonly random: Random
   /** Returns the current cluster secrets, primary first. It is called for each connection. See cluster-secret.ts. */
-  secretsNow(): readonly string[]
+  currentSecrets(): readonly string[]
   /** Returns the client certificate and trusted CAs for each connection. If null, only the system's CAs are trusted. */
   readonly tls: (() => Bun.TLSOptions) | null
 }
 
 /** Opens one channel to the broker at `address`. Frames are encrypted unless the address is loopback or uses TLS. */
-export function dial(
-  world: DialWorld,
+export function dialPeer(
+  deps: PeerDialDeps,
   self: PeerIdentity,
   address: string,
-  lane: HelloLane,
-  owner: SocketOwner,
+  lane: RequestedChannel,
+  owner: PeerSocketOwner,
 ): PeerSocket {
-  const { clock, random, tls } = world
+  const { clock, random, tls } = deps
   const options = { protocols: [PEER_PROTOCOL], ...(tls && { tls: tls() }) }
   const raw = new WebSocket(socketUrl(address), options as unknown as string[])
   raw.binaryType = 'arraybuffer'
-  const exchange = isSafeAddress(address) ? null : new Exchange()
-  const dialing = new Dialing(self, world.secretsNow(), lane, nonceOf(random), exchange)
-  const socket = new PeerSocket(rawOf(raw), dialing, owner, clock.monotonic())
+  const exchange = isTlsOrLoopback(address) ? null : new EphemeralKeyExchange()
+  const dialing = new DialerHandshake(self, deps.currentSecrets(), lane, generateNonce(random), exchange)
+  const socket = new PeerSocket(adaptWebSocket(raw), dialing, owner, clock.monotonic())
   raw.addEventListener('open', () => raw.send(dialing.hello))
   raw.addEventListener('message', ({ data }: MessageEvent<string | ArrayBuffer>) => {
-    if (typeof data === 'string') socket.text(data, clock.monotonic())
-    else socket.bytes(new Uint8Array(data), clock.monotonic())
+    if (typeof data === 'string') socket.onText(data, clock.monotonic())
+    else socket.onBinary(new Uint8Array(data), clock.monotonic())
   })
   raw.addEventListener('close', ({ code, reason }) => {
-    socket.closed({ code, reason: reason === '' ? 'the connection failed or was lost' : reason })
+    socket.markClosed({ code, reason: reason === '' ? 'the connection failed or was lost' : reason })
   })
   return socket
 }
 
-export type Introduction =
-  { kind: 'met'; peer: PeerIdentity; peers: readonly KnownPeer[] } | { kind: 'refused'; refused: Refused }
+export type PeerIntroductionResult =
+  { kind: 'met'; peer: PeerIdentity; peers: readonly KnownPeer[] } | { kind: 'refused'; refused: PeerCloseReason }
 
 /** Exchanges identities with the broker at `address`, receives its list of known peers, and closes the connection. */
-export function introduce(world: DialWorld, self: PeerIdentity, address: string): Promise<Introduction> {
+export function introduceToPeer(
+  deps: PeerDialDeps,
+  self: PeerIdentity,
+  address: string,
+): Promise<PeerIntroductionResult> {
   return new Promise((resolve) => {
-    const { clock } = world
-    const socket = dial(world, self, address, 'introduce', {
+    const { clock } = deps
+    const socket = dialPeer(deps, self, address, 'introduce', {
       onEstablished(met, { peer, peers }) {
         resolve({ kind: 'met', peer, peers })
         met.close({ code: 1000, reason: '' })
@@ -68,14 +72,14 @@ export function introduce(world: DialWorld, self: PeerIdentity, address: string)
         resolve({ kind: 'refused', refused })
       },
     })
-    const cancel = clock.wakeAt(clock.monotonic() + INTRODUCTION_MS, () => {
-      socket.close({ code: CloseCode.late, reason: `no response within ${INTRODUCTION_MS} ms` })
+    const cancel = clock.wakeAt(clock.monotonic() + INTRODUCTION_TIMEOUT_MS, () => {
+      socket.close({ code: PeerCloseCode.late, reason: `no response within ${INTRODUCTION_TIMEOUT_MS} ms` })
     })
   })
 }
 
 /** Returns 32 random bytes as a hex string. */
-export function nonceOf(random: Random): string {
+export function generateNonce(random: Random): string {
   const bytes = new Uint8Array(32)
   random.fill(bytes)
   return bytes.toHex()
@@ -88,7 +92,7 @@ function socketUrl(address: string): string {
   return url.href
 }
 
-function rawOf(raw: WebSocket): RawSocket {
+function adaptWebSocket(raw: WebSocket): RawPeerSocket {
   return {
     sendText: (text) => raw.send(text),
     sendBytes(bytes) {
@@ -106,11 +110,11 @@ function rawOf(raw: WebSocket): RawSocket {
  * Resolves to true if the host refuses TCP connections to `address`, which proves that no broker is listening there.
  * False is inconclusive, because a host that is down or partitioned does not respond at all.
  */
-export function isRefusedAt(address: string): Promise<boolean> {
+export function isConnectionRefused(address: string): Promise<boolean> {
   const { hostname, port, protocol } = new URL(address)
   const portNumber = Number(port) || (protocol === 'https:' ? 443 : 80)
   return new Promise((resolve) => {
-    const socket = connect({ host: hostname.replace(/^\[|\]$/g, ''), port: portNumber, timeout: PROBE_MS })
+    const socket = connect({ host: hostname.replace(/^\[|\]$/g, ''), port: portNumber, timeout: PROBE_TIMEOUT_MS })
     const end = (isRefused: boolean): void => {
       socket.destroy()
       resolve(isRefused)

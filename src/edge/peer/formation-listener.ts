@@ -2,28 +2,28 @@
 // this one is empty too. Members of an existing cluster that connect are recorded, so that this broker does not form a
 // second cluster.
 
-import { type DialWorld, nonceOf } from './dial.ts'
-import { PendingSockets } from './pending-sockets.ts'
-import { CloseCode, type Refused } from './refused.ts'
-import { PeerSocket, type RawSocket, type SocketOwner } from './socket.ts'
-import { Accepting } from './trust/handshake.ts'
+import { type PeerDialDeps, generateNonce } from './dial.ts'
+import { PendingHandshakes } from './pending-sockets.ts'
+import { PeerCloseCode, type PeerCloseReason } from './refused.ts'
+import { PeerSocket, type RawPeerSocket, type PeerSocketOwner } from './socket.ts'
+import { AcceptorHandshake } from './trust/handshake.ts'
 import { isLoopback, type PeerIdentity } from './trust/hello.ts'
 
 const CALLERS_MAX = 64
 const SOCKET_LIFETIME_MS = 2_000
-const STARTING: Refused = { code: CloseCode.restart, reason: 'the broker is starting' }
+const STARTING: PeerCloseReason = { code: PeerCloseCode.restart, reason: 'the broker is starting' }
 
-export class FormationListener implements SocketOwner {
-  readonly #world: DialWorld
+export class ClusterFormationListener implements PeerSocketOwner {
+  readonly #deps: PeerDialDeps
   readonly #self: PeerIdentity
-  readonly #pending = new PendingSockets<PeerSocket>()
+  readonly #pending = new PendingHandshakes<PeerSocket>()
   /** The open sockets, each with the function that cancels its timeout. */
   readonly #sockets = new Map<PeerSocket, () => void>()
   readonly #callers = new Set<string>()
   #isClosed = false
 
-  constructor(world: DialWorld, self: PeerIdentity) {
-    this.#world = world
+  constructor(deps: PeerDialDeps, self: PeerIdentity) {
+    this.#deps = deps
     this.#self = self
   }
 
@@ -33,32 +33,32 @@ export class FormationListener implements SocketOwner {
   }
 
   /** Starts the handshake on an incoming socket. Returns null if the socket was rejected and closed. */
-  accept(raw: RawSocket): PeerSocket | null {
-    const { clock, random, tls } = this.#world
+  accept(raw: RawPeerSocket): PeerSocket | null {
+    const { clock, random, tls } = this.#deps
     if (this.#isClosed) {
       raw.close(STARTING.code, STARTING.reason)
       return null
     }
-    const accepting = new Accepting(
+    const accepting = new AcceptorHandshake(
       {
         self: this.#self,
-        secrets: this.#world.secretsNow(),
+        secrets: this.#deps.currentSecrets(),
         isExposed: tls === null && !isLoopback(raw.remoteAddress),
-        speaksOld: () => false,
-        refusalOf: () => null,
+        acceptsLegacyHandshake: () => false,
+        validateHello: () => null,
         peers: () => [],
         onProven: ({ clusterId, address }) => {
           if (clusterId !== null && this.#callers.size < CALLERS_MAX) this.#callers.add(address)
         },
       },
-      nonceOf(random),
+      generateNonce(random),
     )
     const nowMs = clock.monotonic()
     const socket = new PeerSocket(raw, accepting, this, nowMs)
-    const expire = (): void => socket.close({ code: CloseCode.late, reason: 'the handshake timed out' })
+    const expire = (): void => socket.close({ code: PeerCloseCode.late, reason: 'the handshake timed out' })
     this.#sockets.set(socket, clock.wakeAt(nowMs + SOCKET_LIFETIME_MS, expire))
     const evicted = this.#pending.put(socket, raw.remoteAddress, () => false)
-    evicted?.close({ code: CloseCode.busy, reason: 'too many handshakes are in progress' })
+    evicted?.close({ code: PeerCloseCode.busy, reason: 'too many handshakes are in progress' })
     return evicted === socket ? null : socket
   }
 

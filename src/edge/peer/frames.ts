@@ -11,80 +11,83 @@ import { PEER_MESSAGE_BYTES_MAX, type PeerSubject, peerSubjects } from '../../co
  * Maximum size of a peer frame. It is below the server's WebSocket limit, so that a larger frame is rejected with a
  * reason.
  */
-export const FRAME_BYTES_MAX = limits.SOCKET_FRAME_BYTES_MAX - 4 * 1024
+export const PEER_FRAME_BYTES_MAX = limits.SOCKET_FRAME_BYTES_MAX - 4 * 1024
 /** Maximum frame size for subjects that predate replication. Brokers of those versions reject larger frames. */
 const SMALL_FRAME_BYTES_MAX = 256 * 1024
-const LARGE: ReadonlySet<PeerSubject> = new Set(['replication', 'place', 'request'])
+const LARGE_FRAME_SUBJECTS: ReadonlySet<PeerSubject> = new Set(['replication', 'place', 'request'])
 const HEADER_BYTES = 2
-const LAST = 1
-const ALIVE = 255
+const LAST_FRAME_FLAG = 1
+const KEEPALIVE_SUBJECT = 255
 
-export const aliveFrame: Uint8Array = Uint8Array.of(ALIVE, LAST)
+export const KEEPALIVE_FRAME: Uint8Array = Uint8Array.of(KEEPALIVE_SUBJECT, LAST_FRAME_FLAG)
 
 /** Shared buffer for encoding frames. Reuse is safe because a socket copies each frame before the next is encoded. */
-const buffer = new Uint8Array(FRAME_BYTES_MAX)
+const buffer = new Uint8Array(PEER_FRAME_BYTES_MAX)
 
 /** Yields the frames of a message. Each frame is valid only until the next one is requested. */
-export function* framesOf(subject: PeerSubject, parts: readonly Uint8Array[]): Iterable<Uint8Array> {
-  const bytesMax = LARGE.has(subject) ? FRAME_BYTES_MAX : SMALL_FRAME_BYTES_MAX
-  let held = HEADER_BYTES
+export function* encodePeerFrames(subject: PeerSubject, parts: readonly Uint8Array[]): Iterable<Uint8Array> {
+  const bytesMax = LARGE_FRAME_SUBJECTS.has(subject) ? PEER_FRAME_BYTES_MAX : SMALL_FRAME_BYTES_MAX
+  let frameLength = HEADER_BYTES
   for (const part of parts) {
     for (let at = 0; at < part.length;) {
-      if (held === bytesMax) {
-        yield frameOf(subject, held, 0)
-        held = HEADER_BYTES
+      if (frameLength === bytesMax) {
+        yield finishFrame(subject, frameLength, 0)
+        frameLength = HEADER_BYTES
       }
       // Avoid `subarray` if the part fits, because the runtime copies a small array when its first view is created.
-      const isWhole = at === 0 && held + part.length <= bytesMax
-      const taken = isWhole ? part : part.subarray(at, at + bytesMax - held)
-      buffer.set(taken, held)
-      held += taken.length
+      const fitsEntirely = at === 0 && frameLength + part.length <= bytesMax
+      const taken = fitsEntirely ? part : part.subarray(at, at + bytesMax - frameLength)
+      buffer.set(taken, frameLength)
+      frameLength += taken.length
       at += taken.length
     }
   }
-  yield frameOf(subject, held, LAST)
+  yield finishFrame(subject, frameLength, LAST_FRAME_FLAG)
 }
 
-function frameOf(subject: PeerSubject, bytes: number, flags: number): Uint8Array {
+function finishFrame(subject: PeerSubject, bytes: number, flags: number): Uint8Array {
   buffer[0] = peerSubjects.indexOf(subject)
   buffer[1] = flags
   return buffer.subarray(0, bytes)
 }
 
-export type Assembled =
+export type FrameAssemblyResult =
   | { kind: 'message'; subject: PeerSubject; bytes: Uint8Array }
   /** The frame was a keepalive or did not complete a message. */
   | { kind: 'more' }
   | { kind: 'garbage'; why: string }
 
-const MORE: Assembled = { kind: 'more' }
+const INCOMPLETE: FrameAssemblyResult = { kind: 'more' }
 
 /** Reassembles messages from the frames of one channel, which must be passed in order. */
-export class Assembly {
+export class PeerMessageAssembler {
   #subject: number | null = null
   #parts: Uint8Array[] = []
   #bytes = 0
 
   /** Adds a frame. The assembler keeps a reference to its bytes, so the caller must not reuse them. */
-  take(frame: Uint8Array): Assembled {
-    if (frame.length > FRAME_BYTES_MAX) return garbage(`a frame exceeds the limit of ${FRAME_BYTES_MAX} bytes`)
+  addFrame(frame: Uint8Array): FrameAssemblyResult {
+    if (frame.length > PEER_FRAME_BYTES_MAX)
+      return invalidFrame(`a frame exceeds the limit of ${PEER_FRAME_BYTES_MAX} bytes`)
     const subject = frame[0]
     const flags = frame[1]
-    if (subject === undefined || flags === undefined || flags > LAST) return garbage('the frame header is invalid')
-    if (subject === ALIVE) return frame.length === HEADER_BYTES ? MORE : garbage('a keepalive frame must be empty')
+    if (subject === undefined || flags === undefined || flags > LAST_FRAME_FLAG)
+      return invalidFrame('the frame header is invalid')
+    if (subject === KEEPALIVE_SUBJECT)
+      return frame.length === HEADER_BYTES ? INCOMPLETE : invalidFrame('a keepalive frame must be empty')
     if (this.#subject !== null && subject !== this.#subject)
-      return garbage('a new message started before the previous one ended')
+      return invalidFrame('a new message started before the previous one ended')
     const name = peerSubjects[subject]
-    if (name === undefined) return garbage(`unknown subject ${subject}: run the same version of naru`)
+    if (name === undefined) return invalidFrame(`unknown subject ${subject}: run the same version of naru`)
     this.#subject = subject
     this.#parts.push(frame.subarray(HEADER_BYTES))
     this.#bytes += frame.length - HEADER_BYTES
     if (this.#bytes > PEER_MESSAGE_BYTES_MAX)
-      return garbage(`a message exceeds the limit of ${PEER_MESSAGE_BYTES_MAX} bytes`)
-    return flags === LAST ? { kind: 'message', subject: name, bytes: this.#finished() } : MORE
+      return invalidFrame(`a message exceeds the limit of ${PEER_MESSAGE_BYTES_MAX} bytes`)
+    return flags === LAST_FRAME_FLAG ? { kind: 'message', subject: name, bytes: this.#takeMessage() } : INCOMPLETE
   }
 
-  #finished(): Uint8Array {
+  #takeMessage(): Uint8Array {
     const parts = this.#parts
     const bytes = parts.length === 1 ? parts[0] : Buffer.concat(parts, this.#bytes)
     this.#subject = null
@@ -94,6 +97,6 @@ export class Assembly {
   }
 }
 
-function garbage(why: string): Assembled {
+function invalidFrame(why: string): FrameAssemblyResult {
   return { kind: 'garbage', why }
 }

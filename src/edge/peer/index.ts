@@ -1,9 +1,15 @@
-export { AddressBook, BOOK_FILES } from './address-book.ts'
+export { PeerAddressBook, ADDRESS_BOOK_FILES } from './address-book.ts'
 export { ClusterSecrets } from './trust/cluster-secret.ts'
-export { type DialWorld, introduce, nonceOf, PEER_PATH } from './dial.ts'
-export { isLoopback, isSafeAddress, type PeerIdentity } from './trust/hello.ts'
-export { FormationListener } from './formation-listener.ts'
-export { type PeerAcceptor, type PeerSocketData, peerSockets, type PeerUpgrading, upgradePeer } from './peer-door.ts'
-export { RequestLane } from './requests/request-lane.ts'
+export { type PeerDialDeps, introduceToPeer, generateNonce, PEER_PATH } from './dial.ts'
+export { isLoopback, isTlsOrLoopback, type PeerIdentity } from './trust/hello.ts'
+export { ClusterFormationListener } from './formation-listener.ts'
+export {
+  type PeerAcceptor,
+  type PeerSocketData,
+  createPeerSocketHandler,
+  type PeerUpgradeServer,
+  upgradePeerRequest,
+} from './peer-door.ts'
+export { ForwardedRequestChannel } from './requests/request-lane.ts'
 export { PeerTransport, type PeerTransportOptions } from './peer-transport.ts'
-export { isFinal, isUndecided, needsMend, needsReplacement } from './refused.ts'
+export { isFatalRejection, isDecisionPending, needsConfigChange, needsBrokerReplacement } from './refused.ts'

@@ -2,22 +2,22 @@
 // one is lost, the other is closed too, so that no message arrives after its sender has treated it as lost. A new
 // connection for an existing channel means that the peer has lost the old one.
 
-import type { Lane, Peer } from '../../core/ports/index.ts'
-import { CloseCode } from './refused.ts'
-import { FRESH_MS, type PeerSocket } from './socket.ts'
+import type { PeerChannelName, Peer } from '../../core/ports/index.ts'
+import { PeerCloseCode } from './refused.ts'
+import { LIVENESS_WINDOW_MS, type PeerSocket } from './socket.ts'
 
 /**
  * Maximum number of competing processes to remember. A duplicate broker gets a new process id each time it restarts.
  */
-const RIVALS_MAX = 64
+const COMPETING_PROCESSES_MAX = 64
 
-export class Link {
+export class PeerLink {
   readonly peer: Peer
   /** Id of the peer's process, or null if the peer's version does not send one. */
   readonly processId: string | null
-  readonly #lanes = new Map<Lane, PeerSocket>()
+  readonly #channels = new Map<PeerChannelName, PeerSocket>()
   /** Time of the first connection from each recent process that claims the same data directory, keyed by process id. */
-  readonly #rivals = new Map<string, number>()
+  readonly #competingProcesses = new Map<string, number>()
 
   constructor(peer: Peer, processId: string | null) {
     this.peer = peer
@@ -25,20 +25,25 @@ export class Link {
   }
 
   get isUp(): boolean {
-    return this.#lanes.size === 2
+    return this.#channels.size === 2
   }
 
   get isEmpty(): boolean {
-    return this.#lanes.size === 0
+    return this.#channels.size === 0
   }
 
   /** Whether the link is up and has received data recently. A host that loses power leaves its connections open. */
   isAlive(nowMs: number): boolean {
-    return this.isUp && [...this.#lanes.values()].some(({ heardAtMs }) => nowMs - heardAtMs < FRESH_MS)
+    return (
+      this.isUp &&
+      [...this.#channels.values()].some(
+        ({ lastReceivedAtMs: lastReceivedAtMs }) => nowMs - lastReceivedAtMs < LIVENESS_WINDOW_MS,
+      )
+    )
   }
 
-  lane(lane: Lane): PeerSocket | undefined {
-    return this.#lanes.get(lane)
+  channel(channel: PeerChannelName): PeerSocket | undefined {
+    return this.#channels.get(channel)
   }
 
   /**
@@ -49,31 +54,32 @@ export class Link {
    *   running.
    * - `unsure`: it is too early to decide, and the caller must retry.
    */
-  judge(processId: string | undefined, nowMs: number): 'heir' | 'unsure' | 'twin' {
+  classifyProcess(processId: string | undefined, nowMs: number): 'heir' | 'unsure' | 'twin' {
     if (this.processId === null || processId === undefined || this.processId === processId) return 'heir'
-    const heardAtMs = Math.max(...Array.from(this.#lanes.values(), (lane) => lane.heardAtMs))
-    if (nowMs - heardAtMs >= FRESH_MS) return 'heir'
-    const sinceMs = this.#rivals.get(processId) ?? nowMs
-    this.#rivals.set(processId, sinceMs)
-    if (this.#rivals.size > RIVALS_MAX) this.#rivals.delete(this.#rivals.keys().next().value!)
-    return heardAtMs - sinceMs >= FRESH_MS ? 'twin' : 'unsure'
+    const heardAtMs = Math.max(...Array.from(this.#channels.values(), (channel) => channel.lastReceivedAtMs))
+    if (nowMs - heardAtMs >= LIVENESS_WINDOW_MS) return 'heir'
+    const sinceMs = this.#competingProcesses.get(processId) ?? nowMs
+    this.#competingProcesses.set(processId, sinceMs)
+    if (this.#competingProcesses.size > COMPETING_PROCESSES_MAX)
+      this.#competingProcesses.delete(this.#competingProcesses.keys().next().value!)
+    return heardAtMs - sinceMs >= LIVENESS_WINDOW_MS ? 'twin' : 'unsure'
   }
 
-  put(lane: Lane, socket: PeerSocket): void {
-    const before = this.#lanes.get(lane)
-    this.#lanes.set(lane, socket)
-    before?.close({ code: CloseCode.replaced, reason: 'replaced by a newer connection' })
+  put(channel: PeerChannelName, socket: PeerSocket): void {
+    const before = this.#channels.get(channel)
+    this.#channels.set(channel, socket)
+    before?.close({ code: PeerCloseCode.replaced, reason: 'replaced by a newer connection' })
   }
 
   /**
    * Removes a socket from the link. Returns false if it is not a current channel, for example because it was replaced.
    */
   remove(socket: PeerSocket): boolean {
-    for (const [lane, known] of this.#lanes) if (known === socket) return this.#lanes.delete(lane)
+    for (const [channel, known] of this.#channels) if (known === socket) return this.#channels.delete(channel)
     return false
   }
 
   close(reason: string): void {
-    for (const socket of [...this.#lanes.values()]) socket.close({ code: CloseCode.restart, reason })
+    for (const socket of [...this.#channels.values()]) socket.close({ code: PeerCloseCode.restart, reason })
   }
 }

@@ -2,7 +2,7 @@
 
 import type { Clock } from '../../core/ports/index.ts'
 import { PEER_PROTOCOL } from './dial.ts'
-import type { PeerSocket, RawSocket } from './socket.ts'
+import type { PeerSocket, RawPeerSocket } from './socket.ts'
 
 /** The state that the server attaches to each peer WebSocket. */
 export interface PeerSocketData {
@@ -10,35 +10,35 @@ export interface PeerSocketData {
 }
 
 /** The part of the HTTP server that upgrades a request to a WebSocket. */
-export interface PeerUpgrading {
+export interface PeerUpgradeServer {
   upgrade(request: Request, options: { data: PeerSocketData; headers: Record<string, string> }): boolean
 }
 
 /** Accepts the sockets that other brokers open. */
 export interface PeerAcceptor {
   /** Starts the handshake on an incoming socket. Returns null if the socket was rejected and closed. */
-  accept(raw: RawSocket): PeerSocket | null
+  accept(raw: RawPeerSocket): PeerSocket | null
 }
 
 type Raw = Bun.ServerWebSocket<PeerSocketData>
 
 /** Upgrades a request to a peer WebSocket. Returns false if it is not a valid upgrade request. */
-export function upgradePeer(request: Request, server: PeerUpgrading): boolean {
+export function upgradePeerRequest(request: Request, server: PeerUpgradeServer): boolean {
   return server.upgrade(request, { data: { peer: null }, headers: { 'sec-websocket-protocol': PEER_PROTOCOL } })
 }
 
-export function peerSockets(acceptor: PeerAcceptor, clock: Clock): Bun.WebSocketHandler<PeerSocketData> {
+export function createPeerSocketHandler(acceptor: PeerAcceptor, clock: Clock): Bun.WebSocketHandler<PeerSocketData> {
   return {
     open(raw) {
       raw.binaryType = 'uint8array'
-      raw.data.peer = acceptor.accept(rawOf(raw))
+      raw.data.peer = acceptor.accept(adaptServerSocket(raw))
     },
     message({ data: { peer } }, message) {
-      if (typeof message === 'string') peer?.text(message, clock.monotonic())
-      else peer?.bytes(message, clock.monotonic())
+      if (typeof message === 'string') peer?.onText(message, clock.monotonic())
+      else peer?.onBinary(message, clock.monotonic())
     },
     close({ data: { peer } }, code, reason) {
-      peer?.closed({ code, reason: reason === '' ? 'the connection was lost' : reason })
+      peer?.markClosed({ code, reason: reason === '' ? 'the connection was lost' : reason })
     },
   }
 }
@@ -47,9 +47,9 @@ export function peerSockets(acceptor: PeerAcceptor, clock: Clock): Bun.WebSocket
  * A server socket whose `remoteAddress` may be missing. Despite its types, Bun omits it if the peer disconnected before
  * the socket opened.
  */
-type Opened = Omit<Raw, 'remoteAddress'> & { readonly remoteAddress?: string }
+type OpenedSocket = Omit<Raw, 'remoteAddress'> & { readonly remoteAddress?: string }
 
-function rawOf(raw: Opened): RawSocket {
+function adaptServerSocket(raw: OpenedSocket): RawPeerSocket {
   const { remoteAddress = '' } = raw
   return {
     sendText: (text) => void raw.sendText(text),

@@ -7,26 +7,26 @@
 
 import {
   type Events,
-  type Lane,
+  type PeerChannelName,
   type Meter,
   type Peer,
   type PeerListener,
-  PeerMessageRefused,
+  InvalidPeerMessageError,
   type Peers,
   type PeerSubject,
 } from '../../core/ports/index.ts'
-import type { AddressBook } from './address-book.ts'
-import { Attempts } from './attempts.ts'
-import { dial, type DialWorld, introduce, isRefusedAt, nonceOf } from './dial.ts'
-import { Accepting } from './trust/handshake.ts'
-import { type Hello, isLoopback, isPeerAddress, type KnownPeer, type PeerIdentity } from './trust/hello.ts'
-import { Link } from './link.ts'
-import { PendingSockets } from './pending-sockets.ts'
-import { Refusals } from './refusals.ts'
-import { CloseCode, needsMend, needsReplacement, type Refused } from './refused.ts'
-import { type Established, PeerSocket, type RawSocket, type SocketOwner } from './socket.ts'
+import type { PeerAddressBook } from './address-book.ts'
+import { PeerRetryScheduler } from './attempts.ts'
+import { dialPeer, type PeerDialDeps, introduceToPeer, isConnectionRefused, generateNonce } from './dial.ts'
+import { AcceptorHandshake } from './trust/handshake.ts'
+import { type PeerHello, isLoopback, isPeerAddress, type KnownPeer, type PeerIdentity } from './trust/hello.ts'
+import { PeerLink } from './link.ts'
+import { PendingHandshakes } from './pending-sockets.ts'
+import { HandshakeFailureReporter } from './refusals.ts'
+import { PeerCloseCode, needsConfigChange, needsBrokerReplacement, type PeerCloseReason } from './refused.ts'
+import { type CompletedHandshake, PeerSocket, type RawPeerSocket, type PeerSocketOwner } from './socket.ts'
 
-export interface PeerTransportOptions extends DialWorld {
+export interface PeerTransportOptions extends PeerDialDeps {
   readonly clusterId: string
   readonly nodeId: number
   readonly directoryId: string
@@ -34,7 +34,7 @@ export interface PeerTransportOptions extends DialWorld {
   readonly address: string
   /** A random id that is unique to this run of the broker. */
   readonly processId: string
-  readonly book: AddressBook
+  readonly book: PeerAddressBook
   /** Seed addresses, whose node ids are not yet known. */
   readonly seeds: readonly string[]
   readonly events: Events
@@ -43,56 +43,57 @@ export interface PeerTransportOptions extends DialWorld {
   /**
    * Returns true if the legacy handshake must be accepted, because the cluster may contain brokers of earlier versions.
    */
-  speaksOld(): boolean
+  acceptsLegacyHandshake(): boolean
   readonly meter: Meter
 }
 
-const TWIN =
+const DUPLICATE_PROCESS_REASON =
   'this data folder is in use by another process: stop the copy, or empty its folder and give it another --node-id'
-const UNSURE = 'another process with this data folder was active a moment ago: checking whether it is still running'
-const LANES: readonly Lane[] = ['control', 'bulk']
-const LOOK_MS = 500
+const POSSIBLE_DUPLICATE_REASON =
+  'another process with this data folder was active a moment ago: checking whether it is still running'
+const CHANNELS: readonly PeerChannelName[] = ['control', 'bulk']
+const LIVENESS_CHECK_INTERVAL_MS = 500
 /**
  * If the liveness timer is later than this, the process was stalled, and sockets may appear silent only because they
  * were not read.
  */
-const LATE_MS = 1_000
+const TIMER_LATENESS_MS_MAX = 1_000
 
-export class PeerTransport implements Peers, SocketOwner {
+export class PeerTransport implements Peers, PeerSocketOwner {
   readonly #options: PeerTransportOptions
   readonly #self: PeerIdentity
-  readonly #links = new Map<number, Link>()
+  readonly #links = new Map<number, PeerLink>()
   readonly #listeners = new Map<PeerSubject, PeerListener>()
   /** Maps each open socket to its link, or to null if it is not an established channel. */
-  readonly #sockets = new Map<PeerSocket, Link | null>()
-  readonly #attempts: Attempts
+  readonly #sockets = new Map<PeerSocket, PeerLink | null>()
+  readonly #retries: PeerRetryScheduler
   readonly #dialing = new Map<PeerSocket, number>()
-  readonly #pending = new PendingSockets<PeerSocket>()
-  readonly #refusals: Refusals
+  readonly #pending = new PendingHandshakes<PeerSocket>()
+  readonly #handshakeFailures: HandshakeFailureReporter
   /** Hosts from which a broker has completed a handshake. */
   readonly #provenHosts = new Set<string>()
   /** Remote address of each incoming socket whose handshake is in progress. */
   readonly #accepted = new Map<PeerSocket, string>()
   /** The last failure reason logged for each peer, used to suppress repeated log lines. */
-  readonly #complaints = new Map<string, string>()
+  readonly #lastLoggedFailures = new Map<string, string>()
   /** Number of invalid peer messages received since startup. */
   #refusedMessages = 0
-  #cancelLook: (() => void) | null = null
+  #cancelLivenessCheck: (() => void) | null = null
   #isClosed = false
 
   constructor(options: PeerTransportOptions) {
     const { clusterId, nodeId, directoryId, address, processId, clock, random } = options
     this.#options = options
     this.#self = { clusterId, nodeId, directoryId, address, processId }
-    this.#attempts = new Attempts(clock, random)
-    this.#refusals = new Refusals(clock, options.events, options.meter)
+    this.#retries = new PeerRetryScheduler(clock, random)
+    this.#handshakeFailures = new HandshakeFailureReporter(clock, options.events, options.meter)
   }
 
   /** Starts connecting to the known peers and the seeds. */
   start(): void {
-    for (const [nodeId] of this.#options.book.entries()) this.#attend(nodeId)
-    for (const seed of this.#options.seeds) this.#attendSeed(seed)
-    this.#lookLater()
+    for (const [nodeId] of this.#options.book.entries()) this.#ensureConnected(nodeId)
+    for (const seed of this.#options.seeds) this.#contactSeed(seed)
+    this.#scheduleLivenessCheck()
   }
 
   isUp(nodeId: number): boolean {
@@ -109,10 +110,10 @@ export class PeerTransport implements Peers, SocketOwner {
     return [...this.#links.values()].filter(({ isUp }) => isUp).length
   }
 
-  send(to: number, lane: Lane, subject: PeerSubject, parts: readonly Uint8Array[]): boolean {
+  send(to: number, lane: PeerChannelName, subject: PeerSubject, parts: readonly Uint8Array[]): boolean {
     const link = this.#links.get(to)
     if (link === undefined || !link.isUp) return false
-    return link.lane(lane)!.send(subject, parts, this.#nowMs())
+    return link.channel(lane)!.send(subject, parts, this.#nowMs())
   }
 
   listen(subject: PeerSubject, listener: PeerListener): void {
@@ -120,24 +121,24 @@ export class PeerTransport implements Peers, SocketOwner {
     for (const { isUp, peer } of this.#links.values()) if (isUp) listener.onUp?.(peer)
   }
 
-  isRefused(nodeId: number): Promise<boolean> {
+  refusesConnections(nodeId: number): Promise<boolean> {
     const address = this.#options.book.addressOf(nodeId)
-    return address === null || this.#isClosed ? Promise.resolve(false) : isRefusedAt(address)
+    return address === null || this.#isClosed ? Promise.resolve(false) : isConnectionRefused(address)
   }
 
   /** Records a broker's address and connects to it if the link is not up. */
   know(nodeId: number, address: string): void {
     if (nodeId === this.#self.nodeId || !isPeerAddress(address) || this.#isClosed) return
-    if (this.#options.book.put(nodeId, address)) this.#attempts.forget(keyOf(nodeId))
-    this.#attend(nodeId)
+    if (this.#options.book.put(nodeId, address)) this.#retries.reset(retryKey(nodeId))
+    this.#ensureConnected(nodeId)
   }
 
   close(): void {
     this.#isClosed = true
-    this.#cancelLook?.()
-    this.#attempts.close()
+    this.#cancelLivenessCheck?.()
+    this.#retries.close()
     for (const socket of [...this.#sockets.keys()]) {
-      socket.close({ code: CloseCode.restart, reason: 'the broker is stopping' })
+      socket.close({ code: PeerCloseCode.restart, reason: 'the broker is stopping' })
     }
   }
 
@@ -147,34 +148,34 @@ export class PeerTransport implements Peers, SocketOwner {
    * Starts the handshake on an incoming socket. Returns null if the socket was rejected because the broker is stopping
    * or too many handshakes are in progress.
    */
-  accept(raw: RawSocket): PeerSocket | null {
+  accept(raw: RawPeerSocket): PeerSocket | null {
     const { tls, random, book } = this.#options
     if (this.#isClosed) {
-      raw.close(CloseCode.restart, 'the broker is stopping')
+      raw.close(PeerCloseCode.restart, 'the broker is stopping')
       return null
     }
-    const accepting = new Accepting(
+    const accepting = new AcceptorHandshake(
       {
         self: this.#self,
-        secrets: this.#options.secretsNow(),
+        secrets: this.#options.currentSecrets(),
         isExposed: tls === null && !isLoopback(raw.remoteAddress),
-        speaksOld: () => this.#options.speaksOld(),
-        refusalOf: (hello) => this.#refusalOf(hello),
+        acceptsLegacyHandshake: () => this.#options.acceptsLegacyHandshake(),
+        validateHello: (hello) => this.#validateHello(hello),
         peers: () => [...book.entries()].map(([nodeId, address]): KnownPeer => ({ nodeId, address })),
       },
-      nonceOf(random),
+      generateNonce(random),
     )
     const socket = new PeerSocket(raw, accepting, this, this.#nowMs())
-    const out = this.#pending.put(socket, raw.remoteAddress, (address) => this.#isKnownHost(address))
-    const busy: Refused = { code: CloseCode.busy, reason: 'too many handshakes are in progress' }
-    if (out === socket) {
-      this.#refusals.add(raw.remoteAddress, busy)
+    const evicted = this.#pending.put(socket, raw.remoteAddress, (address) => this.#isKnownHost(address))
+    const busy: PeerCloseReason = { code: PeerCloseCode.busy, reason: 'too many handshakes are in progress' }
+    if (evicted === socket) {
+      this.#handshakeFailures.add(raw.remoteAddress, busy)
       raw.close(busy.code, busy.reason)
       return null
     }
     this.#sockets.set(socket, null)
     this.#accepted.set(socket, raw.remoteAddress)
-    out?.close(busy)
+    evicted?.close(busy)
     return socket
   }
 
@@ -183,40 +184,47 @@ export class PeerTransport implements Peers, SocketOwner {
     return [...this.#options.book.entries()].some(([, address]) => new URL(address).hostname === host)
   }
 
-  #refusalOf(hello: Hello): Refused | null {
+  #validateHello(hello: PeerHello): PeerCloseReason | null {
     const { nodeId, directoryId } = hello
-    const refuse = (reason: string): Refused => ({ code: CloseCode.identity, reason })
+    const refuse = (reason: string): PeerCloseReason => ({ code: PeerCloseCode.identity, reason })
     if (directoryId === this.#self.directoryId)
-      return { code: CloseCode.self, reason: 'the broker connected to itself' }
+      return { code: PeerCloseCode.self, reason: 'the broker connected to itself' }
     if (nodeId === this.#self.nodeId)
       return refuse(`the broker at this address already has node id ${nodeId}: use another --node-id`)
     const link = this.#links.get(nodeId)
-    const second = this.#refusalOfSecond(hello)
+    const second = this.#checkDuplicateProcess(hello)
     if (second !== null) return second
     const folder = this.#options.directoryOf(nodeId) ?? (link?.isUp === true ? link.peer.directoryId : null)
     if (folder === null || folder === directoryId) return null
     const taken = `node id ${nodeId} belongs to another data folder`
     if (link?.isAlive(this.#nowMs()) === true) return refuse(`${taken}, whose broker is running: use another --node-id`)
-    return { code: CloseCode.absent, reason: `${taken}: if that folder is lost, run "naru cluster replace ${nodeId}"` }
+    return {
+      code: PeerCloseCode.absent,
+      reason: `${taken}: if that folder is lost, run "naru cluster replace ${nodeId}"`,
+    }
   }
 
   /**
    * Rejects a second process that runs on a copy of a connected peer's data directory. Two such processes would
    * overwrite each other's connections, registration and votes. Returns null if the peer is acceptable.
    */
-  #refusalOfSecond({ nodeId, directoryId, processId, address }: PeerIdentity): Refused | null {
+  #checkDuplicateProcess({ nodeId, directoryId, processId, address }: PeerIdentity): PeerCloseReason | null {
     const link = this.#links.get(nodeId)
-    const verdict = link?.peer.directoryId === directoryId ? link.judge(processId, this.#nowMs()) : 'heir'
+    const verdict = link?.peer.directoryId === directoryId ? link.classifyProcess(processId, this.#nowMs()) : 'heir'
     if (verdict === 'heir') return null
-    if (verdict === 'unsure') return { code: CloseCode.busy, reason: UNSURE }
+    if (verdict === 'unsure') return { code: PeerCloseCode.busy, reason: POSSIBLE_DUPLICATE_REASON }
     const known = this.#options.book.addressOf(nodeId) ?? ''
-    this.#complainOf('peer-twice', `node ${nodeId}`, `${TWIN}; one is at ${known}, the other at ${address}`)
-    return { code: CloseCode.identity, reason: TWIN }
+    this.#logOnce(
+      'peer-twice',
+      `node ${nodeId}`,
+      `${DUPLICATE_PROCESS_REASON}; one is at ${known}, the other at ${address}`,
+    )
+    return { code: PeerCloseCode.identity, reason: DUPLICATE_PROCESS_REASON }
   }
 
   // --- Events of incoming and outgoing sockets ---
 
-  onEstablished(socket: PeerSocket, { lane, peer, text }: Established): void {
+  onEstablished(socket: PeerSocket, { lane, peer, text }: CompletedHandshake): void {
     const { nodeId, directoryId, address, clusterId, processId } = peer
     const isAccepted = text !== null
     const from = this.#accepted.get(socket)
@@ -227,25 +235,25 @@ export class PeerTransport implements Peers, SocketOwner {
       // A broker that has not joined cannot be dialled yet. Any other sender is evidently running, so connect without
       // backoff.
       if (clusterId === null) return
-      this.#attempts.forget(keyOf(nodeId))
+      this.#retries.reset(retryKey(nodeId))
       return this.know(nodeId, address)
     }
     const wanted = this.#dialing.get(socket)
     if (directoryId === null || (wanted !== undefined && wanted !== nodeId)) {
       return socket.close({
-        code: CloseCode.identity,
+        code: PeerCloseCode.identity,
         reason: `expected node ${wanted} at this address, but found node ${nodeId}`,
       })
     }
-    const second = this.#refusalOfSecond(peer)
+    const second = this.#checkDuplicateProcess(peer)
     if (second !== null) return socket.close(second)
-    const standing = this.#links.get(nodeId)
+    const existingLink = this.#links.get(nodeId)
     // This channel is established, so stop tracking its dial. If the other channel fails, only that one is redialled.
     this.#dialing.delete(socket)
     if (isAccepted) this.know(nodeId, address)
     // The peer reconnected, so it has lost the previous connection and all messages in flight on both channels.
-    if (standing?.isUp === true && standing.lane(lane) !== undefined)
-      standing.close('the peer reconnected after losing a connection')
+    if (existingLink?.isUp === true && existingLink.channel(lane) !== undefined)
+      existingLink.close('the peer reconnected after losing a connection')
     const link = this.#linkTo({ nodeId, directoryId }, processId ?? null)
     const wasUp = link.isUp
     this.#sockets.set(socket, link)
@@ -269,13 +277,16 @@ export class PeerTransport implements Peers, SocketOwner {
    */
   #refuseMessage(socket: PeerSocket, { nodeId }: Peer, subject: PeerSubject, error: unknown): void {
     const refused = ++this.#refusedMessages
-    const isRefusal = error instanceof PeerMessageRefused
+    const isRefusal = error instanceof InvalidPeerMessageError
     const why = isRefusal ? error.message : error instanceof Error ? (error.stack ?? error.message) : String(error)
     this.#options.events.error('peer-message-refused', { nodeId, subject, why, refused })
-    socket.close({ code: CloseCode.malformed, reason: isRefusal ? error.message : 'a message could not be processed' })
+    socket.close({
+      code: PeerCloseCode.malformed,
+      reason: isRefusal ? error.message : 'a message could not be processed',
+    })
   }
 
-  onClosed(socket: PeerSocket, refused: Refused): void {
+  onClosed(socket: PeerSocket, refused: PeerCloseReason): void {
     const link = this.#sockets.get(socket)
     const wanted = this.#dialing.get(socket)
     this.#sockets.delete(socket)
@@ -284,13 +295,14 @@ export class PeerTransport implements Peers, SocketOwner {
     this.#pending.delete(socket)
     this.#accepted.delete(socket)
     // A broker that finds itself in its seed list is not a failed handshake.
-    if (from !== undefined && !this.#isClosed && refused.code !== CloseCode.self) this.#refusals.add(from, refused)
-    if (wanted !== undefined && link === null) this.#complain(`node ${wanted}`, refused)
-    if (link !== null && link !== undefined) this.#onLaneClosed(link, socket, refused)
-    if (wanted !== undefined) this.#attendLater(wanted)
+    if (from !== undefined && !this.#isClosed && refused.code !== PeerCloseCode.self)
+      this.#handshakeFailures.add(from, refused)
+    if (wanted !== undefined && link === null) this.#logConnectionFailure(`node ${wanted}`, refused)
+    if (link !== null && link !== undefined) this.#onChannelClosed(link, socket, refused)
+    if (wanted !== undefined) this.#scheduleReconnect(wanted)
   }
 
-  #onLaneClosed(link: Link, socket: PeerSocket, { reason }: Refused): void {
+  #onChannelClosed(link: PeerLink, socket: PeerSocket, { reason }: PeerCloseReason): void {
     const wasUp = link.isUp
     if (!link.remove(socket)) return
     if (wasUp) {
@@ -299,30 +311,30 @@ export class PeerTransport implements Peers, SocketOwner {
       link.close('the other connection to the peer was lost')
     }
     if (link.isEmpty && this.#links.get(link.peer.nodeId) === link) this.#links.delete(link.peer.nodeId)
-    this.#attendLater(link.peer.nodeId)
+    this.#scheduleReconnect(link.peer.nodeId)
   }
 
   /**
    * Returns the link to a peer. If the peer's data directory or process has changed, closes the old link and creates a
    * new one.
    */
-  #linkTo(peer: Peer, processId: string | null): Link {
+  #linkTo(peer: Peer, processId: string | null): PeerLink {
     const known = this.#links.get(peer.nodeId)
     if (known?.peer.directoryId === peer.directoryId && known.processId === processId) return known
-    const link = new Link(peer, processId)
+    const link = new PeerLink(peer, processId)
     this.#links.set(peer.nodeId, link)
     known?.close('the peer restarted')
     return link
   }
 
-  #onUp({ peer }: Link): void {
-    this.#attempts.forget(keyOf(peer.nodeId))
-    this.#complaints.delete(`node ${peer.nodeId}`)
+  #onUp({ peer }: PeerLink): void {
+    this.#retries.reset(retryKey(peer.nodeId))
+    this.#lastLoggedFailures.delete(`node ${peer.nodeId}`)
     this.#options.events.info('peer-up', { nodeId: peer.nodeId })
     for (const listener of this.#listeners.values()) listener.onUp?.(peer)
   }
 
-  #onDown({ peer }: Link, why: string): void {
+  #onDown({ peer }: PeerLink, why: string): void {
     this.#options.events.info('peer-down', { nodeId: peer.nodeId, why })
     for (const listener of this.#listeners.values()) listener.onDown?.(peer)
   }
@@ -333,39 +345,39 @@ export class PeerTransport implements Peers, SocketOwner {
    * Dials the missing channels to a broker, or sends an introduction if that broker must dial. Does nothing if the link
    * is up or an attempt is in progress.
    */
-  #attend(nodeId: number): void {
+  #ensureConnected(nodeId: number): void {
     const address = this.#options.book.addressOf(nodeId)
     const link = this.#links.get(nodeId)
-    if (this.#isClosed || address === null || link?.isUp === true || this.#attempts.isPending(keyOf(nodeId))) return
+    if (this.#isClosed || address === null || link?.isUp === true || this.#retries.isPending(retryKey(nodeId))) return
     if (nodeId < this.#self.nodeId) {
-      this.#attendLater(nodeId)
+      this.#scheduleReconnect(nodeId)
       return this.#introduce(address, `node ${nodeId}`)
     }
     if ([...this.#dialing.values()].includes(nodeId)) return
-    for (const lane of LANES) {
-      if (link?.lane(lane) !== undefined) continue
-      const socket = dial(this.#options, this.#self, address, lane, this)
+    for (const lane of CHANNELS) {
+      if (link?.channel(lane) !== undefined) continue
+      const socket = dialPeer(this.#options, this.#self, address, lane, this)
       this.#sockets.set(socket, null)
       this.#dialing.set(socket, nodeId)
     }
   }
 
-  #attendLater(nodeId: number): void {
-    this.#attempts.later(keyOf(nodeId), () => this.#attend(nodeId))
+  #scheduleReconnect(nodeId: number): void {
+    this.#retries.schedule(retryKey(nodeId), () => this.#ensureConnected(nodeId))
   }
 
   /** Sends introductions to a seed address until one succeeds. */
-  #attendSeed(seed: string): void {
-    this.#introduce(seed, seed, () => this.#attempts.later(seed, () => this.#attendSeed(seed)))
+  #contactSeed(seed: string): void {
+    this.#introduce(seed, seed, () => this.#retries.schedule(seed, () => this.#contactSeed(seed)))
   }
 
   #introduce(address: string, who: string, onRefused?: () => void): void {
-    void introduce(this.#options, this.#self, address).then((introduction) => {
+    void introduceToPeer(this.#options, this.#self, address).then((introduction) => {
       if (this.#isClosed) return
       if (introduction.kind === 'refused') {
         // The seed list may include this broker, so that all brokers can use the same list.
-        if (introduction.refused.code === CloseCode.self) return
-        this.#complain(who, introduction.refused)
+        if (introduction.refused.code === PeerCloseCode.self) return
+        this.#logConnectionFailure(who, introduction.refused)
         return onRefused?.()
       }
       const { peer, peers } = introduction
@@ -374,33 +386,35 @@ export class PeerTransport implements Peers, SocketOwner {
   }
 
   /** Logs a connection failure, unless its reason is the same as the last one logged for this peer. */
-  #complain(who: string, refused: Refused): void {
-    const isRejected = needsMend(refused) || needsReplacement(refused)
-    this.#complainOf(isRejected ? 'peer-refused' : 'peer-not-reached', who, refused.reason)
+  #logConnectionFailure(who: string, refused: PeerCloseReason): void {
+    const isRejected = needsConfigChange(refused) || needsBrokerReplacement(refused)
+    this.#logOnce(isRejected ? 'peer-refused' : 'peer-not-reached', who, refused.reason)
   }
 
-  #complainOf(event: 'peer-refused' | 'peer-not-reached' | 'peer-twice', who: string, reason: string): void {
-    if (this.#isClosed || this.#complaints.get(who) === reason) return
-    this.#complaints.set(who, reason)
+  #logOnce(event: 'peer-refused' | 'peer-not-reached' | 'peer-twice', who: string, reason: string): void {
+    if (this.#isClosed || this.#lastLoggedFailures.get(who) === reason) return
+    this.#lastLoggedFailures.set(who, reason)
     const { events } = this.#options
     if (event === 'peer-not-reached') events.warn(event, { who, reason })
     else events.error(event, { who, reason })
   }
 
-  #lookLater(): void {
+  #scheduleLivenessCheck(): void {
     const { clock } = this.#options
-    const dueMs = clock.monotonic() + LOOK_MS
-    this.#cancelLook = clock.wakeAt(dueMs, () => this.#look(clock.monotonic() - dueMs > LATE_MS))
+    const dueMs = clock.monotonic() + LIVENESS_CHECK_INTERVAL_MS
+    this.#cancelLivenessCheck = clock.wakeAt(dueMs, () =>
+      this.#checkLiveness(clock.monotonic() - dueMs > TIMER_LATENESS_MS_MAX),
+    )
   }
 
   /**
    * Checks all sockets for timeouts. Skips the check if the timer was late, so that pending data is read before a peer
    * is declared silent.
    */
-  #look(isLate: boolean): void {
+  #checkLiveness(isLate: boolean): void {
     if (this.#isClosed) return
-    if (!isLate) for (const socket of [...this.#sockets.keys()]) socket.look(this.#nowMs())
-    this.#lookLater()
+    if (!isLate) for (const socket of [...this.#sockets.keys()]) socket.checkTimeouts(this.#nowMs())
+    this.#scheduleLivenessCheck()
   }
 
   #nowMs(): number {
@@ -408,6 +422,6 @@ export class PeerTransport implements Peers, SocketOwner {
   }
 }
 
-function keyOf(nodeId: number): string {
+function retryKey(nodeId: number): string {
   return `node ${nodeId}`
 }

@@ -3,10 +3,10 @@
 // a broker that connects from a known address.
 
 /** Maximum number of pending handshakes across all addresses. */
-const SLOTS = 256
-const SLOTS_OF_ADDRESS = 8
+const PENDING_HANDSHAKES_MAX = 256
+const PENDING_PER_ADDRESS_MAX = 8
 
-export class PendingSockets<Socket> {
+export class PendingHandshakes<Socket> {
   /** Remote address of each pending socket, in order of arrival. */
   readonly #addresses = new Map<Socket, string>()
 
@@ -15,17 +15,17 @@ export class PendingSockets<Socket> {
    * if it was rejected, or null if there was free capacity.
    */
   put(socket: Socket, address: string, isKnown: (address: string) => boolean): Socket | null {
-    const ofAddress = [...this.#addresses].filter(([, other]) => other === address)
-    let out: Socket | null = null
-    if (ofAddress.length >= SLOTS_OF_ADDRESS) out = ofAddress[0][0]
-    else if (this.#addresses.size >= SLOTS) {
+    const fromSameAddress = [...this.#addresses].filter(([, other]) => other === address)
+    let evicted: Socket | null = null
+    if (fromSameAddress.length >= PENDING_PER_ADDRESS_MAX) evicted = fromSameAddress[0][0]
+    else if (this.#addresses.size >= PENDING_HANDSHAKES_MAX) {
       if (!isKnown(address)) return socket
-      out = [...this.#addresses].find(([, other]) => !isKnown(other))?.[0] ?? null
-      if (out === null) return socket
+      evicted = [...this.#addresses].find(([, other]) => !isKnown(other))?.[0] ?? null
+      if (evicted === null) return socket
     }
-    if (out !== null) this.#addresses.delete(out)
+    if (evicted !== null) this.#addresses.delete(evicted)
     this.#addresses.set(socket, address)
-    return out
+    return evicted
   }
 
   delete(socket: Socket): void {

@@ -2,15 +2,15 @@
 // reason is logged at most once every ten seconds, with the number of failures since its last log line.
 
 import type { Clock, Meter, Events } from '../../core/ports/index.ts'
-import { reasonNameOf, type Refused } from './refused.ts'
+import { closeCodeName, type PeerCloseReason } from './refused.ts'
 
-const TOLD_EVERY_MS = 10_000
+const LOG_INTERVAL_MS = 10_000
 
-export class Refusals {
+export class HandshakeFailureReporter {
   readonly #clock: Clock
   readonly #events: Events
   readonly #meter: Meter
-  readonly #told = new Map<string, { atMs: number; untold: number }>()
+  readonly #lastLogged = new Map<string, { atMs: number; suppressedCount: number }>()
 
   constructor(clock: Clock, events: Events, meter: Meter) {
     this.#clock = clock
@@ -18,17 +18,17 @@ export class Refusals {
     this.#meter = meter
   }
 
-  add(from: string, refused: Refused): void {
-    const reason = reasonNameOf(refused)
+  add(from: string, refused: PeerCloseReason): void {
+    const reason = closeCodeName(refused)
     this.#meter.counter('naru_peer_refused_total', { reason }).add(1)
     const nowMs = this.#clock.monotonic()
-    const told = this.#told.get(reason)
-    if (told !== undefined && nowMs - told.atMs < TOLD_EVERY_MS) {
-      told.untold++
+    const lastLogged = this.#lastLogged.get(reason)
+    if (lastLogged !== undefined && nowMs - lastLogged.atMs < LOG_INTERVAL_MS) {
+      lastLogged.suppressedCount++
       return
     }
-    this.#told.set(reason, { atMs: nowMs, untold: 0 })
-    const count = 1 + (told?.untold ?? 0)
+    this.#lastLogged.set(reason, { atMs: nowMs, suppressedCount: 0 })
+    const count = 1 + (lastLogged?.suppressedCount ?? 0)
     this.#events.warn('peer-handshake-refused', { from, reason, why: refused.reason, count })
   }
 }

@@ -1,7 +1,7 @@
 // The reasons for closing a connection between brokers. The peer receives a WebSocket close code and a text of at most
 // 123 bytes that includes the remedy.
 
-export interface Refused {
+export interface PeerCloseReason {
   readonly code: number
   readonly reason: string
   /** True if the reason comes from a peer that has proved the cluster secret. Otherwise the code may be forged. */
@@ -10,7 +10,7 @@ export interface Refused {
   readonly isOtherCluster?: boolean
 }
 
-export const CloseCode = {
+export const PeerCloseCode = {
   restart: 1012,
   busy: 1013,
   malformed: 4400,
@@ -30,50 +30,50 @@ export const CloseCode = {
   insecure: 4495,
 } as const
 
-const REASON_OF_CODE: ReadonlyMap<number, string> = new Map(
-  Object.entries(CloseCode).map(([name, code]) => [code, name]),
+const CLOSE_CODE_NAMES: ReadonlyMap<number, string> = new Map(
+  Object.entries(PeerCloseCode).map(([name, code]) => [code, name]),
 )
 
 /** Returns the name of the close code for metric labels and log events, or `broken` if the code is unknown. */
-export function reasonNameOf({ code }: Refused): string {
-  return REASON_OF_CODE.get(code) ?? 'broken'
+export function closeCodeName({ code }: PeerCloseReason): string {
+  return CLOSE_CODE_NAMES.get(code) ?? 'broken'
 }
 
 /** Returns true if a retry cannot succeed until an operator changes the configuration. */
-export function needsMend({ code }: Refused): boolean {
+export function needsConfigChange({ code }: PeerCloseReason): boolean {
   return (
-    code === CloseCode.secret ||
-    code === CloseCode.identity ||
-    code === CloseCode.version ||
-    code === CloseCode.insecure
+    code === PeerCloseCode.secret ||
+    code === PeerCloseCode.identity ||
+    code === PeerCloseCode.version ||
+    code === PeerCloseCode.insecure
   )
 }
 
 /** Returns true if the broker can join under its node id only after an operator has run `naru cluster replace`. */
-export function needsReplacement({ code }: Refused): boolean {
-  return code === CloseCode.absent
+export function needsBrokerReplacement({ code }: PeerCloseReason): boolean {
+  return code === PeerCloseCode.absent
 }
 
 /**
  * Returns true if the rejection should abort the broker's startup. Only an authenticated peer can cause this, so that
  * an unrelated process at a seed address cannot stop a healthy broker.
  */
-export function isFinal(refused: Refused): boolean {
-  return refused.isProven === true && needsMend(refused)
+export function isFatalRejection(refused: PeerCloseReason): boolean {
+  return refused.isProven === true && needsConfigChange(refused)
 }
 
 /**
  * Returns true if an authenticated peer cannot decide yet whether to accept this broker. A retry in a few seconds will
  * get a decision.
  */
-export function isUndecided({ code, isProven }: Refused): boolean {
-  return isProven === true && code === CloseCode.busy
+export function isDecisionPending({ code, isProven }: PeerCloseReason): boolean {
+  return isProven === true && code === PeerCloseCode.busy
 }
 
 /** A WebSocket close reason is limited to 123 bytes. The reasons are ASCII, so each character is one byte. */
 const REASON_CHARS_MAX = 123
 
-export function reasonText(reason: string): string {
+export function truncateCloseReason(reason: string): string {
   return reason.slice(0, REASON_CHARS_MAX)
 }
 
@@ -81,7 +81,7 @@ export function reasonText(reason: string): string {
  * Makes untrusted text safe for a terminal or log by escaping control characters (C0, DEL, C1), line separators and
  * bidirectional marks as `\uXXXX`.
  */
-export function printable(text: string): string {
+export function escapeUnprintable(text: string): string {
   return text.replace(
     /[\p{Cc}\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/gu,
     (char) => `\\u${char.charCodeAt(0).toString(16).padStart(4, '0')}`,

@@ -2,15 +2,15 @@
 // fails while too much data is buffered. The socket is closed if it drops a frame, stays silent or receives an invalid
 // frame.
 
-import { lengthOf } from '../../core/base/index.ts'
+import { totalByteLength } from '../../core/base/index.ts'
 import type { PeerSubject } from '../../core/ports/index.ts'
-import { aliveFrame, Assembly, framesOf } from './frames.ts'
-import type { Handshake, HandshakeStep } from './trust/handshake.ts'
-import type { Seal } from './trust/seal.ts'
-import { CloseCode, printable, reasonText, type Refused } from './refused.ts'
+import { KEEPALIVE_FRAME, PeerMessageAssembler, encodePeerFrames } from './frames.ts'
+import type { PeerHandshake, HandshakeStep } from './trust/handshake.ts'
+import type { FrameCipher } from './trust/seal.ts'
+import { PeerCloseCode, escapeUnprintable, truncateCloseReason, type PeerCloseReason } from './refused.ts'
 
 /** The operations that `PeerSocket` needs from a client or server WebSocket. */
-export interface RawSocket {
+export interface RawPeerSocket {
   sendText(text: string): void
   /** Sends a binary frame. The caller may reuse `bytes` after the call. Returns false if the frame was dropped. */
   sendBytes(bytes: Uint8Array): boolean
@@ -20,16 +20,16 @@ export interface RawSocket {
   readonly remoteAddress: string
 }
 
-export type Established = Extract<HandshakeStep, { kind: 'done' }>
+export type CompletedHandshake = Extract<HandshakeStep, { kind: 'done' }>
 
-export interface SocketOwner {
-  onEstablished(socket: PeerSocket, established: Established): void
+export interface PeerSocketOwner {
+  onEstablished(socket: PeerSocket, established: CompletedHandshake): void
   onMessage(socket: PeerSocket, subject: PeerSubject, bytes: Uint8Array): void
   /**
    * Called exactly once, even if the handshake never completed. `refused` is the close reason that was received or
    * sent.
    */
-  onClosed(socket: PeerSocket, refused: Refused): void
+  onClosed(socket: PeerSocket, refused: PeerCloseReason): void
 }
 
 /**
@@ -38,60 +38,60 @@ export interface SocketOwner {
 const BUFFERED_BYTES_MAX = 6 << 20
 const HANDSHAKE_CHARS_MAX = 256 * 1024
 /** A keepalive frame is sent if nothing else was sent for this long. */
-const ALIVE_MS = 2_000
+const KEEPALIVE_INTERVAL_MS = 2_000
 /** A socket is closed if it receives nothing for this long. */
-const SILENT_MS = 8_000
+const IDLE_TIMEOUT_MS = 8_000
 /**
  * Time limit for the handshake, measured from the opening of the socket. A slow handshake occupies a slot that other
  * peers need.
  */
-const HANDSHAKE_MS = 2_000
+const HANDSHAKE_TIMEOUT_MS = 2_000
 /** A channel counts as alive if it has received data within this time. */
-export const FRESH_MS = 2 * ALIVE_MS
+export const LIVENESS_WINDOW_MS = 2 * KEEPALIVE_INTERVAL_MS
 
 export class PeerSocket {
-  readonly #raw: RawSocket
-  readonly #handshake: Handshake
-  readonly #owner: SocketOwner
-  readonly #assembly = new Assembly()
+  readonly #raw: RawPeerSocket
+  readonly #handshake: PeerHandshake
+  readonly #owner: PeerSocketOwner
+  readonly #assembler = new PeerMessageAssembler()
   readonly #openedAtMs: number
   #isEstablished = false
-  #seal: Seal | null = null
+  #cipher: FrameCipher | null = null
   #isClosed = false
-  #heardAtMs: number
+  #lastReceivedAtMs: number
   #sentAtMs: number
 
-  constructor(raw: RawSocket, handshake: Handshake, owner: SocketOwner, nowMs: number) {
+  constructor(raw: RawPeerSocket, handshake: PeerHandshake, owner: PeerSocketOwner, nowMs: number) {
     this.#raw = raw
     this.#handshake = handshake
     this.#owner = owner
     this.#openedAtMs = nowMs
-    this.#heardAtMs = nowMs
+    this.#lastReceivedAtMs = nowMs
     this.#sentAtMs = nowMs
   }
 
-  get heardAtMs(): number {
-    return this.#heardAtMs
+  get lastReceivedAtMs(): number {
+    return this.#lastReceivedAtMs
   }
 
   /** Sends a message. Returns false if the socket is closed, its send buffer is full, or a frame was dropped. */
   send(subject: PeerSubject, parts: readonly Uint8Array[], nowMs: number): boolean {
-    if (this.#isClosed || this.#raw.bufferedBytes() + lengthOf(parts) > BUFFERED_BYTES_MAX) return false
+    if (this.#isClosed || this.#raw.bufferedBytes() + totalByteLength(parts) > BUFFERED_BYTES_MAX) return false
     this.#sentAtMs = nowMs
-    for (const frame of framesOf(subject, parts)) {
-      if (this.#raw.sendBytes(this.#sealed(frame))) continue
-      this.close({ code: CloseCode.busy, reason: 'a frame was dropped' })
+    for (const frame of encodePeerFrames(subject, parts)) {
+      if (this.#raw.sendBytes(this.#encrypt(frame))) continue
+      this.close({ code: PeerCloseCode.busy, reason: 'a frame was dropped' })
       return false
     }
     return true
   }
 
-  text(text: string, nowMs: number): void {
+  onText(onText: string, nowMs: number): void {
     if (this.#isClosed) return
-    this.#heardAtMs = nowMs
-    if (this.#isEstablished || text.length > HANDSHAKE_CHARS_MAX)
-      return this.#malformed('text frames are allowed in the handshake only')
-    const step = this.#handshake.receive(text)
+    this.#lastReceivedAtMs = nowMs
+    if (this.#isEstablished || onText.length > HANDSHAKE_CHARS_MAX)
+      return this.#closeAsMalformed('text frames are allowed in the handshake only')
+    const step = this.#handshake.receive(onText)
     switch (step.kind) {
       case 'send':
         return this.#raw.sendText(step.text)
@@ -99,62 +99,65 @@ export class PeerSocket {
         return this.close(step.refused)
       case 'done':
         this.#isEstablished = true
-        this.#seal = step.seal
+        this.#cipher = step.seal
         if (step.text !== null) this.#raw.sendText(step.text)
         return this.#owner.onEstablished(this, step)
     }
   }
 
-  bytes(frame: Uint8Array, nowMs: number): void {
+  onBinary(frame: Uint8Array, nowMs: number): void {
     if (this.#isClosed) return
-    this.#heardAtMs = nowMs
-    if (!this.#isEstablished) return this.#malformed('a binary frame arrived before the handshake finished')
-    const opened = this.#seal === null ? frame : this.#seal.open(frame)
-    if (opened === null) return this.#malformed('a frame failed authentication: it was changed in transit')
-    const taken = this.#assembly.take(opened)
-    if (taken.kind === 'garbage') this.#malformed(taken.why)
+    this.#lastReceivedAtMs = nowMs
+    if (!this.#isEstablished) return this.#closeAsMalformed('a binary frame arrived before the handshake finished')
+    const opened = this.#cipher === null ? frame : this.#cipher.decrypt(frame)
+    if (opened === null) return this.#closeAsMalformed('a frame failed authentication: it was changed in transit')
+    const taken = this.#assembler.addFrame(opened)
+    if (taken.kind === 'garbage') this.#closeAsMalformed(taken.why)
     else if (taken.kind === 'message') this.#owner.onMessage(this, taken.subject, taken.bytes)
   }
 
   /** Enforces the handshake and idle timeouts, and sends a keepalive if one is due. Must be called periodically. */
-  look(nowMs: number): void {
+  checkTimeouts(nowMs: number): void {
     if (this.#isClosed) return
-    if (!this.#isEstablished && nowMs - this.#openedAtMs >= HANDSHAKE_MS) {
-      return this.close({ code: CloseCode.late, reason: `the handshake timed out after ${HANDSHAKE_MS} ms` })
+    if (!this.#isEstablished && nowMs - this.#openedAtMs >= HANDSHAKE_TIMEOUT_MS) {
+      return this.close({
+        code: PeerCloseCode.late,
+        reason: `the handshake timed out after ${HANDSHAKE_TIMEOUT_MS} ms`,
+      })
     }
-    if (nowMs - this.#heardAtMs >= SILENT_MS) {
-      return this.close({ code: CloseCode.late, reason: `no data was received for ${SILENT_MS} ms` })
+    if (nowMs - this.#lastReceivedAtMs >= IDLE_TIMEOUT_MS) {
+      return this.close({ code: PeerCloseCode.late, reason: `no data was received for ${IDLE_TIMEOUT_MS} ms` })
     }
-    if (!this.#isEstablished || nowMs - this.#sentAtMs < ALIVE_MS) return
+    if (!this.#isEstablished || nowMs - this.#sentAtMs < KEEPALIVE_INTERVAL_MS) return
     this.#sentAtMs = nowMs
-    if (!this.#raw.sendBytes(this.#sealed(aliveFrame)))
-      this.close({ code: CloseCode.busy, reason: 'a frame was dropped' })
+    if (!this.#raw.sendBytes(this.#encrypt(KEEPALIVE_FRAME)))
+      this.close({ code: PeerCloseCode.busy, reason: 'a frame was dropped' })
   }
 
-  #sealed(frame: Uint8Array): Uint8Array {
-    return this.#seal === null ? frame : this.#seal.close(frame)
+  #encrypt(frame: Uint8Array): Uint8Array {
+    return this.#cipher === null ? frame : this.#cipher.encrypt(frame)
   }
 
-  close(refused: Refused): void {
+  close(refused: PeerCloseReason): void {
     if (this.#isClosed) return
-    this.#raw.close(refused.code, reasonText(refused.reason))
-    this.closed(refused)
+    this.#raw.close(refused.code, truncateCloseReason(refused.reason))
+    this.markClosed(refused)
   }
 
   /** Marks the socket as closed and notifies the owner. Also called if the peer closed the connection or it failed. */
-  closed(refused: Refused): void {
+  markClosed(refused: PeerCloseReason): void {
     if (this.#isClosed) return
     this.#isClosed = true
     const { isProven } = this.#handshake
     this.#owner.onClosed(this, {
       code: refused.code,
-      reason: printable(refused.reason),
+      reason: escapeUnprintable(refused.reason),
       ...(refused.isOtherCluster === true && { isOtherCluster: true }),
       ...(isProven ? { isProven } : null),
     })
   }
 
-  #malformed(reason: string): void {
-    this.close({ code: CloseCode.malformed, reason })
+  #closeAsMalformed(reason: string): void {
+    this.close({ code: PeerCloseCode.malformed, reason })
   }
 }

@@ -1,32 +1,32 @@
 // The dependencies and state shared by all client WebSockets and event streams.
 
 import type { Broker } from '../../core/broker/index.ts'
-import type { Audit, Gate } from '../auth/index.ts'
-import type { Feeds } from './feed/feeds.ts'
-import type { Drafts } from './feed/unit-reader.ts'
-import type { Members } from './member/members.ts'
-import type { Pulse } from './pulse.ts'
-import type { Flushes } from './flushes.ts'
-import type { SlowReaders } from './slow-readers.ts'
+import type { AuditLog, RequestAuthenticator } from '../auth/index.ts'
+import type { SharedFeedRegistry } from './feed/feeds.ts'
+import type { ChunkDraftPool } from './feed/unit-reader.ts'
+import type { PushMemberRegistry } from './member/members.ts'
+import type { PushHeartbeatTimer } from './pulse.ts'
+import type { SocketFlushScheduler } from './flushes.ts'
+import type { SlowReaderTracker } from './slow-readers.ts'
 
 export interface PushContext {
   readonly broker: Broker
-  readonly gate: Gate
-  readonly audit: Audit | null
+  readonly gate: RequestAuthenticator
+  readonly audit: AuditLog | null
   readonly nodeId: number
-  readonly drafts: Drafts
-  readonly feeds: Feeds
-  readonly pulse: Pulse
-  readonly slow: SlowReaders
-  readonly flushes: Flushes
+  readonly drafts: ChunkDraftPool
+  readonly feeds: SharedFeedRegistry
+  readonly pulse: PushHeartbeatTimer
+  readonly slow: SlowReaderTracker
+  readonly flushes: SocketFlushScheduler
   readonly heartbeatMs: number
   /** How long a client may read none of the data sent to it before its connection is closed. */
   readonly slowMs: number
   readonly monotonicMs: () => number
   /** Yields to the event loop, so that other connections can be served. */
-  readonly turn: () => Promise<void>
+  readonly yieldToEventLoop: () => Promise<void>
   readonly sleep: (ms: number) => Promise<void>
   /** Registry of the WebSocket connections that are consumer group members. */
-  readonly members: Members
+  readonly members: PushMemberRegistry
   readonly onFailure: (error: unknown) => void
 }

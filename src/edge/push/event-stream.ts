@@ -1,13 +1,19 @@
 // Delivers one subscription as Server-Sent Events. The id of each event is the cursor, so a browser's EventSource
 // automatically resumes at the right record after a lost connection, a broker restart or a system sleep.
 
-import type { Allowance } from '../auth/index.ts'
+import type { PrincipalQuota } from '../auth/index.ts'
 import { Problem } from '../wire/index.ts'
-import type { Outlet, Subscription } from './subscription.ts'
-import type { Reset } from './feed/unit-reader.ts'
-import type { Unit } from './feed/unit.ts'
-import { drainEvent, positionEvent, problemEvent, resetEvent, retryEvent } from './messages.ts'
-import { Pace } from './pace.ts'
+import type { SubscriptionOutlet, Subscription } from './subscription.ts'
+import type { OffsetResetStep } from './feed/unit-reader.ts'
+import type { RecordChunk } from './feed/unit.ts'
+import {
+  encodeDrainEvent,
+  encodePositionEvent,
+  encodeProblemEvent,
+  encodeResetEvent,
+  encodeRetryEvent,
+} from './messages.ts'
+import { PushQuotaThrottle } from './pace.ts'
 import type { SlowReader } from './slow-readers.ts'
 import type { PushContext } from './context.ts'
 
@@ -15,14 +21,14 @@ import type { PushContext } from './context.ts'
  * Minimum delay before a browser reconnects. A random jitter of up to the same length is added, so that browsers do not
  * all reconnect at once.
  */
-const RETRY_MS = 1_000
+const RECONNECT_DELAY_MS_MIN = 1_000
 
-export class EventStream implements Outlet, SlowReader {
-  readonly way = 'sse'
+export class PushEventStream implements SubscriptionOutlet, SlowReader {
+  readonly transport = 'sse'
   readonly readable: ReadableStream<Uint8Array>
   readonly #context: PushContext
   readonly #onEnd: () => void
-  readonly #pace: Pace
+  readonly #throttle: PushQuotaThrottle
   #controller!: ReadableStreamDefaultController<Uint8Array>
   #subscription: Subscription | null = null
   #isStalled = false
@@ -30,8 +36,8 @@ export class EventStream implements Outlet, SlowReader {
   #hasEnded = false
 
   /** `onEnd` is called once, whichever side ends the stream. */
-  constructor(context: PushContext, allowance: Allowance | null, onEnd: () => void) {
-    this.#pace = new Pace(allowance, context, () => this.#subscription?.resume())
+  constructor(context: PushContext, allowance: PrincipalQuota | null, onEnd: () => void) {
+    this.#throttle = new PushQuotaThrottle(allowance, context, () => this.#subscription?.resume())
     this.#context = context
     this.#onEnd = onEnd
     // Use the default queuing strategy of one chunk. Bun implements it natively, with half the memory of other
@@ -40,45 +46,45 @@ export class EventStream implements Outlet, SlowReader {
       start: (controller) => {
         this.#controller = controller
       },
-      pull: () => this.#drained(),
+      pull: () => this.#onDrained(),
       cancel: () => this.#end(),
     })
-    this.#write(retryEvent(RETRY_MS + Math.floor(Math.random() * RETRY_MS)))
+    this.#write(encodeRetryEvent(RECONNECT_DELAY_MS_MIN + Math.floor(Math.random() * RECONNECT_DELAY_MS_MIN)))
   }
 
   /**
    * Sends the start position and a reset for each requested offset that no longer exists, then starts delivering
    * records.
    */
-  start(subscription: Subscription, cursor: string, resets: readonly Reset[]): void {
+  start(subscription: Subscription, cursor: string, resets: readonly OffsetResetStep[]): void {
     if (this.#hasEnded) return subscription.close()
     this.#subscription = subscription
     this.#context.pulse.add(subscription)
-    this.#write(positionEvent(cursor))
-    for (const reset of resets) this.#write(resetEvent(reset))
+    this.#write(encodePositionEvent(cursor))
+    for (const reset of resets) this.#write(encodeResetEvent(reset))
     subscription.resume()
   }
 
   /** Sends a `drain` event, which asks the client to reconnect because the broker is stopping, and ends the stream. */
   drain(afterMs: number): void {
-    this.#write(drainEvent(afterMs))
+    this.#write(encodeDrainEvent(afterMs))
     this.#close()
   }
 
   /** Ends the stream with a `problem` event, because an EventSource cannot read an HTTP status. */
   endWith(problem: Problem): void {
-    this.#write(problemEvent(problem))
+    this.#write(encodeProblemEvent(problem))
     this.#close()
   }
 
   /**
    * Disconnects the client if it has been stalled for `slowMs`. Called on every timer tick while the client is slow.
    */
-  lookAgain(nowMs: number): void {
-    if (nowMs - this.#stalledAtMs >= this.#context.slowMs) this.letGo()
+  checkTimeout(nowMs: number): void {
+    if (nowMs - this.#stalledAtMs >= this.#context.slowMs) this.disconnect()
   }
 
-  letGo(): void {
+  disconnect(): void {
     if (this.#hasEnded) return
     // Unread events are dropped. The client receives them again when it resumes.
     this.#controller.error(new Error('the client is reading too slowly'))
@@ -88,22 +94,22 @@ export class EventStream implements Outlet, SlowReader {
   // --- Subscription output ---
 
   get isWritable(): boolean {
-    return !this.#hasEnded && !this.#isStalled && !this.#pace.isHeld
+    return !this.#hasEnded && !this.#isStalled && !this.#throttle.isThrottled
   }
 
   /** Sends a chunk and returns its size in bytes. Events have no size limit, so this never fails. */
-  sendUnit(_subscription: Subscription, { event }: Unit): number {
+  sendChunk(_subscription: Subscription, { event }: RecordChunk): number {
     this.#write(event)
-    this.#pace.spend(event.length)
+    this.#throttle.spend(event.length)
     return event.length
   }
 
   sendPosition(_subscription: Subscription, cursor: string): void {
-    this.#write(positionEvent(cursor))
+    this.#write(encodePositionEvent(cursor))
   }
 
-  sendReset(_subscription: Subscription, reset: Reset): void {
-    this.#write(resetEvent(reset))
+  sendReset(_subscription: Subscription, reset: OffsetResetStep): void {
+    this.#write(encodeResetEvent(reset))
   }
 
   sendEnd(_subscription: Subscription, problem: Problem): void {
@@ -128,7 +134,7 @@ export class EventStream implements Outlet, SlowReader {
   }
 
   /** Resumes the subscription once the client has read the queued events. */
-  #drained(): void {
+  #onDrained(): void {
     if (!this.#isStalled || (this.#controller.desiredSize ?? 0) <= 0) return
     this.#isStalled = false
     this.#context.slow.delete(this)

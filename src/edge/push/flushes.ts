@@ -1,15 +1,15 @@
 // Defers socket flushes to a microtask, so that several messages to one socket share a system call. The system call is
 // most of the cost of sending a message.
 
-export interface Flushed {
+export interface Flushable {
   flush(): void
 }
 
-export class Flushes {
-  readonly #waiting: Flushed[] = []
+export class SocketFlushScheduler {
+  readonly #waiting: Flushable[] = []
 
   /** Schedules the socket to be flushed in the next microtask, together with all other waiting sockets. */
-  soon(socket: Flushed): void {
+  schedule(socket: Flushable): void {
     if (this.#waiting.push(socket) === 1) queueMicrotask(() => this.#flush())
   }
 

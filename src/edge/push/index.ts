@@ -1,4 +1,4 @@
-export { Push, type PushOptions, type SocketData } from './push.ts'
-export { EventShape, ServerMessageShape } from './schemas/push-messages.ts'
-export { clientOpShapes, readOp } from './schemas/push-ops.ts'
-export { socketSettings } from './socket/socket-settings.ts'
+export { PushServer, type PushServerOptions, type PushSocketData } from './push.ts'
+export { ServerSentEventSchema, ServerMessageSchema } from './schemas/push-messages.ts'
+export { clientOpSchemas, parseClientOp } from './schemas/push-ops.ts'
+export { createWebSocketSettings } from './socket/socket-settings.ts'

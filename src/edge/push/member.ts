@@ -8,59 +8,59 @@
 
 import { limits } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
-import type { GroupsRefusal, MemberPoll, Standing, Join, Membership } from '../../core/groups/index.ts'
+import type { GroupsRefusal, MemberPoll, MembershipResult, JoinCommand, Membership } from '../../core/groups/index.ts'
 import type { Caller } from '../auth/index.ts'
 import type { ClientOp } from './schemas/push-ops.ts'
 import { Problem, readCursor } from '../wire/index.ts'
-import { problemOfMember } from '../api/groups/index.ts'
-import type { Credit } from './feed/credit.ts'
-import type { Outlet, Pushing } from './subscription.ts'
-import { UnitReader } from './feed/unit-reader.ts'
-import type { Unit } from './feed/unit.ts'
+import { memberRefusalToProblem } from '../api/groups/index.ts'
+import type { SubscriptionCredit } from './feed/credit.ts'
+import type { SubscriptionOutlet, ActiveSubscription } from './subscription.ts'
+import { ChunkReader } from './feed/unit-reader.ts'
+import type { RecordChunk } from './feed/unit.ts'
 import type { PushContext } from './context.ts'
-import { type AssignedPlace, MemberHolds, type MemberPlace } from './member/member-holds.ts'
+import { type AssignedPartitionOffset, AssignedPartitions, type MemberPartition } from './member/member-holds.ts'
 
 /** Number of bytes to send before yielding to the event loop. */
-const TURN_BYTES = 256 * 1024
+const BYTES_PER_TICK = 256 * 1024
 /** How long the coordinator may delay its response to a heartbeat. The member counts as alive during the wait. */
-const HEARTBEAT_HELD_MS = 30_000
+const HEARTBEAT_WAIT_MS = 30_000
 /** Delay before retrying a request to an unavailable coordinator. */
-const AGAIN_MS = 250
+const COORDINATOR_RETRY_INTERVAL_MS = 250
 
 type CommitOp = Extract<ClientOp, { op: 'commit' }>
 
-export interface MemberOutlet extends Outlet {
-  sendAssigned(to: Pushing, places: readonly AssignedPlace[], generation: number): void
-  sendRevoked(to: Pushing, places: readonly MemberPlace[], generation: number): void
+export interface MemberOutlet extends SubscriptionOutlet {
+  sendAssigned(to: ActiveSubscription, places: readonly AssignedPartitionOffset[], generation: number): void
+  sendRevoked(to: ActiveSubscription, places: readonly MemberPartition[], generation: number): void
   /** Called when the group has removed the member. */
-  fenced(to: Member, problem: Problem): void
+  fenced(to: PushGroupMember, problem: Problem): void
 }
 
-export class Member implements Pushing {
+export class PushGroupMember implements ActiveSubscription {
   readonly name: string
   readonly group: string
   readonly member: string
-  readonly #join: Omit<Join, 'kind'>
-  readonly #credit: Credit | null
+  readonly #join: Omit<JoinCommand, 'kind'>
+  readonly #credit: SubscriptionCredit | null
   readonly #isUncommitted: boolean
   readonly #outlet: MemberOutlet
   readonly #context: PushContext
   readonly #groups: Broker['groups']
-  readonly #holds = new MemberHolds()
+  readonly #assigned = new AssignedPartitions()
   #isAtMostOnce = false
   #joinedGeneration = 0
   #pollMs = 0
   #poll: MemberPoll | null = null
-  #reader: UnitReader | null = null
+  #reader: ChunkReader | null = null
   /** True while the member is waiting for records. All records before the reader's cursor have then been sent. */
-  #isResting = false
+  #isIdle = false
   #owesPosition = false
   /** True if the next record does not fit in a frame. Reading resumes when the client commits an offset after it. */
   #isTooLarge = false
   /** True if the client has committed offsets beyond the records sent, so the reader must seek forward. */
-  #isMoved = false
+  #needsSeek = false
   #isClosed = false
-  #turnBytes = 0
+  #bytesSinceYield = 0
   /** Time of the member's last poll or commit. */
   #activeAtMs = 0
   #onReleased: (() => void) | null = null
@@ -69,8 +69,8 @@ export class Member implements Pushing {
 
   constructor(
     name: string,
-    join: Omit<Join, 'kind'>,
-    { credit, isUncommitted }: { credit: Credit | null; isUncommitted: boolean },
+    join: Omit<JoinCommand, 'kind'>,
+    { credit, isUncommitted }: { credit: SubscriptionCredit | null; isUncommitted: boolean },
     outlet: MemberOutlet,
     context: PushContext,
   ) {
@@ -101,8 +101,8 @@ export class Member implements Pushing {
 
   /** Starts the read and heartbeat loops. Call it after the join response has been sent. */
   start(): void {
-    void this.#guarded(this.#run())
-    void this.#guarded(this.#stayAlive())
+    void this.#reportErrors(this.#run())
+    void this.#reportErrors(this.#runHeartbeats())
   }
 
   /** Wakes the read loop after the connection became writable, credit was granted, or a commit moved the position. */
@@ -116,7 +116,7 @@ export class Member implements Pushing {
    */
   grant(records: number, bytes: number): boolean {
     if (this.#credit === null || !this.#credit.grant(records, bytes)) return false
-    this.#working()
+    this.#reportActivity()
     this.resume()
     return true
   }
@@ -126,8 +126,8 @@ export class Member implements Pushing {
    */
   beat(): void {
     if (this.#isClosed || !this.#outlet.isWritable) return
-    this.#owesPosition = !this.#isResting
-    if (this.#isResting) this.#outlet.sendPosition(this, this.#reader!.cursor)
+    this.#owesPosition = !this.#isIdle
+    if (this.#isIdle) this.#outlet.sendPosition(this, this.#reader!.cursor)
   }
 
   /** Commits the client's offsets. Resolves to null on success, or to the error. */
@@ -174,37 +174,39 @@ export class Member implements Pushing {
    * The fields that identify this member in every group request. The generation is not checked, because the member has
    * only one connection.
    */
-  get #ask(): { group: string; member: string; generation: null } {
+  get #memberIdentity(): { group: string; member: string; generation: null } {
     return { group: this.group, member: this.member, generation: null }
   }
 
   /** True if a chunk can be sent now. */
-  get #mayTake(): boolean {
-    return !this.#isTooLarge && this.#outlet.isWritable && (this.#credit === null || this.#credit.isLeft)
+  get #canSend(): boolean {
+    return !this.#isTooLarge && this.#outlet.isWritable && (this.#credit === null || this.#credit.isAvailable)
   }
 
   /**
    * Time at which the member must poll again to stay in the group. Infinity if it cannot receive or has uncommitted
    * records, because the client must then show progress.
    */
-  get #pollAgainAtMs(): number {
-    return this.#mayTake && !this.#holds.hasWork ? this.#activeAtMs + this.#pollMs / 3 : Number.POSITIVE_INFINITY
+  get #nextPollAtMs(): number {
+    return this.#canSend && !this.#assigned.hasUncommittedRecords
+      ? this.#activeAtMs + this.#pollMs / 3
+      : Number.POSITIVE_INFINITY
   }
 
   /** Polls in a loop. Each poll lasts until the assignment changes, and its partitions are read in the meantime. */
   async #run(): Promise<void> {
     while (!this.#isClosed) {
-      const ask = { ...this.#ask, commit: [], owned: this.#holds.owned, waitMs: 0 }
-      const poll = await this.#groups.poll(ask, this.#isUncommitted)
-      const standing = 'session' in poll ? await this.#readThrough(poll) : poll
-      if ('settings' in standing) await this.#letGo(standing)
-      else await this.#refused(standing)
+      const request = { ...this.#memberIdentity, commit: [], owned: this.#assigned.owned, waitMs: 0 }
+      const poll = await this.#groups.poll(request, this.#isUncommitted)
+      const status = 'session' in poll ? await this.#readUntilChanged(poll) : poll
+      if ('settings' in status) await this.#revokeAndAwaitRelease(status)
+      else await this.#handleGroupError(status)
     }
   }
 
   /** Adopts the partitions of a poll, and notifies the client of those assigned or revoked since the previous poll. */
   #adopt({ membership, session }: MemberPoll): void {
-    const { assigned, gone } = this.#holds.adopt(session.positions)
+    const { assigned, gone } = this.#assigned.adopt(session.positions)
     const { generation } = membership.member
     this.#activeAtMs = this.#context.monotonicMs()
     if (this.#isClosed) return
@@ -215,37 +217,37 @@ export class Member implements Pushing {
   /**
    * Reads and sends the records of one poll until the membership changes. Resolves to the new membership or an error.
    */
-  async #readThrough(poll: MemberPoll): Promise<Standing> {
+  async #readUntilChanged(poll: MemberPoll): Promise<MembershipResult> {
     // Revoked partitions must be released before any more records are read.
     if (poll.membership.member.revoke.length > 0) return poll.end()
     this.#poll = poll
     this.#adopt(poll)
-    this.#readAgain(poll)
+    this.#resetReader(poll)
     while (!this.#isClosed && !poll.isChanged) {
-      if (this.#isMoved) this.#readAgain(poll)
-      const step = this.#mayTake ? await this.#reader!.next() : null
+      if (this.#needsSeek) this.#resetReader(poll)
+      const step = this.#canSend ? await this.#reader!.next() : null
       if (this.#isClosed || poll.isChanged) break
       if (step === null) {
-        if (this.#context.monotonicMs() >= this.#pollAgainAtMs) break
-        await this.#rest(poll)
-      } else if (this.#isMoved || !this.#mayTake) {
+        if (this.#context.monotonicMs() >= this.#nextPollAtMs) break
+        await this.#waitForRecords(poll)
+      } else if (this.#needsSeek || !this.#canSend) {
         // The connection became unwritable or a commit moved the position during the read, so discard the step and
         // reread it later.
-        this.#readAgain(poll)
+        this.#resetReader(poll)
       } else if (step.kind === 'unit' && step.recordCount > 0) {
-        if (this.#isAtMostOnce && this.#fits(step)) return this.#sendOnce(poll, step)
-        if (this.#send(step)) this.#holds.sent()
-        else this.#readAgain(poll)
-        await this.#turn()
+        if (this.#isAtMostOnce && this.#fits(step)) return this.#sendAtMostOnce(poll, step)
+        if (this.#send(step)) this.#assigned.markSent()
+        else this.#resetReader(poll)
+        await this.#yieldIfDue()
       } else if (step.kind === 'gone' && step.problem.code !== 'unknown-topic') {
         this.#outlet.sendEnd(this, step.problem)
       } else if (step.kind === 'gone') {
         // The topic was deleted. The coordinator will notice too, and the next poll will have a new assignment.
-        await this.#context.sleep(AGAIN_MS)
+        await this.#context.sleep(COORDINATOR_RETRY_INTERVAL_MS)
       } else {
-        this.#holds.passed()
+        this.#assigned.markSkipped()
         if (step.kind === 'reset') this.#outlet.sendReset(this, step)
-        await this.#context.turn()
+        await this.#context.yieldToEventLoop()
       }
     }
     this.#poll = null
@@ -256,108 +258,108 @@ export class Member implements Pushing {
    * Creates a reader that starts after the last record sent. With `from: none`, missing records are an error, so the
    * reader does not skip them.
    */
-  #readAgain({ session, tags, membership }: MemberPoll): void {
-    this.#isMoved = false
-    this.#holds.rewind()
+  #resetReader({ session, tags, membership }: MemberPoll): void {
+    this.#needsSeek = false
+    this.#assigned.rewind()
     const key = `member ${this.group} ${this.member}`
     const jumps = membership.settings.from !== 'none'
-    this.#reader = new UnitReader(this.#context.drafts, session, tags, { key, sub: this.name, jumps })
+    this.#reader = new ChunkReader(this.#context.drafts, session, tags, { key, sub: this.name, jumps })
   }
 
   /** Sends a chunk with at-most-once delivery, by committing its end offsets first. */
-  async #sendOnce(poll: MemberPoll, unit: Unit): Promise<Standing> {
+  async #sendAtMostOnce(poll: MemberPoll, chunk: RecordChunk): Promise<MembershipResult> {
     this.#poll = null
-    const standing = await poll.sending()
-    if (!('settings' in standing) || this.#isClosed) return standing
-    this.#holds.settled()
-    this.#send(unit)
-    return standing
+    const status = await poll.prepareToSend()
+    if (!('settings' in status) || this.#isClosed) return status
+    this.#assigned.markSentAndCommitted()
+    this.#send(chunk)
+    return status
   }
 
-  #fits(unit: Unit): boolean {
-    return unit.bytesOf(unit.frame(this.name)) <= limits.SOCKET_FRAME_BYTES_MAX
+  #fits(chunk: RecordChunk): boolean {
+    return chunk.bytesOf(chunk.frame(this.name)) <= limits.SOCKET_FRAME_BYTES_MAX
   }
 
   /** Sends a chunk and deducts it from the credit. Returns false if it does not fit in a frame. */
-  #send(unit: Unit): boolean {
-    const bytes = this.#outlet.sendUnit(this, unit)
+  #send(chunk: RecordChunk): boolean {
+    const bytes = this.#outlet.sendChunk(this, chunk)
     this.#isTooLarge = bytes < 0
     if (this.#isTooLarge) return false
     this.#owesPosition = false
-    this.#credit?.spend(unit.recordCount, bytes)
-    this.#context.broker.traffic.fetched('ws', unit.topic, unit.recordCount, bytes)
-    this.#turnBytes += bytes
+    this.#credit?.spend(chunk.recordCount, bytes)
+    this.#context.broker.traffic.recordFetch('ws', chunk.topic, chunk.recordCount, bytes)
+    this.#bytesSinceYield += bytes
     return true
   }
 
   /** Yields to the event loop if `BYTES_PER_TICK` bytes have been sent since the last yield. */
-  async #turn(): Promise<void> {
-    if (this.#turnBytes < TURN_BYTES) return
-    this.#turnBytes = 0
-    await this.#reader?.nextTurn()
+  async #yieldIfDue(): Promise<void> {
+    if (this.#bytesSinceYield < BYTES_PER_TICK) return
+    this.#bytesSinceYield = 0
+    await this.#reader?.yieldToEventLoop()
   }
 
   /** Waits for records, or until the member must poll again to stay in the group. */
-  async #rest({ session }: MemberPoll): Promise<void> {
-    this.#isResting = true
+  async #waitForRecords({ session }: MemberPoll): Promise<void> {
+    this.#isIdle = true
     if (this.#owesPosition) this.beat()
     // Check the positions first, so that only newer records wake the session.
     session.ready()
-    await session.wait(this.#pollAgainAtMs)
-    this.#isResting = false
+    await session.wait(this.#nextPollAtMs)
+    this.#isIdle = false
   }
 
   /**
    * Notifies the client of revoked partitions and waits until it releases them or the member is removed after
    * `rebalanceMs`. The new owners of those partitions wait for this.
    */
-  async #letGo({ member }: Membership): Promise<void> {
-    const places = this.#holds.revoke(member.revoke)
+  async #revokeAndAwaitRelease({ member }: Membership): Promise<void> {
+    const places = this.#assigned.revoke(member.revoke)
     if (places.length === 0 || this.#isClosed) return
     this.#outlet.sendRevoked(this, places, member.generation)
-    if (!this.#holds.isRevokedDone) await new Promise<void>((resolve) => (this.#onReleased = resolve))
+    if (!this.#assigned.isRevokedFullyCommitted) await new Promise<void>((resolve) => (this.#onReleased = resolve))
     this.#onReleased = null
-    this.#holds.letGo()
+    this.#assigned.releaseRevoked()
   }
 
   // --- Client requests ---
 
   async #commitNow({ cursor = '', offsets = [] }: CommitOp, caller: Caller): Promise<Problem | null> {
-    const said = cursor === '' ? [] : readCursor(cursor)
-    if (said instanceof Problem) return said
-    if (this.#join.topics.length > 1 && said.some(({ topicId }) => topicId === null)) {
+    const positions = cursor === '' ? [] : readCursor(cursor)
+    if (positions instanceof Problem) return positions
+    if (this.#join.topics.length > 1 && positions.some(({ topicId }) => topicId === null)) {
       return Problem.at(
         '/cursor',
         'a cursor of the form partition.offset applies to a single topic; use a cursor that the broker sent',
       )
     }
-    const unseen = caller.positionsRefusal(said, this.#context.broker.image)
+    const unseen = caller.positionsRefusal(positions, this.#context.broker.image)
     if (unseen !== null) return unseen
     for (const [i, { topic, partition, nextOffset: offset }] of offsets.entries()) {
       const topicId = this.#context.broker.image.topicNamed(topic)?.id
       if (topicId === undefined) return Problem.at(`/offsets/${i}/topic`, `topic "${topic}" does not exist`)
-      said.push({ topicId, partition, offset, epoch: null })
+      positions.push({ topicId, partition, offset, epoch: null })
     }
-    const fresh = this.#holds.fresh(said)
+    const fresh = this.#assigned.filterUncommitted(positions)
     this.#activeAtMs = this.#context.monotonicMs()
-    const answer = await this.#groups.commit({ ...this.#ask, offsets: fresh })
-    if (answer.kind !== 'committed') {
-      if (isFencing(answer)) await this.#refused(answer)
-      return this.#problemOf(answer)
+    const response = await this.#groups.commit({ ...this.#memberIdentity, offsets: fresh })
+    if (response.kind !== 'committed') {
+      if (isFencing(response)) await this.#handleGroupError(response)
+      return this.#problemOf(response)
     }
-    this.#isMoved ||= this.#holds.committed(fresh)
-    this.#isTooLarge &&= !this.#isMoved
-    if (this.#holds.isRevokedDone) this.#onReleased?.()
+    this.#needsSeek ||= this.#assigned.recordCommit(fresh)
+    this.#isTooLarge &&= !this.#needsSeek
+    if (this.#assigned.isRevokedFullyCommitted) this.#onReleased?.()
     this.resume()
     return null
   }
 
   /** Reports to the coordinator that the client is still active, at most four times per `pollMs`. */
-  #working(): void {
+  #reportActivity(): void {
     const now = this.#context.monotonicMs()
     if (now < this.#activeAtMs + this.#pollMs / 4) return
     this.#activeAtMs = now
-    void this.#guarded(this.#groups.commit({ ...this.#ask, offsets: [] }))
+    void this.#reportErrors(this.#groups.commit({ ...this.#memberIdentity, offsets: [] }))
   }
 
   // --- Group membership ---
@@ -366,24 +368,24 @@ export class Member implements Pushing {
    * Keeps one heartbeat request pending at the coordinator. It returns when the membership changes, or after 30
    * seconds.
    */
-  async #stayAlive(): Promise<void> {
+  async #runHeartbeats(): Promise<void> {
     while (!this.#isClosed) {
-      const standing = await this.#groups.heartbeat(
-        { ...this.#ask, owned: null },
+      const status = await this.#groups.heartbeat(
+        { ...this.#memberIdentity, owned: null },
         {
-          deadlineMs: this.#context.monotonicMs() + HEARTBEAT_HELD_MS,
+          deadlineMs: this.#context.monotonicMs() + HEARTBEAT_WAIT_MS,
           onPark: (cancel) => {
             this.#cancelHeartbeat = cancel
           },
         },
       )
-      if (!('settings' in standing)) await this.#refused(standing)
-      else if (standing.member.joinedGeneration !== this.#joinedGeneration) this.replaced()
+      if (!('settings' in status)) await this.#handleGroupError(status)
+      else if (status.member.joinedGeneration !== this.#joinedGeneration) this.replaced()
     }
   }
 
   /** Handles an error from the group by waiting before a retry, ending the subscription, or fencing the member. */
-  async #refused(refusal: GroupsRefusal): Promise<void> {
+  async #handleGroupError(refusal: GroupsRefusal): Promise<void> {
     if (this.#isClosed) return
     switch (refusal.kind) {
       case 'closing':
@@ -395,21 +397,21 @@ export class Member implements Pushing {
       // resolves this.
       case 'fenced':
       case 'not-held':
-        return this.#context.sleep(AGAIN_MS)
+        return this.#context.sleep(COORDINATOR_RETRY_INTERVAL_MS)
       default:
         if (refusal.kind === 'unreadable' && this.#problemOf(refusal).body().retryable)
-          return this.#context.sleep(AGAIN_MS)
+          return this.#context.sleep(COORDINATOR_RETRY_INTERVAL_MS)
         if (isFencing(refusal)) this.#outlet.fenced(this, this.#problemOf(refusal))
         else this.#outlet.sendEnd(this, this.#problemOf(refusal))
     }
   }
 
   #problemOf(refusal: GroupsRefusal): Problem {
-    return problemOfMember(refusal, this.member, this.#context.broker.image)
+    return memberRefusalToProblem(refusal, this.member, this.#context.broker.image)
   }
 
   /** Awaits a background task. An exception ends the subscription and is reported, instead of crashing the process. */
-  async #guarded(running: Promise<unknown>): Promise<void> {
+  async #reportErrors(running: Promise<unknown>): Promise<void> {
     try {
       await running
     } catch (error) {

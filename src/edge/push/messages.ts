@@ -2,8 +2,8 @@
 // topic names contain only [A-Za-z0-9._-], so they need no escaping.
 
 import type { Problem } from '../wire/index.ts'
-import type { Reset } from './feed/unit-reader.ts'
-import type { AssignedPlace, MemberPlace } from './member/member-holds.ts'
+import type { OffsetResetStep } from './feed/unit-reader.ts'
+import type { AssignedPartitionOffset, MemberPartition } from './member/member-holds.ts'
 
 const encoder = new TextEncoder()
 
@@ -11,7 +11,7 @@ const encoder = new TextEncoder()
  * Encodes the first message of a connection. `expiresAt` is the expiry time of the client's credential, or null if it
  * does not expire.
  */
-export function welcomeMessage(
+export function encodeWelcomeMessage(
   broker: number,
   frameBytesMax: number,
   heartbeatMs: number,
@@ -25,26 +25,30 @@ export function welcomeMessage(
  * Encodes the response to a `subscribe`. `servedBy` lists the serving brokers if the subscription reads from the
  * nearest replicas.
  */
-export function subscribedMessage(id: string, cursor: string, servedBy: readonly number[] | null): string {
+export function encodeSubscribedMessage(id: string, cursor: string, servedBy: readonly number[] | null): string {
   return JSON.stringify({ op: 'subscribed', id, cursor, ...(servedBy === null ? null : { servedBy }) })
 }
 
 /**
  * Encodes the response to a `subscribe` that joined a group. It has no cursor, because the group stores the offsets.
  */
-export function joinedMessage(id: string, generation: number): string {
+export function encodeJoinedMessage(id: string, generation: number): string {
   return `{"op":"subscribed","id":${JSON.stringify(id)},"generation":${generation}}`
 }
 
-export function assignedMessage(sub: string, partitions: readonly AssignedPlace[], generation: number): string {
+export function encodeAssignedMessage(
+  sub: string,
+  partitions: readonly AssignedPartitionOffset[],
+  generation: number,
+): string {
   return JSON.stringify({ op: 'assigned', sub, partitions, generation })
 }
 
-export function revokedMessage(sub: string, partitions: readonly MemberPlace[], generation: number): string {
+export function encodeRevokedMessage(sub: string, partitions: readonly MemberPartition[], generation: number): string {
   return JSON.stringify({ op: 'revoked', sub, partitions, generation })
 }
 
-export function positionMessage(sub: string, cursor: string): string {
+export function encodePositionMessage(sub: string, cursor: string): string {
   return `{"op":"position","sub":${JSON.stringify(sub)},"cursor":"${cursor}"}`
 }
 
@@ -52,21 +56,21 @@ export function positionMessage(sub: string, cursor: string): string {
  * Encodes a queue delivery. `records` is a JSON array, and `full` lists the partitions whose window is full and that
  * deliver no new records.
  */
-export function deliveryMessage(sub: string, records: string, full: readonly number[]): string {
-  const told = full.length === 0 ? '' : `,"full":[${full.join()}]`
-  return `{"op":"delivery","sub":${JSON.stringify(sub)},"records":${records}${told}}`
+export function encodeDeliveryMessage(sub: string, records: string, full: readonly number[]): string {
+  const fullField = full.length === 0 ? '' : `,"full":[${full.join()}]`
+  return `{"op":"delivery","sub":${JSON.stringify(sub)},"records":${records}${fullField}}`
 }
 
-export function resetMessage(sub: string, reset: Reset): string {
-  return JSON.stringify({ op: 'reset', sub, ...resetMembers(reset) })
+export function encodeResetMessage(sub: string, reset: OffsetResetStep): string {
+  return JSON.stringify({ op: 'reset', sub, ...resetFields(reset) })
 }
 
-export function answerMessage(op: 'ok' | 'pong', id: string): string {
+export function encodeReplyMessage(op: 'ok' | 'pong', id: string): string {
   return `{"op":"${op}","id":${JSON.stringify(id)}}`
 }
 
-export function errorMessage(place: { id?: string | null; sub?: string | null }, problem: Problem): string {
-  const { id, sub } = place
+export function encodeErrorMessage(target: { id?: string | null; sub?: string | null }, problem: Problem): string {
+  const { id, sub } = target
   return JSON.stringify({
     op: 'error',
     ...(typeof id === 'string' ? { id } : null),
@@ -75,37 +79,37 @@ export function errorMessage(place: { id?: string | null; sub?: string | null },
   })
 }
 
-export function drainMessage(afterMs: number): string {
+export function encodeDrainMessage(afterMs: number): string {
   return `{"op":"drain","afterMs":${afterMs}}`
 }
 
 /** Encodes the SSE `retry` field, which sets the client's reconnection delay. */
-export function retryEvent(retryMs: number): Uint8Array {
+export function encodeRetryEvent(retryMs: number): Uint8Array {
   return encoder.encode(`retry: ${retryMs}\n\n`)
 }
 
-export function positionEvent(cursor: string): Uint8Array {
-  return event('position', { cursor }, cursor)
+export function encodePositionEvent(cursor: string): Uint8Array {
+  return encodeEvent('position', { cursor }, cursor)
 }
 
-export function resetEvent(reset: Reset): Uint8Array {
-  return event('reset', resetMembers(reset), reset.cursor)
+export function encodeResetEvent(reset: OffsetResetStep): Uint8Array {
+  return encodeEvent('reset', resetFields(reset), reset.cursor)
 }
 
 /** Encodes an error event. It has no id, so the client resumes from the last cursor that it received. */
-export function problemEvent(problem: Problem): Uint8Array {
-  return event('problem', { problem: problem.body() }, null)
+export function encodeProblemEvent(problem: Problem): Uint8Array {
+  return encodeEvent('problem', { problem: problem.body() }, null)
 }
 
-export function drainEvent(afterMs: number): Uint8Array {
-  return event('drain', { afterMs }, null)
+export function encodeDrainEvent(afterMs: number): Uint8Array {
+  return encodeEvent('drain', { afterMs }, null)
 }
 
-function event(type: string, members: object, id: string | null): Uint8Array {
+function encodeEvent(type: string, fields: object, id: string | null): Uint8Array {
   const idLine = id === null ? '' : `id: ${id}\n`
-  return encoder.encode(`${idLine}event: ${type}\ndata: ${JSON.stringify({ type, ...members })}\n\n`)
+  return encoder.encode(`${idLine}event: ${type}\ndata: ${JSON.stringify({ type, ...fields })}\n\n`)
 }
 
-function resetMembers({ topic, partition, from, to, reason, cursor }: Reset): object {
+function resetFields({ topic, partition, from, to, reason, cursor }: OffsetResetStep): object {
   return { topic, partition, from, to, reason, cursor }
 }

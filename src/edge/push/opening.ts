@@ -6,11 +6,11 @@ import { limits } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
 import type { FetchRequest, FetchStart, ReadMode } from '../../core/contracts/index.ts'
 import { FetchSession } from '../../core/fetch/index.ts'
-import { cursorOf, Problem, problemOf, resetView } from '../wire/index.ts'
+import { fetchSessionCursor, Problem, refusalToProblem, toOffsetResetView } from '../wire/index.ts'
 import type { PushContext } from './context.ts'
-import type { Credit } from './feed/credit.ts'
-import { type Outlet, Subscription } from './subscription.ts'
-import { type Reset, UnitReader } from './feed/unit-reader.ts'
+import type { SubscriptionCredit } from './feed/credit.ts'
+import { type SubscriptionOutlet, Subscription } from './subscription.ts'
+import { type OffsetResetStep, ChunkReader } from './feed/unit-reader.ts'
 
 /** Describes the records that a subscription reads. It is a fetch with no end offset. */
 export interface PushRequest extends ReadMode {
@@ -21,45 +21,50 @@ export interface PushRequest extends ReadMode {
   readonly tags: ReadonlySet<string> | null
 }
 
-export interface Opened {
+export interface OpenedPushSession {
   readonly session: FetchSession
   /** One reset for each requested offset that no longer exists. */
-  readonly resets: readonly Reset[]
+  readonly resets: readonly OffsetResetStep[]
 }
 
-export async function openPush(broker: Broker, asked: PushRequest): Promise<Opened | Problem> {
-  const { start } = asked
-  const opened = await broker.openFetch(fetchOf(asked, start))
-  if (!(opened instanceof FetchSession)) return problemOf(opened)
+export async function openPushSession(broker: Broker, request: PushRequest): Promise<OpenedPushSession | Problem> {
+  const { start } = request
+  const opened = await broker.openFetch(toFetchRequest(request, start))
+  if (!(opened instanceof FetchSession)) return refusalToProblem(opened)
   const partitions = opened.positions.length
   if (partitions > limits.FETCH_PARTITIONS_MAX) {
     opened.close()
     return tooManyPartitions(partitions)
   }
-  const cursor = cursorOf(opened)
-  const resets = opened.takeJumps().map((jump): Reset => ({ kind: 'reset', ...resetView(jump), cursor }))
+  const cursor = fetchSessionCursor(opened)
+  const resets = opened
+    .takeJumps()
+    .map((jump): OffsetResetStep => ({ kind: 'reset', ...toOffsetResetView(jump), cursor }))
   return { session: opened, resets }
 }
 
-export function subscriptionOn(
+export function createSubscription(
   context: PushContext,
-  outlet: Outlet,
-  { name, credit }: { name: string; credit: Credit | null },
-  asked: PushRequest,
-  opened: Opened,
+  outlet: SubscriptionOutlet,
+  { name, credit }: { name: string; credit: SubscriptionCredit | null },
+  request: PushRequest,
+  opened: OpenedPushSession,
 ): Subscription {
-  const reader = new UnitReader(context.drafts, opened.session, asked.tags, { key: readKey(asked, opened), sub: name })
+  const reader = new ChunkReader(context.drafts, opened.session, request.tags, {
+    key: readKey(request, opened),
+    sub: name,
+  })
   return new Subscription(name, credit, reader, outlet, context)
 }
 
 /** Returns a key that is equal for subscriptions that read the same partitions with the same filter and read mode. */
-function readKey({ partition, tags, isNearest, isUncommitted }: PushRequest, { session }: Opened): string {
+function readKey({ partition, tags, isNearest, isUncommitted }: PushRequest, { session }: OpenedPushSession): string {
   const ids = new Set(session.positions.map(({ topic }) => topic.id))
   const wanted = tags === null ? null : [...tags].sort()
   return JSON.stringify([[...ids], partition, wanted, isNearest, isUncommitted])
 }
 
-function fetchOf({ topics, partition, isNearest, isUncommitted }: PushRequest, start: FetchStart): FetchRequest {
+function toFetchRequest({ topics, partition, isNearest, isUncommitted }: PushRequest, start: FetchStart): FetchRequest {
   return { topics, partition, start, until: null, clamp: true, isStanding: true, isNearest, isUncommitted }
 }
 

@@ -1,24 +1,24 @@
 // Throttles a push connection to its principal's fetch quota. While the quota is exceeded, nothing is sent. Delivery
 // resumes automatically when the quota has recovered.
 
-import type { Allowance } from '../auth/index.ts'
+import type { PrincipalQuota } from '../auth/index.ts'
 import type { PushContext } from './context.ts'
 
-export class Pace {
-  readonly #allowance: Allowance | null
+export class PushQuotaThrottle {
+  readonly #allowance: PrincipalQuota | null
   readonly #context: PushContext
-  readonly #goOn: () => void
-  #isHeld = false
+  readonly #onResume: () => void
+  #isThrottled = false
 
-  constructor(allowance: Allowance | null, context: PushContext, goOn: () => void) {
+  constructor(allowance: PrincipalQuota | null, context: PushContext, onResume: () => void) {
     this.#allowance = allowance
     this.#context = context
-    this.#goOn = goOn
+    this.#onResume = onResume
   }
 
   /** True while sending is paused. */
-  get isHeld(): boolean {
-    return this.#isHeld
+  get isThrottled(): boolean {
+    return this.#isThrottled
   }
 
   /** Charges sent bytes to the quota, and pauses sending if it is exceeded. */
@@ -26,11 +26,11 @@ export class Pace {
     if (this.#allowance === null) return
     this.#allowance.take('fetchBytes', bytes)
     const waitMs = this.#allowance.waitMs('fetchBytes')
-    if (waitMs === 0 || this.#isHeld) return
-    this.#isHeld = true
+    if (waitMs === 0 || this.#isThrottled) return
+    this.#isThrottled = true
     void this.#context.sleep(waitMs).then(() => {
-      this.#isHeld = false
-      this.#goOn()
+      this.#isThrottled = false
+      this.#onResume()
     })
   }
 }

@@ -2,38 +2,41 @@
 // are spread over buckets so that each tick handles only one bucket. Each tick also checks the slow readers.
 
 import type { Clock } from '../../core/ports/index.ts'
-import type { SlowReaders } from './slow-readers.ts'
+import type { SlowReaderTracker } from './slow-readers.ts'
 
 /** A subscription whose `beat` method is called once per heartbeat interval. */
-export interface Beating {
+export interface HeartbeatTarget {
   beat(): void
 }
 
 const TICK_MS = 1_000
-const BEATS_PER_TURN = 512
+const HEARTBEATS_PER_SLICE = 512
 
-export class Pulse {
+export class PushHeartbeatTimer {
   readonly #clock: Clock
-  readonly #slow: SlowReaders
-  readonly #shares: readonly Set<Beating>[]
+  readonly #slow: SlowReaderTracker
+  readonly #buckets: readonly Set<HeartbeatTarget>[]
   #next = 0
   #cancel: (() => void) | null = null
 
-  constructor(clock: Clock, heartbeatMs: number, slow: SlowReaders) {
+  constructor(clock: Clock, heartbeatMs: number, slow: SlowReaderTracker) {
     this.#clock = clock
     this.#slow = slow
-    this.#shares = Array.from({ length: Math.max(1, Math.round(heartbeatMs / TICK_MS)) }, () => new Set<Beating>())
+    this.#buckets = Array.from(
+      { length: Math.max(1, Math.round(heartbeatMs / TICK_MS)) },
+      () => new Set<HeartbeatTarget>(),
+    )
   }
 
   /** Adds a subscription to the smallest bucket, so that all ticks do about the same amount of work. */
-  add(beating: Beating): void {
-    let smallest = this.#shares[0]
-    for (const share of this.#shares) if (share.size < smallest.size) smallest = share
-    smallest.add(beating)
+  add(target: HeartbeatTarget): void {
+    let smallest = this.#buckets[0]
+    for (const bucket of this.#buckets) if (bucket.size < smallest.size) smallest = bucket
+    smallest.add(target)
   }
 
-  delete(beating: Beating): void {
-    for (const share of this.#shares) if (share.delete(beating)) break
+  delete(target: HeartbeatTarget): void {
+    for (const bucket of this.#buckets) if (bucket.delete(target)) break
   }
 
   /** Starts the timer if it is not running. It runs only while connections are open. */
@@ -49,15 +52,15 @@ export class Pulse {
   #tick(): void {
     this.#cancel = null
     this.start()
-    this.#next = (this.#next + 1) % this.#shares.length
-    this.#beat([...this.#shares[this.#next]], 0)
-    this.#slow.lookAgain(this.#clock.monotonic())
+    this.#next = (this.#next + 1) % this.#buckets.length
+    this.#sendHeartbeats([...this.#buckets[this.#next]], 0)
+    this.#slow.checkTimeouts(this.#clock.monotonic())
   }
 
   /** Sends the heartbeats of one bucket, yielding to the event loop after each `HEARTBEATS_PER_SLICE`. */
-  #beat(share: readonly Beating[], from: number): void {
-    for (const beating of share.slice(from, from + BEATS_PER_TURN)) beating.beat()
-    const next = from + BEATS_PER_TURN
-    if (next < share.length) this.#clock.nextTurn(() => this.#beat(share, next))
+  #sendHeartbeats(bucket: readonly HeartbeatTarget[], from: number): void {
+    for (const target of bucket.slice(from, from + HEARTBEATS_PER_SLICE)) target.beat()
+    const next = from + HEARTBEATS_PER_SLICE
+    if (next < bucket.length) this.#clock.yieldToEventLoop(() => this.#sendHeartbeats(bucket, next))
   }
 }

@@ -4,26 +4,33 @@
 import { BrokenInvariant, limits } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
 import type { Clock, Events, Meter } from '../../core/ports/index.ts'
-import type { Audit, Caller, Gate } from '../auth/index.ts'
-import { cursorOf, EVERY_ANSWER, Problem, problemOf, RecordsWriter, servedByOf } from '../wire/index.ts'
-import { EventStream } from './event-stream.ts'
-import { Feeds } from './feed/feeds.ts'
-import { openPush, type PushRequest, subscriptionOn } from './opening.ts'
-import { Drafts } from './feed/unit-reader.ts'
-import { Members } from './member/members.ts'
-import { Pulse } from './pulse.ts'
-import { Flushes } from './flushes.ts'
-import { SlowReaders } from './slow-readers.ts'
-import { socketSettings } from './socket/socket-settings.ts'
+import type { AuditLog, Caller, RequestAuthenticator } from '../auth/index.ts'
+import {
+  fetchSessionCursor,
+  COMMON_RESPONSE_HEADERS,
+  Problem,
+  refusalToProblem,
+  RecordsJsonWriter,
+  servingBrokerIds,
+} from '../wire/index.ts'
+import { PushEventStream } from './event-stream.ts'
+import { SharedFeedRegistry } from './feed/feeds.ts'
+import { openPushSession, type PushRequest, createSubscription } from './opening.ts'
+import { ChunkDraftPool } from './feed/unit-reader.ts'
+import { PushMemberRegistry } from './member/members.ts'
+import { PushHeartbeatTimer } from './pulse.ts'
+import { SocketFlushScheduler } from './flushes.ts'
+import { SlowReaderTracker } from './slow-readers.ts'
+import { createWebSocketSettings } from './socket/socket-settings.ts'
 import { PushSocket } from './socket/socket.ts'
-import { subprotocolOf } from './socket/upgrade.ts'
+import { negotiateSubprotocol } from './socket/upgrade.ts'
 import type { PushContext } from './context.ts'
 
-export interface PushOptions {
+export interface PushServerOptions {
   readonly broker: Broker
-  readonly gate: Gate
+  readonly gate: RequestAuthenticator
   /** The audit log in which denied requests are recorded. */
-  readonly audit?: Audit | null
+  readonly audit?: AuditLog | null
   readonly clock: Clock
   readonly meter: Meter
   readonly nodeId: number
@@ -36,64 +43,67 @@ export interface PushOptions {
   readonly events: Events
 }
 
-export interface SocketData {
+export interface PushSocketData {
   readonly caller: Caller
   socket: PushSocket | null
 }
 
 /** The part of Bun's server that upgrades a request to a WebSocket. */
-export interface Upgrading {
-  upgrade(request: Request, options: { data: SocketData; headers?: Record<string, string> }): boolean
+export interface PushUpgradeServer {
+  upgrade(request: Request, options: { data: PushSocketData; headers?: Record<string, string> }): boolean
 }
 
 /**
  * Error statuses that are returned as HTTP errors, which stop an EventSource permanently. All other errors are sent as
  * an event in a 200 stream, so that the client reconnects.
  */
-const STREAM_STATUSES: ReadonlySet<number> = new Set([400, 401, 403, 404, 422])
+const PERMANENT_ERROR_STATUSES: ReadonlySet<number> = new Set([400, 401, 403, 404, 422])
 const EVENT_STREAM_HEADERS = {
   'content-type': 'text/event-stream',
-  ...EVERY_ANSWER,
+  ...COMMON_RESPONSE_HEADERS,
   // Disables response buffering in proxies such as nginx.
   'x-accel-buffering': 'no',
 }
 /** Bytes reserved in a frame for everything except the records: the names and the longest possible cursor. */
 const FRAME_MARGIN_BYTES = limits.CURSOR_BYTES_MAX + 1024
 
-export class Push {
-  readonly #options: PushOptions
+export class PushServer {
+  readonly #options: PushServerOptions
   readonly #context: PushContext
   readonly #sockets = new Set<PushSocket>()
-  readonly #streams = new Set<EventStream>()
+  readonly #streams = new Set<PushEventStream>()
   /** The Bun handler for all client WebSockets. */
-  readonly websocket: Bun.WebSocketHandler<SocketData>
+  readonly websocket: Bun.WebSocketHandler<PushSocketData>
   #isDraining = false
   #onEmpty: (() => void) | null = null
 
-  constructor(options: PushOptions) {
+  constructor(options: PushServerOptions) {
     const { broker, gate, audit = null, clock, meter, nodeId, slowMs, heartbeatMs } = options
     this.#options = options
-    const turn = (): Promise<void> => new Promise((resolve) => clock.nextTurn(resolve))
-    const slow = new SlowReaders(limits.PUSH_BUFFERED_BYTES_MAX)
+    const turn = (): Promise<void> => new Promise((resolve) => clock.yieldToEventLoop(resolve))
+    const slow = new SlowReaderTracker(limits.PUSH_BUFFERED_BYTES_MAX)
     this.#context = {
       broker,
       gate,
       audit,
       nodeId,
-      drafts: new Drafts(new RecordsWriter(broker.codec), limits.SOCKET_FRAME_BYTES_MAX - FRAME_MARGIN_BYTES),
-      feeds: new Feeds(turn),
-      pulse: new Pulse(clock, heartbeatMs, slow),
+      drafts: new ChunkDraftPool(
+        new RecordsJsonWriter(broker.codec),
+        limits.SOCKET_FRAME_BYTES_MAX - FRAME_MARGIN_BYTES,
+      ),
+      feeds: new SharedFeedRegistry(turn),
+      pulse: new PushHeartbeatTimer(clock, heartbeatMs, slow),
       slow,
-      flushes: new Flushes(),
+      flushes: new SocketFlushScheduler(),
       heartbeatMs,
       slowMs,
       monotonicMs: () => clock.monotonic(),
-      turn,
+      yieldToEventLoop: turn,
       sleep: (ms) => new Promise((resolve) => void clock.wakeAt(clock.monotonic() + ms, resolve)),
-      members: new Members(),
-      onFailure: (error) => failed(options.events, error),
+      members: new PushMemberRegistry(),
+      onFailure: (error) => reportPushFailure(options.events, error),
     }
-    this.websocket = this.#handler(options.idleS)
+    this.websocket = this.#createHandler(options.idleS)
     meter.gauge('naru_push_sockets', () => this.#sockets.size)
     meter.gauge('naru_push_streams', () => this.#streams.size)
     meter.gauge('naru_push_slow_readers', () => slow.count)
@@ -108,10 +118,15 @@ export class Push {
    * Upgrades a request to a client WebSocket. Returns null on success, after which Bun ignores any response, or else
    * the error.
    */
-  upgrade(request: Request, caller: Caller, offeredProtocols: string | undefined, server: Upgrading): Problem | null {
-    const protocol = subprotocolOf(offeredProtocols)
+  upgrade(
+    request: Request,
+    caller: Caller,
+    offeredProtocols: string | undefined,
+    server: PushUpgradeServer,
+  ): Problem | null {
+    const protocol = negotiateSubprotocol(offeredProtocols)
     if (protocol instanceof Problem) return protocol
-    const refusal = this.#refusal()
+    const refusal = this.#checkAdmission()
     if (refusal !== null) return refusal
     const headers = protocol === '' ? {} : { headers: { 'sec-websocket-protocol': protocol } }
     if (server.upgrade(request, { data: { caller, socket: null }, ...headers })) return null
@@ -122,28 +137,30 @@ export class Push {
    * Opens an event stream. Returns its response, or an error to send as an ordinary HTTP response. `onEnd` is called
    * when the stream ends or fails to open.
    */
-  async stream(asked: PushRequest, caller: Caller, onEnd: () => void): Promise<Response | Problem> {
-    const refusal = this.#refusal()
-    const opened = refusal ?? (await openPush(this.#options.broker, asked))
+  async stream(pushRequest: PushRequest, caller: Caller, onEnd: () => void): Promise<Response | Problem> {
+    const refusal = this.#checkAdmission()
+    const opened = refusal ?? (await openPushSession(this.#options.broker, pushRequest))
     if (opened instanceof Problem) {
       onEnd()
-      return opened !== refusal && STREAM_STATUSES.has(opened.status) ? opened : streamOf(this.#endedStream(opened))
+      return opened !== refusal && PERMANENT_ERROR_STATUSES.has(opened.status)
+        ? opened
+        : toStreamResponse(this.#createErrorStream(opened))
     }
-    const stream: EventStream = new EventStream(this.#context, caller.allowance, () => {
+    const stream: PushEventStream = new PushEventStream(this.#context, caller.allowance, () => {
       unwatch()
-      this.#ended(stream)
+      this.#onStreamEnded(stream)
       onEnd()
     })
     const unwatch = this.#options.gate.watch(caller, () => {
-      const denied = caller.topicsRefusal('read', asked.topics)
+      const denied = caller.topicsRefusal('read', pushRequest.topics)
       if (denied !== null) stream.endWith(denied)
     })
     this.#streams.add(stream)
     this.#context.pulse.start()
-    const subscription = subscriptionOn(this.#context, stream, { name: '', credit: null }, asked, opened)
-    const servedBy = servedByOf(opened.session)
-    stream.start(subscription, cursorOf(opened.session), opened.resets)
-    return streamOf(stream, servedBy === null ? {} : { 'naru-served-by': servedBy.join(', ') })
+    const subscription = createSubscription(this.#context, stream, { name: '', credit: null }, pushRequest, opened)
+    const servedBy = servingBrokerIds(opened.session)
+    stream.start(subscription, fetchSessionCursor(opened.session), opened.resets)
+    return toStreamResponse(stream, servedBy === null ? {} : { 'naru-served-by': servedBy.join(', ') })
   }
 
   /**
@@ -158,7 +175,7 @@ export class Push {
     const { clock } = this.#options
     await new Promise<void>((resolve) => {
       const cancel = clock.wakeAt(clock.monotonic() + afterMs, () => {
-        for (const socket of this.#sockets) socket.restart()
+        for (const socket of this.#sockets) socket.closeForRestart()
         resolve()
       })
       this.#onEmpty = () => {
@@ -169,9 +186,9 @@ export class Push {
   }
 
   /** Creates the Bun handler for client WebSockets. */
-  #handler(idleS: number): Bun.WebSocketHandler<SocketData> {
+  #createHandler(idleS: number): Bun.WebSocketHandler<PushSocketData> {
     return {
-      ...socketSettings(idleS),
+      ...createWebSocketSettings(idleS),
       open: (raw) => {
         const { caller } = raw.data
         const socket = new PushSocket(this.#context, caller, raw)
@@ -179,10 +196,10 @@ export class Push {
         this.#sockets.add(socket)
         this.#context.pulse.start()
       },
-      message: (raw, message) => raw.data.socket!.message(typeof message === 'string' ? message : null),
-      drain: (raw) => raw.data.socket!.drained(),
+      message: (raw, message) => raw.data.socket!.onMessage(typeof message === 'string' ? message : null),
+      drain: (raw) => raw.data.socket!.onDrained(),
       close: (raw) => {
-        this.#closed(raw.data.socket!)
+        this.#onSocketClosed(raw.data.socket!)
       },
     }
   }
@@ -197,8 +214,8 @@ export class Push {
   }
 
   /** Returns an error if the broker is draining or at its connection limit, or null if it can accept a connection. */
-  #refusal(): Problem | null {
-    if (this.#isDraining) return problemOf({ kind: 'closing' })
+  #checkAdmission(): Problem | null {
+    if (this.#isDraining) return refusalToProblem({ kind: 'closing' })
     const { connectionsMax } = this.#options
     if (this.#sockets.size + this.#streams.size < connectionsMax) return null
     return new Problem(
@@ -210,25 +227,25 @@ export class Push {
   }
 
   /** Creates a stream that sends only an error event and then ends. */
-  #endedStream(problem: Problem): EventStream {
-    const stream = new EventStream(this.#context, null, () => {})
+  #createErrorStream(problem: Problem): PushEventStream {
+    const stream = new PushEventStream(this.#context, null, () => {})
     stream.endWith(problem)
     return stream
   }
 
-  #closed(socket: PushSocket): void {
-    socket.closed()
+  #onSocketClosed(socket: PushSocket): void {
+    socket.onClosed()
     this.#sockets.delete(socket)
-    this.#restIfEmpty()
+    this.#stopIfEmpty()
   }
 
-  #ended(stream: EventStream): void {
+  #onStreamEnded(stream: PushEventStream): void {
     this.#streams.delete(stream)
-    this.#restIfEmpty()
+    this.#stopIfEmpty()
   }
 
   /** If no connection is left, stops the heartbeat timer and completes a pending drain. */
-  #restIfEmpty(): void {
+  #stopIfEmpty(): void {
     if (!this.#isEmpty) return
     this.#context.pulse.stop()
     this.#onEmpty?.()
@@ -241,11 +258,11 @@ export class Push {
   }
 }
 
-function streamOf(stream: EventStream, told: Readonly<Record<string, string>> = {}): Response {
-  return new Response(stream.readable, { headers: { ...EVENT_STREAM_HEADERS, ...told } })
+function toStreamResponse(stream: PushEventStream, extraHeaders: Readonly<Record<string, string>> = {}): Response {
+  return new Response(stream.readable, { headers: { ...EVENT_STREAM_HEADERS, ...extraHeaders } })
 }
 
-function failed(events: Events, error: unknown): void {
+function reportPushFailure(events: Events, error: unknown): void {
   events.error('push-failed', { error: error instanceof Error ? (error.stack ?? error.message) : String(error) })
   // Rethrow outside the connection's error handling, so that a broken invariant stops the process.
   if (error instanceof BrokenInvariant) queueMicrotask(() => raise(error))

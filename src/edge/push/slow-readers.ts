@@ -4,15 +4,15 @@
 
 export interface SlowReader {
   /** Checks the reader's timeout. Called on every heartbeat timer tick until the reader is removed. */
-  lookAgain(nowMs: number): void
+  checkTimeout(nowMs: number): void
   /** Closes the connection and removes it from the tracker. */
-  letGo(): void
+  disconnect(): void
 }
 
-export class SlowReaders {
+export class SlowReaderTracker {
   readonly #bytesMax: number
   /** Bytes buffered for each reader at the time it became slow, oldest first. */
-  readonly #bytesOf = new Map<SlowReader, number>()
+  readonly #bufferedBytes = new Map<SlowReader, number>()
   #bytes = 0
 
   constructor(bytesMax: number) {
@@ -20,7 +20,7 @@ export class SlowReaders {
   }
 
   get count(): number {
-    return this.#bytesOf.size
+    return this.#bufferedBytes.size
   }
 
   get bytes(): number {
@@ -31,22 +31,22 @@ export class SlowReaders {
    * Adds a reader that has become slow, then disconnects the oldest slow readers until the total is within the limit.
    */
   add(reader: SlowReader, bytes: number): void {
-    this.#bytesOf.set(reader, bytes)
+    this.#bufferedBytes.set(reader, bytes)
     this.#bytes += bytes
-    for (const slowest of this.#bytesOf.keys()) {
+    for (const oldest of this.#bufferedBytes.keys()) {
       if (this.#bytes <= this.#bytesMax) break
-      slowest.letGo()
+      oldest.disconnect()
     }
   }
 
   /** Removes a reader that has caught up or has been closed. */
   delete(reader: SlowReader): void {
-    this.#bytes -= this.#bytesOf.get(reader) ?? 0
-    this.#bytesOf.delete(reader)
+    this.#bytes -= this.#bufferedBytes.get(reader) ?? 0
+    this.#bufferedBytes.delete(reader)
   }
 
   /** Checks the timeout of every slow reader. */
-  lookAgain(nowMs: number): void {
-    for (const reader of this.#bytesOf.keys()) reader.lookAgain(nowMs)
+  checkTimeouts(nowMs: number): void {
+    for (const reader of this.#bufferedBytes.keys()) reader.checkTimeout(nowMs)
   }
 }

@@ -2,19 +2,19 @@
 // credit and its connection is writable. Once it has caught up, it joins a shared feed. It delivers records in order
 // and without gaps, and always tracks its cursor.
 
-import type { FetchWay } from '../../core/replicas/index.ts'
+import type { DeliveryMode } from '../../core/replicas/index.ts'
 import type { Problem } from '../wire/index.ts'
 import type { PushContext } from './context.ts'
-import type { Credit } from './feed/credit.ts'
-import type { Feed, FeedMember } from './feed/feed.ts'
-import type { Reset, Step, UnitReader } from './feed/unit-reader.ts'
-import type { Unit } from './feed/unit.ts'
+import type { SubscriptionCredit } from './feed/credit.ts'
+import type { SharedFeed, FeedMember } from './feed/feed.ts'
+import type { OffsetResetStep, ChunkReaderStep, ChunkReader } from './feed/unit-reader.ts'
+import type { RecordChunk } from './feed/unit.ts'
 
 /** Number of bytes to send before yielding to the event loop. This takes about half a millisecond. */
-const TURN_BYTES = 256 * 1024
+const BYTES_PER_TICK = 256 * 1024
 
 /** The interface through which a connection controls a subscription, a group member or a queue receiver. */
-export interface Pushing {
+export interface ActiveSubscription {
   readonly name: string
   /** Called when the connection has become writable, or credit was granted. */
   resume(): void
@@ -30,56 +30,62 @@ export interface Pushing {
 }
 
 /** The connection through which a subscription sends messages to its client. */
-export interface Outlet {
+export interface SubscriptionOutlet {
   /**
    * True if a chunk can be sent now. The connection calls `resume` on each subscription when it becomes writable again.
    * Small control messages are sent regardless.
    */
   readonly isWritable: boolean
-  readonly way: Extract<FetchWay, 'ws' | 'sse'>
+  readonly transport: Extract<DeliveryMode, 'ws' | 'sse'>
   /**
    * Sends a chunk and returns its size in bytes. If it does not fit in a frame, sends an error to the client and
    * returns -1.
    */
-  sendUnit(to: Pushing, unit: Unit): number
-  sendPosition(to: Pushing, cursor: string): void
-  sendReset(to: Pushing, reset: Reset): void
+  sendChunk(to: ActiveSubscription, chunk: RecordChunk): number
+  sendPosition(to: ActiveSubscription, cursor: string): void
+  sendReset(to: ActiveSubscription, reset: OffsetResetStep): void
   /** Sends an error that ends the subscription. */
-  sendEnd(to: Pushing, problem: Problem): void
+  sendEnd(to: ActiveSubscription, problem: Problem): void
   /** Reports an unexpected failure, and ends the subscription. */
-  failed(to: Pushing, error: unknown): void
+  failed(to: ActiveSubscription, error: unknown): void
 }
 
-export class Subscription implements Pushing, FeedMember {
+export class Subscription implements ActiveSubscription, FeedMember {
   readonly name: string
-  readonly #credit: Credit | null
-  readonly #outlet: Outlet
+  readonly #credit: SubscriptionCredit | null
+  readonly #outlet: SubscriptionOutlet
   readonly #context: PushContext
   readonly #key: string
   /** The subscription's own reader. Null while it belongs to a shared feed, and after it is closed. */
-  #reader: UnitReader | null
-  #feed: Feed | null = null
+  #reader: ChunkReader | null
+  #feed: SharedFeed | null = null
   #isRunning = false
   /** Bytes sent since the last yield to the event loop. */
-  #turnBytes = 0
+  #bytesSinceYield = 0
   /** The state is `paused` if the next record does not fit in a frame. */
   #state: 'open' | 'paused' | 'closed' = 'open'
   #owesPosition = false
 
   /** If `credit` is null, chunks are sent whenever the connection is writable. */
-  constructor(name: string, credit: Credit | null, reader: UnitReader, outlet: Outlet, context: PushContext) {
+  constructor(
+    name: string,
+    credit: SubscriptionCredit | null,
+    reader: ChunkReader,
+    outlet: SubscriptionOutlet,
+    context: PushContext,
+  ) {
     this.name = name
     this.#credit = credit
     this.#reader = reader
     this.#key = reader.key
     this.#outlet = outlet
     this.#context = context
-    context.drafts.units.join(this.#key)
+    context.drafts.chunkCache.join(this.#key)
   }
 
   /** Restarts the read loop if the subscription has its own reader and can send. */
   resume(): void {
-    if (this.#reader !== null && !this.#isRunning && this.#mayTake) void this.#run()
+    if (this.#reader !== null && !this.#isRunning && this.#canSend) void this.#run()
   }
 
   grant(records: number, bytes: number): boolean {
@@ -90,7 +96,7 @@ export class Subscription implements Pushing, FeedMember {
 
   beat(): void {
     if (this.#state === 'closed' || !this.#outlet.isWritable) return
-    const cursor = this.#restingCursor
+    const cursor = this.#idleCursor
     if (cursor === null) this.#owesPosition = true
     else this.#outlet.sendPosition(this, cursor)
   }
@@ -99,7 +105,7 @@ export class Subscription implements Pushing, FeedMember {
   close(): void {
     if (this.#state === 'closed') return
     this.#state = 'closed'
-    this.#context.drafts.units.leave(this.#key)
+    this.#context.drafts.chunkCache.leave(this.#key)
     this.#reader?.close()
     this.#reader = null
     this.#feed?.leave(this)
@@ -109,10 +115,10 @@ export class Subscription implements Pushing, FeedMember {
   // --- Shared feed callbacks ---
 
   /** Sends a step to the client. Returns false if it cannot be sent now and must be read again later. */
-  take(step: Step): boolean {
+  offer(step: ChunkReaderStep): boolean {
     switch (step.kind) {
       case 'unit':
-        return step.recordCount === 0 ? this.#passBy(step) : this.#mayTake && this.#send(step)
+        return step.recordCount === 0 ? this.#handleEmptyChunk(step) : this.#canSend && this.#send(step)
       case 'reset':
         this.#outlet.sendReset(this, step)
         return true
@@ -123,7 +129,7 @@ export class Subscription implements Pushing, FeedMember {
   }
 
   /** Continues with a private reader at the same position, after the subscription has left its feed. */
-  goOn(reader: UnitReader): void {
+  continueWithOwnReader(reader: ChunkReader): void {
     if (this.#state === 'closed') return reader.close()
     this.#feed = null
     this.#reader = reader
@@ -137,12 +143,12 @@ export class Subscription implements Pushing, FeedMember {
 
   // --- Independent reading ---
 
-  get #mayTake(): boolean {
-    return this.#state === 'open' && this.#outlet.isWritable && (this.#credit === null || this.#credit.isLeft)
+  get #canSend(): boolean {
+    return this.#state === 'open' && this.#outlet.isWritable && (this.#credit === null || this.#credit.isAvailable)
   }
 
   /** The current cursor, or null while a read is in progress. */
-  get #restingCursor(): string | null {
+  get #idleCursor(): string | null {
     if (this.#isRunning) return null
     return this.#feed === null ? this.#reader!.cursor : this.#feed.cursor
   }
@@ -150,7 +156,7 @@ export class Subscription implements Pushing, FeedMember {
   async #run(): Promise<void> {
     this.#isRunning = true
     try {
-      while (this.#mayTake && this.#reader !== null) await this.#readOn(this.#reader)
+      while (this.#canSend && this.#reader !== null) await this.#readNextStep(this.#reader)
     } catch (error) {
       this.#outlet.failed(this, error)
     } finally {
@@ -159,7 +165,7 @@ export class Subscription implements Pushing, FeedMember {
   }
 
   /** Reads and sends the next step, or joins a shared feed if the subscription has caught up. */
-  async #readOn(reader: UnitReader): Promise<void> {
+  async #readNextStep(reader: ChunkReader): Promise<void> {
     const next = reader.next()
     const step = next instanceof Promise ? await next : next
     if (this.#state === 'closed') return
@@ -170,32 +176,32 @@ export class Subscription implements Pushing, FeedMember {
       this.#reader = null
       return
     }
-    const sentBefore = this.#turnBytes
+    const sentBefore = this.#bytesSinceYield
     // The connection may have become unwritable during the read.
-    if (!this.take(step)) {
+    if (!this.offer(step)) {
       this.#reader = reader.fork()
       reader.close()
-    } else if (this.#turnBytes === sentBefore || this.#turnBytes >= TURN_BYTES) {
-      this.#turnBytes = 0
-      await reader.nextTurn()
+    } else if (this.#bytesSinceYield === sentBefore || this.#bytesSinceYield >= BYTES_PER_TICK) {
+      this.#bytesSinceYield = 0
+      await reader.yieldToEventLoop()
     }
   }
 
-  #send(unit: Unit): boolean {
-    const bytes = this.#outlet.sendUnit(this, unit)
+  #send(chunk: RecordChunk): boolean {
+    const bytes = this.#outlet.sendChunk(this, chunk)
     if (bytes < 0) {
       this.#state = 'paused'
       return false
     }
     this.#owesPosition = false
-    this.#credit?.spend(unit.recordCount, bytes)
-    this.#context.broker.traffic.fetched(this.#outlet.way, unit.topic, unit.recordCount, bytes)
-    this.#turnBytes += bytes
+    this.#credit?.spend(chunk.recordCount, bytes)
+    this.#context.broker.traffic.recordFetch(this.#outlet.transport, chunk.topic, chunk.recordCount, bytes)
+    this.#bytesSinceYield += bytes
     return true
   }
 
   /** Handles a chunk with no matching records. If a heartbeat is pending, sends the new position. */
-  #passBy({ cursor }: Unit): true {
+  #handleEmptyChunk({ cursor }: RecordChunk): true {
     if (this.#owesPosition) {
       this.#owesPosition = false
       this.#outlet.sendPosition(this, cursor)

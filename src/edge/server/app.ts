@@ -7,55 +7,55 @@
 import { Budget, limits } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
 import type { Meter } from '../../core/ports/index.ts'
-import { type LimitsView, limitsView, Problem, RecordsWriter } from '../wire/index.ts'
+import { type LimitsView, limitsView, Problem, RecordsJsonWriter } from '../wire/index.ts'
 import {
-  problemAnswer,
-  problemIn,
-  BodyRoom,
-  Bodies,
-  declaredBytes,
+  problemResponse,
+  problemOfResponse,
+  BodyMemoryBudget,
+  RequestBodyReader,
+  parseContentLength,
   type UploadLimits,
-  Deadlines,
-  BodyKinds,
-  type Call,
+  DeadlineList,
+  BodyKindCache,
+  type RequestCall,
   type Connection,
-  type HeaderBag,
-  type PushDoor,
-  isLater,
-  AnswerBuffers,
-  AnswersInFlight,
-  type Monitor,
-  type Address,
-  type Method,
+  type RequestHeaderMap,
+  type PushUpgradeHandler,
+  isUnimplementedPath,
+  ResponseBufferPool,
+  ResponseMemoryBudget,
+  type ProcessMonitor,
+  type RouteParams,
+  type HttpMethod,
   type RouteLabel,
 } from '../http/index.ts'
-import { type AdmissionRules, Admissions, mayLast } from './door/admissions.ts'
-import { type Shown, ticketIn, withoutTicket } from './door/authorise.ts'
-import type { Door } from './door/door.ts'
-import { preflight, shareWith } from './door/origin.ts'
-import type { AskPeer } from './pass-on/passage.ts'
-import { PassOn } from './pass-on/pass-on.ts'
-import type { Edge, Found, Route } from './route.ts'
-import { pathStart, Router } from './router.ts'
-import { REQUEST_ID, type RequestLog } from './request-log.ts'
+import { type AdmissionDeps, AdmissionController, isLongRunningRequest } from './door/admissions.ts'
+import { type AuthRequestInfo, extractTicketParam, removeTicketParam } from './door/authorise.ts'
+import type { HostOriginGuard } from './door/door.ts'
+import { corsPreflightResponse, addCorsHeaders } from './door/origin.ts'
+import type { PeerRequestSender } from './pass-on/passage.ts'
+import { RequestForwarder } from './pass-on/pass-on.ts'
+import type { RouteContext, RouteMatch, Route } from './route.ts'
+import { urlPathStartIndex, Router } from './router.ts'
+import { REQUEST_ID_HEADER, type RequestLog } from './request-log.ts'
 import { routes } from './routes.ts'
 import type { Tracer } from './tracing/tracer.ts'
 
-export interface AppOptions extends AdmissionRules {
+export interface HttpAppOptions extends AdmissionDeps {
   readonly clusterId: string
   readonly nodeId: number
   readonly version: string
-  readonly door: Door
+  readonly hostOriginGuard: HostOriginGuard
   readonly uploads: UploadLimits
   /** How long a streaming upload buffers records, measured from the first one, before it appends them. */
   readonly lingerMs: number
-  readonly push: PushDoor
+  readonly push: PushUpgradeHandler
   /** Limits derived from the resources that the operating system grants this process. `GET /v1/limits` reports them. */
   readonly limits?: LimitsView
   /** Request metrics, updated when a request starts and when it completes. */
-  readonly counts: RequestCounts
+  readonly counts: RequestMetricsRecorder
   readonly meter: Meter
-  readonly monitor: Monitor
+  readonly monitor: ProcessMonitor
   /** Interval between heartbeat lines in an idle `follow=true` response. */
   readonly heartbeatMs: number
   /** Renders the metrics in the format that the Accept header requests. */
@@ -67,51 +67,51 @@ export interface AppOptions extends AdmissionRules {
   readonly log: RequestLog
   /** Absent if tracing is disabled. */
   readonly tracer?: Tracer | null | undefined
-  readonly askPeer?: AskPeer | undefined
+  readonly askPeer?: PeerRequestSender | undefined
   /** Called for unexpected errors. A broken invariant stops the broker. */
   onFailure(error: unknown, requestId?: string): void
 }
 
 /** The request metrics that edge/metrics collects. */
-export interface RequestCounts {
-  began(route: string, nowMs: number): void
+export interface RequestMetricsRecorder {
+  recordStart(route: string, nowMs: number): void
   /** Records a completed request. `seconds` is NaN for long polls and streams. */
-  finished(route: string, status: number, seconds: number, bodyBytes: number): void
-  refused(code: string): void
+  recordCompletion(route: string, status: number, seconds: number, bodyBytes: number): void
+  recordError(code: string): void
 }
 
-export interface App {
+export interface HttpApplication {
   fetch(request: Request, connection?: Connection | null): Response | Promise<Response>
   /** Builds the response for a request that failed with an unexpected error. */
   failed(error: unknown): Response
-  /** Prepares for broker shutdown by stopping uploads and forwarded requests. See `Bodies`. */
+  /** Prepares for broker shutdown by stopping uploads and forwarded requests. See `RequestBodyReader`. */
   stop(drainMs: number): void
 }
 
-export function createApp(broker: Broker, options: AppOptions): App {
+export function createHttpApp(broker: Broker, options: HttpAppOptions): HttpApplication {
   return new HttpApp(broker, options)
 }
 
-class HttpApp implements App {
+class HttpApp implements HttpApplication {
   readonly #broker: Broker
-  readonly #options: AppOptions
+  readonly #options: HttpAppOptions
   readonly #router = new Router(routes)
-  readonly #bodies: Bodies
-  readonly #answers: AnswersInFlight
-  readonly #edge: Edge
-  readonly #passOn: PassOn
-  readonly #admissions: Admissions
+  readonly #bodies: RequestBodyReader
+  readonly #responses: ResponseMemoryBudget
+  readonly #context: RouteContext
+  readonly #forwarder: RequestForwarder
+  readonly #admission: AdmissionController
 
-  constructor(broker: Broker, options: AppOptions) {
+  constructor(broker: Broker, options: HttpAppOptions) {
     const { uploads, lingerMs, heartbeatMs, push } = options
-    const deadlines = new Deadlines()
-    const buffers = new AnswerBuffers()
-    const room = new BodyRoom(deadlines)
+    const deadlines = new DeadlineList()
+    const buffers = new ResponseBufferPool()
+    const room = new BodyMemoryBudget(deadlines)
     this.#broker = broker
     this.#options = options
-    this.#admissions = new Admissions(options, () => broker.isAlone)
-    this.#bodies = new Bodies(deadlines, uploads)
-    this.#passOn = new PassOn(broker, {
+    this.#admission = new AdmissionController(options, () => broker.isStandalone)
+    this.#bodies = new RequestBodyReader(deadlines, uploads)
+    this.#forwarder = new RequestForwarder(broker, {
       bodies: this.#bodies,
       room,
       deadlines,
@@ -119,73 +119,73 @@ class HttpApp implements App {
       tlsOfClient: options.tlsOfClient,
       askPeer: options.askPeer,
     })
-    this.#answers = new AnswersInFlight(buffers, () => push.streamCount)
-    const askOther: Edge['data']['askOther'] = (...asked) => this.#passOn.ask(...asked)
-    this.#edge = {
+    this.#responses = new ResponseMemoryBudget(buffers, () => push.streamCount)
+    const askOther: RouteContext['data']['forwardToBroker'] = (...asked) => this.#forwarder.queryBroker(...asked)
+    this.#context = {
       data: {
         broker,
-        gate: options.gate,
+        authenticator: options.gate,
         bodies: this.#bodies,
-        kinds: new BodyKinds(),
-        room,
-        records: new RecordsWriter(broker.codec),
+        kinds: new BodyKindCache(),
+        bodyMemory: room,
+        records: new RecordsJsonWriter(broker.codec),
         buffers,
-        answers: this.#answers,
+        responseMemory: this.#responses,
         searches: new Budget('searches', limits.SEARCHES_MAX),
         lingerMs,
         heartbeatMs,
-        askOther,
+        forwardToBroker: askOther,
         onFailure: (error) => options.onFailure(error),
       },
       control: {
         broker,
-        gate: options.gate,
+        authenticator: options.gate,
         clusterId: options.clusterId,
         nodeId: options.nodeId,
         version: options.version,
         limits: limitsView({ ...uploads, lingerMs, partitionsMax: broker.partitionsMax, ...options.limits }),
         monitor: options.monitor,
-        askOther,
+        forwardToBroker: askOther,
         metrics: (accept) => options.metrics(accept),
       },
       push,
     }
-    meterPool(options.meter, 'answers', limits.ANSWER_BYTES_MAX, () => this.#answers.usedBytes)
+    registerPoolGauges(options.meter, 'answers', limits.ANSWER_BYTES_MAX, () => this.#responses.usedBytes)
     // Small and large request bodies have separate memory budgets. A body is rejected if its budget is exhausted.
     const [small, large] = room.budgets
-    meterPool(options.meter, 'small-bodies', small.limit, () => small.used)
-    meterPool(options.meter, 'bodies', large.limit, () => large.used)
+    registerPoolGauges(options.meter, 'small-bodies', small.limit, () => small.used)
+    registerPoolGauges(options.meter, 'bodies', large.limit, () => large.used)
   }
 
   fetch(request: Request, connection: Connection | null = null): Response | Promise<Response> {
     const startedMs = performance.now()
     const options = this.#options
-    const { counts, door } = options
-    this.#answers.began(request)
-    const headers = request.headers.toJSON() as HeaderBag
+    const { counts, hostOriginGuard: hostOriginGuard } = options
+    this.#responses.requestStarted(request)
+    const headers = request.headers.toJSON() as RequestHeaderMap
     const { url } = request
-    const start = pathStart(url)
-    const mark = url.indexOf('?', start)
+    const start = urlPathStartIndex(url)
+    const queryStart = url.indexOf('?', start)
     // Split the URL manually, because constructing a `URL` costs more than an append.
-    const path = mark < 0 ? url.slice(start) : url.slice(start, mark)
-    const wholeQuery = mark < 0 ? '' : url.slice(mark + 1)
-    const ticket = ticketIn(wholeQuery)
-    const queryText = ticket === null ? wholeQuery : withoutTicket(wholeQuery)
+    const path = queryStart < 0 ? url.slice(start) : url.slice(start, queryStart)
+    const rawQuery = queryStart < 0 ? '' : url.slice(queryStart + 1)
+    const ticket = extractTicketParam(rawQuery)
+    const queryText = ticket === null ? rawQuery : removeTicketParam(rawQuery)
     const found = this.#router.find(request.method, path)
-    const shown = { method: request.method, path, queryText, headers, ticket, request, connection }
-    const { caller, denied } = this.#admissions.now(found, shown)
+    const requestInfo = { method: request.method, path, queryText, headers, ticket, request, connection }
+    const { caller, denied } = this.#admission.admitSync(found, requestInfo)
     const span = options.tracer?.begin(headers) ?? null
-    const call: Call = { request, caller, headers, path, queryText, connection, span }
-    counts.began(labelOf(found), startedMs)
+    const call: RequestCall = { request, caller, headers, path, queryText, connection, span }
+    counts.recordStart(labelOf(found), startedMs)
     try {
-      const refusal = door.refusalOf(request, headers)
-      const held = denied === null ? null : shown
-      const answer = refusal === null ? this.#answer(found, call, held) : this.#refused(call, refusal)
+      const refusal = hostOriginGuard.checkRequest(request, headers)
+      const unauthorized = denied === null ? null : requestInfo
+      const answer = refusal === null ? this.#dispatch(found, call, unauthorized) : this.#rejectByGuard(call, refusal)
       return answer instanceof Promise
-        ? this.#countedLater(answer, found, call, startedMs)
-        : this.#counted(answer, found, call, startedMs)
+        ? this.#completeAsync(answer, found, call, startedMs)
+        : this.#complete(answer, found, call, startedMs)
     } catch (error) {
-      return this.#counted(this.failed(error, call), found, call, startedMs)
+      return this.#complete(this.failed(error, call), found, call, startedMs)
     }
   }
 
@@ -193,25 +193,25 @@ class HttpApp implements App {
    * Logs an unexpected error and builds its response, both with the same request id. `call` is null if the request
    * failed before it was parsed.
    */
-  failed(error: unknown, call: Call | null = null): Response {
+  failed(error: unknown, call: RequestCall | null = null): Response {
     const requestId = this.#options.log.idOf(call ?? { headers: {} })
     this.#options.onFailure(error, requestId)
-    const answer = problemAnswer(
+    const answer = problemResponse(
       new Problem('internal', 'An unexpected error occurred. See the broker log for details.', {}, 'unknown'),
     )
-    answer.headers.set(REQUEST_ID, requestId)
+    answer.headers.set(REQUEST_ID_HEADER, requestId)
     return answer
   }
 
   stop(drainMs: number): void {
     this.#bodies.stop()
-    this.#passOn.stop(drainMs)
+    this.#forwarder.stop(drainMs)
   }
 
-  async #countedLater(
+  async #completeAsync(
     answer: Promise<Response>,
-    found: Found | null,
-    call: Call,
+    found: RouteMatch | null,
+    call: RequestCall,
     startedMs: number,
   ): Promise<Response> {
     let response: Response
@@ -220,27 +220,27 @@ class HttpApp implements App {
     } catch (error) {
       response = this.failed(error, call)
     }
-    return this.#counted(response, found, call, startedMs)
+    return this.#complete(response, found, call, startedMs)
   }
 
   /**
    * Records metrics, logs and traces for a completed request. Long polls and streams are excluded from latency metrics.
    */
-  #counted(response: Response, found: Found | null, call: Call, startedMs: number): Response {
+  #complete(response: Response, found: RouteMatch | null, call: RequestCall, startedMs: number): Response {
     const { counts, log, tracer } = this.#options
-    this.#answers.ended()
-    const hasWaited = mayLast(found, call.queryText)
+    this.#responses.requestEnded()
+    const hasWaited = isLongRunningRequest(found, call.queryText)
     const seconds = hasWaited ? Number.NaN : (performance.now() - startedMs) / 1_000
     const bodyBytes = Number(call.headers['content-length'] ?? 0)
-    counts.finished(labelOf(found), response.status, seconds, bodyBytes)
-    const code = problemIn(response)?.code ?? null
-    if (code !== null) counts.refused(code)
-    log.answered(found, call, response, code, seconds)
+    counts.recordCompletion(labelOf(found), response.status, seconds, bodyBytes)
+    const code = problemOfResponse(response)?.code ?? null
+    if (code !== null) counts.recordError(code)
+    log.recordResponse(found, call, response, code, seconds)
     if (call.span !== null) {
       const { method } = call.request
       tracer?.end(call.span, { method, found, status: response.status, code, startedMs })
     }
-    this.#admissions.answered(found, call, response, code)
+    this.#admission.auditResponse(found, call, response, code)
     return response
   }
 
@@ -248,92 +248,121 @@ class HttpApp implements App {
    * Rejects a request that failed the Host or Origin check. Adds CORS headers, except for a forbidden host, so that a
    * web developer can read the reason.
    */
-  async #refused(call: Call, refusal: Problem): Promise<Response> {
-    const response = await this.#refuse(call, refusal)
+  async #rejectByGuard(call: RequestCall, refusal: Problem): Promise<Response> {
+    const response = await this.#reject(call, refusal)
     const { origin } = call.headers
-    return origin === undefined || refusal.code === 'forbidden-host' ? response : shareWith(response, origin)
+    return origin === undefined || refusal.code === 'forbidden-host' ? response : addCorsHeaders(response, origin)
   }
 
   /**
    * Handles a request that passed the Host and Origin checks. `unauthorized` is set if the first authorization attempt
    * failed. A CORS preflight succeeds regardless, because it never carries credentials.
    */
-  #answer(found: Found | null, call: Call, held: Shown | null): Response | Promise<Response> {
+  #dispatch(
+    found: RouteMatch | null,
+    call: RequestCall,
+    unauthorized: AuthRequestInfo | null,
+  ): Response | Promise<Response> {
     const { origin } = call.headers
-    return origin === undefined ? this.#admitted(found, call, held) : this.#fromPage(found, call, held, origin)
+    return origin === undefined
+      ? this.#routeIfAuthorized(found, call, unauthorized)
+      : this.#dispatchWithCors(found, call, unauthorized, origin)
   }
 
-  async #fromPage(found: Found | null, call: Call, held: Shown | null, origin: string): Promise<Response> {
+  async #dispatchWithCors(
+    found: RouteMatch | null,
+    call: RequestCall,
+    unauthorized: AuthRequestInfo | null,
+    origin: string,
+  ): Promise<Response> {
     const { request, headers } = call
     const isPreflight = request.method === 'OPTIONS' && headers['access-control-request-method'] !== undefined
-    if (isPreflight) return preflight(origin, headers['access-control-request-headers'] ?? null)
+    if (isPreflight) return corsPreflightResponse(origin, headers['access-control-request-headers'] ?? null)
     let response: Response
     try {
-      response = await this.#admitted(found, call, held)
+      response = await this.#routeIfAuthorized(found, call, unauthorized)
     } catch (error) {
       response = this.failed(error, call)
     }
-    return this.#options.door.trusts(origin, headers['host']) ? shareWith(response, origin) : response
+    return this.#options.hostOriginGuard.isTrustedOrigin(origin, headers['host'])
+      ? addCorsHeaders(response, origin)
+      : response
   }
 
-  #admitted(found: Found | null, call: Call, held: Shown | null): Response | Promise<Response> {
-    return held === null ? this.#route(found, call) : this.#judgeAgain(found, call, held)
+  #routeIfAuthorized(
+    found: RouteMatch | null,
+    call: RequestCall,
+    unauthorized: AuthRequestInfo | null,
+  ): Response | Promise<Response> {
+    return unauthorized === null ? this.#route(found, call) : this.#reauthorize(found, call, unauthorized)
   }
 
-  async #judgeAgain(found: Found | null, call: Call, shown: Shown): Promise<Response> {
-    const { caller, denied } = await this.#admissions.late(found, shown)
+  async #reauthorize(found: RouteMatch | null, call: RequestCall, requestInfo: AuthRequestInfo): Promise<Response> {
+    const { caller, denied } = await this.#admission.admitAsync(found, requestInfo)
     call.caller = caller
-    return denied === null ? this.#route(found, call) : this.#refuse(call, denied)
+    return denied === null ? this.#route(found, call) : this.#reject(call, denied)
   }
 
-  #route(found: Found | null, call: Call): Response | Promise<Response> {
+  #route(found: RouteMatch | null, call: RequestCall): Response | Promise<Response> {
     if (found === null) return this.#notFound(call)
     const { route, address } = found
-    if (address instanceof Problem) return this.#refuse(call, address)
-    return this.#broker.isAlone ? route.handle(this.#edge, address, call) : this.#routeAmong(route, address, call)
+    if (address instanceof Problem) return this.#reject(call, address)
+    return this.#broker.isStandalone
+      ? route.handle(this.#context, address, call)
+      : this.#routeInCluster(route, address, call)
   }
 
   /** Routes a request in a cluster, forwarding it if another broker leads the resource. */
-  async #routeAmong(route: Route, address: Address, call: Call): Promise<Response> {
-    const asked = this.#passOn.answer(route, address, call)
+  async #routeInCluster(route: Route, address: RouteParams, call: RequestCall): Promise<Response> {
+    const asked = this.#forwarder.forwardIfRemote(route, address, call)
     const answer = asked instanceof Promise ? await asked : asked
     if (answer instanceof Response) return answer
-    return this.#passOn.answered(route, address, call, await route.handle(this.#edge, address, answer))
+    return this.#forwarder.finalizeLocalResponse(
+      route,
+      address,
+      call,
+      await route.handle(this.#context, address, answer),
+    )
   }
 
   /** Responds to a request that matches no route, including a known path with an unsupported method. */
-  #notFound(call: Call): Response | Promise<Response> {
+  #notFound(call: RequestCall): Response | Promise<Response> {
     const { path } = call
     const { method } = call.request
     const methods = this.#router.methodsAt(path)
     if (methods.length > 0) {
       const allow = { allow: [...methods, 'OPTIONS'].join(', ') }
       if (method === 'OPTIONS') return new Response(null, { status: 204, headers: allow })
-      return this.#refuse(call, wrongMethod(method, methods, allow))
+      return this.#reject(call, methodNotAllowedProblem(method, methods, allow))
     }
-    if (isLater(path)) return this.#refuse(call, new Problem('unsupported', 'This operation is not supported'))
+    if (isUnimplementedPath(path))
+      return this.#reject(call, new Problem('unsupported', 'This operation is not supported'))
     const nothing = new Problem(
       'not-found',
       'No route matches this path. See /docs or GET /openapi.json for the available routes.',
     )
-    return this.#refuse(call, nothing)
+    return this.#reject(call, nothing)
   }
 
-  #refuse({ request, headers }: Call, problem: Problem): Promise<Response> {
-    return this.#bodies.refuse(request, declaredBytes(headers['content-length']), problem)
+  #reject({ request, headers }: RequestCall, problem: Problem): Promise<Response> {
+    return this.#bodies.refuse(request, parseContentLength(headers['content-length']), problem)
   }
 }
 
-function labelOf(found: Found | null): RouteLabel {
+function labelOf(found: RouteMatch | null): RouteLabel {
   return found?.route.label ?? 'control'
 }
 
-function meterPool(meter: Meter, pool: string, bytesMax: number, usedBytes: () => number): void {
+function registerPoolGauges(meter: Meter, pool: string, bytesMax: number, usedBytes: () => number): void {
   meter.gauge('naru_budget_used_bytes', usedBytes, { pool })
   meter.gauge('naru_budget_limit_bytes', () => bytesMax, { pool })
 }
 
-function wrongMethod(method: string, known: readonly Method[], allow: Readonly<Record<string, string>>): Problem {
+function methodNotAllowedProblem(
+  method: string,
+  known: readonly HttpMethod[],
+  allow: Readonly<Record<string, string>>,
+): Problem {
   return new Problem(
     'method-not-allowed',
     `Method ${method} is not allowed. Allowed methods: ${known.join(', ')}`,

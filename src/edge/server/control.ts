@@ -4,47 +4,47 @@
 import { limits } from '../../core/base/index.ts'
 import { Problem } from '../wire/index.ts'
 import {
-  problemAnswer,
-  declaredBytes,
+  problemResponse,
+  parseContentLength,
   mediaTypeOf,
-  otherCharset,
-  type Call,
-  type HeaderBag,
-  Query,
-  type Address,
-  type Operation,
+  validateJsonCharset,
+  type RequestCall,
+  type RequestHeaderMap,
+  QueryParams,
+  type RouteParams,
+  type ControlOperation,
 } from '../http/index.ts'
-import type { Edge, Route } from './route.ts'
+import type { RouteContext, Route } from './route.ts'
 
-export function controlHandler(operation: Operation): Route['handle'] {
+export function createControlHandler(operation: ControlOperation): Route['handle'] {
   const known = (operation.query ?? []).map(({ name }) => name)
-  return (edge, address, call) => run(operation, known, edge, address, call)
+  return (edge, address, call) => runOperation(operation, known, edge, address, call)
 }
 
-async function run(
-  operation: Operation,
+async function runOperation(
+  operation: ControlOperation,
   known: readonly string[],
-  { data: { bodies, room }, control }: Edge,
-  address: Address,
-  { request, caller, headers, queryText, connection }: Call,
+  { data: { bodies, bodyMemory: room }, control }: RouteContext,
+  address: RouteParams,
+  { request, caller, headers, queryText, connection }: RequestCall,
 ): Promise<Response> {
-  const declared = declaredBytes(headers['content-length'])
-  const query = Query.parse(queryText, known)
+  const declared = parseContentLength(headers['content-length'])
+  const query = QueryParams.parse(queryText, known)
   if (query instanceof Problem) return bodies.refuse(request, declared, query)
-  const share = room.share()
+  const share = room.reserve()
   try {
-    const body = await bodies.whole(request, declared, limits.CONTROL_REQUEST_BYTES_MAX, share)
+    const body = await bodies.readAll(request, declared, limits.CONTROL_REQUEST_BYTES_MAX, share)
     if (body instanceof Problem) return await bodies.refuse(request, declared, body)
-    const fault = bodyFault(operation, headers, body)
-    if (fault !== null) return problemAnswer(fault)
-    const answer = await operation.run(control, { address, caller, query, headers, body, request, connection })
-    return operation.method === 'HEAD' ? new Response(null, answer) : answer
+    const fault = validateBody(operation, headers, body)
+    if (fault !== null) return problemResponse(fault)
+    const response = await operation.run(control, { address, caller, query, headers, body, request, connection })
+    return operation.method === 'HEAD' ? new Response(null, response) : response
   } finally {
     share.end()
   }
 }
 
-function bodyFault(operation: Operation, headers: HeaderBag, body: Uint8Array): Problem | null {
+function validateBody(operation: ControlOperation, headers: RequestHeaderMap, body: Uint8Array): Problem | null {
   if (operation.body === undefined) {
     return body.length === 0 ? null : new Problem('malformed', `This ${operation.method} request must not have a body`)
   }
@@ -53,7 +53,7 @@ function bodyFault(operation: Operation, headers: HeaderBag, body: Uint8Array): 
   }
   const contentType = headers['content-type']
   if (contentType === undefined) return null
-  if (mediaTypeOf(contentType) === 'application/json') return otherCharset(contentType)
+  if (mediaTypeOf(contentType) === 'application/json') return validateJsonCharset(contentType)
   return new Problem(
     'unsupported-media-type',
     'This operation requires Content-Type: application/json. With curl, use --json.',

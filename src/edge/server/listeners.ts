@@ -3,7 +3,7 @@
 // close` and stops after a grace period. Its WebSockets and streaming responses continue until they end.
 
 /** Options shared by all listeners on the port. */
-interface Settings {
+interface ListenerSettings {
   readonly hostname: string
   readonly port: number
   readonly http2: boolean
@@ -13,13 +13,13 @@ interface Settings {
   error(error: Error): Response
 }
 
-type Answer = Response | Promise<Response>
+type MaybeAsyncResponse = Response | Promise<Response>
 
-export interface ListenerWorld {
-  readonly settings: Settings
+export interface ListenerDeps {
+  readonly settings: ListenerSettings
   /** Returns the TLS options and is called for each new listener. Null if TLS is disabled. */
   readonly tls: (() => Bun.TLSOptions) | null
-  fetch(request: Request, connection: Bun.Server<unknown>): Answer
+  fetch(request: Request, connection: Bun.Server<unknown>): MaybeAsyncResponse
   /** Directs all new connections to the newest of the `listeners` listeners on `port`. */
   preferNewest(port: number, listeners: number): void
 }
@@ -28,19 +28,19 @@ export interface ListenerWorld {
  * Grace period before a replaced listener stops. Active clients send another request within this time, and reconnect
  * after its response.
  */
-const MOVE_MS = 5_000
-const ANSWERED_LOOK_MS = 5
+const REPLACED_LISTENER_GRACE_MS = 5_000
+const DRAIN_POLL_INTERVAL_MS = 5
 
-export class Listeners {
-  readonly #world: ListenerWorld
+export class PortListeners {
+  readonly #deps: ListenerDeps
   #newest: Bun.Server<unknown>
   /** Replaced listeners that are still draining, oldest first. */
-  readonly #ending = new Set<Bun.Server<unknown>>()
+  readonly #draining = new Set<Bun.Server<unknown>>()
 
   /** Opens the port. Throws if it cannot be bound. */
-  constructor(world: ListenerWorld) {
-    const { settings, tls } = world
-    this.#world = world
+  constructor(deps: ListenerDeps) {
+    const { settings, tls } = deps
+    this.#deps = deps
     // Check first that the port is free. With `reusePort`, a second broker run by the same user could otherwise bind it
     // too.
     if (tls !== null && settings.port !== 0) {
@@ -61,9 +61,12 @@ export class Listeners {
   renew(): void {
     const before = this.#newest
     this.#newest = this.#open(this.port)
-    this.#ending.add(before)
-    this.#world.preferNewest(this.port, this.#ending.size + 1)
-    const timer = setTimeout(() => void before.stop(false).then(() => this.#ending.delete(before)), MOVE_MS)
+    this.#draining.add(before)
+    this.#deps.preferNewest(this.port, this.#draining.size + 1)
+    const timer = setTimeout(
+      () => void before.stop(false).then(() => this.#draining.delete(before)),
+      REPLACED_LISTENER_GRACE_MS,
+    )
     timer.unref()
   }
 
@@ -71,29 +74,29 @@ export class Listeners {
    * Stops accepting connections, waits for in-flight requests and then calls `afterDrain`. Closes any remaining
    * connections after `drainMs`.
    */
-  async stop(drainMs: number, whenAnswered: () => Promise<void>): Promise<void> {
-    const all = [this.#newest, ...this.#ending]
-    const cut = setTimeout(() => all.forEach((one) => void one.stop(true)), drainMs)
+  async stop(drainMs: number, afterDrain: () => Promise<void>): Promise<void> {
+    const all = [this.#newest, ...this.#draining]
+    const forceCloseTimer = setTimeout(() => all.forEach((one) => void one.stop(true)), drainMs)
     const stopped = Promise.all(all.map((one) => one.stop(false)))
     // Peer connections stay open until the in-flight requests, which may still need them, have completed.
     const deadlineMs = performance.now() + drainMs
     while (all.some(({ pendingRequests }) => pendingRequests > 0) && performance.now() < deadlineMs) {
-      await Bun.sleep(ANSWERED_LOOK_MS)
+      await Bun.sleep(DRAIN_POLL_INTERVAL_MS)
     }
-    await whenAnswered()
+    await afterDrain()
     await stopped
-    clearTimeout(cut)
+    clearTimeout(forceCloseTimer)
   }
 
   #open(port: number): Bun.Server<unknown> {
-    const { settings, tls } = this.#world
+    const { settings, tls } = this.#deps
     const server: Bun.Server<unknown> = Bun.serve({
       ...settings,
       port,
       ...(tls !== null && { tls: tls(), reusePort: true }),
       fetch: (request, connection) => {
-        const answer = this.#world.fetch(request, connection)
-        return this.#ending.size > 0 && this.#ending.has(server) ? lastOf(answer) : answer
+        const result = this.#deps.fetch(request, connection)
+        return this.#draining.size > 0 && this.#draining.has(server) ? withConnectionClose(result) : result
       },
     })
     return server
@@ -101,8 +104,8 @@ export class Listeners {
 }
 
 /** Adds `Connection: close` to the response, so that the client reconnects to the new listener. */
-async function lastOf(answer: Answer): Promise<Response> {
-  const response = await answer
+async function withConnectionClose(result: MaybeAsyncResponse): Promise<Response> {
+  const response = await result
   response.headers.set('connection', 'close')
   return response
 }

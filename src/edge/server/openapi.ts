@@ -7,17 +7,17 @@ import {
   PartitionNumber,
   type ProblemCode,
   problemCodes,
-  ProblemShape,
+  ProblemSchema,
   TopicName,
 } from '../wire/index.ts'
-import { ReceiptText } from '../api/queues/index.ts'
-import { ScheduledIdText } from '../api/schedules/index.ts'
-import { TransactionText } from '../api/transactions/index.ts'
-import type { Operation, QueryParameter } from '../http/index.ts'
+import { ReceiptSchema } from '../api/queues/index.ts'
+import { ScheduledIdSchema } from '../api/schedules/index.ts'
+import { TransactionIdSchema } from '../api/transactions/index.ts'
+import type { ControlOperation, QueryParameter } from '../http/index.ts'
 import type { Route } from './route.ts'
 import type { DataOperation } from './document/data-operations.ts'
-import { annotate, type DocumentedPaths } from './document/reference/annotate.ts'
-import { HTTP_INTRODUCTION, httpTags } from './document/reference/introductions.ts'
+import { annotateOpenApiPaths, type DocumentedPaths } from './document/reference/annotate.ts'
+import { HTTP_INTRODUCTION, openApiTags } from './document/reference/introductions.ts'
 
 type Responses = RouteConfig['responses']
 
@@ -32,19 +32,23 @@ const NAME_EXAMPLES: Readonly<Record<string, string>> = {
 }
 
 /** Name of the security scheme in the document. */
-const KEY = 'key'
+const SECURITY_SCHEME_NAME = 'key'
 
-export function openApiText(routes: readonly Route[]): string {
+export function generateOpenApiDocument(routes: readonly Route[]): string {
   const app = new OpenAPIHono()
   for (const route of routes) {
     const { operation } = route
     if (operation === null) continue
     const documented = 'headers' in operation ? dataRoute(operation) : controlRoute(operation)
-    const responses = withProblems(documented.responses, problemsOf(route, operation), route.method === 'HEAD')
+    const responses = withErrorResponses(
+      documented.responses,
+      collectProblemCodes(route, operation),
+      route.method === 'HEAD',
+    )
     const security = route.needs === 'open' ? { security: [] } : null
     app.openAPIRegistry.registerPath({ ...documented, ...security, responses })
   }
-  app.openAPIRegistry.registerComponent('securitySchemes', KEY, {
+  app.openAPIRegistry.registerComponent('securitySchemes', SECURITY_SCHEME_NAME, {
     type: 'http',
     scheme: 'bearer',
     description: 'An API key, or a JWT from an issuer that the broker trusts.',
@@ -59,15 +63,15 @@ export function openApiText(routes: readonly Route[]): string {
     },
     servers: [{ url: 'http://localhost:7070' }],
     // Credentials are optional if access is open or anonymous callers have grants.
-    security: [{ [KEY]: [] }, {}],
-    tags: httpTags(),
+    security: [{ [SECURITY_SCHEME_NAME]: [] }, {}],
+    tags: openApiTags(),
   })
-  annotate(document.paths as DocumentedPaths)
+  annotateOpenApiPaths(document.paths as DocumentedPaths)
   return `${JSON.stringify(document, null, 2)}\n`
 }
 
-function controlRoute(operation: Operation): RouteConfig {
-  const { id, method, path, tag, summary, query = [], body, answers } = operation
+function controlRoute(operation: ControlOperation): RouteConfig {
+  const { id, method, path, tag, summary, query = [], body, responses: answers } = operation
   const responses: Responses = {}
   for (const [status, { about, shape, mediaType = 'application/json' }] of Object.entries(answers)) {
     responses[status] =
@@ -109,8 +113,8 @@ function dataRoute(operation: DataOperation): RouteConfig {
   }
 }
 
-function contentOf(shapes: Readonly<Record<string, z.ZodType>>): Record<string, { schema: z.ZodType }> {
-  return Object.fromEntries(Object.entries(shapes).map(([mediaType, schema]) => [mediaType, { schema }]))
+function contentOf(schemas: Readonly<Record<string, z.ZodType>>): Record<string, { schema: z.ZodType }> {
+  return Object.fromEntries(Object.entries(schemas).map(([mediaType, schema]) => [mediaType, { schema }]))
 }
 
 function parameters(
@@ -122,22 +126,22 @@ function parameters(
   return {
     ...(names.length === 0
       ? null
-      : { params: z.object(Object.fromEntries(names.map((name) => [name, pathShape(name)]))) }),
-    ...(query.length === 0 ? null : { query: optionals(query) }),
-    ...(headers.length === 0 ? null : { headers: optionals(headers) }),
+      : { params: z.object(Object.fromEntries(names.map((name) => [name, pathParameterSchema(name)]))) }),
+    ...(query.length === 0 ? null : { query: parameterObjectSchema(query) }),
+    ...(headers.length === 0 ? null : { headers: parameterObjectSchema(headers) }),
   }
 }
 
-function pathShape(name: string): z.ZodType {
+function pathParameterSchema(name: string): z.ZodType {
   const example = NAME_EXAMPLES[name]
-  if (name === 'receipt') return ReceiptText
-  if (name === 'scheduled') return ScheduledIdText
-  if (name === 'transaction') return TransactionText
+  if (name === 'receipt') return ReceiptSchema
+  if (name === 'scheduled') return ScheduledIdSchema
+  if (name === 'transaction') return TransactionIdSchema
   if (name === 'broker') return z.int().min(1).max(Number.MAX_SAFE_INTEGER).openapi({ example: 1 })
   return example === undefined ? PartitionNumber.openapi({ example: 0 }) : TopicName.openapi({ example })
 }
 
-function optionals(named: readonly QueryParameter[]): z.ZodObject {
+function parameterObjectSchema(named: readonly QueryParameter[]): z.ZodObject {
   return z.object(
     Object.fromEntries(
       named.map(({ name, about, shape, isRequired = false }) => [
@@ -149,25 +153,28 @@ function optionals(named: readonly QueryParameter[]): z.ZodObject {
 }
 
 /** Error codes that any request can receive, regardless of its route. */
-const EVERYWHERE = [
+const UNIVERSAL_PROBLEMS = [
   ...(['token-missing', 'token-invalid', 'token-expired', 'not-allowed', 'quota', 'issuer-unreachable'] as const),
   ...(['malformed', 'unknown-parameter', 'forbidden-host', 'forbidden-origin', 'unsupported'] as const),
   ...(['shutting-down', 'internal'] as const),
 ] as const
-const OF_BODIES = ['body-too-large', 'upload-stalled', 'unsupported-media-type', 'invalid'] as const
+const REQUEST_BODY_PROBLEMS = ['body-too-large', 'upload-stalled', 'unsupported-media-type', 'invalid'] as const
 /** Error codes of routes that are forwarded to a leader, which may be unavailable. */
-const OF_LEADERS = ['not-leader', 'no-leader', 'loading', 'outcome-unknown'] as const
-const OF_CHANGES = ['no-leader', 'disk-low', 'outcome-unknown'] as const
+const FORWARDING_PROBLEMS = ['not-leader', 'no-leader', 'loading', 'outcome-unknown'] as const
+const WRITE_PROBLEMS = ['no-leader', 'disk-low', 'outcome-unknown'] as const
 
 /** Returns the error codes that an operation declares, plus those implied by its kind of route. */
-function problemsOf({ method, leader }: Route, operation: Operation | DataOperation): readonly ProblemCode[] {
+function collectProblemCodes(
+  { method, leader }: Route,
+  operation: ControlOperation | DataOperation,
+): readonly ProblemCode[] {
   const takesBody = 'headers' in operation ? operation.bodies !== undefined : operation.body !== undefined
   const codes = new Set<ProblemCode>([
     ...operation.problems,
-    ...EVERYWHERE,
-    ...(takesBody ? OF_BODIES : []),
-    ...(leader === 'any' ? [] : OF_LEADERS),
-    ...(method === 'GET' || method === 'HEAD' ? [] : OF_CHANGES),
+    ...UNIVERSAL_PROBLEMS,
+    ...(takesBody ? REQUEST_BODY_PROBLEMS : []),
+    ...(leader === 'any' ? [] : FORWARDING_PROBLEMS),
+    ...(method === 'GET' || method === 'HEAD' ? [] : WRITE_PROBLEMS),
   ])
   // Return the codes in the order of the error catalogue.
   return allProblemCodes.filter((code) => codes.has(code))
@@ -177,7 +184,7 @@ function problemsOf({ method, leader }: Route, operation: Operation | DataOperat
  * Adds one error response per HTTP status, listing all codes with that status. All use the same schema, so that
  * generated clients have a single error type.
  */
-function withProblems(answers: Responses, problems: readonly ProblemCode[], isHead: boolean): Responses {
+function withErrorResponses(answers: Responses, problems: readonly ProblemCode[], isHead: boolean): Responses {
   const responses = { ...answers }
   const codesByStatus = new Map<number, ProblemCode[]>()
   for (const code of problems) {
@@ -188,7 +195,7 @@ function withProblems(answers: Responses, problems: readonly ProblemCode[], isHe
     const description = codes.map((code) => `\`${code}\`: ${problemCodes[code].title}.`).join(' ')
     responses[status] = isHead
       ? { description }
-      : { description, content: { 'application/problem+json': { schema: ProblemShape } } }
+      : { description, content: { 'application/problem+json': { schema: ProblemSchema } } }
   }
   return responses
 }

@@ -1,12 +1,12 @@
 // Monitoring operations: the liveness and readiness probes, limits and metrics.
 
 import { z } from '@hono/zod-openapi'
-import { HealthShape, LimitsShape, Problem, problemOf, ReadyShape } from '../wire/index.ts'
-import { bodyAnswer, jsonAnswer, problemAnswer, type Operation } from '../http/index.ts'
+import { HealthSchema, LimitsSchema, Problem, refusalToProblem, ReadySchema } from '../wire/index.ts'
+import { bodyResponse, jsonResponse, problemResponse, type ControlOperation } from '../http/index.ts'
 
 const encoder = new TextEncoder()
 
-export const plainOperations: readonly Operation[] = [
+export const monitoringOperations: readonly ControlOperation[] = [
   {
     id: 'getHealth',
     method: 'GET',
@@ -15,9 +15,9 @@ export const plainOperations: readonly Operation[] = [
     needs: 'open',
     tag: 'operations',
     summary: 'Check that the broker process is alive',
-    answers: { 200: { about: 'The broker process is running.', shape: HealthShape } },
+    responses: { 200: { about: 'The broker process is running.', shape: HealthSchema } },
     problems: [],
-    run: () => jsonAnswer({ status: 'ok' }),
+    run: () => jsonResponse({ status: 'ok' }),
   },
   {
     id: 'getReadiness',
@@ -27,15 +27,15 @@ export const plainOperations: readonly Operation[] = [
     needs: 'open',
     tag: 'operations',
     summary: 'Check that the broker is ready for requests',
-    answers: { 200: { about: 'The broker is ready.', shape: ReadyShape } },
+    responses: { 200: { about: 'The broker is ready.', shape: ReadySchema } },
     problems: ['shutting-down', 'no-leader'],
     run: ({ broker }) => {
       const { phase } = broker.status
       if (phase === 'ready' && broker.member.controller === null)
-        return problemAnswer(problemOf({ kind: 'no-controller' }))
-      if (phase === 'ready') return jsonAnswer({ status: 'ready' })
-      if (phase === 'closing') return problemAnswer(problemOf({ kind: 'closing' }))
-      return problemAnswer(new Problem('shutting-down', 'The broker is starting and still recovering its logs'))
+        return problemResponse(refusalToProblem({ kind: 'no-controller' }))
+      if (phase === 'ready') return jsonResponse({ status: 'ready' })
+      if (phase === 'closing') return problemResponse(refusalToProblem({ kind: 'closing' }))
+      return problemResponse(new Problem('shutting-down', 'The broker is starting and still recovering its logs'))
     },
   },
   {
@@ -46,7 +46,7 @@ export const plainOperations: readonly Operation[] = [
     needs: [['monitor', 'cluster']],
     tag: 'operations',
     summary: 'Get Prometheus metrics',
-    answers: {
+    responses: {
       200: {
         about: 'The metrics in the Prometheus text exposition format.',
         shape: z.string(),
@@ -56,7 +56,7 @@ export const plainOperations: readonly Operation[] = [
     problems: [],
     run: async (path, { headers }) => {
       const { text, contentType } = await path.metrics(headers['accept'])
-      return bodyAnswer(encoder.encode(text), contentType)
+      return bodyResponse(encoder.encode(text), contentType)
     },
   },
   {
@@ -67,8 +67,8 @@ export const plainOperations: readonly Operation[] = [
     needs: [['monitor', 'cluster']],
     tag: 'operations',
     summary: 'List the limits of the broker',
-    answers: { 200: { about: 'The limits by name.', shape: LimitsShape } },
+    responses: { 200: { about: 'The limits by name.', shape: LimitsSchema } },
     problems: [],
-    run: (path) => jsonAnswer(path.limits),
+    run: (path) => jsonResponse(path.limits),
   },
 ]

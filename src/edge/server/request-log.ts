@@ -5,15 +5,15 @@
 
 import type { Events } from '../../core/ports/index.ts'
 import type { Config } from '../config.ts'
-import type { Call } from '../http/index.ts'
-import type { Found } from './route.ts'
+import type { RequestCall } from '../http/index.ts'
+import type { RouteMatch } from './route.ts'
 
-export const REQUEST_ID = 'naru-request-id'
-const GIVEN = /^[A-Za-z0-9._-]{1,64}$/
+export const REQUEST_ID_HEADER = 'naru-request-id'
+const CLIENT_REQUEST_ID_PATTERN = /^[A-Za-z0-9._-]{1,64}$/
 
 export class RequestLog {
   readonly #events: Events
-  readonly #wanted: Config['accessLog']
+  readonly #mode: Config['accessLog']
   readonly #slowMs: number
   readonly #prefix: string
   #count = 0
@@ -24,28 +24,36 @@ export class RequestLog {
     { accessLog, slowRequestMs }: Pick<Config, 'accessLog' | 'slowRequestMs'>,
   ) {
     this.#events = events
-    this.#wanted = accessLog
+    this.#mode = accessLog
     this.#slowMs = slowRequestMs
     this.#prefix = `${nodeId}-${Date.now().toString(36)}-`
   }
 
   /** Returns the client's request id if it is safe to log, otherwise a new id. */
-  idOf({ headers }: Pick<Call, 'headers'>): string {
-    const given = headers[REQUEST_ID]
-    return given !== undefined && GIVEN.test(given) ? given : this.#prefix + (this.#count++).toString(36)
+  idOf({ headers }: Pick<RequestCall, 'headers'>): string {
+    const given = headers[REQUEST_ID_HEADER]
+    return given !== undefined && CLIENT_REQUEST_ID_PATTERN.test(given)
+      ? given
+      : this.#prefix + (this.#count++).toString(36)
   }
 
   /**
    * Called for every response. Sets the request id header if needed and writes the access log entry if enabled.
    * `seconds` is NaN for long polls and streams.
    */
-  answered(found: Found | null, call: Call, response: Response, code: string | null, seconds: number): void {
+  recordResponse(
+    found: RouteMatch | null,
+    call: RequestCall,
+    response: Response,
+    code: string | null,
+    seconds: number,
+  ): void {
     const { status } = response
-    const isLogged = this.#wanted !== 'off' && this.#isWanted(status, seconds * 1_000)
-    if (status < 400 && !isLogged && call.headers[REQUEST_ID] === undefined) return
+    const isLogged = this.#mode !== 'off' && this.#shouldLog(status, seconds * 1_000)
+    if (status < 400 && !isLogged && call.headers[REQUEST_ID_HEADER] === undefined) return
     // A forwarded request may already have an id from the leader.
-    const requestId = response.headers.get(REQUEST_ID) ?? this.idOf(call)
-    response.headers.set(REQUEST_ID, requestId)
+    const requestId = response.headers.get(REQUEST_ID_HEADER) ?? this.idOf(call)
+    response.headers.set(REQUEST_ID_HEADER, requestId)
     if (!isLogged) return
     this.#events.info('request', {
       requestId,
@@ -58,8 +66,8 @@ export class RequestLog {
     })
   }
 
-  #isWanted(status: number, ms: number): boolean {
-    if (this.#wanted === 'all') return true
-    return this.#wanted === 'errors' ? status >= 400 : ms >= this.#slowMs
+  #shouldLog(status: number, ms: number): boolean {
+    if (this.#mode === 'all') return true
+    return this.#mode === 'errors' ? status >= 400 : ms >= this.#slowMs
   }
 }

@@ -3,18 +3,18 @@
 
 import { RegExpRouter } from 'hono/router/reg-exp-router'
 import { Problem } from '../wire/index.ts'
-import type { Address, Method } from '../http/index.ts'
-import type { Found, Route } from './route.ts'
+import type { RouteParams, HttpMethod } from '../http/index.ts'
+import type { RouteMatch, Route } from './route.ts'
 
-const METHODS: readonly Method[] = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE']
+const METHODS: readonly HttpMethod[] = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE']
 const INTEGER = /^(?:0|[1-9][0-9]{0,15})$/
 /**
  * Maximum number of cached paths per method. Clients repeat the same few paths, and the cache is cleared when it is
  * full.
  */
-const KNOWN_MAX = 1_024
-const KNOWN_LENGTH_MAX = 512
-const NOWHERE: Address = {
+const CACHED_PATHS_MAX = 1_024
+const CACHED_PATH_LENGTH_MAX = 512
+const EMPTY_ADDRESS: RouteParams = {
   topic: '',
   partition: null,
   offset: 0,
@@ -32,32 +32,32 @@ const NOWHERE: Address = {
 export class Router {
   readonly #router = new RegExpRouter<Route>()
   /** Cache of recent matches by method and path. Paths that match no route are not cached. */
-  readonly #known = new Map<string, Map<string, Found>>(METHODS.map((method) => [method, new Map()]))
+  readonly #cache = new Map<string, Map<string, RouteMatch>>(METHODS.map((method) => [method, new Map()]))
 
   constructor(routes: Iterable<Route>) {
     for (const route of routes) this.#router.add(route.method, route.path.replaceAll(/\{(\w+)\}/g, ':$1'), route)
   }
 
   /** Returns the matching route, or null if there is none. HEAD matches only routes that declare it. */
-  find(method: string, path: string): Found | null {
-    const known = this.#known.get(method)
+  find(method: string, path: string): RouteMatch | null {
+    const known = this.#cache.get(method)
     return known?.get(path) ?? this.#match(method, path, known)
   }
 
-  #match(method: string, path: string, known: Map<string, Found> | undefined): Found | null {
+  #match(method: string, path: string, known: Map<string, RouteMatch> | undefined): RouteMatch | null {
     const [handlers, segments] = this.#router.match(method, path)
     const handler = handlers[0]
     if (handler === undefined) return null
     const [route, indices] = handler
-    const address = addressOf(indices as Readonly<Record<string, number>>, segments as readonly string[])
+    const address = parsePathParams(indices as Readonly<Record<string, number>>, segments as readonly string[])
     const found = { route, address }
-    if (known === undefined || address instanceof Problem || path.length > KNOWN_LENGTH_MAX) return found
-    if (known.size >= KNOWN_MAX) known.clear()
+    if (known === undefined || address instanceof Problem || path.length > CACHED_PATH_LENGTH_MAX) return found
+    if (known.size >= CACHED_PATHS_MAX) known.clear()
     known.set(path, found)
     return found
   }
 
-  methodsAt(path: string): Method[] {
+  methodsAt(path: string): HttpMethod[] {
     return METHODS.filter((method) => this.find(method, path) !== null)
   }
 }
@@ -66,17 +66,20 @@ export class Router {
  * Returns the index at which the path starts in `url`. The scheme and host are absent if the client sent no usable Host
  * header.
  */
-export function pathStart(url: string): number {
+export function urlPathStartIndex(url: string): number {
   return url.startsWith('/') ? 0 : url.indexOf('/', 8)
 }
 
 /** Parses the path parameters. `indices` maps each parameter name to its index in `segments`. */
-function addressOf(indices: Readonly<Record<string, number>>, segments: readonly string[]): Address | Problem {
-  let address: { -readonly [Name in keyof Address]: Address[Name] } | null = null
+function parsePathParams(
+  indices: Readonly<Record<string, number>>,
+  segments: readonly string[],
+): RouteParams | Problem {
+  let address: { -readonly [Name in keyof RouteParams]: RouteParams[Name] } | null = null
   for (const name in indices) {
-    const text = decoded(segments[indices[name]])
+    const text = decodeSegment(segments[indices[name]])
     if (text === null) return new Problem('malformed', 'The request path has invalid percent-encoding')
-    address ??= { ...NOWHERE }
+    address ??= { ...EMPTY_ADDRESS }
     switch (name) {
       case 'topic':
       case 'group':
@@ -94,21 +97,21 @@ function addressOf(indices: Readonly<Record<string, number>>, segments: readonly
       case 'broker': {
         const number = INTEGER.test(text) ? Number(text) : -1
         const min = name === 'broker' ? 1 : 0
-        if (number < min || !Number.isSafeInteger(number)) return notANumber(name, min, text)
+        if (number < min || !Number.isSafeInteger(number)) return invalidIntegerProblem(name, min, text)
         address[name] = number
       }
     }
   }
-  return address ?? NOWHERE
+  return address ?? EMPTY_ADDRESS
 }
 
-function notANumber(name: string, min: number, text: string): Problem {
+function invalidIntegerProblem(name: string, min: number, text: string): Problem {
   return new Problem('invalid', `The ${name} in the path must be an integer of at least ${min}`, {
     [name]: text.slice(0, 64),
   })
 }
 
-function decoded(segment: string): string | null {
+function decodeSegment(segment: string): string | null {
   if (!segment.includes('%')) return segment
   try {
     return decodeURIComponent(segment)

@@ -1,17 +1,17 @@
 // The route table. It contains every route except /v1/peer, which the server handles even before the broker has
 // started.
 
-import { pageAnswer, pagePaths } from '../console/index.ts'
+import { pageResponse, pagePaths } from '../console/index.ts'
 import { Problem } from '../wire/index.ts'
 import {
-  bodyAnswer,
-  problemAnswer,
-  type Call,
-  type Operation,
-  Query,
-  type Address,
-  liftIdleLimit,
-  setIdleLimit,
+  bodyResponse,
+  problemResponse,
+  type RequestCall,
+  type ControlOperation,
+  QueryParams,
+  type RouteParams,
+  disableIdleTimeout,
+  restoreIdleTimeout,
 } from '../http/index.ts'
 import {
   clusterOperations,
@@ -24,31 +24,31 @@ import {
   topicListOperations,
 } from '../api/admin/index.ts'
 import { brokerOperations, replicaOperations, verifyOperations } from '../api/replication/index.ts'
-import { controlHandler } from './control.ts'
+import { createControlHandler } from './control.ts'
 import { groupOffsetOperations, groupOperations, groupListOperations, pollMember } from '../api/groups/index.ts'
 import { archiveOperations } from '../api/archive/index.ts'
-import { plainOperations } from './operations.ts'
-import { queueOperations, lookAtQueue, receive } from '../api/queues/index.ts'
-import { cronOperations, scheduledOperations } from '../api/schedules/index.ts'
-import { transactionOperations, produceTopics } from '../api/transactions/index.ts'
-import { asyncApiText } from './document/asyncapi.ts'
-import { type DataId, dataOperations } from './document/data-operations.ts'
-import { clientDocumentText } from './document/client-document.ts'
-import { runbookAnswer, runbookPaths } from './document/runbooks.ts'
-import { openApiText } from './openapi.ts'
+import { monitoringOperations } from './operations.ts'
+import { queueOperations, peekQueue, receiveFromQueue } from '../api/queues/index.ts'
+import { cronOperations, scheduledRecordOperations } from '../api/schedules/index.ts'
+import { transactionOperations, produceToTopicsAtomically } from '../api/transactions/index.ts'
+import { generateAsyncApiDocument } from './document/asyncapi.ts'
+import { type DataOperationId, dataOperations } from './document/data-operations.ts'
+import { generateClientOpenApiDocument } from './document/client-document.ts'
+import { runbookResponse, runbookPaths } from './document/runbooks.ts'
+import { generateOpenApiDocument } from './openapi.ts'
 import {
-  fetchValue,
+  fetchRecordValue,
   searchRecords,
   fetchBatches,
   fetchRecords,
-  asksForEvents,
-  readStreamCall,
+  prefersEventStream,
+  parseEventStreamRequest,
   produceBatches,
-  produce,
+  produceRecords,
 } from '../api/records/index.ts'
-import type { Edge, Route } from './route.ts'
+import type { RouteContext, Route } from './route.ts'
 
-type Serving = Omit<Route, 'method' | 'path' | 'operation'>
+type RouteBinding = Omit<Route, 'method' | 'path' | 'operation'>
 
 const READS_TOPIC = [['read', 'topic']] as const
 const CONSUMES_QUEUE = [
@@ -60,18 +60,34 @@ const WRITES = [['write', 'topic']] as const
 const WRITES_SEVERAL = [['write', 'any-topic']] as const
 
 /** The routing rules, permissions and handler of each documented record operation. */
-const dataServing: Readonly<Record<DataId, Serving>> = {
-  produce: { leader: 'topic', needs: WRITES, label: 'produce', createsTopic: true, handle: onData(produce) },
-  produceToPartition: { leader: 'partition', needs: WRITES, label: 'produceToPartition', handle: onData(produce) },
-  produceBatches: { leader: 'partition', needs: WRITES, label: 'produceBatches', handle: onData(produceBatches) },
-  produceTopics: { leader: 'any', needs: WRITES_SEVERAL, label: 'produceTopics', handle: onTopics },
+const dataRouteBindings: Readonly<Record<DataOperationId, RouteBinding>> = {
+  produce: {
+    leader: 'topic',
+    needs: WRITES,
+    label: 'produce',
+    createsTopic: true,
+    handle: withDataPath(produceRecords),
+  },
+  produceToPartition: {
+    leader: 'partition',
+    needs: WRITES,
+    label: 'produceToPartition',
+    handle: withDataPath(produceRecords),
+  },
+  produceBatches: { leader: 'partition', needs: WRITES, label: 'produceBatches', handle: withDataPath(produceBatches) },
+  produceTopics: { leader: 'any', needs: WRITES_SEVERAL, label: 'produceTopics', handle: handleAtomicProduce },
   fetch: { leader: 'topic', needs: READS_TOPIC, label: 'fetch', handle: recordsOrEvents },
   fetchPartition: { leader: 'partition', needs: READS_TOPIC, label: 'fetchPartition', handle: recordsOrEvents },
   fetchTopics: { leader: 'topics', needs: READS_TOPICS, label: 'fetchTopics', handle: recordsOrEvents },
-  stream: { leader: 'topic', needs: READS_TOPIC, label: 'control', isStream: true, handle: stream },
-  streamTopics: { leader: 'topics', needs: READS_TOPICS, label: 'control', isStream: true, handle: stream },
-  fetchBatches: { leader: 'partition', needs: READS_TOPIC, label: 'fetchBatches', handle: onData(fetchBatches) },
-  getRecordValue: { leader: 'partition', needs: READS_TOPIC, label: 'getRecordValue', handle: onData(fetchValue) },
+  stream: { leader: 'topic', needs: READS_TOPIC, label: 'control', isStream: true, handle: handleEventStream },
+  streamTopics: { leader: 'topics', needs: READS_TOPICS, label: 'control', isStream: true, handle: handleEventStream },
+  fetchBatches: { leader: 'partition', needs: READS_TOPIC, label: 'fetchBatches', handle: withDataPath(fetchBatches) },
+  getRecordValue: {
+    leader: 'partition',
+    needs: READS_TOPIC,
+    label: 'getRecordValue',
+    handle: withDataPath(fetchRecordValue),
+  },
   poll: {
     leader: 'group',
     needs: [
@@ -79,14 +95,20 @@ const dataServing: Readonly<Record<DataId, Serving>> = {
       ['read', 'group-topics'],
     ],
     label: 'poll',
-    handle: onData(pollMember),
+    handle: withDataPath(pollMember),
   },
-  receive: { leader: 'queue', needs: CONSUMES_QUEUE, label: 'receive', handle: onData(receive) },
-  search: { leader: 'topic', needs: READS_TOPIC, label: 'control', isStream: true, handle: onData(searchRecords) },
-  getQueueRecords: { leader: 'queue', needs: READS_TOPIC, label: 'control', handle: onData(lookAtQueue) },
+  receive: { leader: 'queue', needs: CONSUMES_QUEUE, label: 'receive', handle: withDataPath(receiveFromQueue) },
+  search: {
+    leader: 'topic',
+    needs: READS_TOPIC,
+    label: 'control',
+    isStream: true,
+    handle: withDataPath(searchRecords),
+  },
+  getQueueRecords: { leader: 'queue', needs: READS_TOPIC, label: 'control', handle: withDataPath(peekQueue) },
 }
 
-const controlOperations: readonly Operation[] = [
+const controlOperations: readonly ControlOperation[] = [
   ...topicListOperations,
   ...topicOperations,
   ...producerOperations,
@@ -94,10 +116,10 @@ const controlOperations: readonly Operation[] = [
   ...groupOperations,
   ...groupOffsetOperations,
   ...queueOperations,
-  ...scheduledOperations,
+  ...scheduledRecordOperations,
   ...cronOperations,
   ...transactionOperations,
-  ...plainOperations,
+  ...monitoringOperations,
   ...healthOperations,
   ...brokerOperations,
   ...statsOperations,
@@ -113,88 +135,96 @@ export const routes: readonly Route[] = [
   ...controlOperations.map(controlRoute),
   ...dataOperations.map((operation) => {
     const { id, method, path } = operation
-    return { method, path, operation, ...dataServing[id] }
+    return { method, path, operation, ...dataRouteBindings[id] }
   }),
-  { ...openRoute('/v1/ws', socket), needs: 'admitted', isStream: true },
+  { ...openRoute('/v1/ws', handleWebSocket), needs: 'admitted', isStream: true },
   openRoute('/openapi.json', openApiHandler()),
   openRoute(
     '/openapi-client.json',
-    documentHandler(() => clientDocumentText(openApiText(routes))),
+    documentHandler(() => generateClientOpenApiDocument(generateOpenApiDocument(routes))),
   ),
-  openRoute('/asyncapi.json', documentHandler(asyncApiText)),
-  ...runbookPaths.map((page) => openRoute(page, () => runbookAnswer(page))),
+  openRoute('/asyncapi.json', documentHandler(generateAsyncApiDocument)),
+  ...runbookPaths.map((page) => openRoute(page, () => runbookResponse(page))),
   ...pagePaths.map((page) =>
-    openRoute(page, (_edge, _address, { headers }) => pageAnswer(page, headers['if-none-match'])),
+    openRoute(page, (_edge, _address, { headers }) => pageResponse(page, headers['if-none-match'])),
   ),
 ]
 
-function controlRoute(operation: Operation): Route {
+function controlRoute(operation: ControlOperation): Route {
   const { method, path, leader, needs, label = 'control' } = operation
-  return { method, path, leader, needs, label, operation, handle: controlHandler(operation) }
+  return { method, path, leader, needs, label, operation, handle: createControlHandler(operation) }
 }
 
 function openRoute(path: string, handle: Route['handle']): Route {
   return { method: 'GET', path, leader: 'any', needs: 'open', label: 'control', operation: null, handle }
 }
 
-function onData(
-  handle: (data: Edge['data'], address: Address, call: Call) => Response | Promise<Response>,
+function withDataPath(
+  handle: (data: RouteContext['data'], address: RouteParams, call: RequestCall) => Response | Promise<Response>,
 ): Route['handle'] {
   return ({ data }, address, call) => handle(data, address, call)
 }
 
-function onTopics({ data }: Edge, _address: Address, call: Call): Promise<Response> {
-  return produceTopics(data, call)
+function handleAtomicProduce({ data }: RouteContext, _address: RouteParams, call: RequestCall): Promise<Response> {
+  return produceToTopicsAtomically(data, call)
 }
 
 /** Returns a function that serves a document. The document is generated on the first request and then cached. */
-function documentAnswer(text: () => string): () => Response {
+function lazyDocumentResponse(text: () => string): () => Response {
   let made: Uint8Array | null = null
-  return () => bodyAnswer((made ??= new TextEncoder().encode(text())), 'application/json')
+  return () => bodyResponse((made ??= new TextEncoder().encode(text())), 'application/json')
 }
 
 function documentHandler(text: () => string): Route['handle'] {
-  const answer = documentAnswer(text)
+  const respond = lazyDocumentResponse(text)
   return (_edge, _address, { queryText }) => {
-    const query = Query.parse(queryText, [])
-    return query instanceof Problem ? problemAnswer(query) : answer()
+    const query = QueryParams.parse(queryText, [])
+    return query instanceof Problem ? problemResponse(query) : respond()
   }
 }
 
 /** Serves the OpenAPI document. `streams=false` omits the event stream routes, which some tools cannot process. */
 function openApiHandler(): Route['handle'] {
-  const whole = documentAnswer(() => openApiText(routes))
-  const withoutStreams = documentAnswer(() => openApiText(routes.filter((route) => route.handle !== stream)))
+  const fullDocument = lazyDocumentResponse(() => generateOpenApiDocument(routes))
+  const withoutStreams = lazyDocumentResponse(() =>
+    generateOpenApiDocument(routes.filter((route) => route.handle !== handleEventStream)),
+  )
   return (_edge, _address, { queryText }) => {
-    const query = Query.parse(queryText, ['streams'])
+    const query = QueryParams.parse(queryText, ['streams'])
     const streams = query instanceof Problem ? query : query.oneOf('streams', ['true', 'false'], 'true')
-    if (streams instanceof Problem) return problemAnswer(streams)
-    return streams === 'true' ? whole() : withoutStreams()
+    if (streams instanceof Problem) return problemResponse(streams)
+    return streams === 'true' ? fullDocument() : withoutStreams()
   }
 }
 
-function recordsOrEvents(edge: Edge, address: Address, call: Call): Promise<Response> {
-  return asksForEvents(call.headers) ? stream(edge, address, call) : fetchRecords(edge.data, address, call)
+function recordsOrEvents(edge: RouteContext, address: RouteParams, call: RequestCall): Promise<Response> {
+  return prefersEventStream(call.headers)
+    ? handleEventStream(edge, address, call)
+    : fetchRecords(edge.data, address, call)
 }
 
-async function stream({ data, push }: Edge, address: Address, call: Call): Promise<Response> {
-  const asked = readStreamCall(address, call, data.broker.nowMs())
-  if (asked instanceof Problem) return problemAnswer(asked)
-  liftIdleLimit(call)
-  const response = await push.stream(asked, call.caller, () => setIdleLimit(call))
-  return response instanceof Problem ? problemAnswer(response) : response
+async function handleEventStream(
+  { data, push }: RouteContext,
+  address: RouteParams,
+  call: RequestCall,
+): Promise<Response> {
+  const streamRequest = parseEventStreamRequest(address, call, data.broker.nowMs())
+  if (streamRequest instanceof Problem) return problemResponse(streamRequest)
+  disableIdleTimeout(call)
+  const response = await push.stream(streamRequest, call.caller, () => restoreIdleTimeout(call))
+  return response instanceof Problem ? problemResponse(response) : response
 }
 
-function socket(
-  { push }: Edge,
-  _address: Address,
-  { request, caller, headers, queryText, connection }: Call,
+function handleWebSocket(
+  { push }: RouteContext,
+  _address: RouteParams,
+  { request, caller, headers, queryText, connection }: RequestCall,
 ): Response {
-  const query = Query.parse(queryText, [])
-  if (query instanceof Problem) return problemAnswer(query)
+  const query = QueryParams.parse(queryText, [])
+  if (query instanceof Problem) return problemResponse(query)
   if (connection === null)
-    return problemAnswer(new Problem('unsupported', 'WebSockets are not available without a network connection'))
+    return problemResponse(new Problem('unsupported', 'WebSockets are not available without a network connection'))
   const refusal = push.upgrade(request, caller, headers['sec-websocket-protocol'], connection)
   // After an upgrade Bun ignores the returned Response.
-  return refusal === null ? new Response(null) : problemAnswer(refusal)
+  return refusal === null ? new Response(null) : problemResponse(refusal)
 }

@@ -10,48 +10,48 @@ import type { Broker } from '../../core/broker/index.ts'
 import type { Events, Meter } from '../../core/ports/index.ts'
 import type { Config } from '../config.ts'
 import { type LimitsView, Problem } from '../wire/index.ts'
-import { pathStart } from './router.ts'
+import { urlPathStartIndex } from './router.ts'
 import {
-  jsonAnswer,
-  problemAnswer,
+  jsonResponse,
+  problemResponse,
   type Connection,
-  type HeaderBag,
-  type PushDoor,
-  type Monitor,
-  IDLE_S,
+  type RequestHeaderMap,
+  type PushUpgradeHandler,
+  type ProcessMonitor,
+  CONNECTION_IDLE_TIMEOUT_S,
 } from '../http/index.ts'
-import { type App, createApp, type RequestCounts } from './app.ts'
-import type { AdmissionRules } from './door/admissions.ts'
-import { Door } from './door/door.ts'
-import { Hosts } from './door/hosts.ts'
+import { type HttpApplication, createHttpApp, type RequestMetricsRecorder } from './app.ts'
+import type { AdmissionDeps } from './door/admissions.ts'
+import { HostOriginGuard } from './door/door.ts'
+import { HostAllowlist } from './door/hosts.ts'
 import { RequestLog } from './request-log.ts'
-import { Listeners } from './listeners.ts'
-import type { AskPeer } from './pass-on/passage.ts'
+import { PortListeners } from './listeners.ts'
+import type { PeerRequestSender } from './pass-on/passage.ts'
 import type { Tracer } from './tracing/tracer.ts'
 import { version } from '../../../package.json'
 
-export interface ServerWorld extends AdmissionRules {
+export interface HttpServerDeps extends AdmissionDeps {
   readonly events: Events
   /** Request metrics, updated when a request reaches the broker and when it completes. */
-  readonly counts: RequestCounts
+  readonly counts: RequestMetricsRecorder
   readonly meter: Meter
-  readonly monitor: Monitor
+  readonly monitor: ProcessMonitor
   /** Renders the metrics in the format that the Accept header requests. */
   metrics(accept: string | undefined): Promise<{ readonly contentType: string; readonly text: string }>
-  readonly push: PushDoor
+  readonly push: PushUpgradeHandler
   /** Limits derived from the resources that the operating system grants this process. */
   readonly limits: LimitsView
   /** Null if TLS is disabled. */
-  readonly certificates: ServedCertificates | null
-  readonly askPeer?: AskPeer | undefined
+  readonly certificates: ActiveTlsCertificates | null
+  readonly askPeer?: PeerRequestSender | undefined
   readonly tracer?: Tracer | null
 }
 
 /** The current TLS certificates, as Bun TLS options. */
-export interface ServedCertificates {
-  readonly ofServer: Bun.TLSOptions
+export interface ActiveTlsCertificates {
+  readonly serverTls: Bun.TLSOptions
   /** TLS options for outgoing connections to other brokers. */
-  readonly ofClient: Bun.TLSOptions
+  readonly clientTls: Bun.TLSOptions
 }
 
 export interface HttpServer {
@@ -60,30 +60,30 @@ export interface HttpServer {
   /** Serves new connections with the current certificate. Throws if a new listener cannot be opened. */
   renewTls(): void
   /** Starts routing client requests to `broker`. */
-  open(broker: Broker, world: ServerWorld): void
+  open(broker: Broker, deps: HttpServerDeps): void
   /** Handles a request that did not arrive through the HTTP listener. */
-  answer(request: Request): Response | Promise<Response>
+  handleRequest(request: Request): Response | Promise<Response>
   /**
    * Stops accepting connections, waits for in-flight requests and then calls `afterDrain`. Closes any remaining
    * connections after `drainMs`.
    */
-  stop(drainMs: number, whenAnswered: () => Promise<void>): Promise<void>
+  stop(drainMs: number, afterDrain: () => Promise<void>): Promise<void>
 }
 
 const BODY_BYTES_PER_S = 64 * 1024
 const LINGER_MS = 200
 const HEARTBEAT_MS = 15_000
 
-function appOf(broker: Broker, config: Config, door: Door, world: ServerWorld): App {
-  return createApp(broker, {
+function buildApp(broker: Broker, config: Config, guard: HostOriginGuard, deps: HttpServerDeps): HttpApplication {
+  return createHttpApp(broker, {
     clusterId: broker.identity.clusterId,
     nodeId: broker.identity.nodeId,
     version,
-    door,
-    gate: world.gate,
-    quotas: world.quotas ?? null,
-    strangers: world.strangers ?? null,
-    audit: world.audit ?? null,
+    hostOriginGuard: guard,
+    gate: deps.gate,
+    quotas: deps.quotas ?? null,
+    strangers: deps.strangers ?? null,
+    audit: deps.audit ?? null,
     uploads: {
       requestBytesMax: config.requestBytesMax,
       bodyMs: config.bodyMs,
@@ -92,18 +92,18 @@ function appOf(broker: Broker, config: Config, door: Door, world: ServerWorld): 
     },
     lingerMs: LINGER_MS,
     heartbeatMs: HEARTBEAT_MS,
-    push: world.push,
-    limits: world.limits,
-    counts: world.counts,
-    meter: world.meter,
-    monitor: world.monitor,
-    metrics: (accept) => world.metrics(accept),
-    tlsOfClient: () => world.certificates?.ofClient,
-    askPeer: world.askPeer,
-    log: new RequestLog(broker.identity.nodeId, world.events, config),
-    tracer: world.tracer,
+    push: deps.push,
+    limits: deps.limits,
+    counts: deps.counts,
+    meter: deps.meter,
+    monitor: deps.monitor,
+    metrics: (accept) => deps.metrics(accept),
+    tlsOfClient: () => deps.certificates?.clientTls,
+    askPeer: deps.askPeer,
+    log: new RequestLog(broker.identity.nodeId, deps.events, config),
+    tracer: deps.tracer,
     onFailure(error, requestId) {
-      world.events.error('request-failed', {
+      deps.events.error('request-failed', {
         requestId: requestId ?? null,
         error: error instanceof Error ? (error.stack ?? error.message) : String(error),
       })
@@ -113,27 +113,27 @@ function appOf(broker: Broker, config: Config, door: Door, world: ServerWorld): 
   })
 }
 
-export interface Listening {
+export interface HttpListenOptions {
   /** Handles the WebSockets of clients and of other brokers. */
   readonly websocket: Bun.WebSocketHandler<unknown>
   readonly peerPath: string
   /** Upgrades another broker's request on `peerPath` to a WebSocket. Returns null on success. */
   upgradePeer(request: Request, connection: Connection): Problem | null
   /** Called for every client request. Returns an error if its connection must be closed, otherwise null. */
-  connectionRefusalOf(request: Request, connection: Connection): Problem | null
+  checkConnection(request: Request, connection: Connection): Problem | null
   /** Explains why the start is blocked and how to unblock it. Returns null if the start needs no intervention. */
   startBlocker?(): string | null
-  readonly certificates: ServedCertificates | null
+  readonly certificates: ActiveTlsCertificates | null
   /** Directs all new connections to the newest of the `listeners` listeners on `port`. */
   preferNewest(port: number, listeners: number): void
 }
 
-export function listen(config: Config, listening: Listening): HttpServer {
+export function startHttpServer(config: Config, listening: HttpListenOptions): HttpServer {
   const { certificates } = listening
-  let app: App | null = null
-  let gate: ServerWorld['gate'] | null = null
-  const door = new Door({
-    hosts: Hosts.of(config),
+  let app: HttpApplication | null = null
+  let gate: HttpServerDeps['gate'] | null = null
+  const guard = new HostOriginGuard({
+    hosts: HostAllowlist.fromConfig(config),
     allowedOrigins: config.allowOrigins,
     scheme: certificates === null ? 'http' : 'https',
     needsCredential(headers) {
@@ -143,15 +143,15 @@ export function listen(config: Config, listening: Listening): HttpServer {
     },
   })
   const peer = (request: Request, connection: Connection): Response => {
-    const refusal = door.peerRefusalOf(request, headersOf(request)) ?? listening.upgradePeer(request, connection)
-    return refusal === null ? new Response(null) : problemAnswer(refusal)
+    const refusal = guard.checkPeerRequest(request, headersOf(request)) ?? listening.upgradePeer(request, connection)
+    return refusal === null ? new Response(null) : problemResponse(refusal)
   }
-  const listeners = new Listeners({
+  const listeners = new PortListeners({
     settings: {
       hostname: config.host,
       port: config.port,
       http2: config.http2,
-      idleTimeout: IDLE_S,
+      idleTimeout: CONNECTION_IDLE_TIMEOUT_S,
       // Streaming uploads have no size limit. Buffered bodies are limited by the code that reads them.
       maxRequestBodySize: Number.MAX_SAFE_INTEGER,
       error: (error) => {
@@ -160,13 +160,13 @@ export function listen(config: Config, listening: Listening): HttpServer {
       },
       websocket: listening.websocket,
     },
-    tls: certificates && (() => certificates.ofServer),
+    tls: certificates && (() => certificates.serverTls),
     preferNewest: (port, count) => listening.preferNewest(port, count),
     fetch: (request, connection) => {
-      if (isAt(listening.peerPath, request.url)) return peer(request, connection)
-      const refusal = listening.connectionRefusalOf(request, connection)
-      if (refusal !== null) return overBound(request, door, refusal)
-      return app === null ? whileStarting(request, door, listening) : app.fetch(request, connection)
+      if (hasPath(listening.peerPath, request.url)) return peer(request, connection)
+      const refusal = listening.checkConnection(request, connection)
+      if (refusal !== null) return respondOverConnectionLimit(request, guard, refusal)
+      return app === null ? respondWhileStarting(request, guard, listening) : app.fetch(request, connection)
     },
   })
   const { port, url } = listeners
@@ -174,35 +174,35 @@ export function listen(config: Config, listening: Listening): HttpServer {
     port,
     url,
     renewTls: () => listeners.renew(),
-    open(broker, world) {
-      gate = world.gate
-      app = appOf(broker, config, door, world)
+    open(broker, deps) {
+      gate = deps.gate
+      app = buildApp(broker, config, guard, deps)
     },
-    answer: (request) => (app === null ? whileStarting(request, door, listening) : app.fetch(request)),
-    stop(drainMs, whenAnswered) {
+    handleRequest: (request) => (app === null ? respondWhileStarting(request, guard, listening) : app.fetch(request)),
+    stop(drainMs, afterDrain) {
       app?.stop(drainMs)
-      return listeners.stop(drainMs, whenAnswered)
+      return listeners.stop(drainMs, afterDrain)
     },
   }
 }
 
 /** Handles a request while the broker is starting. Only liveness probes succeed. */
-function whileStarting(request: Request, door: Door, listening: Listening): Response {
-  const refusal = door.refusalOf(request, headersOf(request))
-  if (refusal !== null) return problemAnswer(refusal)
-  if (isLivenessProbe(request)) return jsonAnswer({ status: 'ok' })
+function respondWhileStarting(request: Request, guard: HostOriginGuard, listening: HttpListenOptions): Response {
+  const refusal = guard.checkRequest(request, headersOf(request))
+  if (refusal !== null) return problemResponse(refusal)
+  if (isLivenessProbe(request)) return jsonResponse({ status: 'ok' })
   const blocker = listening.startBlocker?.() ?? null
-  if (blocker !== null) return problemAnswer(new Problem('loading', `${blocker} The request had no effect.`))
-  return problemAnswer(new Problem('loading', 'The broker is starting. The request had no effect. Retry shortly.'))
+  if (blocker !== null) return problemResponse(new Problem('loading', `${blocker} The request had no effect.`))
+  return problemResponse(new Problem('loading', 'The broker is starting. The request had no effect. Retry shortly.'))
 }
 
 /**
  * Handles a request on a connection that exceeds the connection limit. Liveness probes still succeed, so that an
  * orchestrator does not kill a broker that is merely busy.
  */
-function overBound(request: Request, door: Door, refusal: Problem): Response {
-  const isProbe = isLivenessProbe(request) && door.refusalOf(request, headersOf(request)) === null
-  return isProbe ? jsonAnswer({ status: 'ok' }, 200, { connection: 'close' }) : problemAnswer(refusal)
+function respondOverConnectionLimit(request: Request, guard: HostOriginGuard, refusal: Problem): Response {
+  const isProbe = isLivenessProbe(request) && guard.checkRequest(request, headersOf(request)) === null
+  return isProbe ? jsonResponse({ status: 'ok' }, 200, { connection: 'close' }) : problemResponse(refusal)
 }
 
 function isLivenessProbe({ method, url }: Request): boolean {
@@ -210,12 +210,12 @@ function isLivenessProbe({ method, url }: Request): boolean {
 }
 
 /** Returns true if `url` has exactly this path. Compares the suffix first, which rules out almost every request. */
-function isAt(path: string, url: string): boolean {
-  return url.endsWith(path) && url.length === pathStart(url) + path.length
+function hasPath(path: string, url: string): boolean {
+  return url.endsWith(path) && url.length === urlPathStartIndex(url) + path.length
 }
 
-function headersOf(request: Request): HeaderBag {
-  return request.headers.toJSON() as HeaderBag
+function headersOf(request: Request): RequestHeaderMap {
+  return request.headers.toJSON() as RequestHeaderMap
 }
 
 function raise(error: BrokenInvariant): never {

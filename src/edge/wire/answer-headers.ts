@@ -1,7 +1,7 @@
 // Security headers for every response except console pages, which have their own policy. Browsers must not sniff the
 // content type, cache the response, or embed it in another site's page, which could use that to probe for topics.
 
-export const EVERY_ANSWER = {
+export const COMMON_RESPONSE_HEADERS = {
   'x-content-type-options': 'nosniff',
   'cache-control': 'no-store',
   'cross-origin-resource-policy': 'same-origin',

@@ -13,10 +13,12 @@ import { isTopicId, limits, type TopicId } from '../../core/base/index.ts'
 import type { CursorEntry } from '../../core/contracts/index.ts'
 import { Problem } from './problems/problem.ts'
 
-const WHOLE = '(0|[1-9][0-9]{0,15})'
-const PLACE = new RegExp(`^${WHOLE}\\.${WHOLE}(?:-${WHOLE})?(?:\\.${WHOLE})?$`)
+const INTEGER_PATTERN = '(0|[1-9][0-9]{0,15})'
+const POSITION_PATTERN = new RegExp(
+  `^${INTEGER_PATTERN}\\.${INTEGER_PATTERN}(?:-${INTEGER_PATTERN})?(?:\\.${INTEGER_PATTERN})?$`,
+)
 
-export interface CursorPlace {
+export interface CursorPosition {
   readonly topicId: TopicId
   readonly partition: number
   readonly offset: number
@@ -27,25 +29,25 @@ export interface CursorPlace {
 }
 
 /** Encodes positions as a cursor. Positions of the same topic must be adjacent, because its id is written only once. */
-export function writeCursor(places: Iterable<CursorPlace>): string {
+export function writeCursor(positions: Iterable<CursorPosition>): string {
   let text = ''
   let topicId: TopicId | null = null
-  for (const place of places) {
-    if (place.topicId !== topicId) {
-      topicId = place.topicId
+  for (const position of positions) {
+    if (position.topicId !== topicId) {
+      topicId = position.topicId
       text += text === '' ? topicId : `_${topicId}`
-    } else if (place.offset === 0) {
+    } else if (position.offset === 0) {
       continue
     }
-    text += `_${place.partition}.${place.offset}`
-    if (place.read !== undefined && place.read > 0) text += `-${place.read}`
-    if (place.epoch !== null) text += `.${place.epoch}`
+    text += `_${position.partition}.${position.offset}`
+    if (position.read !== undefined && position.read > 0) text += `-${position.read}`
+    if (position.epoch !== null) text += `.${position.epoch}`
   }
   return text
 }
 
 export function readCursor(text: string, parameter = 'cursor'): CursorEntry[] | Problem {
-  if (text.length > limits.CURSOR_BYTES_MAX) return notACursor(parameter, 'is longer than 8 KiB')
+  if (text.length > limits.CURSOR_BYTES_MAX) return invalidCursorProblem(parameter, 'is longer than 8 KiB')
   const entries: CursorEntry[] = []
   const seen = new Set<string>()
   let topicId: TopicId | null = null
@@ -53,31 +55,31 @@ export function readCursor(text: string, parameter = 'cursor'): CursorEntry[] | 
   for (const part of text.split('_')) {
     if (isTopicId(part)) {
       if (!isNamed || (topicId === null && entries.length > 0))
-        return notACursor(parameter, 'is truncated or malformed')
+        return invalidCursorProblem(parameter, 'is truncated or malformed')
       topicId = part
       isNamed = false
       continue
     }
-    const entry = readPlace(part, topicId)
-    if (entry === null) return notACursor(parameter, 'is truncated or malformed')
-    const place = `${topicId ?? ''}/${entry.partition}`
-    if (seen.has(place)) return notACursor(parameter, `lists partition ${entry.partition} twice`)
-    seen.add(place)
+    const entry = parsePosition(part, topicId)
+    if (entry === null) return invalidCursorProblem(parameter, 'is truncated or malformed')
+    const position = `${topicId ?? ''}/${entry.partition}`
+    if (seen.has(position)) return invalidCursorProblem(parameter, `lists partition ${entry.partition} twice`)
+    seen.add(position)
     entries.push(entry)
     isNamed = true
   }
-  return isNamed ? entries : notACursor(parameter, 'is truncated')
+  return isNamed ? entries : invalidCursorProblem(parameter, 'is truncated')
 }
 
-function readPlace(part: string, topicId: TopicId | null): CursorEntry | null {
-  const found = PLACE.exec(part)
+function parsePosition(part: string, topicId: TopicId | null): CursorEntry | null {
+  const found = POSITION_PATTERN.exec(part)
   if (found === null) return null
   const [partition, offset, read, epoch] = found.slice(1).map((text) => (text === undefined ? null : Number(text)))
   if (!Number.isSafeInteger(offset) || partition! >= limits.PARTITIONS_PER_TOPIC_MAX || read! > offset!) return null
   return { topicId, partition: partition!, offset: offset!, epoch, ...(read !== null && { read }) }
 }
 
-function notACursor(parameter: string, what: string): Problem {
+function invalidCursorProblem(parameter: string, what: string): Problem {
   return new Problem(
     'malformed',
     `${parameter} ${what}. Use the cursor from a response, or partition.offset pairs such as 0.42_1.17.`,

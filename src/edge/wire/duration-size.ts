@@ -8,29 +8,29 @@ const BYTES_BY_UNIT: Readonly<Record<string, number>> = { B: 1, KiB: 1024, MiB: 
 const AMOUNT = /^([0-9]{1,16})([A-Za-z]+)$/
 
 /** Parses a duration to milliseconds. Returns null if the text is invalid. */
-export function durationMs(text: string): number | null {
-  return amount(text, MS_BY_UNIT)
+export function parseDurationMs(text: string): number | null {
+  return parseWithUnit(text, MS_BY_UNIT)
 }
 
 /** Parses a size to bytes. Returns null if the text is invalid. */
-export function sizeBytes(text: string): number | null {
-  return amount(text, BYTES_BY_UNIT)
+export function parseSizeBytes(text: string): number | null {
+  return parseWithUnit(text, BYTES_BY_UNIT)
 }
 
-export function notADuration(name: string): Problem {
+export function invalidDurationProblem(name: string): Problem {
   return new Problem('malformed', `${name} must be a duration with a unit, such as 250ms, 30s, 5m, 2h or 7d`, {
     parameter: name,
   })
 }
 
-export function notASize(name: string): Problem {
+export function invalidSizeProblem(name: string): Problem {
   return new Problem('malformed', `${name} must be a size with a unit, such as 512B, 64KiB or 1MiB`, {
     parameter: name,
   })
 }
 
 /** Parses an integer with one of the given units. Returns null if it is invalid or exceeds the safe integer range. */
-function amount(text: string, units: Readonly<Record<string, number>>): number | null {
+function parseWithUnit(text: string, units: Readonly<Record<string, number>>): number | null {
   const match = AMOUNT.exec(text)
   if (match === null || !Object.hasOwn(units, match[2])) return null
   const value = Number(match[1]) * units[match[2]]

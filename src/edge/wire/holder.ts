@@ -5,18 +5,18 @@
 import { Problem } from './problems/problem.ts'
 
 /** A caller for which ownership proofs can be created and verified. */
-export interface Holder {
+export interface ResourceOwner {
   readonly principal: string
   /** Returns this caller's proof for a resource. Empty if callers are not distinguished. */
   proofOf(thing: string): string
   /** Whether the proof was issued to this caller for the resource. Always true if access is open. */
-  holds(thing: string, proof: string): boolean
+  verifyProof(thing: string, proof: string): boolean
 }
 
 /** The regular expression source that matches an ownership proof. */
-export const PROOF = '[a-z2-7]{8}'
+export const OWNERSHIP_PROOF_PATTERN = '[a-z2-7]{8}'
 
-export function notHeld({ principal }: Holder, what: string): Problem {
+export function notOwnerProblem({ principal }: ResourceOwner, what: string): Problem {
   return new Problem('not-allowed', `This ${what} was issued to another principal and cannot be used by ${principal}`, {
     principal,
   })

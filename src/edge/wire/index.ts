@@ -1,136 +1,141 @@
-export { EVERY_ANSWER } from './answer-headers.ts'
+export { COMMON_RESPONSE_HEADERS } from './answer-headers.ts'
 export { readJsonBody } from './bodies/json-body.ts'
-export { LinedBody } from './bodies/lined-body.ts'
-export { NdjsonRecords, NdjsonValues, type PointerPath } from './bodies/ndjson-body.ts'
-export { readFormBody, readRawBody, TextLines } from './bodies/raw-body.ts'
-export { type GivenParameters, RecordParameters } from './bodies/record-parameters.ts'
-export type { LaterMembers, RecordSink } from './bodies/record-sink.ts'
-export { SizeCheck } from './bodies/size-check.ts'
-export { openTopicsBody, readTopicsRecords } from './bodies/topics-body.ts'
-export { type CursorPlace, readCursor, writeCursor } from './cursor.ts'
-export { durationMs, notADuration, notASize, sizeBytes } from './duration-size.ts'
-export { type Holder, notHeld, PROOF } from './holder.ts'
+export { LineBodyParser } from './bodies/lined-body.ts'
+export { NdjsonRecordParser, NdjsonValueParser, type PointerPath } from './bodies/ndjson-body.ts'
+export { readFormBody, readRawBody, RawLineParser } from './bodies/raw-body.ts'
+export { type RecordParameterInput, RecordParameters } from './bodies/record-parameters.ts'
+export type { RecordDelayFields, RecordSink } from './bodies/record-sink.ts'
+export { RecordSizeCheckSink } from './bodies/size-check.ts'
+export { scanMultiTopicBody, readMultiTopicRecords } from './bodies/topics-body.ts'
+export { type CursorPosition, readCursor, writeCursor } from './cursor.ts'
+export { parseDurationMs, invalidDurationProblem, invalidSizeProblem, parseSizeBytes } from './duration-size.ts'
+export { type ResourceOwner, notOwnerProblem, OWNERSHIP_PROOF_PATTERN } from './holder.ts'
 export { ByteWriter } from './json/byte-writer.ts'
 export { writeDecimal } from './json/decimal.ts'
-export { pointerSteps } from './json/json-pointer.ts'
+export { parseJsonPointer } from './json/json-pointer.ts'
 export { checkJsonSize } from './json/json-size.ts'
-export { isJsonString, jsonItemsIn, jsonStringOf } from './json/json-text.ts'
-export { RecordMatch } from './json/record-match.ts'
-export { type InflatedBatch, RecordsWriter, type WriteOptions } from './json/records-out.ts'
-export { keptMembers, partialProblem } from './kept.ts'
+export { jsonStringEquals, iterateJsonArray, parseJsonStringSpan } from './json/json-text.ts'
+export { RecordMatcher } from './json/record-match.ts'
+export { type InflatedBatch, RecordsJsonWriter, type RecordsWriteOptions } from './json/records-out.ts'
+export { produceResultFields, partialProduceProblem } from './kept.ts'
 export {
   findingView,
   type FindingView,
   healthReport,
-  HealthReportShape,
+  HealthReportSchema,
   type HealthReportView,
 } from './monitor/health.ts'
-export { SettingsShape, type SettingsView } from './monitor/settings.ts'
-export { EVENT_LEVELS, EventListShape, type EventListView, StatsShape, type StatsView } from './monitor/stats.ts'
+export { BrokerSettingsSchema, type SettingsView } from './monitor/settings.ts'
+export { EVENT_LEVELS, EventListSchema, type EventListView, StatsSchema, type StatsView } from './monitor/stats.ts'
 export {
-  mergedTopicStats,
+  mergeTopicStats,
   TOPIC_SORTS,
-  TopicListShape,
+  TopicListSchema,
   type TopicListView,
   topicStatsView,
   type TopicStatsView,
 } from './monitor/topic-list.ts'
-export { readStart, readTime, readUntil } from './position.ts'
-export { problemOfAccess } from './problems/access-refusal.ts'
-export type { BodyFault } from './problems/body-fault.ts'
+export { parseStartParameter, parseTimeParam, parseUntilPosition } from './position.ts'
+export { accessRefusalToProblem } from './problems/access-refusal.ts'
+export type { BodyValidationError } from './problems/body-fault.ts'
 export { nearestName } from './problems/nearest-name.ts'
 export { allProblemCodes, type ProblemCode, problemCodes } from './problems/problem-code.ts'
 export { Problem } from './problems/problem.ts'
-export { problemOf, problemOfFault } from './refusal.ts'
-export { requestKeyOf } from './request-key.ts'
-export { resetView, type ResetView } from './reset.ts'
-export { cursorOf, servedByOf } from './session-cursor.ts'
+export { refusalToProblem, bodyErrorToProblem } from './refusal.ts'
+export { hashIdempotencyKey } from './request-key.ts'
+export { toOffsetResetView, type OffsetResetView } from './reset.ts'
+export { fetchSessionCursor, servingBrokerIds } from './session-cursor.ts'
 export {
-  AccessAskShape,
-  AccessPutShape,
-  AccessShape,
-  AccessToldShape,
+  AccessCheckRequestSchema,
+  AccessPutSchema,
+  AccessSchema,
+  AccessCheckResponseSchema,
   type AccessView,
-  KeyAlterShape,
-  KeyCreateShape,
-  KeyListShape,
-  KeyRemovedShape,
-  KeyRotateShape,
-  KeyShape,
+  KeyAlterSchema,
+  KeyCreateSchema,
+  KeyListSchema,
+  KeyRemovedSchema,
+  KeyRotateSchema,
+  ApiKeySchema,
   type KeyView,
-  NewKeyShape,
-  TicketAskShape,
-  TicketShape,
-  WhoAmIShape,
+  NewKeySchema,
+  TicketRequestSchema,
+  TicketSchema,
+  WhoAmISchema,
   type WhoAmIView,
 } from './shapes/access.ts'
 export {
-  BrokerListShape,
+  BrokerListSchema,
   type BrokerListView,
-  ClusterShape,
+  ClusterSchema,
   type ClusterView,
-  HealthShape,
-  LimitsShape,
+  HealthSchema,
+  LimitsSchema,
   limitsView,
   type LimitsView,
-  ReadyShape,
-  UpgradeRequestShape,
-  UpgradeShape,
+  ReadySchema,
+  UpgradeRequestSchema,
+  UpgradeSchema,
   type UpgradeView,
-  VotersShape,
+  VotersSchema,
   type VotersView,
 } from './shapes/operations.ts'
-export { ProblemShape } from './shapes/problem-shape.ts'
+export { ProblemSchema } from './shapes/problem-shape.ts'
 export {
-  FetchedShape,
-  LaterShape,
-  PartitionResultShape,
-  ProduceBodyShape,
-  ProducedLineShape,
-  ProducedShape,
-  ProducerShape,
-  RecordInShape,
-  RecordNowShape,
-  RecordShape,
-  resetMembers,
-  ResetsShape,
-  SearchLineShape,
-  TimestampShape,
-  TopicRecordShape,
+  FetchResponseSchema,
+  DelayedRecordSchema,
+  PartitionResultSchema,
+  ProduceBodySchema,
+  ProducedLineSchema,
+  ProduceResponseSchema,
+  ProducerSchema,
+  ProduceRecordSchema,
+  ImmediateRecordSchema,
+  FetchedRecordSchema,
+  offsetResetFields,
+  ResetsSchema,
+  SearchLineSchema,
+  TimestampSchema,
+  TopicRecordSchema,
 } from './shapes/records.ts'
-export { heldAgainst, readShape } from './shapes/shape.ts'
+export { validateWithSchema, parseJsonWithSchema } from './shapes/shape.ts'
 export {
-  CursorText,
-  durationText,
-  NamedCursorText,
-  NameText,
-  sizeText,
-  StartInPartitionText,
-  StartText,
-  TagsText,
-  TimeText,
-  TopicsText,
-  UntilText,
+  CursorTextSchema,
+  durationTextSchema,
+  ResponseCursorSchema,
+  ResourceNameSchema,
+  sizeTextSchema,
+  PartitionStartPositionSchema,
+  StartPositionTextSchema,
+  TagListTextSchema,
+  TimeTextSchema,
+  TopicNameListSchema,
+  UntilPositionSchema,
 } from './shapes/text-patterns.ts'
 export {
   PartitionNumber,
   PartitionRetire,
   PartitionsAdd,
-  PartitionsAddShape,
-  PartitionShape,
+  PartitionsAddSchema,
+  PartitionSchema,
   partitionView,
   TOPIC_CONFIG_KEYS,
   TopicAlter,
-  TopicAlterShape,
+  TopicAlterSchema,
   TopicCreate,
-  TopicCreateShape,
-  TopicDeletedShape,
+  TopicCreateSchema,
+  TopicDeletedSchema,
   TopicName,
-  TopicShape,
+  TopicSchema,
   TopicTrim,
   topicView,
   type TopicView,
-  TrimmedShape,
-  type TrimmedView,
+  TrimResponseSchema,
+  type TrimResponseView,
 } from './shapes/topics.ts'
-export { heldTransaction, heldTransactionText, readTransaction, transactionText } from './transaction-handle.ts'
+export {
+  parseOwnedTransactionId,
+  formatFullTransactionId,
+  parseTransactionId,
+  formatShortTransactionId,
+} from './transaction-handle.ts'

@@ -6,28 +6,28 @@ import type { Broker } from '../../core/broker/index.ts'
 import type { PartitionResult } from '../../core/contracts/index.ts'
 import type { ProduceOutcome } from '../../core/produce/index.ts'
 import { writeCursor } from './cursor.ts'
-import type { Outcome, Problem } from './problems/problem.ts'
+import type { RequestOutcome, Problem } from './problems/problem.ts'
 
 /** Returns the `partitions` and `cursor` fields of a produce response as JSON text. */
-export function keptMembers(broker: Broker, { topic, partitions }: ProduceOutcome): string {
-  if (partitions.length === 1) return membersOfOne(broker, topic.id, partitions[0])
+export function produceResultFields(broker: Broker, { topic, partitions }: ProduceOutcome): string {
+  if (partitions.length === 1) return singlePartitionFields(broker, topic.id, partitions[0])
   let results = ''
   for (const result of partitions) results += results === '' ? partitionText(result) : `,${partitionText(result)}`
-  return `"partitions":[${results}],"cursor":"${cursorBehind(broker, topic.id, partitions)}"`
+  return `"partitions":[${results}],"cursor":"${cursorAfter(broker, topic.id, partitions)}"`
 }
 
 /**
  * Fast path for the common single-partition result. It formats the offset only once if the base and last offsets are
  * equal.
  */
-function membersOfOne(broker: Broker, topicId: TopicId, result: PartitionResult): string {
+function singlePartitionFields(broker: Broker, topicId: TopicId, result: PartitionResult): string {
   const { partition, baseOffset, lastOffset, count, appendedAt } = result
   const epoch = broker.route(topicId)?.leaderEpoch(partition)
   const base = String(baseOffset)
   const last = lastOffset === baseOffset ? base : String(lastOffset)
-  const behind = epoch === undefined ? lastOffset + 1 : `${lastOffset + 1}.${epoch}`
+  const next = epoch === undefined ? lastOffset + 1 : `${lastOffset + 1}.${epoch}`
   const where = `"partition":${partition},"baseOffset":${base},"lastOffset":${last},"count":${count},"appendedAt":${appendedAt}`
-  return `"partitions":[{${where}}],"cursor":"${topicId}_${partition}.${behind}"`
+  return `"partitions":[{${where}}],"cursor":"${topicId}_${partition}.${next}"`
 }
 
 function partitionText(result: PartitionResult): string {
@@ -39,7 +39,7 @@ function partitionText(result: PartitionResult): string {
  * Returns the cursor after the last stored record of each written partition. If nothing was stored, returns the start
  * of the topic.
  */
-function cursorBehind(broker: Broker, topicId: TopicId, partitions: readonly PartitionResult[]): string {
+function cursorAfter(broker: Broker, topicId: TopicId, partitions: readonly PartitionResult[]): string {
   const route = broker.route(topicId)
   if (partitions.length === 0) return `${topicId}_0.${route?.replica(0)?.startOffset ?? 0}`
   return writeCursor(
@@ -52,7 +52,7 @@ function cursorBehind(broker: Broker, topicId: TopicId, partitions: readonly Par
   )
 }
 
-export interface NotAccepted {
+export interface FirstUnacceptedRecord {
   /**
    * The index in the body of the first record that was not stored. `line` is its line number in a line-oriented body.
    */
@@ -64,20 +64,20 @@ export interface NotAccepted {
  * Adds the records stored before a failure to its problem. `kept` counts only records stored by this request, so
  * duplicates from an earlier attempt do not make the outcome partial.
  */
-export function partialProblem(
+export function partialProduceProblem(
   broker: Broker,
   problem: Problem,
   outcome: ProduceOutcome | null,
   kept: number,
-  first: NotAccepted,
+  first: FirstUnacceptedRecord,
 ): Problem {
-  const place = {
+  const position = {
     ...(first.record === null ? null : { firstUnacceptedRecord: first.record }),
     ...(first.line === null ? null : { firstUnacceptedLine: first.line }),
   }
-  if (outcome === null || kept === 0) return problem.with(outcome === null ? {} : place)
+  if (outcome === null || kept === 0) return problem.with(outcome === null ? {} : position)
   const { topic, partitions } = outcome
-  const told: Outcome = problem.outcome === 'unknown' ? 'unknown' : 'partial'
-  const cursor = cursorBehind(broker, topic.id, partitions)
-  return problem.with({ topic: topic.name, accepted: kept, ...place, partitions, cursor }, told)
+  const reportedOutcome: RequestOutcome = problem.outcome === 'unknown' ? 'unknown' : 'partial'
+  const cursor = cursorAfter(broker, topic.id, partitions)
+  return problem.with({ topic: topic.name, accepted: kept, ...position, partitions, cursor }, reportedOutcome)
 }

@@ -10,7 +10,7 @@
 import { limits } from '../../core/base/index.ts'
 import type { FetchStart, FetchUntil } from '../../core/contracts/index.ts'
 import { readCursor } from './cursor.ts'
-import { durationMs } from './duration-size.ts'
+import { parseDurationMs } from './duration-size.ts'
 import { Problem } from './problems/problem.ts'
 
 const INTEGER = /^(?:0|[1-9][0-9]{0,15})$/
@@ -22,17 +22,17 @@ const RFC_3339 = /^(\d{4}-\d\d-\d\d)[Tt ](\d\d:\d\d:\d\d(?:\.\d{1,9})?)([Zz]|[+ 
 const SECONDS_BELOW = 100_000_000_000
 
 /** A fetch start position other than a cursor. */
-export type Place = Exclude<FetchStart, { kind: 'cursor' }>
+export type StartPosition = Exclude<FetchStart, { kind: 'cursor' }>
 
-export function readStart(
+export function parseStartParameter(
   text: string,
   nowMs: number,
   onePartition: boolean,
   parameter: 'from' | 'to' | 'until' = 'from',
-): Place | Problem {
+): StartPosition | Problem {
   if (text === 'earliest' || text === 'latest') return { kind: text }
   if (text.startsWith('@')) {
-    const ms = readTime(text.slice(1), nowMs, parameter)
+    const ms = parseTimeParam(text.slice(1), nowMs, parameter)
     return ms instanceof Problem ? ms : { kind: 'time', ms }
   }
   if (text.startsWith('-') && INTEGER.test(text.slice(1))) {
@@ -51,10 +51,10 @@ export function readStart(
   return malformed(parameter)
 }
 
-export function readUntil(text: string, nowMs: number): FetchUntil | Problem {
+export function parseUntilPosition(text: string, nowMs: number): FetchUntil | Problem {
   if (text === 'latest') return { kind: 'latest' }
   if (text.startsWith('@')) {
-    const ms = readTime(text.slice(1), nowMs, 'until')
+    const ms = parseTimeParam(text.slice(1), nowMs, 'until')
     return ms instanceof Problem ? ms : { kind: ms > nowMs ? 'future' : 'time', ms }
   }
   if (!text.includes('.')) return malformed('until')
@@ -66,13 +66,13 @@ export function readUntil(text: string, nowMs: number): FetchUntil | Problem {
  * Parses the text after `@` to Unix milliseconds. Pass null as `nowMs` for a future time, to reject relative times such
  * as `-24h`.
  */
-export function readTime(text: string, nowMs: number | null, parameter: string): number | Problem {
+export function parseTimeParam(text: string, nowMs: number | null, parameter: string): number | Problem {
   const badTime = (): Problem => {
     const forms = `@2026-01-31T09:00:00Z${nowMs === null ? ' or @<Unix milliseconds>' : ', @<Unix milliseconds> or @-24h'}`
     return new Problem('malformed', `${parameter} must be a time such as ${forms}`, { parameter })
   }
   if (text.startsWith('-')) {
-    const before = durationMs(text.slice(1))
+    const before = parseDurationMs(text.slice(1))
     return before === null || nowMs === null ? badTime() : Math.max(0, nowMs - before)
   }
   if (INTEGER.test(text)) {

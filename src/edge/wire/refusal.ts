@@ -6,10 +6,10 @@
 
 import type { FetchRefusal, ProduceRefusal } from '../../core/contracts/index.ts'
 import type { InvalidField, TopicRefusal } from '../../core/cluster/index.ts'
-import type { BodyFault } from './problems/body-fault.ts'
+import type { BodyValidationError } from './problems/body-fault.ts'
 import type { ProblemCode } from './problems/problem-code.ts'
 import { Problem } from './problems/problem.ts'
-import { transactionRows } from './transaction-refusal.ts'
+import { transactionProblemBuilders } from './transaction-refusal.ts'
 
 export type Refusal =
   | ProduceRefusal
@@ -21,10 +21,10 @@ export type Refusal =
 
 type Rows = { readonly [Kind in Refusal['kind']]: (refusal: Extract<Refusal, { kind: Kind }>) => Problem }
 
-const OWN_NAMES = 'Topic names that start with "__" are reserved for internal topics'
+const RESERVED_NAME_MESSAGE = 'Topic names that start with "__" are reserved for internal topics'
 
 const rows: Rows = {
-  ...transactionRows,
+  ...transactionProblemBuilders,
 
   // --- topics and partitions ---
   'invalid-name': (refusal) =>
@@ -32,10 +32,10 @@ const rows: Rows = {
       name: 'topic' in refusal ? refusal.topic : refusal.name,
     }),
   'unknown-topic': (refusal) => {
-    if ('name' in refusal) return noTopic(refusal.name)
+    if ('name' in refusal) return unknownTopicProblem(refusal.name)
     return refusal.recentlyDeleted
-      ? deletedTopic(refusal.topic, '. Create it again with PUT /v1/topics/{topic}.')
-      : noTopic(refusal.topic)
+      ? deletedTopicProblem(refusal.topic, '. Create it again with PUT /v1/topics/{topic}.')
+      : unknownTopicProblem(refusal.topic)
   },
   'unknown-partition': ({ topic, partition, partitionCount }) =>
     new Problem(
@@ -59,9 +59,9 @@ const rows: Rows = {
         'partition.',
       { topic, partition },
     ),
-  'internal-topic': ({ topic }) => new Problem('internal-topic', OWN_NAMES, { topic }),
-  'internal-name': ({ name }) => new Problem('internal-topic', OWN_NAMES, { topic: name }),
-  'recently-deleted': ({ name }) => deletedTopic(name, ''),
+  'internal-topic': ({ topic }) => new Problem('internal-topic', RESERVED_NAME_MESSAGE, { topic }),
+  'internal-name': ({ name }) => new Problem('internal-topic', RESERVED_NAME_MESSAGE, { topic: name }),
+  'recently-deleted': ({ name }) => deletedTopicProblem(name, ''),
   'invalid-topic': ({ errors }) => invalidFields(errors),
   'exists-differently': ({ topic: { name }, differences }) =>
     new Problem(
@@ -318,12 +318,12 @@ const rows: Rows = {
     ),
 }
 
-export function problemOf(refusal: Refusal): Problem {
+export function refusalToProblem(refusal: Refusal): Problem {
   const row = rows[refusal.kind] as (refusal: Refusal) => Problem
   return row(refusal)
 }
 
-const codeByFault: Readonly<Record<BodyFault['code'], ProblemCode>> = {
+const problemCodeByBodyError: Readonly<Record<BodyValidationError['code'], ProblemCode>> = {
   malformed: 'malformed',
   invalid: 'invalid',
   unsupported: 'unsupported',
@@ -336,20 +336,20 @@ const codeByFault: Readonly<Record<BodyFault['code'], ProblemCode>> = {
  * Converts a body validation error to a problem. For a streamed body, the caller adds the records stored before the
  * error.
  */
-export function problemOfFault(fault: BodyFault): Problem {
+export function bodyErrorToProblem(fault: BodyValidationError): Problem {
   const where = fault.line === null ? '' : `line ${fault.line}: `
   const what = fault.pointer === '' ? fault.message : `${fault.pointer}: ${fault.message}`
-  return new Problem(codeByFault[fault.code], where + what, {
+  return new Problem(problemCodeByBodyError[fault.code], where + what, {
     errors: [{ pointer: fault.pointer, message: fault.message }],
     ...(fault.line === null ? null : { line: fault.line }),
   })
 }
 
-function noTopic(topic: string): Problem {
+function unknownTopicProblem(topic: string): Problem {
   return new Problem('unknown-topic', `Topic "${topic}" does not exist`, { topic })
 }
 
-function deletedTopic(topic: string, advice: string): Problem {
+function deletedTopicProblem(topic: string, advice: string): Problem {
   const detail = `Topic "${topic}" was deleted within the last minute${advice}`
   return new Problem('unknown-topic', detail, { topic, recentlyDeleted: true })
 }

@@ -2,7 +2,7 @@
 // share a key. A retry must have the same body, which the core checks with a rolling hash. `meaning` seeds that hash
 // with the body's interpretation, because the same bytes with another content type are a different body.
 
-import type { ProduceRequest, RequestKey } from '../../core/produce/index.ts'
+import type { ProduceRequest, IdempotencyKeyInfo } from '../../core/produce/index.ts'
 import type { Codec } from '../../core/ports/index.ts'
 
 const encoder = new TextEncoder()
@@ -11,16 +11,16 @@ const encoder = new TextEncoder()
  * Hashes an Idempotency-Key. Inside a transaction the key is scoped to that transaction, so that records of an aborted
  * transaction never satisfy a retry.
  */
-export function requestKeyOf(
+export function hashIdempotencyKey(
   { topic, transaction = null }: Pick<ProduceRequest, 'topic' | 'transaction'>,
   principal: string,
   key: string,
   meaning: string,
   codec: Codec,
-): RequestKey {
-  const place = transaction === null ? topic : `${topic}?${transaction.producerId}-${transaction.producerEpoch}`
+): IdempotencyKeyInfo {
+  const scope = transaction === null ? topic : `${topic}?${transaction.producerId}-${transaction.producerEpoch}`
   return {
-    keyHash: codec.sha256(encoder.encode(`${place}\n${principal}\n${key}`)).slice(0, 16),
+    keyHash: codec.sha256(encoder.encode(`${scope}\n${principal}\n${key}`)).slice(0, 16),
     bodySeed: codec.xxHash64(encoder.encode(meaning), 0n),
   }
 }

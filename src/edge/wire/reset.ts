@@ -2,11 +2,11 @@
 // the nearest available offset. HTTP responses list resets next to the records, and push transports send them as
 // separate messages.
 
-import type { Jump } from '../../core/contracts/index.ts'
+import type { OffsetJump } from '../../core/contracts/index.ts'
 import type { ProblemCode } from './problems/problem-code.ts'
-import { problemOf } from './refusal.ts'
+import { refusalToProblem } from './refusal.ts'
 
-export interface ResetView {
+export interface OffsetResetView {
   readonly topic: string
   /** The affected partition, or null for all partitions. */
   readonly partition: number | null
@@ -15,6 +15,6 @@ export interface ResetView {
   readonly reason: ProblemCode
 }
 
-export function resetView({ topic, partition, from, to, refusal }: Jump): ResetView {
-  return { topic, partition, from, to, reason: problemOf(refusal).code }
+export function toOffsetResetView({ topic, partition, from, to, refusal }: OffsetJump): OffsetResetView {
+  return { topic, partition, from, to, reason: refusalToProblem(refusal).code }
 }

@@ -3,37 +3,43 @@
 // or abort the transaction.
 
 import type { TransactionHandle } from '../../core/contracts/index.ts'
-import { type Holder, notHeld, PROOF } from './holder.ts'
+import { type ResourceOwner, notOwnerProblem, OWNERSHIP_PROOF_PATTERN } from './holder.ts'
 import { Problem } from './problems/problem.ts'
 
-export type GivenTransaction = Omit<TransactionHandle, 'token'> & { readonly token: string | null }
+export type ParsedTransactionId = Omit<TransactionHandle, 'token'> & { readonly token: string | null }
 
 /** Leading zeros are rejected, so that each transaction has exactly one id. */
-const WHOLE = '(0|[1-9]\\d{0,15})'
-const HANDLE = new RegExp(`^${WHOLE}-${WHOLE}-${WHOLE}(?:-([0-9a-f]{16})(?:-(${PROOF}))?)?$`)
+const INTEGER_PATTERN = '(0|[1-9]\\d{0,15})'
+const HANDLE = new RegExp(
+  `^${INTEGER_PATTERN}-${INTEGER_PATTERN}-${INTEGER_PATTERN}(?:-([0-9a-f]{16})(?:-(${OWNERSHIP_PROOF_PATTERN}))?)?$`,
+)
 
 /** Formats the short transaction id that operators see, without the token. */
-export function transactionText({ coordinator, producerId, producerEpoch }: Omit<GivenTransaction, 'token'>): string {
+export function formatShortTransactionId({
+  coordinator,
+  producerId,
+  producerEpoch,
+}: Omit<ParsedTransactionId, 'token'>): string {
   return `${coordinator}-${producerId}-${producerEpoch}`
 }
 
 /** Formats the full transaction id, with the token and ownership proof, for the client that began the transaction. */
-export function heldTransactionText(handle: TransactionHandle, holder: Holder): string {
-  const text = `${transactionText(handle)}-${handle.token}`
-  const proof = holder.proofOf(thingOf(text))
+export function formatFullTransactionId(handle: TransactionHandle, holder: ResourceOwner): string {
+  const text = `${formatShortTransactionId(handle)}-${handle.token}`
+  const proof = holder.proofOf(proofSubject(text))
   return proof === '' ? text : `${text}-${proof}`
 }
 
 /** Parses a short or full transaction id. The token is null for a short id. A full id must belong to `holder`. */
-export function readTransaction(text: string, holder: Holder): GivenTransaction | Problem {
+export function parseTransactionId(text: string, holder: ResourceOwner): ParsedTransactionId | Problem {
   const [, coordinator, producerId, producerEpoch, token = null, proof = ''] = HANDLE.exec(text) ?? []
   if (coordinator === undefined) {
     const where = 'the response to POST /v1/transactions, or from the first column of `naru transaction list`'
     return new Problem('unknown-transaction', `This is not a transaction id. Use the id from ${where}.`)
   }
   if (token !== null) {
-    const thing = thingOf(`${coordinator}-${producerId}-${producerEpoch}-${token}`)
-    if (!holder.holds(thing, proof)) return notHeld(holder, 'transaction')
+    const thing = proofSubject(`${coordinator}-${producerId}-${producerEpoch}-${token}`)
+    if (!holder.verifyProof(thing, proof)) return notOwnerProblem(holder, 'transaction')
   }
   return {
     coordinator: Number(coordinator),
@@ -44,8 +50,8 @@ export function readTransaction(text: string, holder: Holder): GivenTransaction 
 }
 
 /** Parses a full transaction id, for operations that only its owner may perform. Rejects a short id. */
-export function heldTransaction(text: string, holder: Holder): TransactionHandle | Problem {
-  const given = readTransaction(text, holder)
+export function parseOwnedTransactionId(text: string, holder: ResourceOwner): TransactionHandle | Problem {
+  const given = parseTransactionId(text, holder)
   if (given instanceof Problem) return given
   const { token } = given
   if (token !== null) return { ...given, token }
@@ -56,6 +62,6 @@ export function heldTransaction(text: string, holder: Holder): TransactionHandle
   )
 }
 
-function thingOf(text: string): string {
+function proofSubject(text: string): string {
   return `transaction ${text}`
 }

@@ -1,7 +1,7 @@
 // Converts transaction refusals to problems for clients. These rows are part of the table in refusal.ts.
 
 import type { ProduceRefusal } from '../../core/contracts/index.ts'
-import { transactionText } from './transaction-handle.ts'
+import { formatShortTransactionId } from './transaction-handle.ts'
 import { Problem } from './problems/problem.ts'
 
 type Kinds =
@@ -29,7 +29,7 @@ const HOW_ENDED = {
   'broker-gone': 'because the broker that ran it stopped',
 } as const
 
-export const transactionRows: Rows = {
+export const transactionProblemBuilders: Rows = {
   'unknown-transaction': () =>
     new Problem('unknown-transaction', 'The transaction does not exist. The request had no effect.'),
   'transaction-fenced': ({ currentEpoch }) => {
@@ -45,7 +45,7 @@ export const transactionRows: Rows = {
   'transaction-expired': () =>
     new Problem('transaction-expired', 'The transaction ended too long ago, and its outcome is no longer retained'),
   'transaction-pending': ({ coordinator = 0, producerId, producerEpoch }) => {
-    const transaction = transactionText({ coordinator, producerId, producerEpoch })
+    const transaction = formatShortTransactionId({ coordinator, producerId, producerEpoch })
     const detail =
       `An earlier transaction with the same name or Idempotency-Key (${transaction}) has not ended yet. Retry ` +
       'shortly, or check its state with GET /v1/transactions/{transaction}.'

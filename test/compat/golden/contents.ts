@@ -3,8 +3,8 @@
 // outcomes.
 
 import { expect } from 'bun:test'
-import { archivedUpTo, fillTopic, valuesOf } from '../../e2e/archive/archived-topic.ts'
-import { type BrokerProcess, until } from '../../support/broker-process.ts'
+import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from '../../e2e/archive/archived-topic.ts'
+import { type BrokerProcess, pollUntilTrue } from '../../support/broker-process.ts'
 
 /** Values that the broker chose while the contents were written. */
 export interface Manifest {
@@ -30,9 +30,9 @@ export async function writeContents(broker: BrokerProcess): Promise<Manifest> {
     await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1, config: { retentionMs: -1 } })
   }
 
-  await fillTopic(broker, 'history', 0, ARCHIVED_RECORDS)
+  await fillArchivedTopic(broker, 'history', 0, ARCHIVED_RECORDS)
   await broker.call('PATCH', '/v1/topics/history', { config: { retentionMs: -1, archiveRetentionMs: -1 } })
-  await archivedUpTo(broker, 'history', 250)
+  await waitUntilArchived(broker, 'history', 250)
 
   await produce('orders', ['a', 'b', 'c'])
   await broker.call('PUT', '/v1/groups/billing/offsets', {
@@ -45,10 +45,10 @@ export async function writeContents(broker: BrokerProcess): Promise<Manifest> {
   const [done, dead] = (await broker.call<Records>('POST', `${queue}/receive?limit=2&wait=5s`)).records
   await broker.call('POST', `${queue}/ack`, { receipts: [done.receipt] })
   await broker.call('POST', `${queue}/nack`, { receipts: [dead.receipt], dead: true })
-  await until(Date.now() + WITHIN_MS, async () => (await read(broker, 'jobs.dead')).length === 1)
+  await pollUntilTrue(Date.now() + WITHIN_MS, async () => (await read(broker, 'jobs.dead')).length === 1)
 
   await produce('delayed', ['delivered'], '?delay=1ms')
-  await until(Date.now() + WITHIN_MS, async () => (await read(broker, 'delayed')).length === 1)
+  await pollUntilTrue(Date.now() + WITHIN_MS, async () => (await read(broker, 'delayed')).length === 1)
   await produce('delayed', ['cancelled'], '?delay=1h&scheduleId=cancelled')
   await broker.call('DELETE', '/v1/topics/delayed/scheduled/cancelled')
   await produce('delayed', ['distant'], '?delay=364d')
@@ -87,8 +87,8 @@ export async function writeContents(broker: BrokerProcess): Promise<Manifest> {
 export async function expectContents(broker: BrokerProcess, { key, revokedKey }: Manifest): Promise<void> {
   const get = (path: string) => () => broker.call('GET', path)
   await expectEventually(() => read(broker, 'orders'), ['a', 'b', 'c'])
-  await expectEventually(() => valuesOf(broker, 'history'), [...Array(ARCHIVED_RECORDS).keys()])
-  await archivedUpTo(broker, 'history', 250)
+  await expectEventually(() => readRecordNumbers(broker, 'history'), [...Array(ARCHIVED_RECORDS).keys()])
+  await waitUntilArchived(broker, 'history', 250)
 
   await expectEventually(() => read(broker, 'ledger'), ['commit', 'behind the open transaction'])
 
@@ -136,7 +136,10 @@ export async function expectWorkContinues(broker: BrokerProcess): Promise<void> 
     return received.toSorted((a, b) => String(a).localeCompare(String(b)))
   }, ['leased', 'ready'])
   const request = { method: 'POST', body: 'd', headers: { 'content-type': 'text/plain', 'idempotency-key': 'd' } }
-  await until(Date.now() + WITHIN_MS, async () => (await fetch(`${broker.url}/v1/topics/orders/records`, request)).ok)
+  await pollUntilTrue(
+    Date.now() + WITHIN_MS,
+    async () => (await fetch(`${broker.url}/v1/topics/orders/records`, request)).ok,
+  )
   await expectEventually(() => read(broker, 'orders'), ['a', 'b', 'c', 'd'])
 }
 
@@ -154,5 +157,5 @@ async function expectEventually(actual: () => Promise<unknown>, expected: object
     expect(await actual()).toMatchObject(expected)
     return true
   }
-  await until(Date.now() + WITHIN_MS, check, 100).catch(check)
+  await pollUntilTrue(Date.now() + WITHIN_MS, check, 100).catch(check)
 }

@@ -5,7 +5,7 @@
 import { $ } from 'bun'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { scratchFolder, until } from '../../support/broker-process.ts'
+import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { SHAPES, spawnBrokers, tarballPath } from './brokers.ts'
 import { writeContents } from './contents.ts'
 
@@ -21,13 +21,13 @@ if (release === undefined || process.env['NARU_BINARY'] === undefined) {
 }
 
 for (const [size, end] of SHAPES) {
-  const { folder, remove } = scratchFolder('golden')
+  const { folder, remove } = createScratchFolder('golden')
   mkdirSync(join(folder, 'archive'))
   writeFileSync(join(folder, 'secret'), 'the secret of a golden test cluster\n', { mode: 0o600 })
   const brokers = spawnBrokers(folder, size === 'one' ? PORTS.slice(0, 1) : PORTS)
   try {
     await Promise.all(brokers.map((broker) => broker.ready(60_000)))
-    await until(Date.now() + 60_000, async () => {
+    await pollUntilTrue(Date.now() + 60_000, async () => {
       const { voters } = await brokers[0].call<{ voters: number[] }>('GET', '/v1/cluster')
       return voters.length === brokers.length
     })

@@ -1,6 +1,6 @@
 // Extracts the public surface of one build.
 
-import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { extractApi } from './api.ts'
 import { extractEvents, extractMetrics, extractSettings, SourceTree } from './catalogues.ts'
 import { extractClient } from './client.ts'
@@ -17,7 +17,7 @@ export interface Build {
 
 export async function extractSurface({ binary, client, root }: Build): Promise<Surface> {
   const sources = new SourceTree(root)
-  const scratch = scratchFolder('surface')
+  const scratch = createScratchFolder('surface')
   const broker = await BrokerProcess.start({ data: scratch.folder, binary })
   try {
     return {

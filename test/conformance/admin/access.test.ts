@@ -5,28 +5,28 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import type { Grant } from '../../../src/core/access/index.ts'
 import { routes } from '../../../src/edge/server/index.ts'
-import { allowed, type Wanted } from '../../core/access/twin.ts'
-import { type Answer, call, expectProblem, pieces, post } from '../client.ts'
-import { adminText, KeyedTarget } from '../keyed-target.ts'
-import { EXPECTED } from './expected-access.ts'
+import { isAllowedByReference, type RequestedPermission } from '../../core/access/twin.ts'
+import { type TestResponse, sendRequest, expectProblem, createChunkedBody, sendPost } from '../client.ts'
+import { ADMIN_API_KEY, AuthenticatedTarget } from '../keyed-target.ts'
+import { EXPECTED_ROUTE_PERMISSIONS } from './expected-access.ts'
 
-let keyed: KeyedTarget
-let target: KeyedTarget['target']
+let keyed: AuthenticatedTarget
+let target: AuthenticatedTarget['target']
 
 beforeAll(async () => {
-  keyed = await KeyedTarget.start()
+  keyed = await AuthenticatedTarget.start()
   target = keyed.target
-  expect((await as(adminText, 'PUT', '/v1/topics/orders', {})).status).toBe(201)
+  expect((await as(ADMIN_API_KEY, 'PUT', '/v1/topics/orders', {})).status).toBe(201)
 })
 afterAll(() => target.stop())
 
-const as: KeyedTarget['as'] = (...asked) => keyed.as(...asked)
-const keyFor: KeyedTarget['keyFor'] = (grants) => keyed.keyFor(grants)
+const as: AuthenticatedTarget['as'] = (...asked) => keyed.as(...asked)
+const keyFor: AuthenticatedTarget['keyFor'] = (grants) => keyed.keyFor(grants)
 
-const everything = (...names: string[]): Grant[] => [
+const grantAllActions = (...names: string[]): Grant[] => [
   { actions: ['read', 'write', 'create', 'alter', 'delete', 'consume'], topics: names, groups: names },
 ]
-const on = (action: string, names: readonly string[]): Grant[] => [
+const grantAction = (action: string, names: readonly string[]): Grant[] => [
   {
     actions: [action as Grant['actions'][number]],
     ...(['monitor', 'operate', 'access'].includes(action)
@@ -37,24 +37,35 @@ const on = (action: string, names: readonly string[]): Grant[] => [
         }),
   },
 ]
-const ALONE = ['describe', 'read', 'write', 'create', 'alter', 'delete', 'consume', 'monitor', 'operate', 'access']
+const SINGLE_ACTIONS = [
+  'describe',
+  'read',
+  'write',
+  'create',
+  'alter',
+  'delete',
+  'consume',
+  'monitor',
+  'operate',
+  'access',
+]
 /**
  * Names to request: `orders`, a prefix of it, a name that starts with it, a missing topic, an internal topic, and
  * `orders` percent-encoded.
  */
-const NAMES = ['orders', 'order', 'orders-2', 'nothing', '__groups', 'o%72ders']
+const RESOURCE_NAMES = ['orders', 'order', 'orders-2', 'nothing', '__groups', 'o%72ders']
 
-function isLetThrough(grants: readonly Grant[], expected: string, name: string): boolean {
+function isAuthorized(grants: readonly Grant[], expected: string, name: string): boolean {
   if (expected === 'somebody') return true
   return expected.split(' + ').every((one) => {
     const [action, kind] = one.split(' ')
     if (kind === 'any-topic')
-      return ['orders', 'order', 'x'].some((some) => allowed(grants, { action, on: 'topic', name: some }))
-    return allowed(grants, { action, on: kind as Wanted['on'], name })
+      return ['orders', 'order', 'x'].some((some) => isAllowedByReference(grants, { action, on: 'topic', name: some }))
+    return isAllowedByReference(grants, { action, on: kind as RequestedPermission['on'], name })
   })
 }
 
-function addressOf(path: string, name: string): string {
+function buildRouteUrl(path: string, name: string): string {
   const named = path
     .replace(/\{(topic|group|queue)\}/g, name)
     .replace('{member}', 'm')
@@ -78,29 +89,34 @@ async function isRefused(method: string, response: Response): Promise<boolean> {
 test('the expected-permissions table lists exactly the routes of the broker', () => {
   // Skip the runbooks and the manual, which have one route per page.
   const known = routes.filter(({ path, needs }) => !(/^\/docs\/(runbooks|manual)/.test(path) && needs === 'open'))
-  expect(known.map(({ method, path }) => `${method} ${path}`).sort()).toEqual(Object.keys(EXPECTED).sort())
+  expect(known.map(({ method, path }) => `${method} ${path}`).sort()).toEqual(
+    Object.keys(EXPECTED_ROUTE_PERMISSIONS).sort(),
+  )
 })
 
 const callers: readonly [who: string, grants: readonly Grant[] | null][] = [
   ['no key', null],
   ['a key without grants', []],
-  ['a key for the exact name', everything('orders')],
-  ['a key for a name prefix', everything('orders*')],
-  ['a key for a shorter name', everything('order')],
-  ['a key for all names', everything('*')],
-  ...ALONE.map((action): [string, Grant[]] => [`a key with only the ${action} action`, on(action, ['orders'])]),
+  ['a key for the exact name', grantAllActions('orders')],
+  ['a key for a name prefix', grantAllActions('orders*')],
+  ['a key for a shorter name', grantAllActions('order')],
+  ['a key for all names', grantAllActions('*')],
+  ...SINGLE_ACTIONS.map((action): [string, Grant[]] => [
+    `a key with only the ${action} action`,
+    grantAction(action, ['orders']),
+  ]),
 ]
 
 test.each(callers)('a request with %s is authorized on exactly the routes that its grants allow', async (_, grants) => {
   const key = grants === null ? null : await keyFor(grants)
-  for (const [route, expected] of Object.entries(EXPECTED)) {
+  for (const [route, expected] of Object.entries(EXPECTED_ROUTE_PERMISSIONS)) {
     const [method, path] = route.split(' ')
-    for (const name of /topic|group|records/.test(path) ? NAMES : ['']) {
-      const address = addressOf(path, name)
+    for (const name of /topic|group|records/.test(path) ? RESOURCE_NAMES : ['']) {
+      const address = buildRouteUrl(path, name)
       const headers = key === null ? {} : { authorization: `Bearer ${key}` }
       const response = await target.fetch(address, { method, headers })
       const isThrough =
-        expected === 'open' || (grants !== null && isLetThrough(grants, expected, decodeURIComponent(name)))
+        expected === 'open' || (grants !== null && isAuthorized(grants, expected, decodeURIComponent(name)))
       const isDenied = await isRefused(method, response)
       expect([method, address, isDenied ? 'refused' : 'through']).toEqual([
         method,
@@ -124,11 +140,11 @@ test('returns the same error for a forbidden topic whether or not it exists', as
 
 /** The authorization matrix above deletes topics, so the following tests create the ones they need. */
 const VALUE = { value: 'x' }
-const makeThere = (): Promise<Answer> => as(adminText, 'PUT', '/v1/topics/there', {})
+const createTestTopic = (): Promise<TestResponse> => as(ADMIN_API_KEY, 'PUT', '/v1/topics/there', {})
 
 test("returns a key's secret only when it is issued, and rejects the secret after rotation or revocation", async () => {
   const grants = [{ actions: ['read', 'write', 'create'], topics: ['kept.*'] }]
-  const made = await as(adminText, 'POST', '/v1/keys', { name: 'shop', grants })
+  const made = await as(ADMIN_API_KEY, 'POST', '/v1/keys', { name: 'shop', grants })
   const { key, id } = made.json as { key: string; id: string }
   expect((await as(key, 'POST', '/v1/topics/kept.a/records', VALUE)).status).toBe(200)
   expect((await as(key, 'GET', '/v1/whoami')).json).toEqual({
@@ -138,15 +154,15 @@ test("returns a key's secret only when it is issued, and rejects the secret afte
     expiresAt: null,
   })
   expect((await as(key, 'GET', '/v1/topics')).json['topics']).toMatchObject([{ topic: 'kept.a' }])
-  const shown = await as(adminText, 'GET', `/v1/keys/${id}`)
+  const shown = await as(ADMIN_API_KEY, 'GET', `/v1/keys/${id}`)
   expect(shown.json).toMatchObject({ id, name: 'shop', grants, createdBy: 'key:admin-file' })
-  for (const text of [shown.text, (await as(adminText, 'GET', '/v1/keys')).text])
+  for (const text of [shown.text, (await as(ADMIN_API_KEY, 'GET', '/v1/keys')).text])
     expect(text).not.toContain(key.slice(18))
-  const rotated = await as(adminText, 'POST', `/v1/keys/${id}/rotate`)
+  const rotated = await as(ADMIN_API_KEY, 'POST', `/v1/keys/${id}/rotate`)
   expectProblem(await as(key, 'GET', '/v1/whoami'), 401, 'token-invalid')
   const next = rotated.json['key'] as string
   expect((await as(next, 'GET', '/v1/whoami')).status).toBe(200)
-  expect((await as(adminText, 'DELETE', `/v1/keys/${id}`)).json).toEqual({ id })
+  expect((await as(ADMIN_API_KEY, 'DELETE', `/v1/keys/${id}`)).json).toEqual({ id })
   const gone = await as(next, 'GET', '/v1/whoami')
   expectProblem(gone, 401, 'token-invalid')
   expect(gone.headers.get('www-authenticate')).toStartWith('Bearer realm="naru", error="invalid_token"')
@@ -154,7 +170,7 @@ test("returns a key's secret only when it is issued, and rejects the secret afte
 
 test('a produce creates a missing topic only if the key has the create permission', async () => {
   const key = await keyFor([{ actions: ['write'], topics: ['*'] }])
-  await makeThere()
+  await createTestTopic()
   const refused = await as(key, 'POST', '/v1/topics/made-by-nobody/records', VALUE)
   expectProblem(refused, 403, 'not-allowed')
   expect(refused.json).toMatchObject({ action: 'create', resource: { topic: 'made-by-nobody' } })
@@ -162,7 +178,7 @@ test('a produce creates a missing topic only if the key has the create permissio
 })
 
 test('creating a dead-letter or retry topic requires the create permission', async () => {
-  await makeThere()
+  await createTestTopic()
   const grants: Grant[] = [
     { actions: ['read', 'consume'], topics: ['there'], groups: ['copies'] },
     { actions: ['write'], topics: ['copies.*', 'there.*'] },
@@ -176,12 +192,12 @@ test('creating a dead-letter or retry topic requires the create permission', asy
   expect((await as(key, 'PUT', queue, {})).json['deadLetter']).toBeNull()
   expect((await as(maker, 'PUT', queue, named)).json).toMatchObject(named)
   const member = '/v1/groups/copies/members/m'
-  await as(adminText, 'POST', '/v1/topics/there/records', VALUE)
+  await as(ADMIN_API_KEY, 'POST', '/v1/topics/there/records', VALUE)
   await as(key, 'PUT', member, { topics: ['there'] })
   const again = { records: [{ topic: 'there', partition: 0, offset: 0 }] }
   expect((await as(key, 'POST', `${member}/retry`, again)).json).toMatchObject({ action: 'create' })
   for (const topic of ['copies.lost', 'copies.retry', 'copies.dead'])
-    await as(adminText, 'PUT', `/v1/topics/${topic}`, {})
+    await as(ADMIN_API_KEY, 'PUT', `/v1/topics/${topic}`, {})
   // If the topic exists, the write permission is sufficient.
   expect((await as(key, 'PUT', queue, named)).status).toBe(200)
   expectProblem(await as(key, 'POST', `${member}/retry`, again), 422, 'invalid')
@@ -189,7 +205,7 @@ test('creating a dead-letter or retry topic requires the create permission', asy
 
 test('a multi-topic fetch requires read permission on every topic, including percent-encoded names', async () => {
   const key = await keyFor([{ actions: ['read'], topics: ['there'] }])
-  await makeThere()
+  await createTestTopic()
   expect((await as(key, 'GET', '/v1/records?topics=there')).status).toBe(200)
   for (const topics of ['there,kept.a', 'kept%2Ea', 'there&topics=kept.a', 'there%2Ckept.a']) {
     const { status } = await as(key, 'GET', `/v1/records?topics=${topics}`)
@@ -199,15 +215,15 @@ test('a multi-topic fetch requires read permission on every topic, including per
 
 test('allows a request without a key if the anonymous grants cover it', async () => {
   const grants = [{ actions: ['read'], topics: ['there'] }]
-  await makeThere()
-  expect((await as(adminText, 'PUT', '/v1/access', { anonymous: { grants } })).status).toBe(200)
+  await createTestTopic()
+  expect((await as(ADMIN_API_KEY, 'PUT', '/v1/access', { anonymous: { grants } })).status).toBe(200)
   expect((await as(null, 'GET', '/v1/topics/there/records')).status).toBe(200)
   expectProblem(await as(null, 'DELETE', '/v1/topics/there'), 401, 'token-missing')
-  expect((await as(adminText, 'PUT', '/v1/access', { anonymous: { grants: [] } })).status).toBe(200)
+  expect((await as(ADMIN_API_KEY, 'PUT', '/v1/access', { anonymous: { grants: [] } })).status).toBe(200)
 })
 
 test('rejects a single-request transaction if the key cannot write to one of its topics', async () => {
-  await makeThere()
+  await createTestTopic()
   const key = await keyFor([{ actions: ['write'], topics: ['there'] }])
   const record = (topic: string): object => ({ topic, value: 1 })
   const both = await as(key, 'POST', '/v1/records', { records: [record('there'), record('elsewhere')] })
@@ -218,7 +234,7 @@ test('rejects a single-request transaction if the key cannot write to one of its
 
 test('a transaction is accessible to its owner, and by its listed id to monitors (describe) and operators (abort)', async () => {
   const writer = await keyFor([{ actions: ['write'], topics: ['there'] }])
-  const [looker, operator] = [await keyFor(on('monitor', [])), await keyFor(on('operate', []))]
+  const [looker, operator] = [await keyFor(grantAction('monitor', [])), await keyFor(grantAction('operate', []))]
   const { transaction } = (await as(writer, 'POST', '/v1/transactions')).json as { transaction: string }
   const path = `/v1/transactions/${transaction}`
   const listed = `/v1/transactions/${transaction.split('-').slice(0, 3).join('-')}`
@@ -236,7 +252,11 @@ test('a transaction is accessible to its owner, and by its listed id to monitors
 })
 
 test('transactions with the same name under different keys do not fence each other', async () => {
-  const keys = [adminText, await keyFor(on('write', ['there'])), await keyFor(on('write', ['elsewhere']))]
+  const keys = [
+    ADMIN_API_KEY,
+    await keyFor(grantAction('write', ['there'])),
+    await keyFor(grantAction('write', ['elsewhere'])),
+  ]
   const begin = async (key: string): Promise<string> => {
     const begun = await as(key, 'POST', '/v1/transactions', { name: 'bills' })
     expect(begun.status).toBe(201)
@@ -251,9 +271,9 @@ test('transactions with the same name under different keys do not fence each oth
 
 test('revoking a key ends its in-flight long polls, streaming fetches and uploads', async () => {
   // The topic `quiet` receives no records, and `filled` starts empty.
-  for (const name of ['quiet', 'filled']) await as(adminText, 'PUT', `/v1/topics/${name}`, {})
+  for (const name of ['quiet', 'filled']) await as(ADMIN_API_KEY, 'PUT', `/v1/topics/${name}`, {})
   const grants = [{ actions: ['read', 'write'], topics: ['quiet', 'filled'] }]
-  const { key, id } = (await as(adminText, 'POST', '/v1/keys', { name: 'x', grants })).json as {
+  const { key, id } = (await as(ADMIN_API_KEY, 'POST', '/v1/keys', { name: 'x', grants })).json as {
     key: string
     id: string
   }
@@ -275,12 +295,12 @@ test('revoking a key ends its in-flight long polls, streaming fetches and upload
       await next.promise
       yield 'second\n'
     }
-    return post(target, `${filled}?split=lines`, pieces(lines()), headers)
+    return sendPost(target, `${filled}?split=lines`, createChunkedBody(lines()), headers)
   })
   const reading = followed.text()
   // Wait until both uploads have stored their first line.
-  while (((await as(adminText, 'GET', filled)).json['records'] as unknown[]).length < 2) await Bun.sleep(1)
-  expect((await as(adminText, 'DELETE', `/v1/keys/${id}`)).status).toBe(200)
+  while (((await as(ADMIN_API_KEY, 'GET', filled)).json['records'] as unknown[]).length < 2) await Bun.sleep(1)
+  expect((await as(ADMIN_API_KEY, 'DELETE', `/v1/keys/${id}`)).status).toBe(200)
   revoked.resolve()
   for (const poll of polls) expectProblem(await poll, 401, 'token-invalid')
   await expect(reading).rejects.toThrow()
@@ -289,9 +309,9 @@ test('revoking a key ends its in-flight long polls, streaming fetches and upload
 })
 
 test('a waiting group heartbeat fails with 401 when its key is revoked', async () => {
-  await makeThere()
+  await createTestTopic()
   const grants = [{ actions: ['read', 'consume'], topics: ['there'], groups: ['waiting'] }]
-  const { key, id } = (await as(adminText, 'POST', '/v1/keys', { name: 'x', grants })).json as {
+  const { key, id } = (await as(ADMIN_API_KEY, 'POST', '/v1/keys', { name: 'x', grants })).json as {
     key: string
     id: string
   }
@@ -301,7 +321,7 @@ test('a waiting group heartbeat fails with 401 when its key is revoked', async (
   const heartbeat = as(key, 'POST', `${member}/heartbeat?wait=50s`)
   // This round trip ensures that the earlier heartbeat is already waiting.
   expect((await as(key, 'POST', `${member}/heartbeat`)).status).toBe(200)
-  expect((await as(adminText, 'DELETE', `/v1/keys/${id}`)).status).toBe(200)
+  expect((await as(ADMIN_API_KEY, 'DELETE', `/v1/keys/${id}`)).status).toBe(200)
   expectProblem(await heartbeat, 401, 'token-invalid')
 })
 
@@ -311,7 +331,7 @@ test('only the key that joined a group member can act as that member', async () 
     { actions: ['write'], topics: ['shared.retry', 'shared.dead'] },
   ]
   const [ann, ben] = [await keyFor(grants), await keyFor(grants)]
-  await as(adminText, 'PUT', '/v1/topics/orders', {})
+  await as(ADMIN_API_KEY, 'PUT', '/v1/topics/orders', {})
   const member = '/v1/groups/shared/members/m'
   const place = { topics: ['orders'], static: 'desk' }
   expect((await as(ann, 'PUT', member, place)).status).toBe(200)
@@ -341,12 +361,12 @@ test('only the key that joined a group member can act as that member', async () 
 })
 
 test('changing a schedule requires write permission on its topic, and viewing it requires read permission', async () => {
-  await as(adminText, 'PUT', '/v1/topics/orders', {})
+  await as(ADMIN_API_KEY, 'PUT', '/v1/topics/orders', {})
   const rule = { every: '1h', record: { value: 1 } }
   const path = '/v1/schedules/hourly'
   const reader = await keyFor([{ actions: ['read'], topics: ['orders'] }])
-  const other = await keyFor(everything('mine'))
-  expect((await as(adminText, 'PUT', path, { ...rule, topic: 'orders' })).status).toBe(201)
+  const other = await keyFor(grantAllActions('mine'))
+  expect((await as(ADMIN_API_KEY, 'PUT', path, { ...rule, topic: 'orders' })).status).toBe(201)
   expect((await as(reader, 'GET', path)).status).toBe(200)
   expectProblem(await as(other, 'GET', path), 404, 'unknown-schedule')
   expect((await as(other, 'GET', '/v1/schedules')).json).toEqual({ schedules: [] })
@@ -363,20 +383,20 @@ test('changing a schedule requires write permission on its topic, and viewing it
       expect([method, at, (await as(key, method, path + at, body)).status]).toEqual([method, at, status])
     }
   }
-  expect((await as(adminText, 'GET', path)).json).toMatchObject({ topic: 'orders', state: 'active' })
+  expect((await as(ADMIN_API_KEY, 'GET', path)).json).toMatchObject({ topic: 'orders', state: 'active' })
 })
 
 test('rejects a client request with a forged broker forwarding header', async () => {
   for (const mark of ['true', 'created', '1.a2V5OmFkbWluLWZpbGU.x']) {
-    const headers = { 'naru-passed-on': mark, authorization: `Bearer ${adminText}` }
-    expectProblem(await call(target, 'GET', '/v1/topics', { headers }), 403, 'not-allowed')
+    const headers = { 'naru-passed-on': mark, authorization: `Bearer ${ADMIN_API_KEY}` }
+    expectProblem(await sendRequest(target, 'GET', '/v1/topics', { headers }), 403, 'not-allowed')
   }
 })
 
 test("a ticket can only read its own topics, within its issuer's grants, until the issuing key is revoked", async () => {
-  await makeThere()
+  await createTestTopic()
   const { key, id } = (
-    await as(adminText, 'POST', '/v1/keys', {
+    await as(ADMIN_API_KEY, 'POST', '/v1/keys', {
       name: 'x',
       grants: [{ actions: ['read', 'write'], topics: ['there', 'orders'] }],
     })
@@ -402,21 +422,21 @@ test("a ticket can only read its own topics, within its issuer's grants, until t
   const claim = `nt1.${forged}.${ticket.split('.')[2]}`
   expectProblem(await as(null, 'GET', `/v1/topics/there/records?ticket=${claim}`), 401, 'token-invalid')
   const events = stream.text()
-  await as(adminText, 'DELETE', `/v1/keys/${id}`)
+  await as(ADMIN_API_KEY, 'DELETE', `/v1/keys/${id}`)
   expect(await events).toContain('"code":"token-invalid"')
   expectProblem(await as(null, 'GET', path), 401, 'token-invalid')
 })
 
 test('a key can check its own permissions, but checking another principal requires the access permission', async () => {
   const { key, id } = (
-    await as(adminText, 'POST', '/v1/keys', { name: 'x', grants: [{ actions: ['read'], topics: ['there'] }] })
+    await as(ADMIN_API_KEY, 'POST', '/v1/keys', { name: 'x', grants: [{ actions: ['read'], topics: ['there'] }] })
   ).json as { key: string; id: string }
   const may = async (shown: string, ask: object): Promise<unknown> =>
     (await as(shown, 'POST', '/v1/access/check', ask)).json['allowed']
   expect(await may(key, { action: 'read', topic: 'there' })).toBe(true)
   expect(await may(key, { action: 'write', topic: 'there' })).toBe(false)
-  expect(await may(adminText, { principal: `key:${id}`, action: 'read', topic: 'there' })).toBe(true)
-  expect(await may(adminText, { principal: 'anonymous', action: 'read', topic: 'there' })).toBe(false)
+  expect(await may(ADMIN_API_KEY, { principal: `key:${id}`, action: 'read', topic: 'there' })).toBe(true)
+  expect(await may(ADMIN_API_KEY, { principal: 'anonymous', action: 'read', topic: 'there' })).toBe(false)
   const other = { principal: 'anonymous', action: 'read', topic: 'there' }
   expectProblem(await as(key, 'POST', '/v1/access/check', other), 403, 'not-allowed')
   expectProblem(await as(key, 'POST', '/v1/access/check', { action: 'consume', topic: 'there' }), 422, 'invalid')

@@ -4,7 +4,7 @@
 
 import { connect } from 'node:net'
 import { expect, test } from 'bun:test'
-import { freshTopic } from '../client.ts'
+import { uniqueTopicName } from '../client.ts'
 import { RawSocket } from '../raw-socket.ts'
 import { forEachTarget } from '../target.ts'
 
@@ -20,21 +20,21 @@ forEachTarget(
       const socket = await RawSocket.open(target().port)
       socket.send(bytes)
       const received = await socket.until((text) => statusesOf(text).length >= count)
-      socket.vanish()
+      socket.destroy()
       return statusesOf(received)
     }
 
     test.failing('accepts a chunked body that ends with trailers', async () => {
-      const bytes = post(freshTopic(), 'Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\nX-Trailer: y\r\n\r\n')
+      const bytes = post(uniqueTopicName(), 'Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\nX-Trailer: y\r\n\r\n')
       expect(await answersTo(bytes, 1)).toEqual(['200'])
     })
 
     test.failing('ignores an empty line after a request body', async () => {
-      expect(await answersTo(post(freshTopic(), 'Content-Length: 3\r\n\r\nabc\r\n'), 1)).toEqual(['200'])
+      expect(await answersTo(post(uniqueTopicName(), 'Content-Length: 3\r\n\r\nabc\r\n'), 1)).toEqual(['200'])
     })
 
     test.failing('responds to pipelined POST requests in order', async () => {
-      const topic = freshTopic()
+      const topic = uniqueTopicName()
       const one = post(topic, 'Content-Length: 3\r\n\r\nabc')
       expect(await answersTo(one + one, 2)).toEqual(['200', '200'])
     })
@@ -43,7 +43,7 @@ forEachTarget(
       const received = await new Promise<string>((resolve) => {
         let text = ''
         const socket = connect({ port: target().port, host: '127.0.0.1', allowHalfOpen: true }, () => {
-          socket.end(post(freshTopic(), 'Content-Length: 3\r\n\r\nabc'))
+          socket.end(post(uniqueTopicName(), 'Content-Length: 3\r\n\r\nabc'))
         })
         socket.on('data', (chunk) => {
           text += chunk.toString('latin1')

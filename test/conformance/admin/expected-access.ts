@@ -5,7 +5,7 @@
  * Maps each route to its requirement: `open` (no authentication), `somebody` (any valid key), or an action and its
  * resource type. Requirements joined by `+` must all be met.
  */
-export const EXPECTED: Readonly<Record<string, string>> = {
+export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
   'GET /': 'open',
   'GET /console/console.js': 'open',
   'GET /console/console.css': 'open',

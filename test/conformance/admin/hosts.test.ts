@@ -2,12 +2,12 @@
 // processes the request, however the request arrives.
 
 import { expect, test } from 'bun:test'
-import { call, expectProblem, freshTopic, get, post, recordsOf } from '../client.ts'
-import { RawSocket, statusOf } from '../raw-socket.ts'
+import { sendRequest, expectProblem, uniqueTopicName, sendGet, sendPost, fetchRecords } from '../client.ts'
+import { RawSocket, parseResponseStatus } from '../raw-socket.ts'
 import { forEachTarget } from '../target.ts'
 
 /** Host names that no other site can own, or that are configured for the broker. */
-const OURS = [
+const ALLOWED_HOSTS = [
   'localhost',
   'LOCALHOST:7070',
   'localhost.',
@@ -21,7 +21,7 @@ const OURS = [
   'one.naru.example',
   'naru.default.svc',
 ]
-const FOREIGN = [
+const FOREIGN_HOSTS = [
   'evil.example:7070',
   'evil.example',
   'localhost.evil.example',
@@ -33,7 +33,7 @@ const FOREIGN = [
   'naru.',
   '1.2.3.4.evil',
 ]
-const MALFORMED = [
+const MALFORMED_HOSTS = [
   'user@localhost',
   'localhost/x',
   '%6cocalhost',
@@ -47,15 +47,15 @@ forEachTarget((target) => {
   const records = (topic: string): string => `/v1/topics/${topic}/records`
 
   test('accepts a Host that is localhost, an IP address or a configured name', async () => {
-    for (const host of OURS) {
-      const answer = await get(target(), '/v1/topics', { host })
+    for (const host of ALLOWED_HOSTS) {
+      const answer = await sendGet(target(), '/v1/topics', { host })
       expect([host, answer.status]).toEqual([host, 200])
     }
   })
 
   test('rejects reads and writes with a foreign Host with 403 forbidden-host', async () => {
-    const topic = freshTopic()
-    await post(target(), records(topic), 'mine')
+    const topic = uniqueTopicName()
+    await sendPost(target(), records(topic), 'mine')
     const requests: [method: string, path: string][] = [
       ['GET', '/'],
       ['GET', records(topic)],
@@ -66,29 +66,29 @@ forEachTarget((target) => {
       ['DELETE', `/v1/topics/${topic}`],
       ['OPTIONS', records(topic)],
     ]
-    for (const host of FOREIGN) {
+    for (const host of FOREIGN_HOSTS) {
       for (const [method, path] of requests) {
         // A page served under that name sends these headers, because its browser treats the request as same-origin.
-        const answer = await call(target(), method, path, { headers: { host, origin: `http://${host}` } })
+        const answer = await sendRequest(target(), method, path, { headers: { host, origin: `http://${host}` } })
         expectProblem(answer, 403, 'forbidden-host')
         expect(answer.json['detail']).toContain('--hosts')
         expect(answer.headers.get('access-control-allow-origin')).toBeNull()
       }
     }
-    expect(await recordsOf(target(), records(topic))).toHaveLength(1)
+    expect(await fetchRecords(target(), records(topic))).toHaveLength(1)
   })
 
   test('rejects a malformed Host header with 400', async () => {
-    for (const host of MALFORMED) {
-      const answer = await get(target(), '/v1/topics', { host })
+    for (const host of MALFORMED_HOSTS) {
+      const answer = await sendGet(target(), '/v1/topics', { host })
       expect([host, answer.status, answer.json['code']]).toEqual([host, 400, 'malformed'])
     }
   })
 
   test('treats an Origin as same-origin only if scheme, host and port all match', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const host = 'localhost:7070'
-    const own = await post(target(), records(topic), 'x', { host, origin: 'http://localhost:7070' })
+    const own = await sendPost(target(), records(topic), 'x', { host, origin: 'http://localhost:7070' })
     expect([own.status, own.headers.get('access-control-allow-origin')]).toEqual([200, 'http://localhost:7070'])
     for (const origin of [
       'https://localhost:7070',
@@ -96,10 +96,10 @@ forEachTarget((target) => {
       'http://localhost',
       'http://127.0.0.1:7070',
     ]) {
-      const answer = await post(target(), records(topic), 'x', { host, origin })
+      const answer = await sendPost(target(), records(topic), 'x', { host, origin })
       expectProblem(answer, 403, 'forbidden-origin')
     }
-    expect(await recordsOf(target(), records(topic))).toHaveLength(1)
+    expect(await fetchRecords(target(), records(topic))).toHaveLength(1)
   })
 })
 
@@ -108,8 +108,8 @@ forEachTarget(
     const headOf = async (text: string): Promise<number> => {
       const socket = await RawSocket.open(target().port)
       socket.send(text)
-      const status = statusOf(await socket.until((received) => received.includes('\r\n\r\n')))
-      socket.vanish()
+      const status = parseResponseStatus(await socket.until((received) => received.includes('\r\n\r\n')))
+      socket.destroy()
       return status
     }
 

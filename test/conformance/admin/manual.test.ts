@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { basename } from 'node:path'
-import { PAGES } from '../../support/documented.ts'
+import { DOCUMENTATION_PAGES } from '../../support/documented.ts'
 import { forEachTarget } from '../target.ts'
 
 forEachTarget((target) => {
@@ -28,7 +28,7 @@ forEachTarget((target) => {
     }
     expect(pages.size).toBeGreaterThan(20)
     expect(anchors.filter(([page, anchor]) => !pages.get(page)!.includes(`id="${anchor}"`))).toEqual([])
-    const listed = [...PAGES.keys()].filter((page) => !page.endsWith('README.md'))
+    const listed = [...DOCUMENTATION_PAGES.keys()].filter((page) => !page.endsWith('README.md'))
     expect(listed.filter((page) => !pages.has(`/docs/manual/${basename(page, '.md')}`))).toEqual([])
   })
 

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
-import { call, get, JSON_TYPE } from '../client.ts'
+import { sendRequest, sendGet, JSON_CONTENT_TYPE } from '../client.ts'
 import { forEachTarget, isClusterOnly } from '../target.ts'
 
 interface Schema {
@@ -27,40 +27,40 @@ forEachTarget((target) => {
   test.skipIf(isClusterOnly)(
     'a standalone broker is the controller and only voter, and cannot be removed as a voter',
     async () => {
-      expect((await get(target(), '/v1/cluster')).json).toMatchObject({
+      expect((await sendGet(target(), '/v1/cluster')).json).toMatchObject({
         controller: 1,
         voters: [1],
         brokers: [{ id: 1, state: 'live' }],
       })
-      expect((await get(target(), '/v1/brokers')).json).toMatchObject({
+      expect((await sendGet(target(), '/v1/brokers')).json).toMatchObject({
         brokers: [{ id: 1, state: 'live', isController: true, isVoter: true }],
       })
-      expect((await call(target(), 'PUT', '/v1/cluster/voters/1')).json).toEqual({ voters: [1] })
-      expect((await call(target(), 'DELETE', '/v1/cluster/voters/1')).status).toBe(409)
-      expect((await call(target(), 'PUT', '/v1/cluster/voters/7')).status).toBe(404)
-      expect((await call(target(), 'PUT', '/v1/cluster/voters/one')).status).toBe(422)
+      expect((await sendRequest(target(), 'PUT', '/v1/cluster/voters/1')).json).toEqual({ voters: [1] })
+      expect((await sendRequest(target(), 'DELETE', '/v1/cluster/voters/1')).status).toBe(409)
+      expect((await sendRequest(target(), 'PUT', '/v1/cluster/voters/7')).status).toBe(404)
+      expect((await sendRequest(target(), 'PUT', '/v1/cluster/voters/one')).status).toBe(422)
     },
   )
 
   test('serves the health probes, limits and metrics, and allocates a producer id', async () => {
-    expect((await get(target(), '/healthz')).json).toEqual({ status: 'ok' })
-    expect((await get(target(), '/readyz')).json).toEqual({ status: 'ready' })
-    expect((await get(target(), '/v1/health')).json).toMatchObject({ findings: [], status: 'ok' })
-    expect((await get(target(), '/v1/limits')).json).toMatchObject({
+    expect((await sendGet(target(), '/healthz')).json).toEqual({ status: 'ok' })
+    expect((await sendGet(target(), '/readyz')).json).toEqual({ status: 'ready' })
+    expect((await sendGet(target(), '/v1/health')).json).toMatchObject({ findings: [], status: 'ok' })
+    expect((await sendGet(target(), '/v1/limits')).json).toMatchObject({
       batchBytesMax: limits.BATCH_BYTES_MAX,
       lingerMs: 200,
     })
-    const metrics = await get(target(), '/metrics')
+    const metrics = await sendGet(target(), '/metrics')
     expect([metrics.status, metrics.headers.get('content-type')]).toEqual([
       200,
       'text/plain; version=0.0.4; charset=utf-8',
     ])
     expect(metrics.text).toContain('# HELP naru')
-    expect((await call(target(), 'POST', '/v1/producers')).json['producerEpoch']).toBe(0)
+    expect((await sendRequest(target(), 'POST', '/v1/producers')).json['producerEpoch']).toBe(0)
   })
 
   test('serves the committed AsyncAPI document, including WebSocket messages and stream events', async () => {
-    const { text } = await get(target(), '/asyncapi.json')
+    const { text } = await sendGet(target(), '/asyncapi.json')
     expect(text).toBe(await Bun.file(`${import.meta.dir}/../../../openapi/asyncapi.json`).text())
     const { channels } = JSON.parse(text) as { channels: Record<string, { messages: object }> }
     expect(Object.keys(channels['said'].messages)).toContain('subscribe')
@@ -69,7 +69,7 @@ forEachTarget((target) => {
   })
 
   test('serves the committed OpenAPI document and has a route for each of its operations', async () => {
-    const { text } = await get(target(), '/openapi.json')
+    const { text } = await sendGet(target(), '/openapi.json')
     expect(text).toBe(await Bun.file(`${import.meta.dir}/../../../openapi/openapi.json`).text())
     const document = JSON.parse(text) as Document
     expect(document.openapi).toBe('3.1.0')
@@ -80,7 +80,7 @@ forEachTarget((target) => {
       for (const [method, { operationId }] of Object.entries(operations)) {
         ids.push(operationId)
         const concrete = path.replace('{topic}', 'no-such-topic').replaceAll(/\{\w+\}/g, '0')
-        const answer = await call(target(), method.toUpperCase(), concrete)
+        const answer = await sendRequest(target(), method.toUpperCase(), concrete)
         expect([path, method, answer.status === 405, answer.json['code'] === 'not-found']).toEqual([
           path,
           method,
@@ -93,20 +93,20 @@ forEachTarget((target) => {
   })
 
   test('omits event streams from the OpenAPI document if streams=false, and rejects unknown parameters', async () => {
-    const whole = await get(target(), '/openapi.json?streams=true')
-    const without = await get(target(), '/openapi.json?streams=false')
+    const whole = await sendGet(target(), '/openapi.json?streams=true')
+    const without = await sendGet(target(), '/openapi.json?streams=false')
     expect([whole, without].map(({ text }) => text.includes('"text/event-stream"'))).toEqual([true, false])
     const { paths } = JSON.parse(whole.text) as Document
     delete paths['/v1/records/stream']
     delete paths['/v1/topics/{topic}/records/stream']
     expect(without.json['paths']).toEqual(paths)
-    expect((await get(target(), '/openapi.json?streams=no')).json['code']).toBe('malformed')
+    expect((await sendGet(target(), '/openapi.json?streams=no')).json['code']).toBe('malformed')
     for (const path of ['/openapi.json?stream=false', '/openapi-client.json?streams=true', '/asyncapi.json?a'])
-      expect((await get(target(), path)).json['code']).toBe('unknown-parameter')
+      expect((await sendGet(target(), path)).json['code']).toBe('unknown-parameter')
   })
 
   test('describes a malformed string field in words instead of quoting its regular expression', async () => {
-    const { paths, components } = JSON.parse((await get(target(), '/openapi.json')).text) as Document
+    const { paths, components } = JSON.parse((await sendGet(target(), '/openapi.json')).text) as Document
     const resolved = (schema: Schema): Schema =>
       schema.$ref === undefined ? schema : components.schemas[schema.$ref.split('/').at(-1)!]
     const asked: string[] = []
@@ -116,8 +116,8 @@ forEachTarget((target) => {
         const { properties = {} } = resolved(requestBody?.content['application/json']?.schema ?? {})
         const texts = Object.keys(properties).filter((member) => resolved(properties[member]).pattern !== undefined)
         for (const member of texts) {
-          const init = { headers: JSON_TYPE, body: JSON.stringify({ [member]: '~ ~' }) }
-          const { text } = await call(target(), method.toUpperCase(), path.replaceAll(/\{\w+\}/g, '0'), init)
+          const init = { headers: JSON_CONTENT_TYPE, body: JSON.stringify({ [member]: '~ ~' }) }
+          const { text } = await sendRequest(target(), method.toUpperCase(), path.replaceAll(/\{\w+\}/g, '0'), init)
           asked.push(member)
           if (text.includes('pattern')) unclear.push(`${method} ${path} ${member}`)
         }

@@ -1,44 +1,44 @@
 // Tests browser protections: CORS, fetch metadata checks, and the security headers on every response.
 
 import { expect, test } from 'bun:test'
-import { call, expectProblem, freshTopic, get, post, recordsOf } from '../client.ts'
+import { sendRequest, expectProblem, uniqueTopicName, sendGet, sendPost, fetchRecords } from '../client.ts'
 import { ALLOWED_ORIGIN, forEachTarget } from '../target.ts'
 
-const FOREIGN = 'https://evil.example'
+const FOREIGN_ORIGIN = 'https://evil.example'
 
 forEachTarget((target) => {
   const records = (topic: string): string => `/v1/topics/${topic}/records`
 
   test('rejects writes from a foreign origin and omits CORS headers on its reads', async () => {
-    const topic = freshTopic()
-    await post(target(), records(topic), 'mine')
+    const topic = uniqueTopicName()
+    await sendPost(target(), records(topic), 'mine')
     const changes: [method: string, path: string][] = [
       ['POST', records(topic)],
       ['DELETE', `/v1/topics/${topic}`],
-      ['PUT', `/v1/topics/${freshTopic()}`],
+      ['PUT', `/v1/topics/${uniqueTopicName()}`],
       ['POST', '/v1/producers'],
       ['OPTIONS', records(topic)],
     ]
     for (const [method, path] of changes) {
-      for (const origin of [FOREIGN, 'null', `${ALLOWED_ORIGIN}.evil.example`]) {
-        const answer = await call(target(), method, path, { headers: { origin } })
+      for (const origin of [FOREIGN_ORIGIN, 'null', `${ALLOWED_ORIGIN}.evil.example`]) {
+        const answer = await sendRequest(target(), method, path, { headers: { origin } })
         expectProblem(answer, 403, 'forbidden-origin')
       }
     }
-    expect(await recordsOf(target(), records(topic))).toHaveLength(1)
-    const read = await get(target(), records(topic), { origin: FOREIGN })
+    expect(await fetchRecords(target(), records(topic))).toHaveLength(1)
+    const read = await sendGet(target(), records(topic), { origin: FOREIGN_ORIGIN })
     expect([read.status, read.headers.get('access-control-allow-origin')]).toEqual([200, null])
   })
 
   test('sends CORS headers to an allowed origin on both successful and error responses', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const headers = { origin: ALLOWED_ORIGIN }
     const answers = [
-      await post(target(), records(topic), 'x', headers),
-      await get(target(), records(topic), headers),
-      await get(target(), `${records(topic)}?form=latest`, headers),
-      await get(target(), '/nowhere', headers),
-      await get(target(), '/healthz', headers),
+      await sendPost(target(), records(topic), 'x', headers),
+      await sendGet(target(), records(topic), headers),
+      await sendGet(target(), `${records(topic)}?form=latest`, headers),
+      await sendGet(target(), '/nowhere', headers),
+      await sendGet(target(), '/healthz', headers),
     ]
     expect(answers.map(({ status }) => status)).toEqual([200, 200, 400, 404, 200])
     for (const answer of answers) {
@@ -49,7 +49,7 @@ forEachTarget((target) => {
   })
 
   test('a CORS preflight response lists the supported methods and headers', async () => {
-    const preflight = await call(target(), 'OPTIONS', records(freshTopic()), {
+    const preflight = await sendRequest(target(), 'OPTIONS', records(uniqueTopicName()), {
       headers: {
         origin: ALLOWED_ORIGIN,
         'access-control-request-method': 'POST',
@@ -65,13 +65,13 @@ forEachTarget((target) => {
   })
 
   test('sends headers that forbid MIME sniffing, caching and embedding on every response', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const answers = [
-      await post(target(), records(topic), '<script>'),
-      await get(target(), records(topic)),
-      await get(target(), `/v1/topics/${topic}/partitions/0/records/0`),
-      await get(target(), '/nowhere'),
-      await get(target(), '/metrics'),
+      await sendPost(target(), records(topic), '<script>'),
+      await sendGet(target(), records(topic)),
+      await sendGet(target(), `/v1/topics/${topic}/partitions/0/records/0`),
+      await sendGet(target(), '/nowhere'),
+      await sendGet(target(), '/metrics'),
     ]
     for (const { headers } of answers) {
       expect(headers.get('x-content-type-options')).toBe('nosniff')
@@ -82,34 +82,37 @@ forEachTarget((target) => {
   })
 
   test('rejects cross-site embeds and writes without an Origin, whether or not the resource exists', async () => {
-    const topic = freshTopic()
-    await post(target(), records(topic), 'mine')
+    const topic = uniqueTopicName()
+    await sendPost(target(), records(topic), 'mine')
     const embedded = { 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'no-cors', 'sec-fetch-dest': 'image' }
     const framed = { 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'navigate', 'sec-fetch-dest': 'object' }
     for (const headers of [embedded, framed]) {
-      for (const path of [`/v1/topics/${topic}`, `/v1/topics/${freshTopic()}`, '/', '/nowhere']) {
-        expectProblem(await get(target(), path, headers), 403, 'forbidden-origin')
+      for (const path of [`/v1/topics/${topic}`, `/v1/topics/${uniqueTopicName()}`, '/', '/nowhere']) {
+        expectProblem(await sendGet(target(), path, headers), 403, 'forbidden-origin')
       }
     }
     for (const site of ['cross-site', 'same-site']) {
-      expectProblem(await post(target(), records(topic), 'x', { 'sec-fetch-site': site }), 403, 'forbidden-origin')
+      expectProblem(await sendPost(target(), records(topic), 'x', { 'sec-fetch-site': site }), 403, 'forbidden-origin')
     }
-    expect(await recordsOf(target(), records(topic))).toHaveLength(1)
+    expect(await fetchRecords(target(), records(topic))).toHaveLength(1)
     // Top-level navigation and same-origin subresource requests are allowed.
     const link = { 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'navigate', 'sec-fetch-dest': 'document' }
     const own = { 'sec-fetch-site': 'same-origin', 'sec-fetch-mode': 'no-cors', 'sec-fetch-dest': 'script' }
-    for (const headers of [link, own]) expect((await get(target(), '/', headers)).status).toBe(200)
-    expect((await post(target(), records(topic), 'x', { 'sec-fetch-site': 'none' })).status).toBe(200)
+    for (const headers of [link, own]) expect((await sendGet(target(), '/', headers)).status).toBe(200)
+    expect((await sendPost(target(), records(topic), 'x', { 'sec-fetch-site': 'none' })).status).toBe(200)
   })
 
   test('an open broker rejects a malformed key and does not echo it', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const headers = { authorization: 'Bearer naru_verysecret' }
     const path = records(topic)
-    for (const answer of [await post(target(), path, 'x', headers), await get(target(), '/v1/topics', headers)]) {
+    for (const answer of [
+      await sendPost(target(), path, 'x', headers),
+      await sendGet(target(), '/v1/topics', headers),
+    ]) {
       expectProblem(answer, 401, 'token-invalid')
       expect(answer.text).not.toContain('verysecret')
     }
-    expect((await get(target(), `/v1/topics/${topic}`)).status).toBe(404)
+    expect((await sendGet(target(), `/v1/topics/${topic}`)).status).toBe(404)
   })
 })

@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { randomFillSync } from 'node:crypto'
 import { z } from 'zod'
-import { keyPartsOf, newKeyText } from '../../../src/edge/auth/index.ts'
+import { parseApiKey, generateApiKey } from '../../../src/edge/auth/index.ts'
 import {
   BINARY_EXAMPLE,
   clusterExamples,
@@ -12,7 +12,7 @@ import {
 } from '../../../src/edge/server/document/reference/examples.ts'
 import { operationDescriptions } from '../../../src/edge/server/document/reference/descriptions.ts'
 import { problemCodes } from '../../../src/edge/wire/index.ts'
-import { inProcess } from '../target.ts'
+import { startInProcessTarget } from '../target.ts'
 
 interface Schema {
   $ref?: string
@@ -61,8 +61,8 @@ const VERBS = new Set(
   ).split(' '),
 )
 
-const adminKey = newKeyText(randomFillSync)
-let broker: Awaited<ReturnType<typeof inProcess>>
+const adminKey = generateApiKey(randomFillSync)
+let broker: Awaited<ReturnType<typeof startInProcessTarget>>
 let http: { paths: Record<string, Record<string, Operation>>; tags: Tag[]; components: { schemas: Schemas } }
 let push: {
   channels: Record<string, { messages: Record<string, Message> }>
@@ -73,7 +73,7 @@ let operations: (Operation & { path: string; method: string })[]
 let messages: [string, Message][]
 
 beforeAll(async () => {
-  broker = await inProcess(keyPartsOf(adminKey))
+  broker = await startInProcessTarget(parseApiKey(adminKey))
   http = await readDocument('/openapi.json')
   push = await readDocument('/asyncapi.json')
   operations = Object.entries(http.paths).flatMap(([path, methods]) =>

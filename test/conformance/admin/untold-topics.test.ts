@@ -2,25 +2,25 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import type { Grant } from '../../../src/core/access/index.ts'
-import { type Answer, expectProblem } from '../client.ts'
-import { adminText, KeyedTarget } from '../keyed-target.ts'
+import { type TestResponse, expectProblem } from '../client.ts'
+import { ADMIN_API_KEY, AuthenticatedTarget } from '../keyed-target.ts'
 
 const VALUE = { value: 'x' }
-let keyed: KeyedTarget
+let keyed: AuthenticatedTarget
 
 beforeAll(async () => {
-  keyed = await KeyedTarget.start()
-  for (const topic of ['mine', 'there']) await as(adminText, 'PUT', `/v1/topics/${topic}`, {})
+  keyed = await AuthenticatedTarget.start()
+  for (const topic of ['mine', 'there']) await as(ADMIN_API_KEY, 'PUT', `/v1/topics/${topic}`, {})
 })
 afterAll(() => keyed.target.stop())
 
-const as: KeyedTarget['as'] = (...asked) => keyed.as(...asked)
-const keyFor: KeyedTarget['keyFor'] = (grants) => keyed.keyFor(grants)
+const as: AuthenticatedTarget['as'] = (...asked) => keyed.as(...asked)
+const keyFor: AuthenticatedTarget['keyFor'] = (grants) => keyed.keyFor(grants)
 
 test('group offset and schedule endpoints do not reveal topics that the key cannot describe', async () => {
   const grants: Grant[] = [{ actions: ['read', 'write'], topics: ['mine'] }]
   const key = await keyFor([...grants, { actions: ['consume', 'alter'], groups: ['g'] }])
-  await as(adminText, 'PUT', '/v1/groups/g/offsets', {
+  await as(ADMIN_API_KEY, 'PUT', '/v1/groups/g/offsets', {
     offsets: ['mine', 'there'].map((topic) => ({ topic, partition: 0, nextOffset: 0 })),
   })
   const seen = JSON.stringify([
@@ -29,7 +29,7 @@ test('group offset and schedule endpoints do not reveal topics that the key cann
   ])
   expect([seen.includes('"mine"'), seen.includes('"there"')]).toEqual([true, false])
   const schedule = (topic: string): object => ({ cron: '0 9 * * *', topic, record: VALUE })
-  expect((await as(adminText, 'PUT', '/v1/schedules/there', schedule('there'))).status).toBe(201)
+  expect((await as(ADMIN_API_KEY, 'PUT', '/v1/schedules/there', schedule('there'))).status).toBe(201)
   const { json } = await as(key, 'POST', '/v1/transactions', {})
   const told = async (name: string): Promise<string[]> => {
     const offsets = [{ topic: name, partition: 0, nextOffset: 0 }]
@@ -66,21 +66,21 @@ test('group, assignment plan and queue responses omit topics that the key cannot
     { actions: ['consume', 'alter'], groups: ['*'] },
   ])
   const told: string[] = []
-  const ask = async (method: string, path: string, body?: unknown): Promise<Answer> => {
+  const ask = async (method: string, path: string, body?: unknown): Promise<TestResponse> => {
     const answer = await as(key, method, path, body)
     if (answer.text.includes('there')) told.push(`${method} ${path}: ${answer.text}`)
     return answer
   }
   // The group has offsets for both topics, but only the visible topic is reset.
   const offsets = ['mine', 'there'].map((topic) => ({ topic, partition: 0, nextOffset: 0 }))
-  await as(adminText, 'POST', '/v1/topics/there/records', VALUE)
-  await as(adminText, 'PUT', '/v1/groups/both/offsets', { offsets })
+  await as(ADMIN_API_KEY, 'POST', '/v1/topics/there/records', VALUE)
+  await as(ADMIN_API_KEY, 'PUT', '/v1/groups/both/offsets', { offsets })
   const reset = await ask('POST', '/v1/groups/both/offsets/reset', { to: 'latest' })
   expect(reset.json['offsets']).toMatchObject([{ topic: 'mine' }])
-  const after = (await as(adminText, 'GET', '/v1/groups/both/offsets')).json['offsets']
+  const after = (await as(ADMIN_API_KEY, 'GET', '/v1/groups/both/offsets')).json['offsets']
   expect(after).toMatchObject([{ topic: 'mine' }, { topic: 'there', nextOffset: 0 }])
   // A cursor refers to topics by id, so a response could leak their names and end offsets.
-  const { topicId } = (await as(adminText, 'GET', '/v1/topics/there')).json as { topicId: string }
+  const { topicId } = (await as(ADMIN_API_KEY, 'GET', '/v1/topics/there')).json as { topicId: string }
   const cursor = `${topicId}_0.999.1`
   const { transaction } = (await as(key, 'POST', '/v1/transactions')).json as { transaction: string }
   const member = '/v1/groups/led/members/leader'
@@ -103,7 +103,7 @@ test('group, assignment plan and queue responses omit topics that the key cannot
   const divided = [{ member: 'leader', partitions: [{ topic: 'mine', partitions: [0] }] }]
   const given = { member: 'leader', epoch: plan.epoch, plan: divided }
   expectProblem(await ask('PUT', '/v1/groups/led/plan', given), 422, 'invalid-plan')
-  expect((await as(adminText, 'PUT', '/v1/topics/mine/queues/q', { deadLetter: 'there' })).status).toBe(201)
+  expect((await as(ADMIN_API_KEY, 'PUT', '/v1/topics/mine/queues/q', { deadLetter: 'there' })).status).toBe(201)
   for (const path of ['/v1/topics/mine/queues', '/v1/topics/mine/queues/q']) await ask('GET', path)
   await ask('PUT', '/v1/topics/mine/queues/q', {})
   expect(told).toEqual([])

@@ -1,49 +1,49 @@
 // Helpers for the consumer group tests: joining, polling, committing and describing a group over HTTP.
 
 import { expect } from 'bun:test'
-import { type Answer, call, get, post, type RecordOut, sendJson } from '../client.ts'
-import type { Target } from '../target.ts'
+import { type TestResponse, sendRequest, sendGet, sendPost, type FetchedRecord, sendJson } from '../client.ts'
+import type { ConformanceTarget } from '../target.ts'
 
-export interface Polled {
+export interface GroupPollResponse {
   readonly state: string
   readonly generation: number
-  readonly records: readonly RecordOut[]
+  readonly records: readonly FetchedRecord[]
   readonly cursor: string
   readonly caughtUp: boolean
   readonly partitions: readonly { topic: string; partition: number; nextOffset: number; problem?: unknown }[]
   readonly resets?: readonly unknown[]
-  readonly plan?: Plan
+  readonly plan?: AssignmentPlanRequest
 }
 
-export interface Plan {
+export interface AssignmentPlanRequest {
   readonly epoch: number
   readonly members: readonly { member: string; topics: readonly string[] }[]
   readonly partitions: readonly { topic: string; partitions: readonly number[] }[]
 }
 
-export interface Standing {
+export interface MemberStatusResponse {
   readonly state: string
   readonly generation: number
   readonly assignment: readonly { topic: string; partitions: readonly number[] }[]
   readonly revoke?: readonly { topic: string; partitions: readonly number[] }[]
   readonly leader: string | null
   readonly heartbeatMs: number
-  readonly plan?: Plan
+  readonly plan?: AssignmentPlanRequest
 }
 
 let groups = 0
 
 /** Returns a group name that no other test uses. */
-export function freshGroup(): string {
+export function uniqueGroupName(): string {
   return `g${groups++}`
 }
 
 /** An HTTP client for one consumer group on a test target. */
-export class GroupCaller {
+export class GroupTestClient {
   readonly path: string
 
   constructor(
-    readonly target: () => Target,
+    readonly target: () => ConformanceTarget,
     readonly group: string,
   ) {
     this.path = `/v1/groups/${group}`
@@ -53,64 +53,69 @@ export class GroupCaller {
     return `${this.path}/members/${name}`
   }
 
-  async join(name: string, ask: Record<string, unknown>): Promise<Standing> {
-    return expectOk(await sendJson(this.target(), 'PUT', this.member(name), ask)) as unknown as Standing
+  async join(name: string, ask: Record<string, unknown>): Promise<MemberStatusResponse> {
+    return expectOk(await sendJson(this.target(), 'PUT', this.member(name), ask)) as unknown as MemberStatusResponse
   }
 
-  tryPoll(name: string, query = ''): Promise<Answer> {
-    return call(this.target(), 'POST', `${this.member(name)}/poll?${query}`)
+  tryPoll(name: string, query = ''): Promise<TestResponse> {
+    return sendRequest(this.target(), 'POST', `${this.member(name)}/poll?${query}`)
   }
 
-  async poll(name: string, query = ''): Promise<Polled> {
-    return expectOk(await this.tryPoll(name, query)) as unknown as Polled
+  async poll(name: string, query = ''): Promise<GroupPollResponse> {
+    return expectOk(await this.tryPoll(name, query)) as unknown as GroupPollResponse
   }
 
-  async heartbeat(name: string, body: Record<string, unknown> = {}, query = ''): Promise<Standing> {
+  async heartbeat(name: string, body: Record<string, unknown> = {}, query = ''): Promise<MemberStatusResponse> {
     const answer = await sendJson(this.target(), 'POST', `${this.member(name)}/heartbeat?${query}`, body)
-    return expectOk(answer) as unknown as Standing
+    return expectOk(answer) as unknown as MemberStatusResponse
   }
 
   async leave(name: string): Promise<void> {
-    expectOk(await call(this.target(), 'DELETE', this.member(name)))
+    expectOk(await sendRequest(this.target(), 'DELETE', this.member(name)))
   }
 
-  async describe(): Promise<Answer['json']> {
-    return expectOk(await get(this.target(), this.path))
+  async describe(): Promise<TestResponse['json']> {
+    return expectOk(await sendGet(this.target(), this.path))
   }
 
   /** Returns the committed offsets, keyed by `topic/partition`. */
   async committed(): Promise<Record<string, number>> {
-    const { offsets } = expectOk(await get(this.target(), `${this.path}/offsets`)) as unknown as {
+    const { offsets } = expectOk(await sendGet(this.target(), `${this.path}/offsets`)) as unknown as {
       offsets: { topic: string; partition: number; nextOffset: number }[]
     }
     return Object.fromEntries(offsets.map(({ topic, partition, nextOffset }) => [`${topic}/${partition}`, nextOffset]))
   }
 
-  putOffsets(body: Record<string, unknown>): Promise<Answer> {
+  putOffsets(body: Record<string, unknown>): Promise<TestResponse> {
     return sendJson(this.target(), 'PUT', `${this.path}/offsets`, body)
   }
 
-  reset(body: Record<string, unknown>): Promise<Answer> {
+  reset(body: Record<string, unknown>): Promise<TestResponse> {
     return sendJson(this.target(), 'POST', `${this.path}/offsets/reset`, body)
   }
 
-  putPlan(body: Record<string, unknown>): Promise<Answer> {
+  putPlan(body: Record<string, unknown>): Promise<TestResponse> {
     return sendJson(this.target(), 'PUT', `${this.path}/plan`, body)
   }
 }
 
-export function expectOk(answer: Answer): Answer['json'] {
+export function expectOk(answer: TestResponse): TestResponse['json'] {
   expect([answer.status, answer.text]).toEqual([200, answer.text])
   return answer.json
 }
 
 /** Produces `count` records to a partition, with the values 0 to `count` − 1. */
-export async function fill(target: Target, topic: string, partition: number, count: number): Promise<void> {
+export async function fillPartition(
+  target: ConformanceTarget,
+  topic: string,
+  partition: number,
+  count: number,
+): Promise<void> {
   const lines = Array.from({ length: count }, (_, i) => `${i}\n`).join('')
   const path = `/v1/topics/${topic}/partitions/${partition}/records`
-  expectOk(await post(target, path, lines, { 'content-type': 'application/x-ndjson' }))
+  expectOk(await sendPost(target, path, lines, { 'content-type': 'application/x-ndjson' }))
 }
 
-export function partitionsIn(assignment: Standing['assignment'] | undefined): string[] {
+export function listAssignedPartitions(assignment: MemberStatusResponse['assignment'] | undefined): string[] {
   return (assignment ?? []).flatMap(({ topic, partitions }) => partitions.map((p) => `${topic}/${p}`))
 }

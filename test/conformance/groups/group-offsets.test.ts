@@ -2,24 +2,25 @@
 // rejected.
 
 import { expect, test } from 'bun:test'
-import { type Answer, call, createTopic, expectProblem, freshTopic, get } from '../client.ts'
-import { expectOk, fill, freshGroup, GroupCaller } from './group-client.ts'
+import { type TestResponse, sendRequest, createTopic, expectProblem, uniqueTopicName, sendGet } from '../client.ts'
+import { expectOk, fillPartition, uniqueGroupName, GroupTestClient } from './group-client.ts'
 import { forEachTarget } from '../target.ts'
 
 forEachTarget((target) => {
-  const remove = (group: GroupCaller, query: string): Promise<Answer> =>
-    call(target(), 'DELETE', `${group.path}/offsets${query}`)
+  const remove = (group: GroupTestClient, query: string): Promise<TestResponse> =>
+    sendRequest(target(), 'DELETE', `${group.path}/offsets${query}`)
 
   async function topicOf(partitions: number, records: number): Promise<string> {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, partitions)
-    for (let partition = 0; partition < partitions; partition++) await fill(target(), topic, partition, records)
+    for (let partition = 0; partition < partitions; partition++)
+      await fillPartition(target(), topic, partition, records)
     return topic
   }
 
   /** Creates a group without members that has committed offset 2 in two partitions of each topic. */
-  async function groupOver(...topics: string[]): Promise<GroupCaller> {
-    const group = new GroupCaller(target, freshGroup())
+  async function groupOver(...topics: string[]): Promise<GroupTestClient> {
+    const group = new GroupTestClient(target, uniqueGroupName())
     const offsets = topics.flatMap((topic) => [0, 1].map((partition) => ({ topic, partition, nextOffset: 2 })))
     expectOk(await group.putOffsets({ offsets }))
     return group
@@ -59,9 +60,9 @@ forEachTarget((target) => {
   })
 
   test('deletes the committed offsets of 1,024 partitions in one request', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, 1_024)
-    const group = new GroupCaller(target, freshGroup())
+    const group = new GroupTestClient(target, uniqueGroupName())
     for (let from = 0; from < 1_024; from += 512) {
       const offsets = Array.from({ length: 512 }, (_, i) => ({ topic, partition: from + i, nextOffset: 0 }))
       expectOk(await group.putOffsets({ offsets }))
@@ -78,13 +79,13 @@ forEachTarget((target) => {
     expectProblem(await remove(group, `?topic=${topic}&partition=2`), 404, 'unknown-partition')
     expectProblem(await remove(group, `?topic=${topic}&partition=x`), 400, 'malformed')
     expectProblem(await remove(group, `?topic=${topic}&all=true`), 400, 'unknown-parameter')
-    expectProblem(await remove(new GroupCaller(target, freshGroup()), `?topic=${topic}`), 404, 'unknown-group')
+    expectProblem(await remove(new GroupTestClient(target, uniqueGroupName()), `?topic=${topic}`), 404, 'unknown-group')
     expect(await group.committed()).toEqual({ [`${topic}/0`]: 2, [`${topic}/1`]: 2 })
   })
 
   test('resetting a group without committed offsets requires an explicit topic', async () => {
     const topic = await topicOf(2, 3)
-    const group = new GroupCaller(target, freshGroup())
+    const group = new GroupTestClient(target, uniqueGroupName())
     await group.join('m', { topics: [topic] })
     await group.leave('m')
     const refused = await group.reset({ to: 'latest' })
@@ -99,9 +100,9 @@ forEachTarget((target) => {
   })
 
   test('an empty commit creates a group without offsets, and resetting it without a topic is rejected', async () => {
-    const group = new GroupCaller(target, freshGroup())
+    const group = new GroupTestClient(target, uniqueGroupName())
     expectOk(await group.putOffsets({ offsets: [] }))
     expectProblem(await group.reset({ to: 'earliest' }), 422, 'invalid')
-    expectOk(await get(target(), group.path))
+    expectOk(await sendGet(target(), group.path))
   })
 })

@@ -2,10 +2,19 @@
 // retry topic, and the last one copies it to the dead-letter topic.
 
 import { expect, test } from 'bun:test'
-import { type Answer, call, createTopic, expectProblem, freshTopic, get, post, sendJson } from '../client.ts'
+import {
+  type TestResponse,
+  sendRequest,
+  createTopic,
+  expectProblem,
+  uniqueTopicName,
+  sendGet,
+  sendPost,
+  sendJson,
+} from '../client.ts'
 import { forEachTarget } from '../target.ts'
 
-interface Read {
+interface ConsumedRecord {
   topic: string
   partition: number
   offset: number
@@ -16,7 +25,7 @@ interface Read {
 
 forEachTarget((target) => {
   test('copies a record to the retry topic even if its size or header count is at the limit', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const group = `g-${topic}`
     const member = `/v1/groups/${group}/members/m`
     await createTopic(target(), topic, 1)
@@ -28,10 +37,12 @@ forEachTarget((target) => {
       expect((await sendJson(target(), 'POST', `/v1/topics/${topic}/records`, record)).status).toBe(200)
     }
     await sendJson(target(), 'PUT', member, { topics: [topic, `${group}.retry`] })
-    await call(target(), 'POST', `${member}/poll?wait=10s`)
+    await sendRequest(target(), 'POST', `${member}/poll?wait=10s`)
     const places = records.map((_, offset) => ({ topic, partition: 0, offset }))
     expect((await sendJson(target(), 'POST', `${member}/retry`, { records: places, reason: 'no' })).status).toBe(200)
-    const copies = (await get(target(), `/v1/topics/${group}.retry/records?maxBytes=8MiB`)).json['records'] as Read[]
+    const copies = (await sendGet(target(), `/v1/topics/${group}.retry/records?maxBytes=8MiB`)).json[
+      'records'
+    ] as ConsumedRecord[]
     const told = { 'naru-retry-attempts': '1', 'naru-retry-reason': 'no' }
     for (const record of records) {
       const copy = copies.find((one) => one.value === record.value)
@@ -40,61 +51,65 @@ forEachTarget((target) => {
   })
 
   test('repeated retry requests with a delay deliver one copy, and not before the delay has passed', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const group = `g-${topic}`
     const retry = `${group}.retry`
     const member = `/v1/groups/${group}/members/m`
     await createTopic(target(), topic, 1)
     await sendJson(target(), 'POST', `/v1/topics/${topic}/records`, { key: 'k', value: 1, headers: { h: 'v' } })
     await sendJson(target(), 'PUT', member, { topics: [topic, retry] })
-    await call(target(), 'POST', `${member}/poll?wait=10s`)
+    await sendRequest(target(), 'POST', `${member}/poll?wait=10s`)
     const ask = { records: [{ topic, partition: 0, offset: 0 }], delayMs: 4_000, reason: 'busy' }
     const askedAt = Date.now()
     for (let n = 0; n < 3; n++) {
       const given = await sendJson(target(), 'POST', `${member}/retry`, ask)
       expect([given.status, given.json]).toEqual([200, { records: [{ topic: retry, attempts: 1 }] }])
     }
-    expect((await get(target(), `/v1/topics/${retry}/scheduled`)).json['scheduled']).toHaveLength(1)
-    const came = await get(target(), `/v1/topics/${retry}/records?wait=20s`)
+    expect((await sendGet(target(), `/v1/topics/${retry}/scheduled`)).json['scheduled']).toHaveLength(1)
+    const came = await sendGet(target(), `/v1/topics/${retry}/records?wait=20s`)
     expect(came.json['records']).toMatchObject([
       { key: 'k', value: 1, headers: { h: 'v', 'naru-retry-attempts': '1', 'naru-retry-reason': 'busy' } },
     ])
     const [{ appendedAt }] = came.json['records'] as { appendedAt: number }[]
     expect(appendedAt).toBeGreaterThanOrEqual(askedAt + ask.delayMs)
     expect((await sendJson(target(), 'POST', `${member}/retry`, ask)).status).toBe(200)
-    expect((await get(target(), `/v1/topics/${retry}/scheduled`)).json['scheduled']).toEqual([])
-    expect((await get(target(), `/v1/topics/${retry}/records`)).json['records']).toHaveLength(1)
+    expect((await sendGet(target(), `/v1/topics/${retry}/scheduled`)).json['scheduled']).toEqual([])
+    expect((await sendGet(target(), `/v1/topics/${retry}/records`)).json['records']).toHaveLength(1)
   })
 
   test('retries a record only once regardless of the delay, and does not let clients cancel or replace the scheduled copy', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const group = `g-${topic}`
     const retry = `${group}.retry`
     const member = `/v1/groups/${group}/members/m`
     await createTopic(target(), topic, 1)
     await sendJson(target(), 'POST', `/v1/topics/${topic}/records`, [{ value: 0 }, { value: 1 }])
     await sendJson(target(), 'PUT', member, { topics: [topic, retry] })
-    await call(target(), 'POST', `${member}/poll?wait=10s`)
+    await sendRequest(target(), 'POST', `${member}/poll?wait=10s`)
     const give = async (offset: number, more: object): Promise<unknown> =>
       (await sendJson(target(), 'POST', `${member}/retry`, { records: [{ topic, partition: 0, offset }], ...more }))
         .json
     const first = { records: [{ topic: retry, attempts: 1 }] }
     const waiting = async (): Promise<{ id: string }[]> =>
-      (await get(target(), `/v1/topics/${retry}/scheduled`)).json['scheduled'] as { id: string }[]
+      (await sendGet(target(), `/v1/topics/${retry}/scheduled`)).json['scheduled'] as { id: string }[]
     for (const more of [{}, { delayMs: 3_600_000 }, { attemptsMax: 1 }]) expect(await give(0, more)).toEqual(first)
     expect(await waiting()).toEqual([])
     for (const more of [{ delayMs: 3_600_000 }, {}, { attemptsMax: 1 }]) expect(await give(1, more)).toEqual(first)
-    expect((await get(target(), `/v1/topics/${retry}/records`)).json['records']).toMatchObject([{ value: 0 }])
+    expect((await sendGet(target(), `/v1/topics/${retry}/records`)).json['records']).toMatchObject([{ value: 0 }])
     const [{ id }, ...others] = await waiting()
     expect(others).toEqual([])
-    expect((await get(target(), `/v1/topics/${retry}/scheduled/${id}`)).json).toMatchObject({ id, value: 1 })
-    expectProblem(await call(target(), 'DELETE', `/v1/topics/${retry}/scheduled/${id}`), 422, 'invalid')
-    expectProblem(await post(target(), `/v1/topics/${retry}/records?delay=1s&scheduleId=${id}`, 'x'), 422, 'invalid')
+    expect((await sendGet(target(), `/v1/topics/${retry}/scheduled/${id}`)).json).toMatchObject({ id, value: 1 })
+    expectProblem(await sendRequest(target(), 'DELETE', `/v1/topics/${retry}/scheduled/${id}`), 422, 'invalid')
+    expectProblem(
+      await sendPost(target(), `/v1/topics/${retry}/records?delay=1s&scheduleId=${id}`, 'x'),
+      422,
+      'invalid',
+    )
     expect(await waiting()).toMatchObject([{ id, value: 1 }])
   })
 
   test('a rejected retry copy has outcome unknown in a multi-record request and outcome none on its own', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const group = `g-${topic}`
     const retry = `${group}.retry`
     const member = `/v1/groups/${group}/members/m`
@@ -102,17 +117,17 @@ forEachTarget((target) => {
     await sendJson(target(), 'PUT', `/v1/topics/${retry}`, { config: { cleanup: 'compact' } })
     await sendJson(target(), 'POST', `/v1/topics/${topic}/records`, [{ key: 'k', value: 0 }, { value: 1 }])
     await sendJson(target(), 'PUT', member, { topics: [topic, retry] })
-    await call(target(), 'POST', `${member}/poll?wait=10s`)
+    await sendRequest(target(), 'POST', `${member}/poll?wait=10s`)
     const places = [0, 1].map((offset) => ({ topic, partition: 0, offset }))
     const both = await sendJson(target(), 'POST', `${member}/retry`, { records: places })
     expect([both.status, both.json['code'], both.json['outcome']]).toEqual([422, 'key-required', 'unknown'])
-    expect((await get(target(), `/v1/topics/${retry}/records`)).json['records']).toMatchObject([{ value: 0 }])
+    expect((await sendGet(target(), `/v1/topics/${retry}/records`)).json['records']).toMatchObject([{ value: 0 }])
     const one = await sendJson(target(), 'POST', `${member}/retry`, { records: places.slice(1) })
     expect([one.status, one.json['code'], one.json['outcome']]).toEqual([422, 'key-required', 'none'])
   })
 
   test("a record can be retried again after the group's offsets are reset or the group is deleted", async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const group = `g-${topic}`
     const retry = `${group}.retry`
     const member = `/v1/groups/${group}/members/m`
@@ -120,33 +135,33 @@ forEachTarget((target) => {
     await sendJson(target(), 'POST', `/v1/topics/${topic}/records`, { value: 1 })
     const fail = async (): Promise<void> => {
       await sendJson(target(), 'PUT', member, { topics: [topic, retry] })
-      await call(target(), 'POST', `${member}/poll?wait=10s`)
+      await sendRequest(target(), 'POST', `${member}/poll?wait=10s`)
       for (let n = 0; n < 2; n++) {
         const records = [{ topic, partition: 0, offset: 0 }]
         expect((await sendJson(target(), 'POST', `${member}/retry`, { records })).status).toBe(200)
       }
-      expect((await call(target(), 'DELETE', member)).status).toBe(200)
+      expect((await sendRequest(target(), 'DELETE', member)).status).toBe(200)
     }
     await fail()
     const reset = await sendJson(target(), 'POST', `/v1/groups/${group}/offsets/reset`, { to: 'earliest', topic })
     expect([reset.status, reset.text]).toEqual([200, reset.text])
     await fail()
-    expect((await get(target(), `/v1/topics/${retry}/records`)).json['records']).toHaveLength(2)
-    expect((await call(target(), 'DELETE', `/v1/groups/${group}`)).status).toBe(200)
+    expect((await sendGet(target(), `/v1/topics/${retry}/records`)).json['records']).toHaveLength(2)
+    expect((await sendRequest(target(), 'DELETE', `/v1/groups/${group}`)).status).toBe(200)
     await fail()
-    expect((await get(target(), `/v1/topics/${retry}/records`)).json['records']).toHaveLength(3)
+    expect((await sendGet(target(), `/v1/topics/${retry}/records`)).json['records']).toHaveLength(3)
   })
 
   test('redelivers a failed record through the retry topic and dead-letters it after attemptsMax failures', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const group = `g-${topic}`
     const retry = `${group}.retry`
     const member = `/v1/groups/${group}/members/m`
     await createTopic(target(), topic, 1)
     const json = { 'content-type': 'application/json' }
     const body = '[{"key":"k","value":1.50,"headers":{"h":"v"}},{"value":2}]'
-    expect((await post(target(), `/v1/topics/${topic}/records`, body, json)).status).toBe(200)
-    const give = (records: object[], more: object = {}): Promise<Answer> =>
+    expect((await sendPost(target(), `/v1/topics/${topic}/records`, body, json)).status).toBe(200)
+    const give = (records: object[], more: object = {}): Promise<TestResponse> =>
       sendJson(target(), 'POST', `${member}/retry`, { records, ...more })
     const first = { topic, partition: 0, offset: 0 }
 
@@ -154,7 +169,7 @@ forEachTarget((target) => {
     await sendJson(target(), 'PUT', member, { topics: [topic] })
     expectProblem(await give([first]), 422, 'invalid')
     await sendJson(target(), 'PUT', member, { topics: [topic, retry] })
-    await call(target(), 'POST', `${member}/poll?wait=10s`)
+    await sendRequest(target(), 'POST', `${member}/poll?wait=10s`)
     expectProblem(await give([{ ...first, partition: 7 }]), 409, 'not-held')
     expectProblem(await give([{ ...first, topic: 'none' }]), 404, 'unknown-topic')
     expectProblem(await give([{ ...first, offset: 2 }]), 416, 'beyond-end')
@@ -166,20 +181,20 @@ forEachTarget((target) => {
     for (const answer of [...(await Promise.all(given)), await give([first], { attemptsMax: 2, reason: 'no' })]) {
       expect([answer.status, answer.json]).toEqual([200, { records: [{ topic: retry, attempts: 1 }] }])
     }
-    const copies = (await get(target(), `/v1/topics/${retry}/records`)).json['records'] as Read[]
+    const copies = (await sendGet(target(), `/v1/topics/${retry}/records`)).json['records'] as ConsumedRecord[]
     expect(copies).toHaveLength(1)
     expect(copies[0]).toMatchObject({ key: 'k', value: 1.5, headers: { h: 'v', 'naru-retry-attempts': '1' } })
 
     // The group consumes the copy and fails again.
-    const read: Read[] = []
+    const read: ConsumedRecord[] = []
     while (!read.some((one) => one.topic === retry)) {
-      const polled = await call(target(), 'POST', `${member}/poll?wait=10s`)
-      read.push(...(polled.json['records'] as Read[]))
+      const polled = await sendRequest(target(), 'POST', `${member}/poll?wait=10s`)
+      read.push(...(polled.json['records'] as ConsumedRecord[]))
     }
     const { partition, offset } = read.find((one) => one.topic === retry)!
     const last = await give([{ topic: retry, partition, offset }], { attemptsMax: 2 })
     expect(last.json).toEqual({ records: [{ topic: `${group}.dead`, attempts: 2 }] })
-    const dead = (await get(target(), `/v1/topics/${group}.dead/records`)).json['records'] as Read[]
+    const dead = (await sendGet(target(), `/v1/topics/${group}.dead/records`)).json['records'] as ConsumedRecord[]
     expect(dead.map(({ headers }) => headers)).toEqual([
       {
         h: 'v',

@@ -2,31 +2,40 @@
 // unchanged.
 
 import { beforeAll, describe, expect, test } from 'bun:test'
-import { type Answer, call, createTopic, expectProblem, freshTopic, get, JSON_TYPE, sendJson } from '../client.ts'
-import { expectOk, fill, freshGroup, GroupCaller } from './group-client.ts'
-import { forEachTarget, isClusterOnly, type Target } from '../target.ts'
+import {
+  type TestResponse,
+  sendRequest,
+  createTopic,
+  expectProblem,
+  uniqueTopicName,
+  sendGet,
+  JSON_CONTENT_TYPE,
+  sendJson,
+} from '../client.ts'
+import { expectOk, fillPartition, uniqueGroupName, GroupTestClient } from './group-client.ts'
+import { forEachTarget, isClusterOnly, type ConformanceTarget } from '../target.ts'
 
 const MEMBERS_MAX = 1_000
 const GROUPS_MAX = 5_000
 const METADATA_BYTES_MAX = 4_096
 
-interface BadAsk {
+interface InvalidRequestCase {
   readonly what: string
   readonly status: number
   readonly code: string
   readonly numbers?: Record<string, unknown>
-  readonly ask: () => Promise<Answer>
+  readonly ask: () => Promise<TestResponse>
 }
 
-interface Documented {
+interface OpenApiDocument {
   readonly paths: Record<string, Record<string, { responses: Record<string, { description: string }> }>>
 }
 
 forEachTarget((target) => {
-  let document: Documented
+  let document: OpenApiDocument
   /** The method and path of the most recent request. */
   let asked = { method: '', path: '' }
-  const watched = (): Target => ({
+  const watched = (): ConformanceTarget => ({
     ...target(),
     fetch: (path, init = {}) => {
       asked = { method: init.method ?? 'GET', path: path.replace(/\?.*/, '') }
@@ -35,8 +44,8 @@ forEachTarget((target) => {
   })
   let topic: string
   let other: string
-  let group: GroupCaller
-  let stranger: GroupCaller
+  let group: GroupTestClient
+  let stranger: GroupTestClient
   let generation: number
   /** A cursor for the group's topic, and one for a topic that the group does not subscribe to. */
   let cursor: string
@@ -44,16 +53,16 @@ forEachTarget((target) => {
   let topicId: string
 
   beforeAll(async () => {
-    document = (await get(target(), '/openapi.json')).json as unknown as Documented
-    topic = freshTopic()
-    other = freshTopic()
+    document = (await sendGet(target(), '/openapi.json')).json as unknown as OpenApiDocument
+    topic = uniqueTopicName()
+    other = uniqueTopicName()
     await createTopic(target(), topic, 2)
     await createTopic(target(), other, 1)
-    for (const partition of [0, 1]) await fill(target(), topic, partition, 5)
-    await fill(target(), other, 0, 5)
-    topicId = (await get(target(), `/v1/topics/${topic}`)).json['topicId'] as string
-    group = new GroupCaller(watched, freshGroup())
-    stranger = new GroupCaller(target, freshGroup())
+    for (const partition of [0, 1]) await fillPartition(target(), topic, partition, 5)
+    await fillPartition(target(), other, 0, 5)
+    topicId = (await sendGet(target(), `/v1/topics/${topic}`)).json['topicId'] as string
+    group = new GroupTestClient(watched, uniqueGroupName())
+    stranger = new GroupTestClient(target, uniqueGroupName())
     await group.join('first', { topics: [topic], delivery: 'at-least-once', tags: [] })
     await group.join('second', { topics: [topic] })
     await group.poll('first')
@@ -73,14 +82,14 @@ forEachTarget((target) => {
     return assignment[0].partitions[0]
   }
 
-  const poll = (member: string, query: string): Promise<Answer> => group.tryPoll(member, query)
-  const join = (body: unknown, member = 'third'): Promise<Answer> =>
+  const poll = (member: string, query: string): Promise<TestResponse> => group.tryPoll(member, query)
+  const join = (body: unknown, member = 'third'): Promise<TestResponse> =>
     sendJson(watched(), 'PUT', group.member(member), body)
   /**
    * These cases apply only to a standalone broker. If another broker leads the partition, the coordinator does not know
    * its end offset, so it accepts the commit and the next poll resets to the end.
    */
-  const beyondEnd: readonly BadAsk[] = [
+  const beyondEnd: readonly InvalidRequestCase[] = [
     {
       what: 'a commit beyond the end',
       status: 416,
@@ -96,7 +105,7 @@ forEachTarget((target) => {
       ask: async () => poll('first', `commit=${topicId}_${await held()}.600`),
     },
   ]
-  const refusals: readonly BadAsk[] = [
+  const refusals: readonly InvalidRequestCase[] = [
     {
       what: 'a poll of a member that never joined',
       status: 409,
@@ -108,7 +117,7 @@ forEachTarget((target) => {
       what: 'a poll in an unknown group',
       status: 409,
       code: 'fenced',
-      ask: () => new GroupCaller(watched, 'never').tryPoll('me'),
+      ask: () => new GroupTestClient(watched, 'never').tryPoll('me'),
     },
     {
       what: 'a heartbeat of a member that never joined',
@@ -120,7 +129,7 @@ forEachTarget((target) => {
       what: 'leaving without having joined',
       status: 409,
       code: 'fenced',
-      ask: () => call(watched(), 'DELETE', group.member('nobody')),
+      ask: () => sendRequest(watched(), 'DELETE', group.member('nobody')),
     },
     {
       what: 'a commit of a member that never joined',
@@ -205,7 +214,7 @@ forEachTarget((target) => {
       what: 'deleting a group that has members',
       status: 409,
       code: 'group-not-empty',
-      ask: () => call(watched(), 'DELETE', group.path),
+      ask: () => sendRequest(watched(), 'DELETE', group.path),
     },
     {
       what: 'metadata over its limit',
@@ -261,7 +270,7 @@ forEachTarget((target) => {
         ['an invalid static id', { static: '..' }, '/static'],
         ['an empty tag', { tags: [''] }, '/tags/0'],
       ] as const
-    ).map(([what, ask, pointer]): BadAsk => ({
+    ).map(([what, ask, pointer]): InvalidRequestCase => ({
       what,
       status: 422,
       code: 'invalid',
@@ -273,7 +282,7 @@ forEachTarget((target) => {
       what: 'a join without a body',
       status: 400,
       code: 'malformed',
-      ask: () => call(watched(), 'PUT', group.member('x')),
+      ask: () => sendRequest(watched(), 'PUT', group.member('x')),
     },
     {
       what: 'a poll with a body',
@@ -301,7 +310,7 @@ forEachTarget((target) => {
       what: 'an unsupported Accept type',
       status: 406,
       code: 'not-acceptable',
-      ask: () => call(watched(), 'POST', `${group.member('first')}/poll`, { headers: { accept: 'text/html' } }),
+      ask: () => sendRequest(watched(), 'POST', `${group.member('first')}/poll`, { headers: { accept: 'text/html' } }),
     },
     {
       what: 'a plan for a group with a broker-side assignor',
@@ -314,7 +323,7 @@ forEachTarget((target) => {
       what: 'an unknown group',
       status: 404,
       code: 'unknown-group',
-      ask: () => get(watched(), '/v1/groups/never'),
+      ask: () => sendGet(watched(), '/v1/groups/never'),
     },
     {
       what: 'a reset of an unknown group',
@@ -345,7 +354,7 @@ forEachTarget((target) => {
       what: 'a list with a limit too high',
       status: 400,
       code: 'malformed',
-      ask: () => get(watched(), '/v1/groups?limit=1001'),
+      ask: () => sendGet(watched(), '/v1/groups?limit=1001'),
     },
   ]
 
@@ -354,7 +363,7 @@ forEachTarget((target) => {
       const [before, offsets] = [await group.describe(), await group.committed()]
       const answer = await ask()
       expectProblem(answer, status, code)
-      expect(documentedFor(document, asked, status)).toContain(`\`${code}\``)
+      expect(findResponseDescription(document, asked, status)).toContain(`\`${code}\``)
       if (numbers !== undefined) expect(answer.json).toMatchObject(numbers)
       expect(await group.describe()).toEqual(before)
       expect(await group.committed()).toEqual(offsets)
@@ -362,11 +371,11 @@ forEachTarget((target) => {
   }
 
   describe('assignment plan validation', () => {
-    let led: GroupCaller
+    let led: GroupTestClient
     let epoch: number
 
     beforeAll(async () => {
-      led = new GroupCaller(target, freshGroup())
+      led = new GroupTestClient(target, uniqueGroupName())
       await led.join('leader', { topics: [topic], assignor: 'leader' })
       await led.join('led', { topics: [topic] })
       epoch = (await led.heartbeat('leader')).plan!.epoch
@@ -397,7 +406,7 @@ forEachTarget((target) => {
         [all('nobody'), 'unknown-member'],
       ]
       for (const [plan, fault] of faults) {
-        const fresh = new GroupCaller(target, freshGroup())
+        const fresh = new GroupTestClient(target, uniqueGroupName())
         const joined = await fresh.join('leader', { topics: [topic], assignor: 'leader' })
         await fresh.join('led', { topics: [topic] })
         const wanted = (await fresh.heartbeat('leader')).plan!.epoch
@@ -414,7 +423,7 @@ forEachTarget((target) => {
   })
 
   test('rejects a new member if the group has reached its member limit', async () => {
-    const crowd = new GroupCaller(target, freshGroup())
+    const crowd = new GroupTestClient(target, uniqueGroupName())
     const ask = { topics: ['nowhere'] }
     for (let at = 0; at < MEMBERS_MAX; at += 100) {
       await Promise.all(Array.from({ length: 100 }, (_, i) => crowd.join(`m${at + i}`, ask)))
@@ -423,16 +432,18 @@ forEachTarget((target) => {
     expectProblem(one, 422, 'limit-reached')
     expect(one.json).toMatchObject({ membersMax: MEMBERS_MAX })
     expect(((await crowd.describe())['members'] as unknown[]).length).toBe(MEMBERS_MAX)
-    expectOk(await call(target(), 'PUT', crowd.member('m7'), { body: JSON.stringify(ask), headers: JSON_TYPE }))
+    expectOk(
+      await sendRequest(target(), 'PUT', crowd.member('m7'), { body: JSON.stringify(ask), headers: JSON_CONTENT_TYPE }),
+    )
   }, 30_000)
 
   // Skipped in a cluster, where groups are spread over several brokers.
   test.skipIf(isClusterOnly)(
     'rejects a new group if the broker has reached its group limit',
     async () => {
-      const { groups } = (await get(target(), '/v1/groups?limit=1000')).json as { groups: unknown[] }
+      const { groups } = (await sendGet(target(), '/v1/groups?limit=1000')).json as { groups: unknown[] }
       const left = GROUPS_MAX - groups.length
-      const make = (i: number): Promise<Answer> =>
+      const make = (i: number): Promise<TestResponse> =>
         sendJson(target(), 'PUT', `/v1/groups/many-${i}/offsets`, { offsets: [] })
       for (let at = 0; at < left; at += 100) {
         const made = await Promise.all(Array.from({ length: Math.min(100, left - at) }, (_, i) => make(at + i)))
@@ -447,7 +458,7 @@ forEachTarget((target) => {
         'limit-reached',
       )
       // Deleting a group frees capacity for another.
-      expectOk(await call(target(), 'DELETE', '/v1/groups/many-0'))
+      expectOk(await sendRequest(target(), 'DELETE', '/v1/groups/many-0'))
       expectOk(await make(left))
     },
     30_000,
@@ -455,7 +466,11 @@ forEachTarget((target) => {
 })
 
 /** Returns the OpenAPI description of a response status for the given request. */
-function documentedFor({ paths }: Documented, asked: { method: string; path: string }, status: number): string {
+function findResponseDescription(
+  { paths }: OpenApiDocument,
+  asked: { method: string; path: string },
+  status: number,
+): string {
   const found = Object.entries(paths).filter(([path]) =>
     new RegExp(`^${path.replaceAll(/\{\w+\}/g, '[^/]+')}$`).test(asked.path),
   )

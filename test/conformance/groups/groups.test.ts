@@ -2,27 +2,41 @@
 // member reports as processed are committed.
 
 import { expect, test } from 'bun:test'
-import { call, createTopic, expectProblem, freshTopic, get, NDJSON, post, sendJson } from '../client.ts'
-import { expectOk, fill, freshGroup, GroupCaller, partitionsIn } from './group-client.ts'
+import {
+  sendRequest,
+  createTopic,
+  expectProblem,
+  uniqueTopicName,
+  sendGet,
+  ACCEPT_NDJSON,
+  sendPost,
+  sendJson,
+} from '../client.ts'
+import { expectOk, fillPartition, uniqueGroupName, GroupTestClient, listAssignedPartitions } from './group-client.ts'
 import { forEachTarget, isClusterOnly } from '../target.ts'
 
 const HEARTBEAT_MS = 5_000
 
 forEachTarget((target) => {
-  async function grouped(partitions: number): Promise<{ topic: string; group: GroupCaller }> {
-    const topic = freshTopic()
+  async function grouped(partitions: number): Promise<{ topic: string; group: GroupTestClient }> {
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, partitions)
-    return { topic, group: new GroupCaller(target, freshGroup()) }
+    return { topic, group: new GroupTestClient(target, uniqueGroupName()) }
   }
 
   test('a poll returns records exactly as stored and redelivers them until they are committed', async () => {
     const { topic, group } = await grouped(2)
-    await post(target(), `/v1/topics/${topic}/partitions/0/records`, '[{"value":12.50},{"value":9007199254740993}]', {
-      'content-type': 'application/json',
-    })
+    await sendPost(
+      target(),
+      `/v1/topics/${topic}/partitions/0/records`,
+      '[{"value":12.50},{"value":9007199254740993}]',
+      {
+        'content-type': 'application/json',
+      },
+    )
     const joined = await group.join('me', { topics: [topic] })
     expect(joined).toMatchObject({ state: 'stable', leader: null, heartbeatMs: HEARTBEAT_MS })
-    expect(partitionsIn(joined.assignment)).toEqual([`${topic}/0`, `${topic}/1`])
+    expect(listAssignedPartitions(joined.assignment)).toEqual([`${topic}/0`, `${topic}/1`])
     const first = await group.tryPoll('me', 'wait=5s')
     expect(first.text).toContain('"value":12.50}')
     expect(first.text).toContain('"value":9007199254740993}')
@@ -41,7 +55,7 @@ forEachTarget((target) => {
 
   test('accepts a repeated or stale commit without moving the committed offset back', async () => {
     const { topic, group } = await grouped(1)
-    await fill(target(), topic, 0, 6)
+    await fillPartition(target(), topic, 0, 6)
     await group.join('me', { topics: [topic] })
     const first = await group.poll('me', 'limit=2')
     const second = await group.poll('me', `limit=2&commit=${first.cursor}`)
@@ -56,10 +70,10 @@ forEachTarget((target) => {
 
   test('group cursors and plain fetch cursors are interchangeable', async () => {
     const { topic, group } = await grouped(2)
-    for (const partition of [0, 1]) await fill(target(), topic, partition, 3)
+    for (const partition of [0, 1]) await fillPartition(target(), topic, partition, 3)
     await group.join('me', { topics: [topic] })
     const { cursor } = await group.poll('me', 'limit=4')
-    const onward = await get(target(), `/v1/topics/${topic}/records?cursor=${cursor}&limit=1`)
+    const onward = await sendGet(target(), `/v1/topics/${topic}/records?cursor=${cursor}&limit=1`)
     expect((onward.json['records'] as unknown[]).length).toBe(1)
     await group.poll('me', `commit=${onward.json['cursor'] as string}`)
     const committed = Object.values(await group.committed())
@@ -71,7 +85,7 @@ forEachTarget((target) => {
     const { topic, group } = await grouped(2)
     const { generation } = await group.join('a', { topics: [topic] })
     const waiting = group.poll('a', 'wait=20s')
-    await fill(target(), topic, 1, 1)
+    await fillPartition(target(), topic, 1, 1)
     expect((await waiting).records).toMatchObject([{ partition: 1, offset: 0 }])
 
     await group.poll('a', `commit=${(await group.poll('a')).cursor}`)
@@ -89,8 +103,8 @@ forEachTarget((target) => {
     expect(settled.partitions.length).toBe(1)
     const { state, assignment } = await group.heartbeat('b')
     expect(state).toBe('stable')
-    expect(partitionsIn(assignment).length).toBe(1)
-    expect(partitionsIn(assignment)).not.toContain(`${topic}/${settled.partitions[0].partition}`)
+    expect(listAssignedPartitions(assignment).length).toBe(1)
+    expect(listAssignedPartitions(assignment)).not.toContain(`${topic}/${settled.partitions[0].partition}`)
   })
 
   // Skipped in a cluster, where the join may overtake the heartbeat, which then waits for the next change.
@@ -109,7 +123,7 @@ forEachTarget((target) => {
       expect(dropped).toMatchObject({ state: 'stable', assignment: told.assignment })
       expect(dropped.generation).toBeGreaterThan(generation)
       const assigned = await waiting
-      expect(partitionsIn(assigned.assignment)).toEqual(partitionsIn(told.revoke))
+      expect(listAssignedPartitions(assigned.assignment)).toEqual(listAssignedPartitions(told.revoke))
       // A member that claims a reassigned partition has missed the rebalance and is fenced.
       const late = await sendJson(target(), 'POST', `${group.member('a')}/heartbeat`, { owned: told.revoke })
       expectProblem(late, 409, 'fenced')
@@ -119,7 +133,7 @@ forEachTarget((target) => {
 
   test('when a member leaves, another takes over its partition immediately at the committed offset', async () => {
     const { topic, group } = await grouped(1)
-    await fill(target(), topic, 0, 4)
+    await fillPartition(target(), topic, 0, 4)
     await group.join('a', { topics: [topic] })
     await group.join('b', { topics: [topic] })
     const { cursor } = await group.poll('a', 'limit=3')
@@ -137,10 +151,10 @@ forEachTarget((target) => {
     const earlier = await group.join('a', { topics: [topic], takeOver: true })
     const later = await group.join('a', { topics: [topic], takeOver: true })
     const leave = `${group.member('a')}?generation=`
-    const late = await call(target(), 'DELETE', leave + earlier.generation)
+    const late = await sendRequest(target(), 'DELETE', leave + earlier.generation)
     expectProblem(late, 409, 'fenced')
     expect(late.json).toMatchObject({ replaced: true })
-    expectOk(await call(target(), 'DELETE', leave + later.generation))
+    expectOk(await sendRequest(target(), 'DELETE', leave + later.generation))
     expectProblem(await group.tryPoll('a'), 409, 'fenced')
   })
 
@@ -166,28 +180,28 @@ forEachTarget((target) => {
     await group.join('a', { topics: [topic], assignor: 'range' })
     await group.join('b', { topics: [topic] })
     await group.poll('a')
-    expect(partitionsIn((await group.heartbeat('a')).assignment)).toEqual([`${topic}/0`, `${topic}/1`])
-    expect(partitionsIn((await group.heartbeat('b')).assignment)).toEqual([`${topic}/2`, `${topic}/3`])
+    expect(listAssignedPartitions((await group.heartbeat('a')).assignment)).toEqual([`${topic}/0`, `${topic}/1`])
+    expect(listAssignedPartitions((await group.heartbeat('b')).assignment)).toEqual([`${topic}/2`, `${topic}/3`])
   })
 
   test('assigns the partitions of a subscribed topic once the topic is created', async () => {
-    const group = new GroupCaller(target, freshGroup())
-    const topic = freshTopic()
+    const group = new GroupTestClient(target, uniqueGroupName())
+    const topic = uniqueTopicName()
     expect((await group.join('me', { topics: [topic] })).assignment).toEqual([])
     const waiting = group.poll('me', 'wait=20s')
     await createTopic(target(), topic, 2)
     expect((await waiting).records).toEqual([])
-    await fill(target(), topic, 1, 1)
+    await fillPartition(target(), topic, 1, 1)
     const polled = await group.poll('me', 'wait=10s')
     expect(polled.records).toMatchObject([{ topic, partition: 1, offset: 0 }])
   })
 
   test('from=latest starts at the end offset as of the first assignment and stays there until a commit', async () => {
     const { topic, group } = await grouped(1)
-    await fill(target(), topic, 0, 3)
+    await fillPartition(target(), topic, 0, 3)
     await group.join('me', { topics: [topic], from: 'latest' })
     expect((await group.poll('me')).records).toEqual([])
-    await fill(target(), topic, 0, 1)
+    await fillPartition(target(), topic, 0, 1)
     expect((await group.poll('me')).records).toMatchObject([{ offset: 3 }])
     expect((await group.poll('me')).records).toMatchObject([{ offset: 3 }])
   })
@@ -197,19 +211,19 @@ forEachTarget((target) => {
     await group.join('me', { topics: [topic], from: 'latest' })
     const first = await group.poll('me')
     expect(first).toMatchObject({ records: [], caughtUp: true })
-    await fill(target(), topic, 0, 1)
+    await fillPartition(target(), topic, 0, 1)
     expect((await group.poll('me', `wait=10s&commit=${first.cursor}`)).records).toMatchObject([{ offset: 0 }])
   })
 
   test('from=latest skips no records in partitions and topics created after the join', async () => {
     const { topic, group } = await grouped(1)
-    const later = freshTopic()
-    await fill(target(), topic, 0, 3)
+    const later = uniqueTopicName()
+    await fillPartition(target(), topic, 0, 3)
     await group.join('me', { topics: [topic, later], from: 'latest' })
     await createTopic(target(), later, 1)
-    await fill(target(), later, 0, 1)
+    await fillPartition(target(), later, 0, 1)
     expectOk(await sendJson(target(), 'POST', `/v1/topics/${topic}/partitions`, { count: 4 }))
-    for (const partition of [0, 1, 2, 3]) await fill(target(), topic, partition, 1)
+    for (const partition of [0, 1, 2, 3]) await fillPartition(target(), topic, partition, 1)
     const got = new Set<string>()
     for (let cursor = ''; got.size < 5;) {
       const polled = await group.poll('me', `wait=2s&commit=${cursor}`)
@@ -223,7 +237,7 @@ forEachTarget((target) => {
 
   test('from=none fails a poll with no-position until the partition has a committed offset', async () => {
     const { topic, group } = await grouped(1)
-    await fill(target(), topic, 0, 3)
+    await fillPartition(target(), topic, 0, 3)
     const { generation } = await group.join('me', { topics: [topic], from: 'none' })
     const refused = await group.tryPoll('me')
     expectProblem(refused, 409, 'no-position')
@@ -234,7 +248,7 @@ forEachTarget((target) => {
 
   test('at-most-once delivery commits records before returning them', async () => {
     const { topic, group } = await grouped(1)
-    await fill(target(), topic, 0, 5)
+    await fillPartition(target(), topic, 0, 5)
     await group.join('me', { topics: [topic], delivery: 'at-most-once' })
     expect((await group.poll('me', 'limit=3')).records.length).toBe(3)
     expect(await group.committed()).toEqual({ [`${topic}/0`]: 3 })
@@ -245,20 +259,22 @@ forEachTarget((target) => {
     const { topic, group } = await grouped(1)
     await sendJson(target(), 'POST', `/v1/topics/${topic}/records`, [{ value: 1 }, { value: 2.5, tags: ['vip'] }])
     const { generation } = await group.join('me', { topics: [topic], tags: ['vip'] })
-    const lines = await call(target(), 'POST', `${group.member('me')}/poll`, { headers: NDJSON })
+    const lines = await sendRequest(target(), 'POST', `${group.member('me')}/poll`, { headers: ACCEPT_NDJSON })
     expect(lines.text).toBe('2.5\n')
     expect(lines.headers.get('naru-generation')).toBe(String(generation))
     expect(lines.headers.get('naru-member-state')).toBe('stable')
     const cursor = lines.headers.get('naru-cursor')!
     expect((await group.poll('me', `commit=${cursor}`)).records).toEqual([])
-    const records = await call(target(), 'POST', `${group.member('me')}/poll?format=record`, { headers: NDJSON })
+    const records = await sendRequest(target(), 'POST', `${group.member('me')}/poll?format=record`, {
+      headers: ACCEPT_NDJSON,
+    })
     expect(records.text).toBe('')
     expect(records.headers.get('naru-caught-up')).toBe('true')
   })
 
   test('describing a group returns members, assignments and lag, with null lag for uncommitted partitions', async () => {
     const { topic, group } = await grouped(2)
-    await fill(target(), topic, 0, 5)
+    await fillPartition(target(), topic, 0, 5)
     await group.join('me', { topics: [topic], sessionMs: 20_000 })
     await group.poll('me', `commit=${(await group.poll('me', 'limit=2')).cursor}`)
     expect(await group.describe()).toMatchObject({
@@ -283,13 +299,13 @@ forEachTarget((target) => {
 
   test('lists groups in name order with pagination and a prefix filter', async () => {
     const { topic } = await grouped(1)
-    const prefix = `page-${freshGroup()}-`
+    const prefix = `page-${uniqueGroupName()}-`
     for (const letter of ['c', 'a', 'd', 'b', 'e'])
-      await new GroupCaller(target, prefix + letter).join('me', { topics: [topic] })
+      await new GroupTestClient(target, prefix + letter).join('me', { topics: [topic] })
     const seen: string[] = []
     for (let after = ''; ;) {
       const query = `prefix=${prefix}&limit=2${after === '' ? '' : `&after=${after}`}`
-      const { json } = await get(target(), `/v1/groups?${query}`)
+      const { json } = await sendGet(target(), `/v1/groups?${query}`)
       const page = json['groups'] as { group: string; members: number; state: string }[]
       for (const { members, state } of page) expect([members, state]).toEqual([1, 'stable'])
       seen.push(...page.map(({ group }) => group))
@@ -301,10 +317,10 @@ forEachTarget((target) => {
 
   test('sets group offsets forward or backward by number or cursor, with optional metadata', async () => {
     const { topic, group } = await grouped(2)
-    await fill(target(), topic, 0, 5)
+    await fillPartition(target(), topic, 0, 5)
     const offsets = [{ topic, partition: 0, nextOffset: 4, metadata: 'up to noon' }]
     expect(expectOk(await group.putOffsets({ offsets }))).toEqual({ group: group.group, count: 1 })
-    const set = expectOk(await get(target(), `${group.path}/offsets`))
+    const set = expectOk(await sendGet(target(), `${group.path}/offsets`))
     expect(set['offsets']).toMatchObject([{ topic, partition: 0, nextOffset: 4, lag: 1, metadata: 'up to noon' }])
     const cursor = set['cursor'] as string
     expectOk(await group.putOffsets({ offsets: [{ topic, partition: 0, nextOffset: 1 }] }))
@@ -317,8 +333,8 @@ forEachTarget((target) => {
 
   test('an offset reset moves to the requested position, and a dry run only reports it', async () => {
     const { topic, group } = await grouped(2)
-    await fill(target(), topic, 0, 5)
-    await fill(target(), topic, 1, 3)
+    await fillPartition(target(), topic, 0, 5)
+    await fillPartition(target(), topic, 1, 3)
     await group.join('me', { topics: [topic] })
     await group.poll('me', `commit=${(await group.poll('me')).cursor}`)
     await group.leave('me')
@@ -346,13 +362,13 @@ forEachTarget((target) => {
 
   test('deletes a group and its offsets only if it has no members', async () => {
     const { topic, group } = await grouped(1)
-    await fill(target(), topic, 0, 1)
+    await fillPartition(target(), topic, 0, 1)
     await group.join('me', { topics: [topic] })
     await group.poll('me', `commit=${(await group.poll('me')).cursor}`)
-    expectProblem(await call(target(), 'DELETE', group.path), 409, 'group-not-empty')
+    expectProblem(await sendRequest(target(), 'DELETE', group.path), 409, 'group-not-empty')
     await group.leave('me')
-    expectOk(await call(target(), 'DELETE', group.path))
-    expectProblem(await get(target(), group.path), 404, 'unknown-group')
+    expectOk(await sendRequest(target(), 'DELETE', group.path))
+    expectProblem(await sendGet(target(), group.path), 404, 'unknown-group')
     await group.join('me', { topics: [topic] })
     expect((await group.poll('me')).records.length).toBe(1)
   })
@@ -371,18 +387,22 @@ forEachTarget((target) => {
     ]
     const put = expectOk(await group.putPlan({ member: 'a', epoch: plan!.epoch, plan: divided }))
     expect(put).toEqual({ group: group.group, epoch: plan!.epoch })
-    expect(partitionsIn((await group.heartbeat('a')).assignment)).toEqual([`${topic}/1`])
-    expect(partitionsIn((await group.heartbeat('b')).assignment)).toEqual([`${topic}/0`, `${topic}/2`])
+    expect(listAssignedPartitions((await group.heartbeat('a')).assignment)).toEqual([`${topic}/1`])
+    expect(listAssignedPartitions((await group.heartbeat('b')).assignment)).toEqual([`${topic}/0`, `${topic}/2`])
   })
 
   test('a retiring partition rejects produces, stays readable and is unassigned once retired', async () => {
     const { topic, group } = await grouped(2)
-    await fill(target(), topic, 1, 2)
+    await fillPartition(target(), topic, 1, 2)
     await group.join('me', { topics: [topic] })
     const retire = `/v1/topics/${topic}/partitions/1/retire`
     const retiring = expectOk(await sendJson(target(), 'POST', retire, { afterMs: 60_000 }))
     expect(retiring['partitions']).toMatchObject([{ state: 'active' }, { partition: 1, state: 'retiring' }])
-    expectProblem(await post(target(), `/v1/topics/${topic}/partitions/1/records`, 'more'), 409, 'partition-retiring')
+    expectProblem(
+      await sendPost(target(), `/v1/topics/${topic}/partitions/1/records`, 'more'),
+      409,
+      'partition-retiring',
+    )
     const polled = await group.poll('me')
     expect(polled.records.length).toBe(2)
     expectProblem(await sendJson(target(), 'POST', retire.replace('/1/', '/0/'), { afterMs: 0 }), 409, 'last-partition')
@@ -401,22 +421,22 @@ forEachTarget((target) => {
 
   test('deleting a topic removes its committed offsets, so a recreated topic is consumed from the start', async () => {
     const { topic, group } = await grouped(1)
-    await fill(target(), topic, 0, 3)
+    await fillPartition(target(), topic, 0, 3)
     await group.join('me', { topics: [topic] })
     const { cursor } = await group.poll('me')
     await group.poll('me', `commit=${cursor}`)
-    expectOk(await call(target(), 'DELETE', `/v1/topics/${topic}`))
+    expectOk(await sendRequest(target(), 'DELETE', `/v1/topics/${topic}`))
     // A cursor for the deleted topic is ignored and does not fail the poll.
     expect((await group.poll('me', `commit=${cursor}`)).records).toEqual([])
     await createTopic(target(), topic, 1)
-    await fill(target(), topic, 0, 1)
+    await fillPartition(target(), topic, 0, 1)
     const polled = await group.poll('me', `wait=5s&commit=${cursor}`)
     const last = polled.records.length > 0 ? polled : await group.poll('me', 'wait=5s')
     expect(last.records).toMatchObject([{ topic, offset: 0 }])
   })
 
   test('group routes reject unsupported methods with 405 and writes from a foreign origin with 403', async () => {
-    const group = new GroupCaller(target, freshGroup())
+    const group = new GroupTestClient(target, uniqueGroupName())
     for (const [method, path, allowed] of [
       ['HEAD', group.path, 'GET, DELETE, OPTIONS'],
       ['POST', group.path, 'GET, DELETE, OPTIONS'],
@@ -426,15 +446,15 @@ forEachTarget((target) => {
       ['GET', group.member('m'), 'PUT, DELETE, OPTIONS'],
       ['PATCH', `${group.path}/offsets`, 'GET, PUT, DELETE, OPTIONS'],
     ] as const) {
-      const answer = await call(target(), method, path)
+      const answer = await sendRequest(target(), method, path)
       expect([method, path, answer.status]).toEqual([method, path, 405])
       expect(answer.headers.get('allow')).toBe(allowed)
     }
     const foreign = { headers: { origin: 'https://elsewhere.example' } }
-    expectProblem(await call(target(), 'POST', `${group.member('m')}/poll`, foreign), 403, 'forbidden-origin')
-    expectProblem(await call(target(), 'DELETE', group.path, foreign), 403, 'forbidden-origin')
+    expectProblem(await sendRequest(target(), 'POST', `${group.member('m')}/poll`, foreign), 403, 'forbidden-origin')
+    expectProblem(await sendRequest(target(), 'DELETE', group.path, foreign), 403, 'forbidden-origin')
     const own = { headers: { origin: 'https://pages.example' } }
-    const refused = await call(target(), 'POST', `${group.member('m')}/poll`, own)
+    const refused = await sendRequest(target(), 'POST', `${group.member('m')}/poll`, own)
     expectProblem(refused, 409, 'fenced')
     expect(refused.headers.get('access-control-allow-origin')).toBe('https://pages.example')
   })

@@ -2,10 +2,20 @@
 
 import { expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
-import { type Answer, call, createTopic, expectProblem, freshTopic, get, NDJSON, post, sendJson } from '../client.ts'
+import {
+  type TestResponse,
+  sendRequest,
+  createTopic,
+  expectProblem,
+  uniqueTopicName,
+  sendGet,
+  ACCEPT_NDJSON,
+  sendPost,
+  sendJson,
+} from '../client.ts'
 import { forEachTarget } from '../target.ts'
 
-interface Received {
+interface LeasedRecord {
   partition: number
   offset: number
   value: unknown
@@ -13,14 +23,14 @@ interface Received {
   attempt: number
 }
 
-interface Letter {
+interface DeadLetterRecord {
   value: unknown
   headers: Record<string, string>
 }
 
 forEachTarget((target) => {
   class QueueCaller {
-    readonly topic = freshTopic()
+    readonly topic = uniqueTopicName()
     readonly path = `/v1/topics/${this.topic}/queues/q`
 
     async put(settings: object = {}, partitions = 1): Promise<this> {
@@ -32,21 +42,21 @@ forEachTarget((target) => {
 
     async produce(records: string): Promise<void> {
       const type = { 'content-type': 'application/json' }
-      expect((await post(target(), `/v1/topics/${this.topic}/records`, records, type)).status).toBe(200)
+      expect((await sendPost(target(), `/v1/topics/${this.topic}/records`, records, type)).status).toBe(200)
     }
 
-    async receive(query = 'limit=100'): Promise<Received[]> {
-      const answer = await call(target(), 'POST', `${this.path}/receive?${query}`)
+    async receive(query = 'limit=100'): Promise<LeasedRecord[]> {
+      const answer = await sendRequest(target(), 'POST', `${this.path}/receive?${query}`)
       expect([answer.status, answer.json['code']]).toEqual([200, undefined])
-      return answer.json['records'] as Received[]
+      return answer.json['records'] as LeasedRecord[]
     }
 
-    say(what: string, receipts: readonly string[], more: object = {}): Promise<Answer> {
+    say(what: string, receipts: readonly string[], more: object = {}): Promise<TestResponse> {
       return sendJson(target(), 'POST', `${this.path}/${what}`, { receipts, ...more })
     }
 
     async counts(): Promise<object> {
-      const { backlog, ready, leased, waiting, dead } = (await get(target(), this.path)).json
+      const { backlog, ready, leased, waiting, dead } = (await sendGet(target(), this.path)).json
       return { backlog, ready, leased, waiting, dead }
     }
   }
@@ -54,16 +64,20 @@ forEachTarget((target) => {
   test('leases each record, exactly as stored, to one receiver until it is acknowledged', async () => {
     const queue = await new QueueCaller().put()
     await queue.produce('[{"key":"k","value":12.50,"tags":["t"],"headers":{"h":"v"}},{"value":9007199254740993}]')
-    const answer = await call(target(), 'POST', `${queue.path}/receive`)
+    const answer = await sendRequest(target(), 'POST', `${queue.path}/receive`)
     expect(answer.text).toContain('"key":"k","value":12.50,"headers":{"h":"v"},"tags":["t"],"receipt":"0.0.')
-    const [first] = answer.json['records'] as Received[]
+    const [first] = answer.json['records'] as LeasedRecord[]
     expect(answer.json).toMatchObject({ ready: 1, waiting: 0 })
     const [second] = await queue.receive()
     expect([second.offset, second.attempt]).toEqual([1, 1])
-    expect((await call(target(), 'POST', `${queue.path}/receive`)).json).toEqual({ records: [], ready: 0, waiting: 0 })
+    expect((await sendRequest(target(), 'POST', `${queue.path}/receive`)).json).toEqual({
+      records: [],
+      ready: 0,
+      waiting: 0,
+    })
     expect(await queue.counts()).toEqual({ backlog: 0, ready: 0, leased: 2, waiting: 0, dead: 0 })
     expect((await queue.say('ack', [first.receipt])).json).toEqual({ count: 1 })
-    expect((await call(target(), 'DELETE', `${queue.path}/leases/${second.receipt}`)).json).toEqual({ count: 1 })
+    expect((await sendRequest(target(), 'DELETE', `${queue.path}/leases/${second.receipt}`)).json).toEqual({ count: 1 })
     expect(await queue.counts()).toEqual({ backlog: 0, ready: 0, leased: 0, waiting: 0, dead: 0 })
   })
 
@@ -71,7 +85,7 @@ forEachTarget((target) => {
     const queue = await new QueueCaller().put()
     await queue.produce('[{"value":"a"},{"value":"b"}]')
     expect(await queue.receive('limit=100&maxBytes=0B')).toMatchObject([{ value: 'a' }])
-    const { json } = await get(target(), `${queue.path}/records?state=leased&maxBytes=0B`)
+    const { json } = await sendGet(target(), `${queue.path}/records?state=leased&maxBytes=0B`)
     expect(json['records']).toMatchObject([{ value: 'a' }])
   })
 
@@ -86,15 +100,16 @@ forEachTarget((target) => {
     expect([again.value, again.attempt]).toEqual(['a', 2])
     await queue.say('nack', [again.receipt], { reason: 'no "mailbox"' })
     expect(await queue.counts()).toMatchObject({ ready: 1, dead: 1 })
-    const seen = await get(target(), `${queue.path}/records?state=dead`)
+    const seen = await sendGet(target(), `${queue.path}/records?state=dead`)
     expect(seen.json['records']).toMatchObject([{ offset: 0, value: 'a', attempts: 2, reason: 'no "mailbox"' }])
     // The dead-letter topic is created with the first dead record.
-    const letters = async (): Promise<Answer> => get(target(), `/v1/topics/${queue.topic}.q.dead/records?wait=10s`)
+    const letters = async (): Promise<TestResponse> =>
+      sendGet(target(), `/v1/topics/${queue.topic}.q.dead/records?wait=10s`)
     while ((await letters()).status === 404) await Bun.sleep(10)
     expect((await letters()).json['records']).toMatchObject([
       { value: 'a', key: 'k', headers: { h: 'v', 'naru-dead-topic': queue.topic, 'naru-dead-offset': '0' } },
     ])
-    expect((await call(target(), 'POST', `${queue.path}/redrive`)).json).toEqual({ count: 1 })
+    expect((await sendRequest(target(), 'POST', `${queue.path}/redrive`)).json).toEqual({ count: 1 })
     expect((await queue.receive()).map(({ value, attempt }) => [value, attempt])).toEqual([
       ['a', 1],
       ['b', 2],
@@ -113,8 +128,8 @@ forEachTarget((target) => {
     for (const { receipt } of [...(await queue.receive('limit=1')), ...(await queue.receive('limit=1'))]) {
       await queue.say('nack', [receipt], { dead: true })
     }
-    expect((await call(target(), 'DELETE', `${queue.path}/dead`)).json).toEqual({ count: 2 })
-    const copies = (await get(target(), `${letters}/records?maxBytes=8MiB`)).json['records'] as Letter[]
+    expect((await sendRequest(target(), 'DELETE', `${queue.path}/dead`)).json).toEqual({ count: 2 })
+    const copies = (await sendGet(target(), `${letters}/records?maxBytes=8MiB`)).json['records'] as DeadLetterRecord[]
     const [large, many] = copies.toSorted((a, b) => String(b.value).length - String(a.value).length)
     expect([large.value === value, large.headers['naru-dead-offset']]).toEqual([true, '0'])
     expect(many).toMatchObject({ value: 2, headers: { ...headers, 'naru-dead-offset': '1' } })
@@ -122,7 +137,7 @@ forEachTarget((target) => {
 
   test('rejects a queue whose dead-letter topic is compacted or has too long a name', async () => {
     const queue = await new QueueCaller().put()
-    const compacted = freshTopic()
+    const compacted = uniqueTopicName()
     const config = { cleanup: 'compact' }
     expect((await sendJson(target(), 'PUT', `/v1/topics/${compacted}`, { config })).status).toBe(201)
     expectProblem(await sendJson(target(), 'PUT', queue.path, { deadLetter: compacted }), 422, 'invalid')
@@ -143,7 +158,7 @@ forEachTarget((target) => {
     )
     const redrive = async (ask: object): Promise<unknown> =>
       (await sendJson(target(), 'POST', `${queue.path}/redrive`, ask)).json
-    const { records } = (await get(target(), `/v1/topics/${queue.topic}/records`)).json as {
+    const { records } = (await sendGet(target(), `/v1/topics/${queue.topic}/records`)).json as {
       records: { appendedAt: number }[]
     }
     expect(await redrive({ from: '-2', limit: 1 })).toEqual({ count: 1 })
@@ -158,7 +173,11 @@ forEachTarget((target) => {
     await queue.produce('[{"value":1},{"value":2}]')
     const [one] = await queue.receive('limit=2')
     await queue.say('nack', [one.receipt], { delayMs: 60_000 })
-    expect((await call(target(), 'POST', `${queue.path}/receive`)).json).toEqual({ records: [], ready: 0, waiting: 1 })
+    expect((await sendRequest(target(), 'POST', `${queue.path}/receive`)).json).toEqual({
+      records: [],
+      ready: 0,
+      waiting: 1,
+    })
   })
 
   test('a waiting receiver gets a released record, and the old receipt fails with lease-lost', async () => {
@@ -183,11 +202,11 @@ forEachTarget((target) => {
     await queue.produce(
       '[{"key":"1","value":1,"tags":["mail"]},{"key":"2","value":2},{"key":"3","value":3,"tags":["mail"]}]',
     )
-    const lines = await post(target(), `${queue.path}/receive?limit=9&ack=now`, '', NDJSON)
+    const lines = await sendPost(target(), `${queue.path}/receive?limit=9&ack=now`, '', ACCEPT_NDJSON)
     const records = lines.text
       .trimEnd()
       .split('\n')
-      .map((line) => JSON.parse(line) as Received)
+      .map((line) => JSON.parse(line) as LeasedRecord)
     expect(new Set(records.map(({ value }) => value))).toEqual(new Set([1, 3]))
     expect(records[0]).not.toHaveProperty('receipt')
     expect(await queue.counts()).toMatchObject({ leased: 0 })
@@ -208,16 +227,23 @@ forEachTarget((target) => {
   test('an unacknowledged record blocks no others until the window is full, which the receive response reports', async () => {
     const queue = await new QueueCaller().put({ leaseMs: 600_000 })
     const lines = `/v1/topics/${queue.topic}/records?split=lines`
-    expect((await post(target(), lines, 'x\n'.repeat(limits.QUEUE_HELD_MAX + 1_002))).status).toBe(200)
+    expect((await sendPost(target(), lines, 'x\n'.repeat(limits.QUEUE_HELD_MAX + 1_002))).status).toBe(200)
     const [stuck] = await queue.receive('')
     const done = (await queue.receive('limit=1000')).map(({ receipt }) => receipt)
     expect((await queue.say('ack', done)).json).toEqual({ count: 1_000 })
     while ((await queue.receive('limit=1000')).length > 0);
     expect(await queue.counts()).toMatchObject({ leased: limits.QUEUE_HELD_MAX, backlog: 2 })
     const receive = `${queue.path}/receive`
-    expect((await call(target(), 'POST', receive)).json).toEqual({ records: [], ready: 0, waiting: 0, full: [0] })
-    expect((await call(target(), 'POST', receive, { headers: NDJSON })).headers.get('naru-full')).toBe('0')
-    expect((await get(target(), queue.path)).json).toMatchObject({ partitions: [{ firstHeld: 0, isFull: true }] })
+    expect((await sendRequest(target(), 'POST', receive)).json).toEqual({
+      records: [],
+      ready: 0,
+      waiting: 0,
+      full: [0],
+    })
+    expect((await sendRequest(target(), 'POST', receive, { headers: ACCEPT_NDJSON })).headers.get('naru-full')).toBe(
+      '0',
+    )
+    expect((await sendGet(target(), queue.path)).json).toMatchObject({ partitions: [{ firstHeld: 0, isFull: true }] })
     const next = queue.receive('wait=20s&limit=2')
     await queue.say('ack', [stuck.receipt])
     expect(await next).toMatchObject([{ offset: limits.QUEUE_HELD_MAX + 1_000 }])
@@ -228,12 +254,12 @@ forEachTarget((target) => {
     const changed = await sendJson(target(), 'PUT', queue.path, { attemptsMax: 0 })
     expect([changed.status, changed.json['leaseMs'], changed.json['attemptsMax']]).toEqual([200, 5_000, 0])
     await queue.produce('{"value":1}')
-    const listed = await get(target(), `/v1/topics/${queue.topic}/queues`)
+    const listed = await sendGet(target(), `/v1/topics/${queue.topic}/queues`)
     expect(listed.json).toMatchObject({ queues: [{ queue: 'q', backlog: 1 }] })
-    expect((await call(target(), 'DELETE', queue.path)).json).toEqual({ topic: queue.topic, queue: 'q' })
-    expectProblem(await get(target(), queue.path), 404, 'unknown-queue')
-    expectProblem(await call(target(), 'POST', `${queue.path}/receive`), 404, 'unknown-queue')
-    expect((await get(target(), `/v1/topics/${queue.topic}/records`)).json['records']).toHaveLength(1)
+    expect((await sendRequest(target(), 'DELETE', queue.path)).json).toEqual({ topic: queue.topic, queue: 'q' })
+    expectProblem(await sendGet(target(), queue.path), 404, 'unknown-queue')
+    expectProblem(await sendRequest(target(), 'POST', `${queue.path}/receive`), 404, 'unknown-queue')
+    expect((await sendGet(target(), `/v1/topics/${queue.topic}/records`)).json['records']).toHaveLength(1)
   })
 
   test('rejects foreign, stale or too many receipts, and fails a waiting receive when the queue is deleted', async () => {
@@ -256,8 +282,8 @@ forEachTarget((target) => {
     expect((await queue.say('ack', many.slice(1))).status).toBe(200)
     expect(await queue.counts()).toMatchObject({ leased: 1 })
 
-    const waiting = call(target(), 'POST', `${queue.path}/receive?wait=30s`)
-    expect((await call(target(), 'DELETE', queue.path)).status).toBe(200)
+    const waiting = sendRequest(target(), 'POST', `${queue.path}/receive?wait=30s`)
+    expect((await sendRequest(target(), 'DELETE', queue.path)).status).toBe(200)
     expectProblem(await waiting, 404, 'unknown-queue')
     expectProblem(await queue.say('ack', [second.receipt]), 404, 'unknown-queue')
     expect((await sendJson(target(), 'PUT', queue.path, {})).status).toBe(201)
@@ -279,7 +305,7 @@ forEachTarget((target) => {
     expectProblem(await sendJson(target(), 'PUT', '/v1/topics/none/queues/x', {}), 404, 'unknown-topic')
     expectProblem(await sendJson(target(), 'PUT', '/v1/topics/__groups/queues/x', {}), 403, 'internal-topic')
     for (const query of ['limit=0', 'lease=5', 'lease=999ms', 'lease=13h', 'ack=never', 'wait=1d']) {
-      expectProblem(await call(target(), 'POST', `${queue.path}/receive?${query}`), 400, 'malformed')
+      expectProblem(await sendRequest(target(), 'POST', `${queue.path}/receive?${query}`), 400, 'malformed')
     }
     for (const deadLetter of [queue.topic, '.', '..']) {
       expectProblem(await sendJson(target(), 'PUT', queue.path, { deadLetter }), 422, 'invalid')

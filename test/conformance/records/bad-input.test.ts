@@ -2,16 +2,16 @@
 
 import { expect, test } from 'bun:test'
 import {
-  call,
+  sendRequest,
   createTopic,
   expectProblem,
-  freshTopic,
-  get,
-  JSON_TYPE,
-  NDJSON_TYPE,
-  pieces,
-  post,
-  recordsOf,
+  uniqueTopicName,
+  sendGet,
+  JSON_CONTENT_TYPE,
+  NDJSON_CONTENT_TYPE,
+  createChunkedBody,
+  sendPost,
+  fetchRecords,
 } from '../client.ts'
 import { forEachTarget } from '../target.ts'
 
@@ -104,7 +104,13 @@ const badBodies: readonly BadBody[] = [
     status: 415,
     code: 'unsupported-media-type',
   },
-  { what: 'two values on one NDJSON line', body: '1\n2 3\n', type: NDJSON_TYPE, status: 400, code: 'malformed' },
+  {
+    what: 'two values on one NDJSON line',
+    body: '1\n2 3\n',
+    type: NDJSON_CONTENT_TYPE,
+    status: 400,
+    code: 'malformed',
+  },
 ]
 
 const badQueries: readonly [query: string, status: number, code: string][] = [
@@ -146,92 +152,102 @@ const badProduceQueries: readonly [query: string, status: number, code: string][
 const badNames = ['...%2f', 'a%2fb', 'a%00b', 'a%20b', 'a%0ab', '%C3%A4', 'n'.repeat(300), 'a:b', 'a+b', '%ff']
 
 forEachTarget((target) => {
-  for (const { what, body, type = JSON_TYPE, status, code, pointer } of badBodies) {
+  for (const { what, body, type = JSON_CONTENT_TYPE, status, code, pointer } of badBodies) {
     test(`rejects an invalid produce body and creates no topic: ${what}`, async () => {
-      const topic = freshTopic()
-      const answer = await post(target(), `/v1/topics/${topic}/records`, body, type)
+      const topic = uniqueTopicName()
+      const answer = await sendPost(target(), `/v1/topics/${topic}/records`, body, type)
       expectProblem(answer, status, code)
       if (pointer !== undefined) expect(answer.json['errors']).toMatchObject([{ pointer }])
-      expectProblem(await get(target(), `/v1/topics/${topic}`), 404, 'unknown-topic')
+      expectProblem(await sendGet(target(), `/v1/topics/${topic}`), 404, 'unknown-topic')
     })
   }
 
   test('rejects invalid fetch query parameters and suggests the nearest valid name', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, 1)
     for (const [query, status, code] of badQueries) {
-      const answer = await get(target(), `/v1/topics/${topic}/records?${query}`)
+      const answer = await sendGet(target(), `/v1/topics/${topic}/records?${query}`)
       expect([query, answer.status, answer.json['code']]).toEqual([query, status, code])
       expectProblem(answer, status, code)
     }
-    expect((await get(target(), `/v1/topics/${topic}/records?form=latest`)).json['nearest']).toBe('from')
+    expect((await sendGet(target(), `/v1/topics/${topic}/records?form=latest`)).json['nearest']).toBe('from')
   })
 
   test('rejects invalid produce query parameters and stores no records', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, 1)
     for (const [query, status, code] of badProduceQueries) {
-      const answer = await post(target(), `/v1/topics/${topic}/records?${query}`, 'x')
+      const answer = await sendPost(target(), `/v1/topics/${topic}/records?${query}`, 'x')
       expect([query, answer.status, answer.json['code']]).toEqual([query, status, code])
     }
-    expect(await recordsOf(target(), `/v1/topics/${topic}/records`)).toEqual([])
+    expect(await fetchRecords(target(), `/v1/topics/${topic}/records`)).toEqual([])
   })
 
   test('rejects invalid and internal topic names without creating a topic', async () => {
     for (const name of badNames) {
       for (const answer of [
-        await post(target(), `/v1/topics/${name}/records`, 'x'),
-        await get(target(), `/v1/topics/${name}/records`),
-        await call(target(), 'PUT', `/v1/topics/${name}`),
+        await sendPost(target(), `/v1/topics/${name}/records`, 'x'),
+        await sendGet(target(), `/v1/topics/${name}/records`),
+        await sendRequest(target(), 'PUT', `/v1/topics/${name}`),
       ]) {
         expect([name, [400, 422].includes(answer.status)]).toEqual([name, true])
         expect([name, answer.json['code']]).toEqual([name, expect.stringMatching(/^(malformed|invalid)$/)])
       }
     }
     const internal = [
-      await post(target(), '/v1/topics/__internal/records', 'x'),
-      await call(target(), 'PUT', '/v1/topics/__internal'),
+      await sendPost(target(), '/v1/topics/__internal/records', 'x'),
+      await sendRequest(target(), 'PUT', '/v1/topics/__internal'),
     ]
     for (const answer of internal) expectProblem(answer, 403, 'internal-topic')
-    const listed = await get(target(), '/v1/topics?prefix=__internal')
+    const listed = await sendGet(target(), '/v1/topics?prefix=__internal')
     expect(listed.json['topics']).toEqual([])
   })
 
   test('rejects an oversized body with 413, whether it has a Content-Length or is chunked', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const big = new Uint8Array(17 * MIB)
-    expectProblem(await post(target(), `/v1/topics/${topic}/records`, big), 413, 'body-too-large')
+    expectProblem(await sendPost(target(), `/v1/topics/${topic}/records`, big), 413, 'body-too-large')
     const chunks = Array.from({ length: 17 }, () => new Uint8Array(MIB))
-    expectProblem(await post(target(), `/v1/topics/${topic}/records`, pieces(chunks)), 413, 'body-too-large')
     expectProblem(
-      await call(target(), 'PUT', `/v1/topics/${topic}`, { body: new Uint8Array(2 * MIB), headers: JSON_TYPE }),
+      await sendPost(target(), `/v1/topics/${topic}/records`, createChunkedBody(chunks)),
       413,
       'body-too-large',
     )
-    expectProblem(await get(target(), `/v1/topics/${topic}`), 404, 'unknown-topic')
+    expectProblem(
+      await sendRequest(target(), 'PUT', `/v1/topics/${topic}`, {
+        body: new Uint8Array(2 * MIB),
+        headers: JSON_CONTENT_TYPE,
+      }),
+      413,
+      'body-too-large',
+    )
+    expectProblem(await sendGet(target(), `/v1/topics/${topic}`), 404, 'unknown-topic')
   })
 
   test('rejects a JSON body with a __proto__ field at any level or with excessive nesting', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const bodies = [
       '{"__proto__":{"partitions":4}}',
       '{"config":{"__proto__":{"retentionMs":1}}}',
       '{"config":{"__proto__":5}}',
     ]
     for (const body of [...bodies, '{"config":{"\\u005f_proto__":5}}']) {
-      const answer = await call(target(), 'PUT', `/v1/topics/${topic}`, { body, headers: JSON_TYPE })
+      const answer = await sendRequest(target(), 'PUT', `/v1/topics/${topic}`, { body, headers: JSON_CONTENT_TYPE })
       expectProblem(answer, 422, 'invalid')
       expect(answer.text).toContain('__proto__')
     }
-    const deep = await call(target(), 'PUT', `/v1/topics/${topic}`, { body: '['.repeat(30_000), headers: JSON_TYPE })
+    const deep = await sendRequest(target(), 'PUT', `/v1/topics/${topic}`, {
+      body: '['.repeat(30_000),
+      headers: JSON_CONTENT_TYPE,
+    })
     expectProblem(deep, 400, 'malformed')
     const nested = `${'['.repeat(20_000)}${']'.repeat(20_000)}`
     expectProblem(
-      await call(target(), 'PUT', `/v1/topics/${topic}`, { body: nested, headers: JSON_TYPE }),
+      await sendRequest(target(), 'PUT', `/v1/topics/${topic}`, { body: nested, headers: JSON_CONTENT_TYPE }),
       422,
       'invalid',
     )
-    expectProblem(await get(target(), `/v1/topics/${topic}`), 404, 'unknown-topic')
+    expectProblem(await sendGet(target(), `/v1/topics/${topic}`), 404, 'unknown-topic')
   })
 
   test('returns 404 for unknown paths and 405 with an Allow header for unsupported methods', async () => {
@@ -244,7 +260,7 @@ forEachTarget((target) => {
       '/etc/passwd',
       '/v1/topics/',
     ]) {
-      expectProblem(await get(target(), path), 404, 'not-found')
+      expectProblem(await sendGet(target(), path), 404, 'not-found')
     }
     const wrong: [method: string, path: string, allow: string][] = [
       ['POST', '/v1/topics', 'GET, OPTIONS'],
@@ -255,28 +271,28 @@ forEachTarget((target) => {
       ['PATCH', '/v1/topics/a/partitions/0/batches', 'GET, POST, OPTIONS'],
     ]
     for (const [method, path, allow] of wrong) {
-      const answer = await call(target(), method, path)
+      const answer = await sendRequest(target(), method, path)
       expect([method, path, answer.status, answer.headers.get('allow')]).toEqual([method, path, 405, allow])
     }
-    const options = await call(target(), 'OPTIONS', '/v1/topics')
+    const options = await sendRequest(target(), 'OPTIONS', '/v1/topics')
     expect([options.status, options.headers.get('allow')]).toEqual([204, 'GET, OPTIONS'])
   })
 
   test('rejects a non-JSON body on a JSON route and any body on a route that takes none', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const form = { 'content-type': 'application/x-www-form-urlencoded' }
     expectProblem(
-      await call(target(), 'PUT', `/v1/topics/${topic}`, { body: '{}', headers: form }),
+      await sendRequest(target(), 'PUT', `/v1/topics/${topic}`, { body: '{}', headers: form }),
       415,
       'unsupported-media-type',
     )
     expectProblem(
-      await call(target(), 'PUT', `/v1/topics/${topic}`, { body: '{', headers: JSON_TYPE }),
+      await sendRequest(target(), 'PUT', `/v1/topics/${topic}`, { body: '{', headers: JSON_CONTENT_TYPE }),
       400,
       'malformed',
     )
     expectProblem(
-      await call(target(), 'DELETE', `/v1/topics/${topic}`, { body: '{}', headers: JSON_TYPE }),
+      await sendRequest(target(), 'DELETE', `/v1/topics/${topic}`, { body: '{}', headers: JSON_CONTENT_TYPE }),
       400,
       'malformed',
     )

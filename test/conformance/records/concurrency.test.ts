@@ -5,9 +5,19 @@
 import { expect, test } from 'bun:test'
 import { BatchBuilder, RecordAttribute, RecordSpans } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { call, freshTopic, get, JSON_TYPE, NDJSON, NDJSON_TYPE, pieces, post, type RecordOut } from '../client.ts'
-import { freshGroup, GroupCaller } from '../groups/group-client.ts'
-import { forCluster, forEachTarget, type Target } from '../target.ts'
+import {
+  sendRequest,
+  uniqueTopicName,
+  sendGet,
+  JSON_CONTENT_TYPE,
+  ACCEPT_NDJSON,
+  NDJSON_CONTENT_TYPE,
+  createChunkedBody,
+  sendPost,
+  type FetchedRecord,
+} from '../client.ts'
+import { uniqueGroupName, GroupTestClient } from '../groups/group-client.ts'
+import { describeOnCluster, forEachTarget, type ConformanceTarget } from '../target.ts'
 
 const CLIENTS = 12
 const ROUNDS = 4
@@ -15,7 +25,7 @@ const ROUNDS = 4
  * Maximum number of consecutive responses without a value before the test gives up, because a corrupt response may
  * contain none.
  */
-const ANSWERS_MAX = 8
+const EMPTY_RESPONSES_MAX = 8
 const VALUE = /only-in-(\w+)-round-(\d+)\.x*/g
 const RAW = { 'content-type': 'application/octet-stream' }
 const BATCH_TYPE = { 'content-type': 'application/vnd.naru.batch' }
@@ -41,12 +51,17 @@ interface Reader {
   close(): Promise<void> | void
 }
 
-type Open = (target: Target, topic: string) => Promise<Reader> | Reader
+type ReaderFactory = (target: ConformanceTarget, topic: string) => Promise<Reader> | Reader
 
 const nothing = (): void => {}
 
 /** Creates a consumer that long-polls from the cursor of its previous response. */
-function polled(target: Target, first: string, pathOf: (cursor: string) => string, headers = {}): Reader {
+function createPollingReader(
+  target: ConformanceTarget,
+  first: string,
+  pathOf: (cursor: string) => string,
+  headers = {},
+): Reader {
   let path = first
   return {
     async next() {
@@ -63,7 +78,11 @@ function polled(target: Target, first: string, pathOf: (cursor: string) => strin
 }
 
 /** Creates a consumer of a streaming response. `next` reads until a complete line with a test value has arrived. */
-async function streamed(target: Target, path: string, headers: Record<string, string>): Promise<Reader> {
+async function createStreamingReader(
+  target: ConformanceTarget,
+  path: string,
+  headers: Record<string, string>,
+): Promise<Reader> {
   const response = await target.fetch(path, { headers })
   expect([response.status, path]).toEqual([200, path])
   const reader = response.body!.getReader()
@@ -87,7 +106,7 @@ async function streamed(target: Target, path: string, headers: Record<string, st
   }
 }
 
-async function socketReader(target: Target, topic: string): Promise<Reader> {
+async function socketReader(target: ConformanceTarget, topic: string): Promise<Reader> {
   const { socket, messages } = await openSocket(target)
   socket.send(JSON.stringify({ op: 'subscribe', id: 's', topics: [topic], from: 'earliest' }))
   await messages.of('subscribed')
@@ -120,7 +139,7 @@ class Messages {
   }
 }
 
-async function openSocket({ port }: Target): Promise<{ socket: WebSocket; messages: Messages }> {
+async function openSocket({ port }: ConformanceTarget): Promise<{ socket: WebSocket; messages: Messages }> {
   const socket = new WebSocket(`ws://127.0.0.1:${port}/v1/ws`, ['naru.v1.json'])
   const messages = new Messages()
   socket.addEventListener('message', ({ data }) => messages.take(JSON.parse(String(data)) as Message))
@@ -131,8 +150,8 @@ async function openSocket({ port }: Target): Promise<{ socket: WebSocket; messag
   return { socket, messages }
 }
 
-async function groupReader(target: Target, topic: string): Promise<Reader> {
-  const group = new GroupCaller(() => target, freshGroup())
+async function groupReader(target: ConformanceTarget, topic: string): Promise<Reader> {
+  const group = new GroupTestClient(() => target, uniqueGroupName())
   let { generation } = await group.join('m', { topics: [topic], from: 'earliest' })
   let commit = ''
   return {
@@ -148,39 +167,43 @@ async function groupReader(target: Target, topic: string): Promise<Reader> {
 
 const WAIT = 'wait=20s'
 
-const readers: Readonly<Record<string, Open>> = {
+const readers: Readonly<Record<string, ReaderFactory>> = {
   'records as JSON': (target, topic) => {
     const path = `/v1/topics/${topic}/records?${WAIT}`
-    return polled(target, path, (cursor) => `${path}&cursor=${cursor}`)
+    return createPollingReader(target, path, (cursor) => `${path}&cursor=${cursor}`)
   },
   'records of a partition as lines': (target, topic) => {
     const path = `/v1/topics/${topic}/partitions/0/records?${WAIT}`
-    return polled(target, path, (cursor) => `${path}&cursor=${cursor}`, NDJSON)
+    return createPollingReader(target, path, (cursor) => `${path}&cursor=${cursor}`, ACCEPT_NDJSON)
   },
   'stored batches': (target, topic) => {
     const path = `/v1/topics/${topic}/partitions/0/batches?${WAIT}`
-    return polled(target, path, (cursor) => `${path}&cursor=${cursor}`)
+    return createPollingReader(target, path, (cursor) => `${path}&cursor=${cursor}`)
   },
   'several topics': async (target, topic) => {
-    const quiet = freshTopic()
+    const quiet = uniqueTopicName()
     await makeTopic(target, quiet)
-    await post(target, `/v1/topics/${quiet}/records`, 'quiet', RAW)
+    await sendPost(target, `/v1/topics/${quiet}/records`, 'quiet', RAW)
     const path = `/v1/records?topics=${topic},${quiet}&${WAIT}`
-    const { cursor } = (await get(target, path)).json as unknown as { cursor: string }
-    return polled(target, `${path}&cursor=${cursor}`, (next) => `${path}&cursor=${next}`)
+    const { cursor } = (await sendGet(target, path)).json as unknown as { cursor: string }
+    return createPollingReader(target, `${path}&cursor=${cursor}`, (next) => `${path}&cursor=${next}`)
   },
   'streaming NDJSON': (target, topic) =>
-    streamed(target, `/v1/topics/${topic}/partitions/0/records?follow=true&from=0`, NDJSON),
-  'server-sent events': (target, topic) => streamed(target, `/v1/topics/${topic}/records/stream`, {}),
+    createStreamingReader(target, `/v1/topics/${topic}/partitions/0/records?follow=true&from=0`, ACCEPT_NDJSON),
+  'server-sent events': (target, topic) => createStreamingReader(target, `/v1/topics/${topic}/records/stream`, {}),
   'polls of a group': groupReader,
 }
 
 /** Consumers that need a real TCP port. */
-const portReaders: Readonly<Record<string, Open>> = { WebSocket: socketReader }
+const portReaders: Readonly<Record<string, ReaderFactory>> = { WebSocket: socketReader }
 
-type Send = (target: Target, topic: string, value: string) => Promise<{ partition: number; baseOffset: number }>
+type ProduceFunction = (
+  target: ConformanceTarget,
+  topic: string,
+  value: string,
+) => Promise<{ partition: number; baseOffset: number }>
 
-function placeOf(answer: { status: number; text: string; json: Record<string, unknown> }): {
+function firstProducedOffset(answer: { status: number; text: string; json: Record<string, unknown> }): {
   partition: number
   baseOffset: number
 } {
@@ -188,22 +211,29 @@ function placeOf(answer: { status: number; text: string; json: Record<string, un
   return (answer.json['partitions'] as { partition: number; baseOffset: number }[])[0]
 }
 
-const senders: Readonly<Record<string, Send>> = {
-  'a raw value': async (target, topic, value) => placeOf(await post(target, `/v1/topics/${topic}/records`, value, RAW)),
+const senders: Readonly<Record<string, ProduceFunction>> = {
+  'a raw value': async (target, topic, value) =>
+    firstProducedOffset(await sendPost(target, `/v1/topics/${topic}/records`, value, RAW)),
   'an array': async (target, topic, value) =>
-    placeOf(await post(target, `/v1/topics/${topic}/records`, JSON.stringify([{ value }]), JSON_TYPE)),
+    firstProducedOffset(
+      await sendPost(target, `/v1/topics/${topic}/records`, JSON.stringify([{ value }]), JSON_CONTENT_TYPE),
+    ),
   lines: async (target, topic, value) =>
-    placeOf(await post(target, `/v1/topics/${topic}/records`, `${JSON.stringify(value)}\n`, NDJSON_TYPE)),
+    firstProducedOffset(
+      await sendPost(target, `/v1/topics/${topic}/records`, `${JSON.stringify(value)}\n`, NDJSON_CONTENT_TYPE),
+    ),
   'chunked NDJSON to one partition': async (target, topic, value) => {
     const line = `${JSON.stringify(value)}\n`
-    const body = pieces([line.slice(0, 9), line.slice(9, 20), line.slice(20)])
-    return placeOf(await post(target, `/v1/topics/${topic}/partitions/0/records`, body, NDJSON_TYPE))
+    const body = createChunkedBody([line.slice(0, 9), line.slice(9, 20), line.slice(20)])
+    return firstProducedOffset(
+      await sendPost(target, `/v1/topics/${topic}/partitions/0/records`, body, NDJSON_CONTENT_TYPE),
+    )
   },
   'stored batches': async (target, topic, value) =>
-    placeOf(await post(target, `/v1/topics/${topic}/partitions/0/batches`, batchOf(value), BATCH_TYPE)),
+    firstProducedOffset(await sendPost(target, `/v1/topics/${topic}/partitions/0/batches`, batchOf(value), BATCH_TYPE)),
 }
 
-const portSenders: Readonly<Record<string, Send>> = {
+const portSenders: Readonly<Record<string, ProduceFunction>> = {
   WebSocket: async (target, topic, value) => {
     const { socket, messages } = await openSocket(target)
     socket.send(JSON.stringify({ op: 'produce', id: 'p', topic, records: [{ value }] }))
@@ -214,13 +244,16 @@ const portSenders: Readonly<Record<string, Send>> = {
 }
 
 /** Creates a topic with one replica, so that in a cluster the brokers must forward requests to each other. */
-async function makeTopic(target: Target, topic: string): Promise<void> {
-  const made = await call(target, 'PUT', `/v1/topics/${topic}`, { body: '{"replicationFactor":1}', headers: JSON_TYPE })
+async function makeTopic(target: ConformanceTarget, topic: string): Promise<void> {
+  const made = await sendRequest(target, 'PUT', `/v1/topics/${topic}`, {
+    body: '{"replicationFactor":1}',
+    headers: JSON_CONTENT_TYPE,
+  })
   expect(made.status).toBe(201)
 }
 
-async function topicsFor(target: Target): Promise<string[]> {
-  const topics = Array.from({ length: CLIENTS }, freshTopic)
+async function topicsFor(target: ConformanceTarget): Promise<string[]> {
+  const topics = Array.from({ length: CLIENTS }, uniqueTopicName)
   for (const topic of topics) await makeTopic(target, topic)
   return topics
 }
@@ -228,9 +261,9 @@ async function topicsFor(target: Target): Promise<string[]> {
 /**
  * Produces a value and retries on retryable errors. On a busy host, a broker whose heartbeat is late is fenced briefly.
  */
-async function postUntilTaken(target: Target, topic: string, value: string): Promise<void> {
+async function produceWithRetry(target: ConformanceTarget, topic: string, value: string): Promise<void> {
   for (;;) {
-    const { status, json } = await post(target, `/v1/topics/${topic}/records`, value, RAW)
+    const { status, json } = await sendPost(target, `/v1/topics/${topic}/records`, value, RAW)
     if (status === 200) return
     expect(json).toMatchObject({ outcome: 'none', retryable: true })
     await new Promise((resolve) => setTimeout(resolve, 50))
@@ -240,24 +273,24 @@ async function postUntilTaken(target: Target, topic: string, value: string): Pro
 /** Extracts all test values from a JSON or binary response. */
 const valuesIn = (text: string): string[] => [...text.matchAll(VALUE)].map(([value]) => value)
 
-async function readTogether(target: Target, open: Open): Promise<void> {
+async function expectIsolatedReads(target: ConformanceTarget, open: ReaderFactory): Promise<void> {
   const topics = await topicsFor(target)
   const clients = await Promise.all(topics.map((topic) => open(target, topic)))
   for (let round = 0; round < ROUNDS; round++) {
     const wanted = topics.map((topic, client) => valueOf(topic, client, round))
     const reading = clients.map(async (client) => {
       let values: string[] = []
-      for (let answers = 0; values.length === 0 && answers < ANSWERS_MAX; answers++)
+      for (let answers = 0; values.length === 0 && answers < EMPTY_RESPONSES_MAX; answers++)
         values = valuesIn(await client.next())
       return values
     })
-    await Promise.all(topics.map((topic, client) => postUntilTaken(target, topic, wanted[client])))
+    await Promise.all(topics.map((topic, client) => produceWithRetry(target, topic, wanted[client])))
     expect(await Promise.all(reading)).toEqual(wanted.map((value) => [value]))
   }
   for (const client of clients) await client.close()
 }
 
-async function sendTogether(target: Target, send: Send): Promise<void> {
+async function expectIsolatedProduces(target: ConformanceTarget, send: ProduceFunction): Promise<void> {
   const topics = await topicsFor(target)
   const shared = topics[0]
   for (let round = 0; round < ROUNDS; round++) {
@@ -270,34 +303,35 @@ async function sendTogether(target: Target, send: Send): Promise<void> {
     const stored = await Promise.all(
       sent.map(async ({ topic }, i) => {
         const { partition, baseOffset } = places[i]
-        const answer = await get(target, `/v1/topics/${topic}/partitions/${partition}/records/${baseOffset}`)
+        const answer = await sendGet(target, `/v1/topics/${topic}/partitions/${partition}/records/${baseOffset}`)
         return valuesIn(answer.text)
       }),
     )
     expect(stored).toEqual(sent.map(({ value }) => [value]))
   }
-  const answer = await get(target, `/v1/topics/${shared}/records`)
-  expect((answer.json['records'] as RecordOut[]).length).toBe(ROUNDS * (CLIENTS + 1))
+  const answer = await sendGet(target, `/v1/topics/${shared}/records`)
+  expect((answer.json['records'] as FetchedRecord[]).length).toBe(ROUNDS * (CLIENTS + 1))
 }
 
 forEachTarget((target) => {
   for (const [what, open] of Object.entries(readers)) {
-    test(`concurrent consumers each receive only their own records: ${what}`, () => readTogether(target(), open))
+    test(`concurrent consumers each receive only their own records: ${what}`, () => expectIsolatedReads(target(), open))
   }
   for (const [what, send] of Object.entries(senders)) {
     test(`concurrent producers each find their record at the returned offset: ${what}`, () =>
-      sendTogether(target(), send))
+      expectIsolatedProduces(target(), send))
   }
 })
 
 forEachTarget(
   (target) => {
     for (const [what, open] of Object.entries(portReaders)) {
-      test(`concurrent consumers each receive only their own records: ${what}`, () => readTogether(target(), open))
+      test(`concurrent consumers each receive only their own records: ${what}`, () =>
+        expectIsolatedReads(target(), open))
     }
     for (const [what, send] of Object.entries(portSenders)) {
       test(`concurrent producers each find their record at the returned offset: ${what}`, () =>
-        sendTogether(target(), send))
+        expectIsolatedProduces(target(), send))
     }
   },
   { needsPort: true },
@@ -305,13 +339,13 @@ forEachTarget(
 
 // Repeat the tests through arbitrary brokers of a cluster. Group polls go to the coordinator and are covered by other
 // tests.
-forCluster((target) => {
+describeOnCluster((target) => {
   const { 'polls of a group': _, ...ofRecords } = readers
   for (const [what, open] of Object.entries({ ...ofRecords, ...portReaders })) {
-    test(`concurrent consumers each receive only their own records: ${what}`, () => readTogether(target(), open))
+    test(`concurrent consumers each receive only their own records: ${what}`, () => expectIsolatedReads(target(), open))
   }
   for (const [what, send] of Object.entries({ ...senders, ...portSenders })) {
     test(`concurrent producers each find their record at the returned offset: ${what}`, () =>
-      sendTogether(target(), send))
+      expectIsolatedProduces(target(), send))
   }
 })

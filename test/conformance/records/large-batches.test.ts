@@ -5,8 +5,17 @@ import { expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
 import { BatchBuilder, RecordSpans } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { call, createTopic, expectProblem, freshTopic, NDJSON, post, recordsOf, sendJson } from '../client.ts'
-import { forEachTarget, type Target } from '../target.ts'
+import {
+  sendRequest,
+  createTopic,
+  expectProblem,
+  uniqueTopicName,
+  ACCEPT_NDJSON,
+  sendPost,
+  fetchRecords,
+  sendJson,
+} from '../client.ts'
+import { forEachTarget, type ConformanceTarget } from '../target.ts'
 
 const BATCH_TYPE = { 'content-type': 'application/vnd.naru.batch' }
 const RECORDS = 2_000
@@ -30,10 +39,10 @@ function batchOf(values: readonly string[], compression: 'zstd' | 'gzip'): Uint8
 }
 
 /** Fetches all values of a partition, following the cursor until it is caught up. */
-async function allValues(target: Target, path: string, query: string): Promise<string[]> {
+async function allValues(target: ConformanceTarget, path: string, query: string): Promise<string[]> {
   const values: string[] = []
   for (let at = 'from=0'; ;) {
-    const answer = await call(target, 'GET', `${path}?${at}&${query}`)
+    const answer = await sendRequest(target, 'GET', `${path}?${at}&${query}`)
     expect(answer.status).toBe(200)
     const { records, cursor, caughtUp } = answer.json as unknown as {
       records: { value: string }[]
@@ -48,7 +57,7 @@ async function allValues(target: Target, path: string, query: string): Promise<s
 
 forEachTarget((target) => {
   test('returns the records of large compressed batches in order through full, paged, filtered, single and streamed reads', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, 2)
     const sent: string[][] = []
     for (const partition of [0, 1]) {
@@ -57,7 +66,7 @@ forEachTarget((target) => {
       const path = `/v1/topics/${topic}/partitions/${partition}/batches`
       const compression = partition === 0 ? 'zstd' : 'gzip'
       for (const half of [values.slice(0, RECORDS / 2), values.slice(RECORDS / 2)]) {
-        expect((await post(target(), path, batchOf(half, compression), BATCH_TYPE)).status).toBe(200)
+        expect((await sendPost(target(), path, batchOf(half, compression), BATCH_TYPE)).status).toBe(200)
       }
       const records = `/v1/topics/${topic}/partitions/${partition}/records`
       for (const query of ['limit=10000&maxBytes=8MiB', 'limit=10000&maxBytes=700KiB', 'limit=333']) {
@@ -71,7 +80,7 @@ forEachTarget((target) => {
           .fetch(`${records}/${last}`)
           .then((answer) => answer.text())) === values[last],
       ).toBe(true)
-      const lines = await call(target(), 'GET', `${records}?from=${last - 1}`, { headers: NDJSON })
+      const lines = await sendRequest(target(), 'GET', `${records}?from=${last - 1}`, { headers: ACCEPT_NDJSON })
       expect(
         lines.text
           .trim()
@@ -79,7 +88,7 @@ forEachTarget((target) => {
           .map((line) => JSON.parse(line) as string),
       ).toEqual(values.slice(-2))
     }
-    const both = await recordsOf(target(), `/v1/topics/${topic}/records?limit=10000&maxBytes=8MiB`)
+    const both = await fetchRecords(target(), `/v1/topics/${topic}/records?limit=10000&maxBytes=8MiB`)
     for (const partition of [0, 1]) {
       const values = both.filter((record) => record['partition'] === partition).map(({ value }) => value)
       expect(values.length).toBeGreaterThan(0)
@@ -106,7 +115,7 @@ forEachTarget((target) => {
   })
 
   test('rejects a large batch that fails to decompress or lacks keys for a compacted topic', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const config = { cleanup: 'compact' }
     await sendJson(target(), 'PUT', `/v1/topics/${topic}`, { partitions: 1, config })
     const batch = batchOf(
@@ -114,11 +123,11 @@ forEachTarget((target) => {
       'zstd',
     )
     const path = `/v1/topics/${topic}/partitions/0/batches`
-    expectProblem(await post(target(), path, batch, BATCH_TYPE), 422, 'key-required')
+    expectProblem(await sendPost(target(), path, batch, BATCH_TYPE), 422, 'key-required')
     const cut = batch.slice()
     cut.fill(0, cut.length - 100)
     new DataView(cut.buffer).setUint32(24, hostCodec.crc32(cut.subarray(28)), true)
-    expectProblem(await post(target(), path, cut, BATCH_TYPE), 422, 'bad-batch')
-    expect(await recordsOf(target(), `/v1/topics/${topic}/records`)).toEqual([])
+    expectProblem(await sendPost(target(), path, cut, BATCH_TYPE), 422, 'bad-batch')
+    expect(await fetchRecords(target(), `/v1/topics/${topic}/records`)).toEqual([])
   })
 })

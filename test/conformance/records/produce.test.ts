@@ -2,15 +2,15 @@
 
 import { expect, test } from 'bun:test'
 import {
-  call,
+  sendRequest,
   createTopic,
   expectProblem,
-  freshTopic,
-  get,
-  JSON_TYPE,
-  NDJSON_TYPE,
-  post,
-  recordsOf,
+  uniqueTopicName,
+  sendGet,
+  JSON_CONTENT_TYPE,
+  NDJSON_CONTENT_TYPE,
+  sendPost,
+  fetchRecords,
   sendJson,
 } from '../client.ts'
 import { forEachTarget } from '../target.ts'
@@ -21,26 +21,26 @@ forEachTarget((target) => {
   const records = (topic: string): string => `/v1/topics/${topic}/records`
 
   test('producing a raw value auto-creates the topic and returns the partition and offset', async () => {
-    const topic = freshTopic()
-    const first = await post(target(), records(topic), 'hello')
+    const topic = uniqueTopicName()
+    const first = await sendPost(target(), records(topic), 'hello')
     expect(first.status).toBe(200)
     expect(first.json).toMatchObject({ topic, count: 1, as: 'raw', created: true })
     expect(first.json['partitions']).toEqual([
       { partition: 0, baseOffset: 0, lastOffset: 0, count: 1, appendedAt: expect.any(Number) },
     ])
-    const second = await post(target(), records(topic), 'world')
+    const second = await sendPost(target(), records(topic), 'world')
     expect(second.json['created']).toBeUndefined()
     const cursor = first.json['cursor'] as string
-    expect((await recordsOf(target(), `${records(topic)}?cursor=${cursor}`)).map(({ value }) => value)).toEqual([
+    expect((await fetchRecords(target(), `${records(topic)}?cursor=${cursor}`)).map(({ value }) => value)).toEqual([
       'world',
     ])
   })
 
   test('returns a binary value byte for byte as it was produced', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const bytes = Uint8Array.from({ length: 256 }, (_, i) => i)
-    await post(target(), records(topic), bytes, { 'content-type': 'image/png' })
-    const [record] = await recordsOf(target(), records(topic))
+    await sendPost(target(), records(topic), bytes, { 'content-type': 'image/png' })
+    const [record] = await fetchRecords(target(), records(topic))
     expect(record).toMatchObject({ valueBase64: Buffer.from(bytes).toString('base64') })
     const value = await target().fetch(`/v1/topics/${topic}/partitions/0/records/0`)
     expect(new Uint8Array(await value.arrayBuffer())).toEqual(bytes)
@@ -48,11 +48,11 @@ forEachTarget((target) => {
   })
 
   test('a raw record takes its key, tags, headers and timestamp from the request', async () => {
-    const topic = freshTopic()
-    await post(target(), `${records(topic)}?key=k%2F1&tags=a,b&timestamp=1700000000000`, 'v', {
+    const topic = uniqueTopicName()
+    await sendPost(target(), `${records(topic)}?key=k%2F1&tags=a,b&timestamp=1700000000000`, 'v', {
       'naru-header-trace': 't1',
     })
-    expect(await recordsOf(target(), records(topic))).toEqual([
+    expect(await fetchRecords(target(), records(topic))).toEqual([
       {
         partition: 0,
         offset: 0,
@@ -67,65 +67,70 @@ forEachTarget((target) => {
   })
 
   test('stores a form-encoded body as one raw or JSON value, but rejects a records envelope with 415', async () => {
-    const topic = freshTopic()
-    expect((await post(target(), records(topic), 'a=b', FORM_TYPE)).json['as']).toBe('raw')
-    expect((await post(target(), records(topic), '{"a":1.50}', FORM_TYPE)).json['as']).toBe('json')
-    expectProblem(await post(target(), records(topic), '{"records":[]}', FORM_TYPE), 415, 'unsupported-media-type')
-    expect((await get(target(), records(topic))).text).toContain('"value":{"a":1.50}')
+    const topic = uniqueTopicName()
+    expect((await sendPost(target(), records(topic), 'a=b', FORM_TYPE)).json['as']).toBe('raw')
+    expect((await sendPost(target(), records(topic), '{"a":1.50}', FORM_TYPE)).json['as']).toBe('json')
+    expectProblem(await sendPost(target(), records(topic), '{"records":[]}', FORM_TYPE), 415, 'unsupported-media-type')
+    expect((await sendGet(target(), records(topic))).text).toContain('"value":{"a":1.50}')
   })
 
   test("accepts a JSON record, array or envelope and preserves each value's exact bytes", async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const bodies = [
       '{"value":{"z":1e2,"a":12345678901234567890}}',
       '[{"value":1.0},{"value":null}]',
       '{"records":[{"value":"x"}]}',
     ]
     for (const body of bodies)
-      expect((await post(target(), records(topic), body, JSON_TYPE)).json['as']).toBe('records')
-    const { text } = await get(target(), records(topic))
+      expect((await sendPost(target(), records(topic), body, JSON_CONTENT_TYPE)).json['as']).toBe('records')
+    const { text } = await sendGet(target(), records(topic))
     for (const value of ['{"z":1e2,"a":12345678901234567890}', '1.0', 'null', '"x"'])
       expect(text).toContain(`"value":${value}`)
   })
 
   test('a tombstone requires a key and is read back without a value', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     expect((await sendJson(target(), 'POST', records(topic), { key: 'k', tombstone: true })).status).toBe(200)
     expectProblem(await sendJson(target(), 'POST', records(topic), { tombstone: true }), 422, 'invalid')
-    expect((await recordsOf(target(), records(topic)))[0]).toMatchObject({ key: 'k', tombstone: true })
-    expect((await get(target(), `/v1/topics/${topic}/partitions/0/records/0`)).status).toBe(204)
+    expect((await fetchRecords(target(), records(topic)))[0]).toMatchObject({ key: 'k', tombstone: true })
+    expect((await sendGet(target(), `/v1/topics/${topic}/partitions/0/records/0`)).status).toBe(204)
   })
 
   test('the Naru-Key response header preserves a leading byte order mark', async () => {
-    const topic = freshTopic()
-    await post(target(), `/v1/topics/${topic}/records?key=%EF%BB%BFk`, 'v')
-    const { headers } = await get(target(), `/v1/topics/${topic}/partitions/0/records/0`)
+    const topic = uniqueTopicName()
+    await sendPost(target(), `/v1/topics/${topic}/records?key=%EF%BB%BFk`, 'v')
+    const { headers } = await sendGet(target(), `/v1/topics/${topic}/partitions/0/records/0`)
     expect(headers.get('naru-key')).toBe('%EF%BB%BFk')
   })
 
   test('produces NDJSON as values or records, extracts keys and tags by pointer and skips blank lines', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const lines = '{"user":{"id":7},"type":"a"}\n\r\n  \n{"user":{"id":"x"}}\n{"user":{"id":null}}'
     const path = `${records(topic)}?keyPointer=/user/id&tagPointer=/type`
-    expect((await post(target(), path, lines, NDJSON_TYPE)).json).toMatchObject({ count: 3, as: 'json' })
-    const read = await recordsOf(target(), records(topic))
+    expect((await sendPost(target(), path, lines, NDJSON_CONTENT_TYPE)).json).toMatchObject({ count: 3, as: 'json' })
+    const read = await fetchRecords(target(), records(topic))
     expect(read.map(({ key }) => key)).toEqual(['7', 'x', undefined])
     expect(read.map(({ tags }) => tags)).toEqual([['a'], undefined, undefined])
-    const asRecords = await post(target(), `${records(topic)}?format=record`, '{"key":"r","value":1}\n', NDJSON_TYPE)
+    const asRecords = await sendPost(
+      target(),
+      `${records(topic)}?format=record`,
+      '{"key":"r","value":1}\n',
+      NDJSON_CONTENT_TYPE,
+    )
     expect(asRecords.json).toMatchObject({ count: 1, as: 'records' })
-    expectProblem(await post(target(), path, '{"user":{"id":[1]}}', NDJSON_TYPE), 422, 'invalid')
+    expectProblem(await sendPost(target(), path, '{"user":{"id":[1]}}', NDJSON_CONTENT_TYPE), 422, 'invalid')
   })
 
   test('rejects a small NDJSON body with a malformed line, reports the line number and stores nothing', async () => {
-    const topic = freshTopic()
-    const answer = await post(target(), records(topic), '1\n\n2\n{oops\n3\n', NDJSON_TYPE)
+    const topic = uniqueTopicName()
+    const answer = await sendPost(target(), records(topic), '1\n\n2\n{oops\n3\n', NDJSON_CONTENT_TYPE)
     expectProblem(answer, 400, 'malformed')
     expect(answer.json['line']).toBe(4)
-    expectProblem(await get(target(), records(topic)), 404, 'unknown-topic')
+    expectProblem(await sendGet(target(), records(topic)), 404, 'unknown-topic')
   })
 
   test('routes equal keys to the same partition unless the URL names a partition', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, 4)
     const keys = Array.from({ length: 20 }, (_, i) => `key-${i}`)
     for (const round of [1, 2]) {
@@ -136,7 +141,7 @@ forEachTarget((target) => {
         keys.map((key) => ({ key, value: round })),
       )
     }
-    const read = await recordsOf(target(), records(topic))
+    const read = await fetchRecords(target(), records(topic))
     const places = new Map<string, Set<number>>()
     for (const { key, partition } of read) places.set(key!, (places.get(key!) ?? new Set()).add(partition))
     expect([...places.values()].every((partitions) => partitions.size === 1)).toBe(true)
@@ -149,91 +154,95 @@ forEachTarget((target) => {
   })
 
   test('producing to a specific partition does not auto-create the topic', async () => {
-    expectProblem(await post(target(), `/v1/topics/${freshTopic()}/partitions/0/records`, 'x'), 404, 'unknown-topic')
+    expectProblem(
+      await sendPost(target(), `/v1/topics/${uniqueTopicName()}/partitions/0/records`, 'x'),
+      404,
+      'unknown-topic',
+    )
   })
 
   test('a produce with acks=0 returns 202 without offsets and stores the record', async () => {
-    const topic = freshTopic()
-    const answer = await post(target(), `${records(topic)}?acks=0`, 'x')
+    const topic = uniqueTopicName()
+    const answer = await sendPost(target(), `${records(topic)}?acks=0`, 'x')
     expect([answer.status, answer.json]).toEqual([202, { topic, count: 1, as: 'raw', created: true }])
-    expect(await recordsOf(target(), `${records(topic)}?wait=5s`)).toHaveLength(1)
+    expect(await fetchRecords(target(), `${records(topic)}?wait=5s`)).toHaveLength(1)
   })
 
   test('a produce with If-Match appends only if the next offset matches', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, 1)
     const path = `/v1/topics/${topic}/partitions/0/records`
-    expect((await post(target(), path, 'a', { 'if-match': '"0"' })).status).toBe(200)
-    const stale = await post(target(), path, 'b', { 'if-match': '"0"' })
+    expect((await sendPost(target(), path, 'a', { 'if-match': '"0"' })).status).toBe(200)
+    const stale = await sendPost(target(), path, 'b', { 'if-match': '"0"' })
     expectProblem(stale, 412, 'offset-mismatch')
     expect([stale.json['nextOffset'], stale.headers.get('etag')]).toEqual([1, '"1"'])
-    expectProblem(await post(target(), path, 'b', { 'if-match': '0' }), 400, 'malformed')
-    expectProblem(await post(target(), records(topic), 'b', { 'if-match': '"1"' }), 400, 'malformed')
-    expect(await recordsOf(target(), records(topic))).toHaveLength(1)
+    expectProblem(await sendPost(target(), path, 'b', { 'if-match': '0' }), 400, 'malformed')
+    expectProblem(await sendPost(target(), records(topic), 'b', { 'if-match': '"1"' }), 400, 'malformed')
+    expect(await fetchRecords(target(), records(topic))).toHaveLength(1)
   })
 
   test('does not mistake a query string ending in /v1/peer for the peer endpoint', async () => {
-    const topic = freshTopic()
-    const answer = await post(target(), `${records(topic)}?key=/v1/peer`, 'a')
+    const topic = uniqueTopicName()
+    const answer = await sendPost(target(), `${records(topic)}?key=/v1/peer`, 'a')
     expect(answer.status).toBe(200)
-    expect(await recordsOf(target(), records(topic))).toMatchObject([{ key: '/v1/peer', value: 'a' }])
+    expect(await fetchRecords(target(), records(topic))).toMatchObject([{ key: '/v1/peer', value: 'a' }])
   })
 
   test('an idempotent producer gets the original offsets for a duplicate and the expected sequence for a gap', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, 1)
-    const { json } = await call(target(), 'POST', '/v1/producers')
+    const { json } = await sendRequest(target(), 'POST', '/v1/producers')
     const path = `/v1/topics/${topic}/partitions/0/records`
     const as = (epoch: number, sequence: number): Record<string, string> => ({
       'producer-id': String(json['producerId']),
       'producer-epoch': String(epoch),
       'producer-seq': String(sequence),
     })
-    const first = await post(target(), path, 'a', as(0, 0))
-    await post(target(), path, 'b', as(0, 1))
-    const repeat = await post(target(), path, 'a', as(0, 0))
+    const first = await sendPost(target(), path, 'a', as(0, 0))
+    await sendPost(target(), path, 'b', as(0, 1))
+    const repeat = await sendPost(target(), path, 'a', as(0, 0))
     expect([repeat.status, repeat.json['partitions']]).toEqual([200, first.json['partitions']])
-    const gap = await post(target(), path, 'z', as(0, 9))
+    const gap = await sendPost(target(), path, 'z', as(0, 9))
     expectProblem(gap, 409, 'gap')
     expect(gap.json['expectedSeq']).toBe(2)
-    expectProblem(await post(target(), path, 'd', { 'producer-id': '1' }), 400, 'malformed')
+    expectProblem(await sendPost(target(), path, 'd', { 'producer-id': '1' }), 400, 'malformed')
     const streamed = { ...as(0, 2), 'content-type': 'application/x-ndjson', accept: 'application/x-ndjson' }
-    expectProblem(await post(target(), path, '1\n', streamed), 400, 'malformed')
+    expectProblem(await sendPost(target(), path, '1\n', streamed), 400, 'malformed')
     const large = `[${Array(11)
       .fill(`{"value":"${'x'.repeat(900 * 1024)}"}`)
       .join()}]`
-    const tooMany = await post(target(), path, large, { ...as(0, 2), 'content-type': 'application/json' })
+    const tooMany = await sendPost(target(), path, large, { ...as(0, 2), 'content-type': 'application/json' })
     expectProblem(tooMany, 422, 'limit-reached')
     expect([tooMany.json['batches'], tooMany.json['batchesMax']]).toEqual([6, 5])
-    expectProblem(await post(target(), records(topic), 'd', as(0, 2)), 400, 'malformed')
-    expect((await recordsOf(target(), records(topic))).map(({ value }) => value)).toEqual(['a', 'b'])
+    expectProblem(await sendPost(target(), records(topic), 'd', as(0, 2)), 400, 'malformed')
+    expect((await fetchRecords(target(), records(topic))).map(({ value }) => value)).toEqual(['a', 'b'])
   })
 
   test.each([1, 4_294_967_295])('a producer that raises its epoch to %d fences epoch 0', async (epoch) => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, 1)
-    const { json } = await call(target(), 'POST', '/v1/producers')
+    const { json } = await sendRequest(target(), 'POST', '/v1/producers')
     const path = `/v1/topics/${topic}/partitions/0/records`
     const as = (epoch: number, seq: number): Record<string, string> => ({
       'producer-id': String(json['producerId']),
       'producer-epoch': String(epoch),
       'producer-seq': String(seq),
     })
-    await post(target(), path, 'a', as(0, 0))
-    expect((await post(target(), path, 'b', as(epoch, 0))).status).toBe(200)
-    expectProblem(await post(target(), path, 'stale', as(0, 1)), 409, 'fenced')
-    expect((await recordsOf(target(), records(topic))).map(({ value }) => value)).toEqual(['a', 'b'])
+    await sendPost(target(), path, 'a', as(0, 0))
+    expect((await sendPost(target(), path, 'b', as(epoch, 0))).status).toBe(200)
+    expectProblem(await sendPost(target(), path, 'stale', as(0, 1)), 409, 'fenced')
+    expect((await fetchRecords(target(), records(topic))).map(({ value }) => value)).toEqual(['a', 'b'])
   })
 
   test('rejects a producer id that the broker never allocated', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, 1)
-    const { json } = await call(target(), 'POST', '/v1/producers')
+    const { json } = await sendRequest(target(), 'POST', '/v1/producers')
     const path = `/v1/topics/${topic}/partitions/0/records`
     for (const id of [0, 7, Number(json['producerId']) + 1_000_000, Number.MAX_SAFE_INTEGER]) {
       const headers = { 'producer-id': String(id), 'producer-epoch': '0', 'producer-seq': '0' }
-      expectProblem(await post(target(), path, 'theirs', headers), 409, 'unknown-producer')
+      expectProblem(await sendPost(target(), path, 'theirs', headers), 409, 'unknown-producer')
     }
-    expect(await recordsOf(target(), records(topic))).toEqual([])
+    expect(await fetchRecords(target(), records(topic))).toEqual([])
   })
 })

@@ -3,66 +3,74 @@
 // on every transport.
 
 import { expect, test } from 'bun:test'
-import { call, createTopic, expectProblem, freshTopic, get, NDJSON, sendJson } from '../client.ts'
-import { expectOk, fill, freshGroup, GroupCaller } from '../groups/group-client.ts'
-import { SocketClient } from '../socket-client.ts'
-import { forEachTarget, type Target } from '../target.ts'
+import {
+  sendRequest,
+  createTopic,
+  expectProblem,
+  uniqueTopicName,
+  sendGet,
+  ACCEPT_NDJSON,
+  sendJson,
+} from '../client.ts'
+import { expectOk, fillPartition, uniqueGroupName, GroupTestClient } from '../groups/group-client.ts'
+import { ValidatingSocketClient } from '../socket-client.ts'
+import { forEachTarget, type ConformanceTarget } from '../target.ts'
 
 const RECORDS = 10
-const TRIMMED = 5
+const TRIM_OFFSET = 5
 
-async function trim(target: Target, topic: string, partition: number): Promise<void> {
-  expectOk(await sendJson(target, 'POST', `/v1/topics/${topic}/trim`, { partition, beforeOffset: TRIMMED }))
+async function trim(target: ConformanceTarget, topic: string, partition: number): Promise<void> {
+  expectOk(await sendJson(target, 'POST', `/v1/topics/${topic}/trim`, { partition, beforeOffset: TRIM_OFFSET }))
 }
 
 /** Creates a topic with ten records per partition and trims the first five from the given partitions. */
-async function trimmedTopic(target: Target, partitions: readonly number[]): Promise<string> {
-  const topic = freshTopic()
+async function trimmedTopic(target: ConformanceTarget, partitions: readonly number[]): Promise<string> {
+  const topic = uniqueTopicName()
   await createTopic(target, topic, 2)
-  for (const partition of [0, 1]) await fill(target, topic, partition, RECORDS)
+  for (const partition of [0, 1]) await fillPartition(target, topic, partition, RECORDS)
   for (const partition of partitions) await trim(target, topic, partition)
   return topic
 }
 
-const below = (topic: string, partition: number, from: number): object => {
-  return { topic, partition, from, to: TRIMMED, reason: 'below-log-start' }
+const expectedReset = (topic: string, partition: number, from: number): object => {
+  return { topic, partition, from, to: TRIM_OFFSET, reason: 'below-log-start' }
 }
 
 forEachTarget((target) => {
-  async function groupAt(topic: string, nextOffset: number): Promise<GroupCaller> {
-    const group = new GroupCaller(target, freshGroup())
+  async function groupAt(topic: string, nextOffset: number): Promise<GroupTestClient> {
+    const group = new GroupTestClient(target, uniqueGroupName())
     const offsets = [0, 1].map((partition) => ({ topic, partition, nextOffset }))
     expectOk(await group.putOffsets({ offsets }))
     return group
   }
 
   test('a fetch with clamp reports the requested and actual start offset of each trimmed partition', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, 2)
-    for (const partition of [0, 1]) await fill(target(), topic, partition, RECORDS)
+    for (const partition of [0, 1]) await fillPartition(target(), topic, partition, RECORDS)
     for (const partition of [0, 1]) await trim(target(), topic, partition)
     const path = `/v1/topics/${topic}/records?cursor=0.2_1.3`
-    expectProblem(await get(target(), path), 410, 'below-log-start')
-    const clamped = expectOk(await get(target(), `${path}&clamp=true`))
-    expect(clamped['resets']).toEqual([below(topic, 0, 2), below(topic, 1, 3)])
-    const lines = await get(target(), `${path}&clamp=true`, NDJSON)
+    expectProblem(await sendGet(target(), path), 410, 'below-log-start')
+    const clamped = expectOk(await sendGet(target(), `${path}&clamp=true`))
+    expect(clamped['resets']).toEqual([expectedReset(topic, 0, 2), expectedReset(topic, 1, 3)])
+    const lines = await sendGet(target(), `${path}&clamp=true`, ACCEPT_NDJSON)
     expect(JSON.parse(lines.headers.get('naru-resets') ?? '')).toEqual(clamped['resets'])
     // The reset is reported only once, because the returned cursor is within the log.
     const onward = expectOk(
-      await get(target(), `/v1/topics/${topic}/records?cursor=${String(clamped['cursor'])}&clamp=true`),
+      await sendGet(target(), `/v1/topics/${topic}/records?cursor=${String(clamped['cursor'])}&clamp=true`),
     )
     expect(onward['resets']).toBeUndefined()
   })
 
   test('a fetch with clamp reports a topic-recreated reset for a cursor from a deleted topic', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, 1)
-    await fill(target(), topic, 0, 1)
-    const { cursor } = expectOk(await get(target(), `/v1/topics/${topic}/records`)) as { cursor: string }
+    await fillPartition(target(), topic, 0, 1)
+    const { cursor } = expectOk(await sendGet(target(), `/v1/topics/${topic}/records`)) as { cursor: string }
     await target().fetch(`/v1/topics/${topic}`, { method: 'DELETE' })
     await createTopic(target(), topic, 1)
-    await fill(target(), topic, 0, 2)
-    const clamped = expectOk(await get(target(), `/v1/topics/${topic}/records?cursor=${cursor}&clamp=true`))
+    await fillPartition(target(), topic, 0, 2)
+    const clamped = expectOk(await sendGet(target(), `/v1/topics/${topic}/records?cursor=${cursor}&clamp=true`))
     expect(clamped['resets']).toEqual([{ topic, partition: null, from: null, to: null, reason: 'topic-recreated' }])
     expect((clamped['records'] as unknown[]).length).toBe(2)
   })
@@ -72,9 +80,9 @@ forEachTarget((target) => {
     const group = await groupAt(topic, 2)
     await group.join('m', { topics: [topic] })
     const polled = await group.poll('m')
-    expect(polled.resets).toEqual([below(topic, 0, 2), below(topic, 1, 2)])
-    expect(polled.records.length).toBe(2 * (RECORDS - TRIMMED))
-    const lines = await call(target(), 'POST', `${group.member('m')}/poll`, { headers: NDJSON })
+    expect(polled.resets).toEqual([expectedReset(topic, 0, 2), expectedReset(topic, 1, 2)])
+    expect(polled.records.length).toBe(2 * (RECORDS - TRIM_OFFSET))
+    const lines = await sendRequest(target(), 'POST', `${group.member('m')}/poll`, { headers: ACCEPT_NDJSON })
     expect(lines.headers.get('naru-resets')).toBe(JSON.stringify(polled.resets))
     expect((await group.poll('m', `commit=${polled.cursor}`)).resets).toBeUndefined()
   })
@@ -85,7 +93,7 @@ forEachTarget((target) => {
     await group.join('m', { topics: [topic], from: 'none' })
     const refused = await group.tryPoll('m')
     expectProblem(refused, 410, 'below-log-start')
-    expect(refused.json).toMatchObject({ topic, partition: 1, offset: 2, logStartOffset: TRIMMED })
+    expect(refused.json).toMatchObject({ topic, partition: 1, offset: 2, logStartOffset: TRIM_OFFSET })
   })
 })
 
@@ -93,21 +101,21 @@ forEachTarget(
   (target) => {
     test('a WebSocket group member receives each offset reset exactly once', async () => {
       const topic = await trimmedTopic(target(), [0, 1])
-      const group = new GroupCaller(target, freshGroup())
+      const group = new GroupTestClient(target, uniqueGroupName())
       const offsets = [0, 1].map((partition) => ({ topic, partition, nextOffset: 2 }))
       expectOk(await group.putOffsets({ offsets }))
-      const socket = await SocketClient.openFor(target(), group.group)
+      const socket = await ValidatingSocketClient.openAtCoordinator(target(), group.group)
       const join = { op: 'subscribe', id: 's', topics: [topic], group: group.group, member: 'm' }
-      socket.say(join)
+      socket.send(join)
       const resets = [await socket.next('reset'), await socket.next('reset')]
-      expect(resets).toMatchObject([below(topic, 0, 2), below(topic, 1, 2)])
+      expect(resets).toMatchObject([expectedReset(topic, 0, 2), expectedReset(topic, 1, 2)])
       await socket.next('records')
       // A second member takes one partition. The first member fetches its remaining partition again but gets no second
       // reset.
-      const second = await SocketClient.openFor(target(), group.group)
-      second.say({ ...join, member: 'n' })
+      const second = await ValidatingSocketClient.openAtCoordinator(target(), group.group)
+      second.send({ ...join, member: 'n' })
       const revoked = await socket.next('revoked')
-      socket.say({ op: 'release', id: 'r', sub: 's' })
+      socket.send({ op: 'release', id: 'r', sub: 's' })
       await socket.next('ok')
       expect((await second.next('reset')).partition).toBe(
         (revoked['partitions'] as { partition: number }[])[0].partition,
@@ -120,11 +128,11 @@ forEachTarget(
 
     test('a WebSocket group member with from=none gets below-log-start for a trimmed offset', async () => {
       const topic = await trimmedTopic(target(), [1])
-      const group = new GroupCaller(target, freshGroup())
+      const group = new GroupTestClient(target, uniqueGroupName())
       const offsets = [0, 1].map((partition) => ({ topic, partition, nextOffset: 2 }))
       expectOk(await group.putOffsets({ offsets }))
-      const socket = await SocketClient.openFor(target(), group.group)
-      socket.say({ op: 'subscribe', id: 's', topics: [topic], group: group.group, member: 'm', from: 'none' })
+      const socket = await ValidatingSocketClient.openAtCoordinator(target(), group.group)
+      socket.send({ op: 'subscribe', id: 's', topics: [topic], group: group.group, member: 'm', from: 'none' })
       const { problem } = await socket.next('error')
       expect(problem).toMatchObject({ status: 410, code: 'below-log-start', topic, partition: 1, offset: 2 })
       socket.end()

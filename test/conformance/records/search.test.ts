@@ -2,10 +2,10 @@
 
 import { expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
-import { createTopic, expectProblem, freshTopic, get, NDJSON, sendJson } from '../client.ts'
-import { forEachTarget, inProcess } from '../target.ts'
+import { createTopic, expectProblem, uniqueTopicName, sendGet, ACCEPT_NDJSON, sendJson } from '../client.ts'
+import { forEachTarget, startInProcessTarget } from '../target.ts'
 
-interface Place {
+interface SearchProgress {
   matches: number
   scannedRecords: number
   leftRecords: number
@@ -15,17 +15,19 @@ interface Place {
 
 forEachTarget((target) => {
   /** Runs a search and returns the `n` field of each match and the final summary. */
-  async function search(topic: string, query: string): Promise<{ found: number[]; done: Place }> {
-    const { text, status } = await get(target(), `/v1/topics/${topic}/search?${query}`)
+  async function search(topic: string, query: string): Promise<{ found: number[]; done: SearchProgress }> {
+    const { text, status } = await sendGet(target(), `/v1/topics/${topic}/search?${query}`)
     expect([query, status]).toEqual([query, 200])
     const lines = text.split('\n').filter((line) => line !== '')
-    const parsed = lines.map((line) => JSON.parse(line) as { value: { n: number }; done: Place; progress?: Place })
+    const parsed = lines.map(
+      (line) => JSON.parse(line) as { value: { n: number }; done: SearchProgress; progress?: SearchProgress },
+    )
     const found = parsed.filter((line) => 'value' in line).map(({ value }) => value.n)
     return { found, done: parsed.at(-1)!.done }
   }
 
   test('searches a topic by key, substring, JSON pointer and a combination of filters', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, 3)
     const records = Array.from({ length: 300 }, (_, n) => ({
       key: `k${n % 7}`,
@@ -59,13 +61,13 @@ forEachTarget((target) => {
       ;({ cursor, isComplete } = done)
     }
     expect(pages.sort((a, b) => a - b)).toEqual(expected((n) => n % 7 === 1))
-    expectProblem(await get(target(), `/v1/topics/${topic}/search`), 400, 'malformed')
-    expectProblem(await get(target(), `/v1/topics/${topic}/search?pointer=/a`), 400, 'malformed')
-    expectProblem(await get(target(), `/v1/topics/none/search?key=a`), 404, 'unknown-topic')
+    expectProblem(await sendGet(target(), `/v1/topics/${topic}/search`), 400, 'malformed')
+    expectProblem(await sendGet(target(), `/v1/topics/${topic}/search?pointer=/a`), 400, 'malformed')
+    expectProblem(await sendGet(target(), `/v1/topics/none/search?key=a`), 404, 'unknown-topic')
   })
 
   test('a preview reports the full value length and does not split a UTF-8 character', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, 1)
     const long = 'é'.repeat(600)
     await sendJson(target(), 'POST', `/v1/topics/${topic}/records`, {
@@ -76,21 +78,21 @@ forEachTarget((target) => {
       body: new Uint8Array(2_000).fill(255),
       headers: { 'content-type': 'application/octet-stream' },
     })
-    const { json } = await get(target(), `/v1/topics/${topic}/records?preview=1000B`)
+    const { json } = await sendGet(target(), `/v1/topics/${topic}/records?preview=1000B`)
     const [first, second, third] = json['records'] as Record<string, unknown>[]
     // The stored value starts with a quote, so byte 1,000 is the first half of a character.
     expect(first).toMatchObject({ valueBytes: 1_202, valuePreview: `"${'é'.repeat(499)}` })
     expect([first['value'], second['value'], second['valueBytes']]).toEqual([undefined, 'short', undefined])
     expect(third).toMatchObject({ key: 'b', valueBytes: 2_000, valuePreviewBase64: expect.stringMatching(/^\/{1332}/) })
-    const lines = await get(target(), `/v1/topics/${topic}/records?preview=10B&format=record`, NDJSON)
+    const lines = await sendGet(target(), `/v1/topics/${topic}/records?preview=10B&format=record`, ACCEPT_NDJSON)
     expect(JSON.parse(lines.text.split('\n')[0])).toMatchObject({ valueBytes: 1_202 })
-    expectProblem(await get(target(), `/v1/topics/${topic}/records?preview=10B`, NDJSON), 400, 'malformed')
+    expectProblem(await sendGet(target(), `/v1/topics/${topic}/records?preview=10B`, ACCEPT_NDJSON), 400, 'malformed')
   })
 })
 
 test('clients that do not read their search responses do not block other searches', async () => {
-  const target = await inProcess()
-  const topic = freshTopic()
+  const target = await startInProcessTarget()
+  const topic = uniqueTopicName()
   await createTopic(target, topic, 1)
   const records = Array.from({ length: 8 }, () => ({ value: 'x'.repeat(200_000) }))
   await sendJson(target, 'POST', `/v1/topics/${topic}/records`, { records })

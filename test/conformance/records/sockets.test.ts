@@ -2,9 +2,9 @@
 // ambiguous framing, and these tests verify that each new Bun version still does so with HTTP/2 enabled.
 
 import { expect, test } from 'bun:test'
-import { freshTopic, get, post, recordsOf } from '../client.ts'
-import { hasBody, RawSocket, statusOf } from '../raw-socket.ts'
-import { BODY_MS, forEachTarget } from '../target.ts'
+import { uniqueTopicName, sendGet, sendPost, fetchRecords } from '../client.ts'
+import { hasCompleteBody, RawSocket, parseResponseStatus } from '../raw-socket.ts'
+import { BODY_TIMEOUT_MS, forEachTarget } from '../target.ts'
 
 const CHUNKED = 'Transfer-Encoding: chunked\r\n'
 
@@ -12,7 +12,7 @@ const CHUNKED = 'Transfer-Encoding: chunked\r\n'
  * Requests that must be rejected and their connection closed, so that the bytes after them are never parsed as a
  * request.
  */
-const refused: readonly [what: string, head: string, body: string][] = [
+const invalidRequests: readonly [what: string, head: string, body: string][] = [
   ['both Content-Length and Transfer-Encoding', 'Content-Length: 4\r\nTransfer-Encoding: chunked\r\n', '0\r\n\r\n'],
   ['Transfer-Encoding before Content-Length', 'Transfer-Encoding: chunked\r\nContent-Length: 4\r\n', '0\r\n\r\n'],
   ['two Content-Length headers', 'Content-Length: 1\r\nContent-Length: 2\r\n', 'ab'],
@@ -40,16 +40,16 @@ forEachTarget(
   (target) => {
     const open = (): Promise<RawSocket> => RawSocket.open(target().port)
 
-    for (const [what, head, body] of refused) {
+    for (const [what, head, body] of invalidRequests) {
       test(`rejects a request with ${what} and closes the connection`, async () => {
-        const topic = freshTopic()
+        const topic = uniqueTopicName()
         const socket = await open()
         const smuggled = `POST /v1/topics/${topic}/records HTTP/1.1\r\nHost: a\r\nContent-Length: 8\r\n\r\nsmuggled`
         socket.send(`POST /v1/topics/${topic}/records HTTP/1.1\r\nHost: a\r\n${head}\r\n${body}${smuggled}`)
         const received = await socket.closed()
-        expect([400, 413, 431, 501, 505]).toContain(statusOf(received))
+        expect([400, 413, 431, 501, 505]).toContain(parseResponseStatus(received))
         expect(received.match(/HTTP\/1\.1 /g)).toHaveLength(1)
-        const read = await get(target(), `/v1/topics/${topic}/records`)
+        const read = await sendGet(target(), `/v1/topics/${topic}/records`)
         expect(read.status).toBe(404)
       })
     }
@@ -58,17 +58,17 @@ forEachTarget(
       for (const host of ['', 'Host: a/b\r\n', 'Host: a@b\r\n', 'Host: a b\r\n', 'Host: a,b\r\n']) {
         const socket = await open()
         socket.send(`GET /healthz HTTP/1.1\r\n${host}\r\n`)
-        expect([host, statusOf(await socket.closed())]).toEqual([host, 400])
+        expect([host, parseResponseStatus(await socket.closed())]).toEqual([host, 400])
       }
     })
 
     test('routes an absolute-form request target by its path and ignores its host', async () => {
-      const topic = freshTopic()
+      const topic = uniqueTopicName()
       const socket = await open()
       const target = `http://other.example/v1/topics/${topic}/records`
       socket.send(`POST ${target} HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\nx`)
-      expect(statusOf(await socket.until(hasBody))).toBe(200)
-      socket.vanish()
+      expect(parseResponseStatus(await socket.until(hasCompleteBody))).toBe(200)
+      socket.destroy()
     })
 
     test('resolves plain and percent-encoded dot segments before routing', async () => {
@@ -79,23 +79,23 @@ forEachTarget(
       ]) {
         const socket = await open()
         socket.send(`GET ${path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n`)
-        expect([path, statusOf(await socket.closed())]).toEqual([path, 404])
+        expect([path, parseResponseStatus(await socket.closed())]).toEqual([path, 404])
       }
     })
 
     test('ignores chunk extensions and keeps the connection reusable', async () => {
-      const topic = freshTopic()
+      const topic = uniqueTopicName()
       const socket = await open()
       const path = `/v1/topics/${topic}/records`
       socket.send(`POST ${path} HTTP/1.1\r\nHost: a\r\n${CHUNKED}\r\n3;x=y\r\nabc\r\n0\r\n\r\n`)
-      expect(statusOf(await socket.until(hasBody))).toBe(200)
+      expect(parseResponseStatus(await socket.until(hasCompleteBody))).toBe(200)
       socket.send(`POST ${path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Length: 3\r\n\r\ndef`)
       expect((await socket.closed()).match(/HTTP\/1\.1 200/g)).toHaveLength(2)
-      expect((await recordsOf(target(), path)).map(({ value }) => value)).toEqual(['abc', 'def'])
+      expect((await fetchRecords(target(), path)).map(({ value }) => value)).toEqual(['abc', 'def'])
     })
 
     test('responds to a stalled body with 408, closes the connection and stores nothing', async () => {
-      const topic = freshTopic()
+      const topic = uniqueTopicName()
       const lengths = ['Content-Length: 100\r\n\r\nhalf of', `${CHUNKED}\r\n7\r\nhalf of\r\n`]
       await Promise.all(
         lengths.map(async (rest) => {
@@ -103,33 +103,33 @@ forEachTarget(
           const startMs = performance.now()
           socket.send(`POST /v1/topics/${topic}/records HTTP/1.1\r\nHost: a\r\n${rest}`)
           const received = await socket.closed()
-          expect(statusOf(received)).toBe(408)
+          expect(parseResponseStatus(received)).toBe(408)
           expect(received).toContain('"code":"upload-stalled","outcome":"none"')
-          expect(performance.now() - startMs).toBeGreaterThanOrEqual(BODY_MS - 50)
+          expect(performance.now() - startMs).toBeGreaterThanOrEqual(BODY_TIMEOUT_MS - 50)
         }),
       )
-      expect((await get(target(), `/v1/topics/${topic}/records`)).status).toBe(404)
+      expect((await sendGet(target(), `/v1/topics/${topic}/records`)).status).toBe(404)
     })
 
     test('responds with 413 to an oversized upload without waiting for its body', async () => {
       const socket = await open()
       socket.send('POST /v1/topics/big/records HTTP/1.1\r\nHost: a\r\nContent-Length: 400000000\r\n\r\nabc')
-      expect(statusOf(await socket.closed())).toBe(413)
+      expect(parseResponseStatus(await socket.closed())).toBe(413)
     })
 
     test('stores nothing if the client disconnects in the middle of the body', async () => {
-      const topic = freshTopic()
+      const topic = uniqueTopicName()
       const socket = await open()
       socket.send(`POST /v1/topics/${topic}/records HTTP/1.1\r\nHost: a\r\nContent-Length: 100\r\n\r\nhalf`)
-      socket.vanish()
-      await post(target(), `/v1/topics/${topic}/records`, 'whole')
-      expect((await recordsOf(target(), `/v1/topics/${topic}/records`)).map(({ value }) => value)).toEqual(['whole'])
+      socket.destroy()
+      await sendPost(target(), `/v1/topics/${topic}/records`, 'whole')
+      expect((await fetchRecords(target(), `/v1/topics/${topic}/records`)).map(({ value }) => value)).toEqual(['whole'])
     })
 
     test('releases a waiting or streaming fetch when its client disconnects', async () => {
-      const topic = freshTopic()
+      const topic = uniqueTopicName()
       const path = `/v1/topics/${topic}/records`
-      for (let i = 0; i < 8; i++) await post(target(), path, 'x'.repeat(1_000_000))
+      for (let i = 0; i < 8; i++) await sendPost(target(), path, 'x'.repeat(1_000_000))
       const ask = (query: string, accept: string): string =>
         `GET ${path}?${query} HTTP/1.1\r\nHost: a\r\nAccept: ${accept}\r\n\r\n`
       const waiting = await open()
@@ -137,11 +137,11 @@ forEachTarget(
       const following = await open()
       following.send(ask('follow=true', 'application/x-ndjson'))
       await following.until((received) => received.length > 100_000)
-      const busy = await waiters(target, topic, 1)
-      waiting.vanish()
-      following.vanish()
+      const busy = await waitForWaitingFetchCount(target, topic, 1)
+      waiting.destroy()
+      following.destroy()
       expect(busy).toBe(true)
-      expect(await waiters(target, topic, 0)).toBe(true)
+      expect(await waitForWaitingFetchCount(target, topic, 0)).toBe(true)
     })
 
     test('serves cleartext HTTP/2 on the same port as HTTP/1.1', async () => {
@@ -149,7 +149,7 @@ forEachTarget(
       socket.send('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0')
       const received = await socket.until((bytes) => bytes.length >= 9)
       expect(received.charCodeAt(3)).toBe(4)
-      socket.vanish()
+      socket.destroy()
     })
   },
   { needsPort: true },
@@ -159,18 +159,22 @@ forEachTarget(
  * Returns true once the broker reports at least `count` waiting fetches, or none if `count` is 0. Returns false on
  * timeout.
  */
-async function waiters(target: () => Parameters<typeof get>[0], topic: string, count: number): Promise<boolean> {
+async function waitForWaitingFetchCount(
+  target: () => Parameters<typeof sendGet>[0],
+  topic: string,
+  count: number,
+): Promise<boolean> {
   // The broker caches the metrics page for one second, so poll until the deadline.
   for (const deadline = Date.now() + 10_000; Date.now() < deadline;) {
-    const parked = await parkedReads(target())
+    const parked = await readWaitingFetchCount(target())
     if (count === 0 ? parked === 0 : parked >= count) return true
     // Use a fetch that returns immediately, because a long poll would itself be counted as waiting.
-    await get(target(), `/v1/topics/${topic}/records?limit=1`)
+    await sendGet(target(), `/v1/topics/${topic}/records?limit=1`)
   }
   return false
 }
 
-async function parkedReads(target: Parameters<typeof get>[0]): Promise<number> {
-  const { text } = await get(target, '/metrics')
+async function readWaitingFetchCount(target: Parameters<typeof sendGet>[0]): Promise<number> {
+  const { text } = await sendGet(target, '/metrics')
   return Number(/^naru_fetch_waiting (\d+)$/m.exec(text)?.[1] ?? 'NaN')
 }

@@ -1,8 +1,18 @@
 // Tests streaming uploads, which are acknowledged while in progress, and streaming fetches.
 
 import { expect, test } from 'bun:test'
-import { call, expectProblem, freshTopic, get, NDJSON, NDJSON_TYPE, pieces, post, recordsOf } from '../client.ts'
-import { forEachTarget, type Target, UPLOAD_IDLE_MS } from '../target.ts'
+import {
+  sendRequest,
+  expectProblem,
+  uniqueTopicName,
+  sendGet,
+  ACCEPT_NDJSON,
+  NDJSON_CONTENT_TYPE,
+  createChunkedBody,
+  sendPost,
+  fetchRecords,
+} from '../client.ts'
+import { forEachTarget, type ConformanceTarget, UPLOAD_IDLE_MS } from '../target.ts'
 
 interface Lines {
   next(): Promise<Record<string, unknown> | null>
@@ -33,7 +43,11 @@ function linesOf(response: Response): Lines {
   }
 }
 
-async function open(target: Target, path: string, headers: Record<string, string> = NDJSON): Promise<Lines> {
+async function open(
+  target: ConformanceTarget,
+  path: string,
+  headers: Record<string, string> = ACCEPT_NDJSON,
+): Promise<Lines> {
   const response = await target.fetch(path, { headers })
   expect(response.status).toBe(200)
   return linesOf(response)
@@ -43,7 +57,7 @@ forEachTarget((target) => {
   const records = (topic: string): string => `/v1/topics/${topic}/records`
 
   test('a streaming upload stores one record per line and acknowledges each batch before the upload ends', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     let told: () => void = () => {}
     const firstTold = new Promise<void>((resolve) => {
       told = resolve
@@ -55,8 +69,8 @@ forEachTarget((target) => {
     }
     const response = await target().fetch(`${records(topic)}?split=lines`, {
       method: 'POST',
-      headers: NDJSON,
-      body: pieces(upload()),
+      headers: ACCEPT_NDJSON,
+      body: createChunkedBody(upload()),
       duplex: 'half',
     } as RequestInit)
     expect([response.status, response.headers.get('content-type')]).toEqual([200, 'application/x-ndjson'])
@@ -66,7 +80,7 @@ forEachTarget((target) => {
     expect(await lines.next()).toMatchObject({ partition: 0, baseOffset: 2, count: 2, firstRecord: 2 })
     expect(await lines.next()).toMatchObject({ done: true, topic, count: 4, as: 'raw', created: true })
     expect(await lines.next()).toBeNull()
-    expect((await recordsOf(target(), records(topic))).map(({ value }) => value)).toEqual([
+    expect((await fetchRecords(target(), records(topic))).map(({ value }) => value)).toEqual([
       'one',
       'two',
       'three',
@@ -75,8 +89,13 @@ forEachTarget((target) => {
   })
 
   test('a streaming upload keeps the records before the first malformed line and reports their count', async () => {
-    const topic = freshTopic()
-    const answer = await post(target(), records(topic), pieces(['1\n\n2\n', '3\nnope\n4\n']), NDJSON_TYPE)
+    const topic = uniqueTopicName()
+    const answer = await sendPost(
+      target(),
+      records(topic),
+      createChunkedBody(['1\n\n2\n', '3\nnope\n4\n']),
+      NDJSON_CONTENT_TYPE,
+    )
     expectProblem(answer, 400, 'malformed', 'partial')
     expect(answer.json).toMatchObject({
       topic,
@@ -85,22 +104,26 @@ forEachTarget((target) => {
       partitions: [{ partition: 0, baseOffset: 0, lastOffset: 2, count: 3 }],
     })
     const next = `${records(topic)}?cursor=${String(answer.json['cursor'])}`
-    await post(target(), records(topic), 'after')
-    expect((await recordsOf(target(), next)).map(({ value }) => value)).toEqual(['after'])
+    await sendPost(target(), records(topic), 'after')
+    expect((await fetchRecords(target(), next)).map(({ value }) => value)).toEqual(['after'])
   })
 
   test('an upload whose first line is malformed creates no topic', async () => {
-    const topic = freshTopic()
-    expectProblem(await post(target(), records(topic), pieces(['{oops\n', '1\n']), NDJSON_TYPE), 400, 'malformed')
-    expectProblem(await get(target(), `/v1/topics/${topic}`), 404, 'unknown-topic')
+    const topic = uniqueTopicName()
+    expectProblem(
+      await sendPost(target(), records(topic), createChunkedBody(['{oops\n', '1\n']), NDJSON_CONTENT_TYPE),
+      400,
+      'malformed',
+    )
+    expectProblem(await sendGet(target(), `/v1/topics/${topic}`), 404, 'unknown-topic')
   })
 
   test('an NDJSON upload response reports a failure in its last line', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const response = await target().fetch(records(topic), {
       method: 'POST',
-      headers: { ...NDJSON, ...NDJSON_TYPE },
-      body: pieces(['1\n2\n{\n']),
+      headers: { ...ACCEPT_NDJSON, ...NDJSON_CONTENT_TYPE },
+      body: createChunkedBody(['1\n2\n{\n']),
       duplex: 'half',
     } as RequestInit)
     const lines = linesOf(response)
@@ -112,29 +135,29 @@ forEachTarget((target) => {
   })
 
   test('an idle upload times out with 408 and keeps the complete lines received', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     async function* silent(): AsyncGenerator<string> {
       yield 'a\nb\nhalf a li'
       await Bun.sleep(UPLOAD_IDLE_MS + 2_000)
       yield 'ne\n'
     }
-    const answer = await post(target(), `${records(topic)}?split=lines`, pieces(silent()))
+    const answer = await sendPost(target(), `${records(topic)}?split=lines`, createChunkedBody(silent()))
     expectProblem(answer, 408, 'upload-stalled', 'partial')
     expect(answer.json).toMatchObject({ accepted: 2, firstUnacceptedLine: 3 })
-    expect(await recordsOf(target(), records(topic))).toHaveLength(2)
+    expect(await fetchRecords(target(), records(topic))).toHaveLength(2)
   })
 
   test('stores all 60,000 records of a large streaming upload in order', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const count = 60_000
     function* upload(): Generator<string> {
       for (let i = 0; i < count; i += 1_000) {
         yield Array.from({ length: 1_000 }, (_, j) => `{"seq":${i + j},"pad":"${'x'.repeat(40)}"}\n`).join('')
       }
     }
-    const answer = await post(target(), records(topic), pieces(upload()), NDJSON_TYPE)
+    const answer = await sendPost(target(), records(topic), createChunkedBody(upload()), NDJSON_CONTENT_TYPE)
     expect([answer.status, answer.json['count']]).toEqual([200, count])
-    const tail = await recordsOf(target(), `${records(topic)}?from=-2`)
+    const tail = await fetchRecords(target(), `${records(topic)}?from=-2`)
     expect(tail.map(({ offset, value }) => [offset, (value as { seq: number }).seq])).toEqual([
       [count - 2, count - 2],
       [count - 1, count - 1],
@@ -142,36 +165,36 @@ forEachTarget((target) => {
   })
 
   test('a fetch with follow=true streams new records and ends at its limit', async () => {
-    const topic = freshTopic()
-    await post(target(), records(topic), '{"n":1}\n{"n":2}\n', NDJSON_TYPE)
+    const topic = uniqueTopicName()
+    await sendPost(target(), records(topic), '{"n":1}\n{"n":2}\n', NDJSON_CONTENT_TYPE)
     const lines = await open(target(), `${records(topic)}?from=-1&follow=true&limit=3`)
     expect(await lines.next()).toEqual({ n: 2 })
-    await post(target(), records(topic), '{"n":3}\n', NDJSON_TYPE)
+    await sendPost(target(), records(topic), '{"n":3}\n', NDJSON_CONTENT_TYPE)
     expect(await lines.next()).toEqual({ n: 3 })
-    await post(target(), records(topic), '{"n":4}\n{"n":5}\n', NDJSON_TYPE)
+    await sendPost(target(), records(topic), '{"n":4}\n{"n":5}\n', NDJSON_CONTENT_TYPE)
     expect(await lines.next()).toEqual({ n: 4 })
     expect(await lines.next()).toBeNull()
   })
 
   test('a fetch with follow=true ends at until and requires an NDJSON response', async () => {
-    const topic = freshTopic()
-    await post(target(), records(topic), '1\n2\n', NDJSON_TYPE)
-    const lines = await get(target(), `${records(topic)}?follow=true&until=latest`, NDJSON)
+    const topic = uniqueTopicName()
+    await sendPost(target(), records(topic), '1\n2\n', NDJSON_CONTENT_TYPE)
+    const lines = await sendGet(target(), `${records(topic)}?follow=true&until=latest`, ACCEPT_NDJSON)
     expect(lines.text.split('\n').filter((line) => line !== '')).toEqual(['1', '2'])
-    expectProblem(await get(target(), `${records(topic)}?follow=true`), 406, 'not-acceptable')
-    expectProblem(await get(target(), `${records(topic)}?follow=true&wait=1s`, NDJSON), 400, 'malformed')
+    expectProblem(await sendGet(target(), `${records(topic)}?follow=true`), 406, 'not-acceptable')
+    expectProblem(await sendGet(target(), `${records(topic)}?follow=true&wait=1s`, ACCEPT_NDJSON), 400, 'malformed')
   })
 
   test('a fetch with follow=true includes partitions that are added while it runs', async () => {
-    const topic = freshTopic()
-    await post(target(), records(topic), '1\n', NDJSON_TYPE)
+    const topic = uniqueTopicName()
+    await sendPost(target(), records(topic), '1\n', NDJSON_CONTENT_TYPE)
     const lines = await open(target(), `${records(topic)}?follow=true&format=record`)
     expect(await lines.next()).toMatchObject({ partition: 0, value: 1 })
-    await call(target(), 'POST', `/v1/topics/${topic}/partitions`, {
+    await sendRequest(target(), 'POST', `/v1/topics/${topic}/partitions`, {
       body: '{"count":2}',
       headers: { 'content-type': 'application/json' },
     })
-    await post(target(), `/v1/topics/${topic}/partitions/1/records`, '2\n', NDJSON_TYPE)
+    await sendPost(target(), `/v1/topics/${topic}/partitions/1/records`, '2\n', NDJSON_CONTENT_TYPE)
     expect(await lines.next()).toMatchObject({ partition: 1, offset: 0, value: 2 })
     await lines.cancel()
   })

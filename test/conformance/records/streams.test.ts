@@ -2,11 +2,11 @@
 // requests.
 
 import { expect, test } from 'bun:test'
-import { EventShape } from '../../../src/edge/push/index.ts'
-import { freshTopic, get, post } from '../client.ts'
-import { forEachTarget, type Target } from '../target.ts'
+import { ServerSentEventSchema } from '../../../src/edge/push/index.ts'
+import { uniqueTopicName, sendGet, sendPost } from '../client.ts'
+import { forEachTarget, type ConformanceTarget } from '../target.ts'
 
-interface Told {
+interface StreamEvent {
   type: string
   cursor?: string
   records?: { value: unknown }[]
@@ -14,18 +14,18 @@ interface Told {
 }
 
 /** Asserts that an event's data matches the documented schema and returns it. */
-function documented(data: unknown): Told {
-  const { error } = EventShape.safeParse(data)
+function expectDocumentedEvent(data: unknown): StreamEvent {
+  const { error } = ServerSentEventSchema.safeParse(data)
   expect(error?.issues ?? []).toEqual([])
-  return data as Told
+  return data as StreamEvent
 }
 
 /** Reads `count` events from a stream and then cancels it. */
-async function eventsOf(response: Response, count: number): Promise<Told[]> {
+async function readEvents(response: Response, count: number): Promise<StreamEvent[]> {
   expect([response.status, response.headers.get('content-type')]).toEqual([200, 'text/event-stream'])
   const reader = response.body!.getReader()
   const decoder = new TextDecoder()
-  const events: Told[] = []
+  const events: StreamEvent[] = []
   let text = ''
   while (events.length < count) {
     const { done, value } = await reader.read()
@@ -33,7 +33,7 @@ async function eventsOf(response: Response, count: number): Promise<Told[]> {
     text += decoder.decode(value, { stream: true })
     for (let end = text.indexOf('\n\n'); end >= 0; end = text.indexOf('\n\n')) {
       const data = /^data: (.*)$/m.exec(text.slice(0, end))
-      if (data !== null) events.push(documented(JSON.parse(data[1])))
+      if (data !== null) events.push(expectDocumentedEvent(JSON.parse(data[1])))
       text = text.slice(end + 2)
     }
   }
@@ -41,18 +41,24 @@ async function eventsOf(response: Response, count: number): Promise<Told[]> {
   return events
 }
 
-const valuesOf = (events: readonly Told[]): unknown[] =>
+const valuesOf = (events: readonly StreamEvent[]): unknown[] =>
   events.flatMap(({ records }) => records ?? []).map(({ value }) => value)
 
-async function stream(target: Target, path: string, headers: Record<string, string> = {}): Promise<Response> {
+async function stream(
+  target: ConformanceTarget,
+  path: string,
+  headers: Record<string, string> = {},
+): Promise<Response> {
   return target.fetch(path, { headers })
 }
 
 forEachTarget((target) => {
   async function topicWith(values: readonly unknown[]): Promise<string> {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const body = JSON.stringify(values.map((value) => ({ value })))
-    const produced = await post(target(), `/v1/topics/${topic}/records`, body, { 'content-type': 'application/json' })
+    const produced = await sendPost(target(), `/v1/topics/${topic}/records`, body, {
+      'content-type': 'application/json',
+    })
     expect(produced.status).toBe(200)
     return topic
   }
@@ -61,14 +67,14 @@ forEachTarget((target) => {
     const topic = await topicWith([1, 2])
     const accept = { accept: 'text/event-stream' }
     for (const path of [`/v1/topics/${topic}/records/stream`, `/v1/records/stream?topics=${topic}`]) {
-      expect(valuesOf(await eventsOf(await stream(target(), path), 2))).toEqual([1, 2])
+      expect(valuesOf(await readEvents(await stream(target(), path), 2))).toEqual([1, 2])
     }
     for (const path of [
       `/v1/topics/${topic}/records`,
       `/v1/topics/${topic}/partitions/0/records`,
       `/v1/records?topics=${topic}`,
     ]) {
-      const events = await eventsOf(await stream(target(), path, accept), 2)
+      const events = await readEvents(await stream(target(), path, accept), 2)
       expect(events.map(({ type }) => type)).toEqual(['position', 'records'])
     }
   })
@@ -77,7 +83,7 @@ forEachTarget((target) => {
     const topic = await topicWith([0, 1, 2, 3])
     const path = `/v1/topics/${topic}/records/stream`
     const begin = async (query: string, headers: Record<string, string> = {}): Promise<unknown> =>
-      valuesOf(await eventsOf(await stream(target(), path + query, headers), 2))
+      valuesOf(await readEvents(await stream(target(), path + query, headers), 2))
     expect(await begin('?from=-1')).toEqual([3])
     expect(await begin('?from=-1&cursor=0.2')).toEqual([2, 3])
     expect(await begin('?from=-1&cursor=0.2', { 'last-event-id': '0.1' })).toEqual([1, 2, 3])
@@ -86,7 +92,7 @@ forEachTarget((target) => {
 
   test('a stream with an out-of-range cursor sends a reset event instead of failing', async () => {
     const topic = await topicWith([0, 1, 2])
-    const [, reset] = await eventsOf(await stream(target(), `/v1/topics/${topic}/records/stream?cursor=0.7`), 2)
+    const [, reset] = await readEvents(await stream(target(), `/v1/topics/${topic}/records/stream?cursor=0.7`), 2)
     expect(reset).toMatchObject({ type: 'reset', topic, partition: 0, from: 7, to: 3, reason: 'beyond-end' })
   })
 
@@ -107,28 +113,28 @@ forEachTarget((target) => {
       [`/v1/records/stream?topics=${topic},${topic}`, 400, 'malformed'],
     ]
     for (const [query, status, code] of wrong) {
-      const answer = await get(target(), query)
+      const answer = await sendGet(target(), query)
       expect([query, answer.status, answer.json['code']]).toEqual([query, status, code])
     }
-    const bad = await get(target(), path, { 'last-event-id': '0.x' })
+    const bad = await sendGet(target(), path, { 'last-event-id': '0.x' })
     expect([bad.status, bad.json['parameter']]).toEqual([400, 'Last-Event-ID'])
-    const posted = await post(target(), path, 'x')
+    const posted = await sendPost(target(), path, 'x')
     expect([posted.status, posted.headers.get('allow')]).toEqual([405, 'GET, OPTIONS'])
   })
 
   test('an event stream delivers only records with one of the requested tags', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const records = [{ value: 1, tags: ['a'] }, { value: 2 }, { value: 3, tags: ['b', 'c'] }]
     const body = JSON.stringify({ records })
-    await post(target(), `/v1/topics/${topic}/records`, body, { 'content-type': 'application/json' })
+    await sendPost(target(), `/v1/topics/${topic}/records`, body, { 'content-type': 'application/json' })
     const response = await stream(target(), `/v1/topics/${topic}/records/stream?tags=b,a`)
-    expect(valuesOf(await eventsOf(response, 2))).toEqual([1, 3])
+    expect(valuesOf(await readEvents(response, 2))).toEqual([1, 3])
   })
 
   test('the WebSocket endpoint rejects invalid tickets, unknown parameters and non-upgrade requests', async () => {
-    expect((await get(target(), '/v1/ws?ticket=abc')).json['code']).toBe('token-invalid')
-    expect((await get(target(), '/v1/ws?x=1')).json['code']).toBe('unknown-parameter')
-    expect((await post(target(), '/v1/ws', 'x')).status).toBe(405)
-    if (target().port > 0) expect((await get(target(), '/v1/ws')).json['code']).toBe('malformed')
+    expect((await sendGet(target(), '/v1/ws?ticket=abc')).json['code']).toBe('token-invalid')
+    expect((await sendGet(target(), '/v1/ws?x=1')).json['code']).toBe('unknown-parameter')
+    expect((await sendPost(target(), '/v1/ws', 'x')).status).toBe(405)
+    if (target().port > 0) expect((await sendGet(target(), '/v1/ws')).json['code']).toBe('malformed')
   })
 })

@@ -2,31 +2,35 @@
 // trace.
 
 import { expect, test } from 'bun:test'
-import { until } from '../../support/broker-process.ts'
-import { call, freshTopic, get, post, recordsOf, sendJson } from '../client.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
+import { sendRequest, uniqueTopicName, sendGet, sendPost, fetchRecords, sendJson } from '../client.ts'
 import { forEachTarget } from '../target.ts'
 
 const traceparent = '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01'
-const own = '00-11111111111111111111111111111111-2222222222222222-00'
+const recordTraceparent = '00-11111111111111111111111111111111-2222222222222222-00'
 const tracestate = 'vendor=1,other=2'
 const DEADLINE_MS = 20_000
 
 forEachTarget((target) => {
   test('records inherit the trace context of their produce request unless they set their own', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const path = `/v1/topics/${topic}`
     const traced = { traceparent, tracestate }
-    const records = [{ value: 'a' }, { value: 'b', headers: { h: '1' } }, { value: 'c', headers: { traceparent: own } }]
+    const records = [
+      { value: 'a' },
+      { value: 'b', headers: { h: '1' } },
+      { value: 'c', headers: { traceparent: recordTraceparent } },
+    ]
     const json = { 'content-type': 'application/json', ...traced }
-    await post(target(), `${path}/records`, JSON.stringify({ records }), json)
-    await post(target(), `${path}/records`, 'd', traced)
-    await post(target(), '/v1/records', JSON.stringify({ records: [{ topic, value: 'e' }] }), json)
-    await post(target(), `${path}/records`, 'f', { traceparent: `${traceparent}x`, tracestate })
-    await post(target(), `${path}/records`, 'g', { traceparent, tracestate: 'x'.repeat(513) })
+    await sendPost(target(), `${path}/records`, JSON.stringify({ records }), json)
+    await sendPost(target(), `${path}/records`, 'd', traced)
+    await sendPost(target(), '/v1/records', JSON.stringify({ records: [{ topic, value: 'e' }] }), json)
+    await sendPost(target(), `${path}/records`, 'f', { traceparent: `${traceparent}x`, tracestate })
+    await sendPost(target(), `${path}/records`, 'g', { traceparent, tracestate: 'x'.repeat(513) })
     const expected = [
       ['a', { traceparent, tracestate }],
       ['b', { h: '1', traceparent, tracestate }],
-      ['c', { traceparent: own }],
+      ['c', { traceparent: recordTraceparent }],
       ['d', { traceparent, tracestate }],
       ['e', { traceparent, tracestate }],
       ['f', undefined],
@@ -34,27 +38,27 @@ forEachTarget((target) => {
     ]
     const told = (some: readonly { value?: unknown; headers?: unknown }[]) =>
       some.map((one) => [one.value, one.headers])
-    expect(told(await recordsOf(target(), `${path}/records`))).toEqual(expected)
+    expect(told(await fetchRecords(target(), `${path}/records`))).toEqual(expected)
     await sendJson(target(), 'PUT', `/v1/groups/${topic}/members/m`, { topics: [topic] })
-    const polled = await call(target(), 'POST', `/v1/groups/${topic}/members/m/poll?wait=10s`)
+    const polled = await sendRequest(target(), 'POST', `/v1/groups/${topic}/members/m/poll?wait=10s`)
     expect(told(polled.json['records'] as { value: unknown }[])).toEqual(expected)
   })
 
   test('delayed and dead-lettered records keep their trace context', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const path = `/v1/topics/${topic}`
-    const dead = freshTopic()
+    const dead = uniqueTopicName()
     await sendJson(target(), 'PUT', path, { partitions: 1 })
     await sendJson(target(), 'PUT', `/v1/topics/${dead}`, { partitions: 1 })
     await sendJson(target(), 'PUT', `${path}/queues/q`, { attemptsMax: 1, deadLetter: dead })
-    expect((await post(target(), `${path}/records?delay=1ms`, 'x', { traceparent })).status).toBe(202)
-    const received = await call(target(), 'POST', `${path}/queues/q/receive?wait=10s`)
+    expect((await sendPost(target(), `${path}/records?delay=1ms`, 'x', { traceparent })).status).toBe(202)
+    const received = await sendRequest(target(), 'POST', `${path}/queues/q/receive?wait=10s`)
     const [record] = received.json['records'] as { receipt: string }[]
     expect(record).toMatchObject({ value: 'x', headers: { traceparent } })
     await sendJson(target(), 'POST', `${path}/queues/q/nack`, { receipts: [record.receipt] })
-    const deadRecords = (): ReturnType<typeof recordsOf> => recordsOf(target(), `/v1/topics/${dead}/records`)
-    await until(Date.now() + DEADLINE_MS, async () => (await deadRecords()).length === 1)
+    const deadRecords = (): ReturnType<typeof fetchRecords> => fetchRecords(target(), `/v1/topics/${dead}/records`)
+    await pollUntilTrue(Date.now() + DEADLINE_MS, async () => (await deadRecords()).length === 1)
     expect(await deadRecords()).toMatchObject([{ value: 'x', headers: { traceparent } }])
-    expect((await get(target(), `${path}/partitions/0/records/0`)).text).toBe('x')
+    expect((await sendGet(target(), `${path}/partitions/0/records/0`)).text).toBe('x')
   })
 })

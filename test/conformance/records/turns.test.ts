@@ -1,20 +1,20 @@
 // Tests that a partition with a large backlog does not starve the other partitions of a paging consumer.
 
 import { expect, test } from 'bun:test'
-import { createTopic, freshTopic, get, post, sendJson } from '../client.ts'
-import { fill, freshGroup, GroupCaller } from '../groups/group-client.ts'
+import { createTopic, uniqueTopicName, sendGet, sendPost, sendJson } from '../client.ts'
+import { fillPartition, uniqueGroupName, GroupTestClient } from '../groups/group-client.ts'
 import { forEachTarget } from '../target.ts'
 
 forEachTarget((target) => {
   test('paging with cursors reaches every partition even if one has a large backlog', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, 3)
     const path = `/v1/topics/${topic}`
-    await post(target(), `${path}/partitions/0/records?split=lines`, '0\n'.repeat(200))
-    for (const partition of [1, 2]) await post(target(), `${path}/partitions/${partition}/records`, 'x')
+    await sendPost(target(), `${path}/partitions/0/records?split=lines`, '0\n'.repeat(200))
+    for (const partition of [1, 2]) await sendPost(target(), `${path}/partitions/${partition}/records`, 'x')
     const seen = new Set<unknown>()
     for (let reads = 0, from = ''; seen.size < 3 && reads < 40; reads++) {
-      const { json } = await get(target(), `${path}/records?limit=2${from}`)
+      const { json } = await sendGet(target(), `${path}/records?limit=2${from}`)
       for (const { partition } of json['records'] as { partition: number }[]) seen.add(partition)
       from = `&cursor=${String(json['cursor'])}`
     }
@@ -22,11 +22,11 @@ forEachTarget((target) => {
   })
 
   test('group polls reach every partition even if one has a large backlog', async () => {
-    const topic = freshTopic()
-    const group = new GroupCaller(target, freshGroup())
+    const topic = uniqueTopicName()
+    const group = new GroupTestClient(target, uniqueGroupName())
     await createTopic(target(), topic, 3)
-    await fill(target(), topic, 0, 200)
-    for (const partition of [1, 2]) await fill(target(), topic, partition, 3)
+    await fillPartition(target(), topic, 0, 200)
+    for (const partition of [1, 2]) await fillPartition(target(), topic, partition, 3)
     await group.join('m', { topics: [topic] })
     const seen = new Set<number>()
     for (let polls = 0, commit = ''; seen.size < 3 && polls < 40; polls++) {
@@ -38,8 +38,8 @@ forEachTarget((target) => {
   })
 
   test('a member with more partitions than fit in a cursor consumes and commits all of them', async () => {
-    const topic = freshTopic()
-    const group = new GroupCaller(target, freshGroup())
+    const topic = uniqueTopicName()
+    const group = new GroupTestClient(target, uniqueGroupName())
     await createTopic(target(), topic, 900)
     const records = Array.from({ length: 900 }, (_, partition) => ({ topic, partition, value: partition }))
     expect((await sendJson(target(), 'POST', '/v1/records', { records })).status).toBe(200)

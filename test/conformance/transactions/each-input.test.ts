@@ -2,21 +2,21 @@
 // stale request is rejected entirely.
 
 import { expect, test } from 'bun:test'
-import { type Answer, createTopic, expectProblem, freshTopic, recordsOf, sendJson } from '../client.ts'
-import { expectOk, fill, freshGroup, GroupCaller } from '../groups/group-client.ts'
+import { type TestResponse, createTopic, expectProblem, uniqueTopicName, fetchRecords, sendJson } from '../client.ts'
+import { expectOk, fillPartition, uniqueGroupName, GroupTestClient } from '../groups/group-client.ts'
 import { forEachTarget } from '../target.ts'
 
 forEachTarget((target) => {
-  async function reader(records: number): Promise<{ input: string; output: string; group: GroupCaller }> {
-    const [input, output] = [freshTopic(), freshTopic()]
+  async function reader(records: number): Promise<{ input: string; output: string; group: GroupTestClient }> {
+    const [input, output] = [uniqueTopicName(), uniqueTopicName()]
     for (const topic of [input, output]) await createTopic(target(), topic, 1)
-    await fill(target(), input, 0, records)
-    const group = new GroupCaller(target, freshGroup())
+    await fillPartition(target(), input, 0, records)
+    const group = new GroupTestClient(target, uniqueGroupName())
     await group.join('m', { topics: [input] })
     return { input, output, group }
   }
 
-  const send = (output: string, value: string, { group }: GroupCaller, places: object): Promise<Answer> => {
+  const send = (output: string, value: string, { group }: GroupTestClient, places: object): Promise<TestResponse> => {
     const offsets = { group, member: 'm', ...places }
     return sendJson(target(), 'POST', '/v1/records', { records: [{ topic: output, value }], offsets })
   }
@@ -31,7 +31,7 @@ forEachTarget((target) => {
     const next = await group.poll('m')
     expect(next.records.map(({ value }) => value)).toEqual([2, 3, 4])
     expectOk(await send(output, 'next', group, { cursor: next.cursor }))
-    expect((await recordsOf(target(), `/v1/topics/${output}/records`)).map(({ value }) => value)).toEqual([
+    expect((await fetchRecords(target(), `/v1/topics/${output}/records`)).map(({ value }) => value)).toEqual([
       'first',
       'next',
     ])
@@ -42,7 +42,7 @@ forEachTarget((target) => {
     const { input, group } = await reader(3)
     const { cursor } = await group.poll('m', 'limit=2')
     const path = `/v1/topics/${input}/records?cursor=${cursor}`
-    expect((await recordsOf(target(), path)).map(({ value }) => value)).toEqual([2])
+    expect((await fetchRecords(target(), path)).map(({ value }) => value)).toEqual([2])
     expect((await group.poll('m', `commit=${cursor}`)).records.map(({ value }) => value)).toEqual([2])
   })
 
@@ -53,7 +53,7 @@ forEachTarget((target) => {
     expectProblem(await send(output, 'back', group, { offsets: [at(1)] }), 409, 'fenced')
     expectProblem(await send(output, 'back', group, { offsets: [at(2, 3)] }), 422, 'invalid')
     expectProblem(await send(output, 'twice', group, { offsets: [at(4, 3), at(5, 4)] }), 422, 'invalid')
-    expect((await recordsOf(target(), `/v1/topics/${output}/records`)).length).toBe(1)
+    expect((await fetchRecords(target(), `/v1/topics/${output}/records`)).length).toBe(1)
     expect(await group.committed()).toEqual({ [`${topic}/0`]: 3 })
   })
 })

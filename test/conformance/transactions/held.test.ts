@@ -3,33 +3,33 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { randomFillSync } from 'node:crypto'
 import type { Grant } from '../../../src/core/access/index.ts'
-import { keyPartsOf, newKeyText } from '../../../src/edge/auth/index.ts'
-import { type Answer, call, expectProblem } from '../client.ts'
-import { inProcess } from '../target.ts'
+import { parseApiKey, generateApiKey } from '../../../src/edge/auth/index.ts'
+import { type TestResponse, sendRequest, expectProblem } from '../client.ts'
+import { startInProcessTarget } from '../target.ts'
 
-const adminText = newKeyText(randomFillSync)
+const ADMIN_API_KEY = generateApiKey(randomFillSync)
 const VALUE = { value: 'x' }
-let target: Awaited<ReturnType<typeof inProcess>>
+let target: Awaited<ReturnType<typeof startInProcessTarget>>
 
 beforeAll(async () => {
-  target = await inProcess(keyPartsOf(adminText))
-  expect((await as(adminText, 'PUT', '/v1/access', { mode: 'required' })).status).toBe(200)
+  target = await startInProcessTarget(parseApiKey(ADMIN_API_KEY))
+  expect((await as(ADMIN_API_KEY, 'PUT', '/v1/access', { mode: 'required' })).status).toBe(200)
 })
 afterAll(() => target.stop())
 
-function as(key: string, method: string, path: string, body?: unknown): Promise<Answer> {
+function as(key: string, method: string, path: string, body?: unknown): Promise<TestResponse> {
   const headers = { authorization: `Bearer ${key}`, 'content-type': 'application/json' }
-  return call(target, method, path, { headers, ...(body !== undefined && { body: JSON.stringify(body) }) })
+  return sendRequest(target, method, path, { headers, ...(body !== undefined && { body: JSON.stringify(body) }) })
 }
 
 async function keyFor(grants: readonly Grant[]): Promise<string> {
-  return (await as(adminText, 'POST', '/v1/keys', { name: 'test', grants })).json['key'] as string
+  return (await as(ADMIN_API_KEY, 'POST', '/v1/keys', { name: 'test', grants })).json['key'] as string
 }
 
 test("a key cannot use another key's producer id, transaction or queue receipt", async () => {
   const grants: readonly Grant[] = [{ actions: ['read', 'write', 'consume'], topics: ['held'], groups: ['held'] }]
   const [ann, ben] = [await keyFor(grants), await keyFor(grants)]
-  await as(adminText, 'PUT', '/v1/topics/held', { partitions: 1 })
+  await as(ADMIN_API_KEY, 'PUT', '/v1/topics/held', { partitions: 1 })
   const numbered = (key: string, { producerId, producerEpoch }: Record<string, unknown>, sequence: number) => {
     const producer = {
       'producer-id': String(producerId),
@@ -37,7 +37,7 @@ test("a key cannot use another key's producer id, transaction or queue receipt",
       'producer-seq': String(sequence),
     }
     const headers = { ...producer, authorization: `Bearer ${key}`, 'content-type': 'application/json' }
-    return call(target, 'POST', '/v1/topics/held/partitions/0/records', { headers, body: '{"value":1}' })
+    return sendRequest(target, 'POST', '/v1/topics/held/partitions/0/records', { headers, body: '{"value":1}' })
   }
   const own = (await as(ann, 'POST', '/v1/producers')).json
   const other = (await as(ben, 'POST', '/v1/producers')).json
@@ -49,7 +49,9 @@ test("a key cannot use another key's producer id, transaction or queue receipt",
   expect((await numbered(ann, own, 1)).status).toBe(200)
   // The producer id also works with the key's new secret during the rotation overlap.
   const { principal } = (await as(ann, 'GET', '/v1/whoami')).json
-  const rotated = await as(adminText, 'POST', `/v1/keys/${String(principal).slice(4)}/rotate`, { overlapMs: 60_000 })
+  const rotated = await as(ADMIN_API_KEY, 'POST', `/v1/keys/${String(principal).slice(4)}/rotate`, {
+    overlapMs: 60_000,
+  })
   expect((await numbered(String(rotated.json['key']), own, 2)).status).toBe(200)
 
   const { transaction } = (await as(ann, 'POST', '/v1/transactions', { name: 'desk' })).json

@@ -2,44 +2,50 @@
 
 import { describe, expect, test } from 'bun:test'
 import { BatchAttribute, NO_SEQUENCE } from '../../../src/core/record/index.ts'
-import { builtBatch } from '../../core/record/batch-draft.ts'
-import { plainRecord } from '../../core/record/plain-record.ts'
+import { buildBatchFromRecords } from '../../core/record/batch-draft.ts'
+import { createPlainRecord } from '../../core/record/plain-record.ts'
 import {
-  type Answer,
-  call,
+  type TestResponse,
+  sendRequest,
   createTopic,
   expectProblem,
-  freshTopic,
-  get,
-  post,
-  type RecordOut,
-  recordsOf,
+  uniqueTopicName,
+  sendGet,
+  sendPost,
+  type FetchedRecord,
+  fetchRecords,
   sendJson,
 } from '../client.ts'
-import { expectOk, fill, freshGroup, GroupCaller, type Polled } from '../groups/group-client.ts'
-import { SocketClient } from '../socket-client.ts'
-import { forEachTarget, type Target } from '../target.ts'
+import {
+  expectOk,
+  fillPartition,
+  uniqueGroupName,
+  GroupTestClient,
+  type GroupPollResponse,
+} from '../groups/group-client.ts'
+import { ValidatingSocketClient } from '../socket-client.ts'
+import { forEachTarget, type ConformanceTarget } from '../target.ts'
 
 let names = 0
 
 /** Returns helpers that begin, write to and end transactions and read back values. */
-function callsOf(target: () => Target) {
+function createTransactionHelpers(target: () => ConformanceTarget) {
   async function begin(ask: Record<string, unknown> = {}): Promise<string> {
     const begun = await sendJson(target(), 'POST', '/v1/transactions', ask)
     expect([begun.status, begun.text]).toEqual([201, begun.text])
     return String(begun.json['transaction'])
   }
 
-  const end = (transaction: string, verb: 'commit' | 'abort', query = ''): Promise<Answer> =>
-    call(target(), 'POST', `/v1/transactions/${transaction}/${verb}${query}`)
+  const end = (transaction: string, verb: 'commit' | 'abort', query = ''): Promise<TestResponse> =>
+    sendRequest(target(), 'POST', `/v1/transactions/${transaction}/${verb}${query}`)
 
-  const put = (topic: string, transaction: string, ...values: unknown[]): Promise<Answer> =>
+  const put = (topic: string, transaction: string, ...values: unknown[]): Promise<TestResponse> =>
     sendJson(target(), 'POST', `/v1/topics/${topic}/records?transaction=${transaction}`, {
       records: values.map((value, i) => ({ key: `${String(value)}/${i}`, value })),
     })
 
   const valuesIn = async (topic: string, query = ''): Promise<unknown[]> =>
-    (await recordsOf(target(), `/v1/topics/${topic}/records?limit=1000${query}`))
+    (await fetchRecords(target(), `/v1/topics/${topic}/records?limit=1000${query}`))
       .map(({ value }) => value)
       .sort((a, b) => (String(a) < String(b) ? -1 : 1))
 
@@ -47,11 +53,11 @@ function callsOf(target: () => Target) {
 }
 
 forEachTarget((target) => {
-  const { begin, end, put, valuesIn } = callsOf(target)
+  const { begin, end, put, valuesIn } = createTransactionHelpers(target)
 
   describe('committed transactions', () => {
     test('records in several topics and partitions become visible together, and only after the commit', async () => {
-      const [a, b] = [freshTopic(), freshTopic()]
+      const [a, b] = [uniqueTopicName(), uniqueTopicName()]
       await createTopic(target(), a, 4)
       await createTopic(target(), b, 2)
       const transaction = await begin()
@@ -66,46 +72,46 @@ forEachTarget((target) => {
     })
 
     test('an open transaction hides later records, and its records keep their offsets after the commit', async () => {
-      const topic = freshTopic()
+      const topic = uniqueTopicName()
       await createTopic(target(), topic, 1)
       const transaction = await begin()
       expectOk(await put(topic, transaction, 'in'))
-      expectOk(await post(target(), `/v1/topics/${topic}/records`, 'behind'))
+      expectOk(await sendPost(target(), `/v1/topics/${topic}/records`, 'behind'))
       expect(await valuesIn(topic)).toEqual([])
       await end(transaction, 'commit')
-      const records = await recordsOf(target(), `/v1/topics/${topic}/records`)
+      const records = await fetchRecords(target(), `/v1/topics/${topic}/records`)
       expect(records.map(({ offset }) => offset)).toEqual([0, 1])
     })
 
     test('a transaction accepts raw and line-split bodies and deduplicates by Idempotency-Key', async () => {
-      const topic = freshTopic()
+      const topic = uniqueTopicName()
       await createTopic(target(), topic, 1)
       const transaction = await begin()
       const path = `/v1/topics/${topic}/records?transaction=${transaction}`
       const key = { 'idempotency-key': 'once' }
-      const first = expectOk(await post(target(), path, 'raw', key))
-      expect(expectOk(await post(target(), path, 'raw', key))).toEqual(first)
-      expectOk(await post(target(), `${path}&split=lines`, 'one\ntwo\n'))
+      const first = expectOk(await sendPost(target(), path, 'raw', key))
+      expect(expectOk(await sendPost(target(), path, 'raw', key))).toEqual(first)
+      expectOk(await sendPost(target(), `${path}&split=lines`, 'one\ntwo\n'))
       await end(transaction, 'commit')
-      expect((await recordsOf(target(), `/v1/topics/${topic}/records`)).length).toBe(3)
+      expect((await fetchRecords(target(), `/v1/topics/${topic}/records`)).length).toBe(3)
     })
   })
 
   test("a binary batch joins a transaction only if it has that transaction's producer id and epoch", async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, 1)
     for (const verb of ['abort', 'commit'] as const) {
       const { json } = await sendJson(target(), 'POST', '/v1/transactions', {})
       const begun = json as { transaction: string; producerId: number; producerEpoch: number }
-      const send = (producerEpoch: number): Promise<Answer> => {
+      const send = (producerEpoch: number): Promise<TestResponse> => {
         const header = { attributes: BatchAttribute.transactional, baseSequence: NO_SEQUENCE }
-        const batch = builtBatch([plainRecord({ value: verb })], {
+        const batch = buildBatchFromRecords([createPlainRecord({ value: verb })], {
           ...header,
           producerId: begun.producerId,
           producerEpoch,
         })
         const path = `/v1/topics/${topic}/partitions/0/batches?transaction=${begun.transaction}`
-        return post(target(), path, batch, { 'content-type': 'application/vnd.naru.batch' })
+        return sendPost(target(), path, batch, { 'content-type': 'application/vnd.naru.batch' })
       }
       expect((await send(begun.producerEpoch + 1)).json).toMatchObject({ outcome: 'none' })
       expectOk(await send(begun.producerEpoch))
@@ -117,24 +123,24 @@ forEachTarget((target) => {
   })
 
   test('an Idempotency-Key is scoped to its transaction, so a retry after an abort writes the record again', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, 1)
     const key = { 'idempotency-key': 'again' }
     const aborted = await begin()
-    expectOk(await post(target(), `/v1/topics/${topic}/records?transaction=${aborted}`, 'a', key))
+    expectOk(await sendPost(target(), `/v1/topics/${topic}/records?transaction=${aborted}`, 'a', key))
     expectOk(await end(aborted, 'abort'))
     const next = await begin()
-    expectOk(await post(target(), `/v1/topics/${topic}/records?transaction=${next}`, 'a', key))
+    expectOk(await sendPost(target(), `/v1/topics/${topic}/records?transaction=${next}`, 'a', key))
     expectOk(await end(next, 'commit'))
     expect(await valuesIn(topic)).toEqual(['a'])
   })
 
   test('a retry with an Idempotency-Key fails if its transaction was fenced or aborted, and is replayed if it committed', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, 1)
     const name = `replaced-${names++}`
-    const send = (transaction: string): Promise<Answer> =>
-      post(target(), `/v1/topics/${topic}/records?transaction=${transaction}`, 'v', { 'idempotency-key': 'lost' })
+    const send = (transaction: string): Promise<TestResponse> =>
+      sendPost(target(), `/v1/topics/${topic}/records?transaction=${transaction}`, 'v', { 'idempotency-key': 'lost' })
     const replaced = await begin({ name })
     expectOk(await send(replaced))
     const aborted = await begin({ name })
@@ -150,34 +156,34 @@ forEachTarget((target) => {
 
   describe('aborted transactions', () => {
     test('an Idempotency-Key from an aborted transaction can be reused with a different body', async () => {
-      const topic = freshTopic()
+      const topic = uniqueTopicName()
       await createTopic(target(), topic, 1)
       for (const verb of ['abort', 'commit'] as const) {
         const transaction = await begin()
         const path = `/v1/topics/${topic}/records?transaction=${transaction}`
-        expectOk(await post(target(), path, verb, { 'idempotency-key': 'same' }))
+        expectOk(await sendPost(target(), path, verb, { 'idempotency-key': 'same' }))
         expectOk(await end(transaction, verb))
       }
       expect(await valuesIn(topic)).toEqual(['commit'])
     })
 
     test('a fetch skips aborted records and returns the records after them', async () => {
-      const topic = freshTopic()
+      const topic = uniqueTopicName()
       await createTopic(target(), topic, 1)
       const transaction = await begin()
       expectOk(await put(topic, transaction, 'never'))
       expect(expectOk(await end(transaction, 'abort'))).toMatchObject({ state: 'aborted', visible: true })
-      expectOk(await post(target(), `/v1/topics/${topic}/records`, 'kept'))
-      const records = await recordsOf(target(), `/v1/topics/${topic}/records`)
-      expect(records.map(({ value }: RecordOut) => value)).toEqual(['kept'])
+      expectOk(await sendPost(target(), `/v1/topics/${topic}/records`, 'kept'))
+      const records = await fetchRecords(target(), `/v1/topics/${topic}/records`)
+      expect(records.map(({ value }: FetchedRecord) => value)).toEqual(['kept'])
     })
 
     test('aborts a transaction when its timeout expires and rejects later writes and commits', async () => {
-      const topic = freshTopic()
+      const topic = uniqueTopicName()
       const transaction = await begin({ timeoutMs: 1_000 })
       expectOk(await put(topic, transaction, 'late'))
       const described = async (): Promise<unknown> =>
-        (await get(target(), `/v1/transactions/${transaction}`)).json['state']
+        (await sendGet(target(), `/v1/transactions/${transaction}`)).json['state']
       for (const untilMs = Date.now() + 20_000; (await described()) !== 'aborted';) {
         expect(Date.now()).toBeLessThan(untilMs)
         await Bun.sleep(50)
@@ -189,7 +195,7 @@ forEachTarget((target) => {
   })
 
   test('commit and abort are idempotent, and the opposite request is rejected', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     for (const [verb, other] of [
       ['commit', 'abort'],
       ['abort', 'commit'],
@@ -205,7 +211,7 @@ forEachTarget((target) => {
   })
 
   test('a late commit or abort does not affect the next transaction with the same name', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const name = `late-${names++}`
     for (const [verb, other] of [
       ['commit', 'abort'],
@@ -231,15 +237,15 @@ forEachTarget((target) => {
     for (let n = 0; n < 100; n++) expectOk(await end(await begin({ name }), 'commit'))
     for (let n = 0; n < 3; n++) await begin({ name })
     expect(expectOk(await end(first, 'commit'))).toMatchObject({ state: 'committed' })
-    expect(expectOk(await get(target(), `/v1/transactions/${first}`))).toMatchObject({ state: 'committed' })
+    expect(expectOk(await sendGet(target(), `/v1/transactions/${first}`))).toMatchObject({ state: 'committed' })
     expectProblem(await end(first, 'abort'), 409, 'transaction-ended')
-    const late = await put(freshTopic(), first, 1)
+    const late = await put(uniqueTopicName(), first, 1)
     expectProblem(late, 409, 'transaction-ended')
     expect(late.json).toMatchObject({ state: 'committed' })
   })
 
   test('beginning a transaction with a name in use aborts and fences the previous transaction', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     const name = `worker-${names++}`
     const first = await begin({ name })
     expectOk(await put(topic, first, 'first'))
@@ -254,10 +260,10 @@ forEachTarget((target) => {
 
   describe('transactional group offsets', () => {
     test('commits group offsets together with the records and discards them on abort', async () => {
-      const [input, output] = [freshTopic(), freshTopic()]
+      const [input, output] = [uniqueTopicName(), uniqueTopicName()]
       await createTopic(target(), input, 1)
-      await fill(target(), input, 0, 3)
-      const group = new GroupCaller(target, freshGroup())
+      await fillPartition(target(), input, 0, 3)
+      const group = new GroupTestClient(target, uniqueGroupName())
       await group.join('m', { topics: [input] })
       const polled = await group.poll('m')
       for (const verb of ['abort', 'commit'] as const) {
@@ -273,14 +279,14 @@ forEachTarget((target) => {
     })
 
     test('pending offsets block ordinary polls, but a poll within the transaction continues after them', async () => {
-      const input = freshTopic()
+      const input = uniqueTopicName()
       await createTopic(target(), input, 1)
-      await fill(target(), input, 0, 3)
-      const group = new GroupCaller(target, freshGroup())
+      await fillPartition(target(), input, 0, 3)
+      const group = new GroupTestClient(target, uniqueGroupName())
       const { generation } = await group.join('m', { topics: [input] })
       const transaction = await begin()
-      const valuesOf = ({ records }: Polled): unknown[] => records.map(({ value }) => value)
-      const hold = async ({ cursor }: Polled): Promise<void> => {
+      const valuesOf = ({ records }: GroupPollResponse): unknown[] => records.map(({ value }) => value)
+      const hold = async ({ cursor }: GroupPollResponse): Promise<void> => {
         const offsets = { group: group.group, member: 'm', generation, cursor }
         expectOk(await sendJson(target(), 'POST', `/v1/transactions/${transaction}/offsets`, offsets))
       }
@@ -297,10 +303,10 @@ forEachTarget((target) => {
     })
 
     test('reassigning a partition fences the transaction with its pending offsets, and the new owner rereads the records', async () => {
-      const input = freshTopic()
+      const input = uniqueTopicName()
       await createTopic(target(), input, 2)
-      for (const partition of [0, 1]) await fill(target(), input, partition, 2)
-      const group = new GroupCaller(target, freshGroup())
+      for (const partition of [0, 1]) await fillPartition(target(), input, partition, 2)
+      const group = new GroupTestClient(target, uniqueGroupName())
       await group.join('a', { topics: [input] })
       const { cursor } = await group.poll('a')
       const transaction = await begin()
@@ -308,16 +314,16 @@ forEachTarget((target) => {
       expectOk(await sendJson(target(), 'POST', `/v1/transactions/${transaction}/offsets`, offsets))
       await group.join('b', { topics: [input] })
       await group.tryPoll('a')
-      let taken: Polled['records'] = []
+      let taken: GroupPollResponse['records'] = []
       while (taken.length === 0) taken = (await group.poll('b', 'wait=5s')).records
       expect(taken.map(({ value }) => value)).toEqual([0, 1])
       expectProblem(await end(transaction, 'commit'), 409, 'fenced')
     })
 
     test('rejects offsets from an unknown member and leaves the transaction open', async () => {
-      const topic = freshTopic()
+      const topic = uniqueTopicName()
       await createTopic(target(), topic, 1)
-      const group = new GroupCaller(target, freshGroup())
+      const group = new GroupTestClient(target, uniqueGroupName())
       await group.join('m', { topics: [topic] })
       const transaction = await begin()
       const offsets = [{ topic, partition: 0, nextOffset: 0 }]
@@ -329,12 +335,12 @@ forEachTarget((target) => {
   })
 
   test('an operator can list open transactions and abort one without its token', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, 1)
     const name = `hangs-${names++}`
     const transaction = await begin({ name })
     expectOk(await put(topic, transaction, 1))
-    const listed = expectOk(await get(target(), '/v1/transactions?state=open&limit=1000'))
+    const listed = expectOk(await sendGet(target(), '/v1/transactions?state=open&limit=1000'))
     const found = (listed['transactions'] as { name: string; transaction: string }[]).find((one) => one.name === name)!
     expect(found).toMatchObject({ state: 'open', partitions: [{ topic, partitions: [0] }], groups: [] })
     expect(transaction.startsWith(found.transaction)).toBe(true)
@@ -347,7 +353,7 @@ forEachTarget((target) => {
   })
 
   test('rejects invalid transaction settings, ids and acks values without side effects', async () => {
-    const topic = freshTopic()
+    const topic = uniqueTopicName()
     await createTopic(target(), topic, 1)
     for (const ask of [{ timeoutMs: 10 }, { timeoutMs: 10 ** 9 }, { name: '' }, { name: 'a/b' }, { other: 1 }]) {
       expectProblem(await sendJson(target(), 'POST', '/v1/transactions', ask), 422, 'invalid')
@@ -366,14 +372,14 @@ forEachTarget((target) => {
       expectProblem(await put(topic, given, 1), 404, 'unknown-transaction')
       expectProblem(await end(given, 'commit'), 404, 'unknown-transaction')
     }
-    const fresh = freshTopic()
+    const fresh = uniqueTopicName()
     expectProblem(await put(fresh, foreign, 1), 404, 'unknown-transaction')
     const records = [fresh, '__groups'].map((name) => ({ topic: name, value: 1 }))
     expectProblem(await sendJson(target(), 'POST', '/v1/records', { records }), 403, 'internal-topic')
-    expectProblem(await get(target(), `/v1/topics/${fresh}`), 404, 'unknown-topic')
+    expectProblem(await sendGet(target(), `/v1/topics/${fresh}`), 404, 'unknown-topic')
     const path = `/v1/topics/${topic}/records?transaction=${transaction}`
-    expectProblem(await post(target(), `${path}&acks=1`, 'a'), 400, 'malformed')
-    expectProblem(await post(target(), `${path}&acks=0`, 'a'), 400, 'malformed')
+    expectProblem(await sendPost(target(), `${path}&acks=1`, 'a'), 400, 'malformed')
+    expectProblem(await sendPost(target(), `${path}&acks=0`, 'a'), 400, 'malformed')
     expectOk(await end(transaction, 'commit'))
     expect(await valuesIn(topic)).toEqual([])
   })
@@ -381,26 +387,26 @@ forEachTarget((target) => {
 
 forEachTarget(
   (target) => {
-    const { begin, end, valuesIn } = callsOf(target)
+    const { begin, end, valuesIn } = createTransactionHelpers(target)
 
     test('records produced over a WebSocket join a transaction as they do over HTTP', async () => {
-      const topic = freshTopic()
+      const topic = uniqueTopicName()
       await createTopic(target(), topic, 1)
-      const socket = await SocketClient.open(target())
+      const socket = await ValidatingSocketClient.open(target())
       const transaction = await begin()
       const records = [{ value: 1 }]
-      socket.say({ op: 'produce', id: 'a', topic, transaction, records, idempotencyKey: 'k' })
+      socket.send({ op: 'produce', id: 'a', topic, transaction, records, idempotencyKey: 'k' })
       expect(await socket.next('produced')).toMatchObject({ id: 'a', count: 1 })
-      socket.say({ op: 'produce', id: 'b', topic, transaction, acks: 'all', records, idempotencyKey: 'k' })
+      socket.send({ op: 'produce', id: 'b', topic, transaction, acks: 'all', records, idempotencyKey: 'k' })
       expect(await socket.next('produced')).toMatchObject({ id: 'b', replayed: true })
       expect(await valuesIn(topic)).toEqual([])
       expectOk(await end(transaction, 'commit'))
       expect(await valuesIn(topic)).toEqual([1])
-      socket.say({ op: 'produce', id: 'c', topic, transaction, records })
+      socket.send({ op: 'produce', id: 'c', topic, transaction, records })
       expect(await socket.next('error')).toMatchObject({ id: 'c', problem: { code: 'transaction-ended' } })
-      socket.say({ op: 'produce', id: 'd', topic, transaction: 'none', records })
+      socket.send({ op: 'produce', id: 'd', topic, transaction: 'none', records })
       expect(await socket.next('error')).toMatchObject({ id: 'd', problem: { code: 'unknown-transaction' } })
-      socket.sayWrong({ op: 'produce', id: 'e', topic, transaction, acks: '1', records })
+      socket.sendInvalid({ op: 'produce', id: 'e', topic, transaction, acks: '1', records })
       expect(await socket.next('error')).toMatchObject({ id: 'e', problem: { code: 'invalid' } })
       socket.end()
     })

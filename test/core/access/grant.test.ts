@@ -4,16 +4,16 @@ import {
   ACTIONS,
   CLUSTER_ACTIONS,
   type Grant,
-  grantFaults,
+  validateGrants,
   GROUP_ACTIONS,
-  isGrants,
-  mayOnCluster,
-  mayOnGroup,
-  mayOnTopic,
+  isGrantList,
+  isClusterActionAllowed,
+  isGroupActionAllowed,
+  isTopicActionAllowed,
   TOPIC_ACTIONS,
 } from '../../../src/core/access/index.ts'
 import { fc, FUZZ_RUNS } from '../../fast-check.ts'
-import { allowed } from './twin.ts'
+import { isAllowedByReference } from './twin.ts'
 
 const name = fc.constantFrom('a', 'ab', 'abc', 'a.b', 'axb', 'b', '__a', '_a', '_', 'A')
 const pattern = fc.oneof(name, fc.constantFrom('*', 'a*', 'ab*', 'a.*', '_*', 'b*'))
@@ -31,26 +31,32 @@ const grants: fc.Arbitrary<Grant[]> = fc.array(
 )
 
 /** Number of permission checks made for each generated list of grants. */
-const QUESTIONS = TOPIC_ACTIONS.length + GROUP_ACTIONS.length + CLUSTER_ACTIONS.length
+const CHECKS_PER_RUN = TOPIC_ACTIONS.length + GROUP_ACTIONS.length + CLUSTER_ACTIONS.length
 
 test('permission checks agree with the reference implementation for random grants', () => {
   fc.assert(
     fc.property(grants, name, (given, on) => {
       for (const action of TOPIC_ACTIONS) {
-        expect(mayOnTopic(given, action, on)).toBe(allowed(given, { action, on: 'topic', name: on }))
+        expect(isTopicActionAllowed(given, action, on)).toBe(
+          isAllowedByReference(given, { action, on: 'topic', name: on }),
+        )
       }
       for (const action of GROUP_ACTIONS) {
-        expect(mayOnGroup(given, action, on)).toBe(allowed(given, { action, on: 'group', name: on }))
+        expect(isGroupActionAllowed(given, action, on)).toBe(
+          isAllowedByReference(given, { action, on: 'group', name: on }),
+        )
       }
       for (const action of CLUSTER_ACTIONS) {
-        expect(mayOnCluster(given, action)).toBe(allowed(given, { action, on: 'cluster', name: '' }))
+        expect(isClusterActionAllowed(given, action)).toBe(
+          isAllowedByReference(given, { action, on: 'cluster', name: '' }),
+        )
       }
     }),
-    { numRuns: Math.ceil(FUZZ_RUNS / QUESTIONS) },
+    { numRuns: Math.ceil(FUZZ_RUNS / CHECKS_PER_RUN) },
   )
 })
 
-const faulty: readonly [what: string, grant: object, pointer: string][] = [
+const invalidGrants: readonly [what: string, grant: object, pointer: string][] = [
   ['an action without a resource', { actions: ['read'] }, '/0/actions/0'],
   ['a group action on topics', { actions: ['read', 'consume'], topics: ['a'] }, '/0/actions/1'],
   ['a cluster action without the cluster flag', { actions: ['monitor'], topics: ['a'] }, '/0/actions/0'],
@@ -62,19 +68,19 @@ const faulty: readonly [what: string, grant: object, pointer: string][] = [
   ['a group named ..', { actions: ['consume'], groups: ['..'] }, '/0/groups/0'],
 ]
 
-test.each(faulty)('grant validation reports the invalid field for %s', (_, grant, pointer) => {
-  expect(grantFaults([grant as Grant]).map((fault) => fault.pointer)).toEqual([pointer])
+test.each(invalidGrants)('grant validation reports the invalid field for %s', (_, grant, pointer) => {
+  expect(validateGrants([grant as Grant]).map((fault) => fault.pointer)).toEqual([pointer])
 })
 
 test('isGrants accepts well-formed stored grants and rejects malformed ones', () => {
   expect(
-    isGrants([
+    isGrantList([
       { actions: ['read'], topics: ['a*'] },
       { actions: ['monitor'], cluster: true },
     ]),
   ).toBe(true)
   for (const bad of [{}, [null], [{}], [{ actions: ['fly'] }], [{ actions: [], topics: [1] }]]) {
-    expect([bad, isGrants(bad)]).toEqual([bad, false])
+    expect([bad, isGrantList(bad)]).toEqual([bad, false])
   }
-  expect(isGrants([{ actions: ['read'], cluster: false }])).toBe(false)
+  expect(isGrantList([{ actions: ['read'], cluster: false }])).toBe(false)
 })

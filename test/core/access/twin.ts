@@ -3,24 +3,25 @@
 
 import type { Grant } from '../../../src/core/access/index.ts'
 
-export interface Wanted {
+export interface RequestedPermission {
   readonly action: string
   readonly on: 'topic' | 'group' | 'cluster'
   readonly name: string
 }
 
-const OF = {
+const ACTIONS_BY_RESOURCE = {
   topic: ['describe', 'read', 'write', 'create', 'alter', 'delete'],
   group: ['describe', 'consume', 'alter', 'delete'],
   cluster: ['monitor', 'operate', 'access'],
 }
 
-export function allowed(grants: readonly Grant[], { action, on, name }: Wanted): boolean {
+export function isAllowedByReference(grants: readonly Grant[], { action, on, name }: RequestedPermission): boolean {
   // Internal topics require the `operate` permission on the cluster.
-  if (on === 'topic' && name.startsWith('__')) return allowed(grants, { action: 'operate', on: 'cluster', name: '' })
+  if (on === 'topic' && name.startsWith('__'))
+    return isAllowedByReference(grants, { action: 'operate', on: 'cluster', name: '' })
   for (const grant of grants) {
     for (const granted of grant.actions) {
-      if (!OF[on].includes(granted)) continue
+      if (!ACTIONS_BY_RESOURCE[on].includes(granted)) continue
       if (granted !== action && action !== 'describe') continue
       if (on === 'cluster') {
         if (grant.cluster === true && granted === action) return true

@@ -6,14 +6,14 @@ import { SimArchive } from '../../sim/archive.ts'
 import { BrokerRig } from '../../support/broker-rig.ts'
 
 export const HOUR_MS = 60 * 60_000
-export const COPY: TopicConfigPatch = {
+export const ARCHIVE_COPY_CONFIG: TopicConfigPatch = {
   archive: 'copy',
   segmentBytes: 64 * 1024,
   retentionBytes: 0,
   segmentMs: HOUR_MS,
 }
 /** The number of padded records that fill a segment of the minimum size. */
-export const PER_SEGMENT = 8
+export const RECORDS_PER_SEGMENT = 8
 
 export class ArchiveRig extends BrokerRig {
   readonly archive: SimArchive
@@ -37,7 +37,7 @@ export class ArchiveRig extends BrokerRig {
    */
   fillSegments(topic: string, count: number, from = 0): string[] {
     const values: string[] = []
-    for (let i = from; i < from + count * PER_SEGMENT; i++) {
+    for (let i = from; i < from + count * RECORDS_PER_SEGMENT; i++) {
       values.push(`${i} ${'x'.repeat(8_000)}`)
       this.produce(topic, values.slice(-1))
     }

@@ -4,16 +4,16 @@
 import { expect, test } from 'bun:test'
 import { ArchiveError } from '../../../src/core/ports/index.ts'
 import type { ArchiveCall } from '../../sim/archive.ts'
-import { allLost } from '../../sim/disk.ts'
-import { ArchiveRig, COPY, HOUR_MS, PER_SEGMENT } from './archive-rig.ts'
-import { fetchRequest } from '../../support/broker-rig.ts'
+import { loseAllUnsynced } from '../../sim/disk.ts'
+import { ArchiveRig, ARCHIVE_COPY_CONFIG, HOUR_MS, RECORDS_PER_SEGMENT } from './archive-rig.ts'
+import { buildFetchRequest } from '../../support/broker-rig.ts'
 
 test('archives sealed segments, deletes them locally and serves their records from the archive', () => {
   const rig = new ArchiveRig().start()
-  rig.create('t', 1, COPY)
+  rig.create('t', 1, ARCHIVE_COPY_CONFIG)
   const values = rig.fillSegments('t', 5)
   rig.pass(60_000)
-  expect(rig.localStart('t')).toBeGreaterThan(3 * PER_SEGMENT)
+  expect(rig.localStart('t')).toBeGreaterThan(3 * RECORDS_PER_SEGMENT)
   expect(rig.values('t')).toEqual(values)
   rig.restart()
   expect(rig.values('t')).toEqual(values)
@@ -25,7 +25,7 @@ test('archives sealed segments, deletes them locally and serves their records fr
 
 test('deletes no unarchived segment while the archive storage is unavailable', () => {
   const rig = new ArchiveRig().start()
-  rig.create('t', 1, COPY)
+  rig.create('t', 1, ARCHIVE_COPY_CONFIG)
   rig.archive.onCall = () => {
     throw new ArchiveError('unavailable', 'not now')
   }
@@ -41,7 +41,7 @@ test('deletes no unarchived segment while the archive storage is unavailable', (
 
 test('loses no records if uploads go to the empty mount point of an unmounted archive disk', () => {
   const rig = new ArchiveRig().start()
-  rig.create('t', 1, COPY)
+  rig.create('t', 1, ARCHIVE_COPY_CONFIG)
   const values = rig.fillSegments('t', 3)
   rig.pass(60_000)
   const { objects } = rig.archive
@@ -58,14 +58,14 @@ test('loses no records if uploads go to the empty mount point of an unmounted ar
   for (const [name, bytes] of mounted) objects.set(name, bytes)
   rig.pass(3 * 60_000)
   expect(rig.values('t')).toEqual(values)
-  expect(rig.localStart('t')).toBeGreaterThan(3 * PER_SEGMENT)
+  expect(rig.localStart('t')).toBeGreaterThan(3 * RECORDS_PER_SEGMENT)
 })
 
 test.each(['emptied', 'taken by another cluster'])(
   'fails a fetch with archive-unavailable instead of skipping records if the archive was %s',
   (what) => {
     const rig = new ArchiveRig().start()
-    rig.create('t', 1, COPY)
+    rig.create('t', 1, ARCHIVE_COPY_CONFIG)
     const values = rig.fillSegments('t', 4)
     rig.pass(60_000)
     rig.restart()
@@ -81,13 +81,13 @@ test.each(['emptied', 'taken by another cluster'])(
 
 test('a trim also applies to archived records, and deleting a topic removes all its archived objects', () => {
   const rig = new ArchiveRig().start()
-  rig.create('t', 1, COPY).create('kept', 1, COPY)
+  rig.create('t', 1, ARCHIVE_COPY_CONFIG).create('kept', 1, ARCHIVE_COPY_CONFIG)
   const values = rig.fillSegments('t', 5)
   const kept = rig.fillSegments('kept', 3)
   rig.pass(60_000)
-  const trimmed = rig.run(rig.broker.trim('t', 0, 2 * PER_SEGMENT + 3))
-  expect(trimmed).toEqual({ logStartOffset: 2 * PER_SEGMENT + 3 })
-  expect(rig.values('t')).toEqual(values.slice(2 * PER_SEGMENT + 3))
+  const trimmed = rig.run(rig.broker.trim('t', 0, 2 * RECORDS_PER_SEGMENT + 3))
+  expect(trimmed).toEqual({ logStartOffset: 2 * RECORDS_PER_SEGMENT + 3 })
+  expect(rig.values('t')).toEqual(values.slice(2 * RECORDS_PER_SEGMENT + 3))
   rig.pass(60_000)
   const before = rig.archive.recordObjects.length
   rig.submit({ kind: 'delete-topic', name: 't' })
@@ -100,7 +100,7 @@ test('a trim also applies to archived records, and deleting a topic removes all 
 
 test('applies archive retention only to objects whose segments are deleted locally, also after a restart', () => {
   const rig = new ArchiveRig().start()
-  rig.create('t', 1, { ...COPY, retentionBytes: -1, archiveRetentionBytes: 150_000 })
+  rig.create('t', 1, { ...ARCHIVE_COPY_CONFIG, retentionBytes: -1, archiveRetentionBytes: 150_000 })
   const values = rig.fillSegments('t', 2)
   rig.pass(3_000)
   values.push(...rig.fillSegments('t', 2, values.length))
@@ -114,7 +114,7 @@ test('applies archive retention only to objects whose segments are deleted local
   const kept = rig.values('t')
   expect(kept).toEqual(values.slice(-kept.length))
   expect(kept.length).toBeLessThan(values.length)
-  expect(kept.length).toBeGreaterThan(2 * PER_SEGMENT)
+  expect(kept.length).toBeGreaterThan(2 * RECORDS_PER_SEGMENT)
   expect(rig.archive.recordObjects.length).toBe(2)
 })
 
@@ -122,19 +122,19 @@ test.each([{ archive: 'off' }, { archive: null }])(
   'still serves archived records after a restart if archiving is disabled with %p',
   (off) => {
     const rig = new ArchiveRig().start()
-    rig.create('t', 1, COPY)
+    rig.create('t', 1, ARCHIVE_COPY_CONFIG)
     const values = rig.fillSegments('t', 4)
     rig.pass(60_000)
     rig.submit({ kind: 'alter-topic', name: 't', config: off })
     rig.restart()
-    expect(rig.localStart('t')).toBeGreaterThan(PER_SEGMENT)
+    expect(rig.localStart('t')).toBeGreaterThan(RECORDS_PER_SEGMENT)
     expect(rig.values('t')).toEqual(values)
   },
 )
 
 test('compaction retains a tombstone while the archive holds an older record with the same key', () => {
   const rig = new ArchiveRig().start()
-  rig.create('t', 1, COPY)
+  rig.create('t', 1, ARCHIVE_COPY_CONFIG)
   rig.produce('t', [{ key: 'gone', value: 'archived' }])
   rig.fillSegments('t', 3)
   rig.pass(60_000)
@@ -157,10 +157,10 @@ test('compaction retains a tombstone while the archive holds an older record wit
 })
 
 test('loses no records and leaves no orphaned objects after a power loss at any archive call, even if an upload completes later', () => {
-  const whole = oneLife(Infinity, 20)
+  const whole = runUploadsWithPowerLoss(Infinity, 20)
   expect(whole.calls).toBeGreaterThan(6)
   for (let dieAt = 1; dieAt <= whole.calls; dieAt++) {
-    for (const putMs of [20, 60_000]) oneLife(dieAt, putMs)
+    for (const putMs of [20, 60_000]) runUploadsWithPowerLoss(dieAt, putMs)
   }
 })
 
@@ -168,9 +168,9 @@ test('loses no records and leaves no orphaned objects after a power loss at any 
  * Cuts the power at archive call number `dieAt`, restarts the broker and produces more records. Asserts that all
  * records are readable and that no duplicate objects remain.
  */
-function oneLife(dieAt: number, putMs: number): { calls: number } {
+function runUploadsWithPowerLoss(dieAt: number, putMs: number): { calls: number } {
   const rig = new ArchiveRig().start()
-  rig.create('t', 1, COPY)
+  rig.create('t', 1, ARCHIVE_COPY_CONFIG)
   rig.archive.onCall = (_, number) => {
     if (number !== dieAt) return
     rig.archive.putMs = putMs
@@ -182,7 +182,7 @@ function oneLife(dieAt: number, putMs: number): { calls: number } {
     rig.pass(2_500)
   }
   const { calls } = rig.archive
-  if (dieAt !== Infinity) rig.crash(allLost)
+  if (dieAt !== Infinity) rig.crash(loseAllUnsynced)
   rig.archive.onCall = null
   rig.archive.putMs = 20
   values.push(...rig.fillSegments('t', 2, values.length))
@@ -199,9 +199,9 @@ function oneLife(dieAt: number, putMs: number): { calls: number } {
 }
 
 test('neither orphans objects nor deletes them early after a power loss at any archive call during topic deletion, trim and retention', () => {
-  const calls = otherLife(Infinity)
+  const calls = runDeletionsWithPowerLoss(Infinity)
   expect(calls).toBeGreaterThan(6)
-  for (let dieAt = 1; dieAt <= calls; dieAt++) otherLife(dieAt)
+  for (let dieAt = 1; dieAt <= calls; dieAt++) runDeletionsWithPowerLoss(dieAt)
 })
 
 /**
@@ -209,12 +209,12 @@ test('neither orphans objects nor deletes them early after a power loss at any a
  * recovery. Returns the number of archive calls. The last archived object of each partition is retained, because its
  * records may still be on disk.
  */
-function otherLife(dieAt: number): number {
+function runDeletionsWithPowerLoss(dieAt: number): number {
   const rig = new ArchiveRig().start()
   rig
-    .create('gone', 1, COPY)
-    .create('trimmed', 1, COPY)
-    .create('kept', 1, { ...COPY, archiveRetentionBytes: 150_000 })
+    .create('gone', 1, ARCHIVE_COPY_CONFIG)
+    .create('trimmed', 1, ARCHIVE_COPY_CONFIG)
+    .create('kept', 1, { ...ARCHIVE_COPY_CONFIG, archiveRetentionBytes: 150_000 })
   rig.fillSegments('gone', 3)
   const values = rig.fillSegments('trimmed', 5)
   const kept = rig.fillSegments('kept', 2)
@@ -224,22 +224,22 @@ function otherLife(dieAt: number): number {
     if (number === before + dieAt) rig.disk.die()
   }
   void rig.broker.submit({ kind: 'delete-topic', name: 'gone' })
-  void rig.broker.trim('trimmed', 0, 3 * PER_SEGMENT + 1)
+  void rig.broker.trim('trimmed', 0, 3 * RECORDS_PER_SEGMENT + 1)
   rig.pass(1_000)
   if (!rig.disk.isDead) kept.push(...rig.fillSegments('kept', 3, kept.length))
   rig.pass(60_000)
   const calls = rig.archive.calls - before
-  if (dieAt !== Infinity) rig.crash(allLost)
+  if (dieAt !== Infinity) rig.crash(loseAllUnsynced)
   rig.archive.onCall = null
   rig.submit({ kind: 'delete-topic', name: 'gone' })
-  rig.run(rig.broker.trim('trimmed', 0, 3 * PER_SEGMENT + 1))
+  rig.run(rig.broker.trim('trimmed', 0, 3 * RECORDS_PER_SEGMENT + 1))
   rig.pass(60_000)
   rig.clock.wallOffsetMs += 25 * HOUR_MS
   rig.pass(60_000)
   const why = `died at call ${dieAt}`
   const topics = new Set(rig.archive.recordObjects.map((name) => name.split('/')[1]))
   expect(topics, why).toEqual(new Set(['trimmed', 'kept'].map((name) => rig.broker.image.topicNamed(name)!.id)))
-  expect(rig.values('trimmed'), why).toEqual(values.slice(3 * PER_SEGMENT + 1))
+  expect(rig.values('trimmed'), why).toEqual(values.slice(3 * RECORDS_PER_SEGMENT + 1))
   const left = rig.values('kept')
   expect(left, why).toEqual(kept.slice(-left.length))
   const bases = rig.archive.recordObjects.map((name) => name.slice(0, name.lastIndexOf('.')))
@@ -249,7 +249,7 @@ function otherLife(dieAt: number): number {
 
 test('verify reports corrupt and missing archive objects, and a fetch fails instead of serving corrupt data', () => {
   const rig = new ArchiveRig().start()
-  rig.create('t', 1, COPY)
+  rig.create('t', 1, ARCHIVE_COPY_CONFIG)
   const values: string[] = []
   for (let round = 0; round < 3; round++) {
     values.push(...rig.fillSegments('t', 2, values.length))
@@ -270,14 +270,14 @@ test.each([0, 2])(
   'records trimmed during an upload stay deleted after a restart (%d segments already archived)',
   (before) => {
     const rig = new ArchiveRig().start()
-    rig.create('t', 1, COPY)
+    rig.create('t', 1, ARCHIVE_COPY_CONFIG)
     const values = rig.fillSegments('t', before)
     rig.pass(10_000)
     rig.archive.putMs = 5_000
     values.push(...rig.fillSegments('t', 3, values.length))
     rig.pass(2_000)
     rig.archive.putMs = 20
-    const start = (before + 1) * PER_SEGMENT + 3
+    const start = (before + 1) * RECORDS_PER_SEGMENT + 3
     expect(rig.run(rig.broker.trim('t', 0, start))).toEqual({ logStartOffset: start })
     rig.pass(60_000)
     expect(rig.values('t').length).toBe(values.length - start)
@@ -288,32 +288,32 @@ test.each([0, 2])(
 
 test('a fetch by a timestamp in the archived range fails with archive-unavailable while the storage is down', () => {
   const rig = new ArchiveRig().start()
-  rig.create('t', 1, COPY)
-  rig.archive.onCall = away
+  rig.create('t', 1, ARCHIVE_COPY_CONFIG)
+  rig.archive.onCall = throwUnavailable
   rig.fillSegments('t', 1)
   rig.pass(1_000)
   const ms = rig.clock.now()
-  rig.fillSegments('t', 3, PER_SEGMENT)
+  rig.fillSegments('t', 3, RECORDS_PER_SEGMENT)
   rig.archive.onCall = null
   rig.pass(60_000)
-  rig.archive.onCall = away
-  const request = fetchRequest('t', { start: { kind: 'time', ms } })
+  rig.archive.onCall = throwUnavailable
+  const request = buildFetchRequest('t', { start: { kind: 'time', ms } })
   expect(rig.run(rig.broker.openFetch(request))).toMatchObject({ kind: 'archive-unavailable', topic: 't' })
   rig.archive.onCall = null
-  expect(rig.fetch('t', request).positions[0].offset).toBe(PER_SEGMENT)
+  expect(rig.fetch('t', request).positions[0].offset).toBe(RECORDS_PER_SEGMENT)
 })
 
-function away(): never {
+function throwUnavailable(): never {
   throw new ArchiveError('unavailable', 'not now')
 }
 
 test.each<[string, (rig: ArchiveRig, call: ArchiveCall) => void]>([
-  ['is full', (_, { kind }) => void (kind === 'put' && away())],
+  ['is full', (_, { kind }) => void (kind === 'put' && throwUnavailable())],
   ['keeps nothing', ({ archive }, { kind, name }) => void (kind === 'read' && archive.objects.delete(name))],
   ['changes bytes', ({ archive }, { kind, name }) => void (kind === 'read' && archive.objects.get(name)!.fill(7))],
 ])('reports the archive as unavailable until uploads work again if the storage serves reads but %s', (_, fail) => {
   const rig = new ArchiveRig().start()
-  rig.create('t', 1, COPY)
+  rig.create('t', 1, ARCHIVE_COPY_CONFIG)
   const values = rig.fillSegments('t', 3)
   rig.pass(2 * 60_000)
   const start = rig.localStart('t')
@@ -336,7 +336,7 @@ test.each<[string, (rig: ArchiveRig, call: ArchiveCall) => void]>([
 
 test('retries the deletion of archived objects if the archive disk was unmounted during the first attempt', () => {
   const rig = new ArchiveRig().start()
-  rig.create('t', 1, COPY)
+  rig.create('t', 1, ARCHIVE_COPY_CONFIG)
   rig.fillSegments('t', 3)
   rig.pass(5_000)
   const { objects } = rig.archive
@@ -351,12 +351,12 @@ test('retries the deletion of archived objects if the archive disk was unmounted
 
 test('deletes no local segment if the archive was emptied and then became unavailable', () => {
   const rig = new ArchiveRig().start()
-  rig.create('t', 1, { ...COPY, retentionBytes: -1 })
+  rig.create('t', 1, { ...ARCHIVE_COPY_CONFIG, retentionBytes: -1 })
   const values = rig.fillSegments('t', 3)
   rig.pass(10_000)
   rig.archive.objects.clear()
   rig.pass(2 * 60_000)
-  rig.archive.onCall = away
+  rig.archive.onCall = throwUnavailable
   rig.submit({ kind: 'alter-topic', name: 't', config: { retentionBytes: 0 } })
   rig.pass(60_000)
   expect(rig.values('t')).toEqual(values)
@@ -364,7 +364,7 @@ test('deletes no local segment if the archive was emptied and then became unavai
 
 test('a fetch from very slow storage times out, and a later retry uses the data downloaded in the meantime', () => {
   const rig = new ArchiveRig().start()
-  rig.create('t', 1, COPY)
+  rig.create('t', 1, ARCHIVE_COPY_CONFIG)
   const values = rig.fillSegments('t', 3)
   rig.pass(60_000)
   rig.archive.readMs = 30_000
@@ -381,9 +381,9 @@ test('a fetch from very slow storage times out, and a later retry uses the data 
 
 test.each(['hangs', 'is unavailable'])('the broker shuts down within 5 s if the archive storage %s', (what) => {
   const rig = new ArchiveRig().start()
-  rig.create('t', 1, COPY)
+  rig.create('t', 1, ARCHIVE_COPY_CONFIG)
   if (what === 'hangs') rig.archive.readMs = HOUR_MS
-  else rig.archive.onCall = away
+  else rig.archive.onCall = throwUnavailable
   const values = rig.fillSegments('t', 3)
   rig.pass(1_500)
   const stoppedAt = rig.clock.now()
@@ -397,7 +397,7 @@ test.each(['hangs', 'is unavailable'])('the broker shuts down within 5 s if the 
 })
 
 /** Creates a topic with about 30 MB of records, which are archived as one object with many blocks. */
-function fillLarge(rig: ArchiveRig, name: string): string[] {
+function createLargeTopic(rig: ArchiveRig, name: string): string[] {
   rig.create(name, 1, { segmentBytes: 3 << 20 })
   const values = Array.from({ length: 100 }, (_, i) => `${i} ${'x'.repeat(300_000)}`)
   for (const value of values) rig.produce(name, [value])
@@ -405,14 +405,14 @@ function fillLarge(rig: ArchiveRig, name: string): string[] {
 }
 
 /** Produces 400 KB per second, which is the volume of a few thousand small requests. */
-function keepBusy(rig: ArchiveRig, seconds: number): void {
+function produceSteadyTraffic(rig: ArchiveRig, seconds: number): void {
   for (let i = 0; i < seconds * 10; i++) {
     rig.produce('live', ['y'.repeat(40_000)])
     rig.pass(100)
   }
 }
 
-function beginToArchive(rig: ArchiveRig, name: string): void {
+function enableArchiving(rig: ArchiveRig, name: string): void {
   rig.submit({ kind: 'alter-topic', name, config: { archive: 'copy', retentionBytes: 0 } })
 }
 
@@ -423,16 +423,16 @@ function objectCount({ archive }: ArchiveRig): number {
 test('throttles uploads under low-volume produce traffic, and reads multi-block objects back completely', () => {
   const rig = new ArchiveRig().start()
   rig.create('live', 1, {})
-  const values = fillLarge(rig, 't')
-  fillLarge(rig, 'next')
-  keepBusy(rig, 2)
-  beginToArchive(rig, 't')
-  keepBusy(rig, 1.5)
+  const values = createLargeTopic(rig, 't')
+  createLargeTopic(rig, 'next')
+  produceSteadyTraffic(rig, 2)
+  enableArchiving(rig, 't')
+  produceSteadyTraffic(rig, 1.5)
   // The first object uses up three seconds of the upload budget.
-  beginToArchive(rig, 'next')
-  keepBusy(rig, 1.5)
+  enableArchiving(rig, 'next')
+  produceSteadyTraffic(rig, 1.5)
   expect(objectCount(rig)).toBe(1)
-  keepBusy(rig, 3)
+  produceSteadyTraffic(rig, 3)
   expect(objectCount(rig)).toBe(2)
   rig.pass(60_000)
   expect(rig.localStart('t')).toBeGreaterThan(80)
@@ -443,13 +443,13 @@ test('uploads made while the broker was idle do not delay later uploads under lo
   const rig = new ArchiveRig().start()
   rig.create('live', 1, {})
   const early = ['a', 'b', 'c']
-  for (const name of [...early, 'next']) fillLarge(rig, name)
+  for (const name of [...early, 'next']) createLargeTopic(rig, name)
   rig.pass(2_000)
-  for (const name of early) beginToArchive(rig, name)
+  for (const name of early) enableArchiving(rig, name)
   rig.pass(2_000)
   expect(objectCount(rig)).toBe(3)
-  keepBusy(rig, 2)
-  beginToArchive(rig, 'next')
-  keepBusy(rig, 3)
+  produceSteadyTraffic(rig, 2)
+  enableArchiving(rig, 'next')
+  produceSteadyTraffic(rig, 3)
   expect(objectCount(rig)).toBe(4)
 })

@@ -3,11 +3,11 @@
 import { expect, test } from 'bun:test'
 import type { RestoreProgress } from '../../../src/core/archive/index.ts'
 import { ArchiveError } from '../../../src/core/ports/index.ts'
-import { allLost } from '../../sim/disk.ts'
-import { ArchiveRig, COPY, PER_SEGMENT } from './archive-rig.ts'
+import { loseAllUnsynced } from '../../sim/disk.ts'
+import { ArchiveRig, ARCHIVE_COPY_CONFIG, RECORDS_PER_SEGMENT } from './archive-rig.ts'
 
 test('an empty cluster restores topic names, ids, records and group offsets from the archive and continues archiving', () => {
-  const { rig: lost, values, end } = lostRig()
+  const { rig: lost, values, end } = createLostCluster()
   const { id } = lost.broker.image.topicNamed('t')!
   const rig = new ArchiveRig(lost.archive).start()
   expect(restore(rig, false)).toMatchObject({ state: 'refused', why: 'still-written' })
@@ -15,8 +15,8 @@ test('an empty cluster restores topic names, ids, records and group offsets from
   expect(rig.broker.image.topicNamed('t')!.id).toBe(id)
   expect(rig.broker.image.topicNamed('plain')!.id).not.toBe(lost.broker.image.topicNamed('plain')!.id)
   expect(rig.values('t')).toEqual(values.slice(0, end))
-  expect(positionOf(rig, 'behind')).toBe(5)
-  expect(positionOf(rig, 'ahead')).toBe(end)
+  expect(committedOffsetOf(rig, 'behind')).toBe(5)
+  expect(committedOffsetOf(rig, 'ahead')).toBe(end)
   const more = rig.fillSegments('t', 3, end)
   rig.pass(2 * 60_000)
   rig.restart()
@@ -28,7 +28,7 @@ test('an empty cluster restores topic names, ids, records and group offsets from
 })
 
 test('a restore omits trimmed records that share an object with retained records', () => {
-  const { rig: lost, values, end } = lostRig()
+  const { rig: lost, values, end } = createLostCluster()
   lost.run(lost.broker.trim('t', 0, 3))
   lost.pass(2 * 60_000)
   const rig = new ArchiveRig(lost.archive).start()
@@ -37,14 +37,14 @@ test('a restore omits trimmed records that share an object with retained records
 })
 
 test('rejects a restore if the cluster already has topics or the archive is empty', () => {
-  const { rig: lost } = lostRig()
+  const { rig: lost } = createLostCluster()
   const rig = new ArchiveRig(lost.archive).start().create('t', 1, {})
   expect(restore(rig)).toMatchObject({ state: 'refused', why: 'not-empty' })
   expect(restore(new ArchiveRig().start())).toMatchObject({ state: 'refused', why: 'nothing-archived' })
 })
 
 test('rejects a restore if a metadata object in the archive is malformed', () => {
-  const { rig: lost } = lostRig()
+  const { rig: lost } = createLostCluster()
   const put = (name: string, text: string): ArchiveRig => {
     const rig = new ArchiveRig(lost.archive).start()
     rig.archive.objects.set(name, new TextEncoder().encode(text))
@@ -62,7 +62,7 @@ test('rejects a restore if a metadata object in the archive is malformed', () =>
 })
 
 test('a restore detects a flipped bit in topic metadata, group offsets or start offsets, even if the text still parses', () => {
-  const { rig: lost } = lostRig()
+  const { rig: lost } = createLostCluster()
   lost.run(lost.broker.trim('t', 0, 3))
   lost.pass(2 * 60_000)
   for (const member of ['"partitionCount":', '"nextOffset":', '"startOffset":']) {
@@ -81,7 +81,7 @@ test('a restore detects a flipped bit in topic metadata, group offsets or start 
 })
 
 test('restores metadata objects that were written without checksums', () => {
-  const { rig: lost, values, end } = lostRig()
+  const { rig: lost, values, end } = createLostCluster()
   for (const [name, bytes] of lost.archive.objects) {
     if (name !== 'cluster' && !name.startsWith('groups/')) continue
     lost.archive.objects.set(
@@ -99,7 +99,7 @@ test('restores metadata objects that were written without checksums', () => {
 })
 
 test('a restore with a corrupt or missing object requires acceptDataLoss and deletes no other object', () => {
-  const { rig: lost, values } = lostRig()
+  const { rig: lost, values } = createLostCluster()
   for (let round = 0; round < 2; round++) {
     values.push(...lost.fillSegments('t', 3, values.length))
     lost.pass(3 * 60_000)
@@ -131,7 +131,7 @@ test('a restore with a corrupt or missing object requires acceptDataLoss and del
 })
 
 test('a retried restore produces the same cluster after a power loss at any archive call', () => {
-  const { rig: lost, values, end } = lostRig()
+  const { rig: lost, values, end } = createLostCluster()
   const attempt = (dieAt: number): number => {
     const rig = new ArchiveRig(lost.archive).start()
     rig.archive.onCall = (_, number) => {
@@ -140,7 +140,7 @@ test('a retried restore produces the same cluster after a power loss at any arch
     void rig.broker.archives.restore({ takeOver: true, acceptDataLoss: false })
     rig.pass(20_000)
     const { calls } = rig.archive
-    if (dieAt !== Infinity) rig.crash(allLost)
+    if (dieAt !== Infinity) rig.crash(loseAllUnsynced)
     rig.archive.onCall = null
     const why = `died at call ${dieAt}`
     // The last call transfers ownership of the archive, so the retry may be rejected with `is-ours`.
@@ -150,7 +150,7 @@ test('a retried restore produces the same cluster after a power loss at any arch
     rig.pass(2 * 60_000)
     expect(rig.values('t'), why).toEqual([...values.slice(0, end), ...more])
     expect(rig.localStart('t'), why).toBeGreaterThan(end)
-    expect(positionOf(rig, 'ahead'), why).toBe(end)
+    expect(committedOffsetOf(rig, 'ahead'), why).toBe(end)
     return calls
   }
   const calls = attempt(Infinity)
@@ -161,7 +161,7 @@ test('a retried restore produces the same cluster after a power loss at any arch
 test('restores a new topic and a new partition that were archived seconds before the cluster was lost', () => {
   const lost = new ArchiveRig().start()
   const filled = ['first', 'second'].map((name) => {
-    lost.create(name, 1, COPY)
+    lost.create(name, 1, ARCHIVE_COPY_CONFIG)
     const values = lost.fillSegments(name, 3)
     lost.pass(5_000)
     return values
@@ -174,12 +174,12 @@ test('restores a new topic and a new partition that were archived seconds before
   lost.archive.objects.set('cluster', described)
   const rig = new ArchiveRig(lost.archive).start()
   expect(restore(rig)).toMatchObject({ state: 'done', topics: 2, unknownObjects: 0 })
-  expect(rig.values('second')).toEqual(filled[1].slice(0, 2 * PER_SEGMENT))
-  expect(rig.values('first')).toEqual([filled[0], more].flatMap((values) => values.slice(0, 2 * PER_SEGMENT)))
+  expect(rig.values('second')).toEqual(filled[1].slice(0, 2 * RECORDS_PER_SEGMENT))
+  expect(rig.values('first')).toEqual([filled[0], more].flatMap((values) => values.slice(0, 2 * RECORDS_PER_SEGMENT)))
 })
 
 test("restores a topic that was archived through the lost cluster's topic defaults, although the new cluster has other defaults", () => {
-  const lost = new ArchiveRig(null, COPY).start().create('t')
+  const lost = new ArchiveRig(null, ARCHIVE_COPY_CONFIG).start().create('t')
   const values = lost.fillSegments('t', 3)
   lost.pass(2 * 60_000)
   const rig = new ArchiveRig(lost.archive).start().create('t')
@@ -190,7 +190,7 @@ test("restores a topic that was archived through the lost cluster's topic defaul
 })
 
 test('rejects a restore if a topic with the same name is created while it runs, and succeeds after that topic is deleted', () => {
-  const { rig: lost, values, end } = lostRig()
+  const { rig: lost, values, end } = createLostCluster()
   const rig = new ArchiveRig(lost.archive).start()
   rig.archive.onCall = ({ kind }) => {
     if (kind !== 'list') return
@@ -204,7 +204,7 @@ test('rejects a restore if a topic with the same name is created while it runs, 
 })
 
 test('a restore requires takeOver if the archive has no last-seen time of its cluster', () => {
-  const { rig: lost, values, end } = lostRig()
+  const { rig: lost, values, end } = createLostCluster()
   lost.archive.objects.delete('seen')
   const rig = new ArchiveRig(lost.archive).start()
   expect(restore(rig, false)).toMatchObject({ state: 'refused', why: 'still-written' })
@@ -213,17 +213,17 @@ test('a restore requires takeOver if the archive has no last-seen time of its cl
 })
 
 test('restores group offsets from every page of the listing', () => {
-  const { rig: lost, end } = lostRig()
+  const { rig: lost, end } = createLostCluster()
   const rig = new ArchiveRig(lost.archive).start()
   rig.archive.objects.set('groups/-not-ours', new Uint8Array(1))
   const list = rig.archive.list.bind(rig.archive)
   rig.archive.list = async (prefix, after) => (await list(prefix, after)).slice(0, 1)
   expect(restore(rig)).toMatchObject({ state: 'done', groups: 2 })
-  expect(positionOf(rig, 'ahead')).toBe(end)
+  expect(committedOffsetOf(rig, 'ahead')).toBe(end)
 })
 
 test('a restore with acceptDataLoss fails instead of skipping objects during a storage outage', () => {
-  const { rig: lost, values, end } = lostRig()
+  const { rig: lost, values, end } = createLostCluster()
   for (const code of ['unavailable', 'refused'] as const) {
     const rig = new ArchiveRig(lost.archive).start()
     let isDown = false
@@ -238,9 +238,9 @@ test('a restore with acceptDataLoss fails instead of skipping objects during a s
   }
 })
 
-function lostRig(): { rig: ArchiveRig; values: string[]; end: number } {
+function createLostCluster(): { rig: ArchiveRig; values: string[]; end: number } {
   const rig = new ArchiveRig().start()
-  rig.create('t', 1, COPY).create('plain', 2, {})
+  rig.create('t', 1, ARCHIVE_COPY_CONFIG).create('plain', 2, {})
   const values = rig.fillSegments('t', 5)
   rig.produce('plain', ['gone'])
   commit(rig, 'behind', 5)
@@ -263,7 +263,7 @@ function commit(rig: ArchiveRig, group: string, nextOffset: number): void {
   expect(reply.kind).toBe('committed')
 }
 
-function positionOf(rig: ArchiveRig, group: string): number | null {
+function committedOffsetOf(rig: ArchiveRig, group: string): number | null {
   const described = rig.run(rig.broker.groups.describe(group))
   if (!('places' in described)) throw new Error(described.kind)
   return described.places[0].nextOffset

@@ -12,7 +12,7 @@ import {
   writeU64,
 } from '../../../src/core/base/index.ts'
 
-const safe = fc.oneof(
+const safeIntegers = fc.oneof(
   fc.constantFrom(0, 1, -1, 2 ** 31, -(2 ** 31), 2 ** 32 - 1, 2 ** 32, -(2 ** 32), -(2 ** 32) - 1),
   fc.constantFrom(Number.MAX_SAFE_INTEGER, -Number.MAX_SAFE_INTEGER),
   fc.integer(),
@@ -20,7 +20,7 @@ const safe = fc.oneof(
 )
 
 /** Runs `write` between two guard bytes and checks that it leaves them unchanged. */
-function written(width: number, write: (bytes: Uint8Array, at: number) => void): DataView {
+function writeBetweenGuards(width: number, write: (bytes: Uint8Array, at: number) => void): DataView {
   const bytes = new Uint8Array(width + 2).fill(0xa5)
   write(bytes, 1)
   expect([bytes[0], bytes[width + 1]]).toEqual([0xa5, 0xa5])
@@ -31,8 +31,10 @@ describe('fixed-width integer encoding', () => {
   test('reads and writes u16 and u32 in the same little-endian format as DataView', () => {
     fc.assert(
       fc.property(fc.integer({ min: 0, max: 0xffff_ffff }), (value) => {
-        expect(written(4, (bytes, at) => writeU32(bytes, at, value)).getUint32(0, true)).toBe(value)
-        expect(written(2, (bytes, at) => writeU16(bytes, at, value)).getUint16(0, true)).toBe(value % 0x1_0000)
+        expect(writeBetweenGuards(4, (bytes, at) => writeU32(bytes, at, value)).getUint32(0, true)).toBe(value)
+        expect(writeBetweenGuards(2, (bytes, at) => writeU16(bytes, at, value)).getUint16(0, true)).toBe(
+          value % 0x1_0000,
+        )
         const bytes = new Uint8Array(new Uint32Array([value]).buffer)
         expect(readU32(bytes, 0)).toBe(value)
         expect(readU16(bytes, 2)).toBe(Math.floor(value / 0x1_0000))
@@ -42,8 +44,8 @@ describe('fixed-width integer encoding', () => {
 
   test('round-trips every safe integer as a 64-bit two’s complement value', () => {
     fc.assert(
-      fc.property(safe, (value) => {
-        const view = written(8, (bytes, at) => writeU64(bytes, at, value))
+      fc.property(safeIntegers, (value) => {
+        const view = writeBetweenGuards(8, (bytes, at) => writeU64(bytes, at, value))
         expect(view.getBigInt64(0, true)).toBe(BigInt(value))
         const bytes = new Uint8Array(view.buffer, 1, 8)
         expect(readI64(bytes, 0)).toBe(value)

@@ -8,11 +8,11 @@ type Step = { readonly key: string; readonly value: number | null }
 const anyKey = fc.oneof(fc.string({ maxLength: 2 }), fc.constantFrom('costarring', 'liquid', 'declinate', 'macallums'))
 const anySteps = fc.array(fc.record({ key: anyKey, value: fc.option(fc.integer()) }), { maxLength: 200 })
 
-function applied(map: PersistentMap<number>, steps: readonly Step[]): PersistentMap<number> {
+function applySteps(map: PersistentMap<number>, steps: readonly Step[]): PersistentMap<number> {
   return steps.reduce((now, { key, value }) => (value === null ? now.without(key) : now.with(key, value)), map)
 }
 
-function plain(steps: readonly Step[], from = new Map<string, number>()): Map<string, number> {
+function applyToPlainMap(steps: readonly Step[], from = new Map<string, number>()): Map<string, number> {
   const map = new Map(from)
   for (const { key, value } of steps) {
     if (value === null) map.delete(key)
@@ -32,10 +32,10 @@ describe('PersistentMap', () => {
   test('matches a Map under random updates and leaves earlier versions unchanged', () => {
     fc.assert(
       fc.property(anySteps, anySteps, (first, second) => {
-        const before = applied(PersistentMap.empty<number>(), first)
-        const after = applied(before, second)
-        expect(entriesOf(before)).toEqual(plain(first))
-        expect(entriesOf(after)).toEqual(plain(second, plain(first)))
+        const before = applySteps(PersistentMap.empty<number>(), first)
+        const after = applySteps(before, second)
+        expect(entriesOf(before)).toEqual(applyToPlainMap(first))
+        expect(entriesOf(after)).toEqual(applyToPlainMap(second, applyToPlainMap(first)))
       }),
     )
   })
@@ -43,10 +43,10 @@ describe('PersistentMap', () => {
   test('differencesFrom reports exactly the keys that differ between any two versions', () => {
     fc.assert(
       fc.property(anySteps, anySteps, anySteps, (base, first, second) => {
-        const common = applied(PersistentMap.empty<number>(), base)
-        const [one, other] = [applied(common, first), applied(common, second)]
+        const common = applySteps(PersistentMap.empty<number>(), base)
+        const [one, other] = [applySteps(common, first), applySteps(common, second)]
         const told = new Map<string, [number | undefined, number | undefined]>()
-        one.differencesFrom(other, (key, now, before) => {
+        one.forEachDifference(other, (key, now, before) => {
           expect(told.has(key)).toBe(false)
           told.set(key, [now, before])
         })
@@ -62,11 +62,11 @@ describe('PersistentMap', () => {
   test('iterates keys in an order that is independent of insertion order', () => {
     fc.assert(
       fc.property(fc.uniqueArray(fc.string({ minLength: 1 })), (keys) => {
-        const forth = applied(
+        const forth = applySteps(
           PersistentMap.empty<number>(),
           keys.map((key, value) => ({ key, value })),
         )
-        const back = applied(PersistentMap.empty<number>(), keys.map((key, value) => ({ key, value })).reverse())
+        const back = applySteps(PersistentMap.empty<number>(), keys.map((key, value) => ({ key, value })).reverse())
         expect([...forth.keys()]).toEqual([...back.keys()])
       }),
     )
@@ -81,7 +81,7 @@ describe('PersistentMap', () => {
       work.nodes = 0
       const key = `topic-${(i * 7919) % count}`
       const changed = i % 3 === 0 ? map.without(key) : i % 3 === 1 ? map.with(key, -1) : map.with(`new-${i}`, i)
-      changed.differencesFrom(map, () => {})
+      changed.forEachDifference(map, () => {})
       most = Math.max(most, work.nodes)
     }
     expect(most).toBeLessThanOrEqual(20)

@@ -1,8 +1,8 @@
 import { expect, test } from 'bun:test'
-import { Serial } from '../../../src/core/base/index.ts'
+import { SerialExecutor } from '../../../src/core/base/index.ts'
 
 test('Serial runs jobs one at a time in submission order', async () => {
-  const serial = new Serial()
+  const serial = new SerialExecutor()
   const told: string[] = []
   const first = Promise.withResolvers<void>()
   const runs = [
@@ -22,7 +22,7 @@ test('Serial runs jobs one at a time in submission order', async () => {
 })
 
 test('a failed Serial job rejects only its own promise, and later jobs still run', async () => {
-  const serial = new Serial()
+  const serial = new SerialExecutor()
   const failed = serial.run(() => Promise.reject(new Error('no')))
   const thrown = serial.run(() => {
     throw new Error('not at once either')

@@ -1,10 +1,10 @@
 import { expect, test } from 'bun:test'
-import { inSlices, Slices } from '../../../src/core/base/index.ts'
+import { forEachTimeSliced, TimeSlicer } from '../../../src/core/base/index.ts'
 
 test('Slices yields to the event loop during long work but not during short work', async () => {
   let nowMs = 0
   const turns: (() => void)[] = []
-  const slices = new Slices({ monotonic: () => nowMs, nextTurn: (run) => void turns.push(run) })
+  const slices = new TimeSlicer({ monotonic: () => nowMs, yieldToEventLoop: (run) => void turns.push(run) })
   const work = async (pieces: number, pieceMs: number): Promise<void> => {
     for (let i = 0; i < pieces; i++) {
       nowMs += pieceMs
@@ -33,14 +33,14 @@ test('Slices yields to the event loop during long work but not during short work
 test('inSlices yields after each time slice and visits items added during the iteration', async () => {
   let nowMs = 0
   let sinceMs = 0
-  const nextTurn = (run: () => void): void => {
+  const yieldToEventLoop = (run: () => void): void => {
     expect(nowMs - sinceMs).toBeLessThan(3)
     sinceMs = nowMs
     setImmediate(run)
   }
   const items = new Set(Array.from({ length: 1_000 }, (_, i) => i))
   let visited = 0
-  await inSlices({ monotonic: () => nowMs, nextTurn }, items, (item) => {
+  await forEachTimeSliced({ monotonic: () => nowMs, yieldToEventLoop }, items, (item) => {
     nowMs += 0.125
     visited++
     if (item === 500) items.add(1_000)

@@ -11,7 +11,7 @@ const values = fc.oneof(
 const unsigned = values.filter((value) => value >= 0)
 
 /** Reference implementation of LEB128 that uses BigInt. */
-function encodeSlowly(value: number): number[] {
+function encodeWithBigInt(value: number): number[] {
   const bytes: number[] = []
   let rest = BigInt(value)
   do {
@@ -31,7 +31,7 @@ describe('varint', () => {
     fc.assert(
       fc.property(unsigned, (value) => {
         const bytes = encode(value)
-        expect(bytes).toEqual(encodeSlowly(value))
+        expect(bytes).toEqual(encodeWithBigInt(value))
         expect(varintBytes(value)).toBe(bytes.length)
         expect(readVarint(Uint8Array.from([9, ...bytes, 9]), 1, bytes.length + 1)).toBe(value)
         expect(varintEnd).toBe(bytes.length + 1)
@@ -50,7 +50,7 @@ describe('varint', () => {
   })
 
   test.each([
-    ['2^53', encodeSlowly(2 ** 53)],
+    ['2^53', encodeWithBigInt(2 ** 53)],
     ['the largest of eight bytes', [255, 255, 255, 255, 255, 255, 255, 127]],
     ['nine bytes', [255, 255, 255, 255, 255, 255, 255, 255, 1]],
     ['a zero in two bytes', [128, 0]],

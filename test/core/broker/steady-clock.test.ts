@@ -2,21 +2,21 @@ import { expect, test } from 'bun:test'
 import { TopicRoute } from '../../../src/core/replicas/index.ts'
 import { SteadyClock } from '../../../src/core/broker/steady-clock.ts'
 import { SimClock } from '../../sim/clock.ts'
-import { EventList } from '../log/log-rig.ts'
+import { EventRecorder } from '../log/log-rig.ts'
 import { BrokerRig } from '../../support/broker-rig.ts'
 
 const DAY_MS = 24 * 3_600_000
-const YEARS_MS = 3_650 * DAY_MS
+const TEN_YEARS_MS = 3_650 * DAY_MS
 
-function steady() {
+function createSteadyClock() {
   const clock = new SimClock()
-  const events = new EventList()
+  const events = new EventRecorder()
   return { clock, events, believed: new SteadyClock(clock, events) }
 }
 
-for (const byMs of [YEARS_MS, DAY_MS, 2_000, -2_000, -DAY_MS]) {
+for (const byMs of [TEN_YEARS_MS, DAY_MS, 2_000, -2_000, -DAY_MS]) {
   test(`ignores a wall clock jump of ${byMs} ms that lasts 300 ms, and logs it once`, () => {
-    const { clock, events, believed } = steady()
+    const { clock, events, believed } = createSteadyClock()
     clock.wallOffsetMs += byMs
     for (let i = 0; i < 30; i++) {
       clock.pass(10)
@@ -28,7 +28,7 @@ for (const byMs of [YEARS_MS, DAY_MS, 2_000, -2_000, -DAY_MS]) {
   })
 
   test(`adopts a wall clock jump of ${byMs} ms after it has lasted 30 seconds`, () => {
-    const { clock, events, believed } = steady()
+    const { clock, events, believed } = createSteadyClock()
     clock.wallOffsetMs += byMs
     for (let i = 0; i < 30; i++) {
       expect(believed.now()).toBe(clock.now() - byMs)
@@ -41,7 +41,7 @@ for (const byMs of [YEARS_MS, DAY_MS, 2_000, -2_000, -DAY_MS]) {
 }
 
 test('ignores the wall clock for as long as it keeps jumping', () => {
-  const { clock, believed } = steady()
+  const { clock, believed } = createSteadyClock()
   const start = clock.now()
   for (let i = 0; i < 120; i++) {
     clock.wallOffsetMs += i % 2 === 0 ? DAY_MS : -2 * DAY_MS
@@ -51,7 +51,7 @@ test('ignores the wall clock for as long as it keeps jumping', () => {
 })
 
 test('follows small wall clock adjustments without logging an event', () => {
-  const { clock, events, believed } = steady()
+  const { clock, events, believed } = createSteadyClock()
   for (let i = 0; i < 1_000; i++) {
     clock.wallOffsetMs += 20
     clock.pass(1_000)
@@ -63,11 +63,11 @@ test('follows small wall clock adjustments without logging an event', () => {
 test('an append during a brief ten-year clock jump does not affect later timestamps, time lookups or retention', () => {
   const rig = new BrokerRig().start().create('t', 1, { retentionMs: 3_600_000, segmentMs: 1_800_000 })
   rig.produce('t', ['a'])
-  rig.clock.wallOffsetMs += YEARS_MS
+  rig.clock.wallOffsetMs += TEN_YEARS_MS
   rig.pass(100)
   rig.produce('t', ['b'])
   rig.pass(200)
-  rig.clock.wallOffsetMs -= YEARS_MS
+  rig.clock.wallOffsetMs -= TEN_YEARS_MS
   rig.pass(1_000)
   const { partitions } = rig.produce('t', ['c'])
   expect(partitions[0].appendedAt).toBeLessThanOrEqual(rig.clock.now())

@@ -1,20 +1,20 @@
 import { expect, test } from 'bun:test'
 import { ACTIONS, type Grant } from '../../../src/core/access/index.ts'
-import { ADMIN_PRINCIPAL, ANONYMOUS, type AccessCommand } from '../../../src/core/cluster/index.ts'
-import { ClusterBench, describe } from './cluster-bench.ts'
+import { ADMIN_PRINCIPAL, ANONYMOUS_PRINCIPAL, type AccessCommand } from '../../../src/core/cluster/index.ts'
+import { ClusterMachineRig, serializeClusterImage } from './cluster-bench.ts'
 
-const ADMIN: readonly Grant[] = [{ actions: ACTIONS, topics: ['*'], groups: ['*'], cluster: true }]
-const READER: readonly Grant[] = [{ actions: ['read'], topics: ['orders'] }]
+const ADMIN_GRANTS: readonly Grant[] = [{ actions: ACTIONS, topics: ['*'], groups: ['*'], cluster: true }]
+const READER_GRANTS: readonly Grant[] = [{ actions: ['read'], topics: ['orders'] }]
 const hash = (letter: string): string => letter.repeat(64)
 const id = (letter: string): string => letter.repeat(12)
 
-function atLevel3(): ClusterBench {
-  const bench = new ClusterBench()
+function createBenchAtLevel3(): ClusterMachineRig {
+  const bench = new ClusterMachineRig()
   bench.put({ kind: 'feature-level-raised', level: 3, raisedAt: 0 })
   return bench
 }
 
-const create = (letter: string, grants: readonly Grant[], by: string): AccessCommand => ({
+const createKeyCommand = (letter: string, grants: readonly Grant[], by: string): AccessCommand => ({
   kind: 'create-key',
   by,
   id: id(letter),
@@ -25,51 +25,60 @@ const create = (letter: string, grants: readonly Grant[], by: string): AccessCom
 })
 
 test('rejects create-key and writes nothing below the required feature level', () => {
-  const bench = new ClusterBench()
-  expect(bench.submit(create('a', ADMIN, ANONYMOUS))).toEqual({ kind: 'access-refused', why: 'level-too-low' })
+  const bench = new ClusterMachineRig()
+  expect(bench.submit(createKeyCommand('a', ADMIN_GRANTS, ANONYMOUS_PRINCIPAL))).toEqual({
+    kind: 'access-refused',
+    why: 'level-too-low',
+  })
   expect(bench.writes).toBe(0)
 })
 
 test('only a key with the access permission can make authentication required', () => {
-  const bench = atLevel3()
-  expect(bench.submit(create('a', ADMIN, ANONYMOUS))).toMatchObject({ kind: 'key', key: { createdBy: ANONYMOUS } })
-  expect(bench.submit(create('b', READER, ANONYMOUS))).toMatchObject({ kind: 'key' })
+  const bench = createBenchAtLevel3()
+  expect(bench.submit(createKeyCommand('a', ADMIN_GRANTS, ANONYMOUS_PRINCIPAL))).toMatchObject({
+    kind: 'key',
+    key: { createdBy: ANONYMOUS_PRINCIPAL },
+  })
+  expect(bench.submit(createKeyCommand('b', READER_GRANTS, ANONYMOUS_PRINCIPAL))).toMatchObject({ kind: 'key' })
   const close = { kind: 'set-access', mode: 'required' } as const
   const lockOut = { kind: 'access-refused', why: 'would-lock-out' } as const
-  expect(bench.submit({ ...close, by: ANONYMOUS })).toEqual(lockOut)
+  expect(bench.submit({ ...close, by: ANONYMOUS_PRINCIPAL })).toEqual(lockOut)
   expect(bench.submit({ ...close, by: `key:${id('b')}` })).toEqual(lockOut)
   expect(bench.submit({ ...close, by: `key:${id('a')}` })).toMatchObject({ kind: 'access', mode: 'required' })
   expect(bench.image.access.mode).toBe('required')
   // From now on, only a key with the `access` permission can change access.
-  for (const by of [ANONYMOUS, `key:${id('b')}`, `key:${id('x')}`]) {
-    expect(bench.submit(create('c', READER, by))).toEqual({ kind: 'access-refused', why: 'not-allowed' })
+  for (const by of [ANONYMOUS_PRINCIPAL, `key:${id('b')}`, `key:${id('x')}`]) {
+    expect(bench.submit(createKeyCommand('c', READER_GRANTS, by))).toEqual({
+      kind: 'access-refused',
+      why: 'not-allowed',
+    })
   }
 })
 
 test('only the key file administrator can remove, downgrade or expire the last key with the access permission', () => {
-  const bench = atLevel3()
-  bench.submit(create('a', ADMIN, ADMIN_PRINCIPAL))
+  const bench = createBenchAtLevel3()
+  bench.submit(createKeyCommand('a', ADMIN_GRANTS, ADMIN_PRINCIPAL))
   bench.submit({ kind: 'set-access', mode: 'required', by: ADMIN_PRINCIPAL })
   const by = `key:${id('a')}`
   const lockOut = { kind: 'access-refused', why: 'would-lock-out' } as const
   expect(bench.submit({ kind: 'remove-key', id: id('a'), by })).toEqual(lockOut)
-  expect(bench.submit({ kind: 'alter-key', id: id('a'), grants: READER, by })).toEqual(lockOut)
+  expect(bench.submit({ kind: 'alter-key', id: id('a'), grants: READER_GRANTS, by })).toEqual(lockOut)
   expect(bench.submit({ kind: 'alter-key', id: id('a'), expiresAt: bench.nowMs, by })).toEqual(lockOut)
   // An expired key does not count as a remaining key.
-  bench.submit({ ...create('b', ADMIN, by), expiresAt: bench.nowMs + 1_000 } as AccessCommand)
+  bench.submit({ ...createKeyCommand('b', ADMIN_GRANTS, by), expiresAt: bench.nowMs + 1_000 } as AccessCommand)
   bench.nowMs += 1_000
   expect(bench.submit({ kind: 'remove-key', id: id('a'), by })).toEqual(lockOut)
   expect(bench.submit({ kind: 'remove-key', id: id('a'), by: ADMIN_PRINCIPAL })).toEqual({
     kind: 'key-gone',
     id: id('a'),
   })
-  expect(bench.submit(create('c', ADMIN, by))).toEqual({ kind: 'access-refused', why: 'not-allowed' })
+  expect(bench.submit(createKeyCommand('c', ADMIN_GRANTS, by))).toEqual({ kind: 'access-refused', why: 'not-allowed' })
 })
 
 test('rotate-key keeps the previous secret valid for overlapMs', () => {
-  const bench = atLevel3()
-  bench.submit(create('a', READER, ANONYMOUS))
-  const rotate = { kind: 'rotate-key', id: id('a'), by: ANONYMOUS } as const
+  const bench = createBenchAtLevel3()
+  bench.submit(createKeyCommand('a', READER_GRANTS, ANONYMOUS_PRINCIPAL))
+  const rotate = { kind: 'rotate-key', id: id('a'), by: ANONYMOUS_PRINCIPAL } as const
   bench.submit({ ...rotate, hash: hash('b'), overlapMs: 5_000 })
   const { nowMs } = bench
   expect(bench.image.access.keys.get(id('a'))?.secrets).toEqual([
@@ -81,17 +90,19 @@ test('rotate-key keeps the previous secret valid for overlapMs', () => {
 })
 
 test('a snapshot restores the keys, the access mode and the anonymous grants', () => {
-  const bench = atLevel3()
-  bench.submit(create('a', ADMIN, ANONYMOUS))
-  bench.submit(create('b', READER, ANONYMOUS))
-  bench.submit({ kind: 'remove-key', id: id('b'), by: ANONYMOUS })
-  bench.submit({ kind: 'set-access', mode: 'required', anonymous: READER, by: `key:${id('a')}` })
-  expect(describe(bench.replayed(bench.machine.snapshot()).view())).toBe(describe(bench.image))
-  expect(describe(bench.replayed().view())).toContain('"mode":"required"')
+  const bench = createBenchAtLevel3()
+  bench.submit(createKeyCommand('a', ADMIN_GRANTS, ANONYMOUS_PRINCIPAL))
+  bench.submit(createKeyCommand('b', READER_GRANTS, ANONYMOUS_PRINCIPAL))
+  bench.submit({ kind: 'remove-key', id: id('b'), by: ANONYMOUS_PRINCIPAL })
+  bench.submit({ kind: 'set-access', mode: 'required', anonymous: READER_GRANTS, by: `key:${id('a')}` })
+  expect(serializeClusterImage(bench.replayed(bench.machine.snapshot()).view())).toBe(
+    serializeClusterImage(bench.image),
+  )
+  expect(serializeClusterImage(bench.replayed().view())).toContain('"mode":"required"')
 })
 
 test('set-access with isFirst has no effect once the access mode has been set', () => {
-  const bench = atLevel3()
+  const bench = createBenchAtLevel3()
   const first = { kind: 'set-access', isFirst: true, by: ADMIN_PRINCIPAL } as const
   expect(bench.submit({ ...first, mode: 'required' })).toMatchObject({ mode: 'required' })
   expect(bench.submit({ ...first, mode: 'open' })).toMatchObject({ mode: 'required' })
@@ -100,7 +111,7 @@ test('set-access with isFirst has no effect once the access mode has been set', 
 
 test('rejects granting the access permission to anonymous clients', () => {
   const anonymous = [{ actions: ['access'], cluster: true }] as const
-  expect(atLevel3().submit({ kind: 'set-access', anonymous, by: ADMIN_PRINCIPAL })).toEqual({
+  expect(createBenchAtLevel3().submit({ kind: 'set-access', anonymous, by: ADMIN_PRINCIPAL })).toEqual({
     kind: 'access-refused',
     why: 'bad-grants',
   })

@@ -1,21 +1,21 @@
 import { describe as group, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import type { ClusterCommand, PartitionImage, TopicImage } from '../../../src/core/cluster/index.ts'
-import { ClusterBench, describe } from './cluster-bench.ts'
+import { ClusterMachineRig, serializeClusterImage } from './cluster-bench.ts'
 
-const beat = { isCaughtUp: true, isStopping: false }
-const THREE = [null, null, null]
+const HEALTHY_HEARTBEAT = { isCaughtUp: true, isStopping: false }
+const THREE_BROKERS = [null, null, null]
 
-function partitionsOf(bench: ClusterBench, name = 't'): readonly PartitionImage[] {
+function partitionsOf(bench: ClusterMachineRig, name = 't'): readonly PartitionImage[] {
   return bench.image.topicNamed(name)!.partitions
 }
 
 /** Returns the leader of every partition, ordered by topic name. */
-const leadersOf = (bench: ClusterBench): (number | null)[] =>
+const leadersOf = (bench: ClusterMachineRig): (number | null)[] =>
   bench.image.names.flatMap((name) => partitionsOf(bench, name)).map(({ leader }) => leader)
 
 /** Creates three topics, whose leaders are spread over three brokers. */
-function createThree(bench: ClusterBench): void {
+function createThreeTopics(bench: ClusterMachineRig): void {
   for (const name of ['a', 'b', 'c']) bench.submit({ kind: 'create-topic', name, partitions: 2 })
 }
 
@@ -35,7 +35,7 @@ function registration(nodeId: number, more: object = {}): Extract<ClusterCommand
 
 group('broker registration', () => {
   test('assigns a higher broker epoch at each registration, and at least epochAtLeast', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     const first = bench.join(2)
     const again = bench.join(2)
     expect(again).toBeGreaterThan(first)
@@ -45,7 +45,7 @@ group('broker registration', () => {
   })
 
   test('a repeated registration returns the same reply and writes nothing', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     const reply = bench.submit(registration(2))
     const { writes } = bench
     expect(bench.submit(registration(2))).toEqual(reply)
@@ -53,7 +53,7 @@ group('broker registration', () => {
   })
 
   test('rejects a registration if the node id belongs to another data directory', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     bench.join(2)
     const { writes } = bench
     expect(bench.submit(registration(2, { directoryId: 'other' }))).toEqual({
@@ -65,14 +65,14 @@ group('broker registration', () => {
   })
 
   test('a restarted broker leads no partition until it has caught up on metadata, then leads with new epochs', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     bench.submit({ kind: 'create-topic', name: 't', partitions: 2 })
     const before = partitionsOf(bench)
     const reply = bench.submit(registration(1))
     if (reply.kind !== 'registered') throw new Error(reply.kind)
     expect(leadersOf(bench)).toEqual([null, null])
     const { brokerEpoch } = reply
-    const heartbeat = { kind: 'broker-heartbeat', nodeId: 1, brokerEpoch, ...beat } as const
+    const heartbeat = { kind: 'broker-heartbeat', nodeId: 1, brokerEpoch, ...HEALTHY_HEARTBEAT } as const
     expect(bench.submit({ ...heartbeat, isCaughtUp: false })).toEqual({ kind: 'heard', isFenced: true })
     expect(leadersOf(bench)).toEqual([null, null])
     expect(bench.submit(heartbeat)).toEqual({ kind: 'heard', isFenced: false })
@@ -87,11 +87,11 @@ group('broker registration', () => {
 
 group('broker liveness', () => {
   test('a heartbeat renews the broker session without a write, and a session timeout fences the broker', () => {
-    const bench = new ClusterBench({}, THREE)
-    createThree(bench)
+    const bench = new ClusterMachineRig({}, THREE_BROKERS)
+    createThreeTopics(bench)
     const { brokerEpoch } = bench.image.broker(2)!
     const { writes } = bench
-    bench.submit({ kind: 'broker-heartbeat', nodeId: 2, brokerEpoch, ...beat })
+    bench.submit({ kind: 'broker-heartbeat', nodeId: 2, brokerEpoch, ...HEALTHY_HEARTBEAT })
     expect(bench.writes).toBe(writes)
     expect(bench.timers.has('broker/2')).toBe(true)
     bench.fire('broker/2')
@@ -102,8 +102,8 @@ group('broker liveness', () => {
   })
 
   test('a partition stays offline while its only in-sync replica is fenced, and recovers when that broker returns', () => {
-    const bench = new ClusterBench({}, THREE)
-    createThree(bench)
+    const bench = new ClusterMachineRig({}, THREE_BROKERS)
+    createThreeTopics(bench)
     const before = leadersOf(bench)
     bench.fire('broker/3')
     expect(leadersOf(bench)).toEqual(before.map((leader) => (leader === 3 ? null : leader)))
@@ -114,14 +114,14 @@ group('broker liveness', () => {
   })
 
   test('the controller does not fence itself when its session timer fires', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     bench.fire('broker/1')
     expect(bench.image.broker(1)!.isFenced).toBe(false)
     expect(bench.timers.has('broker/1')).toBe(true)
   })
 
   test('a session timer from an earlier registration does not fence the broker', () => {
-    const bench = new ClusterBench({}, THREE)
+    const bench = new ClusterMachineRig({}, THREE_BROKERS)
     const late = bench.timers.get('broker/2')!
     bench.join(2)
     bench.submit(late)
@@ -129,27 +129,35 @@ group('broker liveness', () => {
   })
 
   test('a heartbeat with isStopping fences the broker and removes its leaderships immediately', () => {
-    const bench = new ClusterBench({}, THREE)
-    createThree(bench)
+    const bench = new ClusterMachineRig({}, THREE_BROKERS)
+    createThreeTopics(bench)
     const { brokerEpoch } = bench.image.broker(2)!
-    const reply = bench.submit({ kind: 'broker-heartbeat', nodeId: 2, brokerEpoch, ...beat, isStopping: true })
+    const reply = bench.submit({
+      kind: 'broker-heartbeat',
+      nodeId: 2,
+      brokerEpoch,
+      ...HEALTHY_HEARTBEAT,
+      isStopping: true,
+    })
     expect(reply).toEqual({ kind: 'heard', isFenced: true })
     expect(leadersOf(bench)).not.toContain(2)
   })
 
   test('returns stale-broker for a heartbeat with an unknown node id or an old broker epoch', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     const { brokerEpoch } = bench.image.broker(1)!
     bench.join(1)
     for (const nodeId of [1, 9]) {
-      expect(bench.submit({ kind: 'broker-heartbeat', nodeId, brokerEpoch, ...beat })).toEqual({ kind: 'stale-broker' })
+      expect(bench.submit({ kind: 'broker-heartbeat', nodeId, brokerEpoch, ...HEALTHY_HEARTBEAT })).toEqual({
+        kind: 'stale-broker',
+      })
     }
   })
 })
 
 group('replica assignment as the cluster grows', () => {
   test('assigns replicas to joining brokers up to the replication factor without changing leaders', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     bench.submit({ kind: 'create-topic', name: 't', partitions: 4 })
     bench.submit({ kind: 'create-topic', name: 'single', partitions: 1, replicationFactor: 1 })
     expect(partitionsOf(bench).map(({ replicas }) => replicas)).toEqual([[1], [1], [1], [1]])
@@ -169,7 +177,7 @@ group('replica assignment as the cluster grows', () => {
   })
 
   test('grow-replicas splits 3,000 partitions over three decisions', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     for (const name of ['a', 'b', 'c']) bench.submit({ kind: 'create-topic', name, partitions: 1_000 })
     bench.join(2)
     let steps = 0
@@ -185,7 +193,7 @@ group('replica assignment as the cluster grows', () => {
   })
 
   test('places new topics and added partitions on live brokers only', () => {
-    const bench = new ClusterBench({}, THREE)
+    const bench = new ClusterMachineRig({}, THREE_BROKERS)
     bench.fire('broker/2')
     bench.submit({ kind: 'create-topic', name: 't', partitions: 2 })
     bench.submit({ kind: 'add-partitions', name: 't', count: 4 })
@@ -197,13 +205,13 @@ group('replica assignment as the cluster grows', () => {
   })
 
   test('rejects create-topic if no broker is live', () => {
-    const bench = new ClusterBench({}, [])
+    const bench = new ClusterMachineRig({}, [])
     expect(bench.submit({ kind: 'create-topic', name: 't' })).toEqual({ kind: 'no-live-broker' })
   })
 })
 
 test('a topic created before any broker registered is led by broker 1 once it registers', () => {
-  const bench = new ClusterBench({}, [])
+  const bench = new ClusterMachineRig({}, [])
   const id = bench.options.newTopicId()
   const old = { id, name: 't', replicationFactor: 3, config: {}, createdAt: 0 }
   bench.machine.apply({ kind: 'topic-created', ...old, partitionCount: 2 })
@@ -217,20 +225,25 @@ test('a topic created before any broker registered is led by broker 1 once it re
 
 // Property test over random command sequences.
 
-const node = fc.integer({ min: 1, max: 5 })
-const step = fc.oneof(
-  fc.record({ do: fc.constant('join' as const), node, isCaughtUp: fc.boolean() }),
-  fc.record({ do: fc.constant('beat' as const), node, isCaughtUp: fc.boolean(), isStopping: fc.boolean() }),
-  fc.record({ do: fc.constant('fence' as const), node }),
+const nodeIdArbitrary = fc.integer({ min: 1, max: 5 })
+const stepArbitrary = fc.oneof(
+  fc.record({ do: fc.constant('join' as const), node: nodeIdArbitrary, isCaughtUp: fc.boolean() }),
+  fc.record({
+    do: fc.constant('beat' as const),
+    node: nodeIdArbitrary,
+    isCaughtUp: fc.boolean(),
+    isStopping: fc.boolean(),
+  }),
+  fc.record({ do: fc.constant('fence' as const), node: nodeIdArbitrary }),
   fc.record({ do: fc.constant('grow' as const) }),
   fc.record({ do: fc.constant('create' as const), name: fc.constantFrom('a', 'b'), partitions: fc.nat(4) }),
   fc.record({ do: fc.constant('add' as const), name: fc.constantFrom('a', 'b'), count: fc.nat(8) }),
   fc.record({ do: fc.constant('delete' as const), name: fc.constantFrom('a', 'b') }),
 )
 
-function take(
-  bench: ClusterBench,
-  next: typeof step extends fc.Arbitrary<infer Step> ? Step : never,
+function applyStep(
+  bench: ClusterMachineRig,
+  next: typeof stepArbitrary extends fc.Arbitrary<infer Step> ? Step : never,
   at: number,
 ): void {
   switch (next.do) {
@@ -263,7 +276,7 @@ function take(
   }
 }
 
-function holds(bench: ClusterBench, before: ReadonlyMap<string, TopicImage>): void {
+function assertInvariants(bench: ClusterMachineRig, before: ReadonlyMap<string, TopicImage>): void {
   for (const topic of bench.image.topics()) {
     for (const [i, now] of topic.partitions.entries()) {
       const { replicas, adding, isr, leader } = now
@@ -287,25 +300,27 @@ function holds(bench: ClusterBench, before: ReadonlyMap<string, TopicImage>): vo
 
 test('after any command sequence, leaders are live and in sync, the ISR is unchanged and epochs never decrease', () => {
   fc.assert(
-    fc.property(fc.array(step, { maxLength: 50, size: 'max' }), (steps) => {
-      const bench = new ClusterBench({ partitions: 2 })
+    fc.property(fc.array(stepArbitrary, { maxLength: 50, size: 'max' }), (steps) => {
+      const bench = new ClusterMachineRig({ partitions: 2 })
       for (const [at, next] of steps.entries()) {
         const before = new Map([...bench.image.topics()].map((topic) => [String(topic.id), topic]))
-        take(bench, next, at)
-        holds(bench, before)
+        applyStep(bench, next, at)
+        assertInvariants(bench, before)
         for (const { nodeId, isFenced } of bench.image.brokers()) {
           expect(bench.timers.has(`broker/${nodeId}`)).toBe(!isFenced)
         }
       }
-      expect(describe(bench.replayed().view())).toBe(describe(bench.image))
-      expect(describe(bench.replayed(bench.machine.snapshot()).view())).toBe(describe(bench.image))
+      expect(serializeClusterImage(bench.replayed().view())).toBe(serializeClusterImage(bench.image))
+      expect(serializeClusterImage(bench.replayed(bench.machine.snapshot()).view())).toBe(
+        serializeClusterImage(bench.image),
+      )
     }),
     { numRuns: 200 },
   )
 })
 
 test('the look command writes no record', () => {
-  const bench = new ClusterBench()
+  const bench = new ClusterMachineRig()
   expect(bench.submit({ kind: 'look' })).toEqual({ kind: 'done' })
   expect(bench.writes).toBe(0)
 })

@@ -2,20 +2,20 @@
 // invariants that all decisions share.
 
 import { expect } from 'bun:test'
-import { type TopicId, topicIdOf } from '../../../src/core/base/index.ts'
+import { type TopicId, topicIdFromRandomBytes } from '../../../src/core/base/index.ts'
 import {
   type ClusterCommand,
   type ClusterImage,
   ClusterMachine,
   type ClusterMachineOptions,
   type ClusterRecord,
-  clusterRecords,
+  clusterRecordCodec,
   type ClusterReply,
   ProducerIdPrefix,
 } from '../../../src/core/cluster/index.ts'
 import type { TimerChange } from '../../../src/core/machine/index.ts'
 
-export class ClusterBench {
+export class ClusterMachineRig {
   nowMs = 1_790_000_000_000
   readonly log: ClusterRecord[] = []
   /** Number of decisions that wrote at least one record since the initial brokers joined. */
@@ -71,18 +71,18 @@ export class ClusterBench {
   }
 
   submit(command: ClusterCommand): ClusterReply {
-    const before = describe(this.image)
+    const before = serializeClusterImage(this.image)
     const { records, reply, timers = [] } = this.machine.decide(command, this.nowMs)
-    expect(describe(this.machine.view())).toBe(before)
+    expect(serializeClusterImage(this.machine.view())).toBe(before)
     if (records.length > 0) this.writes++
     for (const record of records) {
-      const stored = clusterRecords.decode(clusterRecords.encode(record))
+      const stored = clusterRecordCodec.decode(clusterRecordCodec.encode(record))
       expect(stored).toEqual(record)
       this.#change(this.machine.apply(stored))
       // Records are idempotent: applying one twice must give the same image.
-      const once = describe(this.image)
+      const once = serializeClusterImage(this.image)
       this.machine.apply(stored)
-      expect(describe(this.image)).toBe(once)
+      expect(serializeClusterImage(this.image)).toBe(once)
       this.log.push(stored)
     }
     this.#change(timers)
@@ -116,12 +116,12 @@ export class ClusterBench {
 
   #newTopicId(): TopicId {
     const id = this.#ids++
-    return topicIdOf(new Uint8Array(20).map((_, i) => (i < 6 ? id >> (i * 5) : 0)))
+    return topicIdFromRandomBytes(new Uint8Array(20).map((_, i) => (i < 6 ? id >> (i * 5) : 0)))
   }
 }
 
 /** Serializes a metadata image, so that tests can compare two images. */
-export function describe(image: ClusterImage): string {
+export function serializeClusterImage(image: ClusterImage): string {
   return JSON.stringify({
     topics: [...image.topics()],
     names: image.names,

@@ -1,16 +1,16 @@
 import { describe, expect, test } from 'bun:test'
-import { topicIdOf } from '../../../src/core/base/index.ts'
+import { topicIdFromRandomBytes } from '../../../src/core/base/index.ts'
 import {
   ClusterMachine,
   type ClusterRecord,
-  clusterRecords,
+  clusterRecordCodec,
   NEWEST_FEATURE_LEVEL,
   ProducerIdPrefix,
-  REPLICAS_LEVEL,
+  REPLICATION_FEATURE_LEVEL,
   TRANSACTIONS_LEVEL,
 } from '../../../src/core/cluster/index.ts'
-import { UnreadableRecord } from '../../../src/core/machine/index.ts'
-import { ClusterBench } from './cluster-bench.ts'
+import { UnreadableRecordError } from '../../../src/core/machine/index.ts'
+import { ClusterMachineRig } from './cluster-bench.ts'
 
 const encoder = new TextEncoder()
 const ID = 'abcdefghijklmnopqrst'
@@ -21,21 +21,21 @@ function newMachine(): ClusterMachine {
     nodeId: 1,
     defaults,
     producerIdPrefix: new ProducerIdPrefix(() => 0),
-    newTopicId: () => topicIdOf(new Uint8Array(20)),
+    newTopicId: () => topicIdFromRandomBytes(new Uint8Array(20)),
   })
 }
 
-function read(record: object): ClusterRecord {
-  return clusterRecords.decode(encoder.encode(JSON.stringify(record)))
+function decodeRecord(record: object): ClusterRecord {
+  return clusterRecordCodec.decode(encoder.encode(JSON.stringify(record)))
 }
 
 test('the feature levels for replication and transactions keep their persisted values', () => {
-  expect([REPLICAS_LEVEL, TRANSACTIONS_LEVEL]).toEqual([2, 3])
+  expect([REPLICATION_FEATURE_LEVEL, TRANSACTIONS_LEVEL]).toEqual([2, 3])
 })
 
 describe('raising the feature level', () => {
   test('raises the level only if every registered broker supports it in its current broker epoch', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     const second = bench.join(2)
     const raise = { kind: 'raise-feature-level', level: 1 } as const
     const own = { nodeId: 1, brokerEpoch: bench.image.broker(1)!.brokerEpoch, level: 1 }
@@ -62,7 +62,7 @@ describe('raising the feature level', () => {
   })
 
   test('rejects the registration of a broker that does not support the current level', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     const able = [{ nodeId: 1, brokerEpoch: bench.image.broker(1)!.brokerEpoch, level: 1 }]
     bench.submit({ kind: 'raise-feature-level', level: 1, able })
     const register = { kind: 'register-broker', nodeId: 2, incarnationId: 'a', directoryId: 'b', rack: null } as const
@@ -76,8 +76,8 @@ describe('raising the feature level', () => {
 describe('metadata records written by a newer version', () => {
   test('decoding an unknown feature level throws an error that asks for an upgrade', () => {
     const record = { kind: 'feature-level-raised', level: NEWEST_FEATURE_LEVEL + 1, raisedAt: 1 }
-    expect(() => read(record)).toThrow(UnreadableRecord)
-    expect(() => read(record)).toThrow('Upgrade Naru on this broker')
+    expect(() => decodeRecord(record)).toThrow(UnreadableRecordError)
+    expect(() => decodeRecord(record)).toThrow('Upgrade Naru on this broker')
   })
 
   test('preserves unknown record fields in the image and in its snapshot', () => {
@@ -118,11 +118,11 @@ describe('metadata records written by a newer version', () => {
       { kind: 'feature-level-raised', level: 1, raisedAt: 3 },
     ]
     const machine = newMachine()
-    for (const record of records) machine.apply(read(record))
+    for (const record of records) machine.apply(decodeRecord(record))
     // Applying a later record copies parts of the image. The copies must keep the unknown fields.
-    machine.apply(read({ kind: 'broker-fenced', nodeId: 7, epoch: 9 }))
+    machine.apply(decodeRecord({ kind: 'broker-fenced', nodeId: 7, epoch: 9 }))
     const again = newMachine()
-    for (const record of machine.snapshot()) again.apply(read(record))
+    for (const record of machine.snapshot()) again.apply(decodeRecord(record))
     const snapshot = [...again.snapshot()]
     expect(snapshot).toEqual([...machine.snapshot()])
     expect(snapshot[0]).toMatchObject({ kind: 'feature-level-raised', level: 1 })

@@ -3,29 +3,34 @@
 
 import { describe as group, expect, test } from 'bun:test'
 import { type ClusterReply, type PartitionImage, RECOVERY_LEVEL } from '../../../src/core/cluster/index.ts'
-import { ClusterBench, describe } from './cluster-bench.ts'
+import { ClusterMachineRig, serializeClusterImage } from './cluster-bench.ts'
 
-function cluster(brokers: number, partitions: number, level = RECOVERY_LEVEL, replicationFactor = 3): ClusterBench {
-  const bench = new ClusterBench({}, Array<null>(brokers).fill(null))
+function createCluster(
+  brokers: number,
+  partitions: number,
+  level = RECOVERY_LEVEL,
+  replicationFactor = 3,
+): ClusterMachineRig {
+  const bench = new ClusterMachineRig({}, Array<null>(brokers).fill(null))
   bench.put({ kind: 'feature-level-raised', level, raisedAt: 1 })
   bench.submit({ kind: 'create-topic', name: 't', partitions, replicationFactor })
   return bench
 }
 
-function partitionsOf(bench: ClusterBench, topic = 't'): readonly PartitionImage[] {
+function partitionsOf(bench: ClusterMachineRig, topic = 't'): readonly PartitionImage[] {
   return bench.image.topicNamed(topic)!.partitions
 }
 
-function countLeaders(bench: ClusterBench, nodeIds: readonly number[], topic = 't'): number[] {
+function countLeaders(bench: ClusterMachineRig, nodeIds: readonly number[], topic = 't'): number[] {
   return nodeIds.map((nodeId) => partitionsOf(bench, topic).filter(({ leader }) => leader === nodeId).length)
 }
 
-function fence(bench: ClusterBench, nodeId: number): void {
+function fence(bench: ClusterMachineRig, nodeId: number): void {
   bench.submit({ kind: 'fence-broker', nodeId, brokerEpoch: bench.image.broker(nodeId)!.brokerEpoch })
 }
 
 /** Makes every leader report all of its replicas as in sync. */
-function syncAll(bench: ClusterBench): void {
+function syncAll(bench: ClusterMachineRig): void {
   for (const { id: topicId, partitions } of bench.image.topics()) {
     for (const { partition, leader, leaderEpoch, partitionEpoch, replicas: isr } of partitions) {
       const nodeId = leader!
@@ -44,13 +49,13 @@ function syncAll(bench: ClusterBench): void {
   }
 }
 
-function restoreLeaders(bench: ClusterBench, nodeId: number): void {
+function restoreLeaders(bench: ClusterMachineRig, nodeId: number): void {
   for (let step = 0; step < 10 && bench.timers.has(`restore-leaders/${nodeId}`); step++) {
     bench.fire(`restore-leaders/${nodeId}`)
   }
 }
 
-function register(bench: ClusterBench, nodeId: number, directoryId: string): ClusterReply {
+function register(bench: ClusterMachineRig, nodeId: number, directoryId: string): ClusterReply {
   return bench.submit({
     kind: 'register-broker',
     nodeId,
@@ -66,7 +71,7 @@ function register(bench: ClusterBench, nodeId: number, directoryId: string): Clu
 
 group('brokers drained of leaders', () => {
   test('a broker drained of leaders receives replicas of a new topic but leads none of its partitions', () => {
-    const bench = cluster(3, 1)
+    const bench = createCluster(3, 1)
     for (const nodeId of [1, 2]) bench.submit({ kind: 'drain-broker', nodeId, drains: 'leaders' })
     bench.submit({ kind: 'create-topic', name: 'new', partitions: 6 })
     for (const { isr, leader } of partitionsOf(bench, 'new'))
@@ -74,7 +79,7 @@ group('brokers drained of leaders', () => {
   })
 
   test('a broker drained of leaders receives added replicas without becoming the preferred leader', () => {
-    const bench = cluster(1, 6)
+    const bench = createCluster(1, 6)
     for (const nodeId of [2, 3]) {
       bench.join(nodeId)
       bench.submit({ kind: 'drain-broker', nodeId, drains: 'leaders' })
@@ -84,7 +89,7 @@ group('brokers drained of leaders', () => {
   })
 
   test('a broker drained of leaders can take over the replicas of a broker that is drained of replicas', () => {
-    const bench = cluster(4, 8)
+    const bench = createCluster(4, 8)
     bench.submit({ kind: 'drain-broker', nodeId: 3, drains: 'leaders' })
     expect(bench.submit({ kind: 'drain-broker', nodeId: 4, drains: 'replicas' })).toMatchObject({ kind: 'draining' })
   })
@@ -92,7 +97,7 @@ group('brokers drained of leaders', () => {
 
 group('leader restoration', () => {
   test('returns leadership to a restarted broker once its replicas are in sync, then clears the timer', () => {
-    const bench = cluster(3, 6)
+    const bench = createCluster(3, 6)
     fence(bench, 2)
     bench.join(2)
     bench.fire('restore-leaders/2')
@@ -104,7 +109,7 @@ group('leader restoration', () => {
   })
 
   test('does not give leadership to a drained broker until the drain is undone', () => {
-    const bench = cluster(3, 6)
+    const bench = createCluster(3, 6)
     bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'leaders' })
     restoreLeaders(bench, 2)
     expect(countLeaders(bench, [2])).toEqual([0])
@@ -114,7 +119,7 @@ group('leader restoration', () => {
   })
 
   test('spreads the leaders of every topic over brokers that join one after the other', () => {
-    const bench = cluster(1, 12)
+    const bench = createCluster(1, 12)
     bench.submit({ kind: 'create-topic', name: 'u', partitions: 12 })
     for (const nodeId of [2, 3]) {
       bench.join(nodeId)
@@ -130,13 +135,15 @@ group('replacing a broker', () => {
   const replace = { kind: 'forget-broker', nodeId: 2, isLost: true, acceptDataLoss: false, isReplaced: true } as const
 
   test('replacing a broker keeps its assignments and lets one new data directory register under its id', () => {
-    const bench = cluster(4, 8)
+    const bench = createCluster(4, 8)
     const assigned = partitionsOf(bench).map(({ replicas }) => replicas)
     expect(bench.submit(replace)).toMatchObject({ why: 'broker-is-live' })
     fence(bench, 2)
     expect(register(bench, 2, 'new')).toMatchObject({ kind: 'foreign-directory' })
     expect(bench.submit(replace)).toEqual({ kind: 'forgotten', nodeId: 2, left: 0 })
-    expect(describe(bench.replayed(bench.machine.snapshot()).view())).toBe(describe(bench.image))
+    expect(serializeClusterImage(bench.replayed(bench.machine.snapshot()).view())).toBe(
+      serializeClusterImage(bench.image),
+    )
     expect(register(bench, 2, 'new')).toMatchObject({ kind: 'registered' })
     expect(register(bench, 2, 'folder-2')).toMatchObject({ kind: 'foreign-directory' })
     expect(partitionsOf(bench).map(({ replicas }) => replicas)).toEqual(assigned)
@@ -146,7 +153,7 @@ group('replacing a broker', () => {
   })
 
   test('never elects the empty replica of a replacement broker, even if the lost replica was in the ELR', () => {
-    const bench = cluster(3, 3)
+    const bench = createCluster(3, 3)
     for (const nodeId of [3, 2]) fence(bench, nodeId)
     bench.put({ kind: 'broker-fenced', nodeId: 1, epoch: bench.image.nextEpoch })
     expect(partitionsOf(bench).every(({ elr }) => elr.includes(2))).toBe(true)
@@ -156,7 +163,7 @@ group('replacing a broker', () => {
   })
 
   test('replacing a broker requires acceptDataLoss if it held the last good replica', () => {
-    const bench = cluster(3, 3, RECOVERY_LEVEL, 1)
+    const bench = createCluster(3, 3, RECOVERY_LEVEL, 1)
     fence(bench, 2)
     expect(bench.submit(replace)).toMatchObject({ why: 'last-replica' })
     expect(bench.submit({ ...replace, acceptDataLoss: true })).toMatchObject({ kind: 'forgotten' })
@@ -164,7 +171,7 @@ group('replacing a broker', () => {
   })
 
   test('below the recovery level, a replaced broker is forgotten and its successor still gets its share of leaders', () => {
-    const bench = cluster(3, 12, RECOVERY_LEVEL - 1)
+    const bench = createCluster(3, 12, RECOVERY_LEVEL - 1)
     fence(bench, 2)
     bench.submit(replace)
     expect(bench.image.broker(2)).toBeNull()

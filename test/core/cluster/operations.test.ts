@@ -2,26 +2,31 @@
 
 import { describe as group, expect, test } from 'bun:test'
 import type { ClusterCommand, ClusterReply, OperatorCommand, PartitionImage } from '../../../src/core/cluster/index.ts'
-import { ClusterBench, describe } from './cluster-bench.ts'
+import { ClusterMachineRig, serializeClusterImage } from './cluster-bench.ts'
 
-const FOUR = [null, null, null, null]
+const FOUR_BROKERS = [null, null, null, null]
 
-function cluster(partitions = 1, racks: readonly null[] = FOUR, replicationFactor = 3): ClusterBench {
-  const bench = new ClusterBench({}, racks)
+function createCluster(
+  partitions = 1,
+  racks: readonly null[] = FOUR_BROKERS,
+  replicationFactor = 3,
+): ClusterMachineRig {
+  const bench = new ClusterMachineRig({}, racks)
   bench.put({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })
   bench.submit({ kind: 'create-topic', name: 't', partitions, replicationFactor })
   return bench
 }
 
-const at = (bench: ClusterBench, partition = 0): PartitionImage => bench.image.topicNamed('t')!.partitions[partition]
-const all = (bench: ClusterBench): readonly PartitionImage[] => bench.image.topicNamed('t')!.partitions
-const on = { name: 't', partition: 0 }
-const fence = (bench: ClusterBench, nodeId: number): void =>
+const partitionAt = (bench: ClusterMachineRig, partition = 0): PartitionImage =>
+  bench.image.topicNamed('t')!.partitions[partition]
+const allPartitions = (bench: ClusterMachineRig): readonly PartitionImage[] => bench.image.topicNamed('t')!.partitions
+const FIRST_PARTITION = { name: 't', partition: 0 }
+const fence = (bench: ClusterMachineRig, nodeId: number): void =>
   bench.put({ kind: 'broker-fenced', nodeId, epoch: bench.image.nextEpoch })
 
 /** Submits an alter-partition command in which the leader reports `isr` as the new ISR. */
-function caughtUp(bench: ClusterBench, isr: readonly number[], partition = 0): ClusterReply {
-  const { leader, leaderEpoch, partitionEpoch } = at(bench, partition)
+function reportIsr(bench: ClusterMachineRig, isr: readonly number[], partition = 0): ClusterReply {
+  const { leader, leaderEpoch, partitionEpoch } = partitionAt(bench, partition)
   return bench.submit({
     kind: 'alter-partition',
     nodeId: leader!,
@@ -34,45 +39,45 @@ function caughtUp(bench: ClusterBench, isr: readonly number[], partition = 0): C
   })
 }
 
-function outsiderOf(bench: ClusterBench, partition = 0): number {
-  return [1, 2, 3, 4].find((nodeId) => !at(bench, partition).replicas.includes(nodeId))!
+function findBrokerWithoutReplica(bench: ClusterMachineRig, partition = 0): number {
+  return [1, 2, 3, 4].find((nodeId) => !partitionAt(bench, partition).replicas.includes(nodeId))!
 }
 
 group('replication factor', () => {
   test('lowering the replication factor removes out-of-sync replicas first and immediately', () => {
-    const bench = cluster()
-    const [a, b, c] = at(bench).replicas
-    caughtUp(bench, [a, c])
+    const bench = createCluster()
+    const [a, b, c] = partitionAt(bench).replicas
+    reportIsr(bench, [a, c])
     expect(bench.submit({ kind: 'alter-topic', name: 't', config: {}, replicationFactor: 2 })).toMatchObject({
       kind: 'altered',
     })
-    expect(at(bench)).toMatchObject({ replicas: [a, c], isr: [a, c], removing: [], leader: a })
+    expect(partitionAt(bench)).toMatchObject({ replicas: [a, c], isr: [a, c], removing: [], leader: a })
     expect(bench.image.topicNamed('t')!.replicationFactor).toBe(2)
-    expect(at(bench).replicas).not.toContain(b)
+    expect(partitionAt(bench).replicas).not.toContain(b)
   })
 
   test('raising the replication factor adds replicas that stay out of the ISR until they catch up', () => {
-    const bench = cluster(1, FOUR, 1)
-    const [a] = at(bench).replicas
+    const bench = createCluster(1, FOUR_BROKERS, 1)
+    const [a] = partitionAt(bench).replicas
     bench.submit({ kind: 'alter-topic', name: 't', config: {}, replicationFactor: 3 })
     bench.fire('grow-replicas')
-    expect(at(bench)).toMatchObject({ isr: [a], leader: a })
-    expect([at(bench).replicas.length, at(bench).adding.length]).toEqual([3, 2])
+    expect(partitionAt(bench)).toMatchObject({ isr: [a], leader: a })
+    expect([partitionAt(bench).replicas.length, partitionAt(bench).adding.length]).toEqual([3, 2])
   })
 
   test('raising the replication factor again keeps the replicas that were being removed', () => {
-    const bench = cluster(1, [null, null, null])
-    const [a, b, c] = at(bench).replicas
-    caughtUp(bench, [a])
+    const bench = createCluster(1, [null, null, null])
+    const [a, b, c] = partitionAt(bench).replicas
+    reportIsr(bench, [a])
     bench.submit({ kind: 'alter-topic', name: 't', config: {}, replicationFactor: 2 })
-    expect(at(bench)).toMatchObject({ replicas: [a, b, c], removing: [c] })
+    expect(partitionAt(bench)).toMatchObject({ replicas: [a, b, c], removing: [c] })
     bench.submit({ kind: 'alter-topic', name: 't', config: {}, replicationFactor: 3 })
     bench.fire('grow-replicas')
-    expect(at(bench)).toMatchObject({ replicas: [a, b, c], removing: [], adding: [], isr: [a] })
+    expect(partitionAt(bench)).toMatchObject({ replicas: [a, b, c], removing: [], adding: [], isr: [a] })
   })
 
   test('rejects a replication factor that is below minInSyncReplicas, out of range or fractional', () => {
-    const bench = cluster()
+    const bench = createCluster()
     bench.submit({ kind: 'alter-topic', name: 't', config: { minInSyncReplicas: 2 } })
     const before = bench.image.topicNamed('t')
     for (const replicationFactor of [1, 0, 8, 1.5]) {
@@ -85,14 +90,14 @@ group('replication factor', () => {
 
 group('reassignment', () => {
   test('a reassignment removes the old replicas and moves leadership when the last new replica joins the ISR', () => {
-    const bench = cluster()
-    const [a, b, c] = at(bench).replicas
-    const d = outsiderOf(bench)
-    const before = at(bench)
-    expect(bench.submit({ kind: 'reassign-partition', ...on, replicas: [d, b] })).toMatchObject({
+    const bench = createCluster()
+    const [a, b, c] = partitionAt(bench).replicas
+    const d = findBrokerWithoutReplica(bench)
+    const before = partitionAt(bench)
+    expect(bench.submit({ kind: 'reassign-partition', ...FIRST_PARTITION, replicas: [d, b] })).toMatchObject({
       kind: 'partition-set',
     })
-    expect(at(bench)).toMatchObject({
+    expect(partitionAt(bench)).toMatchObject({
       replicas: [d, b, a, c],
       adding: [d],
       removing: [a, c],
@@ -100,55 +105,62 @@ group('reassignment', () => {
       leader: a,
       leaderEpoch: before.leaderEpoch,
     })
-    caughtUp(bench, [a, b, c, d])
-    expect(at(bench)).toMatchObject({ replicas: [d, b], adding: [], removing: [], isr: [d, b], elr: [], leader: d })
-    expect(at(bench).leaderEpoch).toBeGreaterThan(before.leaderEpoch)
+    reportIsr(bench, [a, b, c, d])
+    expect(partitionAt(bench)).toMatchObject({
+      replicas: [d, b],
+      adding: [],
+      removing: [],
+      isr: [d, b],
+      elr: [],
+      leader: d,
+    })
+    expect(partitionAt(bench).leaderEpoch).toBeGreaterThan(before.leaderEpoch)
   })
 
   test('a leader that remains a replica after a reassignment keeps leadership with a new leader epoch', () => {
-    const bench = cluster()
-    const [a, b] = at(bench).replicas
-    const before = at(bench)
-    bench.submit({ kind: 'reassign-partition', ...on, replicas: [a, b] })
-    expect(at(bench)).toMatchObject({ replicas: [a, b], isr: [a, b], removing: [], leader: a })
-    expect(at(bench).leaderEpoch).toBeGreaterThan(before.leaderEpoch)
+    const bench = createCluster()
+    const [a, b] = partitionAt(bench).replicas
+    const before = partitionAt(bench)
+    bench.submit({ kind: 'reassign-partition', ...FIRST_PARTITION, replicas: [a, b] })
+    expect(partitionAt(bench)).toMatchObject({ replicas: [a, b], isr: [a, b], removing: [], leader: a })
+    expect(partitionAt(bench).leaderEpoch).toBeGreaterThan(before.leaderEpoch)
   })
 
   test('a reassignment is idempotent and can be cancelled while in progress', () => {
-    const bench = cluster()
-    const { replicas: before } = at(bench)
-    const d = outsiderOf(bench)
+    const bench = createCluster()
+    const { replicas: before } = partitionAt(bench)
+    const d = findBrokerWithoutReplica(bench)
     const [a, b] = before
-    bench.submit({ kind: 'reassign-partition', ...on, replicas: [d, a, b] })
+    bench.submit({ kind: 'reassign-partition', ...FIRST_PARTITION, replicas: [d, a, b] })
     const { writes } = bench
-    bench.submit({ kind: 'reassign-partition', ...on, replicas: [d, a, b] })
+    bench.submit({ kind: 'reassign-partition', ...FIRST_PARTITION, replicas: [d, a, b] })
     expect(bench.writes).toBe(writes)
-    bench.submit({ kind: 'reassign-partition', ...on, replicas: null })
-    expect(at(bench)).toMatchObject({ adding: [], removing: [], leader: a })
-    expect(new Set(at(bench).replicas)).toEqual(new Set(before))
-    expect(new Set(at(bench).isr)).toEqual(new Set(before))
+    bench.submit({ kind: 'reassign-partition', ...FIRST_PARTITION, replicas: null })
+    expect(partitionAt(bench)).toMatchObject({ adding: [], removing: [], leader: a })
+    expect(new Set(partitionAt(bench).replicas)).toEqual(new Set(before))
+    expect(new Set(partitionAt(bench).isr)).toEqual(new Set(before))
   })
 
   test('a reassignment to fewer replicas survives a broker restart and lasts until the replication factor changes', () => {
-    const bench = cluster()
-    const [a, b, c] = at(bench).replicas
+    const bench = createCluster()
+    const [a, b, c] = partitionAt(bench).replicas
     const comesBack = (nodeId: number): void => {
       fence(bench, nodeId)
       bench.put({ kind: 'broker-unfenced', nodeId, epoch: bench.image.nextEpoch })
       bench.submit({ kind: 'grow-replicas' })
     }
-    bench.submit({ kind: 'reassign-partition', ...on, replicas: [a, b] })
+    bench.submit({ kind: 'reassign-partition', ...FIRST_PARTITION, replicas: [a, b] })
     comesBack(c)
-    expect(at(bench).replicas).toEqual([a, b])
+    expect(partitionAt(bench).replicas).toEqual([a, b])
     const replayed = bench.replayed(bench.machine.snapshot()).view()
-    expect(replayed.topicNamed('t')!.partitions).toEqual([...all(bench)])
-    bench.submit({ kind: 'reassign-partition', ...on, replicas: [a, b, c] })
+    expect(replayed.topicNamed('t')!.partitions).toEqual([...allPartitions(bench)])
+    bench.submit({ kind: 'reassign-partition', ...FIRST_PARTITION, replicas: [a, b, c] })
     comesBack(c)
-    expect(at(bench).replicas).toEqual([a, b, c])
-    bench.submit({ kind: 'reassign-partition', ...on, replicas: [a, b] })
+    expect(partitionAt(bench).replicas).toEqual([a, b, c])
+    bench.submit({ kind: 'reassign-partition', ...FIRST_PARTITION, replicas: [a, b] })
     bench.submit({ kind: 'alter-topic', name: 't', config: {}, replicationFactor: 4 })
     bench.submit({ kind: 'grow-replicas' })
-    expect(at(bench).replicas).toHaveLength(4)
+    expect(partitionAt(bench).replicas).toHaveLength(4)
   })
 
   const wrong: [string, Partial<OperatorCommand>, string][] = [
@@ -160,52 +172,60 @@ group('reassignment', () => {
     ['of an unknown topic', { name: 'u', replicas: [1] }, 'unknown-partition'],
   ]
   test.each(wrong)('rejects a reassignment %s and changes nothing', (_, more, why) => {
-    const bench = cluster()
-    const before = describe(bench.image)
-    const command = { kind: 'reassign-partition', ...on, ...more } as ClusterCommand
+    const bench = createCluster()
+    const before = serializeClusterImage(bench.image)
+    const command = { kind: 'reassign-partition', ...FIRST_PARTITION, ...more } as ClusterCommand
     expect(bench.submit(command)).toMatchObject({ kind: 'operation-refused', why })
-    expect(describe(bench.image)).toBe(before)
+    expect(serializeClusterImage(bench.image)).toBe(before)
   })
 
   test('rejects a reassignment to a fenced broker without a replica, and any reassignment below feature level 2', () => {
-    const bench = cluster()
-    const d = outsiderOf(bench)
+    const bench = createCluster()
+    const d = findBrokerWithoutReplica(bench)
     fence(bench, d)
-    expect(bench.submit({ kind: 'reassign-partition', ...on, replicas: [d] })).toMatchObject({ why: 'fenced-broker' })
-    const older = new ClusterBench({}, FOUR)
+    expect(bench.submit({ kind: 'reassign-partition', ...FIRST_PARTITION, replicas: [d] })).toMatchObject({
+      why: 'fenced-broker',
+    })
+    const older = new ClusterMachineRig({}, FOUR_BROKERS)
     older.submit({ kind: 'create-topic', name: 't' })
-    expect(older.submit({ kind: 'reassign-partition', ...on, replicas: [1] })).toMatchObject({ why: 'level-too-low' })
+    expect(older.submit({ kind: 'reassign-partition', ...FIRST_PARTITION, replicas: [1] })).toMatchObject({
+      why: 'level-too-low',
+    })
   })
 })
 
 group('leadership commands', () => {
   test('move-leader accepts only an in-sync replica as the target', () => {
-    const bench = cluster()
-    const [a, b] = at(bench).replicas
-    const before = at(bench)
-    bench.submit({ kind: 'move-leader', ...on, nodeId: b })
-    expect(at(bench)).toMatchObject({ leader: b, isr: before.isr })
-    expect(at(bench).leaderEpoch).toBeGreaterThan(before.leaderEpoch)
-    expect(bench.submit({ kind: 'move-leader', ...on, nodeId: outsiderOf(bench) })).toMatchObject({
+    const bench = createCluster()
+    const [a, b] = partitionAt(bench).replicas
+    const before = partitionAt(bench)
+    bench.submit({ kind: 'move-leader', ...FIRST_PARTITION, nodeId: b })
+    expect(partitionAt(bench)).toMatchObject({ leader: b, isr: before.isr })
+    expect(partitionAt(bench).leaderEpoch).toBeGreaterThan(before.leaderEpoch)
+    expect(
+      bench.submit({ kind: 'move-leader', ...FIRST_PARTITION, nodeId: findBrokerWithoutReplica(bench) }),
+    ).toMatchObject({
       why: 'not-in-sync',
     })
     fence(bench, a)
-    expect(bench.submit({ kind: 'move-leader', ...on, nodeId: a })).toMatchObject({ why: 'not-in-sync' })
-    expect(bench.submit({ kind: 'move-leader', ...on, nodeId: 9 })).toMatchObject({ why: 'unknown-broker' })
+    expect(bench.submit({ kind: 'move-leader', ...FIRST_PARTITION, nodeId: a })).toMatchObject({ why: 'not-in-sync' })
+    expect(bench.submit({ kind: 'move-leader', ...FIRST_PARTITION, nodeId: 9 })).toMatchObject({
+      why: 'unknown-broker',
+    })
   })
 
   test('automatic balancing restores the preferred leaders if many are displaced, and a dry run changes nothing', () => {
-    const bench = cluster(8)
-    for (const { partition, replicas } of all(bench)) {
+    const bench = createCluster(8)
+    for (const { partition, replicas } of allPartitions(bench)) {
       bench.submit({ kind: 'move-leader', name: 't', partition, nodeId: replicas[1] })
     }
-    const before = describe(bench.image)
+    const before = serializeClusterImage(bench.image)
     const plan = bench.submit({ kind: 'balance-leaders', isDryRun: true })
     expect(plan).toMatchObject({ kind: 'leaders-balanced', left: 0 })
     expect(plan.kind === 'leaders-balanced' && plan.moves.length).toBe(8)
-    expect(describe(bench.image)).toBe(before)
+    expect(serializeClusterImage(bench.image)).toBe(before)
     bench.fire('balance-leaders')
-    for (const { leader, replicas } of all(bench)) expect(leader).toBe(replicas[0])
+    for (const { leader, replicas } of allPartitions(bench)) expect(leader).toBe(replicas[0])
     const { writes } = bench
     bench.submit({ kind: 'balance-leaders', isDryRun: false })
     bench.fire('balance-leaders')
@@ -213,73 +233,75 @@ group('leadership commands', () => {
   })
 
   test('a single displaced leader out of 20 is moved back only by manual balancing', () => {
-    const bench = cluster(20)
-    bench.submit({ kind: 'move-leader', ...on, nodeId: at(bench).replicas[1] })
+    const bench = createCluster(20)
+    bench.submit({ kind: 'move-leader', ...FIRST_PARTITION, nodeId: partitionAt(bench).replicas[1] })
     const { writes } = bench
     bench.fire('balance-leaders')
     expect(bench.writes).toBe(writes)
     bench.submit({ kind: 'balance-leaders', isDryRun: false })
-    expect(at(bench).leader).toBe(at(bench).replicas[0])
+    expect(partitionAt(bench).leader).toBe(partitionAt(bench).replicas[0])
   })
 
   test('leave-leads moves all leaderships of a stopping broker to in-sync replicas, even if it is the preferred leader', () => {
-    const bench = cluster(4, FOUR, 2)
-    const [nodeId] = at(bench).replicas
-    const led = all(bench).filter(({ leader }) => leader === nodeId)
+    const bench = createCluster(4, FOUR_BROKERS, 2)
+    const [nodeId] = partitionAt(bench).replicas
+    const led = allPartitions(bench).filter(({ leader }) => leader === nodeId)
     const reply = bench.submit({ kind: 'leave-leads', nodeId })
     const moves = led.map(({ partition, replicas }) => ({ topic: 't', partition, from: nodeId, to: replicas[1] }))
     expect(reply).toEqual({ kind: 'leaders-balanced', moves, left: 0 })
-    expect(all(bench).filter(({ leader }) => leader === nodeId)).toEqual([])
+    expect(allPartitions(bench).filter(({ leader }) => leader === nodeId)).toEqual([])
     expect(bench.submit({ kind: 'leave-leads', nodeId })).toEqual({ kind: 'leaders-balanced', moves: [], left: 0 })
   })
 
   test('recover-partition makes a live replica the leader and only ISR member of an offline partition', () => {
-    const bench = cluster()
+    const bench = createCluster()
     bench.submit({ kind: 'alter-topic', name: 't', config: { minInSyncReplicas: 1 } })
-    const [a, b] = at(bench).replicas
-    caughtUp(bench, [a])
-    const recover = { kind: 'recover-partition', ...on, nodeId: b, acceptDataLoss: true } as const
+    const [a, b] = partitionAt(bench).replicas
+    reportIsr(bench, [a])
+    const recover = { kind: 'recover-partition', ...FIRST_PARTITION, nodeId: b, acceptDataLoss: true } as const
     expect(bench.submit(recover)).toMatchObject({ why: 'has-leader', nodeIds: [a] })
     fence(bench, a)
-    expect(at(bench)).toMatchObject({ leader: null, isr: [], elr: [a] })
-    expect(bench.submit({ ...recover, nodeId: outsiderOf(bench) })).toMatchObject({ why: 'unknown-broker' })
+    expect(partitionAt(bench)).toMatchObject({ leader: null, isr: [], elr: [a] })
+    expect(bench.submit({ ...recover, nodeId: findBrokerWithoutReplica(bench) })).toMatchObject({
+      why: 'unknown-broker',
+    })
     expect(bench.submit({ ...recover, nodeId: a })).toMatchObject({ why: 'fenced-broker' })
     bench.submit(recover)
-    expect(at(bench)).toMatchObject({ leader: b, isr: [b], elr: [], lastKnownLeader: null })
+    expect(partitionAt(bench)).toMatchObject({ leader: b, isr: [b], elr: [], lastKnownLeader: null })
     bench.join(a)
-    expect(at(bench).leader).toBe(b)
+    expect(partitionAt(bench).leader).toBe(b)
   })
 })
 
 group('replica balancing', () => {
   test('balance-replicas spreads replicas evenly onto a new broker and skips partitions that are already moving', () => {
-    const bench = cluster(40, [null, null, null])
+    const bench = createCluster(40, [null, null, null])
     bench.join(4)
     const held = (): number[] =>
       [1, 2, 3, 4].map(
-        (id) => all(bench).filter((one) => one.replicas.includes(id) && !one.removing.includes(id)).length,
+        (id) => allPartitions(bench).filter((one) => one.replicas.includes(id) && !one.removing.includes(id)).length,
       )
     const plan = bench.submit({ kind: 'balance-replicas', isDryRun: true })
     expect(held()).toEqual([40, 40, 40, 0])
     expect(bench.submit({ kind: 'balance-replicas', isDryRun: false })).toEqual(plan)
     expect(held()).toEqual([30, 30, 30, 30])
     expect(bench.submit({ kind: 'balance-replicas', isDryRun: false })).toMatchObject({ moves: [], left: 0 })
-    for (const { partition, replicas, isr } of all(bench)) {
+    for (const { partition, replicas, isr } of allPartitions(bench)) {
       expect(isr.length).toBe(3)
-      caughtUp(bench, replicas, partition)
+      reportIsr(bench, replicas, partition)
     }
-    expect(all(bench).every(({ replicas, isr }) => replicas.length === 3 && isr.length === 3)).toBe(true)
-    const leads = [1, 2, 3, 4].map((id) => all(bench).filter(({ replicas }) => replicas[0] === id).length)
+    expect(allPartitions(bench).every(({ replicas, isr }) => replicas.length === 3 && isr.length === 3)).toBe(true)
+    const leads = [1, 2, 3, 4].map((id) => allPartitions(bench).filter(({ replicas }) => replicas[0] === id).length)
     expect(leads).toEqual([10, 10, 10, 10])
   })
 
   test('balance-replicas keeps the replicas of a partition on different racks', () => {
-    const bench = new ClusterBench({}, ['a', 'b'])
+    const bench = new ClusterMachineRig({}, ['a', 'b'])
     bench.put({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })
     bench.submit({ kind: 'create-topic', name: 't', partitions: 8, replicationFactor: 2 })
     bench.join(3, 'a')
     bench.submit({ kind: 'balance-replicas', isDryRun: false })
-    for (const { replicas, removing } of all(bench)) {
+    for (const { replicas, removing } of allPartitions(bench)) {
       const kept = replicas.filter((id) => !removing.includes(id))
       expect([kept.includes(2), kept.length]).toEqual([true, 2])
     }
@@ -288,7 +310,7 @@ group('replica balancing', () => {
 
 group('draining a broker', () => {
   test('a topic created during a drain gets a replica on the broker once the drain is undone', () => {
-    const bench = cluster(1, [null, null, null], 1)
+    const bench = createCluster(1, [null, null, null], 1)
     bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'replicas' })
     bench.submit({ kind: 'create-topic', name: 'late' })
     const replicas = (): readonly number[] => bench.image.topicNamed('late')!.partitions[0].replicas
@@ -300,12 +322,12 @@ group('draining a broker', () => {
   })
 
   test('a drain moves all leaderships in one record, and the broker regains none until the drain is undone', () => {
-    const bench = cluster(9)
+    const bench = createCluster(9)
     const records = bench.log.length
     bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'leaders' })
     expect(bench.log.length).toBe(records + 1)
-    expect(all(bench).some(({ leader }) => leader === 2)).toBe(false)
-    expect(all(bench).some(({ isr }) => isr.includes(2))).toBe(true)
+    expect(allPartitions(bench).some(({ leader }) => leader === 2)).toBe(false)
+    expect(allPartitions(bench).some(({ isr }) => isr.includes(2))).toBe(true)
     bench.submit({ kind: 'balance-leaders', isDryRun: false })
     for (const nodeId of [1, 3]) fence(bench, nodeId)
     for (const nodeId of [1, 3]) bench.join(nodeId)
@@ -313,32 +335,32 @@ group('draining a broker', () => {
     expect(bench.image.topicNamed('new')!.partitions.some(({ leader }) => leader === 2)).toBe(false)
     bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'none' })
     bench.submit({ kind: 'balance-leaders', isDryRun: false })
-    const { isr, leader } = all(bench).find(({ replicas }) => replicas[0] === 2)!
+    const { isr, leader } = allPartitions(bench).find(({ replicas }) => replicas[0] === 2)!
     expect(isr.includes(2) ? leader : 2).toBe(2)
   })
 
   test('a drained broker becomes the leader if no other replica can lead', () => {
-    const bench = cluster(1, [null, null], 2)
-    const [a, b] = at(bench).replicas
+    const bench = createCluster(1, [null, null], 2)
+    const [a, b] = partitionAt(bench).replicas
     bench.submit({ kind: 'drain-broker', nodeId: a, drains: 'leaders' })
-    expect(at(bench).leader).toBe(b)
+    expect(partitionAt(bench).leader).toBe(b)
     fence(bench, b)
-    expect(at(bench).leader).toBe(a)
+    expect(partitionAt(bench).leader).toBe(a)
   })
 
   test('a replica drain moves at most 16 partitions at a time, after which the fenced broker can be forgotten', () => {
-    const bench = cluster(40)
+    const bench = createCluster(40)
     bench.submit({ kind: 'drain-broker', nodeId: 4, drains: 'replicas' })
     let most = 0
-    for (let step = 0; step < 200 && all(bench).some(({ replicas }) => replicas.includes(4)); step++) {
+    for (let step = 0; step < 200 && allPartitions(bench).some(({ replicas }) => replicas.includes(4)); step++) {
       bench.fire('drain/4')
-      const moving = all(bench).filter(({ removing }) => removing.length > 0)
+      const moving = allPartitions(bench).filter(({ removing }) => removing.length > 0)
       most = Math.max(most, moving.length)
-      for (const { partition, replicas } of moving.slice(0, 5)) caughtUp(bench, replicas, partition)
+      for (const { partition, replicas } of moving.slice(0, 5)) reportIsr(bench, replicas, partition)
     }
     expect(most).toBeGreaterThan(1)
     expect(most).toBeLessThanOrEqual(16)
-    for (const { replicas, isr } of all(bench)) {
+    for (const { replicas, isr } of allPartitions(bench)) {
       expect(new Set(replicas)).toEqual(new Set([1, 2, 3]))
       expect(isr.length).toBe(3)
     }
@@ -356,7 +378,7 @@ group('draining a broker', () => {
   })
 
   test('rejects a drain if the replicas have no destination or the broker is unknown', () => {
-    const bench = cluster(1, [null, null, null])
+    const bench = createCluster(1, [null, null, null])
     expect(bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'replicas' })).toMatchObject({
       why: 'no-room',
       partitions: [{ topic: 't', partition: 0 }],
@@ -368,25 +390,27 @@ group('draining a broker', () => {
   })
 
   test('rejects a drain of the last live broker that is not drained', () => {
-    const bench = cluster(1, [null, null, null], 1)
+    const bench = createCluster(1, [null, null, null], 1)
     fence(bench, 3)
     expect(bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'leaders' })).toMatchObject({ kind: 'draining' })
-    const before = describe(bench.image)
+    const before = serializeClusterImage(bench.image)
     for (const drains of ['leaders', 'replicas'] as const) {
       expect(bench.submit({ kind: 'drain-broker', nodeId: 1, drains })).toMatchObject({
         why: 'no-room',
         partitions: [],
       })
     }
-    expect(describe(bench.image)).toBe(before)
+    expect(serializeClusterImage(bench.image)).toBe(before)
   })
 
   test('a drain survives a broker restart and a snapshot', () => {
-    const bench = cluster()
+    const bench = createCluster()
     bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'replicas' })
     bench.join(2)
     expect(bench.image.broker(2)!.drains).toBe('replicas')
-    expect(describe(bench.replayed(bench.machine.snapshot()).view())).toBe(describe(bench.image))
+    expect(serializeClusterImage(bench.replayed(bench.machine.snapshot()).view())).toBe(
+      serializeClusterImage(bench.image),
+    )
   })
 })
 
@@ -394,56 +418,57 @@ group('forgetting a broker', () => {
   const forget = { kind: 'forget-broker', nodeId: 3, isLost: true, acceptDataLoss: false } as const
 
   test('forget-broker rejects a broker with replicas unless isLost is set, in which case the replicas are replaced', () => {
-    const bench = cluster(4)
+    const bench = createCluster(4)
     fence(bench, 3)
-    const holds = all(bench).filter(({ replicas }) => replicas.includes(3)).length
+    const holds = allPartitions(bench).filter(({ replicas }) => replicas.includes(3)).length
     const refused = bench.submit({ ...forget, isLost: false })
     expect(refused).toMatchObject({ why: 'holds-replicas' })
     expect(refused.kind === 'operation-refused' && refused.partitions.length).toBe(holds)
     expect(bench.submit(forget)).toEqual({ kind: 'forgotten', nodeId: 3, left: 0 })
-    for (const { replicas, isr, leader } of all(bench)) {
+    for (const { replicas, isr, leader } of allPartitions(bench)) {
       expect([...replicas, ...isr, leader]).not.toContain(3)
       expect(leader).not.toBeNull()
     }
     bench.fire('grow-replicas')
-    for (const { replicas } of all(bench)) expect(new Set(replicas)).toEqual(new Set([1, 2, 4]))
+    for (const { replicas } of allPartitions(bench)) expect(new Set(replicas)).toEqual(new Set([1, 2, 4]))
   })
 
   test('forgetting the broker with the last good replica requires acceptDataLoss and reassigns the partition', () => {
-    const bench = cluster(1, [null, null, null], 1)
-    const [only] = at(bench).replicas
+    const bench = createCluster(1, [null, null, null], 1)
+    const [only] = partitionAt(bench).replicas
     fence(bench, only)
     expect(bench.submit({ ...forget, nodeId: only })).toMatchObject({
       why: 'last-replica',
       partitions: [{ topic: 't', partition: 0 }],
     })
     expect(bench.submit({ ...forget, nodeId: only, acceptDataLoss: true })).toMatchObject({ kind: 'forgotten' })
-    expect(at(bench).replicas).not.toContain(only)
-    expect(at(bench).leader).toBe(at(bench).replicas[0])
+    expect(partitionAt(bench).replicas).not.toContain(only)
+    expect(partitionAt(bench).leader).toBe(partitionAt(bench).replicas[0])
   })
 
   test('forgetting the target of a reassignment leaves the partition on its current replicas', () => {
-    const bench = cluster(1, FOUR, 2)
-    const [a, b] = at(bench).replicas
-    const to = outsiderOf(bench)
-    caughtUp(bench, [a])
-    bench.submit({ kind: 'reassign-partition', ...on, replicas: [to] })
-    expect(at(bench)).toMatchObject({ adding: [to], removing: [a, b], isr: [a] })
+    const bench = createCluster(1, FOUR_BROKERS, 2)
+    const [a, b] = partitionAt(bench).replicas
+    const to = findBrokerWithoutReplica(bench)
+    reportIsr(bench, [a])
+    bench.submit({ kind: 'reassign-partition', ...FIRST_PARTITION, replicas: [to] })
+    expect(partitionAt(bench)).toMatchObject({ adding: [to], removing: [a, b], isr: [a] })
     fence(bench, to)
     bench.submit({ ...forget, nodeId: to })
-    caughtUp(bench, [a, b])
-    expect(at(bench)).toMatchObject({ replicas: [a, b], removing: [], isr: [a, b], leader: a })
+    reportIsr(bench, [a, b])
+    expect(partitionAt(bench)).toMatchObject({ replicas: [a, b], removing: [], isr: [a, b], leader: a })
   })
 
   test('forgetting a broker assigns its unreplicated partitions to a drained broker if no other is available', () => {
-    const bench = cluster(2, [null, null], 1)
+    const bench = createCluster(2, [null, null], 1)
     bench.submit({ kind: 'drain-broker', nodeId: 1, drains: 'replicas' })
     fence(bench, 2)
     bench.submit({ ...forget, nodeId: 2, acceptDataLoss: true })
-    for (const partition of all(bench)) expect(partition).toMatchObject({ replicas: [1], isr: [1], leader: 1 })
+    for (const partition of allPartitions(bench))
+      expect(partition).toMatchObject({ replicas: [1], isr: [1], leader: 1 })
   })
 
   test('forget-broker rejects an unknown broker', () => {
-    expect(cluster().submit({ ...forget, nodeId: 9 })).toMatchObject({ why: 'unknown-broker' })
+    expect(createCluster().submit({ ...forget, nodeId: 9 })).toMatchObject({ why: 'unknown-broker' })
   })
 })

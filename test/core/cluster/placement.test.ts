@@ -2,16 +2,17 @@
 
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { placeReplicas, ringOf, type Site } from '../../../src/core/cluster/placement/placement.ts'
+import { placeReplicas, interleaveByRack, type BrokerLocation } from '../../../src/core/cluster/placement/placement.ts'
 
 const rack = fc.constantFrom(null, 'a', 'b', 'c')
-const sites = fc
+const brokersArbitrary = fc
   .array(rack, { minLength: 1, maxLength: 9 })
-  .map((racks) => racks.map((name, i): Site => ({ nodeId: i * 3 + 1, rack: name })))
-const factor = fc.integer({ min: 1, max: 7 })
+  .map((racks) => racks.map((name, i): BrokerLocation => ({ nodeId: i * 3 + 1, rack: name })))
+const replicationFactorArbitrary = fc.integer({ min: 1, max: 7 })
 
-const rackOf = (all: readonly Site[], nodeId: number): string | null => all.find((s) => s.nodeId === nodeId)!.rack
-function spread(counts: Map<unknown, number>): number {
+const rackOf = (all: readonly BrokerLocation[], nodeId: number): string | null =>
+  all.find((s) => s.nodeId === nodeId)!.rack
+function countSpread(counts: Map<unknown, number>): number {
   return Math.max(...counts.values()) - Math.min(...counts.values())
 }
 
@@ -24,8 +25,8 @@ function tally<Key>(keys: Iterable<Key>, from: Iterable<Key>): Map<Key, number> 
 describe('replica placement', () => {
   test('places replicas on distinct live brokers, up to the replication factor or the broker count', () => {
     fc.assert(
-      fc.property(sites, factor, fc.nat(5_000), (all, wanted, turn) => {
-        const replicas = placeReplicas(ringOf(all), wanted, turn)
+      fc.property(brokersArbitrary, replicationFactorArbitrary, fc.nat(5_000), (all, wanted, turn) => {
+        const replicas = placeReplicas(interleaveByRack(all), wanted, turn)
         expect(replicas).toHaveLength(Math.min(wanted, all.length))
         expect(new Set(replicas).size).toBe(replicas.length)
         expect(all.map(({ nodeId }) => nodeId)).toEqual(expect.arrayContaining(replicas))
@@ -35,8 +36,8 @@ describe('replica placement', () => {
 
   test('spreads replicas over as many racks as possible, and evenly over racks that have unused brokers', () => {
     fc.assert(
-      fc.property(sites, factor, fc.nat(5_000), (all, wanted, turn) => {
-        const replicas = placeReplicas(ringOf(all), wanted, turn)
+      fc.property(brokersArbitrary, replicationFactorArbitrary, fc.nat(5_000), (all, wanted, turn) => {
+        const replicas = placeReplicas(interleaveByRack(all), wanted, turn)
         const racks = new Set(all.map((site) => site.rack))
         const held = tally(
           replicas.map((nodeId) => rackOf(all, nodeId)),
@@ -53,43 +54,57 @@ describe('replica placement', () => {
 
   test('spreads leaders evenly over all brokers from any starting position', () => {
     fc.assert(
-      fc.property(sites, factor, fc.nat(500), fc.integer({ min: 1, max: 60 }), (all, wanted, first, count) => {
-        const ring = ringOf(all)
-        const leaders = Array.from({ length: count }, (_, i) => placeReplicas(ring, wanted, first + i)[0])
-        const counts = tally(
-          leaders,
-          all.map(({ nodeId }) => nodeId),
-        )
-        expect(spread(counts)).toBeLessThanOrEqual(1)
-      }),
+      fc.property(
+        brokersArbitrary,
+        replicationFactorArbitrary,
+        fc.nat(500),
+        fc.integer({ min: 1, max: 60 }),
+        (all, wanted, first, count) => {
+          const ring = interleaveByRack(all)
+          const leaders = Array.from({ length: count }, (_, i) => placeReplicas(ring, wanted, first + i)[0])
+          const counts = tally(
+            leaders,
+            all.map(({ nodeId }) => nodeId),
+          )
+          expect(countSpread(counts)).toBeLessThanOrEqual(1)
+        },
+      ),
     )
   })
 
   test.each([2, 3, 4, 5, 6])('gives each of %p brokers the same number of replicas over a full rotation', (count) => {
-    const all = Array.from({ length: count }, (_, i): Site => ({ nodeId: i + 1, rack: null }))
+    const all = Array.from({ length: count }, (_, i): BrokerLocation => ({ nodeId: i + 1, rack: null }))
     for (let wanted = 1; wanted <= count; wanted++) {
-      const held = Array.from({ length: count * (count - 1) }, (_, turn) => placeReplicas(ringOf(all), wanted, turn))
+      const held = Array.from({ length: count * (count - 1) }, (_, turn) =>
+        placeReplicas(interleaveByRack(all), wanted, turn),
+      )
       const counts = tally(
         held.flat(),
         all.map(({ nodeId }) => nodeId),
       )
-      expect(spread(counts)).toBe(0)
+      expect(countSpread(counts)).toBe(0)
     }
   })
 
   test('keeps the existing replicas and their order when adding replicas', () => {
     fc.assert(
-      fc.property(sites, factor, fc.nat(500), fc.nat(500), (all, wanted, turn, later) => {
-        const before = placeReplicas(ringOf(all.slice(0, Math.ceil(all.length / 2))), wanted, turn)
-        const after = placeReplicas(ringOf(all), wanted, later, before)
-        expect(after.slice(0, before.length)).toEqual(before)
-        expect(after).toHaveLength(Math.max(before.length, Math.min(wanted, all.length)))
-        expect(new Set(after).size).toBe(after.length)
-      }),
+      fc.property(
+        brokersArbitrary,
+        replicationFactorArbitrary,
+        fc.nat(500),
+        fc.nat(500),
+        (all, wanted, turn, later) => {
+          const before = placeReplicas(interleaveByRack(all.slice(0, Math.ceil(all.length / 2))), wanted, turn)
+          const after = placeReplicas(interleaveByRack(all), wanted, later, before)
+          expect(after.slice(0, before.length)).toEqual(before)
+          expect(after).toHaveLength(Math.max(before.length, Math.min(wanted, all.length)))
+          expect(new Set(after).size).toBe(after.length)
+        },
+      ),
     )
   })
 
   test('returns no replicas if there are no brokers', () => {
-    expect(placeReplicas(ringOf([]), 3, 7)).toEqual([])
+    expect(placeReplicas(interleaveByRack([]), 3, 7)).toEqual([])
   })
 })

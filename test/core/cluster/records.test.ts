@@ -1,13 +1,13 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { type ClusterRecord, clusterRecords } from '../../../src/core/cluster/index.ts'
-import { UnreadableRecord } from '../../../src/core/machine/index.ts'
+import { type ClusterRecord, clusterRecordCodec } from '../../../src/core/cluster/index.ts'
+import { UnreadableRecordError } from '../../../src/core/machine/index.ts'
 
 const encoder = new TextEncoder()
 const ID = 'abcdefghijklmnopqrst'
 
 /** Records in their persisted form. Every later version must be able to decode them. */
-const STORED: [string, string][] = [
+const STORED_RECORDS: [string, string][] = [
   [
     'topic-created',
     `{"kind":"topic-created","id":"${ID}","name":"orders","partitionCount":4,"replicationFactor":3,"config":{"retentionMs":-1,"flush":"os"},"createdAt":1790000000000}`,
@@ -55,10 +55,10 @@ const STORED: [string, string][] = [
 ]
 
 describe('metadata log record codec', () => {
-  test.each(STORED)('a stored %s record decodes and encodes to the same bytes', (kind, text) => {
-    const record = clusterRecords.decode(encoder.encode(text))
+  test.each(STORED_RECORDS)('a stored %s record decodes and encodes to the same bytes', (kind, text) => {
+    const record = clusterRecordCodec.decode(encoder.encode(text))
     expect(record.kind).toBe(kind as ClusterRecord['kind'])
-    expect(new TextDecoder().decode(clusterRecords.encode(record))).toBe(text)
+    expect(new TextDecoder().decode(clusterRecordCodec.encode(record))).toBe(text)
   })
 
   test.each([
@@ -69,17 +69,17 @@ describe('metadata log record codec', () => {
     ['an unknown kind', '{"kind":"topic-frozen","id":"abcdefghijklmnopqrst"}'],
     ['a kind of the prototype', '{"kind":"toString"}'],
     ['a missing field', '{"kind":"topic-deleted","id":"abcdefghijklmnopqrst","name":"orders"}'],
-    ['a bad id', STORED[2][1].replace(ID, '../../etc/passwd')],
-    ['a bad name', STORED[3][1].replace('orders', 'a/b')],
-    ['an unknown setting', STORED[1][1].replace('compression', 'encryption')],
-    ['an unknown choice', STORED[1][1].replace('zstd', 'lz4')],
-    ['a number that is text', STORED[2][1].replace('8', '"8"')],
-    ['a partition on no broker', STORED[5][1].replace('[2]', '[]')],
-    ['a negative leader id', STORED[6][1].replace('null', '-1')],
-    ['a node id that is a string', STORED[6][1].replace('[1,2]', '[1,"2"]')],
-    ['a rack that is a number', STORED[7][1].replace('null', '7')],
+    ['a bad id', STORED_RECORDS[2][1].replace(ID, '../../etc/passwd')],
+    ['a bad name', STORED_RECORDS[3][1].replace('orders', 'a/b')],
+    ['an unknown setting', STORED_RECORDS[1][1].replace('compression', 'encryption')],
+    ['an unknown choice', STORED_RECORDS[1][1].replace('zstd', 'lz4')],
+    ['a number that is text', STORED_RECORDS[2][1].replace('8', '"8"')],
+    ['a partition on no broker', STORED_RECORDS[5][1].replace('[2]', '[]')],
+    ['a negative leader id', STORED_RECORDS[6][1].replace('null', '-1')],
+    ['a node id that is a string', STORED_RECORDS[6][1].replace('[1,2]', '[1,"2"]')],
+    ['a rack that is a number', STORED_RECORDS[7][1].replace('null', '7')],
   ])('decoding throws UnreadableRecord for invalid input: %s', (_, text) => {
-    expect(() => clusterRecords.decode(encoder.encode(text))).toThrow(UnreadableRecord)
+    expect(() => clusterRecordCodec.decode(encoder.encode(text))).toThrow(UnreadableRecordError)
   })
 
   test('decoding arbitrary bytes either succeeds or throws UnreadableRecord', () => {
@@ -91,9 +91,9 @@ describe('metadata log record codec', () => {
         ),
         (bytes) => {
           try {
-            clusterRecords.decode(bytes)
+            clusterRecordCodec.decode(bytes)
           } catch (error) {
-            expect(error).toBeInstanceOf(UnreadableRecord)
+            expect(error).toBeInstanceOf(UnreadableRecordError)
           }
         },
       ),

@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'bun:test'
-import { type Plant, plant } from '../../../src/core/base/index.ts'
+import { type InjectedBug, injectBug } from '../../../src/core/base/index.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { ReplicationModel } from './replication-model.ts'
 
 const STEPS = 600
 const SEEDS = 150
 
-function run(seed: number): ReplicationModel {
+function runModel(seed: number): ReplicationModel {
   const model = new ReplicationModel(new SimRandom(seed, 'replication-model'))
   for (let i = 0; i < STEPS; i++) model.step()
   return model
@@ -17,7 +17,7 @@ describe('ISR changes and elections with delayed, lost and duplicated messages',
     let elections = 0
     let committed = 0
     for (let seed = 1; seed <= SEEDS; seed++) {
-      const model = run(seed)
+      const model = runModel(seed)
       model.settle()
       elections += model.elections
       committed += model.committed
@@ -34,16 +34,16 @@ describe('ISR changes and elections with delayed, lost and duplicated messages',
    * Each injected bug is paired with a seed that detects it. Accepting an old epoch has an effect in only one run of a
    * thousand, because other checks also guard against it.
    */
-  test.each<[Plant, number]>([
+  test.each<[InjectedBug, number]>([
     ['accept-old-partition-epoch', 1_237],
     ['elect-out-of-sync', 5],
     ['drop-last-copy', 11],
   ])('the model detects the injected bug %s', (mistake, seed) => {
-    plant(mistake)
+    injectBug(mistake)
     try {
-      expect(() => run(seed)).toThrow()
+      expect(() => runModel(seed)).toThrow()
     } finally {
-      plant(null)
+      injectBug(null)
     }
   })
 })

@@ -6,24 +6,24 @@
 // computed over the maximal ISR and does not advance below the minimum ISR size. Any data loss that the model finds is
 // therefore caused by a decision of the state machine.
 
-import { topicIdOf } from '../../../src/core/base/index.ts'
+import { topicIdFromRandomBytes } from '../../../src/core/base/index.ts'
 import {
   type AlterPartition,
   type ClusterCommand,
   type ClusterImage,
   ClusterMachine,
   type ClusterReply,
-  isCountedOn,
+  isEligibleReplica,
   minInSyncReplicas,
   type PartitionImage,
   ProducerIdPrefix,
 } from '../../../src/core/cluster/index.ts'
 import type { SimRandom } from '../../sim/random.ts'
 
-const BROKERS = [1, 2, 3, 4]
+const BROKER_IDS = [1, 2, 3, 4]
 
 /** The state that a broker keeps while it is the leader. */
-interface Lead {
+interface LeaderState {
   readonly leaderEpoch: number
   /** The log end offset when the broker became the leader. */
   readonly epochStart: number
@@ -35,7 +35,7 @@ interface Lead {
   maximal: readonly number[]
 }
 
-class Broker {
+class ModelBroker {
   log: number[] = []
   isUp = false
   isDamaged = false
@@ -43,7 +43,7 @@ class Broker {
   /** Number of metadata changes that the broker has applied. */
   seen = 0
   watermark = 0
-  lead: Lead | null = null
+  lead: LeaderState | null = null
 
   constructor(readonly nodeId: number) {}
 }
@@ -52,7 +52,7 @@ export class ReplicationModel {
   readonly #random: SimRandom
   readonly #machine: ClusterMachine
   readonly #images: ClusterImage[]
-  readonly #brokers = new Map(BROKERS.map((nodeId) => [nodeId, new Broker(nodeId)]))
+  readonly #brokers = new Map(BROKER_IDS.map((nodeId) => [nodeId, new ModelBroker(nodeId)]))
   /** ISR proposals in flight. */
   readonly #proposals: AlterPartition[] = []
   /** Every value that any leader has committed, in log order. */
@@ -70,12 +70,12 @@ export class ReplicationModel {
     this.#machine = new ClusterMachine({
       nodeId: 0,
       defaults: { partitions: 1, replicationFactor: 3, config: {} },
-      newTopicId: () => topicIdOf(new Uint8Array(20).fill(ids++)),
+      newTopicId: () => topicIdFromRandomBytes(new Uint8Array(20).fill(ids++)),
       producerIdPrefix: new ProducerIdPrefix(() => 0),
     })
     this.#images = [this.#machine.view()]
     this.#machine.apply({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })
-    for (const nodeId of random.chance(0.5) ? BROKERS : BROKERS.slice(0, 2)) this.#restart(this.#broker(nodeId))
+    for (const nodeId of random.chance(0.5) ? BROKER_IDS : BROKER_IDS.slice(0, 2)) this.#restart(this.#broker(nodeId))
     this.#submit({
       kind: 'create-topic',
       name: 't',
@@ -91,7 +91,7 @@ export class ReplicationModel {
   /** Performs one random event. Throws if an invariant is violated. */
   step(): void {
     const random = this.#random
-    const broker = this.#broker(random.pick(BROKERS))
+    const broker = this.#broker(random.pick(BROKER_IDS))
     const roll = random.int(0, 99)
     if (!broker.isUp) {
       if (roll < 50) this.#restart(broker)
@@ -142,7 +142,7 @@ export class ReplicationModel {
     return this.#present
   }
 
-  #broker(nodeId: number): Broker {
+  #broker(nodeId: number): ModelBroker {
     return this.#brokers.get(nodeId)!
   }
 
@@ -182,7 +182,7 @@ export class ReplicationModel {
   }
 
   /** Applies the next metadata change on the broker and updates its role. */
-  #see(broker: Broker): void {
+  #see(broker: ModelBroker): void {
     if (broker.seen >= this.#images.length - 1) return
     const partition = partitionIn(this.#images[++broker.seen])
     if (partition === null) return
@@ -210,7 +210,7 @@ export class ReplicationModel {
     this.#advance(broker)
   }
 
-  #write(broker: Broker): void {
+  #write(broker: ModelBroker): void {
     if (broker.lead === null || broker.isDamaged) return
     broker.log.push(++this.#values)
     this.#advance(broker)
@@ -219,7 +219,7 @@ export class ReplicationModel {
   /**
    * The follower truncates entries that the leader lacks, reports its log end offset and copies some missing entries.
    */
-  #fetch(follower: Broker): void {
+  #fetch(follower: ModelBroker): void {
     const view = partitionIn(this.#images[follower.seen])
     if (
       view === null ||
@@ -241,7 +241,7 @@ export class ReplicationModel {
     follower.log.push(...leader.log.slice(end, end + 1 + this.#random.int(0, 2)))
   }
 
-  #advance(broker: Broker): void {
+  #advance(broker: ModelBroker): void {
     const { lead, nodeId } = broker
     if (lead === null || broker.isDamaged) return
     const image = this.#images[broker.seen]
@@ -255,7 +255,7 @@ export class ReplicationModel {
   }
 
   /** Proposes to add or remove one ISR member, based on the leader's own state. */
-  #propose(broker: Broker, mayShrink = true): void {
+  #propose(broker: ModelBroker, mayShrink = true): void {
     const { lead, nodeId } = broker
     if (lead === null || broker.isDamaged) return
     const view = partitionIn(this.#images[broker.seen])!
@@ -282,7 +282,7 @@ export class ReplicationModel {
     })
   }
 
-  #knownEpoch(leader: Broker, nodeId: number): number {
+  #knownEpoch(leader: ModelBroker, nodeId: number): number {
     return leader.lead!.followers.get(nodeId)?.brokerEpoch ?? this.#images[leader.seen].broker(nodeId)?.brokerEpoch ?? 0
   }
 
@@ -295,7 +295,7 @@ export class ReplicationModel {
     this.#submit(proposal)
   }
 
-  #beat(broker: Broker): void {
+  #beat(broker: ModelBroker): void {
     const { nodeId, brokerEpoch } = broker
     const image = this.#images[broker.seen]
     const isCaughtUp = image.broker(nodeId)?.brokerEpoch === brokerEpoch
@@ -304,7 +304,7 @@ export class ReplicationModel {
     this.#submit({ kind: 'broker-heartbeat', nodeId, brokerEpoch, isCaughtUp, isStopping: false, damaged })
   }
 
-  #restart(broker: Broker): void {
+  #restart(broker: ModelBroker): void {
     broker.isUp = true
     broker.lead = null
     const reply = this.#submit({
@@ -322,16 +322,16 @@ export class ReplicationModel {
     // A replica is rebuilt only under a new broker epoch, which invalidates the leader's state and proposals for the
     // old one.
     const partition = partitionIn(this.#machine.view())
-    if (broker.isDamaged && partition !== null) broker.isDamaged = isCountedOn(partition, broker.nodeId)
+    if (broker.isDamaged && partition !== null) broker.isDamaged = isEligibleReplica(partition, broker.nodeId)
     if (this.#machine.view().topicNamed('t') === null) this.#beatFirst(broker)
   }
 
   /** Unfences a broker immediately. Used before the topic exists. */
-  #beatFirst({ nodeId, brokerEpoch }: Broker): void {
+  #beatFirst({ nodeId, brokerEpoch }: ModelBroker): void {
     this.#submit({ kind: 'broker-heartbeat', nodeId, brokerEpoch, isCaughtUp: true, isStopping: false })
   }
 
-  #crash(broker: Broker): void {
+  #crash(broker: ModelBroker): void {
     broker.isUp = false
     broker.lead = null
   }
@@ -340,7 +340,7 @@ export class ReplicationModel {
    * Erases the broker's disk, but only if another ISR or ELR member has all committed values. No cluster survives the
    * loss of every copy.
    */
-  #loseDisk(broker: Broker): void {
+  #loseDisk(broker: ModelBroker): void {
     const holders = [...this.#brokers.values()].filter(
       ({ log, isDamaged, nodeId }) =>
         nodeId !== broker.nodeId && !isDamaged && this.#committed.every((value, i) => log[i] === value),
@@ -362,13 +362,13 @@ export class ReplicationModel {
     // copy.
     if ([...this.#brokers.values()].some(({ isDamaged }) => isDamaged)) return
     const random = this.#random
-    const nodeId = random.pick(BROKERS)
+    const nodeId = random.pick(BROKER_IDS)
     const on = { name: 't', partition: 0 }
     switch (this.#isOperated ? random.int(0, 4) : 0) {
       case 0:
         return void this.#submit({ kind: 'alter-topic', name: 't', config: { minInSyncReplicas: random.pick([1, 2]) } })
       case 1: {
-        const replicas = BROKERS.filter((id) => id !== nodeId).sort(() => random.int(0, 2) - 1)
+        const replicas = BROKER_IDS.filter((id) => id !== nodeId).sort(() => random.int(0, 2) - 1)
         return void this.#submit({ kind: 'reassign-partition', ...on, replicas: random.chance(0.2) ? null : replicas })
       }
       case 2:

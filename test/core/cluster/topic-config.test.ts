@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import {
   checkTopicConfig,
-  minInSyncReplicasInForce,
+  effectiveMinInSyncReplicas,
   resolveTopicConfig,
   TOPIC_CONFIG_KEYS,
   TOPIC_SETTINGS,
@@ -48,8 +48,8 @@ test('a topic setting overrides the broker setting, which overrides the default'
 })
 
 test('the default minInSyncReplicas is capped at the replica count, but an explicit value is not', () => {
-  expect(minInSyncReplicasInForce(resolveTopicConfig({}), 1)).toBe(1)
-  expect(minInSyncReplicasInForce(resolveTopicConfig({}), 3)).toBe(2)
-  expect(minInSyncReplicasInForce(resolveTopicConfig({ minInSyncReplicas: 2 }), 1)).toBe(2)
-  expect(minInSyncReplicasInForce(resolveTopicConfig({}, { minInSyncReplicas: 2 }), 1)).toBe(2)
+  expect(effectiveMinInSyncReplicas(resolveTopicConfig({}), 1)).toBe(1)
+  expect(effectiveMinInSyncReplicas(resolveTopicConfig({}), 3)).toBe(2)
+  expect(effectiveMinInSyncReplicas(resolveTopicConfig({ minInSyncReplicas: 2 }), 1)).toBe(2)
+  expect(effectiveMinInSyncReplicas(resolveTopicConfig({}, { minInSyncReplicas: 2 }), 1)).toBe(2)
 })

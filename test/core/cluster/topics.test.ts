@@ -1,8 +1,8 @@
 import { describe as group, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { limits, topicIdOf } from '../../../src/core/base/index.ts'
+import { limits, topicIdFromRandomBytes } from '../../../src/core/base/index.ts'
 import type { ClusterCommand, ClusterReply, CreateTopic, TopicImage } from '../../../src/core/cluster/index.ts'
-import { ClusterBench, describe } from './cluster-bench.ts'
+import { ClusterMachineRig, serializeClusterImage } from './cluster-bench.ts'
 
 function topicOf(reply: ClusterReply): TopicImage {
   if (!('topic' in reply) || typeof reply.topic === 'string') throw new Error(`no topic in ${reply.kind}`)
@@ -13,7 +13,7 @@ const DAY_MS = 86_400_000
 
 group('topic creation', () => {
   test('create-topic stores the given settings and uses defaults for the rest', () => {
-    const bench = new ClusterBench({ partitions: 2 })
+    const bench = new ClusterMachineRig({ partitions: 2 })
     const reply = bench.submit({ kind: 'create-topic', name: 'orders', config: { retentionMs: DAY_MS } })
     expect(reply).toEqual({
       kind: 'created',
@@ -56,7 +56,7 @@ group('topic creation', () => {
   test.each(repeats)(
     'a repeated create-topic writes nothing and reports any difference when given: %s',
     (_, again, expected) => {
-      const bench = new ClusterBench()
+      const bench = new ClusterMachineRig()
       const topic = topicOf(bench.submit({ kind: 'create-topic', name: 't', ...given }))
       const reply = bench.submit({ kind: 'create-topic', name: 't', ...again })
       expect(bench.writes).toBe(1)
@@ -71,7 +71,7 @@ group('topic creation', () => {
   )
 
   test('a conflicting create-topic reports both the given and the existing value', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     bench.submit({ kind: 'create-topic', name: 't', partitions: 2 })
     const reply = bench.submit({ kind: 'create-topic', name: 't', partitions: 5 })
     expect(reply).toMatchObject({ differences: [{ pointer: '/partitions', given: 5, existing: 2 }] })
@@ -80,20 +80,20 @@ group('topic creation', () => {
   test.each(['', '.', '..', 'a/b', 'a\0b', 'ü', 'a b', 'x'.repeat(250)])(
     'create-topic rejects the invalid name %p',
     (name) => {
-      const bench = new ClusterBench()
+      const bench = new ClusterMachineRig()
       expect(bench.submit({ kind: 'create-topic', name })).toEqual({ kind: 'invalid-name', name })
       expect(bench.writes).toBe(0)
     },
   )
 
   test('rejects creating or deleting a topic with an internal name', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     expect(bench.submit({ kind: 'create-topic', name: '__groups' })).toMatchObject({ kind: 'internal-name' })
     expect(bench.submit({ kind: 'delete-topic', name: '__groups' })).toMatchObject({ kind: 'internal-name' })
   })
 
   test('a deleted topic cannot be auto-created for 60 seconds, but can be created explicitly', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     bench.submit({ kind: 'create-topic', name: 't' })
     bench.submit({ kind: 'delete-topic', name: 't' })
     const deletedAt = bench.nowMs
@@ -111,13 +111,13 @@ group('topic creation', () => {
   })
 
   test('auto-creation accepts an existing topic with a different partition count', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     bench.submit({ kind: 'create-topic', name: 't', partitions: 4 })
     expect(bench.submit({ kind: 'create-topic', name: 't', partitions: 1, isAuto: true }).kind).toBe('exists')
   })
 
   test('rejects create-topic once TOPICS_MAX topics exist', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     for (let i = 0; i < limits.TOPICS_MAX; i++) {
       const id = bench.options.newTopicId()
       const name = `t${i}`
@@ -185,7 +185,7 @@ group('topic field validation', () => {
     ],
   ]
   test.each(cases)('create-topic reports every invalid field and writes nothing: %s', (_, fields, expected) => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     const reply = bench.submit({ kind: 'create-topic', name: 't', ...fields })
     if (reply.kind !== 'invalid-topic') throw new Error(reply.kind)
     expect(reply.errors.map((e): [string, string] => [e.pointer, e.code])).toEqual(expected)
@@ -194,7 +194,7 @@ group('topic field validation', () => {
   })
 
   test('alter-topic rejects a minInSyncReplicas above the replication factor', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     bench.submit({ kind: 'create-topic', name: 't', replicationFactor: 1 })
     const reply = bench.submit({ kind: 'alter-topic', name: 't', config: { minInSyncReplicas: 2 } })
     expect(reply.kind).toBe('invalid-topic')
@@ -203,7 +203,7 @@ group('topic field validation', () => {
 
 group('topic changes and producer id allocation', () => {
   test('alter-topic merges settings, resets null fields to their defaults and writes nothing for a no-op', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     bench.submit({ kind: 'create-topic', name: 't', config: { retentionMs: DAY_MS, flush: 'os' } })
     const reply = bench.submit({ kind: 'alter-topic', name: 't', config: { flush: null, segmentMs: 9_000 } })
     expect(topicOf(reply).config).toEqual({ retentionMs: DAY_MS, segmentMs: 9_000 })
@@ -213,7 +213,7 @@ group('topic changes and producer id allocation', () => {
   })
 
   test('add-partitions accepts a higher or equal count and rejects a lower or excessive one', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     bench.submit({ kind: 'create-topic', name: 't', partitions: 2 })
     expect(topicOf(bench.submit({ kind: 'add-partitions', name: 't', count: 4 })).partitions).toHaveLength(4)
     expect(bench.submit({ kind: 'add-partitions', name: 't', count: 4 }).kind).toBe('grown')
@@ -226,7 +226,7 @@ group('topic changes and producer id allocation', () => {
   })
 
   test('returns unknown-topic when altering, growing or deleting a missing topic', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     const refused: ClusterReply = { kind: 'unknown-topic', name: 't' }
     expect(bench.submit({ kind: 'alter-topic', name: 't', config: {} })).toEqual(refused)
     expect(bench.submit({ kind: 'add-partitions', name: 't', count: 2 })).toEqual(refused)
@@ -234,7 +234,7 @@ group('topic changes and producer id allocation', () => {
   })
 
   test('remembers a deleted topic by id and name, and forgets it after 31 days', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     const { id } = topicOf(bench.submit({ kind: 'create-topic', name: 't' }))
     bench.submit({ kind: 'delete-topic', name: 't' })
     expect(bench.image.isDeleted(id)).toBe(true)
@@ -247,7 +247,7 @@ group('topic changes and producer id allocation', () => {
   })
 
   test('allocates producer ids in blocks that do not overlap', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     const firstId = 2 ** 40
     expect(bench.submit({ kind: 'allocate-producer-ids', count: 100 })).toEqual({
       kind: 'producer-ids',
@@ -260,7 +260,7 @@ group('topic changes and producer id allocation', () => {
   })
 
   test('allocates producer ids from an unused prefix if the current prefix is exhausted or already known', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     const start = 2 ** 40
     bench.put({ kind: 'producer-ids-allocated', nextProducerId: start + 7 })
     expect(bench.submit({ kind: 'allocate-producer-ids', count: 5 })).toMatchObject({ firstId: start + 2 ** 24 })
@@ -271,7 +271,7 @@ group('topic changes and producer id allocation', () => {
   })
 
   test('unprefixed producer ids from an earlier version stay valid, but new ids have a prefix', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     bench.put({ kind: 'producer-ids-allocated', nextProducerId: 20_000_001 })
     const reply = bench.submit({ kind: 'allocate-producer-ids', count: 1 })
     expect(reply).toMatchObject({ firstId: 2 ** 40 })
@@ -282,7 +282,7 @@ group('topic changes and producer id allocation', () => {
   test.each([-1, 0, 0.5, Number.NaN, Number.MAX_SAFE_INTEGER])(
     'clamps a request for %p producer ids to a valid block size',
     (count) => {
-      const reply = new ClusterBench().submit({ kind: 'allocate-producer-ids', count })
+      const reply = new ClusterMachineRig().submit({ kind: 'allocate-producer-ids', count })
       expect(reply).toMatchObject({ kind: 'producer-ids', count: count > 1 ? 2 ** 16 : 1 })
     },
   )
@@ -290,7 +290,7 @@ group('topic changes and producer id allocation', () => {
 
 group('internal topics', () => {
   test('creates an internal topic once, compacted and with unlimited retention, regardless of broker defaults', () => {
-    const bench = new ClusterBench({ partitions: 3, config: { flush: 'os', retentionMs: 1_000 } })
+    const bench = new ClusterMachineRig({ partitions: 3, config: { flush: 'os', retentionMs: 1_000 } })
     const reply = bench.submit({ kind: 'create-internal-topic', name: '__groups' })
     expect(reply).toMatchObject({ kind: 'created', topic: { name: '__groups', config: { flush: 'group' } } })
     const { partitions, config } = topicOf(reply)
@@ -305,7 +305,7 @@ group('internal topics', () => {
   })
 
   test('clients cannot create, alter or delete an internal topic, and topic counts and lists exclude it', () => {
-    const bench = new ClusterBench()
+    const bench = new ClusterMachineRig()
     bench.submit({ kind: 'create-internal-topic', name: '__groups' })
     bench.submit({ kind: 'create-topic', name: 'orders' })
     for (const command of [
@@ -323,8 +323,8 @@ group('internal topics', () => {
   })
 })
 
-const name = fc.constantFrom('a', 'b', 'c', '__x', 'no/name')
-const config = fc.record(
+const topicNameArbitrary = fc.constantFrom('a', 'b', 'c', '__x', 'no/name')
+const topicConfigArbitrary = fc.record(
   {
     retentionMs: fc.constantFrom(-1, 5_000, 'bad', null),
     flush: fc.constantFrom('os', 'group', null),
@@ -332,21 +332,25 @@ const config = fc.record(
   },
   { requiredKeys: [] },
 )
-const command: fc.Arbitrary<ClusterCommand> = fc.oneof(
+const commandArbitrary: fc.Arbitrary<ClusterCommand> = fc.oneof(
   fc.record({
     kind: fc.constant('create-topic' as const),
-    name,
+    name: topicNameArbitrary,
     partitions: fc.integer({ min: 0, max: 5 }),
-    config,
+    config: topicConfigArbitrary,
     isAuto: fc.boolean(),
   }),
   fc.constant({ kind: 'create-internal-topic' as const, name: '__groups' as const }),
-  fc.record({ kind: fc.constant('alter-topic' as const), name, config }),
-  fc.record({ kind: fc.constant('delete-topic' as const), name }),
-  fc.record({ kind: fc.constant('add-partitions' as const), name, count: fc.integer({ min: 0, max: 9 }) }),
+  fc.record({ kind: fc.constant('alter-topic' as const), name: topicNameArbitrary, config: topicConfigArbitrary }),
+  fc.record({ kind: fc.constant('delete-topic' as const), name: topicNameArbitrary }),
+  fc.record({
+    kind: fc.constant('add-partitions' as const),
+    name: topicNameArbitrary,
+    count: fc.integer({ min: 0, max: 9 }),
+  }),
   fc.record({
     kind: fc.constant('retire-partition' as const),
-    name,
+    name: topicNameArbitrary,
     partition: fc.integer({ min: 0, max: 6 }),
     afterMs: fc.integer({ min: -1, max: 100_000 }),
   }),
@@ -356,13 +360,13 @@ const command: fc.Arbitrary<ClusterCommand> = fc.oneof(
 test('after any topic commands, log replay, snapshot and deltas match the live image, and old images are unchanged', () => {
   fc.assert(
     fc.property(
-      fc.array(fc.tuple(command, fc.integer({ min: 0, max: 50_000 })), { maxLength: 40, size: 'max' }),
+      fc.array(fc.tuple(commandArbitrary, fc.integer({ min: 0, max: 50_000 })), { maxLength: 40, size: 'max' }),
       (commands) => {
-        const bench = new ClusterBench()
-        const past: { image: ClusterBench['image']; was: string }[] = []
+        const bench = new ClusterMachineRig()
+        const past: { image: ClusterMachineRig['image']; was: string }[] = []
         for (const [next, waitMs] of commands) {
           const before = bench.image
-          past.push({ image: before, was: describe(before) })
+          past.push({ image: before, was: serializeClusterImage(before) })
           bench.submit(next)
           bench.nowMs += waitMs
           for (const timer of [...bench.timers.keys()]) if (timer.startsWith('retire/')) bench.fire(timer)
@@ -379,9 +383,11 @@ test('after any topic commands, log replay, snapshot and deltas match the live i
           for (const id of delta.removed) followed.delete(id)
           expect(followed).toEqual(new Map([...bench.image.topics()].map((topic) => [topic.id, topic])))
         }
-        for (const { image, was } of past) expect(describe(image)).toBe(was)
-        expect(describe(bench.replayed().view())).toBe(describe(bench.image))
-        expect(describe(bench.replayed(bench.machine.snapshot()).view())).toBe(describe(bench.image))
+        for (const { image, was } of past) expect(serializeClusterImage(image)).toBe(was)
+        expect(serializeClusterImage(bench.replayed().view())).toBe(serializeClusterImage(bench.image))
+        expect(serializeClusterImage(bench.replayed(bench.machine.snapshot()).view())).toBe(
+          serializeClusterImage(bench.image),
+        )
       },
     ),
     { numRuns: 200 },
@@ -393,11 +399,11 @@ test.each([1_000, 4_000, 10_000])(
   'a topic change touches fewer than 60 map nodes in a cluster with %i topics',
   (topics) => {
     const work = { nodes: 0 }
-    const bench = new ClusterBench({}, [null], work)
+    const bench = new ClusterMachineRig({}, [null], work)
     for (let i = 0; i < topics - 1; i++) {
       bench.put({
         kind: 'topic-created',
-        id: topicIdOf(new Uint8Array(20).map((_, at) => (at < 4 ? (i >> (at * 5)) & 31 : 31))),
+        id: topicIdFromRandomBytes(new Uint8Array(20).map((_, at) => (at < 4 ? (i >> (at * 5)) & 31 : 31))),
         name: `topic-${i}`,
         partitionCount: 1,
         replicationFactor: 1,

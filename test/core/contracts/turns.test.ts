@@ -2,28 +2,33 @@
 // progress.
 
 import { expect, test } from 'bun:test'
-import { BEHIND, HISTORY, type Pace, Turns } from '../../../src/core/contracts/turns.ts'
+import {
+  CATCH_UP_READER_PACING,
+  ARCHIVE_READER_PACING,
+  type ReaderPacing,
+  ReaderScheduler,
+} from '../../../src/core/contracts/turns.ts'
 import type { Clock } from '../../../src/core/ports/index.ts'
 
-const STEPS = 2
+const STEPS_PER_READER = 2
 const STEP_MS = 0.6
 
 /**
  * Runs two steps for each reader, and returns the reader name and start time of every step. Appends are acknowledged at
  * multiples of `answeredMs`.
  */
-async function stepsOf(
+async function traceReaderSteps(
   names: readonly string[],
   quietSinceMs: number,
-  pace: Pace = BEHIND,
+  pace: ReaderPacing = CATCH_UP_READER_PACING,
   answeredMs = Infinity,
 ): Promise<string> {
   let nowMs = 0
   const due: (() => void)[] = []
   const alarms = new Set<{ readonly atMs: number; readonly wake: () => void }>()
-  const clock: Pick<Clock, 'monotonic' | 'nextTurn' | 'wakeAt'> = {
+  const clock: Pick<Clock, 'monotonic' | 'yieldToEventLoop' | 'wakeAt'> = {
     monotonic: () => nowMs,
-    nextTurn: (run) => void due.push(run),
+    yieldToEventLoop: (run) => void due.push(run),
     wakeAt(atMs, wake) {
       const alarm = { atMs, wake }
       alarms.add(alarm)
@@ -32,11 +37,11 @@ async function stepsOf(
   }
   const afterRound = (run: () => void): (() => void) =>
     answeredMs === Infinity ? () => {} : clock.wakeAt(Math.ceil(nowMs / answeredMs) * answeredMs, run)
-  const turns = new Turns(clock, { quietSinceMs, afterRound }, pace)
+  const turns = new ReaderScheduler(clock, { quietSinceMs, afterRound }, pace)
   const steps: string[] = []
   for (const name of names)
     void (async () => {
-      for (let step = 0; step < STEPS; step++) {
+      for (let step = 0; step < STEPS_PER_READER; step++) {
         await turns.next()
         steps.push(`${name}${nowMs.toFixed(1)}`)
         nowMs += STEP_MS
@@ -57,17 +62,21 @@ async function stepsOf(
 }
 
 test('lagging readers run in round-robin order without pauses if there are no appends', async () => {
-  expect(await stepsOf(['a', 'b', 'c'], -Infinity)).toBe('a0.0 b0.6 c1.2 a1.8 b2.4 c3.0')
+  expect(await traceReaderSteps(['a', 'b', 'c'], -Infinity)).toBe('a0.0 b0.6 c1.2 a1.8 b2.4 c3.0')
 })
 
 test('during appends, lagging readers pause for 1 ms after 1 ms of combined work', async () => {
-  expect(await stepsOf(['a', 'b', 'c'], Infinity)).toBe('a1.0 b1.6 c3.2 a3.8 b5.4 c6.0')
+  expect(await traceReaderSteps(['a', 'b', 'c'], Infinity)).toBe('a1.0 b1.6 c3.2 a3.8 b5.4 c6.0')
 })
 
 test('during appends, archive readers run one step right after each acknowledged append', async () => {
-  expect(await stepsOf(['a', 'b', 'c'], Infinity, HISTORY, 5)).toBe('a5.0 b10.0 c15.0 a20.0 b25.0 c30.0')
+  expect(await traceReaderSteps(['a', 'b', 'c'], Infinity, ARCHIVE_READER_PACING, 5)).toBe(
+    'a5.0 b10.0 c15.0 a20.0 b25.0 c30.0',
+  )
 })
 
 test('archive readers stop pausing shortly after the last append', async () => {
-  expect(await stepsOf(['a', 'b', 'c'], -10, HISTORY)).toBe('a10.0 b10.6 c11.2 a11.8 b12.4 c13.0')
+  expect(await traceReaderSteps(['a', 'b', 'c'], -10, ARCHIVE_READER_PACING)).toBe(
+    'a10.0 b10.6 c11.2 a11.8 b12.4 c13.0',
+  )
 })

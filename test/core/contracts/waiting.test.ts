@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { Waiting, WaitingRoom } from '../../../src/core/contracts/waiting.ts'
+import { WaitManager, WaitList } from '../../../src/core/contracts/waiting.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 
@@ -12,9 +12,9 @@ test.each([
   async (partitions, perTurnMax) => {
     const clock = new SimClock()
     const turns: (() => void)[] = []
-    clock.nextTurn = (run) => void turns.push(run)
-    const waiting = new Waiting(clock, new Timers(clock), { quietSinceMs: -Infinity, afterRound: () => () => {} })
-    const rooms = Array.from({ length: partitions }, () => new WaitingRoom())
+    clock.yieldToEventLoop = (run) => void turns.push(run)
+    const waiting = new WaitManager(clock, new Timers(clock), { quietSinceMs: -Infinity, afterRound: () => () => {} })
+    const rooms = Array.from({ length: partitions }, () => new WaitList())
     const wakes = Array.from({ length: 300 }, () => waiting.wait(rooms, Infinity, () => {}))
 
     waiting.wake(rooms[0])

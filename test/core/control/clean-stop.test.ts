@@ -1,14 +1,14 @@
 // Tests how a starting broker detects whether unsynced writes of the previous process may have been lost.
 
 import { expect, test } from 'bun:test'
-import { CleanStop } from '../../../src/core/control/index.ts'
+import { CleanShutdownMarker } from '../../../src/core/control/index.ts'
 import { SimClock } from '../../sim/clock.ts'
-import { allLost, SimDisk } from '../../sim/disk.ts'
+import { loseAllUnsynced, SimDisk } from '../../sim/disk.ts'
 
 test('reports an unclean stop only if the process was killed and the boot id changed or is unknown', () => {
   let disk = new SimDisk(new SimClock())
-  const begin = (bootId: string | null): CleanStop => {
-    const started = new CleanStop(disk, bootId)
+  const begin = (bootId: string | null): CleanShutdownMarker => {
+    const started = new CleanShutdownMarker(disk, bootId)
     disk.clock.run(started.begin())
     return started
   }
@@ -18,7 +18,7 @@ test('reports an unclean stop only if the process was killed and the boot id cha
   expect(begin('boot 2').wasClean).toBe(true)
   disk = disk.kill()
   expect(begin('boot 2').wasClean).toBe(true)
-  disk = disk.powerLoss(allLost)
+  disk = disk.powerLoss(loseAllUnsynced)
   expect(begin('boot 3').wasClean).toBe(false)
   disk = disk.kill()
   expect(begin(null).wasClean).toBe(false)
@@ -28,9 +28,9 @@ test('reports an unclean stop only if the process was killed and the boot id cha
 
 test('keeps reporting an unclean stop across restarts until the controller has been notified', () => {
   const disk = new SimDisk(new SimClock())
-  disk.clock.run(new CleanStop(disk, 'boot 1').begin())
-  const next = disk.powerLoss(allLost)
-  expect(new CleanStop(next, 'boot 2').wasClean).toBe(false)
+  disk.clock.run(new CleanShutdownMarker(disk, 'boot 1').begin())
+  const next = disk.powerLoss(loseAllUnsynced)
+  expect(new CleanShutdownMarker(next, 'boot 2').wasClean).toBe(false)
   const again = next.kill()
-  expect(new CleanStop(again, 'boot 2').wasClean).toBe(false)
+  expect(new CleanShutdownMarker(again, 'boot 2').wasClean).toBe(false)
 })

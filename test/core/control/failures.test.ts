@@ -2,14 +2,14 @@
 
 import { expect, test } from 'bun:test'
 import type { ClusterCommand } from '../../../src/core/cluster/index.ts'
-import { Failures } from '../../../src/core/control/failures.ts'
+import { BrokerFailureDetector } from '../../../src/core/control/failures.ts'
 import { Timers } from '../../../src/core/timers/timers.ts'
 import { SimClock } from '../../sim/clock.ts'
-import { ClusterBench } from '../cluster/cluster-bench.ts'
+import { ClusterMachineRig } from '../cluster/cluster-bench.ts'
 
-class Watch {
+class FailureDetectorRig {
   readonly clock = new SimClock()
-  readonly bench = new ClusterBench({}, [null, null, null])
+  readonly bench = new ClusterMachineRig({}, [null, null, null])
   readonly commands: ClusterCommand[] = []
   isController = true
   controller: number | null = 1
@@ -17,14 +17,14 @@ class Watch {
   /** The result of each successive probe. True means that the connection is refused. */
   answers: boolean[] = []
   readonly asked: number[] = []
-  readonly failures: Failures
+  readonly failures: BrokerFailureDetector
 
   constructor(level = 2) {
     this.bench.put({ kind: 'feature-level-raised', level, raisedAt: 1 })
-    this.failures = new Failures({
+    this.failures = new BrokerFailureDetector({
       nodeId: 1,
       peers: {
-        isRefused: async (nodeId) => {
+        refusesConnections: async (nodeId) => {
           this.asked.push(nodeId)
           return this.answers.shift() ?? false
         },
@@ -35,7 +35,7 @@ class Watch {
     })
   }
 
-  get image(): ClusterBench['image'] {
+  get image(): ClusterMachineRig['image'] {
     return this.bench.image
   }
 
@@ -48,14 +48,14 @@ class Watch {
   }
 
   look(nodeId: number): this {
-    this.failures.look(nodeId)
+    this.failures.checkBroker(nodeId)
     this.clock.pass(1_000)
     return this
   }
 }
 
 test('fences a broker under its current broker epoch if its address refuses two probes', () => {
-  const watch = new Watch()
+  const watch = new FailureDetectorRig()
   const { brokerEpoch } = watch.bench.image.broker(2)!
   watch.answers = [true, true]
   watch.look(2)
@@ -67,7 +67,7 @@ test('fences a broker under its current broker epoch if its address refuses two 
 })
 
 test('fences a broker whose address accepts the first probe and then refuses two', () => {
-  const watch = new Watch()
+  const watch = new FailureDetectorRig()
   watch.answers = [false, true, true]
   expect(watch.look(2).commands).toMatchObject([{ kind: 'fence-broker', nodeId: 2 }])
 })
@@ -76,26 +76,26 @@ test.each<[string, boolean[]]>([
   ['that accepts the first probe', [false]],
   ['that accepts the second probe, as after a restart', [true, false]],
 ])('does not fence a broker %s', (_, answers) => {
-  const watch = new Watch()
+  const watch = new FailureDetectorRig()
   watch.answers = answers
   expect(watch.look(2).commands).toEqual([])
 })
 
 test('does not probe from a non-controller, the controller itself, or below feature level 2', () => {
-  const follower = new Watch()
+  const follower = new FailureDetectorRig()
   follower.isController = false
   follower.answers = [true, true]
   expect(follower.look(2).asked).toEqual([])
-  const itself = new Watch()
+  const itself = new FailureDetectorRig()
   expect(itself.look(1).asked).toEqual([])
-  const older = new Watch(1)
+  const older = new FailureDetectorRig(1)
   expect(older.look(2).asked).toEqual([])
 })
 
 test('does not fence a broker if the controller loses leadership between the two probes', () => {
-  const watch = new Watch()
+  const watch = new FailureDetectorRig()
   watch.answers = [true, true]
-  watch.failures.look(2)
+  watch.failures.checkBroker(2)
   watch.clock.pass(50)
   watch.isController = false
   watch.clock.pass(1_000)
@@ -104,7 +104,7 @@ test('does not fence a broker if the controller loses leadership between the two
 
 test('a voter reports the controller as gone after two refused probes, at any feature level, without fencing it', () => {
   for (const level of [1, 2]) {
-    const voter = new Watch(level)
+    const voter = new FailureDetectorRig(level)
     voter.isController = false
     voter.controller = 2
     voter.answers = [true, true]
@@ -117,8 +117,8 @@ test('a voter reports the controller as gone after two refused probes, at any fe
 })
 
 test('a new controller probes every other live broker', () => {
-  const watch = new Watch()
-  watch.failures.lookAtAll()
+  const watch = new FailureDetectorRig()
+  watch.failures.checkAllBrokers()
   watch.clock.pass(1_000)
   expect(new Set(watch.asked)).toEqual(new Set([2, 3]))
 })

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import type { ClusterDelta } from '../../../src/core/cluster/index.ts'
-import { Metadata } from '../../../src/core/control/metadata.ts'
+import { MetadataService } from '../../../src/core/control/metadata.ts'
 import { NO_PEERS } from '../../../src/core/ports/index.ts'
 import { replicaIdOf } from '../../../src/core/raft/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
@@ -18,7 +18,7 @@ test('batches metadata changes that arrive while a delta is being applied, and r
   const halt = (why: string, error: unknown): void => {
     throw new Error(`${why}: ${String(error)}`)
   }
-  const opening = Metadata.open({
+  const opening = MetadataService.open({
     world: { disk, codec: hostCodec, clock, events, commits: new GroupCommit(disk, clock, meter, halt) },
     random: new SimRandom(1, 'metadata'),
     nodeId: 1,

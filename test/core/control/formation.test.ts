@@ -3,12 +3,12 @@ import { expect, test } from 'bun:test'
 import { findCluster, type Formation, FORMATION_LISTEN_MS, type SeedStatus } from '../../../src/core/control/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 
-const empty = (processId: string, hasSameSeeds = true): SeedStatus => ({ kind: 'empty', processId, hasSameSeeds })
-const member = (clusterId: string): SeedStatus => ({ kind: 'member', clusterId })
-const SILENT: SeedStatus = { kind: 'unavailable' }
-const SELF = empty('self')
+const emptySeed = (processId: string, hasSameSeeds = true): SeedStatus => ({ kind: 'empty', processId, hasSameSeeds })
+const memberSeed = (clusterId: string): SeedStatus => ({ kind: 'member', clusterId })
+const UNAVAILABLE_SEED: SeedStatus = { kind: 'unavailable' }
+const OWN_SEED = emptySeed('self')
 
-interface Situation {
+interface FormationScenario {
   readonly seeds?: Readonly<Record<string, SeedStatus>>
   /** Members that contact the broker shortly before it stops listening. */
   readonly callers?: Readonly<Record<string, SeedStatus>>
@@ -19,7 +19,7 @@ interface Situation {
  * Runs cluster discovery for ten seconds. Returns the decision (null if the broker is still waiting) and the reported
  * reasons for waiting.
  */
-function run({ seeds = {}, callers = {}, mayForm = true }: Situation): [Formation | null, string[]] {
+function runFormation({ seeds = {}, callers = {}, mayForm = true }: FormationScenario): [Formation | null, string[]] {
   const clock = new SimClock()
   const startMs = clock.monotonic()
   const reasons = new Set<string>()
@@ -40,33 +40,33 @@ function run({ seeds = {}, callers = {}, mayForm = true }: Situation): [Formatio
   return [formation, [...reasons]]
 }
 
-test.each<[string, Situation, Formation | null]>([
+test.each<[string, FormationScenario, Formation | null]>([
   ['forms if it has no seeds and no member calls', {}, { kind: 'form' }],
-  ['forms if all seeds are empty and it sorts first', { seeds: { b: empty('b'), a: SELF } }, { kind: 'form' }],
-  ['waits if another empty seed sorts first', { seeds: { b: SELF, a: empty('a') } }, null],
-  ['waits if it is not in the list', { seeds: { a: empty('a') } }, null],
-  ['waits if a seed is silent', { seeds: { a: SELF, b: empty('b'), c: SILENT } }, null],
-  ['never forms with --join', { seeds: { a: SELF }, mayForm: false }, null],
+  ['forms if all seeds are empty and it sorts first', { seeds: { b: emptySeed('b'), a: OWN_SEED } }, { kind: 'form' }],
+  ['waits if another empty seed sorts first', { seeds: { b: OWN_SEED, a: emptySeed('a') } }, null],
+  ['waits if it is not in the list', { seeds: { a: emptySeed('a') } }, null],
+  ['waits if a seed is silent', { seeds: { a: OWN_SEED, b: emptySeed('b'), c: UNAVAILABLE_SEED } }, null],
+  ['never forms with --join', { seeds: { a: OWN_SEED }, mayForm: false }, null],
   [
     'joins a member although a seed is silent',
-    { seeds: { a: SELF, b: SILENT, c: member('x') } },
+    { seeds: { a: OWN_SEED, b: UNAVAILABLE_SEED, c: memberSeed('x') } },
     { kind: 'join', clusterId: 'x' },
   ],
-  ['joins a member that calls', { callers: { m: member('x') } }, { kind: 'join', clusterId: 'x' }],
+  ['joins a member that calls', { callers: { m: memberSeed('x') } }, { kind: 'join', clusterId: 'x' }],
   [
     'joins a caller that is not a seed',
-    { seeds: { a: SELF }, callers: { m: member('x') } },
+    { seeds: { a: OWN_SEED }, callers: { m: memberSeed('x') } },
     { kind: 'join', clusterId: 'x' },
   ],
-  ['waits if a member called and then fell silent', { callers: { m: SILENT } }, null],
+  ['waits if a member called and then fell silent', { callers: { m: UNAVAILABLE_SEED } }, null],
 ])('an empty broker %s', (_, situation, expected) => {
-  expect(run(situation)[0]).toEqual(expected)
+  expect(runFormation(situation)[0]).toEqual(expected)
 })
 
-test.each<[Situation['seeds'] & {}, string]>([
-  [{ a: SELF, b: empty('b', false) }, 'b: its data directory is empty, but its --seeds list differs'],
-  [{ a: SELF, b: SELF }, 'b: it is the same broker as a'],
-  [{ a: member('x'), b: member('y') }, 'b: it belongs to cluster y, but a belongs to cluster x'],
+test.each<[FormationScenario['seeds'] & {}, string]>([
+  [{ a: OWN_SEED, b: emptySeed('b', false) }, 'b: its data directory is empty, but its --seeds list differs'],
+  [{ a: OWN_SEED, b: OWN_SEED }, 'b: it is the same broker as a'],
+  [{ a: memberSeed('x'), b: memberSeed('y') }, 'b: it belongs to cluster y, but a belongs to cluster x'],
 ])('an empty broker waits and reports a contradictory seed list (%#)', (seeds, reason) => {
-  expect(run({ seeds })).toEqual([null, [expect.stringContaining(reason)]])
+  expect(runFormation({ seeds })).toEqual([null, [expect.stringContaining(reason)]])
 })

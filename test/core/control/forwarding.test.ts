@@ -3,28 +3,32 @@
 import { describe, expect, test } from 'bun:test'
 import { concatBytes } from '../../../src/core/base/index.ts'
 import type { ClusterCommand } from '../../../src/core/cluster/index.ts'
-import { Forwarding } from '../../../src/core/control/forwarding.ts'
-import type { Decided } from '../../../src/core/control/metadata.ts'
+import { CommandForwarder } from '../../../src/core/control/forwarding.ts'
+import type { ControllerDecision } from '../../../src/core/control/metadata.ts'
 import { Timers } from '../../../src/core/timers/timers.ts'
-import { type PeerListener, PeerMessageRefused, type Peers } from '../../../src/core/ports/index.ts'
+import { type PeerListener, InvalidPeerMessageError, type Peers } from '../../../src/core/ports/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimRandom } from '../../sim/random.ts'
 
-const CREATE = { kind: 'create-topic', name: 't' } as const
-const NAME: Decided = { kind: 'decided', reply: { kind: 'unknown-topic', name: 't' }, end: 7 }
+const CREATE_TOPIC_COMMAND = { kind: 'create-topic', name: 't' } as const
+const UNKNOWN_TOPIC_DECISION: ControllerDecision = {
+  kind: 'decided',
+  reply: { kind: 'unknown-topic', name: 't' },
+  end: 7,
+}
 
 /** Stub brokers with ids from 1. Each returns its scripted decisions in order and then repeats the last one. */
-class Brokers {
+class StubCluster {
   readonly clock = new SimClock()
-  readonly nodes: Node[]
+  readonly nodes: StubBroker[]
   /** If true, messages in flight are dropped. */
   isCut = false
 
   constructor(count: number) {
-    this.nodes = Array.from({ length: count }, (_, i) => new Node(this, i + 1))
+    this.nodes = Array.from({ length: count }, (_, i) => new StubBroker(this, i + 1))
   }
 
-  node(nodeId: number): Node {
+  node(nodeId: number): StubBroker {
     return this.nodes[nodeId - 1]
   }
 
@@ -33,23 +37,23 @@ class Brokers {
   }
 }
 
-class Node implements Peers {
-  readonly forwarding: Forwarding
+class StubBroker implements Peers {
+  readonly forwarding: CommandForwarder
   readonly decided: ClusterCommand['kind'][] = []
-  script: (Decided | Promise<Decided>)[] = [NAME]
+  script: (ControllerDecision | Promise<ControllerDecision>)[] = [UNKNOWN_TOPIC_DECISION]
   controller: number | null = null
   reachedUpTo = 0
   /** The offset that the metadata image has reached, which may be ahead of the changes applied to replicas. */
   heldUpTo = 0
   listener!: PeerListener
-  readonly #brokers: Brokers
+  readonly #brokers: StubCluster
   readonly #nodeId: number
   #onController: (nodeId: number) => void = () => {}
 
-  constructor(brokers: Brokers, nodeId: number) {
+  constructor(brokers: StubCluster, nodeId: number) {
     this.#brokers = brokers
     this.#nodeId = nodeId
-    this.forwarding = new Forwarding({
+    this.forwarding = new CommandForwarder({
       nodeId,
       peers: this,
       timers: new Timers(brokers.clock),
@@ -57,11 +61,11 @@ class Node implements Peers {
       metadata: this,
       levels: { decide: () => Promise.resolve({ kind: 'refused', why: 'not-controller' } as const), heard: () => {} },
       quorum: { voters: [], decide: async () => ({ kind: 'refused', why: 'not-controller' }) },
-      failures: { look: () => {}, defersRegistration: () => false },
+      failures: { checkBroker: () => {}, defersRegistration: () => false },
     })
   }
 
-  async isRefused(): Promise<boolean> {
+  async refusesConnections(): Promise<boolean> {
     return false
   }
 
@@ -69,7 +73,7 @@ class Node implements Peers {
     this.#onController = told
   }
 
-  async decide(command: ClusterCommand): Promise<Decided> {
+  async decide(command: ClusterCommand): Promise<ControllerDecision> {
     this.decided.push(command.kind)
     return this.script.length > 1 ? this.script.shift()! : this.script[0]
   }
@@ -104,87 +108,99 @@ class Node implements Peers {
 
 describe('command forwarding', () => {
   test('forwards a command to the controller and replies once the local broker has applied the decision', () => {
-    const brokers = new Brokers(2)
+    const brokers = new StubCluster(2)
     brokers.elect(2)
-    const asked = brokers.node(1).forwarding.submit(CREATE)
+    const asked = brokers.node(1).forwarding.submit(CREATE_TOPIC_COMMAND)
     expect(brokers.clock.run(asked)).toEqual({ kind: 'unknown-topic', name: 't' })
     expect(brokers.nodes.map(({ decided }) => decided)).toEqual([[], ['create-topic']])
     expect(brokers.node(1).reachedUpTo).toBe(7)
   })
 
   test('waits for a controller to be elected, and returns no-controller after 5 seconds', () => {
-    const brokers = new Brokers(2)
+    const brokers = new StubCluster(2)
     brokers.clock.after(1_500, () => brokers.elect(2))
-    expect(brokers.clock.run(brokers.node(1).forwarding.submit(CREATE))).toMatchObject({ kind: 'unknown-topic' })
+    expect(brokers.clock.run(brokers.node(1).forwarding.submit(CREATE_TOPIC_COMMAND))).toMatchObject({
+      kind: 'unknown-topic',
+    })
     brokers.elect(null)
     const from = brokers.clock.monotonic()
-    expect(brokers.clock.run(brokers.node(1).forwarding.submit(CREATE))).toEqual({ kind: 'no-controller' })
+    expect(brokers.clock.run(brokers.node(1).forwarding.submit(CREATE_TOPIC_COMMAND))).toEqual({
+      kind: 'no-controller',
+    })
     expect(brokers.clock.monotonic() - from).toBeWithin(5_000, 5_100)
   })
 
   test('retries a command that was rejected without being decided', () => {
-    const brokers = new Brokers(2)
+    const brokers = new StubCluster(2)
     brokers.elect(2)
-    brokers.node(2).script = [{ kind: 'refused', why: 'not-controller' }, { kind: 'refused', why: 'busy' }, NAME]
-    expect(brokers.clock.run(brokers.node(1).forwarding.submit(CREATE))).toMatchObject({ kind: 'unknown-topic' })
+    brokers.node(2).script = [
+      { kind: 'refused', why: 'not-controller' },
+      { kind: 'refused', why: 'busy' },
+      UNKNOWN_TOPIC_DECISION,
+    ]
+    expect(brokers.clock.run(brokers.node(1).forwarding.submit(CREATE_TOPIC_COMMAND))).toMatchObject({
+      kind: 'unknown-topic',
+    })
     expect(brokers.node(2).decided).toHaveLength(3)
   })
 
   test.each([
     [
       'the controller reports an unknown outcome',
-      (brokers: Brokers) => void (brokers.node(2).script = [{ kind: 'unknown-outcome' }]),
+      (brokers: StubCluster) => void (brokers.node(2).script = [{ kind: 'unknown-outcome' }]),
     ],
-    ['the response is lost', (brokers: Brokers) => brokers.clock.after(1.5, () => (brokers.isCut = true))],
-    ['the controller changes', (brokers: Brokers) => brokers.clock.after(1.5, () => brokers.elect(1))],
+    ['the response is lost', (brokers: StubCluster) => brokers.clock.after(1.5, () => (brokers.isCut = true))],
+    ['the controller changes', (brokers: StubCluster) => brokers.clock.after(1.5, () => brokers.elect(1))],
     [
       'the channel to the controller breaks',
-      (brokers: Brokers) =>
+      (brokers: StubCluster) =>
         brokers.clock.after(1.5, () => brokers.node(1).listener.onDown!({ nodeId: 2, directoryId: 'd' })),
     ],
   ])('returns unknown-outcome without a retry when %s', (_, goWrong) => {
-    const brokers = new Brokers(2)
+    const brokers = new StubCluster(2)
     brokers.elect(2)
     goWrong(brokers)
-    expect(brokers.clock.run(brokers.node(1).forwarding.submit(CREATE))).toEqual({ kind: 'unknown-outcome' })
+    expect(brokers.clock.run(brokers.node(1).forwarding.submit(CREATE_TOPIC_COMMAND))).toEqual({
+      kind: 'unknown-outcome',
+    })
     expect(brokers.node(2).decided).toEqual(['create-topic'])
     expect(brokers.node(1).decided).toEqual([])
   })
 
   test('closing resolves in-flight commands with unknown-outcome and rejects new ones', () => {
-    const brokers = new Brokers(2)
+    const brokers = new StubCluster(2)
     brokers.elect(2)
     brokers.node(2).script = [new Promise(() => {})]
-    const asked = brokers.node(1).forwarding.submit(CREATE)
+    const asked = brokers.node(1).forwarding.submit(CREATE_TOPIC_COMMAND)
     brokers.clock.pass(10)
     brokers.node(1).forwarding.close()
     expect(brokers.clock.run(asked)).toEqual({ kind: 'unknown-outcome' })
-    expect(brokers.clock.run(brokers.node(1).forwarding.submit(CREATE))).toEqual({ kind: 'closing' })
+    expect(brokers.clock.run(brokers.node(1).forwarding.submit(CREATE_TOPIC_COMMAND))).toEqual({ kind: 'closing' })
   })
 
-  test.each([CREATE, { kind: 'look' } as const])(
+  test.each([CREATE_TOPIC_COMMAND, { kind: 'look' } as const])(
     'returns unknown-outcome for %p if the local metadata does not catch up in time',
     (command) => {
-      const brokers = new Brokers(1)
+      const brokers = new StubCluster(1)
       brokers.elect(1)
       brokers.node(1).reached = () => new Promise<void>(() => {})
-      expect(brokers.clock.run(brokers.node(1).forwarding.submit(command as typeof CREATE))).toEqual({
+      expect(brokers.clock.run(brokers.node(1).forwarding.submit(command as typeof CREATE_TOPIC_COMMAND))).toEqual({
         kind: 'unknown-outcome',
       })
     },
   )
 
   test('returns the reply if the local metadata has the decision, even while partitions are still opening', () => {
-    const brokers = new Brokers(1)
+    const brokers = new StubCluster(1)
     brokers.elect(1)
     const node = brokers.node(1)
     node.heldUpTo = Number.POSITIVE_INFINITY
     node.reached = () => new Promise<void>(() => {})
-    expect(brokers.clock.run(node.forwarding.submit(CREATE))).toMatchObject({ kind: 'unknown-topic' })
+    expect(brokers.clock.run(node.forwarding.submit(CREATE_TOPIC_COMMAND))).toMatchObject({ kind: 'unknown-topic' })
   })
 
   const taken = (text: string): ClusterCommand['kind'][] => {
-    const brokers = new Brokers(1)
+    const brokers = new StubCluster(1)
     brokers.elect(1)
     void brokers.node(1).listener.onMessage({ nodeId: 2, directoryId: 'd' }, new TextEncoder().encode(text))
     return brokers.node(1).decided
@@ -199,7 +215,7 @@ describe('command forwarding', () => {
     '{"id":1,"command":null}',
     '{"id":1,"command":{"kind":"create-topic"}}',
   ])('throws PeerMessageRefused for the malformed message %p', (text) => {
-    expect(() => taken(text)).toThrow(PeerMessageRefused)
+    expect(() => taken(text)).toThrow(InvalidPeerMessageError)
   })
 
   test.each(['toString', 'of-a-newer-version', 'fence-broker'])(

@@ -4,25 +4,25 @@
 import { describe, expect, test } from 'bun:test'
 import { Log } from '../../../src/core/log/index.ts'
 import { StartRefused } from '../../../src/core/quorum/index.ts'
-import { controlBatch } from '../../../src/core/raft/index.ts'
+import { encodeControlBatch } from '../../../src/core/raft/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { allLost } from '../../sim/disk.ts'
-import { add, BrokerRig } from '../../support/broker-rig.ts'
+import { loseAllUnsynced } from '../../sim/disk.ts'
+import { addRecordsToSession, BrokerRig } from '../../support/broker-rig.ts'
 
-const SNAPSHOTS_OFTEN = { metadataSnapshotBytes: 300 }
+const FREQUENT_SNAPSHOTS = { metadataSnapshotBytes: 300 }
 /** Returns the topics with their epochs set to zero, because every restart raises them. */
 const topicsOf = (rig: BrokerRig) =>
   [...rig.broker.image.topics()].map((topic) => ({
     ...topic,
     partitions: topic.partitions.map((partition) => ({ ...partition, leaderEpoch: 0, partitionEpoch: 0 })),
   }))
-const names = (count: number) => Array.from({ length: count }, (_, i) => `t${String(i).padStart(3, '0')}`)
+const topicNames = (count: number) => Array.from({ length: count }, (_, i) => `t${String(i).padStart(3, '0')}`)
 const metadataFiles = (rig: BrokerRig, suffix: string) =>
   rig.disk.list('metadata').filter((name) => name.endsWith(suffix))
 
 /** Writes a metadata log that starts at offset 0, as pre-release builds did. */
-async function anEarlierLog({ disk }: BrokerRig): Promise<void> {
+async function writePreReleaseLog({ disk }: BrokerRig): Promise<void> {
   const none = { info: () => {}, warn: () => {}, error: () => {} }
   const meter = { counter: () => ({ add: () => {} }), gauge: () => {}, histogram: () => ({ observe: () => {} }) }
   const { clock } = disk
@@ -34,12 +34,12 @@ async function anEarlierLog({ disk }: BrokerRig): Promise<void> {
     { disk, codec: hostCodec, clock, events: none, commits },
     { onDurable: () => {}, onRefused: () => {} },
   )
-  log.append(controlBatch({ kind: 'noop' }, 0, 1, hostCodec))
+  log.append(encodeControlBatch({ kind: 'noop' }, 0, 1, hostCodec))
   await log.close()
 }
 
 /** Restarts the broker. Returns the message of the startup error, or 'started' if it starts. */
-function refusedStart(rig: BrokerRig): string {
+function captureStartError(rig: BrokerRig): string {
   rig.disk = rig.disk.kill()
   try {
     rig.start()
@@ -60,17 +60,17 @@ describe('metadata changes', () => {
     expect(rig.produce('t', ['aa']).refusal).toMatchObject({ kind: 'record-too-large' })
   })
 
-  test.each([{}, SNAPSHOTS_OFTEN])(
+  test.each([{}, FREQUENT_SNAPSHOTS])(
     'topic changes survive a restart, a kill and a power loss with options %p',
     (options) => {
       const rig = new BrokerRig(options).start()
-      for (const name of names(20)) rig.create(name, 2)
-      for (const name of names(20).slice(0, 5)) rig.submit({ kind: 'delete-topic', name })
+      for (const name of topicNames(20)) rig.create(name, 2)
+      for (const name of topicNames(20).slice(0, 5)) rig.submit({ kind: 'delete-topic', name })
       rig.submit({ kind: 'alter-topic', name: 't007', config: { retentionMs: 5_000 } })
       rig.submit({ kind: 'add-partitions', name: 't008', count: 4 })
       const { image } = rig.broker
       const picture = topicsOf(rig)
-      for (const again of [() => rig.restart(), () => rig.crash(), () => rig.crash(allLost)]) {
+      for (const again of [() => rig.restart(), () => rig.crash(), () => rig.crash(loseAllUnsynced)]) {
         again()
         expect(topicsOf(rig)).toEqual(picture)
         expect([...rig.broker.image.deletions()]).toEqual([...image.deletions()])
@@ -80,12 +80,12 @@ describe('metadata changes', () => {
   )
 
   test('acknowledges and persists 60 concurrent topic creations', () => {
-    const rig = new BrokerRig(SNAPSHOTS_OFTEN).start()
+    const rig = new BrokerRig(FREQUENT_SNAPSHOTS).start()
     const replies = rig.run(
-      Promise.all(names(60).map((name) => rig.broker.submit({ kind: 'create-topic', name, partitions: 1 }))),
+      Promise.all(topicNames(60).map((name) => rig.broker.submit({ kind: 'create-topic', name, partitions: 1 }))),
     )
-    expect(replies.map(({ kind }) => kind)).toEqual(names(60).map(() => 'created'))
-    expect(rig.restart().broker.image.names).toEqual(names(60))
+    expect(replies.map(({ kind }) => kind)).toEqual(topicNames(60).map(() => 'created'))
+    expect(rig.restart().broker.image.names).toEqual(topicNames(60))
   })
 
   test('a stopping broker rejects new metadata changes and completes those in flight', () => {
@@ -104,19 +104,19 @@ describe('metadata changes', () => {
 
 describe('metadata snapshots', () => {
   test('retains two metadata snapshots and deletes the log segments before them', () => {
-    const rig = new BrokerRig(SNAPSHOTS_OFTEN).start()
-    for (const name of names(40)) rig.create(name)
+    const rig = new BrokerRig(FREQUENT_SNAPSHOTS).start()
+    for (const name of topicNames(40)) rig.create(name)
     rig.pass(100)
     expect(metadataFiles(rig, '.snapshot')).toHaveLength(2)
     rig.restart()
-    expect(rig.broker.image.names).toEqual(names(40))
+    expect(rig.broker.image.names).toEqual(topicNames(40))
     expect(metadataFiles(rig, '.log').length).toBeLessThanOrEqual(2)
   })
 
   test('closing the broker waits for a metadata snapshot in progress', () => {
     for (let afterMs = 0; afterMs < 2; afterMs += 0.1) {
-      const rig = new BrokerRig(SNAPSHOTS_OFTEN).start()
-      for (const name of names(4)) void rig.broker.submit({ kind: 'create-topic', name })
+      const rig = new BrokerRig(FREQUENT_SNAPSHOTS).start()
+      for (const name of topicNames(4)) void rig.broker.submit({ kind: 'create-topic', name })
       rig.pass(afterMs)
       rig.run(rig.broker.close())
       const before = rig.disk.calls
@@ -126,37 +126,37 @@ describe('metadata snapshots', () => {
   })
 
   test('recovers from the previous snapshot and the log if the newest snapshot is corrupt', () => {
-    const rig = new BrokerRig(SNAPSHOTS_OFTEN).start()
-    for (const name of names(40)) rig.create(name)
+    const rig = new BrokerRig(FREQUENT_SNAPSHOTS).start()
+    for (const name of topicNames(40)) rig.create(name)
     rig.run(rig.broker.close())
     const newest = metadataFiles(rig, '.snapshot').at(-1)!
     rig.disk.flip(`metadata/${newest}`, 40, 1)
     rig.disk = rig.disk.kill()
-    expect(rig.start().broker.image.names).toEqual(names(40))
+    expect(rig.start().broker.image.names).toEqual(topicNames(40))
     expect(rig.complaints).toContain('snapshot-damaged')
-    for (const name of names(60).slice(40)) rig.create(name)
+    for (const name of topicNames(60).slice(40)) rig.create(name)
     rig.pass(100)
     expect(metadataFiles(rig, '.snapshot')).toHaveLength(2)
-    expect(rig.restart().broker.image.names).toEqual(names(60))
+    expect(rig.restart().broker.image.names).toEqual(topicNames(60))
   })
 
   test('refuses to start if all snapshots are corrupt and the log that they replaced is deleted', () => {
-    const rig = new BrokerRig(SNAPSHOTS_OFTEN).start()
-    for (const name of names(40)) rig.create(name)
+    const rig = new BrokerRig(FREQUENT_SNAPSHOTS).start()
+    for (const name of topicNames(40)) rig.create(name)
     rig.run(rig.broker.close())
     for (const name of metadataFiles(rig, '.snapshot')) rig.disk.flip(`metadata/${name}`, 40, 1)
-    expect(refusedStart(rig)).toMatch(
+    expect(captureStartError(rig)).toMatch(
       /no snapshot .* can be read, and the log entries that it replaced have been deleted; if the cluster has other brokers, .* rejoin --as-new\. Restore a backup only if/,
     )
   })
 
   test('refuses to start if the metadata log is corrupt', () => {
     const rig = new BrokerRig().start()
-    for (const name of names(10)) rig.create(name)
+    for (const name of topicNames(10)) rig.create(name)
     rig.run(rig.broker.close())
     const [log] = metadataFiles(rig, '.log')
     rig.disk.flip(`metadata/${log}`, 700, 3)
-    expect(refusedStart(rig)).toMatch(/cannot be read at offset \d+/)
+    expect(captureStartError(rig)).toMatch(/cannot be read at offset \d+/)
   })
 })
 
@@ -164,7 +164,7 @@ describe('the Raft vote file', () => {
   const VOTE = 'metadata/vote'
   function lived(): BrokerRig {
     const rig = new BrokerRig().start()
-    for (const name of names(3)) rig.create(name)
+    for (const name of topicNames(3)) rig.create(name)
     rig.run(rig.broker.close())
     return rig
   }
@@ -173,7 +173,7 @@ describe('the Raft vote file', () => {
     const rig = lived()
     rig.disk.flip(VOTE, at + 9, 1)
     rig.disk = rig.disk.kill()
-    expect(rig.start().broker.image.names).toEqual(names(3))
+    expect(rig.start().broker.image.names).toEqual(topicNames(3))
     expect(rig.complaints).toContain('vote-copy-restored')
     rig.complaints.length = 0
     rig.restart()
@@ -183,7 +183,7 @@ describe('the Raft vote file', () => {
   test('refuses to start if both copies of the vote are corrupt', () => {
     const rig = lived()
     for (const at of [9, 4096 + 9]) rig.disk.flip(VOTE, at, 1)
-    expect(refusedStart(rig)).toMatch(/the vote file in metadata is corrupt .*naru rejoin --as-new/)
+    expect(captureStartError(rig)).toMatch(/the vote file in metadata is corrupt .*naru rejoin --as-new/)
   })
 
   test('refuses to start on a pre-release data directory that has no vote file', () => {
@@ -191,14 +191,16 @@ describe('the Raft vote file', () => {
     rig.run(rig.broker.close())
     for (const name of rig.disk.list('metadata')) rig.disk.remove(`metadata/${name}`)
     rig.disk = rig.disk.kill()
-    rig.run(anEarlierLog(rig))
-    expect(refusedStart(rig)).toMatch(/written by an unsupported pre-release build: start with an empty data directory/)
+    rig.run(writePreReleaseLog(rig))
+    expect(captureStartError(rig)).toMatch(
+      /written by an unsupported pre-release build: start with an empty data directory/,
+    )
   })
 
   test('refuses to start if the vote file is missing', () => {
     const rig = lived()
     rig.disk.remove(VOTE)
-    expect(refusedStart(rig)).toMatch(/the vote file in metadata is missing; .*naru rejoin --as-new/)
+    expect(captureStartError(rig)).toMatch(/the vote file in metadata is missing; .*naru rejoin --as-new/)
   })
 })
 
@@ -239,14 +241,14 @@ describe('metadata on a full disk', () => {
   test('a streaming produce that runs out of disk space reports the records stored before the error', () => {
     const rig = new BrokerRig().start().create('t')
     const session = rig.open('t', { streaming: true })
-    add(session, ['a', 'b'])
+    addRecordsToSession(session, ['a', 'b'])
     session.flush()
     rig.run(session.drained())
     rig.fill()
     rig.pass(1_500)
-    add(session, ['c'])
+    addRecordsToSession(session, ['c'])
     session.flush()
-    add(session, ['d'])
+    addRecordsToSession(session, ['d'])
     const outcome = rig.run(session.finish())
     expect(outcome).toMatchObject({ count: 2, firstUnaccepted: 2, refusal: { kind: 'disk-low' } })
     expect(rig.values('t')).toEqual(['a', 'b'])
@@ -273,7 +275,7 @@ describe('metadata on a full disk', () => {
 
   test('opens existing empty partitions on a nearly full disk', () => {
     const rig = new BrokerRig().start().create('t', 5)
-    rig.disk = rig.disk.powerLoss(allLost)
+    rig.disk = rig.disk.powerLoss(loseAllUnsynced)
     rig.fill()
     rig.disk.totalBytes += 600
     rig.start()
@@ -297,7 +299,7 @@ describe('producer id allocation', () => {
   test('never allocates a producer id twice, across concurrent requests, restarts and crashes', () => {
     const rig = new BrokerRig().start()
     const given: number[] = []
-    for (const again of [() => rig.restart(), () => rig.crash(allLost), () => rig.crash()]) {
+    for (const again of [() => rig.restart(), () => rig.crash(loseAllUnsynced), () => rig.crash()]) {
       const replies = rig.run(Promise.all(Array.from({ length: 1_500 }, () => rig.broker.newProducer())))
       for (const reply of replies) given.push('producerId' in reply ? reply.producerId : -1)
       again()
@@ -318,11 +320,11 @@ describe('producer id allocation', () => {
 })
 
 test('every restart raises the leader epoch', () => {
-  const rig = new BrokerRig(SNAPSHOTS_OFTEN).start()
+  const rig = new BrokerRig(FREQUENT_SNAPSHOTS).start()
   const epochs = [rig.broker.status.leaderEpoch]
-  for (const name of names(12)) {
+  for (const name of topicNames(12)) {
     rig.create(name)
-    epochs.push(rig.crash(allLost).broker.status.leaderEpoch)
+    epochs.push(rig.crash(loseAllUnsynced).broker.status.leaderEpoch)
   }
   expect(new Set(epochs).size).toBe(epochs.length)
   expect(epochs).toEqual([...epochs].sort((a, b) => a - b))

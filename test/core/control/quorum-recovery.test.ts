@@ -6,7 +6,7 @@ import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
 import { type QuorumRecoveryReport, recoverQuorum } from '../../../src/core/control/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { allKept, allLost, randomOutcome, type SimDisk } from '../../sim/disk.ts'
+import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy, type SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { BrokerRig } from '../../support/broker-rig.ts'
 
@@ -20,7 +20,7 @@ function recover(disk: SimDisk, isDryRun: boolean): Promise<QuorumRecoveryReport
 }
 
 /** Creates a stopped broker whose metadata lists a second broker. */
-function survivor(metadataSnapshotBytes: number): BrokerRig {
+function createSurvivingBroker(metadataSnapshotBytes: number): BrokerRig {
   const rig = new BrokerRig({ metadataSnapshotBytes }).start().create('t', 1)
   rig.produce('t', ['a', 'b'])
   rig.run(
@@ -44,11 +44,11 @@ function survivor(metadataSnapshotBytes: number): BrokerRig {
 test.each([200, 1 << 20])(
   'quorum recovery can be rerun after a power loss at any disk call (snapshots every %d bytes)',
   (snapshotBytes) => {
-    const measured = survivor(snapshotBytes)
+    const measured = createSurvivingBroker(snapshotBytes)
     const { clusterId, removedBrokers } = measured.run(recover(measured.disk, false))
     expect(removedBrokers).toEqual([2])
     for (let call = 1; call <= measured.disk.calls; call++) {
-      const rig = survivor(snapshotBytes)
+      const rig = createSurvivingBroker(snapshotBytes)
       const { disk } = rig
       disk.onCall = (_, number) => {
         if (number !== call) return
@@ -56,7 +56,9 @@ test.each([200, 1 << 20])(
       }
       recover(disk, false).catch(() => {})
       disk.clock.pass(1_000)
-      rig.disk = disk.powerLoss([allLost, allKept, randomOutcome(new SimRandom(call, 'outcome'))][call % 3])
+      rig.disk = disk.powerLoss(
+        [loseAllUnsynced, keepAllUnsynced, randomPowerLossPolicy(new SimRandom(call, 'outcome'))][call % 3],
+      )
 
       // The other broker must not be removed while the data directory still belongs to the old cluster.
       const found = rig.run(recover(rig.disk, true))

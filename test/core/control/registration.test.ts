@@ -1,24 +1,27 @@
 import { expect, test } from 'bun:test'
-import { REPLICAS_LEVEL } from '../../../src/core/cluster/index.ts'
+import { REPLICATION_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
-import { Registration, type RegistrationWorld } from '../../../src/core/control/registration.ts'
+import { BrokerRegistration, type BrokerRegistrationDeps } from '../../../src/core/control/registration.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimRandom } from '../../sim/random.ts'
 
-const REGISTERED = { kind: 'heard', isFenced: false } as const
+const UNFENCED_REPLY = { kind: 'heard', isFenced: false } as const
 
 /**
  * Starts a registration. `answer` supplies the reply to each heartbeat, and `sent` records the `isStopping` flag of
  * each.
  */
-function begin(clock: SimClock, answer: () => Promise<unknown>): { registration: Registration; sent: boolean[] } {
+function startRegistration(
+  clock: SimClock,
+  answer: () => Promise<unknown>,
+): { registration: BrokerRegistration; sent: boolean[] } {
   const sent: boolean[] = []
-  const registration = new Registration({
+  const registration = new BrokerRegistration({
     nodeId: 1,
     directoryId: 'one',
     site: { address: 'http://1', rack: null },
     uncleanFlush: null,
-    metadata: { image: { featureLevel: REPLICAS_LEVEL, broker: () => null } },
+    metadata: { image: { featureLevel: REPLICATION_FEATURE_LEVEL, broker: () => null } },
     forwarding: {
       submit: ({ isStopping }: { isStopping: boolean }) => {
         sent.push(isStopping)
@@ -30,7 +33,7 @@ function begin(clock: SimClock, answer: () => Promise<unknown>): { registration:
     damaged: () => [],
     timers: new Timers(clock),
     random: new SimRandom(1, 'registration'),
-  } as unknown as RegistrationWorld)
+  } as unknown as BrokerRegistrationDeps)
   registration.start()
   return { registration, sent }
 }
@@ -38,7 +41,9 @@ function begin(clock: SimClock, answer: () => Promise<unknown>): { registration:
 test('a stopping broker gives up its lease immediately, even if the controller is unreachable', async () => {
   const clock = new SimClock()
   let isCutOff = false
-  const { registration, sent } = begin(clock, () => (isCutOff ? new Promise(() => {}) : Promise.resolve(REGISTERED)))
+  const { registration, sent } = startRegistration(clock, () =>
+    isCutOff ? new Promise(() => {}) : Promise.resolve(UNFENCED_REPLY),
+  )
   clock.run(Promise.resolve())
   clock.pass(1)
   expect(registration.hasLease).toBe(true)
@@ -53,16 +58,16 @@ test('a stopping broker gives up its lease immediately, even if the controller i
 test('sends the stopping heartbeat after the in-flight heartbeat completes, and sends none after it', async () => {
   const clock = new SimClock()
   const answers: ((reply: unknown) => void)[] = []
-  const { registration, sent } = begin(clock, () => new Promise((resolve) => answers.push(resolve)))
+  const { registration, sent } = startRegistration(clock, () => new Promise((resolve) => answers.push(resolve)))
   const closed = registration.close()
   await Promise.resolve()
   expect(sent).toEqual([false])
-  answers[0](REGISTERED)
+  answers[0](UNFENCED_REPLY)
   for (let i = 0; i < 10; i++) await Promise.resolve()
   expect(sent).toEqual([false, true])
   // The next heartbeat would be due while the stopping heartbeat is in flight.
   clock.pass(499)
   expect(sent).toEqual([false, true])
-  answers[1](REGISTERED)
+  answers[1](UNFENCED_REPLY)
   await closed
 })

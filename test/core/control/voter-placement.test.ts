@@ -10,7 +10,7 @@ import {
 import { fc } from '../../fast-check.ts'
 
 /** Builds one broker per character, which is its rack or `-` for none. A capital letter marks a fenced broker. */
-function brokersIn(racks: string): VoterCandidate[] {
+function parseBrokerRacks(racks: string): VoterCandidate[] {
   return racks.split('').map((rack, i) => ({
     nodeId: i + 1,
     rack: rack === '-' ? null : rack.toLowerCase(),
@@ -18,7 +18,7 @@ function brokersIn(racks: string): VoterCandidate[] {
   }))
 }
 
-function settle(start: readonly number[], brokers: readonly VoterCandidate[]): number[] {
+function convergeVoters(start: readonly number[], brokers: readonly VoterCandidate[]): number[] {
   let voters = [...start]
   for (let step = 0; step < 20; step++) {
     const change = nextVoterChange(voters, brokers, new Set())
@@ -43,15 +43,15 @@ test.each([
   ['aaA', [1], [1]],
   ['aaA', [1, 2], [1, 2]],
 ])('with brokers in racks %s, the voters %j converge to %j', (racks, start, expected) => {
-  expect(settle(start, brokersIn(racks))).toEqual(expected)
+  expect(convergeVoters(start, parseBrokerRacks(racks))).toEqual(expected)
 })
 
 test('with three or more racks, any voter set converges to one that survives the loss of any rack', () => {
   const racks = fc.stringMatching(/^[a-d]{3,9}$/).filter((text) => new Set(text).size >= 3)
   fc.assert(
     fc.property(racks, fc.uniqueArray(fc.nat(8), { minLength: 1, maxLength: 5 }), (text, picks) => {
-      const brokers = brokersIn(text)
-      const voters = settle([...new Set(picks.map((pick) => (pick % brokers.length) + 1))], brokers)
+      const brokers = parseBrokerRacks(text)
+      const voters = convergeVoters([...new Set(picks.map((pick) => (pick % brokers.length) + 1))], brokers)
       expect(voters.length).toBe(targetVoterCount(brokers))
       expect(rackWithMajority(brokers.filter(({ nodeId }) => voters.includes(nodeId)))).toBeNull()
     }),

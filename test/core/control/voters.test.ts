@@ -1,9 +1,9 @@
 // Tests when brokers are added to and removed from the Raft voter set.
 
 import { expect, test } from 'bun:test'
-import type { Metadata } from '../../../src/core/control/metadata.ts'
+import type { MetadataService } from '../../../src/core/control/metadata.ts'
 import { Timers } from '../../../src/core/timers/timers.ts'
-import { Quorum } from '../../../src/core/control/voters.ts'
+import { VoterManager } from '../../../src/core/control/voters.ts'
 import { replicaIdOf } from '../../../src/core/raft/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 
@@ -14,7 +14,7 @@ const DIRECTORY = 'd'
  * Creates a quorum that accepts every voter change. `registered` maps the node id of each live broker to its broker
  * epoch.
  */
-function quorumOf(registered: Map<number, number>): Quorum {
+function createQuorum(registered: Map<number, number>): VoterManager {
   let voters = [replicaIdOf(1, DIRECTORY)]
   const image = {
     broker: (nodeId: number) => ({ nodeId, brokerEpoch: registered.get(nodeId), directoryId: DIRECTORY }),
@@ -31,35 +31,35 @@ function quorumOf(registered: Map<number, number>): Quorum {
     },
   }
   const metadata = { isController: true, image, quorum, reached: () => Promise.resolve() }
-  return new Quorum(metadata as unknown as Metadata, new Timers(new SimClock()), events)
+  return new VoterManager(metadata as unknown as MetadataService, new Timers(new SimClock()), events)
 }
 
-async function grown(quorum: Quorum): Promise<readonly number[]> {
+async function growVoters(quorum: VoterManager): Promise<readonly number[]> {
   for (let i = 0; i < 5; i++) await quorum.grow()
   return quorum.voters
 }
 
 test('a voter that an operator removed is not added again automatically until it restarts', async () => {
   const registered = new Map([1, 2, 3, 4, 5].map((nodeId) => [nodeId, nodeId]))
-  const quorum = quorumOf(registered)
-  expect(await grown(quorum)).toEqual([1, 2, 3, 4, 5])
+  const quorum = createQuorum(registered)
+  expect(await growVoters(quorum)).toEqual([1, 2, 3, 4, 5])
   await quorum.decide({ kind: 'remove-voter', nodeId: 2 })
-  expect(await grown(quorum)).toEqual([1, 3, 4, 5])
+  expect(await growVoters(quorum)).toEqual([1, 3, 4, 5])
   registered.set(6, 6)
-  expect(await grown(quorum)).toEqual([1, 3, 4, 5, 6])
+  expect(await growVoters(quorum)).toEqual([1, 3, 4, 5, 6])
   await quorum.decide({ kind: 'remove-voter', nodeId: 6 })
   registered.set(2, 7)
-  expect(await grown(quorum)).toEqual([1, 3, 4, 5, 2])
+  expect(await growVoters(quorum)).toEqual([1, 3, 4, 5, 2])
 })
 
 test('keeps a voter that an operator added until the number of brokers changes', async () => {
   const registered = new Map([1, 2, 3, 4].map((nodeId) => [nodeId, nodeId]))
-  const quorum = quorumOf(registered)
-  expect(await grown(quorum)).toEqual([1, 2, 3])
+  const quorum = createQuorum(registered)
+  expect(await growVoters(quorum)).toEqual([1, 2, 3])
   await quorum.decide({ kind: 'add-voter', nodeId: 4 })
-  expect(await grown(quorum)).toEqual([1, 2, 3, 4])
+  expect(await growVoters(quorum)).toEqual([1, 2, 3, 4])
   await quorum.decide({ kind: 'remove-voter', nodeId: 4 })
   await quorum.decide({ kind: 'remove-voter', nodeId: 3 })
   for (const nodeId of [3, 4]) registered.delete(nodeId)
-  expect(await grown(quorum)).toEqual([1])
+  expect(await growVoters(quorum)).toEqual([1])
 })

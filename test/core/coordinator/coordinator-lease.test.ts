@@ -3,10 +3,10 @@
 
 import { expect, test } from 'bun:test'
 import { Coordinator } from '../../../src/core/coordinator/coordinator.ts'
-import { JournalPen } from '../../../src/core/coordinator/journal-pen.ts'
+import { StateBatchEncoder } from '../../../src/core/coordinator/journal-pen.ts'
 import type { Replica } from '../../../src/core/replicas/index.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
-import type { Machine } from '../../../src/core/machine/index.ts'
+import type { StateMachine } from '../../../src/core/machine/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { FakeReplica } from '../../support/fake-replica.ts'
@@ -14,7 +14,7 @@ import { FakeReplica } from '../../support/fake-replica.ts'
 const events = { info: () => {}, warn: () => {}, error: () => {} }
 
 /** Creates a state machine that increments a counter on `count` and reads it on `tell`. */
-function counter(): Machine<'count' | 'tell', number, number, number> {
+function createCounterMachine(): StateMachine<'count' | 'tell', number, number, number> {
   let count = 0
   return {
     decide: (command) => ({ records: command === 'count' ? [count + 1] : [], reply: count }),
@@ -27,7 +27,7 @@ function counter(): Machine<'count' | 'tell', number, number, number> {
   }
 }
 
-function coordinatorOn(replica: FakeReplica, clock: SimClock, hasLease: () => boolean) {
+function createCoordinator(replica: FakeReplica, clock: SimClock, hasLease: () => boolean) {
   return new Coordinator<'count' | 'tell', number, number, number>({
     topic: '__counts',
     offlineEvent: 'groups-unreadable',
@@ -35,8 +35,8 @@ function coordinatorOn(replica: FakeReplica, clock: SimClock, hasLease: () => bo
     clock,
     timers: new Timers(clock),
     events,
-    pen: new JournalPen(hostCodec, clock),
-    create: counter,
+    batchEncoder: new StateBatchEncoder(hostCodec, clock),
+    create: createCounterMachine,
     records: {
       encode: (count) => ({ key: new Uint8Array(1), value: Uint8Array.of(count) }),
       decode: ({ value }) => value![0],
@@ -51,7 +51,7 @@ function coordinatorOn(replica: FakeReplica, clock: SimClock, hasLease: () => bo
 
 test('a coordinator serves read-only commands only while its lease is valid', async () => {
   let hasLease = true
-  const coordinator = coordinatorOn(new FakeReplica(), new SimClock(), () => hasLease)
+  const coordinator = createCoordinator(new FakeReplica(), new SimClock(), () => hasLease)
   expect(await coordinator.submit('count')).toBe(0)
   expect(await coordinator.submit('tell')).toBe(1)
   expect(await coordinator.view()).toEqual({ view: 1 })
@@ -68,7 +68,7 @@ test('a coordinator serves read-only commands only while its lease is valid', as
 test('closing a coordinator without followers fails its uncommitted command with unknown-outcome', async () => {
   const replica = new FakeReplica()
   const clock = new SimClock()
-  const coordinator = coordinatorOn(replica, clock, () => true)
+  const coordinator = createCoordinator(replica, clock, () => true)
   expect(await coordinator.submit('count')).toBe(0)
   replica.hasFollowers = false
   const counted = coordinator.submit('count')
@@ -86,7 +86,7 @@ test('a coordinator command times out if the followers are unavailable, also whi
       replica.endOffset = 1
       replica.scan = async () => {}
     }
-    const coordinator = coordinatorOn(replica, clock, () => true)
+    const coordinator = createCoordinator(replica, clock, () => true)
     const expected = { kind: isLoading ? 'coordinator-loading' : 'unknown-outcome' } as const
     expect(clock.run(coordinator.submit('count'))).toEqual(expected)
     expect(clock.run(coordinator.submit('tell'))).toEqual(expected)
@@ -100,7 +100,7 @@ test('uncommitted records of a previous leader block neither closing a coordinat
     const replica = new FakeReplica()
     replica.endOffset = 1
     replica.scan = async () => {}
-    const coordinator = coordinatorOn(replica, clock, () => true)
+    const coordinator = createCoordinator(replica, clock, () => true)
     const counted = coordinator.submit('count')
     clock.pass(5_000)
     if (end === 'close') clock.run(coordinator.close())

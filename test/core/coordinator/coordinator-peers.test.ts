@@ -3,23 +3,25 @@
 
 import { expect, test } from 'bun:test'
 import { concatBytes } from '../../../src/core/base/index.ts'
-import type { HoldAsk } from '../../../src/core/groups/asks.ts'
-import { placeMessages } from '../../../src/core/remote/message-codec.ts'
-import { PlacesRig } from '../remote/places-rig.ts'
-import { PeerCommands } from '../../../src/core/coordinator/index.ts'
+import type { TransactionalOffsetCommitRequest } from '../../../src/core/groups/asks.ts'
+import { peerDataCodec } from '../../../src/core/remote/message-codec.ts'
+import { RemotePartitionRig } from '../remote/places-rig.ts'
+import { PeerCommandRegistry } from '../../../src/core/coordinator/index.ts'
 import { GROUP_PROTOCOL, type GroupCommandSender } from '../../../src/core/groups/peer-commands.ts'
 
-const LEADER = { kind: 'not-coordinator', leader: { nodeId: 1, address: 'one' } } as const
+const NOT_COORDINATOR_REFUSAL = { kind: 'not-coordinator', leader: { nodeId: 1, address: 'one' } } as const
 const transaction = { producerId: 7, producerEpoch: 0, coordinator: 3 }
 
-function rigOf() {
-  const rig = new PlacesRig().create('t', 2)
+function createRemoteCoordinatorRig() {
+  const rig = new RemotePartitionRig().create('t', 2)
   const { groups } = rig.leader
   const topicId = rig.topic('t').id
-  const ask: GroupCommandSender = new PeerCommands(rig.peers).register(GROUP_PROTOCOL, () => Promise.resolve(LEADER))
-  const hold = (nextOffset: number, more: Partial<HoldAsk> = {}) => {
+  const ask: GroupCommandSender = new PeerCommandRegistry(rig.peers).register(GROUP_PROTOCOL, () =>
+    Promise.resolve(NOT_COORDINATOR_REFUSAL),
+  )
+  const hold = (nextOffset: number, more: Partial<TransactionalOffsetCommitRequest> = {}) => {
     const offsets = [{ topicId, partition: 0, nextOffset }]
-    return ask(LEADER, {
+    return ask(NOT_COORDINATOR_REFUSAL, {
       kind: 'hold',
       group: 'g',
       member: null,
@@ -30,7 +32,7 @@ function rigOf() {
     })
   }
   const settle = (isCommitted: boolean) =>
-    ask(LEADER, { kind: 'settle', group: 'g', producerId: 7, producerEpoch: 0, isCommitted })
+    ask(NOT_COORDINATOR_REFUSAL, { kind: 'settle', group: 'g', producerId: 7, producerEpoch: 0, isCommitted })
   const places = () => {
     const described = rig.run(groups.describe('g'))
     if (!('places' in described)) throw new Error(described.kind)
@@ -40,7 +42,7 @@ function rigOf() {
 }
 
 test('a remote group coordinator stores, commits and validates pending transactional offsets', () => {
-  const { rig, groups, topicId, hold, settle, places } = rigOf()
+  const { rig, groups, topicId, hold, settle, places } = createRemoteCoordinatorRig()
   expect(rig.run(hold(0))).toEqual({ kind: 'held' })
   expect(places()).toEqual([[null, 0]])
   expect(rig.run(hold(0, { transaction: { ...transaction, producerEpoch: 1 } }))).toEqual({
@@ -63,16 +65,16 @@ test('a remote group coordinator stores, commits and validates pending transacti
 })
 
 test('a remote command returns unknown-outcome if the link fails in flight, and not-coordinator if the link is already down', () => {
-  const { rig, hold } = rigOf()
+  const { rig, hold } = createRemoteCoordinatorRig()
   const asked = hold(0)
   rig.pass(0)
   rig.wire.cut()
   expect(rig.run(asked)).toEqual({ kind: 'unknown-outcome' })
-  expect(rig.run(hold(0))).toEqual(LEADER)
+  expect(rig.run(hold(0))).toEqual(NOT_COORDINATOR_REFUSAL)
 })
 
 test('closes the connection of a peer that sends an unknown or malformed coordinator command', () => {
-  const { rig } = rigOf()
+  const { rig } = createRemoteCoordinatorRig()
   for (const [command, text] of [
     ['made-up', '{}'],
     ['settle', '{'],
@@ -81,7 +83,7 @@ test('closes the connection of a peer that sends an unknown or malformed coordin
     ['hold', '{"group":"g","member":null,"generation":null,"offsets":[{}],"transaction":{}}'],
   ]) {
     const item = { kind: 'command', id: 1, command } as const
-    rig.wire.inject(2, 1, concatBytes(placeMessages.encode([{ item, bytes: new TextEncoder().encode(text) }])))
+    rig.wire.inject(2, 1, concatBytes(peerDataCodec.encode([{ item, bytes: new TextEncoder().encode(text) }])))
     expect(rig.wire.isUp).toBe(false)
     rig.wire.heal()
   }
@@ -96,8 +98,8 @@ test.each([
   [{ kind: 'unknown-group', group: 'g' }, true],
   [{ kind: 'closing' }, true],
 ])('validates the coordinator reply %j even if no request is pending (connection stays open: %p)', (reply, isUp) => {
-  const { rig } = rigOf()
+  const { rig } = createRemoteCoordinatorRig()
   const item = { kind: 'reply', id: 1, reply } as const
-  rig.wire.inject(1, 2, concatBytes(placeMessages.encode([{ item, bytes: new Uint8Array(0) }])))
+  rig.wire.inject(1, 2, concatBytes(peerDataCodec.encode([{ item, bytes: new Uint8Array(0) }])))
   expect(rig.wire.isUp).toBe(isUp)
 })

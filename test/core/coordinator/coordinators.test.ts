@@ -5,13 +5,13 @@ import { expect, test } from 'bun:test'
 import type { BrokerSettings } from '../../../src/core/broker/index.ts'
 import { MemberPoll } from '../../../src/core/groups/index.ts'
 import { TopicRoute } from '../../../src/core/replicas/index.ts'
-import { allLost } from '../../sim/disk.ts'
-import { GroupRig, heldIn, membershipOf } from '../groups/group-rig.ts'
+import { loseAllUnsynced } from '../../sim/disk.ts'
+import { GroupRig, formatMemberAssignment, requireMembership } from '../groups/group-rig.ts'
 
 const MINUTE_MS = 60_000
 
 /** Starts a broker with two records in each partition of `orders`, such as '0a' and '0b' in partition 0. */
-function rigWith(partitions: number, settings: Partial<BrokerSettings> = {}): GroupRig {
+function startRigWithOrders(partitions: number, settings: Partial<BrokerSettings> = {}): GroupRig {
   const rig = new GroupRig({ settings })
   rig.start().create('orders', partitions)
   for (let partition = 0; partition < partitions; partition++) {
@@ -21,7 +21,7 @@ function rigWith(partitions: number, settings: Partial<BrokerSettings> = {}): Gr
 }
 
 test('a join that arrives while the __groups topic is being created waits and then succeeds', () => {
-  const rig = rigWith(1)
+  const rig = startRigWithOrders(1)
   const joining = (group: string) => rig.broker.groups.join({ group, member: 'm', topics: ['orders'] })
   const first = joining('a')
   for (let step = 0; rig.broker.image.internalNames.length === 0; step++) {
@@ -30,12 +30,12 @@ test('a join that arrives while the __groups topic is being created waits and th
   }
   expect(rig.broker.routeOf('__groups')).toEqual({ kind: 'loading' })
   const second = joining('b')
-  expect(heldIn(rig, membershipOf(rig.run(second)))).toBe('orders 0')
-  expect(heldIn(rig, membershipOf(rig.run(first)))).toBe('orders 0')
+  expect(formatMemberAssignment(rig, requireMembership(rig.run(second)))).toBe('orders 0')
+  expect(formatMemberAssignment(rig, requireMembership(rig.run(first)))).toBe('orders 0')
 })
 
 test('assigns a new partition to a group member only after the partition is open', () => {
-  const rig = rigWith(1)
+  const rig = startRigWithOrders(1)
   rig.joined('g', 'a', ['late'])
   const creating = rig.broker.submit({ kind: 'create-topic', name: 'late', partitions: 1 })
   for (let step = 0; rig.broker.image.topicNamed('late') === null; step++) {
@@ -43,14 +43,17 @@ test('assigns a new partition to a group member only after the partition is open
     rig.pass(0.05)
   }
   expect(rig.broker.routeOf('late')).toEqual({ kind: 'loading' })
-  expect(heldIn(rig, rig.joined('h', 'b', ['late']))).toBe('')
+  expect(formatMemberAssignment(rig, rig.joined('h', 'b', ['late']))).toBe('')
   rig.run(creating)
   rig.pass(10)
-  expect(['a', 'b'].map((member, i) => heldIn(rig, rig.standing('gh'[i], member)))).toEqual(['late 0', 'late 0'])
+  expect(['a', 'b'].map((member, i) => formatMemberAssignment(rig, rig.standing('gh'[i], member)))).toEqual([
+    'late 0',
+    'late 0',
+  ])
 })
 
 test('a coordinator with a corrupt log rejects requests with coordinator-offline while other coordinators keep working', () => {
-  const rig = rigWith(1)
+  const rig = startRigWithOrders(1)
   for (const group of ['a', 'b']) {
     rig.joined(group, 'm', ['orders'])
     rig.commit(group, 'm', [rig.at('orders', 0, 1)])
@@ -69,7 +72,7 @@ test('a coordinator with a corrupt log rejects requests with coordinator-offline
 })
 
 test('a record that cannot be applied takes only the groups of its partition offline, after every restart', () => {
-  const rig = rigWith(1)
+  const rig = startRigWithOrders(1)
   for (const group of ['a', 'b']) {
     rig.joined(group, 'm', ['orders'])
     rig.commit(group, 'm', [rig.at('orders', 0, 1)])
@@ -77,7 +80,7 @@ test('a record that cannot be applied takes only the groups of its partition off
   const partition = rig.records('__groups').findIndex((records) => records.some(({ key }) => key === 'group/a'))
   rig.appendUnchecked(partition, 'group/a', '{"epoch":-1}')
   for (let start = 0; start < 3; start++) {
-    if (start === 2) rig.crash(allLost)
+    if (start === 2) rig.crash(loseAllUnsynced)
     else rig.restart()
     const refused = rig.refusedPoll('a', 'm')
     expect(refused).toMatchObject({ kind: 'coordinator-offline', topic: '__groups', partition })
@@ -90,7 +93,7 @@ test('a record that cannot be applied takes only the groups of its partition off
 })
 
 test('a coordinator that loses leadership immediately fails parked and uncommitted requests', () => {
-  const rig = rigWith(1)
+  const rig = startRigWithOrders(1)
   rig.joined('g', 'm', ['orders'])
   rig.poll('g', 'm', [rig.at('orders', 0, 2)])
   const ask = { group: 'g', member: 'm', generation: null }
@@ -106,7 +109,7 @@ test('a coordinator that loses leadership immediately fails parked and uncommitt
   const partition = rig.records('__groups').findIndex((records) => records.some(({ key }) => key === 'group/g'))
   const route = rig.broker.routeOf('__groups')
   if (!(route instanceof TopicRoute)) throw new Error(route.kind)
-  route.replica(partition)!.endTaking('lead-ended')
+  route.replica(partition)!.stopServing('lead-ended')
   expect(rig.run(heartbeat)).toEqual({ kind: 'not-coordinator', leader: null })
   rig.run(waiting)
   expect(poll.isChanged).toBe(true)

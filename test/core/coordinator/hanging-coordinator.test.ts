@@ -8,27 +8,31 @@ import { Timers } from '../../../src/core/timers/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 
-const HANGING = { nodeId: 2, address: 'http://two' }
-const NEXT = { nodeId: 3, address: 'http://three' }
-const BEGUN = { kind: 'begun', handle: { coordinator: 0, producerId: 1, producerEpoch: 0, token: '' }, expiresAt: 1 }
+const HANGING_BROKER = { nodeId: 2, address: 'http://two' }
+const NEXT_COORDINATOR = { nodeId: 3, address: 'http://three' }
+const BEGUN_RESPONSE = {
+  kind: 'begun',
+  handle: { coordinator: 0, producerId: 1, producerEpoch: 0, token: '' },
+  expiresAt: 1,
+}
 
-const REQUEST = { keyHash: 'k', digest: 'd' }
+const IDEMPOTENT_REQUEST = { keyHash: 'k', digest: 'd' }
 
 test.each([
   ['a begin request is retried at the new coordinator', {}, 'begun'],
   [
     'a begin request with an idempotency key and an attempt number is retried',
-    { request: REQUEST, runner: { nodeId: 1, epoch: 1, attempt: 1 } },
+    { request: IDEMPOTENT_REQUEST, runner: { nodeId: 1, epoch: 1, attempt: 1 } },
     'begun',
   ],
   [
     'a begin request with an idempotency key but no attempt number returns unknown-outcome',
-    { request: REQUEST },
+    { request: IDEMPOTENT_REQUEST },
     'unknown-outcome',
   ],
 ])('after a hanging transaction coordinator is replaced, %s', (_, asked, kind) => {
   const clock = new SimClock()
-  let leader = HANGING
+  let leader = HANGING_BROKER
   const topic = { nextPartition: 1, partitions: [] }
   const options = {
     clock,
@@ -38,8 +42,8 @@ test.each([
       image: { featureLevel: 5, topicNamed: () => topic },
       elsewhere: () => ({ kind: 'not-leader', leader }),
     },
-    askOther: ({ leader: asked }: { leader: typeof HANGING }) =>
-      asked.nodeId === NEXT.nodeId ? Promise.resolve(BEGUN) : new Promise(() => {}),
+    askOther: ({ leader: asked }: { leader: typeof HANGING_BROKER }) =>
+      asked.nodeId === NEXT_COORDINATOR.nodeId ? Promise.resolve(BEGUN_RESPONSE) : new Promise(() => {}),
   }
   const transactions = new Transactions(options as unknown as TransactionsOptions)
   const begun = transactions.begin({
@@ -51,7 +55,7 @@ test.each([
     ...asked,
   })
   clock.pass(3_000)
-  leader = NEXT
+  leader = NEXT_COORDINATOR
   transactions.topicChanged(TRANSACTIONS_TOPIC)
   expect(clock.run(begun).kind).toBe(kind as 'begun')
   expect(clock.monotonic()).toBeLessThan(5_000)

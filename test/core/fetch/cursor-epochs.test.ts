@@ -3,19 +3,24 @@
 // rejected as diverged.
 
 import { expect, test } from 'bun:test'
-import { positionOf } from '../../../src/core/fetch/positions.ts'
-import { epochBehind } from '../../../src/core/contracts/index.ts'
-import { FollowedReplica } from '../../../src/core/replicas/followed-replica.ts'
+import { resolveReplicaPosition } from '../../../src/core/fetch/positions.ts'
+import { lastReadEpoch } from '../../../src/core/contracts/index.ts'
+import { FollowerReplica } from '../../../src/core/replicas/followed-replica.ts'
 import { Replica, type ReplicaContext } from '../../../src/core/replicas/replica.ts'
 import type { TopicImage } from '../../../src/core/cluster/index.ts'
-import { Traffic } from '../../../src/core/replicas/traffic.ts'
-import type { PartitionBench } from '../partition/partition-bench.ts'
-import { assignment, catchUp, lead, replicas } from '../partition/replica-bench.ts'
+import { BrokerThroughputMetrics } from '../../../src/core/replicas/traffic.ts'
+import type { PartitionRig } from '../partition/partition-bench.ts'
+import {
+  createLeaderAssignment,
+  catchUpFollower,
+  assignLeadership,
+  openThreeReplicas,
+} from '../partition/replica-bench.ts'
 
 const TOPIC = { id: 'topic', name: 't', partitions: [{ partition: 0 }] } as unknown as TopicImage
 const CONTEXT = {
   nodeId: 1,
-  traffic: new Traffic(),
+  traffic: new BrokerThroughputMetrics(),
   onAdvance: () => {},
   hasLease: () => true,
 } as unknown as ReplicaContext
@@ -27,12 +32,12 @@ const CURSOR = { topicId: null, partition: 0, offset: 2, epoch: 2 }
  * Creates the leader of epoch 1 and its follower. The leader has one committed record and one that will never be
  * committed.
  */
-function replaced(): { old: PartitionBench; follower: PartitionBench } {
-  const [old, follower] = replicas()
-  lead(old, assignment(1, [1, 2]))
+function createDeposedLeader(): { old: PartitionRig; follower: PartitionRig } {
+  const [old, follower] = openThreeReplicas()
+  assignLeadership(old, createLeaderAssignment(1, [1, 2]))
   follower.partition.becomeFollower(1)
   old.append(['committed'])
-  catchUp(old, follower)
+  catchUpFollower(old, follower)
   old.append(['overruled'])
   old.settle()
   expect([old.partition.highWatermark, follower.partition.highWatermark]).toEqual([1, 1])
@@ -42,13 +47,19 @@ function replaced(): { old: PartitionBench; follower: PartitionBench } {
 test.each(['old', 'follower'] as const)(
   'the %s replica keeps the epoch of a cursor from a newer leader that it is unaware of',
   (who) => {
-    const { partition: live } = replaced()[who]
-    const place = who === 'old' ? new Replica(TOPIC, 0, live, CONTEXT) : new FollowedReplica(TOPIC, 0, live, CONTEXT)
+    const { partition: live } = createDeposedLeader()[who]
+    const place = who === 'old' ? new Replica(TOPIC, 0, live, CONTEXT) : new FollowerReplica(TOPIC, 0, live, CONTEXT)
     const start = { kind: 'cursor', entries: [CURSOR] } as const
-    const position = positionOf(TOPIC, place, { topics: [], partition: 0, start, until: null, clamp: false })
-    if (position instanceof Promise || !('place' in position)) throw new Error(JSON.stringify(position))
-    expect([position.offset, epochBehind(position)]).toEqual([2, 2])
+    const position = resolveReplicaPosition(TOPIC, place, {
+      topics: [],
+      partition: 0,
+      start,
+      until: null,
+      clamp: false,
+    })
+    if (position instanceof Promise || !('reader' in position)) throw new Error(JSON.stringify(position))
+    expect([position.offset, lastReadEpoch(position)]).toEqual([2, 2])
     position.offset = 1
-    expect(epochBehind(position)).toBe(1)
+    expect(lastReadEpoch(position)).toBe(1)
   },
 )

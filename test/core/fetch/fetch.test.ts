@@ -4,10 +4,16 @@
 import { describe, expect, test } from 'bun:test'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
 import type { CursorEntry, FetchRequest, FetchStart } from '../../../src/core/contracts/index.ts'
-import { add, BrokerRig, fetchRequest, readOn, recordsIn } from '../../support/broker-rig.ts'
+import {
+  addRecordsToSession,
+  BrokerRig,
+  buildFetchRequest,
+  drainFetchSession,
+  decodeBatchRecords,
+} from '../../support/broker-rig.ts'
 
 /** Creates the topic `t` with `count` single-record batches in each partition. */
-function filled(count: number, partitions = 1, config = {}): BrokerRig {
+function createFilledRig(count: number, partitions = 1, config = {}): BrokerRig {
   const rig = new BrokerRig().start().create('t', partitions, config)
   for (let partition = 0; partition < partitions; partition++) {
     for (let i = 0; i < count; i++) rig.produce('t', [`${partition}.${i}`], { partition })
@@ -15,12 +21,15 @@ function filled(count: number, partitions = 1, config = {}): BrokerRig {
   return rig
 }
 
-const valuesFrom = (rig: BrokerRig, fields: Partial<FetchRequest>): string[] => {
-  const read = rig.run(readOn(rig.fetch('t', fields)))
+const fetchValues = (rig: BrokerRig, fields: Partial<FetchRequest>): string[] => {
+  const read = rig.run(drainFetchSession(rig.fetch('t', fields)))
   return [...read.values()].flat().map(({ value }) => value)
 }
 
-const cursor = (offset: number, fields: Partial<CursorEntry> = {}): { kind: 'cursor'; entries: CursorEntry[] } => ({
+const cursorStart = (
+  offset: number,
+  fields: Partial<CursorEntry> = {},
+): { kind: 'cursor'; entries: CursorEntry[] } => ({
   kind: 'cursor',
   entries: [{ topicId: null, partition: 0, offset, epoch: null, ...fields }],
 })
@@ -35,21 +44,21 @@ describe('fetch start positions', () => {
     ['the last nine of four records', { kind: 'last', count: 9 }, ['0.0', '0.1', '0.2', '0.3']],
     ['a time before all records', { kind: 'time', ms: 0 }, ['0.0', '0.1', '0.2', '0.3']],
     ['a time after all records', { kind: 'time', ms: 9e12 }, []],
-    ['a cursor', cursor(3), ['0.3']],
-    ['a cursor that does not name the partition', cursor(3, { partition: 5 }), ['0.0', '0.1', '0.2', '0.3']],
+    ['a cursor', cursorStart(3), ['0.3']],
+    ['a cursor that does not name the partition', cursorStart(3, { partition: 5 }), ['0.0', '0.1', '0.2', '0.3']],
   ]
 
   test.each(cases)('a fetch returns the expected records when it starts at %s', (_, start, values) => {
-    expect(valuesFrom(filled(4), { start })).toEqual(values)
+    expect(fetchValues(createFilledRig(4), { start })).toEqual(values)
   })
 
   test('a timestamp between two records splits them correctly as a start or an end bound', () => {
-    const rig = filled(2)
+    const rig = createFilledRig(2)
     rig.pass(1_000)
     const ms = rig.clock.now()
     rig.produce('t', ['late'])
-    expect(valuesFrom(rig, { start: { kind: 'time', ms } })).toEqual(['late'])
-    expect(valuesFrom(rig, { until: { kind: 'time', ms } })).toEqual(['0.0', '0.1'])
+    expect(fetchValues(rig, { start: { kind: 'time', ms } })).toEqual(['late'])
+    expect(fetchValues(rig, { until: { kind: 'time', ms } })).toEqual(['0.0', '0.1'])
   })
 
   test.each([
@@ -58,24 +67,27 @@ describe('fetch start positions', () => {
   ])(
     'rejects a fetch from an offset %s of the log, or clamps the offset if clamp is set',
     (_, offset, refusal, values) => {
-      const rig = filled(4)
+      const rig = createFilledRig(4)
       rig.run(rig.broker.trim('t', 0, 2))
-      for (const start of [{ kind: 'offset' as const, offset }, cursor(offset)]) {
-        expect(rig.run(rig.broker.openFetch(fetchRequest('t', { start })))).toMatchObject(refusal)
-        expect(valuesFrom(rig, { start, clamp: true })).toEqual(values)
+      for (const start of [{ kind: 'offset' as const, offset }, cursorStart(offset)]) {
+        expect(rig.run(rig.broker.openFetch(buildFetchRequest('t', { start })))).toMatchObject(refusal)
+        expect(fetchValues(rig, { start, clamp: true })).toEqual(values)
       }
     },
   )
 
   test('rejects a cursor of a recreated topic with topic-recreated unless clamp is set', () => {
-    const rig = filled(1)
+    const rig = createFilledRig(1)
     const topicId = rig.broker.image.topicNamed('t')!.id
     rig.submit({ kind: 'delete-topic', name: 't' })
     rig.create('t')
-    const start = cursor(1, { topicId })
-    expect(rig.run(rig.broker.openFetch(fetchRequest('t', { start })))).toEqual({ kind: 'topic-recreated', topic: 't' })
+    const start = cursorStart(1, { topicId })
+    expect(rig.run(rig.broker.openFetch(buildFetchRequest('t', { start })))).toEqual({
+      kind: 'topic-recreated',
+      topic: 't',
+    })
     rig.produce('t', ['new'])
-    expect(valuesFrom(rig, { start, clamp: true })).toEqual(['new'])
+    expect(fetchValues(rig, { start, clamp: true })).toEqual(['new'])
   })
 
   test.each([
@@ -83,15 +95,17 @@ describe('fetch start positions', () => {
     ['an invalid topic name', { topics: ['a/b'] }, { kind: 'invalid-name' }],
     ['an unknown partition', { partition: 1 }, { kind: 'unknown-partition', partition: 1, partitionCount: 1 }],
   ])('rejects a fetch of an invalid target: %s', (_, fields, refusal) => {
-    expect(filled(1).run(filled(1).broker.openFetch(fetchRequest('t', fields)))).toMatchObject(refusal)
+    expect(createFilledRig(1).run(createFilledRig(1).broker.openFetch(buildFetchRequest('t', fields)))).toMatchObject(
+      refusal,
+    )
   })
 })
 
 describe('fetch end bounds', () => {
   test('a fetch until a future time ends at the first batch appended at or after that time', () => {
-    const rig = filled(1)
+    const rig = createFilledRig(1)
     const until = { kind: 'future' as const, ms: rig.clock.now() + 1_000 }
-    const session = rig.run(rig.broker.openFetch(fetchRequest('t', { until })))
+    const session = rig.run(rig.broker.openFetch(buildFetchRequest('t', { until })))
     if (!(session instanceof FetchSession)) throw new Error('refused')
     const [position] = session.positions
     expect(session.isComplete).toBe(false)
@@ -101,7 +115,7 @@ describe('fetch end bounds', () => {
     rig.produce('t', ['later'])
     void session.read(session.ready()!, 1 << 20, (_, nextOffset): undefined => {
       expect(position.untilOffset).toBe(2)
-      session.advance(position, { nextOffset: Math.min(nextOffset, position.untilOffset), damagedUntil: -1 })
+      session.advance(position, { nextOffset: Math.min(nextOffset, position.untilOffset), corruptUntilOffset: -1 })
     })
     expect(position.offset).toBe(2)
     expect(session.isComplete).toBe(true)
@@ -109,15 +123,15 @@ describe('fetch end bounds', () => {
 
   test.each([
     ['latest', { kind: 'latest' as const }, ['0.0', '0.1', '0.2']],
-    ['a cursor', cursor(2), ['0.0', '0.1']],
+    ['a cursor', cursorStart(2), ['0.0', '0.1']],
   ])('a fetch until %s excludes later records and reports completion', (_, until, values) => {
-    const rig = filled(3)
+    const rig = createFilledRig(3)
     const session = rig.fetch('t', { until })
     rig.produce('t', ['later'])
     expect(session.isComplete).toBe(false)
     const slice = session.next(1 << 20)
     if (slice === null || slice instanceof Promise) throw new Error('not at once')
-    const read = recordsIn(slice.bytes).filter(({ offset }) => offset < slice.position.untilOffset)
+    const read = decodeBatchRecords(slice.bytes).filter(({ offset }) => offset < slice.position.untilOffset)
     expect(read.map(({ value }) => value)).toEqual(values)
     slice.position.offset = values.length
     expect(session.isComplete).toBe(true)
@@ -125,13 +139,13 @@ describe('fetch end bounds', () => {
   })
 
   test('a fetch reads its partitions in round-robin order', () => {
-    const rig = filled(3, 3)
+    const rig = createFilledRig(3, 3)
     const session = rig.fetch('t')
     const turns: number[] = []
     for (;;) {
       const slice = session.next(1)
       if (slice === null || slice instanceof Promise) break
-      turns.push(slice.position.place.partition)
+      turns.push(slice.position.reader.partition)
       slice.position.offset = slice.nextOffset
     }
     expect(turns).toEqual([0, 1, 2, 0, 1, 2, 0, 1, 2])
@@ -143,7 +157,7 @@ describe('fetch end bounds', () => {
     const rig = new BrokerRig({ syncMs: () => syncMs }).start().create('t')
     syncMs = 100
     const produce = rig.open('t')
-    add(produce, ['a'])
+    addRecordsToSession(produce, ['a'])
     const finished = produce.finish()
     rig.pass(50)
     const session = rig.fetch('t')
@@ -163,7 +177,7 @@ describe('waiting in a fetch session', () => {
   }
 
   test('a fetch wait ends on a new record, the deadline, cancellation or broker shutdown', () => {
-    const rig = filled(0)
+    const rig = createFilledRig(0)
     const session = rig.fetch('t')
     const advanced = parked(rig, session)
     rig.produce('t', ['a'])
@@ -188,7 +202,7 @@ describe('waiting in a fetch session', () => {
   })
 
   test('a fetch wait returns immediately if a record arrived since the last read', () => {
-    const rig = filled(0)
+    const rig = createFilledRig(0)
     const session = rig.fetch('t')
     expect(session.next(1 << 20)).toBeNull()
     rig.produce('t', ['a'])
@@ -198,29 +212,29 @@ describe('waiting in a fetch session', () => {
   })
 
   test('adding a partition wakes a waiting fetch, which reads the new partition from its first record', () => {
-    const rig = filled(1)
+    const rig = createFilledRig(1)
     const session = rig.fetch('t', { start: { kind: 'latest' } })
     const wakes = parked(rig, session)
     rig.submit({ kind: 'add-partitions', name: 't', count: 2 })
     rig.pass(1)
     expect(wakes).toEqual(['advanced'])
     rig.produce('t', ['grown'], { partition: 1 })
-    expect([...rig.run(readOn(session))]).toEqual([[1, [{ offset: 0, key: null, value: 'grown' }]]])
+    expect([...rig.run(drainFetchSession(session))]).toEqual([[1, [{ offset: 0, key: null, value: 'grown' }]]])
   })
 
   test('a fetch includes a partition that is added while the session is opening', () => {
-    const rig = filled(1)
-    const opening = rig.broker.openFetch(fetchRequest('t', { start: { kind: 'time', ms: 0 } }))
+    const rig = createFilledRig(1)
+    const opening = rig.broker.openFetch(buildFetchRequest('t', { start: { kind: 'time', ms: 0 } }))
     const growing = rig.broker.submit({ kind: 'add-partitions', name: 't', count: 2 })
     const session = rig.run(opening)
     rig.run(growing)
     rig.produce('t', ['grown'], { partition: 1 })
     if (!('positions' in session)) throw new Error(session.kind)
-    expect([...rig.run(readOn(session)).keys()].sort((a, b) => a - b)).toEqual([0, 1])
+    expect([...rig.run(drainFetchSession(session)).keys()].sort((a, b) => a - b)).toEqual([0, 1])
   })
 
   test('a fetch of one partition or until latest ignores added partitions', () => {
-    const rig = filled(1)
+    const rig = createFilledRig(1)
     const sessions = [rig.fetch('t', { partition: 0 }), rig.fetch('t', { until: { kind: 'latest' } })]
     rig.submit({ kind: 'add-partitions', name: 't', count: 2 })
     for (const session of sessions) {
@@ -230,7 +244,7 @@ describe('waiting in a fetch session', () => {
   })
 
   test('deleting a topic wakes a waiting fetch and completes it with unknown-topic', () => {
-    const rig = filled(1, 2)
+    const rig = createFilledRig(1, 2)
     const session = rig.fetch('t', { start: { kind: 'latest' } })
     const wakes = parked(rig, session)
     rig.submit({ kind: 'delete-topic', name: 't' })
@@ -244,7 +258,7 @@ describe('waiting in a fetch session', () => {
   })
 
   test('wakes 5,000 waiting sessions once each, at most 128 per event-loop tick', () => {
-    const rig = filled(0)
+    const rig = createFilledRig(0)
     const wakes: string[] = []
     for (let i = 0; i < 5_000; i++)
       void rig
@@ -265,7 +279,7 @@ describe('waiting in a fetch session', () => {
   })
 
   test('wakes at most 10 sessions of 400 partitions per tick and removes them from every wait list', () => {
-    const rig = filled(0, 400)
+    const rig = createFilledRig(0, 400)
     const wakes: string[] = []
     for (let i = 0; i < 100; i++)
       void rig
@@ -283,16 +297,16 @@ describe('waiting in a fetch session', () => {
     expect(wakes).toEqual(Array(100).fill('advanced'))
     const route = rig.broker.routeOf('t')
     if (!('replicas' in route)) throw new Error(route.kind)
-    expect(route.replicas.map(({ room }) => room.waiters.size)).toEqual(Array(400).fill(0))
+    expect(route.replicas.map(({ waitList: room }) => room.waiters.size)).toEqual(Array(400).fill(0))
   })
 
   test('a wait that is cancelled after a wake-up was scheduled resolves once, as cancelled', () => {
-    const rig = filled(0)
+    const rig = createFilledRig(0)
     const session = rig.fetch('t')
     const wakes = parked(rig, session)
     const route = rig.broker.routeOf('t')
     if (!('replicas' in route)) throw new Error(route.kind)
-    rig.broker.waiting.wake(route.replicas[0].room)
+    rig.broker.waiting.wake(route.replicas[0].waitList)
     session.cancelWait()
     rig.pass(10)
     expect(wakes).toEqual(['cancelled'])
@@ -301,13 +315,13 @@ describe('waiting in a fetch session', () => {
 
 describe('fetching deleted records', () => {
   test('reports below-start for a partition trimmed past the reader and continues with the other partitions', () => {
-    const rig = filled(3, 2)
+    const rig = createFilledRig(3, 2)
     const session = rig.fetch('t')
     rig.run(rig.broker.trim('t', 0, 2))
     const values: string[] = []
     for (let slice = session.next(1); slice !== null; slice = session.next(1)) {
       if (slice instanceof Promise) throw new Error('not at once')
-      values.push(...recordsIn(slice.bytes, slice.position.offset).map(({ value }) => value))
+      values.push(...decodeBatchRecords(slice.bytes, slice.position.offset).map(({ value }) => value))
       slice.position.offset = slice.nextOffset
     }
     expect(values).toEqual(['1.0', '1.1', '1.2'])
@@ -315,7 +329,7 @@ describe('fetching deleted records', () => {
   })
 
   test('deleting a topic during an asynchronous read ends the fetch with unknown-topic', () => {
-    const rig = filled(3, 1).restart()
+    const rig = createFilledRig(3, 1).restart()
     const session = rig.fetch('t')
     const reading = session.next(1 << 20)
     if (!(reading instanceof Promise)) throw new Error('read at once: nothing to be seen here')
@@ -332,7 +346,7 @@ describe('fetching deleted records', () => {
   test.each([0.05, 0.5, 1, 2, 5])(
     'a trim %d ms into an asynchronous read yields either the records or below-start',
     (untilDeleteMs) => {
-      const rig = filled(0, 1, { segmentBytes: 1 << 20 })
+      const rig = createFilledRig(0, 1, { segmentBytes: 1 << 20 })
       for (let i = 0; i < 8; i++) rig.produce('t', [`${i} ${'x'.repeat(400_000)}`])
       rig.restart()
       const session = rig.fetch('t')
@@ -343,7 +357,7 @@ describe('fetching deleted records', () => {
       const slice = rig.run(reading)
       rig.run(trimming)
       if (slice === null) expect(session.positions[0].problem?.kind).toBe('below-start')
-      else expect(recordsIn(slice.bytes)[0].offset).toBe(0)
+      else expect(decodeBatchRecords(slice.bytes)[0].offset).toBe(0)
     },
   )
 })

@@ -3,14 +3,14 @@
 import { describe, expect, test } from 'bun:test'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
 import type { FetchRequest } from '../../../src/core/contracts/index.ts'
-import { endOf } from '../../../src/core/groups/ends.ts'
-import { BatchAttribute, NO_SEQUENCE, transactionMarker } from '../../../src/core/record/index.ts'
+import { fetchOffsetBounds } from '../../../src/core/groups/ends.ts'
+import { BatchAttribute, NO_SEQUENCE, createTransactionMarker } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { fetchRequest, readOn } from '../../support/broker-rig.ts'
-import { batchOf, PlacesRig } from '../remote/places-rig.ts'
+import { buildFetchRequest, drainFetchSession } from '../../support/broker-rig.ts'
+import { buildValueBatch, RemotePartitionRig } from '../remote/places-rig.ts'
 
-class Log {
-  readonly rig = new PlacesRig().create('t')
+class TransactionalLogRig {
+  readonly rig = new RemotePartitionRig().create('t')
 
   constructor(readonly isElsewhere: boolean) {}
 
@@ -24,22 +24,22 @@ class Log {
   write(value: string, producerId: number | null = null): void {
     const { transactional: attributes } = BatchAttribute
     const joined = { attributes, producerEpoch: 0, baseSequence: NO_SEQUENCE }
-    this.append(batchOf([value], producerId === null ? {} : { ...joined, producerId }))
+    this.append(buildValueBatch([value], producerId === null ? {} : { ...joined, producerId }))
   }
 
   end(producerId: number, isCommitted: boolean): void {
-    this.append(transactionMarker(hostCodec, { producerId, producerEpoch: 0, isCommitted, atMs: 0 }))
+    this.append(createTransactionMarker(hostCodec, { producerId, producerEpoch: 0, isCommitted, atMs: 0 }))
   }
 
   open(fields: Partial<FetchRequest> = {}): FetchSession {
     const path = this.isElsewhere ? this.rig.fetchPath : this.rig.leader.fetchPath
-    const session = this.rig.run(path.open(fetchRequest('t', fields)))
+    const session = this.rig.run(path.open(buildFetchRequest('t', fields)))
     if (!(session instanceof FetchSession)) throw new Error(session.kind)
     return session
   }
 
   readOn(session: FetchSession): string[] {
-    return (this.rig.run(readOn(session)).get(0) ?? []).map(({ value }) => value)
+    return (this.rig.run(drainFetchSession(session)).get(0) ?? []).map(({ value }) => value)
   }
 
   values(fields: Partial<FetchRequest> = {}): string[] {
@@ -55,13 +55,13 @@ describe.each([
   ['through another broker', true],
 ])('transactional reads %s', (_, isElsewhere) => {
   test('a reader stops at an open transaction and continues when it commits', () => {
-    const log = new Log(isElsewhere)
+    const log = new TransactionalLogRig(isElsewhere)
     log.write('a')
     log.write('b', 7)
     log.write('c')
     const session = log.open()
     expect(log.readOn(session)).toEqual(['a'])
-    const [{ place, offset }] = session.positions
+    const [{ reader: place, offset }] = session.positions
     expect([offset, session.isCaughtUp, session.ready()]).toEqual([1, true, null])
     expect([place.readableEnd(false), place.highWatermark]).toEqual([1, 3])
     expect(log.values({ isUncommitted: true })).toEqual(['a', 'b', 'c'])
@@ -74,7 +74,7 @@ describe.each([
   })
 
   test('a reader skips aborted records and is not woken for them again', () => {
-    const log = new Log(isElsewhere)
+    const log = new TransactionalLogRig(isElsewhere)
     log.write('a')
     const session = log.open({ start: { kind: 'latest' } })
     log.write('b', 7)
@@ -90,7 +90,7 @@ describe.each([
   })
 
   test('the latest and last start positions consider only records that are visible to the reader', () => {
-    const log = new Log(isElsewhere)
+    const log = new TransactionalLogRig(isElsewhere)
     for (const value of ['a', 'b', 'c']) log.write(value)
     log.write('aborted', 7)
     log.end(7, false)
@@ -106,14 +106,14 @@ describe.each([
   })
 
   test('the end offset used for lag excludes trailing markers and aborted records', () => {
-    const log = new Log(isElsewhere)
+    const log = new TransactionalLogRig(isElsewhere)
     log.write('a')
     log.write('b', 7)
     log.end(7, true)
     log.write('c', 8)
     log.end(8, false)
     const path = isElsewhere ? log.rig.fetchPath : log.rig.leader.fetchPath
-    const end = log.rig.run(endOf(path, log.rig.topic('t').id, 0))
+    const end = log.rig.run(fetchOffsetBounds(path, log.rig.topic('t').id, 0))
     expect(end).toMatchObject({ highWatermark: 5, nextOffset: 5, visibleEnd: 2 })
   })
 })

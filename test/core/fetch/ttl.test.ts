@@ -2,21 +2,21 @@
 
 import { expect, test } from 'bun:test'
 import type { TopicRoute } from '../../../src/core/replicas/index.ts'
-import { recordRefusal } from '../../../src/core/produce/record-refusal.ts'
+import { validateRecordForTopic } from '../../../src/core/produce/record-refusal.ts'
 import { RecordSpans } from '../../../src/core/record/index.ts'
-import { JOBS, QueueRig, type Received } from '../queues/queue-rig.ts'
+import { JOBS_QUEUE, QueueRig, type ReceivedQueueRecord } from '../queues/queue-rig.ts'
 
-const MINUTE = 60_000
-const started = (): QueueRig => new QueueRig().start().create('jobs')
-const valuesOf = (received: readonly Received[]): string[] => received.map(({ value }) => value)
+const MINUTE_MS = 60_000
+const startQueueRig = (): QueueRig => new QueueRig().start().create('jobs')
+const valuesOf = (received: readonly ReceivedQueueRecord[]): string[] => received.map(({ value }) => value)
 
 test('a fetch omits expired records and returns those without a TTL, also after a restart', () => {
-  const rig = started()
+  const rig = startQueueRig()
   rig.produce('jobs', ['a'])
-  rig.produce('jobs', ['b', 'c'], { ttlMs: MINUTE })
+  rig.produce('jobs', ['b', 'c'], { ttlMs: MINUTE_MS })
   rig.produce('jobs', ['d'])
   const late = rig.fetch('jobs')
-  rig.pass(MINUTE - 1_000)
+  rig.pass(MINUTE_MS - 1_000)
   expect(rig.values('jobs')).toEqual(['a', 'b', 'c', 'd'])
   rig.pass(2_000)
   expect(rig.values('jobs')).toEqual(['a', 'd'])
@@ -32,55 +32,58 @@ test('a compacted topic rejects a record with a TTL', () => {
 })
 
 test('after a topic becomes compacted, an expired record removes older records of its key, and keyless records remain', () => {
-  const rig = new QueueRig().start().create('latest', 1, { segmentMs: MINUTE, idempotencyMs: MINUTE })
+  const rig = new QueueRig().start().create('latest', 1, { segmentMs: MINUTE_MS, idempotencyMs: MINUTE_MS })
   rig.produce('latest', [{ key: 'k', value: 'old' }, 'no key', { key: 'l', value: 'live' }])
-  rig.produce('latest', [{ key: 'k', value: 'new' }], { ttlMs: MINUTE })
+  rig.produce('latest', [{ key: 'k', value: 'new' }], { ttlMs: MINUTE_MS })
   expect(rig.submit({ kind: 'alter-topic', name: 'latest', config: { cleanup: 'compact' } })).toBe('altered')
   expect(rig.produce('latest', ['no key']).refusal).toMatchObject({ kind: 'key-required' })
   for (let round = 0; round < 10; round++) {
-    rig.pass(2 * MINUTE)
+    rig.pass(2 * MINUTE_MS)
     rig.produce('latest', [{ key: 'last', value: `${round}` }])
   }
   expect(rig.values('latest').slice(0, 2)).toEqual(['no key', 'live'])
 })
 
 test('rejects a record with a TTL below feature level 5', () => {
-  const route = started().broker.routeOf('jobs') as TopicRoute
+  const route = startQueueRig().broker.routeOf('jobs') as TopicRoute
   const record = new RecordSpans()
-  record.ttlMs = MINUTE
-  expect(recordRefusal(route, record, 0, 4)).toMatchObject({ kind: 'ttl-unsupported', reason: 'feature-level' })
-  expect(recordRefusal(route, record, 0, 5)).toBeNull()
+  record.ttlMs = MINUTE_MS
+  expect(validateRecordForTopic(route, record, 0, 4)).toMatchObject({
+    kind: 'ttl-unsupported',
+    reason: 'feature-level',
+  })
+  expect(validateRecordForTopic(route, record, 0, 5)).toBeNull()
 })
 
 test('a queue skips records that expire before delivery or while waiting for a retry', () => {
-  const rig = started().put({ backoffMs: [2 * MINUTE] })
-  rig.produce('jobs', ['a', 'b', 'c'], { ttlMs: MINUTE })
+  const rig = startQueueRig().put({ backoffMs: [2 * MINUTE_MS] })
+  rig.produce('jobs', ['a', 'b', 'c'], { ttlMs: MINUTE_MS })
   rig.produce('jobs', ['d'])
-  const [a, b] = rig.receive(2, { leaseMs: 10 * MINUTE })
+  const [a, b] = rig.receive(2, { leaseMs: 10 * MINUTE_MS })
   rig.settle([a], { kind: 'nack', delayMs: null, isDead: false, reason: null })
-  rig.pass(MINUTE)
+  rig.pass(MINUTE_MS)
   const rest = rig.receive()
   expect(valuesOf(rest)).toEqual(['d'])
   // A leased record can still be acknowledged after it expires.
   expect(rig.settle([b, ...rest])).toEqual([])
-  rig.pass(2 * MINUTE)
+  rig.pass(2 * MINUTE_MS)
   expect(rig.receive()).toEqual([])
   expect(rig.states()).toEqual(['next 4 backlog 0 ready 0 leased 0 waiting 0 dead 0'])
 })
 
 test('a queue with deadLetterExpired copies expired records to the dead-letter topic and reports the reason', () => {
-  const rig = started().put({ backoffMs: [2 * MINUTE], deadLetterExpired: true })
-  rig.produce('jobs', ['a', 'b'], { ttlMs: MINUTE })
+  const rig = startQueueRig().put({ backoffMs: [2 * MINUTE_MS], deadLetterExpired: true })
+  rig.produce('jobs', ['a', 'b'], { ttlMs: MINUTE_MS })
   rig.produce('jobs', ['c'])
   const [a] = rig.receive(1)
   rig.settle([a], { kind: 'nack', delayMs: null, isDead: false, reason: null })
-  rig.pass(MINUTE)
+  rig.pass(MINUTE_MS)
   expect(valuesOf(rig.receive())).toEqual(['c'])
-  rig.pass(2 * MINUTE)
+  rig.pass(2 * MINUTE_MS)
   rig.receive()
   rig.pass(5_000)
   expect(rig.values('jobs.q.dead')).toEqual(['b', 'a'])
-  const seen = rig.run(rig.broker.queues.look({ ...JOBS, state: 'dead', recordsMax: 10, bytesMax: 1_000 }))
+  const seen = rig.run(rig.broker.queues.peek({ ...JOBS_QUEUE, state: 'dead', recordsMax: 10, bytesMax: 1_000 }))
   const reasons =
     'parts' in seen ? seen.parts.flatMap(({ held }) => [...held.values()].map(({ reason }) => reason)) : []
   expect(reasons).toEqual(['the ttl of the record expired', 'the ttl of the record expired'])
@@ -89,15 +92,15 @@ test('a queue with deadLetterExpired copies expired records to the dead-letter t
 test.each([null, 'jobs.q.dead'])(
   'a queue with deadLetterExpired delivers a live record after 21,000 expired ones (deadLetter: %p)',
   (deadLetter) => {
-    const rig = started().put({ deadLetterExpired: true, deadLetter })
+    const rig = startQueueRig().put({ deadLetterExpired: true, deadLetter })
     const batch = Array.from({ length: 1_000 }, (_, i) => String(i))
-    for (let n = 0; n < 21; n++) rig.produce('jobs', batch, { ttlMs: MINUTE })
+    for (let n = 0; n < 21; n++) rig.produce('jobs', batch, { ttlMs: MINUTE_MS })
     rig.produce('jobs', ['live'])
-    rig.pass(MINUTE)
+    rig.pass(MINUTE_MS)
     const askedAt = rig.clock.now()
-    expect(valuesOf(rig.receive(1, { waitMs: 10 * MINUTE }))).toEqual(['live'])
+    expect(valuesOf(rig.receive(1, { waitMs: 10 * MINUTE_MS }))).toEqual(['live'])
     expect(rig.clock.now() - askedAt).toBeLessThan(30_000)
-    rig.pass(MINUTE)
+    rig.pass(MINUTE_MS)
     if (deadLetter !== null) expect(new Set(rig.values(deadLetter).map(Number)).size).toBe(1_000)
     if (deadLetter !== null) expect(rig.values(deadLetter)).toHaveLength(21_000)
   },

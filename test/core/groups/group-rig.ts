@@ -1,45 +1,45 @@
 // A test broker with helpers that join, poll and commit as a member of a consumer group.
 
-import { JournalPen } from '../../../src/core/coordinator/journal-pen.ts'
-import { PartitionJournal } from '../../../src/core/coordinator/partition-journal.ts'
+import { StateBatchEncoder } from '../../../src/core/coordinator/journal-pen.ts'
+import { PartitionStateLog } from '../../../src/core/coordinator/partition-journal.ts'
 import {
   type DescribedGroup,
   type GroupsRefusal,
   MemberPoll,
-  type Standing,
-  type Join,
+  type MembershipResult,
+  type JoinCommand,
   type Membership,
   type OffsetCommit,
 } from '../../../src/core/groups/index.ts'
 import { TopicRoute } from '../../../src/core/replicas/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { BrokerRig, type Read, readOn } from '../../support/broker-rig.ts'
+import { BrokerRig, type DecodedTestRecord, drainFetchSession } from '../../support/broker-rig.ts'
 
-export interface Polled {
+export interface GroupPollResult {
   /** The record values that were read, keyed by partition, such as `0: ['a', 'b']`. */
   read: Record<number, string[]>
   /** The offsets to commit after the records are processed. */
   behind: OffsetCommit[]
-  standing: Standing
+  standing: MembershipResult
 }
 
 export class GroupRig extends BrokerRig {
-  join(group: string, member: string, topics: readonly string[], fields: Partial<Join> = {}): Standing {
+  join(group: string, member: string, topics: readonly string[], fields: Partial<JoinCommand> = {}): MembershipResult {
     return this.run(this.broker.groups.join({ group, member, topics, ...fields }))
   }
 
-  joined(group: string, member: string, topics: readonly string[], fields: Partial<Join> = {}): Membership {
-    return membershipOf(this.join(group, member, topics, fields))
+  joined(group: string, member: string, topics: readonly string[], fields: Partial<JoinCommand> = {}): Membership {
+    return requireMembership(this.join(group, member, topics, fields))
   }
 
-  poll(group: string, member: string, commit: readonly OffsetCommit[] = []): Polled {
+  poll(group: string, member: string, commit: readonly OffsetCommit[] = []): GroupPollResult {
     return this.run(this.polling(group, member, commit))
   }
 
-  async polling(group: string, member: string, commit: readonly OffsetCommit[] = []): Promise<Polled> {
+  async polling(group: string, member: string, commit: readonly OffsetCommit[] = []): Promise<GroupPollResult> {
     const poll = await this.broker.groups.poll({ group, member, generation: null, commit, waitMs: 0 })
     if (!(poll instanceof MemberPoll)) throw new Error(JSON.stringify(poll))
-    return takeAll(poll)
+    return readAllFromPoll(poll)
   }
 
   refusedPoll(group: string, member: string, commit: readonly OffsetCommit[] = []): GroupsRefusal {
@@ -60,7 +60,7 @@ export class GroupRig extends BrokerRig {
   /** Sends a heartbeat and returns the member's current membership. */
   standing(group: string, member: string): Membership {
     const ask = { group, member, generation: null, owned: null }
-    return membershipOf(this.run(this.broker.groups.heartbeat(ask, null)))
+    return requireMembership(this.run(this.broker.groups.heartbeat(ask, null)))
   }
 
   described(group: string): DescribedGroup {
@@ -88,9 +88,9 @@ export class GroupRig extends BrokerRig {
   appendUnchecked(partition: number, key: string, value: string): void {
     const route = this.broker.routeOf('__groups')
     const replica = route instanceof TopicRoute ? route.replica(partition) : null
-    const journal = new PartitionJournal(
+    const journal = new PartitionStateLog(
       replica!,
-      new JournalPen(hostCodec, this.clock),
+      new StateBatchEncoder(hostCodec, this.clock),
       () => true,
       () => {},
     )
@@ -115,12 +115,12 @@ export class GroupRig extends BrokerRig {
 }
 
 /** Reads all available records of a poll, as the HTTP layer does before it responds. */
-export async function takeAll(poll: MemberPoll): Promise<Polled> {
+export async function readAllFromPoll(poll: MemberPoll): Promise<GroupPollResult> {
   const read: Record<number, string[]> = {}
-  const records = await readOn(poll.session)
-  for (const [partition, some] of records) read[partition] = some.map(({ value }: Read) => value)
-  const standing = await poll.sending()
-  const behind = poll.session.positions.map(({ topic, place, offset }) => ({
+  const records = await drainFetchSession(poll.session)
+  for (const [partition, some] of records) read[partition] = some.map(({ value }: DecodedTestRecord) => value)
+  const standing = await poll.prepareToSend()
+  const behind = poll.session.positions.map(({ topic, reader: place, offset }) => ({
     topicId: topic.id,
     partition: place.partition,
     nextOffset: offset,
@@ -129,13 +129,13 @@ export async function takeAll(poll: MemberPoll): Promise<Polled> {
   return { read, behind, standing }
 }
 
-export function membershipOf(standing: Standing): Membership {
+export function requireMembership(standing: MembershipResult): Membership {
   if (!('member' in standing && 'settings' in standing)) throw new Error(JSON.stringify(standing))
   return standing
 }
 
 /** Formats a member's assigned partitions, such as 'orders 0,1 · returns 3'. */
-export function heldIn(rig: BrokerRig, { member }: Membership): string {
+export function formatMemberAssignment(rig: BrokerRig, { member }: Membership): string {
   const topics = member.assignment.map(({ topicId, partitions }) => {
     return `${rig.broker.image.topicById(topicId)?.name} ${partitions.join()}`
   })

@@ -3,17 +3,17 @@
 // new leader's end offset.
 
 import { expect, test } from 'bun:test'
-import { topicIdOf } from '../../../src/core/base/ids.ts'
-import { topicsOf } from '../../../src/core/groups/group-topics.ts'
+import { topicIdFromRandomBytes } from '../../../src/core/base/ids.ts'
+import { createGroupTopicLookup } from '../../../src/core/groups/group-topics.ts'
 import type { TopicRoutes } from '../../../src/core/replicas/topic-routes.ts'
 
-const TOPIC = topicIdOf(new Uint8Array(20).fill(7))
+const TOPIC = topicIdFromRandomBytes(new Uint8Array(20).fill(7))
 
 test('reports no end offset to groups until a new partition leader knows its high watermark', () => {
   const replica = { visibleEnd: 24, highWatermark: 25, isCommitUnknown: true }
   const routes = { route: () => ({ replica: () => replica }) } as unknown as TopicRoutes
-  expect(topicsOf(routes, 1).endOffset(TOPIC, 0)).toBe(null)
+  expect(createGroupTopicLookup(routes, 1).endOffset(TOPIC, 0)).toBe(null)
   replica.isCommitUnknown = false
-  expect(topicsOf(routes, 1).endOffset(TOPIC, 0)).toBe(24)
-  expect(topicsOf(routes, 1).highWatermark(TOPIC, 0)).toBe(25)
+  expect(createGroupTopicLookup(routes, 1).endOffset(TOPIC, 0)).toBe(24)
+  expect(createGroupTopicLookup(routes, 1).highWatermark(TOPIC, 0)).toBe(25)
 })

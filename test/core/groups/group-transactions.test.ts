@@ -8,7 +8,7 @@ import {
   type GroupTransaction,
   type OffsetCommit,
 } from '../../../src/core/groups/index.ts'
-import { GroupRig, takeAll } from './group-rig.ts'
+import { GroupRig, readAllFromPoll } from './group-rig.ts'
 
 const transactionOf = (producerId: number): GroupTransaction => ({ producerId, producerEpoch: 0, coordinator: 3 })
 
@@ -16,25 +16,30 @@ const transactionOf = (producerId: number): GroupTransaction => ({ producerId, p
  * Starts a broker with two partitions of two records each. Member `a` has added the end offsets of both to transaction
  * 7.
  */
-function rigWithPending(): GroupRig {
+function startRigWithPendingOffsets(): GroupRig {
   const rig = new GroupRig()
   rig.start().create('orders', 2)
   for (const partition of [0, 1]) rig.produce('orders', [`${partition}a`, `${partition}b`], { partition })
   rig.joined('g', 'a', ['orders'])
-  expect(hold(rig, 7, 'a', rig.poll('g', 'a').behind)).toBe('held')
+  expect(addPendingOffsets(rig, 7, 'a', rig.poll('g', 'a').behind)).toBe('held')
   return rig
 }
 
-function hold(rig: GroupRig, producerId: number, member: string | null, offsets: readonly OffsetCommit[]): string {
+function addPendingOffsets(
+  rig: GroupRig,
+  producerId: number,
+  member: string | null,
+  offsets: readonly OffsetCommit[],
+): string {
   const transaction = transactionOf(producerId)
   return rig.run(rig.broker.groups.hold({ group: 'g', member, generation: null, offsets, transaction })).kind
 }
 
-function settle(rig: GroupRig, producerId: number, isCommitted: boolean): string {
+function resolvePendingOffsets(rig: GroupRig, producerId: number, isCommitted: boolean): string {
   return rig.run(rig.broker.groups.settle({ group: 'g', producerId, producerEpoch: 0, isCommitted })).kind
 }
 
-function opened(rig: GroupRig, member: string, transaction?: GroupTransaction): MemberPoll {
+function openPoll(rig: GroupRig, member: string, transaction?: GroupTransaction): MemberPoll {
   const ask = { group: 'g', member, generation: null, commit: [], waitMs: 30_000 }
   const poll = rig.run(rig.broker.groups.poll(transaction === undefined ? ask : { ...ask, transaction }))
   if (!(poll instanceof MemberPoll)) throw new Error(poll.kind)
@@ -47,15 +52,15 @@ test.each([
 ])(
   'a member that takes over a partition with pending offsets waits until the transaction ends (committed: %p)',
   (isCommitted, read) => {
-    const rig = rigWithPending()
+    const rig = startRigWithPendingOffsets()
     rig.joined('g', 'b', ['orders'])
     rig.poll('g', 'a')
-    const poll = opened(rig, 'b')
+    const poll = openPoll(rig, 'b')
     expect(poll.session.positions).toEqual([])
     expect(poll.undecided as GroupsRefusal).toMatchObject({ kind: 'offsets-pending', partition: 1 })
     const woken = poll.session.wait(rig.broker.monotonicMs() + 30_000)
     const before = rig.broker.monotonicMs()
-    expect(settle(rig, 7, isCommitted)).toBe('settled')
+    expect(resolvePendingOffsets(rig, 7, isCommitted)).toBe('settled')
     expect(rig.run(woken)).toBe('advanced')
     expect(rig.broker.monotonicMs() - before).toBeLessThan(1_000)
     expect(poll.isChanged).toBe(true)
@@ -65,7 +70,7 @@ test.each([
 )
 
 test('a poll that runs concurrently with the commit of pending offsets detects the change', () => {
-  const rig = rigWithPending()
+  const rig = startRigWithPendingOffsets()
   const polling = rig.broker.groups.poll({ group: 'g', member: 'a', generation: null, commit: [], waitMs: 30_000 })
   const settling = rig.broker.groups.settle({ group: 'g', producerId: 7, producerEpoch: 0, isCommitted: true })
   const [poll] = rig.run(Promise.all([polling, settling]))
@@ -73,25 +78,25 @@ test('a poll that runs concurrently with the commit of pending offsets detects t
 })
 
 test('a member that polls within its transaction reads past its pending offsets, and all offsets commit atomically', () => {
-  const rig = rigWithPending()
+  const rig = startRigWithPendingOffsets()
   rig.produce('orders', ['0c'], { partition: 0 })
-  expect(opened(rig, 'a').session.positions).toEqual([])
-  const { read, behind } = rig.run(takeAll(opened(rig, 'a', transactionOf(7))))
+  expect(openPoll(rig, 'a').session.positions).toEqual([])
+  const { read, behind } = rig.run(readAllFromPoll(openPoll(rig, 'a', transactionOf(7))))
   expect(read).toEqual({ 0: ['0c'] })
-  expect(hold(rig, 7, 'a', behind)).toBe('held')
+  expect(addPendingOffsets(rig, 7, 'a', behind)).toBe('held')
   rig.restart()
-  settle(rig, 7, true)
+  resolvePendingOffsets(rig, 7, true)
   expect(rig.places('g')).toEqual(['orders/0 3 lag 0 of a', 'orders/1 2 lag 0 of a'])
 })
 
 test('describing a group reports pending and committed offsets separately, even if a partition has no committed offset', () => {
-  const rig = rigWithPending()
+  const rig = startRigWithPendingOffsets()
   const places = () => rig.described('g').places.map((at) => [at.nextOffset, at.pending?.nextOffset ?? null])
   expect(places()).toEqual([
     [null, 2],
     [null, 2],
   ])
-  settle(rig, 7, true)
+  resolvePendingOffsets(rig, 7, true)
   expect(places()).toEqual([
     [2, null],
     [2, null],

@@ -3,13 +3,13 @@
 import { describe, expect, test } from 'bun:test'
 import type { BrokerSettings } from '../../../src/core/broker/index.ts'
 import { MemberPoll } from '../../../src/core/groups/index.ts'
-import { allLost } from '../../sim/disk.ts'
-import { GroupRig, heldIn, membershipOf, takeAll } from './group-rig.ts'
+import { loseAllUnsynced } from '../../sim/disk.ts'
+import { GroupRig, formatMemberAssignment, requireMembership, readAllFromPoll } from './group-rig.ts'
 
 const MINUTE_MS = 60_000
 
 /** Starts a broker with two records in each partition of `orders`, such as '0a' and '0b' in partition 0. */
-function rigWith(partitions: number, settings: Partial<BrokerSettings> = {}): GroupRig {
+function startRigWithOrders(partitions: number, settings: Partial<BrokerSettings> = {}): GroupRig {
   const rig = new GroupRig({ settings })
   rig.start().create('orders', partitions)
   for (let partition = 0; partition < partitions; partition++) {
@@ -20,8 +20,8 @@ function rigWith(partitions: number, settings: Partial<BrokerSettings> = {}): Gr
 
 describe('consumer group with one member', () => {
   test('a new member reads from the earliest offset and then continues from its committed offsets', () => {
-    const rig = rigWith(2)
-    expect(heldIn(rig, rig.joined('g', 'm', ['orders']))).toBe('orders 0,1')
+    const rig = startRigWithOrders(2)
+    expect(formatMemberAssignment(rig, rig.joined('g', 'm', ['orders']))).toBe('orders 0,1')
     const first = rig.poll('g', 'm')
     expect(first.read).toEqual({ 0: ['0a', '0b'], 1: ['1a', '1b'] })
     expect(rig.poll('g', 'm').read).toEqual(first.read)
@@ -31,7 +31,7 @@ describe('consumer group with one member', () => {
   })
 
   test('a member with from=latest skips records produced before it joined, also after a broker restart', () => {
-    const rig = rigWith(1)
+    const rig = startRigWithOrders(1)
     rig.joined('g', 'm', ['orders'], { from: 'latest' })
     expect(rig.poll('g', 'm').read).toEqual({})
     rig.produce('orders', ['c'])
@@ -41,7 +41,7 @@ describe('consumer group with one member', () => {
   })
 
   test('a poll with from=none fails with no-position until the partition has a committed offset', () => {
-    const rig = rigWith(1)
+    const rig = startRigWithOrders(1)
     rig.joined('g', 'm', ['orders'], { from: 'none' })
     const topicId = rig.topicId('orders')
     expect(rig.refusedPoll('g', 'm')).toEqual({ kind: 'no-position', group: 'g', topicId, partition: 0 })
@@ -50,7 +50,7 @@ describe('consumer group with one member', () => {
   })
 
   test('a one-day wall clock jump in either direction neither removes members nor reorders timestamps', () => {
-    const rig = rigWith(1)
+    const rig = startRigWithOrders(1)
     rig.joined('g', 'm', ['orders'])
     const told: number[] = []
     for (const jumpMs of [1_440 * MINUTE_MS, -2_880 * MINUTE_MS, 1_440 * MINUTE_MS]) {
@@ -67,7 +67,7 @@ describe('consumer group with one member', () => {
   })
 
   test('a poll skips trimmed records with from=earliest and fails with below-start with from=none', () => {
-    const rig = rigWith(1)
+    const rig = startRigWithOrders(1)
     for (const from of ['earliest', 'none'] as const) {
       rig.joined(from, 'm', ['orders'], { from })
       rig.commit(from, 'm', [rig.at('orders', 0, 0)])
@@ -88,7 +88,7 @@ describe('consumer group with one member', () => {
       const { read, behind } = rig.poll('g', 'm')
       expect(read).toEqual({ 0: ['a', 'b', 'c', 'd'] })
       rig.poll('g', 'm', behind)
-      rig.crash(allLost)
+      rig.crash(loseAllUnsynced)
       for (const value of ['e', 'f', 'h', 'i', 'j']) rig.produce('orders', [value])
       expect(rig.places('g')[0]).toBe('orders/0 4 lag 5 of m')
       if (from === 'none') {
@@ -110,7 +110,7 @@ describe('consumer group with one member', () => {
       if (member !== null) rig.joined('g', member, ['orders'])
       // Commit by offset only, as an operator, a batch client or a WebSocket client does.
       rig.commit('g', member, [rig.at('orders', 0, 4)])
-      rig.crash(allLost)
+      rig.crash(loseAllUnsynced)
       for (const value of ['e', 'f', 'h', 'i', 'j']) rig.produce('orders', [value])
       expect(rig.places('g')[0]).toStartWith('orders/0 4 lag 5')
       rig.joined('g', 'm', ['orders'])
@@ -119,39 +119,39 @@ describe('consumer group with one member', () => {
   })
 
   test('at-most-once delivery commits offsets before it sends records, so a crash causes no redelivery', () => {
-    const rig = rigWith(1)
+    const rig = startRigWithOrders(1)
     rig.joined('g', 'm', ['orders'], { delivery: 'at-most-once' })
     expect(rig.poll('g', 'm').read).toEqual({ 0: ['0a', '0b'] })
-    rig.crash(allLost)
+    rig.crash(loseAllUnsynced)
     expect(rig.poll('g', 'm').read).toEqual({})
   })
 
   test('at-most-once delivery fences one of two concurrent polls that read the same records', () => {
-    const rig = rigWith(1)
+    const rig = startRigWithOrders(1)
     rig.joined('g', 'm', ['orders'], { delivery: 'at-most-once' })
     const [first, repeat] = [1, 2].map(() => {
       const poll = rig.run(rig.broker.groups.poll({ group: 'g', member: 'm', generation: null, commit: [], waitMs: 0 }))
       if (!(poll instanceof MemberPoll)) throw new Error(poll.kind)
       return poll
     })
-    expect(rig.run(takeAll(repeat)).read).toEqual({ 0: ['0a', '0b'] })
-    expect(rig.run(takeAll(first)).standing).toMatchObject({ kind: 'fenced' })
+    expect(rig.run(readAllFromPoll(repeat)).read).toEqual({ 0: ['0a', '0b'] })
+    expect(rig.run(readAllFromPoll(first)).standing).toMatchObject({ kind: 'fenced' })
     expect(rig.poll('g', 'm').read).toEqual({})
   })
 
   test('at-most-once delivery fails the poll of a member that has left, and delivers its records to the next member', () => {
-    const rig = rigWith(1)
+    const rig = startRigWithOrders(1)
     rig.joined('g', 'm', ['orders'], { delivery: 'at-most-once' })
     const poll = rig.run(rig.broker.groups.poll({ group: 'g', member: 'm', generation: null, commit: [], waitMs: 0 }))
     if (!(poll instanceof MemberPoll)) throw new Error(poll.kind)
     rig.run(rig.broker.groups.leave('g', 'm'))
     rig.joined('g', 'other', ['orders'])
-    expect(rig.run(takeAll(poll)).standing).toMatchObject({ kind: 'unknown-member' })
+    expect(rig.run(readAllFromPoll(poll)).standing).toMatchObject({ kind: 'unknown-member' })
     expect(rig.poll('g', 'other').read).toEqual({ 0: ['0a', '0b'] })
   })
 
   test('rejects an entire commit if one offset is beyond the log end or belongs to an unsubscribed topic', () => {
-    const rig = rigWith(2)
+    const rig = startRigWithOrders(2)
     rig.create('other')
     rig.joined('g', 'm', ['orders'])
     const good = rig.at('orders', 0, 1)
@@ -168,7 +168,7 @@ describe('consumer group with one member', () => {
 
 describe('consumer group with several members', () => {
   test('a parked poll returns immediately when a rebalance starts, and the new member receives its share of partitions', () => {
-    const rig = rigWith(4)
+    const rig = startRigWithOrders(4)
     rig.joined('g', 'a', ['orders'])
     const { behind } = rig.poll('g', 'a')
     rig.poll('g', 'a', behind)
@@ -178,35 +178,35 @@ describe('consumer group with several members', () => {
     if (!(parked instanceof MemberPoll)) throw new Error(parked.kind)
     parked.session.availableBytes()
     const woken = parked.session.wait(rig.broker.monotonicMs() + 30_000)
-    expect(heldIn(rig, rig.joined('g', 'b', ['orders']))).toBe('')
+    expect(formatMemberAssignment(rig, rig.joined('g', 'b', ['orders']))).toBe('')
     expect(rig.run(woken)).toBe('advanced')
     expect(parked.isChanged).toBe(true)
-    expect(membershipOf(rig.run(parked.end())).member.state).toBe('revoking')
+    expect(requireMembership(rig.run(parked.end())).member.state).toBe('revoking')
     rig.poll('g', 'a')
-    expect(heldIn(rig, rig.standing('g', 'a'))).toBe('orders 0,1')
-    expect(heldIn(rig, rig.standing('g', 'b'))).toBe('orders 2,3')
+    expect(formatMemberAssignment(rig, rig.standing('g', 'a'))).toBe('orders 0,1')
+    expect(formatMemberAssignment(rig, rig.standing('g', 'b'))).toBe('orders 2,3')
     expect(rig.poll('g', 'b').read).toEqual({})
   })
 
   test("a parked heartbeat returns when the member's status changes, or otherwise at its deadline", () => {
-    const rig = rigWith(2)
+    const rig = startRigWithOrders(2)
     const { groups } = rig.broker
     const ask = { group: 'g', member: 'a', generation: null, owned: null }
     const alone = rig.joined('g', 'a', ['orders'])
     const deadlineMs = rig.broker.monotonicMs() + 10_000
     const unchanged = rig.run(groups.heartbeat(ask, { deadlineMs, onPark: () => {} }))
     expect(rig.broker.monotonicMs()).toBeGreaterThanOrEqual(deadlineMs)
-    expect(membershipOf(unchanged).member).toEqual(alone.member)
+    expect(requireMembership(unchanged).member).toEqual(alone.member)
     const parking = { deadlineMs: rig.broker.monotonicMs() + 10_000, onPark: () => {} }
     const changing = groups.heartbeat(ask, parking)
     rig.pass(1_000)
     rig.joined('g', 'b', ['orders'])
-    expect(membershipOf(rig.run(changing)).member.state).toBe('revoking')
+    expect(requireMembership(rig.run(changing)).member.state).toBe('revoking')
     expect(rig.broker.monotonicMs()).toBeLessThan(parking.deadlineMs)
   })
 
   test('keeps the session of a member with a parked poll alive and removes a member that sends no requests', () => {
-    const rig = rigWith(2)
+    const rig = startRigWithOrders(2)
     rig.joined('g', 'a', ['orders'], { sessionMs: 6_000 })
     rig.joined('g', 'b', ['orders'], { sessionMs: 6_000 })
     rig.poll('g', 'a')
@@ -225,32 +225,32 @@ describe('consumer group with several members', () => {
   })
 
   test('updates assignments when a topic is created, gains a partition, retires a partition or is deleted', () => {
-    const rig = rigWith(1)
+    const rig = startRigWithOrders(1)
     rig.joined('g', 'a', ['orders', 'returns'])
     rig.create('returns', 2)
     rig.pass(10)
-    expect(heldIn(rig, rig.standing('g', 'a'))).toBe('orders 0 · returns 0,1')
+    expect(formatMemberAssignment(rig, rig.standing('g', 'a'))).toBe('orders 0 · returns 0,1')
     rig.submit({ kind: 'add-partitions', name: 'orders', count: 2 })
     rig.pass(10)
-    expect(heldIn(rig, rig.standing('g', 'a'))).toBe('orders 0,1 · returns 0,1')
+    expect(formatMemberAssignment(rig, rig.standing('g', 'a'))).toBe('orders 0,1 · returns 0,1')
     rig.submit({ kind: 'retire-partition', name: 'orders', partition: 0, afterMs: 1_000 })
     rig.pass(10)
     expect(rig.poll('g', 'a').read).toEqual({ 0: ['0a', '0b'] })
     rig.pass(2_000)
     rig.poll('g', 'a')
-    expect(heldIn(rig, rig.standing('g', 'a'))).toBe('orders 1 · returns 0,1')
+    expect(formatMemberAssignment(rig, rig.standing('g', 'a'))).toBe('orders 1 · returns 0,1')
     rig.commit('g', 'a', [rig.at('returns', 0, 0)])
     rig.submit({ kind: 'delete-topic', name: 'returns' })
     rig.pass(10)
     rig.poll('g', 'a')
-    expect(heldIn(rig, rig.standing('g', 'a'))).toBe('orders 1')
+    expect(formatMemberAssignment(rig, rig.standing('g', 'a'))).toBe('orders 1')
     expect(rig.places('g')).toEqual(['orders/1 - lag - of a'])
   })
 })
 
 describe('consumer group administration', () => {
   test('lists all groups and reports the owner and lag of each partition', () => {
-    const rig = rigWith(2)
+    const rig = startRigWithOrders(2)
     rig.joined('b', 'm', ['orders'])
     rig.joined('a', 'm', ['orders'])
     rig.commit('a', 'm', [{ ...rig.at('orders', 1, 1), metadata: 'half way' }])
@@ -265,7 +265,7 @@ describe('consumer group administration', () => {
   })
 
   test('allows setting and resetting offsets only while the group has no members', () => {
-    const rig = rigWith(2)
+    const rig = startRigWithOrders(2)
     const to = { kind: 'earliest' } as const
     const { groups } = rig.broker
     expect(rig.commit('g', null, [rig.at('orders', 0, 2), rig.at('orders', 1, 1)])).toBe('committed')
@@ -288,7 +288,7 @@ describe('consumer group administration', () => {
   })
 
   test('deletes a group only if it is empty, and expires an empty group after the offset retention time', () => {
-    const rig = rigWith(1, { offsetsRetentionMs: 10 * MINUTE_MS })
+    const rig = startRigWithOrders(1, { offsetsRetentionMs: 10 * MINUTE_MS })
     for (const group of ['a', 'b']) {
       rig.joined(group, 'm', ['orders'])
       rig.commit(group, 'm', [rig.at('orders', 0, 1)])
@@ -305,7 +305,7 @@ describe('consumer group administration', () => {
   })
 
   test('creates the __groups topic on the first join, but not on a list, poll or describe request', () => {
-    const rig = rigWith(1)
+    const rig = startRigWithOrders(1)
     expect(rig.groupNames()).toEqual([])
     expect(rig.refusedPoll('g', 'm')).toEqual({ kind: 'unknown-group', group: 'g' })
     expect(rig.run(rig.broker.groups.describe('g'))).toMatchObject({ kind: 'unknown-group' })
@@ -316,7 +316,7 @@ describe('consumer group administration', () => {
   })
 
   test('allows reading the __groups topic, but rejects producing to it or deleting it', () => {
-    const rig = rigWith(1)
+    const rig = startRigWithOrders(1)
     rig.joined('g', 'm', ['orders'])
     rig.commit('g', 'm', [rig.at('orders', 0, 1)])
     rig.run(rig.broker.groups.leave('g', 'm'))
@@ -332,9 +332,9 @@ describe('consumer group after a broker restart', () => {
   test.each([
     ['orderly', (rig: GroupRig) => rig.restart()],
     ['killed', (rig: GroupRig) => rig.crash()],
-    ['without power', (rig: GroupRig) => rig.crash(allLost)],
+    ['without power', (rig: GroupRig) => rig.crash(loseAllUnsynced)],
   ])('preserves members, assignments and committed offsets (shutdown: %s)', (_, end) => {
-    const rig = rigWith(4)
+    const rig = startRigWithOrders(4)
     rig.joined('g', 'a', ['orders'])
     rig.joined('g', 'b', ['orders'])
     rig.poll('g', 'a')
@@ -346,7 +346,7 @@ describe('consumer group after a broker restart', () => {
   })
 
   test('restarts session timeouts and removes a member that does not return in time', () => {
-    const rig = rigWith(1)
+    const rig = startRigWithOrders(1)
     rig.joined('g', 'a', ['orders'], { sessionMs: 10_000 })
     rig.pass(9_000)
     rig.restart()
@@ -357,14 +357,14 @@ describe('consumer group after a broker restart', () => {
   })
 
   test('completes a parked heartbeat and rejects new joins when the broker shuts down', () => {
-    const rig = rigWith(1)
+    const rig = startRigWithOrders(1)
     rig.joined('g', 'a', ['orders'])
     const deadlineMs = rig.broker.monotonicMs() + MINUTE_MS
     const ask = { group: 'g', member: 'a', generation: null, owned: null }
     const waiting = rig.broker.groups.heartbeat(ask, { deadlineMs, onPark: () => {} })
     rig.pass(1)
     rig.run(rig.stopping())
-    expect(membershipOf(rig.run(waiting)).member.member).toBe('a')
+    expect(requireMembership(rig.run(waiting)).member.member).toBe('a')
     expect(rig.run(rig.broker.groups.join({ group: 'g', member: 'b', topics: ['orders'] }))).toEqual({
       kind: 'closing',
     })
@@ -373,7 +373,7 @@ describe('consumer group after a broker restart', () => {
 
 describe('consumer group on a full disk', () => {
   test('either stores or rejects each commit, and accepts commits again once space is free', () => {
-    const rig = rigWith(1)
+    const rig = startRigWithOrders(1)
     rig.joined('g', 'm', ['orders'])
     rig.commit('g', 'm', [rig.at('orders', 0, 1)])
     rig.fill()
@@ -390,11 +390,11 @@ describe('consumer group on a full disk', () => {
   })
 
   test('rejects the first join with no-space and accepts it once space is free', () => {
-    const rig = rigWith(1)
+    const rig = startRigWithOrders(1)
     rig.fill()
     rig.pass(1_500)
     expect(rig.join('g', 'm', ['orders'])).toEqual({ kind: 'no-space' })
     rig.makeRoom()
-    expect(heldIn(rig, rig.joined('g', 'm', ['orders']))).toBe('orders 0')
+    expect(formatMemberAssignment(rig, rig.joined('g', 'm', ['orders']))).toBe('orders 0')
   })
 })

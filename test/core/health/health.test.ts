@@ -2,12 +2,12 @@
 // a virtual clock.
 
 import { expect, test } from 'bun:test'
-import { Health, type HostFacts } from '../../../src/core/health/index.ts'
+import { HealthMonitor, type HostMeasurements } from '../../../src/core/health/index.ts'
 import { GroupRig } from '../groups/group-rig.ts'
 import { QueueRig } from '../queues/queue-rig.ts'
 
 const MINUTE_MS = 60_000
-const WELL: HostFacts = {
+const HEALTHY_HOST: HostMeasurements = {
   startedAt: 0,
   residentBytes: 1,
   isJitOn: true,
@@ -21,12 +21,12 @@ const WELL: HostFacts = {
   certificateEndsAt: null,
 }
 
-function rigWithHealth(host: () => HostFacts = () => WELL) {
+function rigWithHealth(host: () => HostMeasurements = () => HEALTHY_HOST) {
   const rig = new GroupRig().start()
-  const health = new Health(rig.broker, host)
+  const health = new HealthMonitor(rig.broker, host)
   const found = (): string[] => {
     rig.run(health.measure())
-    return rig.run(health.look()).own.map(({ code, what }) => `${code}: ${what}`)
+    return rig.run(health.evaluate()).own.map(({ code, what }) => `${code}: ${what}`)
   }
   return { rig, health, found }
 }
@@ -84,12 +84,12 @@ test('group-stuck names the topic that has been stuck longest and all of its stu
 })
 
 test('reports each exceeded process limit with the time at which it was first seen', () => {
-  let host = WELL
+  let host = HEALTHY_HOST
   const { rig, health, found } = rigWithHealth(() => host)
   expect(found()).toEqual([])
   const nowMs = rig.broker.nowMs()
   host = {
-    ...WELL,
+    ...HEALTHY_HOST,
     isJitOn: false,
     syncMs: 101,
     openDescriptors: 801,
@@ -100,19 +100,19 @@ test('reports each exceeded process limit with the time at which it was first se
     ],
     certificateEndsAt: nowMs + 3 * 24 * 60 * MINUTE_MS,
   }
-  const codes = (): string[] => rig.run(health.look()).own.map(({ code }) => code)
+  const codes = (): string[] => rig.run(health.evaluate()).own.map(({ code }) => code)
   expect(codes()).toEqual(['jit-off', 'sync-slow', 'descriptors-low', 'budget-full', 'certificate-expires'])
   rig.pass(30_000)
-  expect(rig.run(health.look()).own.map(({ sinceMs }) => sinceMs)).toEqual([nowMs, nowMs, nowMs, nowMs, nowMs])
-  host = { ...WELL, connections: 91 }
+  expect(rig.run(health.evaluate()).own.map(({ sinceMs }) => sinceMs)).toEqual([nowMs, nowMs, nowMs, nowMs, nowMs])
+  host = { ...HEALTHY_HOST, connections: 91 }
   expect(codes()).toEqual(['descriptors-low'])
-  host = { ...WELL, certificateEndsAt: nowMs - 1 }
+  host = { ...HEALTHY_HOST, certificateEndsAt: nowMs - 1 }
   expect(codes()).toEqual(['certificate-expired'])
   // A finding that was absent for more than a minute gets a new start time.
   rig.pass(2 * MINUTE_MS)
-  rig.run(health.look())
-  host = { ...WELL, isJitOn: false }
-  expect(rig.run(health.look()).own.map(({ sinceMs }) => sinceMs)).toEqual([rig.broker.nowMs()])
+  rig.run(health.evaluate())
+  host = { ...HEALTHY_HOST, isJitOn: false }
+  expect(rig.run(health.evaluate()).own.map(({ sinceMs }) => sinceMs)).toEqual([rig.broker.nowMs()])
 })
 
 test('reports partition-hot for a partition with most of the traffic, but not for balanced or quiet topics', () => {
@@ -153,7 +153,7 @@ test('computes topic rates between two samples and drops the counters when the t
   rig.produce('orders', ['before the first sample'])
   sample()
   rig.produce('orders', ['a', 'b', 'c', 'd'])
-  broker.traffic.fetched('poll', 'orders', 6, 300)
+  broker.traffic.recordFetch('poll', 'orders', 6, 300)
   rig.pass(2_000)
   sample()
   expect(rates().producedRecords).toBeCloseTo(2, 2)
@@ -192,9 +192,9 @@ test('reports transaction-hangs for a long-open transaction and disk-refusing fo
     expect.stringMatching(/^disk-refusing: Broker 1 rejects writes because its disk is almost full \(0 MiB of /),
   ])
   // Writes resume at a higher threshold than the one that stops them, which prevents flapping.
-  const { freeBytesMin, freeBytesAgain } = rig.broker.status.disk
-  expect(freeBytesAgain).toBeGreaterThan(freeBytesMin)
-  expect(found()[0]).toEndWith(`free). Writes resume above ${Math.ceil(freeBytesAgain / 2 ** 20)} MiB free`)
+  const { freeBytesMin, resumeAtFreeBytes: resumeAtFreeBytes } = rig.broker.status.disk
+  expect(resumeAtFreeBytes).toBeGreaterThan(freeBytesMin)
+  expect(found()[0]).toEndWith(`free). Writes resume above ${Math.ceil(resumeAtFreeBytes / 2 ** 20)} MiB free`)
   rig.makeRoom()
   rig.pass(10_000)
   expect(found()).toEqual([])
@@ -206,8 +206,8 @@ test('queue-dead counts dead records until they are trimmed, and warns about a c
     .create('jobs')
     .create('letters', 1, { cleanup: 'compact' })
     .put({ deadLetter: 'letters' })
-  const health = new Health(rig.broker, () => WELL)
-  const found = (): string[] => rig.run(health.look()).own.map(({ code, what }) => `${code}: ${what}`)
+  const health = new HealthMonitor(rig.broker, () => HEALTHY_HOST)
+  const found = (): string[] => rig.run(health.evaluate()).own.map(({ code, what }) => `${code}: ${what}`)
   rig.produce('jobs', ['a', 'b'])
   const dead = { kind: 'nack', delayMs: null, isDead: true, reason: null } as const
   rig.settle(rig.receive(), dead)
@@ -227,8 +227,8 @@ test('reports queue-full after a queue has been at its unacknowledged record lim
     .start()
     .create('jobs', 1)
     .put({ leaseMs: 60 * MINUTE_MS })
-  const health = new Health(rig.broker, () => WELL)
-  const found = (): string[] => rig.run(health.look()).own.map(({ code, what }) => `${code}: ${what}`)
+  const health = new HealthMonitor(rig.broker, () => HEALTHY_HOST)
+  const found = (): string[] => rig.run(health.evaluate()).own.map(({ code, what }) => `${code}: ${what}`)
   for (let i = 0; i < 11; i++) rig.produce('jobs', new Array<string>(1_000).fill('x'))
   const taken = Array.from({ length: 10 }, () => rig.receive(1_000)).flat()
   expect(taken).toHaveLength(10_000)

@@ -9,25 +9,25 @@
 import { expect, test } from 'bun:test'
 import { JournaledDisk } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { SimClock, Stuck } from '../../sim/clock.ts'
-import { allKept, allLost, randomOutcome, SimDisk } from '../../sim/disk.ts'
+import { SimClock, SimDeadlockError } from '../../sim/clock.ts'
+import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { everyNth } from '../../sim/turn.ts'
-import { KeyedTwin, readBatches, viewOf } from './keyed-twin.ts'
-import { bareDisk, CONFIG, type DiskPort, FOLDER, LogRig } from './log-rig.ts'
+import { rotatingSample } from '../../sim/turn.ts'
+import { KeyedLogModel, readKeyedBatches, collectLatestValues } from './keyed-twin.ts'
+import { openUnjournaledDisk, TEST_LOG_CONFIG, type TestDiskFactory, TEST_LOG_FOLDER, LogRig } from './log-rig.ts'
 
 const SEEDS = Number(process.env.NARU_CRASH_SEEDS ?? 1)
 const HOUR_MS = 3_600_000
-const NAMES = /^(\d{20}\.(log|index)|durable|epochs|compacted|cut)$/
+const EXPECTED_FILE_NAMES = /^(\d{20}\.(log|index)|durable|epochs|compacted|cut)$/
 
-const journaledDisk: DiskPort = (disk, events) => {
+const journaledDisk: TestDiskFactory = (disk, events) => {
   const world = { codec: hostCodec, random: new SimRandom(5, 'salts'), events }
   const settings = { filesMin: 1, bytesPerFileMax: 64 * 1024, halfBytes: 16 * 4096 }
   return JournaledDisk.open(disk, world, (path) => path.endsWith('.log'), settings)
 }
 
-class Life {
-  readonly twin = new KeyedTwin()
+class CompactionCrashScenario {
+  readonly twin = new KeyedLogModel()
   readonly #random = new SimRandom(11, 'records')
   rig: LogRig
   calls = 0
@@ -38,9 +38,9 @@ class Life {
   constructor(
     disk: SimDisk,
     readonly dieAt: number,
-    port: DiskPort,
+    port: TestDiskFactory,
   ) {
-    const config = { ...CONFIG, segmentBytes: 700, cleanup: 'compact', deleteRetentionMs: HOUR_MS } as const
+    const config = { ...TEST_LOG_CONFIG, segmentBytes: 700, cleanup: 'compact', deleteRetentionMs: HOUR_MS } as const
     this.rig = new LogRig(disk, config, port)
     this.#count(disk)
   }
@@ -92,7 +92,7 @@ class Life {
   }
 
   #alive(): void {
-    if (this.rig.disk.isDead) throw new Stuck('died in the last call')
+    if (this.rig.disk.isDead) throw new SimDeadlockError('died in the last call')
   }
 
   run(): void {
@@ -122,64 +122,69 @@ class Life {
       this.run()
       return this.rig.disk.isDead
     } catch (error) {
-      if (this.rig.disk.isDead && error instanceof Stuck) return true
+      if (this.rig.disk.isDead && error instanceof SimDeadlockError) return true
       throw error
     }
   }
 }
 
-function check(life: Life, twin: KeyedTwin, durableEnd: number, found: LogRig): void {
+function checkRecoveredLog(
+  life: CompactionCrashScenario,
+  twin: KeyedLogModel,
+  durableEnd: number,
+  found: LogRig,
+): void {
   const { log } = found
   expect(log.damage).toBeNull()
   expect(log.endOffset).toBeGreaterThanOrEqual(durableEnd)
   expect(log.startOffset === twin.start || log.startOffset === life.startMax).toBe(true)
   twin.cut(log.endOffset)
-  const batches = readBatches(found)
+  const batches = readKeyedBatches(found)
   const records = batches.flatMap((batch) => batch.records).filter(({ offset }) => offset >= log.startOffset)
-  expect(viewOf(records)).toEqual(twin.view(log.startOffset))
+  expect(collectLatestValues(records)).toEqual(twin.view(log.startOffset))
   const appended = new Map([...twin.records()].map((record) => [record.offset, record]))
   for (const record of records) expect(record).toEqual(appended.get(record.offset)!)
   twin.checkShape(found, batches, log.appendedAtMax - HOUR_MS)
 }
 
-function afterlife(life: Life, disk: SimDisk): void {
+function checkRecovery(life: CompactionCrashScenario, disk: SimDisk): void {
   const twin = life.twin.copy()
   const found = life.rig.next(disk).open()
-  check(life, twin, life.rig.durableEnd, found)
-  expect(found.disk.list(FOLDER).filter((name) => !NAMES.test(name))).toEqual([])
+  checkRecoveredLog(life, twin, life.rig.durableEnd, found)
+  expect(found.disk.list(TEST_LOG_FOLDER).filter((name) => !EXPECTED_FILE_NAMES.test(name))).toEqual([])
   for (let i = 0; i < 12; i++) twin.append(found, { records: [{ key: `k${i % 3}`, value: `after ${i}` }] })
   found.settle()
   const end = found.clock.run(found.log.compactor.run({ upTo: found.durableEnd, identityMs: HOUR_MS }))
   expect(end === 'done' || end === null).toBe(true)
-  const again = found.next(found.disk.powerLoss(allLost)).open()
-  check(life, twin, found.durableEnd, again)
+  const again = found.next(found.disk.powerLoss(loseAllUnsynced)).open()
+  checkRecoveredLog(life, twin, found.durableEnd, again)
 }
 
-function everyCrash(port: DiskPort, lies: SimDisk['lies'], seeds: number, stride = 1): void {
+function crashAtEachCall(port: TestDiskFactory, lies: SimDisk['lies'], seeds: number, stride = 1): void {
   const fresh = () => {
     const disk = new SimDisk(new SimClock())
     disk.lies = lies
     return disk
   }
-  const whole = new Life(fresh(), 0, port)
+  const whole = new CompactionCrashScenario(fresh(), 0, port)
   whole.run()
-  for (const dieAt of everyNth(stride, whole.calls)) {
+  for (const dieAt of rotatingSample(stride, whole.calls)) {
     const ways: [string, (disk: SimDisk) => SimDisk][] = [
-      ['lost', (disk) => disk.powerLoss(allLost)],
-      ['kept', (disk) => disk.powerLoss(allKept)],
+      ['lost', (disk) => disk.powerLoss(loseAllUnsynced)],
+      ['kept', (disk) => disk.powerLoss(keepAllUnsynced)],
       ['killed', (disk) => disk.kill()],
     ]
     for (let seed = 0; seed < seeds; seed++) {
       ways.push([
         `seed ${seed}`,
-        (disk) => disk.powerLoss(randomOutcome(new SimRandom(seed * 100_003 + dieAt, 'fate'))),
+        (disk) => disk.powerLoss(randomPowerLossPolicy(new SimRandom(seed * 100_003 + dieAt, 'fate'))),
       ])
     }
-    const life = new Life(fresh(), dieAt, port)
+    const life = new CompactionCrashScenario(fresh(), dieAt, port)
     expect(life.runToDeath()).toBe(true)
     for (const [way, make] of ways) {
       try {
-        afterlife(life, make(life.rig.disk))
+        checkRecovery(life, make(life.rig.disk))
       } catch (error) {
         throw new Error(`died at call ${dieAt} of ${whole.calls}, ${way}: ${String(error)}`, { cause: error })
       }
@@ -188,14 +193,14 @@ function everyCrash(port: DiskPort, lies: SimDisk['lies'], seeds: number, stride
 }
 
 test('a compacted log keeps the latest value of each key after a crash at any disk call', () => {
-  everyCrash(bareDisk, 'none', SEEDS, SEEDS > 1 ? 1 : 23)
+  crashAtEachCall(openUnjournaledDisk, 'none', SEEDS, SEEDS > 1 ? 1 : 23)
 }, 120_000)
 
 test('journal replay after a crash does not restore segments that compaction replaced', () => {
-  everyCrash(journaledDisk, 'none', SEEDS, SEEDS > 1 ? 1 : 53)
+  crashAtEachCall(journaledDisk, 'none', SEEDS, SEEDS > 1 ? 1 : 53)
 }, 120_000)
 
 test('the compaction crash test fails if file syncs or directory syncs are no-ops', () => {
-  expect(() => everyCrash(bareDisk, 'sync', 0)).toThrow()
-  expect(() => everyCrash(bareDisk, 'sync-folder', 0)).toThrow()
+  expect(() => crashAtEachCall(openUnjournaledDisk, 'sync', 0)).toThrow()
+  expect(() => crashAtEachCall(openUnjournaledDisk, 'sync-folder', 0)).toThrow()
 })

@@ -17,20 +17,20 @@ import {
 } from '../../../src/core/record/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
 import { hostClock, hostCodec, HostDisk } from '../../../src/edge/host/index.ts'
-import { keyedBatch, recordsOf } from './keyed-twin.ts'
-import { CONFIG, EventList, quietMeter } from './log-rig.ts'
+import { buildKeyedBatch, decodeKeyedRecords } from './keyed-twin.ts'
+import { TEST_LOG_CONFIG, EventRecorder, noopMeter } from './log-rig.ts'
 
 test.each(['gzip', 'zstd'] as const)(
   'compaction keeps large %s batches compressed and retains the latest values',
   async (compression) => {
     const root = mkdtempSync(join(tmpdir(), 'naru-compaction-'))
-    const events = new EventList()
+    const events = new EventRecorder()
     const disk = new HostDisk(root)
-    const commits = new GroupCommit(disk, hostClock, quietMeter, (why) => {
+    const commits = new GroupCommit(disk, hostClock, noopMeter, (why) => {
       throw new Error(why)
     })
     const world = { disk, codec: hostCodec, clock: hostClock, events, commits }
-    const config = { ...CONFIG, segmentBytes: 400_000, cleanup: 'compact', deleteRetentionMs: 1_000 } as const
+    const config = { ...TEST_LOG_CONFIG, segmentBytes: 400_000, cleanup: 'compact', deleteRetentionMs: 1_000 } as const
     const log = await Log.open('log', config, world, { onDurable: () => {}, onRefused: () => {} })
     try {
       const latest = new Map<string, string>()
@@ -41,7 +41,7 @@ test.each(['gzip', 'zstd'] as const)(
           latest.set(key, value)
           return { key, value }
         })
-        const batch = keyedBatch({ records, compression }, 1_000 + i)
+        const batch = buildKeyedBatch({ records, compression }, 1_000 + i)
         expect(recordsBytesOf(batch, 0)).toBeGreaterThan(200_000)
         assignLeaderHeader(batch, 0, log.endOffset, 1_000 + i, 0)
         log.append(batch)
@@ -61,8 +61,8 @@ test.each(['gzip', 'zstd'] as const)(
           from = lastOffsetOf(bytes, at) + 1
           if (recordsBytesOf(bytes, at) > 0) expect(codecOf(bytes, at)).toBe(BatchCodec[compression])
         }
-        for (const { key, value } of recordsOf(bytes)) view.set(key!, value!)
-        count += recordsOf(bytes).length
+        for (const { key, value } of decodeKeyedRecords(bytes)) view.set(key!, value!)
+        count += decodeKeyedRecords(bytes).length
       }
       expect(view).toEqual(latest)
       expect(count).toBeLessThan(24_000)

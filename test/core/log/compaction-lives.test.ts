@@ -3,18 +3,18 @@
 // key, and only records that were appended. `NARU_COMPACTION_LIVES` sets the number of runs.
 
 import { expect, test } from 'bun:test'
-import { SimClock, Stuck } from '../../sim/clock.ts'
-import { randomOutcome, SimDisk } from '../../sim/disk.ts'
+import { SimClock, SimDeadlockError } from '../../sim/clock.ts'
+import { randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { type GivenRecord, KeyedTwin, readBatches, viewOf } from './keyed-twin.ts'
-import { CONFIG, FOLDER, LogRig } from './log-rig.ts'
+import { type KeyedRecordInput, KeyedLogModel, readKeyedBatches, collectLatestValues } from './keyed-twin.ts'
+import { TEST_LOG_CONFIG, TEST_LOG_FOLDER, LogRig } from './log-rig.ts'
 
-const LIVES = Number(process.env.NARU_COMPACTION_LIVES ?? 60)
+const RUN_COUNT = Number(process.env.NARU_COMPACTION_LIVES ?? 60)
 const STEPS = 50
 const IDENTITY_MS = 5_000
 
-class Life {
-  readonly #twin = new KeyedTwin()
+class RandomCompactionRun {
+  readonly #twin = new KeyedLogModel()
   readonly #random: SimRandom
   readonly #keys: number
   #rig: LogRig
@@ -41,7 +41,7 @@ class Life {
     })
     const isBoth = this.#random.chance(0.3)
     this.#rig = new LogRig(disk, {
-      ...CONFIG,
+      ...TEST_LOG_CONFIG,
       segmentBytes: this.#random.int(300, 4000),
       segmentMs: 500,
       cleanup: isBoth ? 'both' : 'compact',
@@ -63,10 +63,10 @@ class Life {
       }
       try {
         this.#step()
-        if (this.#rig.disk.isDead) throw new Stuck('died in the last call')
+        if (this.#rig.disk.isDead) throw new SimDeadlockError('died in the last call')
         expect(this.#rig.log.damage).toBeNull()
       } catch (error) {
-        if (!this.#rig.disk.isDead || !(error instanceof Stuck)) throw error
+        if (!this.#rig.disk.isDead || !(error instanceof SimDeadlockError)) throw error
         this.#restart()
       }
     }
@@ -123,7 +123,7 @@ class Life {
     const random = this.#random
     for (let batches = random.int(1, 8); batches > 0; batches--) {
       const serial = this.#serial++
-      const records = Array.from({ length: random.int(1, 4) }, (_, i): GivenRecord => {
+      const records = Array.from({ length: random.int(1, 4) }, (_, i): KeyedRecordInput => {
         const key = random.chance(0.05)
           ? null
           : `${random.chance(0.5) ? 'k' : 'a key that is hashed '}${random.int(1, this.#keys)}`
@@ -168,7 +168,7 @@ class Life {
     const { startOffset, endOffset } = rig.log
     this.#endMin = this.#committed
     rig.clock.run(rig.log.truncateTo(this.#random.int(Math.max(this.#committed, startOffset), endOffset)))
-    if (rig.disk.isDead) throw new Stuck('died')
+    if (rig.disk.isDead) throw new SimDeadlockError('died')
     rig.durableEnd = rig.log.endOffset
     this.#twin.cut(rig.log.endOffset)
     this.#endMin = Number.POSITIVE_INFINITY
@@ -181,7 +181,7 @@ class Life {
     this.#startMin = Math.min(to, rig.log.startOffset)
     this.#endMin = Math.min(to, this.#committed)
     rig.clock.run(rig.log.resetTo(to))
-    if (rig.disk.isDead) throw new Stuck('died')
+    if (rig.disk.isDead) throw new SimDeadlockError('died')
     this.#twin.batches = []
     this.#twin.start = to
     this.#committed = to
@@ -195,7 +195,7 @@ class Life {
     const from = this.#random.int(log.startOffset, log.endOffset)
     // This read may run while a compaction swaps segments.
     const read = this.#rig.read(from, log.endOffset, this.#random.pick([1, 500, 100_000]))
-    if (this.#rig.disk.isDead) throw new Stuck('died')
+    if (this.#rig.disk.isDead) throw new SimDeadlockError('died')
     if (read.kind !== 'batches') throw new Error(`${read.kind} at ${from}`)
     expect(read.nextOffset > from || from >= log.writtenEnd).toBe(true)
   }
@@ -205,8 +205,8 @@ class Life {
     this.#settle()
     const ms = clock.now() - this.#random.int(0, 3_000)
     const found = clock.run(log.offsetAtTime(ms))
-    if (this.#rig.disk.isDead) throw new Stuck('died')
-    for (const { base, appendedAt, records } of readBatches(this.#rig)) {
+    if (this.#rig.disk.isDead) throw new SimDeadlockError('died')
+    for (const { base, appendedAt, records } of readKeyedBatches(this.#rig)) {
       for (const { offset } of records) {
         if (offset >= log.startOffset && appendedAt >= ms !== offset >= found)
           throw new Error(`${base} for ${ms}: ${found}`)
@@ -216,16 +216,16 @@ class Life {
 
   #settle(): void {
     this.#rig.settle()
-    if (this.#rig.disk.isDead) throw new Stuck('died')
+    if (this.#rig.disk.isDead) throw new SimDeadlockError('died')
   }
 
   #check(): void {
     const rig = this.#rig
     const start = rig.log.startOffset
-    const batches = readBatches(rig)
-    if (rig.disk.isDead) throw new Stuck('died')
+    const batches = readKeyedBatches(rig)
+    if (rig.disk.isDead) throw new SimDeadlockError('died')
     const records = batches.flatMap((batch) => batch.records).filter(({ offset }) => offset >= start)
-    expect(viewOf(records)).toEqual(this.#twin.view(start))
+    expect(collectLatestValues(records)).toEqual(this.#twin.view(start))
     const appended = new Map([...this.#twin.records()].map((record) => [record.offset, record]))
     for (const record of records) expect(record).toEqual(appended.get(record.offset)!)
     this.#twin.checkShape(rig, batches, rig.log.appendedAtMax - IDENTITY_MS)
@@ -238,8 +238,8 @@ class Life {
     this.#callsToDeath = -1
     this.#callsToStop = -1
     this.#compacting = null
-    const disk = random.chance(0.5) ? dead.disk.kill() : dead.disk.powerLoss(randomOutcome(random))
-    if (random.chance(0.2)) disk.lose(`${FOLDER}/epochs`)
+    const disk = random.chance(0.5) ? dead.disk.kill() : dead.disk.powerLoss(randomPowerLossPolicy(random))
+    if (random.chance(0.2)) disk.lose(`${TEST_LOG_FOLDER}/epochs`)
     const next = dead.next(disk)
     this.#rig = next
     this.#watch()
@@ -263,16 +263,16 @@ class Life {
     const rig = this.#rig
     rig.whenRefused = (from) => this.#twin.cut(from)
     rig.disk.onCall = () => {
-      if (this.#callsToStop > 0 && --this.#callsToStop === 0) void rig.log.compactor.forget()
+      if (this.#callsToStop > 0 && --this.#callsToStop === 0) void rig.log.compactor.clearCheckpoint()
       if (this.#callsToDeath > 0 && --this.#callsToDeath === 0) rig.disk.die()
     }
   }
 }
 
-test(`compaction preserves the latest values in ${LIVES} random runs with concurrent operations and crashes`, () => {
-  for (let seed = 1; seed <= LIVES; seed++) {
+test(`compaction preserves the latest values in ${RUN_COUNT} random runs with concurrent operations and crashes`, () => {
+  for (let seed = 1; seed <= RUN_COUNT; seed++) {
     try {
-      new Life(seed).run()
+      new RandomCompactionRun(seed).run()
     } catch (error) {
       throw new Error(`seed ${seed}: ${error instanceof Error ? error.stack : String(error)}`)
     }

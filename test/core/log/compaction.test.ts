@@ -2,15 +2,26 @@
 
 import { expect, test } from 'bun:test'
 import type { CompactionOptions } from '../../../src/core/log/compact/compactor.ts'
-import type { LogRead } from '../../../src/core/log/index.ts'
-import { allKept } from '../../sim/disk.ts'
+import type { LogReadResult } from '../../../src/core/log/index.ts'
+import { keepAllUnsynced } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { seedsOfTurn } from '../../sim/turn.ts'
-import { type GivenBatch, type GivenRecord, KeyedTwin, readBatches, recordsOf } from './keyed-twin.ts'
-import { CONFIG, FOLDER, LogRig } from './log-rig.ts'
+import { rotatingSeeds } from '../../sim/turn.ts'
+import {
+  type KeyedBatchInput,
+  type KeyedRecordInput,
+  KeyedLogModel,
+  readKeyedBatches,
+  decodeKeyedRecords,
+} from './keyed-twin.ts'
+import { TEST_LOG_CONFIG, TEST_LOG_FOLDER, LogRig } from './log-rig.ts'
 
 const DAY_MS = 86_400_000
-const COMPACTED = { ...CONFIG, segmentBytes: 600, cleanup: 'compact', deleteRetentionMs: DAY_MS } as const
+const COMPACTED_CONFIG = {
+  ...TEST_LOG_CONFIG,
+  segmentBytes: 600,
+  cleanup: 'compact',
+  deleteRetentionMs: DAY_MS,
+} as const
 
 function compact(rig: LogRig, options: Partial<CompactionOptions> = {}): string | null {
   return rig.clock.run(rig.log.compactor.run({ upTo: rig.durableEnd, identityMs: DAY_MS, ...options }))
@@ -22,7 +33,7 @@ function compactableEnd(rig: LogRig): number {
 }
 
 /** Compacts both the log and the reference model. */
-function both(rig: LogRig, twin: KeyedTwin, options: Partial<CompactionOptions> = {}): void {
+function compactLogAndModel(rig: LogRig, twin: KeyedLogModel, options: Partial<CompactionOptions> = {}): void {
   const upTo = compactableEnd(rig)
   const now = Math.max(rig.clock.now(), rig.log.appendedAtMax)
   const end = compact(rig, options)
@@ -30,8 +41,8 @@ function both(rig: LogRig, twin: KeyedTwin, options: Partial<CompactionOptions> 
   if (end === 'done') twin.compact(upTo, now, rig.config.deleteRetentionMs)
 }
 
-function randomBatch(random: SimRandom, serial: number, keys: number): GivenBatch {
-  const records = Array.from({ length: random.int(1, 6) }, (_, i): GivenRecord => {
+function randomBatch(random: SimRandom, serial: number, keys: number): KeyedBatchInput {
+  const records = Array.from({ length: random.int(1, 6) }, (_, i): KeyedRecordInput => {
     const number = random.int(1, keys)
     // Compaction stores short keys verbatim and hashes long ones.
     const key = random.chance(0.1) ? null : random.chance(0.5) ? `k${number}` : `a longer key, number ${number}`
@@ -51,24 +62,24 @@ function randomBatch(random: SimRandom, serial: number, keys: number): GivenBatc
 }
 
 test('compaction keeps the latest record of each key at its original offset', () => {
-  const rig = LogRig.fresh(COMPACTED)
-  const twin = new KeyedTwin()
+  const rig = LogRig.fresh(COMPACTED_CONFIG)
+  const twin = new KeyedLogModel()
   for (let i = 0; i < 60; i++) twin.append(rig, { records: [{ key: `k${i % 5}`, value: `${i} ${'x'.repeat(50)}` }] })
   rig.settle()
   const bytes = rig.log.bytes
-  both(rig, twin)
+  compactLogAndModel(rig, twin)
   twin.check(rig, 0)
   expect(rig.log.bytes).toBeLessThan(bytes / 3)
   expect(
-    rig.disk.list(FOLDER).filter((name) => !/^(\d{20}\.(log|index)|durable|epochs|compacted)$/.test(name)),
+    rig.disk.list(TEST_LOG_FOLDER).filter((name) => !/^(\d{20}\.(log|index)|durable|epochs|compacted)$/.test(name)),
   ).toEqual([])
   const again = rig.next().open()
   twin.check(again, 0)
 })
 
 test('compaction is due when the new data is as large as the compacted data, or when tombstones expire', () => {
-  const rig = LogRig.fresh({ ...COMPACTED, segmentMs: 1_000 })
-  const twin = new KeyedTwin()
+  const rig = LogRig.fresh({ ...COMPACTED_CONFIG, segmentMs: 1_000 })
+  const twin = new KeyedLogModel()
   const isDue = () => rig.log.compactor.isDue(rig.durableEnd)
   const fill = (count: number, prefix: string): void => {
     for (let i = 0; i < count; i++) twin.append(rig, { records: [{ key: `${prefix}${i}`, value: 'x'.repeat(400) }] })
@@ -77,7 +88,7 @@ test('compaction is due when the new data is as large as the compacted data, or 
   expect(isDue()).toBe(false)
   fill(10, 'first')
   expect(isDue()).toBe(true)
-  both(rig, twin)
+  compactLogAndModel(rig, twin)
   expect(isDue()).toBe(false)
   fill(5, 'more')
   expect(isDue()).toBe(false)
@@ -87,7 +98,7 @@ test('compaction is due when the new data is as large as the compacted data, or 
   rig.settle()
   rig.clock.pass(1_000)
   rig.clock.run(rig.log.maintain())
-  both(rig, twin)
+  compactLogAndModel(rig, twin)
   twin.check(rig, 0)
   expect(twin.view().has('first3')).toBe(false)
   expect([...twin.records()].some(({ key }) => key === 'first3')).toBe(true)
@@ -95,7 +106,7 @@ test('compaction is due when the new data is as large as the compacted data, or 
   expect(isDue()).toBe(false)
   rig.clock.pass(1_000)
   expect(isDue()).toBe(true)
-  both(rig, twin)
+  compactLogAndModel(rig, twin)
   twin.check(rig, 0)
   expect([...twin.records()].some(({ key }) => key === 'first3')).toBe(false)
   expect(isDue()).toBe(false)
@@ -106,8 +117,8 @@ test('compaction is due when the new data is as large as the compacted data, or 
 })
 
 test('compaction backs off exponentially and loses no records if the disk is full', () => {
-  const rig = LogRig.fresh(COMPACTED)
-  const twin = new KeyedTwin()
+  const rig = LogRig.fresh(COMPACTED_CONFIG)
+  const twin = new KeyedLogModel()
   for (let i = 0; i < 40; i++) twin.append(rig, { records: [{ key: `k${i % 5}`, value: `${i} ${'x'.repeat(80)}` }] })
   rig.settle()
   const isDue = () => rig.log.compactor.isDue(rig.durableEnd)
@@ -115,7 +126,7 @@ test('compaction backs off exponentially and loses no records if the disk is ful
     rig.disk.totalBytes = rig.disk.usedBytes + 600
     expect(compact(rig)).toBe('no-space')
     twin.check(rig, 0)
-    expect(rig.disk.list(FOLDER).some((name) => name.endsWith('.compacting'))).toBe(false)
+    expect(rig.disk.list(TEST_LOG_FOLDER).some((name) => name.endsWith('.compacting'))).toBe(false)
     expect(isDue()).toBe(false)
     rig.clock.pass(waitMs - 1)
     expect(isDue()).toBe(false)
@@ -123,14 +134,14 @@ test('compaction backs off exponentially and loses no records if the disk is ful
     expect(isDue()).toBe(true)
   }
   rig.disk.totalBytes = Number.POSITIVE_INFINITY
-  both(rig, twin)
+  compactLogAndModel(rig, twin)
   twin.check(rig, 0)
 })
 
 test('compaction reports a corrupt batch and does not run again on that log', () => {
-  const rig = LogRig.fresh(COMPACTED)
+  const rig = LogRig.fresh(COMPACTED_CONFIG)
   for (let i = 0; i < 40; i++) {
-    new KeyedTwin().append(rig, { records: [{ key: `k${i % 5}`, value: `${i} ${'x'.repeat(80)}` }] })
+    new KeyedLogModel().append(rig, { records: [{ key: `k${i % 5}`, value: `${i} ${'x'.repeat(80)}` }] })
   }
   rig.clock.run(rig.log.close())
   const disk = rig.disk.kill()
@@ -144,14 +155,14 @@ test('compaction reports a corrupt batch and does not run again on that log', ()
 
 test('with retention enabled, compaction merges segments only if they span at most segmentMs', () => {
   const config = {
-    ...COMPACTED,
+    ...COMPACTED_CONFIG,
     cleanup: 'both',
     segmentMs: 1_000,
     segmentBytes: 100_000,
     retentionMs: 10_000,
   } as const
   const rig = LogRig.fresh(config)
-  const twin = new KeyedTwin()
+  const twin = new KeyedLogModel()
   for (let second = 0; second < 9; second++) {
     for (let i = 0; i < 3; i++) {
       twin.append(rig, { records: [{ key: `${second} ${i}`, value: 'x' }] })
@@ -160,7 +171,7 @@ test('with retention enabled, compaction merges segments only if they span at mo
     }
     rig.clock.run(rig.log.maintain())
   }
-  both(rig, twin)
+  compactLogAndModel(rig, twin)
   twin.check(rig, 0)
   const spans = rig.log.segments.list.map(({ firstAppendedAt, lastAppendedAt }) => lastAppendedAt - firstAppendedAt)
   expect(spans.length).toBeGreaterThan(5)
@@ -174,21 +185,26 @@ test('with retention enabled, compaction merges segments only if they span at mo
 const HISTORIES = Number(process.env.NARU_COMPACTION_LIVES ?? 4)
 
 test(`the compacted log matches the reference model in ${HISTORIES} random histories`, () => {
-  for (const seed of seedsOfTurn(HISTORIES)) {
+  for (const seed of rotatingSeeds(HISTORIES)) {
     try {
-      history(seed)
+      runRandomHistory(seed)
     } catch (error) {
       throw new Error(`seed ${seed}`, { cause: error })
     }
   }
 }, 60_000)
 
-function history(seed: number): void {
+function runRandomHistory(seed: number): void {
   const random = new SimRandom(seed, 'history')
   const deleteRetentionMs = random.pick([1_000, DAY_MS])
-  let rig = LogRig.fresh({ ...COMPACTED, segmentBytes: random.int(300, 4000), deleteRetentionMs, segmentMs: 50_000 })
+  let rig = LogRig.fresh({
+    ...COMPACTED_CONFIG,
+    segmentBytes: random.int(300, 4000),
+    deleteRetentionMs,
+    segmentMs: 50_000,
+  })
   const identityMs = random.pick([5_000, DAY_MS])
-  const twin = new KeyedTwin()
+  const twin = new KeyedLogModel()
   const keys = random.pick([3, 20, 200])
   let serial = 0
   for (let step = 0; step < 25; step++) {
@@ -207,18 +223,18 @@ function history(seed: number): void {
     if (random.chance(0.2)) {
       if (random.chance(0.5)) rig.clock.run(rig.log.close())
       const disk = rig.disk.kill()
-      if (random.chance(0.5)) disk.lose(`${FOLDER}/epochs`)
-      if (random.chance(0.2)) disk.lose(`${FOLDER}/compacted`)
+      if (random.chance(0.5)) disk.lose(`${TEST_LOG_FOLDER}/epochs`)
+      if (random.chance(0.2)) disk.lose(`${TEST_LOG_FOLDER}/compacted`)
       rig = rig.next(disk).open()
     }
-    if (random.chance(0.4)) both(rig, twin, { identityMs, slotsMax: random.pick([64, 1 << 20]) })
+    if (random.chance(0.4)) compactLogAndModel(rig, twin, { identityMs, slotsMax: random.pick([64, 1 << 20]) })
     twin.check(rig, rig.log.appendedAtMax - identityMs)
   }
 }
 
 test('compaction replaces long ranges of removed records with a few small empty batches', () => {
-  const rig = LogRig.fresh({ ...COMPACTED, segmentBytes: 4 << 20, segmentMs: 1_000 })
-  const twin = new KeyedTwin()
+  const rig = LogRig.fresh({ ...COMPACTED_CONFIG, segmentBytes: 4 << 20, segmentMs: 1_000 })
+  const twin = new KeyedLogModel()
   for (let i = 0; i < 18; i++) {
     const records = Array.from({ length: 9_000 }, (_, at) => ({ key: 'k', value: `${i}.${at}` }))
     twin.append(rig, { records })
@@ -228,7 +244,7 @@ test('compaction replaces long ranges of removed records with a few small empty 
   rig.clock.pass(1_000)
   rig.clock.run(rig.log.maintain())
   expect(compact(rig)).toBe('done')
-  const batches = readBatches(rig)
+  const batches = readKeyedBatches(rig)
   expect(batches.map(({ base, last, records }) => [base, last, records.length])).toEqual([
     [0, 62_999, 0],
     [63_000, 125_999, 0],
@@ -241,9 +257,9 @@ test('compaction replaces long ranges of removed records with a few small empty 
   expect(read).toMatchObject({ kind: 'batches', nextOffset: 126_000 })
 })
 
-interface Pending {
+interface PendingRead {
   from: number
-  read: LogRead | null
+  read: LogReadResult | null
 }
 
 test.each([
@@ -252,8 +268,8 @@ test.each([
 ])(
   'reads and timestamp lookups during compaction return either the old or the new data: %s',
   (_, segmentBytes, bytes) => {
-    const made = LogRig.fresh({ ...COMPACTED, segmentBytes })
-    const twin = new KeyedTwin()
+    const made = LogRig.fresh({ ...COMPACTED_CONFIG, segmentBytes })
+    const twin = new KeyedLogModel()
     for (let i = 0; i < 24; i++) {
       twin.append(made, {
         records: [0, 1].map((at) => ({ key: `k${(i * 7 + at) % 9}`, value: `${i} ${'x'.repeat(bytes)}` })),
@@ -271,13 +287,13 @@ test.each([
       const rig = made.next(disk).open()
       const { log, clock } = rig
       const latest = twin.view()
-      const reads: Pending[] = []
+      const reads: PendingRead[] = []
       const lookups: { ms: number; found: number | null }[] = []
       let calls = 0
       disk.onCall = () => {
         if (++calls !== at && calls !== at + 3) return
         for (let i = 0; i < 4; i++) {
-          const pending: Pending = { from: random.int(0, log.endOffset - 1), read: null }
+          const pending: PendingRead = { from: random.int(0, log.endOffset - 1), read: null }
           reads.push(pending)
           // Copy the bytes, because the next read reuses the buffer.
           void Promise.resolve(log.read(pending.from, log.endOffset, random.pick([1, 300, 5_000, 60_000]))).then(
@@ -296,7 +312,7 @@ test.each([
       for (const { from, read } of reads) {
         if (read?.kind !== 'batches') throw new Error(`at call ${at}, from ${from}: ${JSON.stringify(read)}`)
         expect(read.nextOffset).toBeGreaterThan(from)
-        const found = recordsOf(read.bytes).filter(({ offset }) => offset >= from)
+        const found = decodeKeyedRecords(read.bytes).filter(({ offset }) => offset >= from)
         for (const record of found) expect(record).toEqual(appended.get(record.offset)!)
         for (const { key, value, offset } of appended.values()) {
           if (offset < from || offset >= read.nextOffset || latest.get(key!) !== `${offset} ${value}`) continue
@@ -306,30 +322,30 @@ test.each([
       for (const { ms, found } of lookups) {
         const first = [...times].find(([, appendedAt]) => appendedAt >= ms)![0]
         expect(found).toBeLessThanOrEqual(first)
-        expect(times.get(found!) === undefined || found === first || isGone(rig, found!, first)).toBe(true)
+        expect(times.get(found!) === undefined || found === first || isRangeEmpty(rig, found!, first)).toBe(true)
       }
       expect(log.damage).toBeNull()
-      twin.checkShape(rig, readBatches(rig), 0)
-      twin.checkShape(rig, readBatches(rig.next().open()), 0)
+      twin.checkShape(rig, readKeyedBatches(rig), 0)
+      twin.checkShape(rig, readKeyedBatches(rig.next().open()), 0)
     }
   },
   60_000,
 )
 
 /** Returns true if no record remains in the offset range [`from`, `to`). */
-function isGone(rig: LogRig, from: number, to: number): boolean {
-  return readBatches(rig).every(({ records }) => records.every(({ offset }) => offset < from || offset >= to))
+function isRangeEmpty(rig: LogRig, from: number, to: number): boolean {
+  return readKeyedBatches(rig).every(({ records }) => records.every(({ offset }) => offset < from || offset >= to))
 }
 
 test('a flipped bit or truncation in a compacted segment is always reported as corruption', () => {
-  const rig = LogRig.fresh({ ...COMPACTED, segmentBytes: 900 })
-  const twin = new KeyedTwin()
+  const rig = LogRig.fresh({ ...COMPACTED_CONFIG, segmentBytes: 900 })
+  const twin = new KeyedLogModel()
   for (let i = 0; i < 40; i++) {
     const records = [0, 1].map((at) => ({ key: `k${(i * 5 + at) % 11}`, value: `${i} ${'x'.repeat(20)}` }))
     twin.append(rig, { records, ...(i % 3 === 0 ? { producer: { id: 4, sequence: i } } : null) })
   }
   rig.settle()
-  both(rig, twin)
+  compactLogAndModel(rig, twin)
   rig.clock.run(rig.log.close())
   const [path] = rig.log.segments.list.map((segment) => segment.path)
   const whole = rig.disk.contentOf(path)
@@ -354,8 +370,8 @@ test('a flipped bit or truncation in a compacted segment is always reported as c
 }, 60_000)
 
 test('recovery keeps the original segments if their compacted replacement is corrupt', () => {
-  const rig = LogRig.fresh(COMPACTED)
-  const twin = new KeyedTwin()
+  const rig = LogRig.fresh(COMPACTED_CONFIG)
+  const twin = new KeyedLogModel()
   for (let i = 0; i < 30; i++) twin.append(rig, { records: [{ key: `k${i % 4}`, value: `${i} ${'x'.repeat(70)}` }] })
   rig.settle()
   let swap = ''
@@ -364,7 +380,7 @@ test('recovery keeps the original segments if their compacted replacement is cor
     if (kind === 'sync-folder' && swap !== '') rig.disk.die()
   }
   expect(() => compact(rig)).toThrow()
-  for (const disk of [rig.disk.kill(), rig.disk.powerLoss(allKept)]) {
+  for (const disk of [rig.disk.kill(), rig.disk.powerLoss(keepAllUnsynced)]) {
     const path = disk.paths().find((one) => one.endsWith('.swap'))!
     disk.flip(path, 70, 0)
     const found = rig.next(disk).open()
@@ -375,8 +391,8 @@ test('recovery keeps the original segments if their compacted replacement is cor
 
 test('resetting the log at any point during compaction discards the compaction output', () => {
   for (let at = 1, isThrough = false; !isThrough; at += 3) {
-    const rig = LogRig.fresh(COMPACTED)
-    const twin = new KeyedTwin()
+    const rig = LogRig.fresh(COMPACTED_CONFIG)
+    const twin = new KeyedLogModel()
     const fill = (): void => {
       for (let i = 0; i < 30; i++)
         twin.append(rig, { records: [{ key: `k${i % 4}`, value: `${i} ${'x'.repeat(70)}` }] })
@@ -399,7 +415,7 @@ test('resetting the log at any point during compaction discards the compaction o
     }
     rig.epoch++
     fill()
-    if (!isThrough) both(rig, twin)
+    if (!isThrough) compactLogAndModel(rig, twin)
     else expect(compact(rig)).toBe('done')
     if (!isThrough) twin.check(rig, 0)
   }

@@ -5,10 +5,10 @@
 
 import { expect } from 'bun:test'
 import { baseOffsetOf } from '../../../src/core/record/index.ts'
-import { Stuck } from '../../sim/clock.ts'
+import { SimDeadlockError } from '../../sim/clock.ts'
 import type { LogRig } from './log-rig.ts'
 
-interface State {
+interface AllowedLogState {
   startMin: number
   startMax: number
   /** All offsets below this one were acknowledged. */
@@ -19,9 +19,9 @@ interface State {
 /**
  * Runs the clock until `done` settles. Throws if the disk crashed meanwhile, because the result is then meaningless.
  */
-function run(rig: LogRig, done: Promise<unknown>): void {
+function runOrCrash(rig: LogRig, done: Promise<unknown>): void {
   rig.clock.run(done)
-  if (rig.disk.isDead) throw new Stuck('died in the last call')
+  if (rig.disk.isDead) throw new SimDeadlockError('died in the last call')
 }
 
 export class CrashModel {
@@ -29,7 +29,7 @@ export class CrashModel {
   readonly bases = new Set<number>()
   start = 0
   /** Returns the alternative state that is allowed while an operation is in progress. */
-  #other: ((rig: LogRig) => State) | null = null
+  #other: ((rig: LogRig) => AllowedLogState) | null = null
 
   append(rig: LogRig, ...values: string[]): void {
     const base = baseOffsetOf(rig.append(...values), 0)
@@ -44,7 +44,7 @@ export class CrashModel {
 
   trim(rig: LogRig, offset: number): void {
     this.#other = () => ({ startMin: this.start, startMax: offset, durable: rig.durableEnd, end: this.#end(rig) })
-    run(rig, rig.log.trim(offset))
+    runOrCrash(rig, rig.log.trim(offset))
     this.#starts(offset)
   }
 
@@ -55,7 +55,7 @@ export class CrashModel {
       durable: rig.durableEnd,
       end: this.#end(rig),
     })
-    run(rig, rig.log.maintain())
+    runOrCrash(rig, rig.log.maintain())
     this.#starts(rig.log.startOffset)
   }
 
@@ -64,7 +64,7 @@ export class CrashModel {
     while (base > this.start && base < rig.log.endOffset && !this.bases.has(base)) base--
     this.#other = () => ({ startMin: this.start, startMax: this.start, durable: base, end: base })
     const refusals = rig.refusedFrom.length
-    run(rig, rig.log.truncateTo(offset))
+    runOrCrash(rig, rig.log.truncateTo(offset))
     const { endOffset } = rig.log
     // Pending appends may have been rejected before the truncation.
     if (rig.refusedFrom.length > refusals) expect(endOffset).toBeLessThanOrEqual(base)
@@ -75,7 +75,7 @@ export class CrashModel {
 
   reset(rig: LogRig, offset: number): void {
     this.#other = () => ({ startMin: offset, startMax: offset, durable: offset, end: offset })
-    run(rig, rig.log.resetTo(offset))
+    runOrCrash(rig, rig.log.resetTo(offset))
     rig.durableEnd = offset
     this.#becomes(offset, offset)
   }
@@ -83,7 +83,7 @@ export class CrashModel {
   /** Checks the recovered log `found` against the states allowed by `dead`, the log at the time of the crash. */
   check(dead: LogRig, found: LogRig): void {
     const end = this.#end(dead)
-    const states: State[] = [{ startMin: this.start, startMax: this.start, durable: dead.durableEnd, end }]
+    const states: AllowedLogState[] = [{ startMin: this.start, startMax: this.start, durable: dead.durableEnd, end }]
     if (this.#other !== null) states.push(this.#other(dead))
     const { log } = found
     expect(log.damage).toBeNull()

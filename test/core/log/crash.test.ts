@@ -7,14 +7,14 @@
 import { expect, test } from 'bun:test'
 import { JournaledDisk } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { SimClock, Stuck } from '../../sim/clock.ts'
-import { allKept, allLost, randomOutcome, SimDisk } from '../../sim/disk.ts'
+import { SimClock, SimDeadlockError } from '../../sim/clock.ts'
+import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { everyNth } from '../../sim/turn.ts'
+import { rotatingSample } from '../../sim/turn.ts'
 import { CrashModel } from './crash-model.ts'
-import { bareDisk, CONFIG, type DiskPort, LogRig } from './log-rig.ts'
+import { openUnjournaledDisk, TEST_LOG_CONFIG, type TestDiskFactory, LogRig } from './log-rig.ts'
 
-const journaledDisk: DiskPort = (disk, events) => {
+const journaledDisk: TestDiskFactory = (disk, events) => {
   const world = { codec: hostCodec, random: new SimRandom(5, 'salts'), events }
   const settings = { filesMin: 1, bytesPerFileMax: 64 * 1024, halfBytes: 16 * 4096 }
   return JournaledDisk.open(disk, world, (path) => path.endsWith('.log'), settings)
@@ -22,7 +22,7 @@ const journaledDisk: DiskPort = (disk, events) => {
 
 const SEEDS = Number(process.env.NARU_CRASH_SEEDS ?? 1)
 
-class Life {
+class LogCrashScenario {
   readonly model = new CrashModel()
   readonly random = new SimRandom(7, 'values')
   rig: LogRig
@@ -32,9 +32,9 @@ class Life {
   constructor(
     disk: SimDisk,
     readonly dieAt: number,
-    port: DiskPort,
+    port: TestDiskFactory,
   ) {
-    this.rig = new LogRig(disk, { ...CONFIG, segmentBytes: 3000, retentionBytes: 9000 }, port)
+    this.rig = new LogRig(disk, { ...TEST_LOG_CONFIG, segmentBytes: 3000, retentionBytes: 9000 }, port)
     this.#count(disk)
   }
 
@@ -60,7 +60,7 @@ class Life {
 
   restart(how: (disk: SimDisk) => SimDisk): void {
     const dead = this.rig
-    if (dead.disk.isDead) throw new Stuck('died before its time')
+    if (dead.disk.isDead) throw new SimDeadlockError('died before its time')
     const disk = how(dead.disk)
     this.#count(disk)
     this.rig = dead.next(disk)
@@ -103,7 +103,7 @@ class Life {
     this.settle()
     this.append(5)
     this.rig.clock.pass(0.1)
-    this.restart((disk) => disk.powerLoss(randomOutcome(new SimRandom(3, 'loss'))))
+    this.restart((disk) => disk.powerLoss(randomPowerLossPolicy(new SimRandom(3, 'loss'))))
     this.append(3)
     this.settle()
     model.truncate(this.rig, model.start)
@@ -125,45 +125,48 @@ class Life {
       this.run()
       return this.rig.disk.isDead
     } catch (error) {
-      if (this.rig.disk.isDead && error instanceof Stuck) return true
+      if (this.rig.disk.isDead && error instanceof SimDeadlockError) return true
       throw error
     }
   }
 }
 
-function afterlife(life: Life, disk: SimDisk): void {
+function checkRecovery(life: LogCrashScenario, disk: SimDisk): void {
   const found = life.rig.next(disk).open()
   const model = life.model.copyFor(life.rig, found)
   model.append(found, 'first after', 'second after')
   model.append(found, 'third after')
   found.settle()
-  const again = found.next(found.disk.powerLoss(allLost)).open()
+  const again = found.next(found.disk.powerLoss(loseAllUnsynced)).open()
   model.check(found, again)
 }
 
-function everyCrash(port: DiskPort, lies: SimDisk['lies'], seeds: number, stride = 1): void {
+function crashAtEachCall(port: TestDiskFactory, lies: SimDisk['lies'], seeds: number, stride = 1): void {
   const fresh = () => {
     const disk = new SimDisk(new SimClock())
     disk.lies = lies
     return disk
   }
-  const whole = new Life(fresh(), 0, port)
+  const whole = new LogCrashScenario(fresh(), 0, port)
   whole.run()
-  for (const dieAt of everyNth(stride, whole.calls)) {
-    const life = new Life(fresh(), dieAt, port)
+  for (const dieAt of rotatingSample(stride, whole.calls)) {
+    const life = new LogCrashScenario(fresh(), dieAt, port)
     expect(life.runToDeath()).toBe(true)
     const { disk } = life.rig
     const ways: [string, () => SimDisk][] = [
-      ['lost', () => disk.powerLoss(allLost)],
-      ['kept', () => disk.powerLoss(allKept)],
+      ['lost', () => disk.powerLoss(loseAllUnsynced)],
+      ['kept', () => disk.powerLoss(keepAllUnsynced)],
       ['killed', () => disk.kill()],
     ]
     for (let seed = 0; seed < seeds; seed++) {
-      ways.push([`seed ${seed}`, () => disk.powerLoss(randomOutcome(new SimRandom(seed * 100_003 + dieAt, 'fate')))])
+      ways.push([
+        `seed ${seed}`,
+        () => disk.powerLoss(randomPowerLossPolicy(new SimRandom(seed * 100_003 + dieAt, 'fate'))),
+      ])
     }
     for (const [way, make] of ways) {
       try {
-        afterlife(life, make())
+        checkRecovery(life, make())
       } catch (error) {
         throw new Error(`died at call ${dieAt} of ${whole.calls}, ${way}: ${String(error)}`, { cause: error })
       }
@@ -172,15 +175,15 @@ function everyCrash(port: DiskPort, lies: SimDisk['lies'], seeds: number, stride
 }
 
 test('after a crash at any disk call, the log has all acknowledged records and only appended ones', () => {
-  everyCrash(bareDisk, 'none', SEEDS, SEEDS > 1 ? 1 : 4)
+  crashAtEachCall(openUnjournaledDisk, 'none', SEEDS, SEEDS > 1 ? 1 : 4)
 }, 60_000)
 
 test('a journaled log keeps all acknowledged records after a crash at any disk call', () => {
-  everyCrash(journaledDisk, 'none', SEEDS, SEEDS > 1 ? 1 : 12)
+  crashAtEachCall(journaledDisk, 'none', SEEDS, SEEDS > 1 ? 1 : 12)
 }, 60_000)
 
 test('the log crash test fails if file syncs or directory syncs are no-ops', () => {
-  expect(() => everyCrash(bareDisk, 'sync', 0)).toThrow()
-  expect(() => everyCrash(bareDisk, 'sync-folder', 0)).toThrow()
-  expect(() => everyCrash(journaledDisk, 'sync', 0)).toThrow()
+  expect(() => crashAtEachCall(openUnjournaledDisk, 'sync', 0)).toThrow()
+  expect(() => crashAtEachCall(openUnjournaledDisk, 'sync-folder', 0)).toThrow()
+  expect(() => crashAtEachCall(journaledDisk, 'sync', 0)).toThrow()
 })

@@ -10,15 +10,15 @@ import type { Codec } from '../../../src/core/ports/index.ts'
 import { JournaledDisk } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
-import { allLost, SimDisk } from '../../sim/disk.ts'
+import { loseAllUnsynced, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { CONFIG, type DiskPort, FOLDER, LogRig } from './log-rig.ts'
+import { TEST_LOG_CONFIG, type TestDiskFactory, TEST_LOG_FOLDER, LogRig } from './log-rig.ts'
 
 const ROUNDS = 14
 const FLIPS = Number(process.env.NARU_FLIPS ?? 80)
 const salts = new SimRandom(5, 'salts')
 
-function journaled(codec: Codec): DiskPort {
+function journaled(codec: Codec): TestDiskFactory {
   return (disk, events) => {
     const settings = { filesMin: 1, bytesPerFileMax: 64 * 1024, halfBytes: 16 * 4096 }
     return JournaledDisk.open(disk, { codec, random: salts, events }, (path) => path.endsWith('.log'), settings)
@@ -26,20 +26,20 @@ function journaled(codec: Codec): DiskPort {
 }
 
 /** Simulates a previous process that exited after opening the disk but before opening any log. */
-const openedAgain: DiskPort = async (sim, events) => {
+const diskOpenedTwice: TestDiskFactory = async (sim, events) => {
   await journaled(hostCodec)(sim, events)
   return journaled(hostCodec)(sim, events)
 }
 
 /** Injected bug: ignores the journal's report of lost entries. */
-const holeIgnored: DiskPort = async (sim, events) => {
+const diskIgnoringGaps: TestDiskFactory = async (sim, events) => {
   const disk = await journaled(hostCodec)(sim, events)
-  disk.remove(`${FOLDER}/lost`)
+  disk.remove(`${TEST_LOG_FOLDER}/lost`)
   return disk
 }
 
 /** Injected bug: applies journal entries without verifying their checksums. */
-const unchecked = journaled({ ...hostCodec, crc32: () => 0 })
+const diskWithoutChecksums = journaled({ ...hostCodec, crc32: () => 0 })
 
 const lengths = new SimRandom(9, 'lengths')
 const values = Array.from({ length: 2 * ROUNDS }, (_, i) => `${i} ${'v'.repeat(lengths.pick([5, 60, 700]))}`)
@@ -48,8 +48,8 @@ const values = Array.from({ length: 2 * ROUNDS }, (_, i) => `${i} ${'v'.repeat(l
  * Builds a log in two process runs. The first run's records are only in the segment files; the second run's are also in
  * the journal.
  */
-function lived(port: DiskPort): LogRig {
-  const first = new LogRig(new SimDisk(new SimClock()), { ...CONFIG, segmentBytes: 3000 }, port).open()
+function buildLogInTwoRuns(port: TestDiskFactory): LogRig {
+  const first = new LogRig(new SimDisk(new SimClock()), { ...TEST_LOG_CONFIG, segmentBytes: 3000 }, port).open()
   appendEach(first, 0)
   const second = first.next(first.disk.kill()).open()
   appendEach(second, ROUNDS)
@@ -65,7 +65,7 @@ function appendEach(rig: LogRig, from: number): void {
 }
 
 /** Checks the recovered log. Records at or above offset `kept` may be missing without a corruption report. */
-function check(found: LogRig, kept: number): void {
+function checkRecoveredLog(found: LogRig, kept: number): void {
   const { values: read, gaps } = found.readAll()
   for (const [offset, value] of read)
     if (value !== values[offset]) throw new Error(`offset ${offset} reads ${value}, not ${values[offset]}`)
@@ -78,38 +78,38 @@ function check(found: LogRig, kept: number): void {
     throw new Error(`offset ${found.log.endOffset} would be given again`)
 }
 
-function flipEverywhere(port: DiskPort, kind: string, outcome: 'killed' | 'power-lost', seed: number): void {
+function flipEverywhere(port: TestDiskFactory, kind: string, outcome: 'killed' | 'power-lost', seed: number): void {
   const random = new SimRandom(seed, kind)
   const kept = kind === 'journal' ? 2 * ROUNDS - 1 : kind === '.log' && outcome === 'power-lost' ? ROUNDS : 2 * ROUNDS
   for (let flip = 0; flip < FLIPS; flip++) {
-    const { disk, next } = lifeOf(port)
+    const { disk, next } = getPreparedLog(port)
     const paths = disk.paths().filter((path) => path.endsWith(kind))
     if (paths.length === 0) throw new Error(`no ${kind}`)
-    const after = outcome === 'killed' ? disk.kill() : disk.powerLoss(allLost)
+    const after = outcome === 'killed' ? disk.kill() : disk.powerLoss(loseAllUnsynced)
     const path = random.pick(paths.filter((one) => after.paths().includes(one)))
     const content = after.contentOf(path)
-    const at = kind === 'journal' ? random.pick(writtenIn(content)) : random.int(0, content.length - 1)
+    const at = kind === 'journal' ? random.pick(findNonZeroPositions(content)) : random.int(0, content.length - 1)
     if (content.length === 0) continue
     const bit = random.int(0, 7)
     after.flip(path, at, bit)
     try {
-      check(next(after).open(), kept)
+      checkRecoveredLog(next(after).open(), kept)
     } catch (error) {
       throw new Error(`${path}, byte ${at}, bit ${bit}: ${String(error)}`, { cause: error })
     }
   }
 }
 
-const lives = new Map<DiskPort, LogRig>()
+const preparedLogs = new Map<TestDiskFactory, LogRig>()
 
 /** Returns the prepared log for `port`. It is built once, and each test works on a copy of its disk. */
-function lifeOf(port: DiskPort): { disk: SimDisk; next: (disk: SimDisk) => LogRig } {
-  const rig = lives.get(port) ?? lived(port)
-  lives.set(port, rig)
+function getPreparedLog(port: TestDiskFactory): { disk: SimDisk; next: (disk: SimDisk) => LogRig } {
+  const rig = preparedLogs.get(port) ?? buildLogInTwoRuns(port)
+  preparedLogs.set(port, rig)
   return { disk: rig.disk, next: (disk) => rig.next(disk) }
 }
 
-function writtenIn(content: Uint8Array): number[] {
+function findNonZeroPositions(content: Uint8Array): number[] {
   const places: number[] = []
   for (let at = 0; at < content.length; at++) if (content[at] !== 0) places.push(at)
   return places
@@ -126,15 +126,15 @@ describe('log recovery after a flipped bit', () => {
 })
 
 test('records lost to a flipped journal bit are still reported if the first restart exits before opening the log', () => {
-  flipEverywhere(openedAgain, 'journal', 'power-lost', 1)
+  flipEverywhere(diskOpenedTwice, 'journal', 'power-lost', 1)
 })
 
 describe('the flipped-bit test detects injected bugs', () => {
   test('fails if recovery ignores a gap in the journal', () => {
-    expect(() => flipEverywhere(holeIgnored, 'journal', 'power-lost', 2)).toThrow()
+    expect(() => flipEverywhere(diskIgnoringGaps, 'journal', 'power-lost', 2)).toThrow()
   })
 
   test('fails if journal entries are applied without checksum verification', () => {
-    expect(() => flipEverywhere(unchecked, 'journal', 'power-lost', 3)).toThrow()
+    expect(() => flipEverywhere(diskWithoutChecksums, 'journal', 'power-lost', 3)).toThrow()
   })
 })

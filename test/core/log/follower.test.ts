@@ -5,10 +5,10 @@ import { expect, test } from 'bun:test'
 import { concatBytes } from '../../../src/core/base/index.ts'
 import { batchBytesOf, lastOffsetOf } from '../../../src/core/record/index.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { batchOf, CONFIG, LogRig } from './log-rig.ts'
+import { buildLogBatch, TEST_LOG_CONFIG, LogRig } from './log-rig.ts'
 
 /** Returns the batches between two offsets as a leader sends them to a follower, including unsynced ones. */
-function bytesOf(rig: LogRig, from: number, upTo = rig.log.endOffset): Uint8Array {
+function readRawBatches(rig: LogRig, from: number, upTo = rig.log.endOffset): Uint8Array {
   const parts: Uint8Array[] = []
   while (from < upTo) {
     const read = rig.read(from, upTo)
@@ -28,24 +28,24 @@ test('a follower log stays identical to the leader log across segment rolls, epo
   const follower = LogRig.fresh()
   for (const batches of [1, 40, 3, 20]) {
     fill(leader, batches)
-    const bytes = bytesOf(leader, follower.log.endOffset)
+    const bytes = readRawBatches(leader, follower.log.endOffset)
     expect(follower.log.appendReplicated(bytes)).toEqual({ kind: 'appended', endOffset: leader.log.endOffset })
     leader.epoch += 2
   }
   follower.settle()
   const again = follower.next().open()
-  expect(bytesOf(again, 0)).toEqual(bytesOf(leader, 0))
+  expect(readRawBatches(again, 0)).toEqual(readRawBatches(leader, 0))
   expect(again.log.segments.list.length).toBeGreaterThan(3)
   for (let offset = 0; offset < leader.log.endOffset; offset++)
     expect(again.log.epochAt(offset)).toBe(leader.log.epochAt(offset))
 })
 
 test('a follower writes large replicated batches with one write per segment and rolls at the same offsets as the leader', () => {
-  const config = { ...CONFIG, segmentBytes: 300_000 }
+  const config = { ...TEST_LOG_CONFIG, segmentBytes: 300_000 }
   const leader = LogRig.fresh(config)
   const follower = LogRig.fresh(config)
   fill(leader, 12, 70_000)
-  const bytes = bytesOf(leader, 0)
+  const bytes = readRawBatches(leader, 0)
   follower.log.appendReplicated(bytes)
   let writes = 0
   follower.disk.onCall = ({ kind, path }) => void (writes += kind === 'write' && path.endsWith('.log') ? 1 : 0)
@@ -53,13 +53,13 @@ test('a follower writes large replicated batches with one write per segment and 
   const basesOf = ({ log }: LogRig): number[] => log.segments.list.map(({ base }) => base)
   expect(basesOf(follower)).toEqual(basesOf(leader))
   expect(writes).toBe(basesOf(follower).length)
-  expect(bytesOf(follower.next().open(), 0)).toEqual(bytes)
+  expect(readRawBatches(follower.next().open(), 0)).toEqual(bytes)
 })
 
 test('appendReplicated accepts the batches before a corrupt batch and rejects the rest', () => {
   const leader = LogRig.fresh()
   for (let i = 0; i < 3; i++) leader.append(`value ${i}`)
-  const bytes = bytesOf(leader, 0)
+  const bytes = readRawBatches(leader, 0)
   const second = batchBytesOf(bytes, 0)
   const third = second + batchBytesOf(bytes, second)
   for (let at = second; at < third; at++) {
@@ -70,7 +70,7 @@ test('appendReplicated accepts the batches before a corrupt batch and rejects th
     expect(taken).toMatchObject({ kind: 'refused', endOffset: 1, why: 'damaged' })
     // The intact batches are resent and appended at the log end offset.
     expect(follower.log.appendReplicated(bytes.slice(second))).toEqual({ kind: 'appended', endOffset: 3 })
-    expect(bytesOf(follower, 0)).toEqual(bytes)
+    expect(readRawBatches(follower, 0)).toEqual(bytes)
   }
 })
 
@@ -78,7 +78,7 @@ test('appendReplicated rejects truncated, out-of-order and stale-epoch batches w
   const leader = LogRig.fresh()
   leader.epoch = 5
   fill(leader, 4, 10)
-  const bytes = bytesOf(leader, 0)
+  const bytes = readRawBatches(leader, 0)
   const one = batchBytesOf(bytes, 0)
   const follower = LogRig.fresh()
   const endOf = (sent: Uint8Array): unknown => follower.log.appendReplicated(sent)
@@ -86,11 +86,11 @@ test('appendReplicated rejects truncated, out-of-order and stale-epoch batches w
   expect(endOf(bytes.slice(one))).toMatchObject({ kind: 'refused', why: 'misplaced', endOffset: 0 })
   expect(endOf(bytes.slice(0, one + 7))).toMatchObject({ kind: 'refused', why: 'damaged', endOffset: 2 })
   expect(endOf(bytes.slice(0, one))).toMatchObject({ kind: 'refused', why: 'misplaced', endOffset: 2 })
-  expect(endOf(batchOf(['older'], 2, 0, 4))).toMatchObject({ kind: 'refused', why: 'older-epoch', endOffset: 2 })
+  expect(endOf(buildLogBatch(['older'], 2, 0, 4))).toMatchObject({ kind: 'refused', why: 'older-epoch', endOffset: 2 })
   expect(endOf(new Uint8Array(0))).toEqual({ kind: 'appended', endOffset: 2 })
   expect(endOf(bytes.slice(one))).toEqual({ kind: 'appended', endOffset: 8 })
   follower.clock.run(follower.log.close())
-  expect(endOf(batchOf(['late'], 8, 0, 5))).toEqual({ kind: 'unavailable', why: 'closed' })
+  expect(endOf(buildLogBatch(['late'], 8, 0, 5))).toEqual({ kind: 'unavailable', why: 'closed' })
 })
 
 test('appendReplicated is unavailable during truncation and on a corrupt log', () => {
@@ -100,13 +100,13 @@ test('appendReplicated is unavailable during truncation and on a corrupt log', (
   const truncating = rig.log.truncateTo(4)
   rig.clock.world.step()
   while (rig.log.appendReplicated(new Uint8Array(0)).kind === 'unavailable') {
-    expect(rig.log.appendReplicated(batchOf(['x'], rig.log.endOffset, 0, 0)).kind).toBe('unavailable')
+    expect(rig.log.appendReplicated(buildLogBatch(['x'], rig.log.endOffset, 0, 0)).kind).toBe('unavailable')
     rig.clock.world.step()
   }
   expect(rig.clock.run(truncating)).toBe('truncated')
   expect(rig.log.endOffset).toBe(4)
   rig.log.noteDamage({ offset: 0, nextReadableOffset: 2, path: 'x', detail: 'x' })
-  const more = batchOf(['x'], 4, 0, 0)
+  const more = buildLogBatch(['x'], 4, 0, 0)
   expect(rig.log.appendReplicated(more)).toEqual({ kind: 'unavailable', why: 'damaged' })
 })
 
@@ -115,7 +115,7 @@ test('startAt adopts the log start offset of the leader, even if it is beyond th
   fill(leader, 40)
   leader.settle()
   const follower = LogRig.fresh()
-  follower.log.appendReplicated(bytesOf(leader, 0, 30))
+  follower.log.appendReplicated(readRawBatches(leader, 0, 30))
   expect(follower.clock.run(follower.log.startAt(21))).toBe('started')
   expect([follower.log.startOffset, follower.log.endOffset]).toEqual([21, 30])
   expect(follower.clock.run(follower.log.startAt(7))).toBe('started')
@@ -126,9 +126,9 @@ test('startAt adopts the log start offset of the leader, even if it is beyond th
   expect(behind.clock.run(behind.log.startAt(50))).toBe('started')
   const empty = behind.next().open()
   expect([empty.log.startOffset, empty.log.endOffset, empty.log.latestEpoch]).toEqual([50, 50, -1])
-  expect(empty.log.appendReplicated(bytesOf(leader, 50)).kind).toBe('appended')
+  expect(empty.log.appendReplicated(readRawBatches(leader, 50)).kind).toBe('appended')
   empty.settle()
-  expect(bytesOf(empty.next().open(), 50)).toEqual(bytesOf(leader, 50))
+  expect(readRawBatches(empty.next().open(), 50)).toEqual(readRawBatches(leader, 50))
 })
 
 /**
@@ -163,7 +163,7 @@ test('replicas with divergent tails converge after repeated leader changes', () 
         if (follower === leader || random.chance(0.3)) continue
         truncateToLeader(follower, leader)
         fill(leader, random.int(0, 12), random.int(1, 400))
-        const taken = follower.log.appendReplicated(bytesOf(leader, follower.log.endOffset))
+        const taken = follower.log.appendReplicated(readRawBatches(leader, follower.log.endOffset))
         expect(taken.kind).toBe('appended')
       }
       fill(leader, random.int(0, 4))
@@ -175,9 +175,9 @@ test('replicas with divergent tails converge after repeated leader changes', () 
     fill(leader, 1)
     for (const follower of rigs.slice(1)) {
       truncateToLeader(follower, leader)
-      expect(follower.log.appendReplicated(bytesOf(leader, follower.log.endOffset)).kind).toBe('appended')
-      expect(bytesOf(follower, 0)).toEqual(bytesOf(leader, 0))
-      expect(lastOffsetOf(bytesOf(follower, 0), 0)).toBe(lastOffsetOf(bytesOf(leader, 0), 0))
+      expect(follower.log.appendReplicated(readRawBatches(leader, follower.log.endOffset)).kind).toBe('appended')
+      expect(readRawBatches(follower, 0)).toEqual(readRawBatches(leader, 0))
+      expect(lastOffsetOf(readRawBatches(follower, 0), 0)).toBe(lastOffsetOf(readRawBatches(leader, 0), 0))
     }
   }
 })

@@ -11,7 +11,7 @@ import {
   type BatchFields,
   batchBytesOf,
   type BatchCompression,
-  findMeta,
+  findMetaEntry,
   lastOffsetOf,
   leaderEpochOf,
   metaBytesOf,
@@ -23,13 +23,13 @@ import {
   RecordReader,
   RecordSpans,
   assignLeaderHeader,
-  storedFault,
+  validateStoredBatch,
 } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { keyEntry } from '../partition/partition-bench.ts'
+import { createIdempotencyEntry } from '../partition/partition-bench.ts'
 import type { LogRig } from './log-rig.ts'
 
-export interface GivenRecord {
+export interface KeyedRecordInput {
   /** The record key, or null if the record has no key. */
   key: string | null
   /** The record value, or null for a tombstone. */
@@ -37,28 +37,28 @@ export interface GivenRecord {
   tags?: string[]
 }
 
-export interface TwinRecord extends GivenRecord {
+export interface KeyedModelRecord extends KeyedRecordInput {
   offset: number
   timestamp: number
   tags: string[]
 }
 
-export interface GivenBatch {
-  records: readonly GivenRecord[]
+export interface KeyedBatchInput {
+  records: readonly KeyedRecordInput[]
   compression?: BatchCompression
   producer?: { id: number; sequence: number }
   /** A number from which the batch's Idempotency-Key entry is derived. */
   requestKey?: number
 }
 
-interface TwinBatch {
+interface KeyedModelBatch {
   base: number
   last: number
   epoch: number
   appendedAt: number
   identity: string | null
   horizon: number | null
-  records: TwinRecord[]
+  records: KeyedModelRecord[]
 }
 
 const encoder = new TextEncoder()
@@ -66,8 +66,8 @@ const decoder = new TextDecoder()
 const spans = new RecordSpans()
 const builder = new BatchBuilder(hostCodec)
 
-export function keyedBatch(
-  { records, compression = 'none', producer, requestKey }: GivenBatch,
+export function buildKeyedBatch(
+  { records, compression = 'none', producer, requestKey }: KeyedBatchInput,
   now: number,
   fields: BatchFields = {},
 ): Uint8Array {
@@ -88,19 +88,19 @@ export function keyedBatch(
   return builder.finish({
     compression,
     ...(producer === undefined ? null : { producerId: producer.id, producerEpoch: 1, baseSequence: producer.sequence }),
-    ...(requestKey === undefined ? null : { idempotency: keyEntry(requestKey, 0, BigInt(requestKey)) }),
+    ...(requestKey === undefined ? null : { idempotency: createIdempotencyEntry(requestKey, 0, BigInt(requestKey)) }),
     ...fields,
   })
 }
 
-export class KeyedTwin {
-  batches: TwinBatch[] = []
+export class KeyedLogModel {
+  batches: KeyedModelBatch[] = []
   start = 0
 
-  append(rig: LogRig, given: GivenBatch): void {
+  append(rig: LogRig, given: KeyedBatchInput): void {
     const { log } = rig
     const now = Math.max(rig.clock.now(), log.appendedAtMax)
-    const batch = keyedBatch(given, now)
+    const batch = buildKeyedBatch(given, now)
     const base = log.endOffset
     assignLeaderHeader(batch, 0, base, now, rig.epoch)
     log.append(batch)
@@ -132,8 +132,8 @@ export class KeyedTwin {
     }
   }
 
-  copy(): KeyedTwin {
-    const copy = new KeyedTwin()
+  copy(): KeyedLogModel {
+    const copy = new KeyedLogModel()
     copy.batches = [...this.batches]
     copy.start = this.start
     return copy
@@ -144,22 +144,22 @@ export class KeyedTwin {
     this.batches = this.batches.filter(({ last }) => last < end)
   }
 
-  *records(): Iterable<TwinRecord> {
+  *records(): Iterable<KeyedModelRecord> {
     for (const batch of this.batches) yield* batch.records
   }
 
   /** Returns the latest value of each key, as computed by a consumer that reads the given offset range. */
   view(from = this.start, upTo = Number.POSITIVE_INFINITY): Map<string, string> {
-    return viewOf([...this.records()].filter(({ offset }) => offset >= from && offset < upTo))
+    return collectLatestValues([...this.records()].filter(({ offset }) => offset >= from && offset < upTo))
   }
 
   /** Asserts that the log contains exactly the model's records. */
   check(rig: LogRig, identityFromMs: number): void {
-    const found = readBatches(rig)
+    const found = readKeyedBatches(rig)
     const start = rig.log.startOffset
     const isKept = ({ offset }: { offset: number }) => offset >= start
     expect(found.flatMap(({ records }) => records).filter(isKept)).toEqual([...this.records()].filter(isKept))
-    const horizons = (batches: readonly TwinBatch[]) =>
+    const horizons = (batches: readonly KeyedModelBatch[]) =>
       batches
         .filter(({ horizon, records }) => horizon !== null && records.some((r) => r.value === null && isKept(r)))
         .map(({ base, horizon }) => [base, horizon])
@@ -171,7 +171,7 @@ export class KeyedTwin {
    * Asserts that batch offsets are contiguous, that leader epochs are correct, and that batches appended since
    * `identityFromMs` keep their producer and idempotency identity.
    */
-  checkShape(rig: LogRig, found: readonly TwinBatch[], identityFromMs: number): void {
+  checkShape(rig: LogRig, found: readonly KeyedModelBatch[], identityFromMs: number): void {
     const { log } = rig
     let end = found[0]?.base ?? log.endOffset
     expect(end).toBeLessThanOrEqual(log.startOffset)
@@ -185,7 +185,7 @@ export class KeyedTwin {
     for (const { base, epoch } of this.batches) {
       if (base >= log.startOffset && log.epochAt(base) !== epoch) throw new Error(`another epoch at ${base}`)
     }
-    const named = (batches: readonly TwinBatch[]) =>
+    const named = (batches: readonly KeyedModelBatch[]) =>
       batches
         .filter((b) => b.identity !== null && b.appendedAt >= identityFromMs && b.base >= log.startOffset)
         .map(({ base, last, appendedAt, identity }) => [base, last, appendedAt, identity])
@@ -193,7 +193,7 @@ export class KeyedTwin {
   }
 }
 
-export function viewOf(records: readonly TwinRecord[]): Map<string, string> {
+export function collectLatestValues(records: readonly KeyedModelRecord[]): Map<string, string> {
   const view = new Map<string, string>()
   for (const { key, value, offset } of records) {
     if (key === null) view.set(`offset ${offset}`, value ?? '')
@@ -203,28 +203,28 @@ export function viewOf(records: readonly TwinRecord[]): Map<string, string> {
   return view
 }
 
-export function readBatches(rig: LogRig, from = rig.log.startOffset): TwinBatch[] {
-  const batches: TwinBatch[] = []
+export function readKeyedBatches(rig: LogRig, from = rig.log.startOffset): KeyedModelBatch[] {
+  const batches: KeyedModelBatch[] = []
   while (from < rig.log.endOffset) {
     const read = rig.read(from)
     if (read.kind !== 'batches' || read.nextOffset <= from) throw new Error(`${JSON.stringify(read)} at ${from}`)
-    batches.push(...batchesOf(read.bytes))
+    batches.push(...decodeKeyedBatches(read.bytes))
     from = read.nextOffset
   }
   return batches
 }
 
-export function recordsOf(bytes: Uint8Array): TwinRecord[] {
-  return batchesOf(bytes).flatMap(({ records }) => records)
+export function decodeKeyedRecords(bytes: Uint8Array): KeyedModelRecord[] {
+  return decodeKeyedBatches(bytes).flatMap(({ records }) => records)
 }
 
-function batchesOf(bytes: Uint8Array): TwinBatch[] {
-  const batches: TwinBatch[] = []
+function decodeKeyedBatches(bytes: Uint8Array): KeyedModelBatch[] {
+  const batches: KeyedModelBatch[] = []
   const reader = new RecordReader()
   for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
-    expect(storedFault(bytes, at, bytes.length, hostCodec)).toBeNull()
+    expect(validateStoredBatch(bytes, at, bytes.length, hostCodec)).toBeNull()
     expect(reader.open(bytes, at, hostCodec)).toBe(true)
-    const records: TwinRecord[] = []
+    const records: KeyedModelRecord[] = []
     for (let record = reader.next(); record !== null; record = reader.next()) {
       const { key, keyStart, keyEnd, value, valueStart, valueEnd, attributes } = record
       const isTombstone = (attributes & RecordAttribute.tombstone) !== 0
@@ -238,7 +238,7 @@ function batchesOf(bytes: Uint8Array): TwinBatch[] {
     }
     expect(reader.isDamaged).toBe(false)
     const metaAt = at + BATCH_HEADER_BYTES
-    const horizonAt = findMeta(bytes, metaAt, metaAt + metaBytesOf(bytes, at), MetaType.deleteHorizon)
+    const horizonAt = findMetaEntry(bytes, metaAt, metaAt + metaBytesOf(bytes, at), MetaType.deleteHorizon)
     batches.push({
       base: baseOffsetOf(bytes, at),
       last: lastOffsetOf(bytes, at),
@@ -254,7 +254,7 @@ function batchesOf(bytes: Uint8Array): TwinBatch[] {
 
 function identityOf(bytes: Uint8Array, at: number): string | null {
   const metaAt = at + BATCH_HEADER_BYTES
-  const keyAt = findMeta(bytes, metaAt, metaAt + metaBytesOf(bytes, at), MetaType.idempotency)
+  const keyAt = findMetaEntry(bytes, metaAt, metaAt + metaBytesOf(bytes, at), MetaType.idempotency)
   const producerId = producerIdOf(bytes, at)
   if (keyAt < 0 && producerId === NO_PRODUCER) return null
   const key =

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { LatestOffsets } from '../../../src/core/log/compact/latest-offsets.ts'
+import { KeyOffsetMap } from '../../../src/core/log/compact/latest-offsets.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 
 /** Generates keys near the maximum length that is stored without hashing, with bytes that resemble padding. */
@@ -9,16 +9,16 @@ const key = fc.uint8Array({ maxLength: 18, max: 2 })
 test('LatestOffsets matches a Map until the table is full', () => {
   fc.assert(
     fc.property(fc.array(key, { maxLength: 200 }), fc.array(key), fc.integer(), (keys, others, seed) => {
-      const table = new LatestOffsets(1_000, seed, hostCodec, 64)
+      const table = new KeyOffsetMap(1_000, seed, hostCodec, 64)
       const map = new Map<string, number>()
       const framed = (bytes: Uint8Array) => Uint8Array.from([9, ...bytes, 9])
       for (const [offset, bytes] of keys.entries()) {
-        if (!table.hasRoom) break
+        if (!table.hasCapacity) break
         table.put(framed(bytes), 1, bytes.length + 1, offset)
         map.set(bytes.toHex(), offset)
       }
       expect(table.count).toBe(map.size)
-      expect(table.hasRoom).toBe(map.size <= 48)
+      expect(table.hasCapacity).toBe(map.size <= 48)
       for (const bytes of [...keys, ...others]) {
         expect(table.offsetOf(framed(bytes), 1, bytes.length + 1)).toBe(map.get(bytes.toHex()) ?? -1)
       }
@@ -27,9 +27,9 @@ test('LatestOffsets matches a Map until the table is full', () => {
 })
 
 test('LatestOffsets has capacity for the number of keys passed to its constructor', () => {
-  const table = new LatestOffsets(5_000, 7, hostCodec)
+  const table = new KeyOffsetMap(5_000, 7, hostCodec)
   for (let i = 0; i < 5_000; i++) {
-    expect(table.hasRoom).toBe(true)
+    expect(table.hasCapacity).toBe(true)
     table.put(new TextEncoder().encode(`key ${i}`), 0, 5 + String(i).length - 1, i)
   }
   expect(table.count).toBe(5_000)

@@ -4,16 +4,16 @@
 
 import { expect, test } from 'bun:test'
 import { DiskError } from '../../../src/core/ports/index.ts'
-import { SimClock, Stuck } from '../../sim/clock.ts'
-import { randomOutcome, SimDisk } from '../../sim/disk.ts'
+import { SimClock, SimDeadlockError } from '../../sim/clock.ts'
+import { randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { CrashModel } from './crash-model.ts'
-import { CONFIG, LogRig, valuesOf } from './log-rig.ts'
+import { TEST_LOG_CONFIG, LogRig, decodeBatchValues } from './log-rig.ts'
 
-const LIVES = Number(process.env.NARU_LOG_LIVES ?? 60)
+const RUN_COUNT = Number(process.env.NARU_LOG_LIVES ?? 60)
 const STEPS = 60
 
-class RandomLife {
+class RandomLogRun {
   readonly model = new CrashModel()
   readonly #random: SimRandom
   #rig: LogRig
@@ -28,7 +28,7 @@ class RandomLife {
       readMs: () => random.between(0.01, 1),
     })
     const config = {
-      ...CONFIG,
+      ...TEST_LOG_CONFIG,
       segmentBytes: this.#random.int(300, 5000),
       segmentMs: 500,
       retentionBytes: 20_000,
@@ -52,7 +52,7 @@ class RandomLife {
         this.#step()
         this.#survived()
       } catch (error) {
-        const isDead = error instanceof Stuck && this.#rig.disk.isDead
+        const isDead = error instanceof SimDeadlockError && this.#rig.disk.isDead
         // After an injected sync failure, the log halts and the process exits.
         const isHalted = error instanceof DiskError && this.#rig.halts.length > 0
         if (!isDead && !isHalted) throw error
@@ -110,10 +110,10 @@ class RandomLife {
     const from = this.#random.int(log.startOffset, log.endOffset)
     const upTo = this.#random.int(from, log.endOffset)
     const read = this.#rig.read(from, upTo, this.#random.pick([1, 200, 2000, 100_000]))
-    if (this.#rig.disk.isDead) throw new Stuck('died')
+    if (this.#rig.disk.isDead) throw new SimDeadlockError('died')
     if (read.kind !== 'batches') throw new Error(`${read.kind} at ${from}`)
     expect(read.nextOffset).toBeLessThanOrEqual(Math.max(upTo, from))
-    for (const { offset, value } of valuesOf(read.bytes)) expect(value).toBe(this.model.values.get(offset)!)
+    for (const { offset, value } of decodeBatchValues(read.bytes)) expect(value).toBe(this.model.values.get(offset)!)
     if (read.nextOffset > from)
       expect(this.model.bases.has(read.nextOffset) || read.nextOffset === log.endOffset).toBe(true)
   }
@@ -135,7 +135,7 @@ class RandomLife {
     const dead = this.#rig
     const random = new SimRandom(this.#random.u32(), 'fate')
     this.#callsToDeath = -1
-    const disk = random.chance(0.5) ? dead.disk.kill() : dead.disk.powerLoss(randomOutcome(random))
+    const disk = random.chance(0.5) ? dead.disk.kill() : dead.disk.powerLoss(randomPowerLossPolicy(random))
     const next = dead.next(disk)
     this.#rig = next
     this.#watch()
@@ -147,7 +147,7 @@ class RandomLife {
   }
 
   #survived(): void {
-    if (this.#rig.disk.isDead) throw new Stuck('died in the last call')
+    if (this.#rig.disk.isDead) throw new SimDeadlockError('died in the last call')
     const { log, halts, durableEnd } = this.#rig
     if (halts.length > 0) {
       this.#rig.clock.pass(100)
@@ -168,10 +168,10 @@ class RandomLife {
   }
 }
 
-test(`the log matches the crash model in ${LIVES} runs of random operations and faults`, () => {
-  for (let seed = 1; seed <= LIVES; seed++) {
+test(`the log matches the crash model in ${RUN_COUNT} runs of random operations and faults`, () => {
+  for (let seed = 1; seed <= RUN_COUNT; seed++) {
     try {
-      new RandomLife(seed).run()
+      new RandomLogRun(seed).run()
     } catch (error) {
       throw new Error(`seed ${seed}: ${error instanceof Error ? error.stack : String(error)}`)
     }

@@ -2,10 +2,10 @@
 
 import {
   Log,
-  RecentWrites,
+  RecentWritesCache,
   type LogConfig,
   type LogListener,
-  type LogRead,
+  type LogReadResult,
   type LogContext,
 } from '../../../src/core/log/index.ts'
 import type { Disk, EventFields, Events, Meter } from '../../../src/core/ports/index.ts'
@@ -24,9 +24,9 @@ import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimDisk, type SimDiskOptions } from '../../sim/disk.ts'
 
-export const FOLDER = 'topics/aaaaaaaaaaaaaaaaaaaa/0'
+export const TEST_LOG_FOLDER = 'topics/aaaaaaaaaaaaaaaaaaaa/0'
 
-export const CONFIG: LogConfig = {
+export const TEST_LOG_CONFIG: LogConfig = {
   segmentBytes: 4096,
   segmentMs: -1,
   retentionMs: -1,
@@ -36,19 +36,19 @@ export const CONFIG: LogConfig = {
   flush: 'group',
 }
 
-export interface BatchFacts {
+export interface BatchHeaderSummary {
   base: number
   epoch: number
   appendedAt: number
 }
 
-export const quietMeter: Meter = {
+export const noopMeter: Meter = {
   counter: () => ({ add: () => {} }),
   gauge: () => {},
   histogram: () => ({ observe: () => {} }),
 }
 
-export class EventList implements Events {
+export class EventRecorder implements Events {
   readonly list: { event: string; fields: EventFields }[] = []
 
   info(event: string, fields: EventFields = {}): void {
@@ -72,7 +72,12 @@ const builder = new BatchBuilder(hostCodec)
 const spans = new RecordSpans()
 
 /** Builds a batch of `values` with the leader header already assigned. */
-export function batchOf(values: readonly string[], baseOffset: number, appendedAt: number, epoch: number): Uint8Array {
+export function buildLogBatch(
+  values: readonly string[],
+  baseOffset: number,
+  appendedAt: number,
+  epoch: number,
+): Uint8Array {
   for (const value of values) {
     spans.clear()
     spans.value = new TextEncoder().encode(value)
@@ -84,7 +89,7 @@ export function batchOf(values: readonly string[], baseOffset: number, appendedA
   return batch
 }
 
-export function valuesOf(bytes: Uint8Array): { offset: number; value: string }[] {
+export function decodeBatchValues(bytes: Uint8Array): { offset: number; value: string }[] {
   const values: { offset: number; value: string }[] = []
   const reader = new RecordReader()
   for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
@@ -97,18 +102,18 @@ export function valuesOf(bytes: Uint8Array): { offset: number; value: string }[]
   return values
 }
 
-export type DiskPort = (disk: SimDisk, events: Events) => Promise<Disk>
+export type TestDiskFactory = (disk: SimDisk, events: Events) => Promise<Disk>
 
-export const bareDisk: DiskPort = async (disk) => disk
+export const openUnjournaledDisk: TestDiskFactory = async (disk) => disk
 
 export class LogRig implements LogListener {
   readonly clock: SimClock
   readonly disk: SimDisk
-  readonly events = new EventList()
+  readonly events = new EventRecorder()
   commits!: GroupCommit
   world!: LogContext
   /** Creates the `Disk` that the log uses, optionally wrapping the simulated disk. */
-  readonly port: DiskPort
+  readonly port: TestDiskFactory
   config: LogConfig
   log!: Log
   epoch = 0
@@ -122,25 +127,25 @@ export class LogRig implements LogListener {
    */
   recentBytesMax = 0
 
-  constructor(disk: SimDisk, config: LogConfig = CONFIG, port: DiskPort = bareDisk) {
+  constructor(disk: SimDisk, config: LogConfig = TEST_LOG_CONFIG, port: TestDiskFactory = openUnjournaledDisk) {
     this.disk = disk
     this.clock = disk.clock
     this.config = config
     this.port = port
   }
 
-  static fresh(config: LogConfig = CONFIG, options: SimDiskOptions = {}): LogRig {
+  static fresh(config: LogConfig = TEST_LOG_CONFIG, options: SimDiskOptions = {}): LogRig {
     return new LogRig(new SimDisk(new SimClock(), options), config).open()
   }
 
   open(): this {
     const disk = this.clock.run(this.port(this.disk, this.events))
-    this.commits = new GroupCommit(disk, this.clock, quietMeter, (why) => this.halts.push(why))
+    this.commits = new GroupCommit(disk, this.clock, noopMeter, (why) => this.halts.push(why))
     // Overwrite returned buffers, so that code that keeps a borrowed view after its callback fails immediately.
     this.commits.readBuffer.onReturned = (bytes) => bytes.fill(0xdd)
     this.world = { disk, codec: hostCodec, clock: this.clock, events: this.events, commits: this.commits }
-    if (this.recentBytesMax > 0) this.world = { ...this.world, recent: new RecentWrites(this.recentBytesMax) }
-    this.log = this.clock.run(Log.open(FOLDER, this.config, this.world, this))
+    if (this.recentBytesMax > 0) this.world = { ...this.world, recent: new RecentWritesCache(this.recentBytesMax) }
+    this.log = this.clock.run(Log.open(TEST_LOG_FOLDER, this.config, this.world, this))
     this.durableEnd = this.log.durableEnd
     this.epoch = this.log.latestEpoch + 1
     return this
@@ -166,7 +171,7 @@ export class LogRig implements LogListener {
 
   append(...values: string[]): Uint8Array {
     const { log } = this
-    const batch = batchOf(values, log.endOffset, Math.max(this.clock.now(), log.appendedAtMax), this.epoch)
+    const batch = buildLogBatch(values, log.endOffset, Math.max(this.clock.now(), log.appendedAtMax), this.epoch)
     log.append(batch)
     return batch
   }
@@ -176,15 +181,19 @@ export class LogRig implements LogListener {
     this.clock.run(this.commits.idle())
   }
 
-  read(from: number, upTo = this.log.endOffset, bytesMax = 1 << 20): LogRead {
+  read(from: number, upTo = this.log.endOffset, bytesMax = 1 << 20): LogReadResult {
     const read = this.log.read(from, upTo, bytesMax)
     return read instanceof Promise ? this.clock.run(read) : read
   }
 
   /** Reads the entire log. Returns its records, its batch headers and the unreadable offset ranges. */
-  readAll(bytesMax = 1 << 20): { values: Map<number, string>; batches: BatchFacts[]; gaps: [number, number][] } {
+  readAll(bytesMax = 1 << 20): {
+    values: Map<number, string>
+    batches: BatchHeaderSummary[]
+    gaps: [number, number][]
+  } {
     const values = new Map<number, string>()
-    const batches: BatchFacts[] = []
+    const batches: BatchHeaderSummary[] = []
     const gaps: [number, number][] = []
     let from = this.log.startOffset
     while (from < this.log.endOffset) {
@@ -197,7 +206,7 @@ export class LogRig implements LogListener {
       }
       if (read.kind !== 'batches') throw new Error(`unexpected ${JSON.stringify(read)}`)
       if (read.nextOffset <= from) throw new Error(`no progress at ${from}`)
-      for (const { offset, value } of valuesOf(read.bytes))
+      for (const { offset, value } of decodeBatchValues(read.bytes))
         if (offset >= this.log.startOffset) values.set(offset, value)
       const { bytes } = read
       for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {

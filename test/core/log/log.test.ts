@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { batchBytesOf } from '../../../src/core/record/index.ts'
-import { CONFIG, LogRig, valuesOf } from './log-rig.ts'
+import { TEST_LOG_CONFIG, LogRig, decodeBatchValues } from './log-rig.ts'
 
 test('appended records are acknowledged after a sync and can be read back', () => {
   const rig = LogRig.fresh()
@@ -12,7 +12,7 @@ test('appended records are acknowledged after a sync and can be read back', () =
   expect(rig.durableEnd).toBe(3)
   const read = rig.read(0)
   if (read.kind !== 'batches') throw new Error(read.kind)
-  expect(valuesOf(read.bytes).map(({ value }) => value)).toEqual(['a', 'b', 'c'])
+  expect(decodeBatchValues(read.bytes).map(({ value }) => value)).toEqual(['a', 'b', 'c'])
   expect(read.nextOffset).toBe(3)
 })
 
@@ -23,9 +23,9 @@ test('a read starts at the batch that contains the offset and returns only compl
   rig.append('d')
   rig.settle()
   const one = rig.read(1, 4, 1)
-  expect(one.kind === 'batches' && valuesOf(one.bytes).map(({ offset }) => offset)).toEqual([0, 1])
+  expect(one.kind === 'batches' && decodeBatchValues(one.bytes).map(({ offset }) => offset)).toEqual([0, 1])
   const two = rig.read(2, 4, second.length)
-  expect(two.kind === 'batches' && valuesOf(two.bytes).map(({ offset }) => offset)).toEqual([2])
+  expect(two.kind === 'batches' && decodeBatchValues(two.bytes).map(({ offset }) => offset)).toEqual([2])
   expect(rig.read(4).kind).toBe('batches')
   expect(rig.read(5)).toEqual({ kind: 'beyond-end', endOffset: 4 })
   const bounded = rig.read(0, 3)
@@ -84,7 +84,7 @@ test('appends in consecutive ticks share one sync, and appends during a sync sha
     if (call.kind === 'sync') syncs++
   }
   for (let i = 0; i < 10; i++) rig.append(`${i}`)
-  rig.clock.nextTurn(() => rig.append('one turn later'))
+  rig.clock.yieldToEventLoop(() => rig.append('one turn later'))
   rig.clock.pass(0.1)
   for (let i = 0; i < 10; i++) rig.append(`during ${i}`)
   rig.settle()
@@ -146,7 +146,7 @@ test('the log reports the epoch of each offset and the end offset of each epoch,
 })
 
 test('with flush=os, the log acknowledges records once written and syncs only sealed segments', () => {
-  const rig = LogRig.fresh({ ...CONFIG, flush: 'os' })
+  const rig = LogRig.fresh({ ...TEST_LOG_CONFIG, flush: 'os' })
   let syncs = 0
   rig.disk.onCall = (call) => {
     if (call.kind === 'sync') syncs++
@@ -167,8 +167,8 @@ test('with flush=os, the log acknowledges records once written and syncs only se
 test('with flush=os, trimming segments that are not yet synced does not halt the log', () => {
   // Make the group commit's sync slower than the sync of the trim's recovery checkpoint.
   let syncs = 0
-  const rig = LogRig.fresh({ ...CONFIG, flush: 'os' }, { syncMs: () => (syncs++ % 2 === 0 ? 5 : 0.1) })
-  const turn = (): void => rig.clock.run(new Promise<void>((resolve) => rig.clock.nextTurn(resolve)))
+  const rig = LogRig.fresh({ ...TEST_LOG_CONFIG, flush: 'os' }, { syncMs: () => (syncs++ % 2 === 0 ? 5 : 0.1) })
+  const turn = (): void => rig.clock.run(new Promise<void>((resolve) => rig.clock.yieldToEventLoop(resolve)))
   for (let round = 0; round < 20; round++) {
     for (let i = 0; i < 60; i++) rig.append('x'.repeat(200))
     turn()
@@ -187,7 +187,7 @@ test('with flush=os, trimming segments that are not yet synced does not halt the
 })
 
 test('the log rolls a segment after segmentMs and deletes it after retentionMs', () => {
-  const rig = LogRig.fresh({ ...CONFIG, segmentMs: 1000, retentionMs: 5000 })
+  const rig = LogRig.fresh({ ...TEST_LOG_CONFIG, segmentMs: 1000, retentionMs: 5000 })
   rig.append('a')
   rig.settle()
   rig.clock.pass(1500)
@@ -209,12 +209,12 @@ test('the log rolls a segment after segmentMs and deletes it after retentionMs',
 })
 
 test('the log deletes its oldest segments when it exceeds retentionBytes', () => {
-  const rig = LogRig.fresh({ ...CONFIG, retentionBytes: 10_000 })
+  const rig = LogRig.fresh({ ...TEST_LOG_CONFIG, retentionBytes: 10_000 })
   for (let i = 0; i < 200; i++) rig.append('x'.repeat(100))
   rig.settle()
   rig.clock.run(rig.log.maintain())
   expect(rig.log.bytes).toBeGreaterThanOrEqual(10_000)
-  expect(rig.log.bytes).toBeLessThan(10_000 + CONFIG.segmentBytes)
+  expect(rig.log.bytes).toBeLessThan(10_000 + TEST_LOG_CONFIG.segmentBytes)
   const { values } = rig.readAll()
   expect(values.size).toBe(200 - rig.log.startOffset)
 })
@@ -271,7 +271,7 @@ test('truncating to an offset inside a batch removes the entire batch', () => {
 })
 
 test('a full disk rejects unwritten batches, and they do not reappear after a restart', () => {
-  const rig = LogRig.fresh(CONFIG, { totalBytes: 40_000 })
+  const rig = LogRig.fresh(TEST_LOG_CONFIG, { totalBytes: 40_000 })
   const kept: string[] = []
   for (let i = 0; rig.refusedFrom.length === 0; i++) {
     const value = `${i} ${'x'.repeat(900)}`

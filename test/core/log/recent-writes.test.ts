@@ -3,16 +3,16 @@
 
 import { expect, test } from 'bun:test'
 import { concatBytes } from '../../../src/core/base/index.ts'
-import { RecentWrites } from '../../../src/core/log/index.ts'
+import { RecentWritesCache } from '../../../src/core/log/index.ts'
 import { batchBytesOf } from '../../../src/core/record/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimDisk } from '../../sim/disk.ts'
-import { CONFIG, LogRig } from './log-rig.ts'
+import { TEST_LOG_CONFIG, LogRig } from './log-rig.ts'
 
 const SIZES = [10, 70_000, 300, 3_000, 66_000, 66_000, 20, 20]
 
-function rigWith(recentBytesMax: number): LogRig {
-  const rig = new LogRig(new SimDisk(new SimClock()), { ...CONFIG, segmentBytes: 200_000 })
+function openRigWithCache(recentBytesMax: number): LogRig {
+  const rig = new LogRig(new SimDisk(new SimClock()), { ...TEST_LOG_CONFIG, segmentBytes: 200_000 })
   rig.recentBytesMax = recentBytesMax
   return rig.open()
 }
@@ -38,14 +38,14 @@ function overwriteFiles(rig: LogRig): void {
 }
 
 test('cached reads of any size and offset match the file contents without reading the file', () => {
-  const rig = rigWith(10_000_000)
+  const rig = openRigWithCache(10_000_000)
   fill(rig, 3)
   const ofFile = rig.next(rig.disk)
   ofFile.recentBytesMax = 0
   const sizes = [1, 400, 64_000, 140_000, 1_000_000]
-  const expected = reads(ofFile.open(), sizes)
+  const expected = digestAllReads(ofFile.open(), sizes)
   overwriteFiles(rig)
-  expect(reads(rig, sizes)).toEqual(expected)
+  expect(digestAllReads(rig, sizes)).toEqual(expected)
 })
 
 const hashOf = (bytes: Uint8Array): string => String(Bun.hash(bytes))
@@ -54,7 +54,7 @@ const hashOf = (bytes: Uint8Array): string => String(Bun.hash(bytes))
  * Reads from every offset with each size and returns a digest per read. Asserts that borrowed bytes equal the owned
  * bytes, which may take several reads.
  */
-function reads(rig: LogRig, sizes: readonly number[]): string[] {
+function digestAllReads(rig: LogRig, sizes: readonly number[]): string[] {
   const { endOffset } = rig.log
   const found: string[] = []
   for (let from = 0; from < endOffset; from++) {
@@ -79,7 +79,7 @@ function reads(rig: LogRig, sizes: readonly number[]): string[] {
 }
 
 test('the recent-writes cache stays within its budget and evicts the oldest batches', () => {
-  const rig = rigWith(150_000)
+  const rig = openRigWithCache(150_000)
   const writes = rig.world.recent!
   fill(rig, 4, () => rig.read(0))
   expect(writes.usedBytes).toBeLessThanOrEqual(150_000)
@@ -95,7 +95,7 @@ test.each([
 ] as const)(
   'new writes are cached only for a log with readers: a log that filled the cache unread and %s',
   (_, isRead, kind) => {
-    const rig = rigWith(150_000)
+    const rig = openRigWithCache(150_000)
     fill(rig, 4)
     if (isRead) expect(rig.readAll().values.size).toBe(4 * SIZES.length)
     const { endOffset } = rig.log
@@ -107,7 +107,7 @@ test.each([
 )
 
 test('large batches appended in one tick are written with one write per segment', () => {
-  const rig = rigWith(0)
+  const rig = openRigWithCache(0)
   const values = Array.from({ length: 5 }, (_, i) => String(i).repeat(60_000))
   let writeCount = 0
   rig.disk.onCall = ({ kind, path }) => void (kind === 'write' && path.endsWith('.log') && writeCount++)
@@ -119,7 +119,7 @@ test('large batches appended in one tick are written with one write per segment'
 })
 
 test('the recent-writes cache drops truncated batches and is released when the log is idle or closed', () => {
-  const rig = rigWith(1_000_000)
+  const rig = openRigWithCache(1_000_000)
   rig.append('one')
   rig.append('two')
   rig.append('three')
@@ -127,7 +127,7 @@ test('the recent-writes cache drops truncated batches and is released when the l
   rig.append('second')
   rig.settle()
   expect([...rig.readAll().values.values()]).toEqual(['one', 'second'])
-  reads(rig, [1, 1_000])
+  digestAllReads(rig, [1, 1_000])
   const writes = rig.world.recent!
   expect(writes.usedBytes).toBeGreaterThan(0)
   rig.clock.run(rig.log.maintain())
@@ -140,15 +140,15 @@ test('the recent-writes cache drops truncated batches and is released when the l
 })
 
 test('caching a batch does not retain the larger buffer that contains it', () => {
-  const rig = rigWith(1_000_000)
+  const rig = openRigWithCache(1_000_000)
   const batch = rig.append('v'.repeat(70_000))
   rig.settle()
-  const writes = new RecentWrites(1_000_000)
+  const writes = new RecentWritesCache(1_000_000)
   const [segment] = rig.log.segments.list
   const whole = new Uint8Array(4 * batch.length)
   whole.set(batch)
-  segment.forgetRecent()
-  segment.keepRecent(writes, whole.subarray(0, batchBytesOf(whole, 0)), 0, true)
+  segment.clearCache()
+  segment.cacheWrite(writes, whole.subarray(0, batchBytesOf(whole, 0)), 0, true)
   expect(writes.usedBytes).toBe(batch.length)
-  expect(segment.recentFrom(0, batch.length, null)!).toEqual(batch)
+  expect(segment.readCached(0, batch.length, null)!).toEqual(batch)
 })

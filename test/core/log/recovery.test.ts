@@ -5,21 +5,21 @@ import { describe, expect, test } from 'bun:test'
 import { assignLeaderHeader } from '../../../src/core/record/index.ts'
 import { StorageRefusal } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { allLost, type SimDisk } from '../../sim/disk.ts'
-import { CONFIG, FOLDER, LogRig } from './log-rig.ts'
+import { loseAllUnsynced, type SimDisk } from '../../sim/disk.ts'
+import { TEST_LOG_CONFIG, TEST_LOG_FOLDER, LogRig } from './log-rig.ts'
 
-const MARK = `${FOLDER}/durable`
-const EPOCHS = `${FOLDER}/epochs`
+const CHECKPOINT_PATH = `${TEST_LOG_FOLDER}/durable`
+const EPOCHS_PATH = `${TEST_LOG_FOLDER}/epochs`
 
-interface Made {
+interface LogFixture {
   rig: LogRig
   values: Map<number, string>
   epochs: number[]
 }
 
 /** Creates a closed log with three segments, two epochs and a trimmed start offset. */
-function makeLog(): Made {
-  const rig = LogRig.fresh({ ...CONFIG, segmentBytes: 600 })
+function createLogFixture(): LogFixture {
+  const rig = LogRig.fresh({ ...TEST_LOG_CONFIG, segmentBytes: 600 })
   for (let i = 0; i < 14; i++) {
     if (i === 5) rig.epoch = 4
     rig.append(`first of ${i}`, `second of ${i} ${'x'.repeat(i)}`)
@@ -44,7 +44,7 @@ function segmentsOf(disk: SimDisk): string[] {
 }
 
 /** Asserts that every record is either intact or inside a reported gap. Returns the number of records in gaps. */
-function expectNothingSilent(found: LogRig, made: Made): number {
+function expectNoSilentLoss(found: LogRig, made: LogFixture): number {
   const { values, gaps } = found.readAll()
   expect([found.log.startOffset, found.log.endOffset]).toEqual([3, 28])
   let missing = 0
@@ -60,7 +60,7 @@ function expectNothingSilent(found: LogRig, made: Made): number {
 }
 
 describe('log recovery with a flipped bit', () => {
-  const made = makeLog()
+  const made = createLogFixture()
 
   test('reports at most one corrupt batch for any flipped byte in a segment', () => {
     for (const path of segmentsOf(made.rig.disk)) {
@@ -69,7 +69,7 @@ describe('log recovery with a flipped bit', () => {
         const disk = made.rig.disk.kill()
         disk.flip(path, at, at % 8)
         const found = made.rig.next(disk).open()
-        const missing = expectNothingSilent(found, made)
+        const missing = expectNoSilentLoss(found, made)
         // The first batch contains offsets below the log start offset, so losing it loses no visible record.
         expect(missing).toBeLessThanOrEqual(2)
         if (missing === 0) expect(path).toBe(segmentsOf(made.rig.disk)[0])
@@ -83,12 +83,12 @@ describe('log recovery with a flipped bit', () => {
       const bytes = made.rig.disk.contentOf(path)
       for (let at = 0; at < bytes.length; at++) {
         // The checkpoint file is empty between its two slots.
-        if (path === MARK && bytes[at] === 0 && at > 100 && at < 4000) continue
-        for (let bit = 0; bit < 8; bit += path === MARK || path === EPOCHS ? 1 : 3) {
+        if (path === CHECKPOINT_PATH && bytes[at] === 0 && at > 100 && at < 4000) continue
+        for (let bit = 0; bit < 8; bit += path === CHECKPOINT_PATH || path === EPOCHS_PATH ? 1 : 3) {
           const disk = made.rig.disk.kill()
           disk.flip(path, at, bit)
           const found = made.rig.next(disk).open()
-          expect(expectNothingSilent(found, made)).toBe(0)
+          expect(expectNoSilentLoss(found, made)).toBe(0)
           expect(found.log.damage).toBeNull()
           expect(epochsOf(found)).toEqual(made.epochs)
         }
@@ -97,7 +97,7 @@ describe('log recovery with a flipped bit', () => {
   })
 
   test('detects a corrupt synced batch after an unclean shutdown', () => {
-    const rig = LogRig.fresh({ ...CONFIG, segmentBytes: 900 })
+    const rig = LogRig.fresh({ ...TEST_LOG_CONFIG, segmentBytes: 900 })
     for (let i = 0; i < 8; i++) rig.append(`${i}`)
     rig.settle()
     const { segments } = rig.log
@@ -117,7 +117,7 @@ describe('log recovery with a flipped bit', () => {
 })
 
 describe('log recovery with a missing file', () => {
-  const made = makeLog()
+  const made = createLogFixture()
 
   test('rebuilds a missing index, epochs file or recovery checkpoint', () => {
     for (const path of made.rig.disk.paths().filter((path) => !path.endsWith('.log'))) {
@@ -125,13 +125,13 @@ describe('log recovery with a missing file', () => {
       disk.lose(path)
       const found = made.rig.next(disk).open()
       // Only the checkpoint stores the trimmed start offset. Without it, the log starts at its first segment.
-      if (path === MARK) {
+      if (path === CHECKPOINT_PATH) {
         expect(found.events.of('log-mark-lost').length).toBe(1)
         expect(found.log.startOffset).toBeLessThanOrEqual(3)
         expect(found.log.endOffset).toBe(28)
         for (const [offset, value] of made.values) expect(found.readAll().values.get(offset)).toBe(value)
       } else {
-        expect(expectNothingSilent(found, made)).toBe(0)
+        expect(expectNoSilentLoss(found, made)).toBe(0)
         expect(epochsOf(found)).toEqual(made.epochs)
       }
       expect(found.log.damage).toBeNull()
@@ -148,7 +148,7 @@ describe('log recovery with a missing file', () => {
       disk.lose(path)
       const found = made.rig.next(disk).open()
       expect(found.log.damage).not.toBeNull()
-      expect(expectNothingSilent(found, made)).toBeGreaterThan(0)
+      expect(expectNoSilentLoss(found, made)).toBeGreaterThan(0)
     }
   })
 
@@ -157,19 +157,19 @@ describe('log recovery with a missing file', () => {
     for (const path of segmentsOf(disk)) disk.lose(path)
     const found = made.rig.next(disk).open()
     expect(found.log.damage).toMatchObject({ offset: 3, nextReadableOffset: 28 })
-    expect(expectNothingSilent(found, made)).toBe(25)
+    expect(expectNoSilentLoss(found, made)).toBe(25)
   })
 
   test('reports corruption instead of a new log if all segments are missing and both checkpoint slots are invalid', () => {
     const disk = made.rig.disk.kill()
     for (const path of segmentsOf(disk)) disk.lose(path)
-    disk.replace(MARK, new Uint8Array(5000).fill(7))
+    disk.replace(CHECKPOINT_PATH, new Uint8Array(5000).fill(7))
     expect(made.rig.next(disk).open().log.damage).not.toBeNull()
   })
 })
 
 describe('log recovery without a valid checkpoint', () => {
-  const made = makeLog()
+  const made = createLogFixture()
 
   test('reports a bad batch as corruption if an intact batch follows, and as a truncated tail otherwise', () => {
     const paths = segmentsOf(made.rig.disk)
@@ -177,7 +177,7 @@ describe('log recovery without a valid checkpoint', () => {
       const bytes = made.rig.disk.contentOf(path).length
       for (let at = 0; at < bytes; at += 7) {
         const disk = made.rig.disk.kill()
-        disk.replace(MARK, new Uint8Array(5000).fill(7))
+        disk.replace(CHECKPOINT_PATH, new Uint8Array(5000).fill(7))
         disk.flip(path, at, at % 8)
         const found = made.rig.next(disk).open()
         const { values, gaps } = found.readAll()
@@ -199,7 +199,7 @@ describe('log recovery without a valid checkpoint', () => {
 test.each(['lost', 'cut short'])(
   'recovery keeps later segments if the segment named by a stale checkpoint is %s',
   (how) => {
-    const rig = LogRig.fresh({ ...CONFIG, segmentBytes: 600 })
+    const rig = LogRig.fresh({ ...TEST_LOG_CONFIG, segmentBytes: 600 })
     const append = (from: number, to: number): void => {
       for (let i = from; i < to; i++) {
         rig.append(`${i} ${'x'.repeat(60)}`)
@@ -209,15 +209,15 @@ test.each(['lost', 'cut short'])(
     append(0, 10)
     const { path } = rig.log.segments.last!
     rig.clock.pass(1)
-    const mark = rig.disk.contentOf(MARK)
+    const mark = rig.disk.contentOf(CHECKPOINT_PATH)
     append(10, 30)
     const disk = rig.disk.kill()
-    disk.replace(MARK, mark)
+    disk.replace(CHECKPOINT_PATH, mark)
     if (how === 'lost') disk.lose(path)
     else disk.replace(path, disk.contentOf(path).slice(0, 100))
     let found = rig.next(disk)
     for (let starts = 0; starts < 2; starts++) {
-      found = found.next(found.disk.powerLoss(allLost)).open()
+      found = found.next(found.disk.powerLoss(loseAllUnsynced)).open()
       const { values } = found.readAll()
       expect(values.get(29)).toStartWith('29 ')
       expect(30 - values.size).toBeLessThanOrEqual(4)
@@ -230,7 +230,7 @@ test.each(['lost', 'cut short'])(
 describe('log recovery of an unsynced tail', () => {
   /** Creates a log that is synced up to `durableEnd`, followed by batches that are only in the page cache. */
   function makeTail(): { rig: LogRig; durableEnd: number; path: string; markedBytes: number } {
-    const rig = LogRig.fresh({ ...CONFIG, segmentBytes: 100_000 })
+    const rig = LogRig.fresh({ ...TEST_LOG_CONFIG, segmentBytes: 100_000 })
     for (let i = 0; i < 4; i++) rig.append(`durable ${i}`)
     rig.settle()
     const last = rig.log.segments.last!
@@ -264,7 +264,7 @@ describe('log recovery of an unsynced tail', () => {
       expect(found.readAll().values.size).toBe(end)
       found.append('goes on')
       found.settle()
-      expect(found.next(found.disk.powerLoss(allLost)).open().log.endOffset).toBe(end + 1)
+      expect(found.next(found.disk.powerLoss(loseAllUnsynced)).open().log.endOffset).toBe(end + 1)
     }
     expect(end).toBe(12)
   })
@@ -283,7 +283,7 @@ describe('log recovery of an unsynced tail', () => {
       const droppedBatches = 4 - batchesKept - 1
       expect(event).toMatchObject({ endOffset: found.log.endOffset, droppedBatches })
       // This also holds if the flipped bit is in the batch's length field.
-      expect(found.log.isCutShort).toBe(true)
+      expect(found.log.wasTruncatedByRecovery).toBe(true)
       expect(found.readAll().gaps).toEqual([])
     }
   })
@@ -295,21 +295,21 @@ test('isCutShort persists across restarts until it is cleared, if recovery trunc
     rig.append(value)
     rig.settle()
   }
-  const disk = rig.disk.powerLoss(allLost)
+  const disk = rig.disk.powerLoss(loseAllUnsynced)
   disk.flip(rig.log.segments.last!.path, 0, 0)
   let found = rig.next(disk).open()
-  expect([found.log.endOffset, found.log.isCutShort]).toEqual([0, true])
-  for (const after of [found.disk.kill(), found.disk.powerLoss(allLost)]) {
+  expect([found.log.endOffset, found.log.wasTruncatedByRecovery]).toEqual([0, true])
+  for (const after of [found.disk.kill(), found.disk.powerLoss(loseAllUnsynced)]) {
     found = found.next(after).open()
-    expect([found.log.endOffset, found.log.isCutShort]).toEqual([0, true])
+    expect([found.log.endOffset, found.log.wasTruncatedByRecovery]).toEqual([0, true])
   }
-  found.log.forgetCut()
+  found.log.clearTruncationFlag()
   found = found.next(found.disk.kill()).open()
-  expect(found.log.isCutShort).toBe(false)
+  expect(found.log.wasTruncatedByRecovery).toBe(false)
 })
 
 test('if every sync includes the checkpoint, a bad batch before the last sync is reported as corruption after a power loss', () => {
-  const rig = LogRig.fresh({ ...CONFIG, syncsMark: true })
+  const rig = LogRig.fresh({ ...TEST_LOG_CONFIG, syncsCheckpoint: true })
   for (const value of ['a', 'b', 'c']) {
     rig.append(value)
     rig.settle()
@@ -319,7 +319,7 @@ test('if every sync includes the checkpoint, a bad batch before the last sync is
     [0, true],
     [bytes - 1, false],
   ] as const) {
-    const disk = rig.disk.powerLoss(allLost)
+    const disk = rig.disk.powerLoss(loseAllUnsynced)
     disk.flip(path, at, 0)
     const found = rig.next(disk).open()
     found.readAll()
@@ -354,13 +354,15 @@ test.each([0, 4096])(
     rig.settle()
     rig.clock.run(rig.log.close())
     const disk = rig.disk.kill()
-    disk.refuse(MARK, at, at + 512)
+    disk.refuse(CHECKPOINT_PATH, at, at + 512)
     const found = rig.next(disk).open()
     found.append('d')
     found.settle()
-    const last = found.next(found.disk.powerLoss(allLost)).open()
+    const last = found.next(found.disk.powerLoss(loseAllUnsynced)).open()
     expect([last.log.damage, [...last.readAll().values.values()]]).toEqual([null, ['a', 'b', 'c', 'd']])
-    expect(last.disk.open(MARK, 'read').read(new Uint8Array(5000), 0)).toBe(last.disk.contentOf(MARK).length)
+    expect(last.disk.open(CHECKPOINT_PATH, 'read').read(new Uint8Array(5000), 0)).toBe(
+      last.disk.contentOf(CHECKPOINT_PATH).length,
+    )
   },
 )
 
@@ -369,18 +371,18 @@ test('recovery rejects a checkpoint with a newer format version', () => {
   rig.append('a')
   rig.clock.run(rig.log.close())
   const disk = rig.disk.kill()
-  const bytes = disk.contentOf(MARK)
+  const bytes = disk.contentOf(CHECKPOINT_PATH)
   const view = new DataView(bytes.buffer)
   for (const slot of [0, 4096]) {
     view.setUint32(slot + 4, 2, true)
     view.setUint32(slot + 72, hostCodec.crc32(bytes.subarray(slot, slot + 72)), true)
   }
-  disk.replace(MARK, bytes)
+  disk.replace(CHECKPOINT_PATH, bytes)
   expect(() => rig.next(disk).open()).toThrow(StorageRefusal)
 })
 
 test('opening a cleanly closed log reads only the checkpoint and epochs files, regardless of segment count', () => {
-  const rig = LogRig.fresh({ ...CONFIG, segmentBytes: 500 })
+  const rig = LogRig.fresh({ ...TEST_LOG_CONFIG, segmentBytes: 500 })
   for (let i = 0; i < 300; i++) rig.append('x'.repeat(300))
   rig.clock.run(rig.log.close())
   expect(rig.log.segments.list.length).toBe(300)
@@ -390,7 +392,7 @@ test('opening a cleanly closed log reads only the checkpoint and epochs files, r
     if (call.kind === 'read' || call.kind === 'read-cold') reads.push(call.path)
   }
   rig.next(disk).open()
-  expect(reads).toEqual([MARK, EPOCHS])
+  expect(reads).toEqual([CHECKPOINT_PATH, EPOCHS_PATH])
 })
 
 test('recovery ignores a batch with an older epoch that follows corrupt bytes, and still opens the log', () => {
@@ -408,9 +410,9 @@ test('recovery ignores a batch with an older epoch that follows corrupt bytes, a
     // Simulate a leftover block from an earlier epoch that has a valid checksum.
     assignLeaderHeader(bytes, 2 * batchBytes, 2, 0, 3)
     disk.replace(path, bytes)
-    if (isMarkLost) disk.lose(MARK)
-    disk.lose(EPOCHS)
-    const found = new LogRig(disk, CONFIG).open()
+    if (isMarkLost) disk.lose(CHECKPOINT_PATH)
+    disk.lose(EPOCHS_PATH)
+    const found = new LogRig(disk, TEST_LOG_CONFIG).open()
     const { values, gaps } = found.readAll()
     expect(found.log.damage).not.toBeNull()
     expect(values.get(0)).toBe('a')

@@ -4,14 +4,14 @@ import { drainMicrotasks } from 'bun:jsc'
 import { expect, test } from 'bun:test'
 import { isSegmentPath, type LogConfig, type RepairSource } from '../../../src/core/log/index.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { randomOutcome } from '../../sim/disk.ts'
-import { batchOf, CONFIG, LogRig } from './log-rig.ts'
+import { randomPowerLossPolicy } from '../../sim/disk.ts'
+import { buildLogBatch, TEST_LOG_CONFIG, LogRig } from './log-rig.ts'
 
-const SMALL: LogConfig = { ...CONFIG, segmentBytes: 400 }
+const SMALL_SEGMENT_CONFIG: LogConfig = { ...TEST_LOG_CONFIG, segmentBytes: 400 }
 
 test('repairs a flipped bit at every byte of the log, and the files end up identical', () => {
-  const source = replica()
-  const rig = replica()
+  const source = createReplica()
+  const rig = createReplica()
   for (const path of segmentsOf(rig)) {
     for (let byte = 0; byte < rig.disk.contentOf(path).length; byte++) {
       rig.disk.flip(path, byte, byte % 8)
@@ -26,14 +26,14 @@ test('repairs a flipped bit at every byte of the log, and the files end up ident
 })
 
 test('verification reads the disk even if the batches are cached in memory', () => {
-  const rig = replica({ recentBytesMax: 1 << 20 })
+  const rig = createReplica({ recentBytesMax: 1 << 20 })
   rig.disk.flip(segmentsOf(rig).at(-1)!, 90, 0)
   expect(rig.readAll().gaps).toEqual([])
   expect(verify(rig)).toBe(1)
 })
 
 test('repairs from a source that is corrupt in other batches, and tries the next source for the same batch', () => {
-  const [rig, first, second] = [replica(), replica(), replica()]
+  const [rig, first, second] = [createReplica(), createReplica(), createReplica()]
   const [a, b] = segmentsOf(rig)
   for (const path of [a, b]) rig.disk.flip(path, 85, 0)
   first.disk.flip(a, 85, 1)
@@ -42,7 +42,7 @@ test('repairs from a source that is corrupt in other batches, and tries the next
   expect(repair(rig, first)).toBe(false)
   expect(rig.log.damages.length).toBe(1)
   expect(repair(rig, first, second)).toBe(true)
-  expect(rig.readAll().values).toEqual(replica().readAll().values)
+  expect(rig.readAll().values).toEqual(createReplica().readAll().values)
 })
 
 test.each([
@@ -50,42 +50,42 @@ test.each([
   ['other content of the same size', 85, { prefix: 'w' }],
   ['another size', 5, { prefix: 'longer' }],
 ])('repair rejects a replacement batch with %s', (_, byte, difference) => {
-  const rig = replica()
+  const rig = createReplica()
   const [path] = segmentsOf(rig)
   rig.disk.flip(path, byte, 0)
   const before = rig.disk.contentOf(path).slice()
   verify(rig)
-  expect(repair(rig, replica(difference))).toBe(false)
+  expect(repair(rig, createReplica(difference))).toBe(false)
   expect(rig.disk.contentOf(path)).toEqual(before)
 })
 
 test('repair rejects a replacement batch that was corrupted in transit', () => {
-  const rig = replica()
+  const rig = createReplica()
   rig.disk.flip(segmentsOf(rig)[0], 85, 0)
   verify(rig)
-  const bytes = replica().disk.contentOf(segmentsOf(rig)[0]).slice()
+  const bytes = createReplica().disk.contentOf(segmentsOf(rig)[0]).slice()
   bytes[84] ^= 1
   const source: RepairSource = { nodeId: 2, read: () => Promise.resolve({ bytes, anchorEpoch: 0 }) }
   expect(rig.clock.run(rig.log.repairer.repair(rig.log.damage!, [source], () => {}))).toBe(false)
 })
 
 test.each(['truncated', 'deleted'])('restores a sealed segment that was %s while the broker was down', (how) => {
-  const stopped = replica()
+  const stopped = createReplica()
   stopped.clock.run(stopped.log.close())
   const path = segmentsOf(stopped)[1]
   if (how === 'deleted') stopped.disk.lose(path)
   else stopped.disk.replace(path, stopped.disk.contentOf(path).slice(0, 120))
   const rig = stopped.next().open()
   expect(verify(rig)).toBe(1)
-  expect(repair(rig, replica())).toBe(true)
+  expect(repair(rig, createReplica())).toBe(true)
   const restarted = rig.next().open()
   expect(verify(restarted)).toBe(0)
-  expect(restarted.readAll().values).toEqual(replica().readAll().values)
+  expect(restarted.readAll().values).toEqual(createReplica().readAll().values)
 })
 
 test('restores a corrupt range that is larger than one repair step', () => {
-  const large = { config: { ...CONFIG, segmentBytes: 64 << 20 }, prefix: 'x'.repeat(900_000) }
-  const [rig, source] = [replica(large), replica(large)]
+  const large = { config: { ...TEST_LOG_CONFIG, segmentBytes: 64 << 20 }, prefix: 'x'.repeat(900_000) }
+  const [rig, source] = [createReplica(large), createReplica(large)]
   const [path] = segmentsOf(rig)
   rig.disk.replace(path, rig.disk.contentOf(path).slice().fill(0, 1_000_000, 10_000_000))
   expect(verify(rig)).toBe(1)
@@ -94,23 +94,23 @@ test('restores a corrupt range that is larger than one repair step', () => {
 })
 
 test('repair of a compacted log accepts only a replacement of exactly the same size', () => {
-  const compacted = { config: { ...SMALL, cleanup: 'compact' } } as const
-  const rig = replica(compacted)
+  const compacted = { config: { ...SMALL_SEGMENT_CONFIG, cleanup: 'compact' } } as const
+  const rig = createReplica(compacted)
   const [first, second] = segmentsOf(rig)
   rig.disk.flip(first, 85, 0)
   verify(rig)
-  expect(repair(rig, replica(compacted))).toBe(true)
+  expect(repair(rig, createReplica(compacted))).toBe(true)
   rig.disk.replace(second, rig.disk.contentOf(second).slice(0, 120))
   const restarted = rig.next().open()
   verify(restarted)
-  expect(repair(restarted, replica(compacted))).toBe(false)
+  expect(repair(restarted, createReplica(compacted))).toBe(false)
 })
 
 test('a power loss at any disk call of a repair harms no other batch, and the repair can be repeated', () => {
-  const source = replica()
+  const source = createReplica()
   const { values } = source.readAll()
   for (let dieAt = 1, hasDied = true; hasDied; dieAt++) {
-    const rig = replica()
+    const rig = createReplica()
     rig.disk.flip(segmentsOf(rig)[1], 130, 0)
     verify(rig)
     const [{ offset, nextReadableOffset }] = rig.log.damages
@@ -120,7 +120,7 @@ test('a power loss at any disk call of a repair harms no other batch, and the re
     do drainMicrotasks()
     while (rig.clock.world.step())
     hasDied = rig.disk.isDead
-    const restarted = rig.next(rig.disk.powerLoss(randomOutcome(new SimRandom(dieAt, 'repair')))).open()
+    const restarted = rig.next(rig.disk.powerLoss(randomPowerLossPolicy(new SimRandom(dieAt, 'repair')))).open()
     const { gaps } = restarted.readAll()
     expect(gaps).toEqual(hasDied && gaps.length > 0 ? [[offset, nextReadableOffset]] : [])
     expect(repair(restarted, source)).toBe(true)
@@ -129,13 +129,18 @@ test('a power loss at any disk call of a repair harms no other batch, and the re
 })
 
 /** Creates a replica with twelve batches in two leader epochs. Equal options produce identical files. */
-function replica({ config = SMALL, prefix = 'v', epochShift = 0, recentBytesMax = 0 } = {}): LogRig {
+function createReplica({
+  config = SMALL_SEGMENT_CONFIG,
+  prefix = 'v',
+  epochShift = 0,
+  recentBytesMax = 0,
+} = {}): LogRig {
   const fresh = LogRig.fresh(config)
   fresh.recentBytesMax = recentBytesMax
   const rig = fresh.next().open()
   for (let n = 0; n < 12; n++) {
     rig.epoch = (n < 6 ? 0 : 2) + epochShift
-    rig.log.append(batchOf([`${prefix}${n}`], n, 1_000 + n, rig.epoch))
+    rig.log.append(buildLogBatch([`${prefix}${n}`], n, 1_000 + n, rig.epoch))
     rig.settle()
   }
   return rig

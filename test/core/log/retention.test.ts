@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
-import { retentionStart } from '../../../src/core/log/compact/retention.ts'
+import { computeRetentionStartOffset } from '../../../src/core/log/compact/retention.ts'
 import type { LogConfig } from '../../../src/core/log/index.ts'
-import { CONFIG } from './log-rig.ts'
+import { TEST_LOG_CONFIG } from './log-rig.ts'
 
 const SEGMENTS = [
   { end: 10, segment: { bytes: 100, lastAppendedAt: 1000 } },
@@ -9,7 +9,7 @@ const SEGMENTS = [
   { end: 30, segment: { bytes: 300, lastAppendedAt: 3000 } },
 ]
 
-function startOf(
+function computeRetentionStart(
   segments: typeof SEGMENTS,
   limit: number,
   config: LogConfig,
@@ -17,7 +17,7 @@ function startOf(
   active: (typeof SEGMENTS)[number] | null = null,
 ): Promise<number> {
   const log = { startOffset: 0, bytes: 1000, config, clock: { nowMs: () => nowMs, wallMsOf: (ms: number) => ms } }
-  return retentionStart(segments, active, log, limit, async (segment) => segment.lastAppendedAt)
+  return computeRetentionStartOffset(segments, active, log, limit, async (segment) => segment.lastAppendedAt)
 }
 
 test.each([
@@ -32,13 +32,13 @@ test.each([
 ] as const)(
   'retention computes the new log start offset from sealed segments (%s)',
   async (_, config, nowMs, limit, start) => {
-    expect(await startOf(SEGMENTS, limit, { ...CONFIG, ...config }, nowMs)).toBe(start)
+    expect(await computeRetentionStart(SEGMENTS, limit, { ...TEST_LOG_CONFIG, ...config }, nowMs)).toBe(start)
   },
 )
 
 test('retention keeps a segment of unknown age and all later segments', async () => {
   const segments = [{ end: 10, segment: { bytes: 100, lastAppendedAt: Number.NaN } }, ...SEGMENTS]
-  expect(await startOf(segments, 30, { ...CONFIG, retentionMs: 0 }, 9000)).toBe(0)
+  expect(await computeRetentionStart(segments, 30, { ...TEST_LOG_CONFIG, retentionMs: 0 }, 9000)).toBe(0)
 })
 
 test.each([
@@ -51,6 +51,6 @@ test.each([
   'retention deletes the active segment only if it is expired and synced (%s)',
   async (_, config, nowMs, limit, start) => {
     const active = { end: 40, segment: { bytes: 400, lastAppendedAt: 4000 } }
-    expect(await startOf(SEGMENTS, limit, { ...CONFIG, ...config }, nowMs, active)).toBe(start)
+    expect(await computeRetentionStart(SEGMENTS, limit, { ...TEST_LOG_CONFIG, ...config }, nowMs, active)).toBe(start)
   },
 )

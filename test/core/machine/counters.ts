@@ -2,33 +2,33 @@
 
 import {
   type Decision,
-  type Machine,
-  Runtime,
-  type Submitted,
+  type StateMachine,
+  StateMachineRuntime,
+  type SubmitResult,
   type TimerChange,
-  unkeyed,
-  UnreadableRecord,
+  createUnkeyedCodec,
+  UnreadableRecordError,
 } from '../../../src/core/machine/index.ts'
 import { FakeClock } from './fake-clock.ts'
-import { FakeJournal } from './fake-journal.ts'
+import { FakeStateLog } from './fake-journal.ts'
 
-export type Command =
+export type CounterCommand =
   | { kind: 'add'; name: string; by: number[] }
   /** Like `add`, but the reply does not wait for the records to be written. */
   | { kind: 'note'; name: string; by: number[] }
   | { kind: 'lease'; name: string; ms: number }
   | { kind: 'expire'; name: string }
-export type Rec =
+export type CounterRecord =
   | { kind: 'added'; name: string; by: number }
   | { kind: 'leased'; name: string; ms: number }
   | { kind: 'gone'; name: string }
-export type Reply = { kind: 'is'; value: number } | { kind: 'below-zero'; value: number }
-export type View = Readonly<Record<string, number>>
+export type CounterReply = { kind: 'is'; value: number } | { kind: 'below-zero'; value: number }
+export type CounterView = Readonly<Record<string, number>>
 
-class Counters implements Machine<Command, Rec, Reply, View> {
+class Counters implements StateMachine<CounterCommand, CounterRecord, CounterReply, CounterView> {
   #values = new Map<string, number>()
 
-  decide(command: Command): Decision<Rec, Reply> {
+  decide(command: CounterCommand): Decision<CounterRecord, CounterReply> {
     if (command.name === 'throws') throw new Error('planted: it cannot be decided')
     const value = this.#values.get(command.name) ?? 0
     if (command.kind === 'lease') return { records: [{ ...command, kind: 'leased' }], reply: { kind: 'is', value } }
@@ -36,11 +36,11 @@ class Counters implements Machine<Command, Rec, Reply, View> {
       return { records: [{ kind: 'gone', name: command.name }], reply: { kind: 'is', value: 0 } }
     const sum = command.by.reduce((total, by) => total + by, value)
     if (sum < 0) return { records: [], reply: { kind: 'below-zero', value } }
-    const records = command.by.map((by): Rec => ({ kind: 'added', name: command.name, by }))
+    const records = command.by.map((by): CounterRecord => ({ kind: 'added', name: command.name, by }))
     return { records, reply: { kind: 'is', value: sum }, isLazy: command.kind === 'note' }
   }
 
-  apply(record: Rec): readonly TimerChange<Command>[] {
+  apply(record: CounterRecord): readonly TimerChange<CounterCommand>[] {
     const { name } = record
     if (name === 'poison') throw new Error('planted: it cannot be applied')
     if (record.kind === 'leased') {
@@ -54,36 +54,36 @@ class Counters implements Machine<Command, Rec, Reply, View> {
     return []
   }
 
-  view(): View {
+  view(): CounterView {
     return Object.fromEntries(this.#values)
   }
 
-  snapshot(): Iterable<Rec> {
-    return [...this.#values].map(([name, by]): Rec => ({ kind: 'added', name, by }))
+  snapshot(): Iterable<CounterRecord> {
+    return [...this.#values].map(([name, by]): CounterRecord => ({ kind: 'added', name, by }))
   }
 }
 
-export const records = unkeyed<Rec>({
+export const counterRecordCodec = createUnkeyedCodec<CounterRecord>({
   encode: (record) => new TextEncoder().encode(JSON.stringify(record)),
   decode(bytes) {
-    const record = JSON.parse(new TextDecoder().decode(bytes)) as Rec
-    if (!['added', 'leased', 'gone'].includes(record.kind)) throw new UnreadableRecord('kind is unknown')
+    const record = JSON.parse(new TextDecoder().decode(bytes)) as CounterRecord
+    if (!['added', 'leased', 'gone'].includes(record.kind)) throw new UnreadableRecordError('kind is unknown')
     return record
   },
 })
 
-export class Bench {
-  readonly journal = new FakeJournal()
+export class CounterMachineRig {
+  readonly journal = new FakeStateLog()
   readonly clock = new FakeClock()
-  readonly published: View[] = []
+  readonly published: CounterView[] = []
   readonly failures: unknown[] = []
   readonly undecided: unknown[] = []
-  runtime!: Runtime<Command, Rec, Reply, View>
+  runtime!: StateMachineRuntime<CounterCommand, CounterRecord, CounterReply, CounterView>
 
   async open(snapshotBytes = 1_000_000): Promise<this> {
-    this.runtime = await Runtime.open({
+    this.runtime = await StateMachineRuntime.open({
       create: () => new Counters(),
-      records,
+      records: counterRecordCodec,
       journal: this.journal,
       clock: this.clock,
       snapshotBytes,
@@ -94,23 +94,23 @@ export class Bench {
     return this
   }
 
-  add(name: string, ...by: number[]): Answer<Reply> {
-    return new Answer(this.runtime.submit({ kind: 'add', name, by }))
+  add(name: string, ...by: number[]): TrackedSubmission<CounterReply> {
+    return new TrackedSubmission(this.runtime.submit({ kind: 'add', name, by }))
   }
 
-  note(name: string, ...by: number[]): Answer<Reply> {
-    return new Answer(this.runtime.submit({ kind: 'note', name, by }))
+  note(name: string, ...by: number[]): TrackedSubmission<CounterReply> {
+    return new TrackedSubmission(this.runtime.submit({ kind: 'note', name, by }))
   }
 
-  read(): Answer<View> {
-    return new Answer(this.runtime.read((view) => view))
+  read(): TrackedSubmission<CounterView> {
+    return new TrackedSubmission(this.runtime.read((view) => view))
   }
 }
 
-export class Answer<T> {
-  got: Submitted<T> | 'parked' = 'parked'
+export class TrackedSubmission<T> {
+  got: SubmitResult<T> | 'parked' = 'parked'
 
-  constructor(promise: Promise<Submitted<T>>) {
+  constructor(promise: Promise<SubmitResult<T>>) {
     void promise.then((submitted) => {
       this.got = submitted
     })

@@ -27,7 +27,7 @@ export class FakeClock implements Clock {
     }
   }
 
-  nextTurn(run: () => void): void {
+  yieldToEventLoop(run: () => void): void {
     this.#turns.push(run)
   }
 
@@ -41,6 +41,6 @@ export class FakeClock implements Clock {
 }
 
 /** Yields to the microtask queue so that ready promise callbacks run. */
-export async function settle(): Promise<void> {
+export async function flushMicrotasks(): Promise<void> {
   for (let i = 0; i < 10; i++) await Promise.resolve()
 }

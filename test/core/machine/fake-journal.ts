@@ -1,27 +1,27 @@
 // An in-memory state log whose commits, lost records and append errors are controlled by the test.
 
 import type {
-  Journal,
-  JournalAppended,
-  JournalListener,
-  JournalRefusal,
+  StateLog,
+  StateLogAppended,
+  StateLogListener,
+  StateLogRefusal,
   StoredRecord,
 } from '../../../src/core/machine/index.ts'
 
-export class FakeJournal implements Journal {
+export class FakeStateLog implements StateLog {
   readonly log: StoredRecord[] = []
   committedEnd = 0
   isLeading = true
-  isSole = false
+  isOnlyReplica = false
   /** The value that `confirm` returns. */
   confirmation: Promise<boolean> | null = null
-  refuseWith: JournalRefusal['kind'] | null = null
+  refuseWith: StateLogRefusal['kind'] | null = null
   snapshot: { nextOffset: number; records: StoredRecord[] } | null = null
   snapshotsSaved = 0
   /** Reads wait until this promise resolves. */
   gate: Promise<void> = Promise.resolve()
   #trimmed = 0
-  #listener!: JournalListener
+  #listener!: StateLogListener
 
   get endOffset(): number {
     return this.#trimmed + this.log.length
@@ -31,11 +31,11 @@ export class FakeJournal implements Journal {
     return this.confirmation
   }
 
-  listen(listener: JournalListener): void {
+  listen(listener: StateLogListener): void {
     this.#listener = listener
   }
 
-  append(records: readonly StoredRecord[]): JournalAppended | JournalRefusal {
+  append(records: readonly StoredRecord[]): StateLogAppended | StateLogRefusal {
     if (this.refuseWith !== null) return { kind: this.refuseWith }
     const baseOffset = this.endOffset
     this.log.push(...records)

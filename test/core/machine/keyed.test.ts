@@ -1,15 +1,15 @@
 import { expect, test } from 'bun:test'
 import {
   type Decision,
-  type Machine,
+  type StateMachine,
   type RecordCodec,
-  Runtime,
+  StateMachineRuntime,
   type TimerChange,
-  unkeyed,
-  UnreadableRecord,
+  createUnkeyedCodec,
+  UnreadableRecordError,
 } from '../../../src/core/machine/index.ts'
-import { FakeClock, settle } from './fake-clock.ts'
-import { FakeJournal } from './fake-journal.ts'
+import { FakeClock, flushMicrotasks } from './fake-clock.ts'
+import { FakeStateLog } from './fake-journal.ts'
 
 // A state machine of named leases, with one record key per lease. A lease can be granted, extended without writing a
 // record, and removed.
@@ -25,19 +25,19 @@ interface Lease {
 
 const LEASE_MS = 100
 
-class Leases implements Machine<Command, Lease, 'done', readonly string[]> {
+class Leases implements StateMachine<Command, Lease, 'done', readonly string[]> {
   readonly #held = new Set<string>()
 
   decide({ kind, name }: Command): Decision<Lease, 'done', Command> {
-    if (kind === 'prolong') return { records: [], reply: 'done', timers: [clockOf(name)] }
-    const timers = kind === 'grant' ? [clockOf(name)] : []
+    if (kind === 'prolong') return { records: [], reply: 'done', timers: [leaseTimer(name)] }
+    const timers = kind === 'grant' ? [leaseTimer(name)] : []
     return { records: [{ name, isHeld: kind === 'grant' }], reply: 'done', timers }
   }
 
   apply({ name, isHeld }: Lease): readonly TimerChange<Command>[] {
     if (isHeld) this.#held.add(name)
     else this.#held.delete(name)
-    return isHeld ? [clockOf(name)] : [{ timer: name, afterMs: null }]
+    return isHeld ? [leaseTimer(name)] : [{ timer: name, afterMs: null }]
   }
 
   view(): readonly string[] {
@@ -49,7 +49,7 @@ class Leases implements Machine<Command, Lease, 'done', readonly string[]> {
   }
 }
 
-function clockOf(name: string): TimerChange<Command> {
+function leaseTimer(name: string): TimerChange<Command> {
   return { timer: name, afterMs: LEASE_MS, command: { kind: 'end', name } }
 }
 
@@ -59,23 +59,23 @@ const records: RecordCodec<Lease> = {
   decode: ({ key, value }) => ({ name: new TextDecoder().decode(key!), isHeld: value !== null }),
 }
 
-async function opened(journal: FakeJournal, clock: FakeClock) {
+async function openRuntime(journal: FakeStateLog, clock: FakeClock) {
   const create = (): Leases => new Leases()
-  const opening = Runtime.open<Command, Lease, 'done', readonly string[]>({
+  const opening = StateMachineRuntime.open<Command, Lease, 'done', readonly string[]>({
     create,
     records,
     journal,
     clock,
     snapshotBytes: Infinity,
   })
-  await settle()
+  await flushMicrotasks()
   journal.commit()
   return opening
 }
 
 test('extending a lease restarts its timer without writing a record', async () => {
-  const [journal, clock] = [new FakeJournal(), new FakeClock()]
-  const runtime = await opened(journal, clock)
+  const [journal, clock] = [new FakeStateLog(), new FakeClock()]
+  const runtime = await openRuntime(journal, clock)
   void runtime.submit({ kind: 'grant', name: 'a' })
   journal.commit()
   clock.advance(90)
@@ -85,13 +85,13 @@ test('extending a lease restarts its timer without writing a record', async () =
   clock.advance(10)
   expect(journal.endOffset).toBe(2)
   journal.commit()
-  await settle()
+  await flushMicrotasks()
   expect(runtime.committedView).toEqual([])
 })
 
 test('a decision that cannot be appended leaves timers unchanged', async () => {
-  const [journal, clock] = [new FakeJournal(), new FakeClock()]
-  const runtime = await opened(journal, clock)
+  const [journal, clock] = [new FakeStateLog(), new FakeClock()]
+  const runtime = await openRuntime(journal, clock)
   void runtime.submit({ kind: 'grant', name: 'a' })
   journal.commit()
   clock.advance(60)
@@ -103,8 +103,8 @@ test('a decision that cannot be appended leaves timers unchanged', async () => {
 })
 
 test('a tombstone removes its key, and replaying the compacted log rebuilds the same state', async () => {
-  const [journal, clock] = [new FakeJournal(), new FakeClock()]
-  const runtime = await opened(journal, clock)
+  const [journal, clock] = [new FakeStateLog(), new FakeClock()]
+  const runtime = await openRuntime(journal, clock)
   for (const [kind, name] of [
     ['grant', 'a'],
     ['grant', 'b'],
@@ -115,18 +115,21 @@ test('a tombstone removes its key, and replaying the compacted log rebuilds the 
     void runtime.submit({ kind, name })
   }
   journal.commit()
-  await settle()
+  await flushMicrotasks()
   expect(runtime.committedView).toEqual(['b', 'c'])
   expect(journal.log[2]).toEqual({ key: bytes('a'), value: null })
 
-  const compacted = new FakeJournal()
+  const compacted = new FakeStateLog()
   compacted.append(journal.log.slice(2))
-  const restarted = await opened(compacted, clock)
+  const restarted = await openRuntime(compacted, clock)
   expect(restarted.committedView).toEqual(['b', 'c'])
 })
 
 test('the unkeyed codec rejects a tombstone as an unreadable record', () => {
-  const codec = unkeyed<string>({ encode: (text) => bytes(text), decode: (value) => new TextDecoder().decode(value) })
+  const codec = createUnkeyedCodec<string>({
+    encode: (text) => bytes(text),
+    decode: (value) => new TextDecoder().decode(value),
+  })
   expect(codec.decode(codec.encode('x'))).toBe('x')
-  expect(() => codec.decode({ key: null, value: null })).toThrow(UnreadableRecord)
+  expect(() => codec.decode({ key: null, value: null })).toThrow(UnreadableRecordError)
 })

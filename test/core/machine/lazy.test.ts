@@ -1,36 +1,39 @@
 // Tests lazy decisions, whose replies are returned before their records are written.
 
 import { expect, test } from 'bun:test'
-import type { Submitted } from '../../../src/core/machine/index.ts'
-import { Bench, type Reply } from './counters.ts'
-import { settle } from './fake-clock.ts'
+import type { SubmitResult } from '../../../src/core/machine/index.ts'
+import { CounterMachineRig, type CounterReply } from './counters.ts'
+import { flushMicrotasks } from './fake-clock.ts'
 
-const is = (value: number): Submitted<Reply> => ({ kind: 'committed', reply: { kind: 'is', value } })
+const committedValue = (value: number): SubmitResult<CounterReply> => ({
+  kind: 'committed',
+  reply: { kind: 'is', value },
+})
 
-async function sole(snapshotBytes = 1_000_000): Promise<Bench> {
-  const bench = await new Bench().open(snapshotBytes)
-  bench.journal.isSole = true
+async function openSoleReplica(snapshotBytes = 1_000_000): Promise<CounterMachineRig> {
+  const bench = await new CounterMachineRig().open(snapshotBytes)
+  bench.journal.isOnlyReplica = true
   return bench
 }
 
 test('a lazy decision returns immediately and is written before the next non-lazy decision', async () => {
-  const bench = await sole()
+  const bench = await openSoleReplica()
   const notes = [bench.note('a', 1), bench.note('a', 1, 1)]
-  await settle()
-  expect(notes.map(({ got }) => got)).toEqual([is(1), is(3)])
+  await flushMicrotasks()
+  expect(notes.map(({ got }) => got)).toEqual([committedValue(1), committedValue(3)])
   expect(bench.journal.log).toHaveLength(0)
   const added = bench.add('a', 1)
-  await settle()
+  await flushMicrotasks()
   expect(added.got).toBe('parked')
   expect(bench.journal.log).toHaveLength(4)
   bench.journal.commit()
-  await settle()
-  expect(added.got).toEqual(is(4))
+  await flushMicrotasks()
+  expect(added.got).toEqual(committedValue(4))
   expect(bench.runtime.committedView).toEqual({ a: 4 })
 })
 
 test('lazy records are flushed after a short delay, retried if the disk is full, and flushed on close', async () => {
-  const bench = await sole()
+  const bench = await openSoleReplica()
   bench.note('a', 1)
   bench.journal.refuseWith = 'disk-full'
   bench.clock.advance(20)
@@ -46,7 +49,7 @@ test('lazy records are flushed after a short delay, retried if the disk is full,
 })
 
 test('closing the runtime leaves no timer if its lazy records cannot be written', async () => {
-  const bench = await sole()
+  const bench = await openSoleReplica()
   bench.note('a', 1)
   bench.journal.refuseWith = 'not-leading'
   void bench.runtime.close()
@@ -54,36 +57,36 @@ test('closing the runtime leaves no timer if its lazy records cannot be written'
 })
 
 test('a loss in the state log discards unwritten lazy records', async () => {
-  const bench = await sole()
+  const bench = await openSoleReplica()
   bench.add('a', 1)
   bench.journal.commit()
   bench.note('a', 5)
   bench.journal.lose(1, 'none')
-  await settle()
+  await flushMicrotasks()
   const read = bench.read()
-  await settle()
+  await flushMicrotasks()
   expect(read.got).toEqual({ kind: 'committed', reply: { a: 1 } })
   bench.clock.advance(20)
   expect(bench.journal.log).toHaveLength(1)
 })
 
 test('a lazy decision waits for its commit if another broker could become leader', async () => {
-  const bench = await new Bench().open()
+  const bench = await new CounterMachineRig().open()
   const note = bench.note('a', 1)
-  await settle()
+  await flushMicrotasks()
   expect([note.got, bench.journal.log.length]).toEqual(['parked', 1])
   bench.journal.commit()
-  await settle()
-  expect(note.got).toEqual(is(1))
+  await flushMicrotasks()
+  expect(note.got).toEqual(committedValue(1))
 })
 
 test('lazy records that exceed one batch are all written and applied', async () => {
-  const bench = await sole(Infinity)
+  const bench = await openSoleReplica(Infinity)
   const name = 'n'.repeat(60_000)
   for (let i = 0; i < 40; i++) bench.note(name, 1)
   bench.add(name, 1)
   bench.journal.commit()
-  await settle()
+  await flushMicrotasks()
   expect(bench.journal.log).toHaveLength(41)
   expect(bench.runtime.committedView).toEqual({ [name]: 41 })
 })

@@ -1,47 +1,50 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { type Submitted, StoredRecordFault } from '../../../src/core/machine/index.ts'
-import { type Answer, Bench, type Reply } from './counters.ts'
-import { settle } from './fake-clock.ts'
+import { type SubmitResult, StoredRecordError } from '../../../src/core/machine/index.ts'
+import { type TrackedSubmission, CounterMachineRig, type CounterReply } from './counters.ts'
+import { flushMicrotasks } from './fake-clock.ts'
 
-const is = (value: number): Submitted<Reply> => ({ kind: 'committed', reply: { kind: 'is', value } })
+const committedValue = (value: number): SubmitResult<CounterReply> => ({
+  kind: 'committed',
+  reply: { kind: 'is', value },
+})
 
 test('a reply waits for its records to commit, and rejections and reads wait for all earlier records', async () => {
-  const bench = await new Bench().open()
+  const bench = await new CounterMachineRig().open()
   const first = bench.add('a', 1)
   const second = bench.add('a', 1, 1)
   const refusal = bench.add('a', -9)
   const read = bench.read()
-  await settle()
+  await flushMicrotasks()
   expect([first.got, second.got, refusal.got, read.got]).toEqual(['parked', 'parked', 'parked', 'parked'])
   expect(bench.runtime.committedView).toEqual({})
 
   bench.journal.commit(1)
-  await settle()
-  expect(first.got).toEqual(is(1))
+  await flushMicrotasks()
+  expect(first.got).toEqual(committedValue(1))
   expect(bench.runtime.committedView).toEqual({ a: 1 })
   expect([second.got, refusal.got, read.got]).toEqual(['parked', 'parked', 'parked'])
 
   bench.journal.commit(3)
-  await settle()
-  expect(second.got).toEqual(is(3))
+  await flushMicrotasks()
+  expect(second.got).toEqual(committedValue(3))
   expect(refusal.got).toEqual({ kind: 'committed', reply: { kind: 'below-zero', value: 3 } })
   expect(read.got).toEqual({ kind: 'committed', reply: { a: 3 } })
 
   const quiet = bench.read()
-  await settle()
+  await flushMicrotasks()
   expect(quiet.got).toEqual({ kind: 'committed', reply: { a: 3 } })
   expect(bench.published).toEqual([{}, { a: 1 }, { a: 3 }])
 })
 
 test('when uncommitted records are lost, the runtime fails the waiting callers and reloads its state', async () => {
-  const bench = await new Bench().open()
+  const bench = await new CounterMachineRig().open()
   const kept = bench.add('a', 1)
   const lost = bench.add('a', 5)
   const misled = bench.read()
   bench.journal.lose(1, 'none')
   const during = bench.add('a', 1)
-  await settle()
+  await flushMicrotasks()
   expect(lost.got).toEqual({ kind: 'lost', outcome: 'none' })
   expect(misled.got).toEqual({ kind: 'lost', outcome: 'none' })
   expect(during.got).toEqual({ kind: 'refused', reason: 'loading' })
@@ -49,14 +52,14 @@ test('when uncommitted records are lost, the runtime fails the waiting callers a
 
   const after = bench.add('a', 1)
   bench.journal.commit()
-  await settle()
-  expect(kept.got).toEqual(is(1))
-  expect(after.got).toEqual(is(2))
+  await flushMicrotasks()
+  expect(kept.got).toEqual(committedValue(1))
+  expect(after.got).toEqual(committedValue(2))
   expect(bench.published).toEqual([{}, { a: 1 }, { a: 1 }, { a: 2 }])
 })
 
 test('a second loss of records during loading restarts the load', async () => {
-  const bench = await new Bench().open()
+  const bench = await new CounterMachineRig().open()
   bench.add('a', 1)
   bench.add('a', 2)
   let open!: () => void
@@ -64,75 +67,75 @@ test('a second loss of records during loading restarts the load', async () => {
     open = resolve
   })
   bench.journal.lose(1, 'unknown')
-  await settle()
+  await flushMicrotasks()
   expect(bench.runtime.phase).toBe('loading')
   bench.journal.lose(0, 'unknown')
   open()
-  await settle()
+  await flushMicrotasks()
   expect(bench.runtime.phase).toBe('active')
   const read = bench.read()
-  await settle()
+  await flushMicrotasks()
   expect(read.got).toEqual({ kind: 'committed', reply: {} })
 })
 
 test('an append that the state log rejects leaves the state unchanged', async () => {
-  const bench = await new Bench().open()
+  const bench = await new CounterMachineRig().open()
   bench.journal.refuseWith = 'disk-full'
   const refused = bench.add('a', 1)
-  await settle()
+  await flushMicrotasks()
   expect(refused.got).toEqual({ kind: 'refused', reason: 'disk-full' })
   bench.journal.refuseWith = null
   const read = bench.read()
-  await settle()
+  await flushMicrotasks()
   expect(read.got).toEqual({ kind: 'committed', reply: {} })
 })
 
 test('opening the runtime fails if the log contains a record of an unknown kind', async () => {
-  const bench = new Bench()
+  const bench = new CounterMachineRig()
   bench.journal.append([{ key: null, value: new TextEncoder().encode('{"kind":"multiplied"}') }])
   bench.journal.committedEnd = 1
-  expect(bench.open()).rejects.toThrow(StoredRecordFault)
+  expect(bench.open()).rejects.toThrow(StoredRecordError)
 })
 
 test('a command that throws in decide is rejected, and later commands still succeed', async () => {
-  const bench = await new Bench().open()
+  const bench = await new CounterMachineRig().open()
   const good = bench.add('a', 1)
   const bad = bench.add('throws', 1)
   bench.journal.commit()
-  await settle()
+  await flushMicrotasks()
   expect(bad.got).toEqual({ kind: 'refused', reason: 'undecided', why: expect.stringContaining('planted') })
-  expect([good.got, bench.undecided.length, bench.failures]).toEqual([is(1), 1, []])
+  expect([good.got, bench.undecided.length, bench.failures]).toEqual([committedValue(1), 1, []])
   const next = bench.add('a', 1)
   bench.journal.commit()
-  await settle()
-  expect(next.got).toEqual(is(2))
+  await flushMicrotasks()
+  expect(next.got).toEqual(committedValue(2))
 })
 
 test('a record that throws in apply has an unknown outcome and stops the runtime, but earlier commands complete', async () => {
-  const bench = await new Bench().open()
+  const bench = await new CounterMachineRig().open()
   const before = bench.add('a', 1)
   const poison = bench.add('poison', 1)
   const after = bench.add('a', 1)
   bench.journal.commit()
-  await settle()
-  expect([before.got, poison.got]).toEqual([is(1), { kind: 'lost', outcome: 'unknown' }])
+  await flushMicrotasks()
+  expect([before.got, poison.got]).toEqual([committedValue(1), { kind: 'lost', outcome: 'unknown' }])
   expect(after.got).toEqual({ kind: 'refused', reason: 'failed' })
   expect([bench.runtime.phase, bench.failures.length]).toEqual(['failed', 1])
-  const restarted = new Bench()
+  const restarted = new CounterMachineRig()
   Object.assign(restarted, { journal: bench.journal })
   expect(restarted.open()).rejects.toThrow('planted')
 })
 
 test('a timer submits its command when it fires, and restarts with its full duration after a reload', async () => {
-  const bench = await new Bench().open()
+  const bench = await new CounterMachineRig().open()
   bench.add('a', 7)
   void bench.runtime.submit({ kind: 'lease', name: 'a', ms: 100 })
   bench.journal.commit()
-  await settle()
+  await flushMicrotasks()
   bench.clock.advance(60)
   expect(bench.journal.endOffset).toBe(2)
 
-  const restarted = new Bench()
+  const restarted = new CounterMachineRig()
   Object.assign(restarted, { journal: bench.journal, clock: bench.clock })
   await restarted.open()
   await bench.runtime.close()
@@ -141,19 +144,19 @@ test('a timer submits its command when it fires, and restarts with its full dura
   bench.clock.advance(1)
   expect(bench.journal.endOffset).toBe(3)
   bench.journal.commit()
-  await settle()
+  await flushMicrotasks()
   expect(restarted.runtime.committedView).toEqual({})
 })
 
 test.each(['disk-full', 'not-leading', 'overloaded'] as const)(
   'a timer retries its command if the append is rejected with %s',
   async (refusal) => {
-    const bench = await new Bench().open()
+    const bench = await new CounterMachineRig().open()
     void bench.runtime.submit({ kind: 'lease', name: 'a', ms: 100 })
     bench.journal.commit()
     bench.journal.refuseWith = refusal
     bench.clock.advance(100)
-    await settle()
+    await flushMicrotasks()
     expect(bench.journal.endOffset).toBe(1)
     bench.journal.refuseWith = null
     bench.clock.advance(1_000)
@@ -162,32 +165,32 @@ test.each(['disk-full', 'not-leading', 'overloaded'] as const)(
 )
 
 test('close cancels all timers and waits for appended records to commit', async () => {
-  const bench = await new Bench().open()
+  const bench = await new CounterMachineRig().open()
   void bench.runtime.submit({ kind: 'lease', name: 'a', ms: 100 })
   let closed = false
   void bench.runtime.close().then(() => {
     closed = true
   })
-  await settle()
+  await flushMicrotasks()
   expect(closed).toBe(false)
   bench.journal.commit()
-  await settle()
+  await flushMicrotasks()
   expect(closed).toBe(true)
   expect(bench.clock.alarmCount).toBe(0)
   expect((await bench.runtime.submit({ kind: 'expire', name: 'a' })).kind).toBe('refused')
 })
 
 test('a snapshot covers only committed records, and the snapshot plus the log restores the same state', async () => {
-  const bench = await new Bench().open(100)
+  const bench = await new CounterMachineRig().open(100)
   for (let i = 0; i < 5; i++) bench.add('a', 1)
   expect(bench.journal.snapshot).toBeNull()
   bench.journal.commit(2)
   expect(bench.journal.snapshot).toBeNull()
   bench.journal.commit()
-  await settle()
+  await flushMicrotasks()
   expect(bench.journal.snapshotsSaved).toBe(1)
   expect(bench.journal.snapshot!.nextOffset).toBeLessThan(5)
-  const restarted = new Bench()
+  const restarted = new CounterMachineRig()
   Object.assign(restarted, { journal: bench.journal })
   await restarted.open()
   expect(restarted.runtime.committedView).toEqual({ a: 5 })
@@ -216,9 +219,9 @@ const step = fc.oneof(
 test('under random commits and losses, committed replies and the live state match a replay of the log', async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(step, { maxLength: 40, size: 'max' }), async (steps) => {
-      const bench = await new Bench().open(200)
+      const bench = await new CounterMachineRig().open(200)
       const { journal } = bench
-      const answers: { answer: Answer<Reply>; name: string }[] = []
+      const answers: { answer: TrackedSubmission<CounterReply>; name: string }[] = []
       // A batch is committed or lost atomically, so commits and losses can stop only at batch boundaries.
       const ends: number[] = []
       const between = (share: number): number => {
@@ -235,15 +238,15 @@ test('under random commits and losses, committed replies and the live state matc
           const from = between(s.share)
           while (ends.length > 0 && ends.at(-1)! > from) ends.pop()
           journal.lose(from, 'unknown')
-        } else if (s.kind !== 'add') await settle()
+        } else if (s.kind !== 'add') await flushMicrotasks()
       }
-      await settle()
+      await flushMicrotasks()
       journal.commit()
-      await settle()
+      await flushMicrotasks()
       expect(bench.failures).toEqual([])
       for (const { answer } of answers) expect(answer.got).not.toBe('parked')
       const live = bench.runtime.committedView
-      const restarted = new Bench()
+      const restarted = new CounterMachineRig()
       Object.assign(restarted, { journal })
       await restarted.open()
       expect(restarted.runtime.committedView).toEqual(live)

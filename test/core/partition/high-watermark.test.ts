@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { type CommitFate, type CommitWaiter, HighWatermark } from '../../../src/core/partition/high-watermark.ts'
+import { type CommitOutcome, type CommitWaiter, HighWatermark } from '../../../src/core/partition/high-watermark.ts'
 
 test('every commit waiter receives the outcome of its offset unless it has timed out', () => {
   const step = fc.oneof(
@@ -16,8 +16,8 @@ test('every commit waiter receives the outcome of its offset unless it has timed
       let end = 0
       const waiting: {
         offset: number
-        fate: CommitFate | 'forgotten' | null
-        got: CommitFate | null
+        fate: CommitOutcome | 'forgotten' | null
+        got: CommitOutcome | null
         waiter: CommitWaiter
       }[] = []
       const wait = (offset: number): void => {
@@ -25,7 +25,7 @@ test('every commit waiter receives the outcome of its offset unless it has timed
           expect(highWatermark.wait(offset)).toBe('committed')
           return
         }
-        const settle = (got: CommitFate): void => void (one.got = got)
+        const settle = (got: CommitOutcome): void => void (one.got = got)
         const one: (typeof waiting)[number] = { offset, fate: null, got: null, waiter: { lastOffset: offset, settle } }
         waiting.push(one)
         highWatermark.add(one.waiter)

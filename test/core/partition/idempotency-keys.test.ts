@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { IdempotencyKeys, KeyBudget } from '../../../src/core/partition/idempotency-keys.ts'
+import { IdempotencyKeys, IdempotencyKeyBudget } from '../../../src/core/partition/idempotency-keys.ts'
 
 const EXPIRY_MS = 1_000
 
@@ -25,13 +25,13 @@ const entryOf = (key: number, firstOrdinal: number, digest = BigInt(key), partit
 describe('a single idempotency key', () => {
   test('tracks a request over two batches, detects its retry and rejects a different body', () => {
     const keys = new IdempotencyKeys()
-    expect(keys.held(hashOf(1))).toBeNull()
+    expect(keys.lookup(hashOf(1))).toBeNull()
     expect(keys.check(entryOf(1, 0, 11n), 3)).toEqual({ kind: 'next' })
     keys.apply(entryOf(1, 0, 11n), 3, 100, 5, EXPIRY_MS)
     expect(keys.check(entryOf(1, 3, 12n), 2)).toEqual({ kind: 'next' })
     keys.apply(entryOf(1, 3, 0xffff_ffff_ffff_fffen), 2, 110, 6, EXPIRY_MS)
     const first = { firstOrdinal: 0, count: 3, baseOffset: 100, lastOffset: 102, appendedAt: 5, digest: 11n }
-    expect(keys.held(hashOf(1))).toEqual({
+    expect(keys.lookup(hashOf(1))).toEqual({
       partitionCount: 4,
       nextOrdinal: 5,
       ranges: [
@@ -51,7 +51,7 @@ describe('a single idempotency key', () => {
   test('stores an offset above 2^52 and a negative timestamp exactly', () => {
     const keys = new IdempotencyKeys()
     keys.apply(entryOf(1, 0), 10_000, 2 ** 52 + 1, -5, EXPIRY_MS)
-    expect(keys.held(hashOf(1))!.ranges[0]).toMatchObject({ baseOffset: 2 ** 52 + 1, appendedAt: -5, count: 10_000 })
+    expect(keys.lookup(hashOf(1))!.ranges[0]).toMatchObject({ baseOffset: 2 ** 52 + 1, appendedAt: -5, count: 10_000 })
   })
 
   test('expires the oldest ranges of a key first, and lets a long upload continue after they expire', () => {
@@ -59,22 +59,22 @@ describe('a single idempotency key', () => {
     keys.apply(entryOf(1, 0), 1, 0, 0, EXPIRY_MS)
     keys.apply(entryOf(1, 1), 1, 1, 600, EXPIRY_MS)
     keys.apply(entryOf(2, 0), 1, 2, 1_001, EXPIRY_MS)
-    expect(keys.held(hashOf(1))).toMatchObject({ nextOrdinal: 2, ranges: [{ firstOrdinal: 1 }] })
+    expect(keys.lookup(hashOf(1))).toMatchObject({ nextOrdinal: 2, ranges: [{ firstOrdinal: 1 }] })
     keys.apply(entryOf(2, 1), 1, 3, 1_601, EXPIRY_MS)
-    expect(keys.held(hashOf(1))).toBeNull()
+    expect(keys.lookup(hashOf(1))).toBeNull()
     expect(keys.check(entryOf(1, 2), 1)).toEqual({ kind: 'next' })
   })
 })
 
 test('enforces the partition and broker limits on key ranges, but leaves each partition its latest 1,000', () => {
-  const own = new IdempotencyKeys(new KeyBudget(), 10)
+  const own = new IdempotencyKeys(new IdempotencyKeyBudget(), 10)
   for (let key = 0; key < 15; key++) own.apply(entryOf(key, 0), 1, key, 0, EXPIRY_MS)
   expect(own.count).toBe(10)
   expect(own.forgottenEarly).toBe(5)
-  expect(own.held(hashOf(4))).toBeNull()
-  expect(own.held(hashOf(5))).not.toBeNull()
+  expect(own.lookup(hashOf(4))).toBeNull()
+  expect(own.lookup(hashOf(5))).not.toBeNull()
 
-  const budget = new KeyBudget(3_000)
+  const budget = new IdempotencyKeyBudget(3_000)
   const [a, b] = [new IdempotencyKeys(budget), new IdempotencyKeys(budget)]
   for (let key = 0; key < 2_500; key++) a.apply(entryOf(key, 0), 1, key, 0, EXPIRY_MS)
   for (let key = 0; key < 2_500; key++) b.apply(entryOf(key, 0), 1, key, 0, EXPIRY_MS)
@@ -108,7 +108,7 @@ test('the idempotency key table matches a plain list model for any sequence of a
         expect(keys.count).toBe(list.length)
         for (let k = 0; k <= 40; k++) {
           const ranges = list.filter((range) => range.key === k).map((r) => [r.first, r.count, r.offset, r.at])
-          const held = keys.held(hashOf(k))
+          const held = keys.lookup(hashOf(k))
           expect(held?.ranges.map((r) => [r.firstOrdinal, r.count, r.baseOffset, r.appendedAt]) ?? []).toEqual(ranges)
         }
       }

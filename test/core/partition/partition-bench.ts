@@ -3,7 +3,12 @@
 
 import { expect } from 'bun:test'
 import type { LogContext } from '../../../src/core/log/index.ts'
-import { aloneUnder, Partition, type PartitionChange, type PartitionConfig } from '../../../src/core/partition/index.ts'
+import {
+  singleReplicaAssignment,
+  Partition,
+  type PartitionChange,
+  type PartitionConfig,
+} from '../../../src/core/partition/index.ts'
 import type { Events, Meter } from '../../../src/core/ports/index.ts'
 import {
   BatchBuilder,
@@ -13,12 +18,12 @@ import {
   RecordReader,
   RecordSpans,
 } from '../../../src/core/record/index.ts'
-import { DiskSpace, GroupCommit } from '../../../src/core/volume/index.ts'
+import { DiskSpaceMonitor, GroupCommit } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/codec.ts'
 import { SimClock } from '../../sim/clock.ts'
-import { type Outcome, SimDisk } from '../../sim/disk.ts'
+import { type PowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 
-export const FOLDER = 'topics/t/0'
+export const PARTITION_DIRECTORY = 'topics/t/0'
 
 const HOUR_MS = 3_600_000
 
@@ -28,7 +33,7 @@ const meter: Meter = {
   histogram: () => ({ observe: () => {} }),
 }
 
-export class PartitionBench {
+export class PartitionRig {
   disk = new SimDisk(new SimClock())
   leaderEpoch = 1
   config: PartitionConfig = {
@@ -43,7 +48,7 @@ export class PartitionBench {
   }
   /** Names of the logged warnings and errors, in order. */
   readonly complaints: string[] = []
-  space!: DiskSpace
+  space!: DiskSpaceMonitor
   commits!: GroupCommit
   advances = 0
   onChange: (change: PartitionChange) => void = () => {}
@@ -76,7 +81,7 @@ export class PartitionBench {
   async opening(): Promise<void> {
     this.partition = await Partition.open({
       nodeId: this.nodeId,
-      folder: FOLDER,
+      folder: PARTITION_DIRECTORY,
       config: this.config,
       context: this.#world(),
       leaderEpoch: this.leaderEpoch,
@@ -85,7 +90,7 @@ export class PartitionBench {
         this.onChange(change)
       },
     })
-    if (this.#isAlone) await this.partition.becomeLeader(aloneUnder(this.nodeId, this.leaderEpoch))
+    if (this.#isAlone) await this.partition.becomeLeader(singleReplicaAssignment(this.nodeId, this.leaderEpoch))
   }
 
   run<T>(promise: Promise<T>): T {
@@ -102,7 +107,7 @@ export class PartitionBench {
    * Kills the process, or simulates a power loss if `outcome` is given. Then reopens the partition from the remaining
    * data.
    */
-  crash(outcome: Outcome | null = null): this {
+  crash(outcome: PowerLossPolicy | null = null): this {
     this.disk = outcome === null ? this.disk.kill() : this.disk.powerLoss(outcome)
     this.leaderEpoch++
     return this.open()
@@ -158,13 +163,13 @@ export class PartitionBench {
   }
 
   snapshots(): string[] {
-    return this.disk.list(FOLDER).filter((name) => name.endsWith('.producers'))
+    return this.disk.list(PARTITION_DIRECTORY).filter((name) => name.endsWith('.producers'))
   }
 
   /** Deletes all producer snapshots, including their backup copies. */
   loseSnapshots(): void {
-    for (const name of this.disk.list(FOLDER)) {
-      if (name.includes('.producers')) this.disk.lose(`${FOLDER}/${name}`)
+    for (const name of this.disk.list(PARTITION_DIRECTORY)) {
+      if (name.includes('.producers')) this.disk.lose(`${PARTITION_DIRECTORY}/${name}`)
     }
   }
 
@@ -175,7 +180,7 @@ export class PartitionBench {
     const events: Events = { info: () => {}, warn: complain, error: complain }
     const halt = (why: string): void => complain(why)
     const { disk, clock } = this
-    this.space = new DiskSpace(disk, events)
+    this.space = new DiskSpaceMonitor(disk, events)
     return {
       disk,
       codec: hostCodec,
@@ -187,6 +192,6 @@ export class PartitionBench {
   }
 }
 
-export function keyEntry(key: number, firstOrdinal: number, digest: bigint): IdempotencyEntry {
+export function createIdempotencyEntry(key: number, firstOrdinal: number, digest: bigint): IdempotencyEntry {
   return { keyHash: new Uint8Array(16).fill(key), firstOrdinal, partitionCount: 1, digest }
 }

@@ -2,14 +2,14 @@
 // id and by Idempotency-Key, after any restart and without a snapshot, until the state expires.
 
 import { expect, test } from 'bun:test'
-import { allKept, allLost } from '../../sim/disk.ts'
-import { type GivenBatch, keyedBatch } from '../log/keyed-twin.ts'
-import { keyEntry, PartitionBench } from './partition-bench.ts'
+import { keepAllUnsynced, loseAllUnsynced } from '../../sim/disk.ts'
+import { type KeyedBatchInput, buildKeyedBatch } from '../log/keyed-twin.ts'
+import { createIdempotencyEntry, PartitionRig } from './partition-bench.ts'
 
 const HOUR_MS = 3_600_000
 
-function compacted(): PartitionBench {
-  return new PartitionBench({
+function openCompactedPartition(): PartitionRig {
+  return new PartitionRig({
     cleanup: 'compact',
     deleteRetentionMs: HOUR_MS,
     segmentBytes: 1_500,
@@ -20,36 +20,36 @@ function compacted(): PartitionBench {
   }).open()
 }
 
-const given = (serial: number): GivenBatch => ({
+const batchSpecFor = (serial: number): KeyedBatchInput => ({
   records: [{ key: `k${serial % 3}`, value: `${serial} ${'x'.repeat(30)}` }],
   producer: { id: 9, sequence: serial },
   requestKey: serial,
 })
 
-const offer = (bench: PartitionBench, serial: number) =>
-  bench.partition.append(keyedBatch(given(serial), bench.nowMs), {})
+const appendSerial = (bench: PartitionRig, serial: number) =>
+  bench.partition.append(buildKeyedBatch(batchSpecFor(serial), bench.nowMs), {})
 
-function fill(bench: PartitionBench, from: number, count: number): void {
+function appendSerials(bench: PartitionRig, from: number, count: number): void {
   for (let serial = from; serial < from + count; serial++) {
-    expect(offer(bench, serial)).toMatchObject({ kind: 'appended', baseOffset: serial })
+    expect(appendSerial(bench, serial)).toMatchObject({ kind: 'appended', baseOffset: serial })
   }
   bench.settle()
 }
 
-function compact(bench: PartitionBench): void {
+function compact(bench: PartitionRig): void {
   expect(bench.partition.isCompactionDue).toBe(true)
   bench.run(bench.partition.compact())
   expect(bench.partition.isCompactionDue).toBe(false)
 }
 
-function forgetSnapshots(bench: PartitionBench): void {
+function forgetSnapshots(bench: PartitionRig): void {
   bench.loseSnapshots()
 }
 
 test('detects duplicates of compacted records after a restart, a crash or the loss of all snapshots', () => {
-  const bench = compacted()
-  fill(bench, 0, 60)
-  const sum = bench.partition.stateSum()
+  const bench = openCompactedPartition()
+  appendSerials(bench, 0, 60)
+  const sum = bench.partition.stateChecksum()
   compact(bench)
   expect(bench.values().length).toBeLessThan(20)
   expect(
@@ -61,52 +61,52 @@ test('detects duplicates of compacted records after a restart, a crash or the lo
   for (const again of [
     () => bench.reopen(),
     () => bench.crash(),
-    () => bench.crash(allLost),
+    () => bench.crash(loseAllUnsynced),
     () => {
       forgetSnapshots(bench)
-      bench.crash(allKept)
+      bench.crash(keepAllUnsynced)
     },
   ]) {
     again()
-    expect(bench.partition.stateSum()).toBe(sum)
+    expect(bench.partition.stateChecksum()).toBe(sum)
     for (let serial = 0; serial < 60; serial++) {
-      expect(bench.partition.keyHeld(keyEntry(serial, 0, 0n).keyHash)).toMatchObject({
+      expect(bench.partition.lookupIdempotencyKey(createIdempotencyEntry(serial, 0, 0n).keyHash)).toMatchObject({
         nextOrdinal: 1,
         ranges: [{ baseOffset: serial, digest: BigInt(serial) }],
       })
-      if (serial >= 55) expect(offer(bench, serial)).toMatchObject({ kind: 'duplicate', baseOffset: serial })
+      if (serial >= 55) expect(appendSerial(bench, serial)).toMatchObject({ kind: 'duplicate', baseOffset: serial })
     }
   }
-  fill(bench, 60, 1)
+  appendSerials(bench, 60, 1)
 })
 
 test('compaction removes expired deduplication state, and recovery does not restore it', () => {
-  const bench = compacted()
-  fill(bench, 0, 60)
+  const bench = openCompactedPartition()
+  appendSerials(bench, 0, 60)
   compact(bench)
   const { bytes } = bench.partition
   bench.clock.pass(6 * HOUR_MS)
-  fill(bench, 60, 20)
+  appendSerials(bench, 60, 20)
   bench.clock.pass(6 * HOUR_MS)
-  fill(bench, 80, 20)
+  appendSerials(bench, 80, 20)
   bench.clock.pass(2 * HOUR_MS)
   bench.run(bench.partition.maintain())
   expect(bench.partition.startOffset).toBe(0)
-  const sum = bench.partition.stateSum()
+  const sum = bench.partition.stateChecksum()
   compact(bench)
   expect(bench.partition.bytes).toBeLessThan(bytes + 40 * 140)
   forgetSnapshots(bench)
-  bench.crash(allLost)
-  expect(bench.partition.stateSum()).toBe(sum)
-  expect(bench.partition.keyHeld(keyEntry(7, 0, 0n).keyHash)).toBeNull()
-  expect(bench.partition.keyHeld(keyEntry(70, 0, 0n).keyHash)).not.toBeNull()
-  expect(offer(bench, 99)).toMatchObject({ kind: 'duplicate', baseOffset: 99 })
+  bench.crash(loseAllUnsynced)
+  expect(bench.partition.stateChecksum()).toBe(sum)
+  expect(bench.partition.lookupIdempotencyKey(createIdempotencyEntry(7, 0, 0n).keyHash)).toBeNull()
+  expect(bench.partition.lookupIdempotencyKey(createIdempotencyEntry(70, 0, 0n).keyHash)).not.toBeNull()
+  expect(appendSerial(bench, 99)).toMatchObject({ kind: 'duplicate', baseOffset: 99 })
   expect(bench.values().map((value) => Number.parseInt(value, 10))).toEqual([97, 98, 99])
 })
 
 test('closing a partition aborts compaction, which completes after the next start', () => {
-  const bench = compacted()
-  fill(bench, 0, 200)
+  const bench = openCompactedPartition()
+  appendSerials(bench, 0, 200)
   let calls = 0
   const running = bench.partition.compact()
   let closing: Promise<void> | null = null
@@ -130,8 +130,8 @@ test('closing a partition aborts compaction, which completes after the next star
 })
 
 test('offsetOfLast counts records instead of offsets in a compacted log', () => {
-  const bench = compacted()
-  fill(bench, 0, 60)
+  const bench = openCompactedPartition()
+  appendSerials(bench, 0, 60)
   const lastOf = (count: number) => bench.run(Promise.resolve(bench.partition.offsetOfLast(count)))
   expect([lastOf(0), lastOf(1), lastOf(7), lastOf(60), lastOf(100)]).toEqual([60, 59, 53, 0, 0])
   compact(bench)

@@ -5,16 +5,16 @@
 // - the next sequence number is accepted.
 
 import { expect, test } from 'bun:test'
-import { Stuck } from '../../sim/clock.ts'
-import { allKept, allLost, type Outcome, randomOutcome } from '../../sim/disk.ts'
+import { SimDeadlockError } from '../../sim/clock.ts'
+import { keepAllUnsynced, loseAllUnsynced, type PowerLossPolicy, randomPowerLossPolicy } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { callsOfTurn } from '../../sim/turn.ts'
-import { keyEntry, PartitionBench } from './partition-bench.ts'
+import { rotatingCrashPoints } from '../../sim/turn.ts'
+import { createIdempotencyEntry, PartitionRig } from './partition-bench.ts'
 
 const HOUR_MS = 3_600_000
 
-class Life {
-  readonly bench = new PartitionBench({ segmentBytes: 900, segmentMs: HOUR_MS, retentionMs: 5 * HOUR_MS })
+class CrashWorkload {
+  readonly bench = new PartitionRig({ segmentBytes: 900, segmentMs: HOUR_MS, retentionMs: 5 * HOUR_MS })
   /** Number of acknowledged records. Each record uses the same number as its sequence, key and offset. */
   acknowledged = 0
   sent = 0
@@ -40,11 +40,11 @@ class Life {
       })
     }
     this.bench.settle()
-    if (this.bench.disk.isDead) throw new Stuck('dead')
+    if (this.bench.disk.isDead) throw new SimDeadlockError('dead')
   }
 
   offer(sequence: number): unknown {
-    const idempotency = keyEntry(sequence, 0, BigInt(sequence))
+    const idempotency = createIdempotencyEntry(sequence, 0, BigInt(sequence))
     return this.bench.append([`${sequence} ${'x'.repeat(100)}`], {
       producerId: 9,
       producerEpoch: 0,
@@ -81,7 +81,7 @@ class Life {
     bench.run(bench.partition.close())
   }
 
-  check(outcome: Outcome | null): void {
+  check(outcome: PowerLossPolicy | null): void {
     const { bench } = this
     bench.disk.onCall = null
     bench.crash(outcome)
@@ -92,7 +92,7 @@ class Life {
     const numbers = bench.values().map((value) => Number.parseInt(value, 10))
     expect(numbers).toEqual(Array.from({ length: endOffset - startOffset }, (_, i) => startOffset + i))
     for (let sequence = 0; sequence < endOffset; sequence++) {
-      const held = bench.partition.keyHeld(keyEntry(sequence, 0, 0n).keyHash)
+      const held = bench.partition.lookupIdempotencyKey(createIdempotencyEntry(sequence, 0, 0n).keyHash)
       expect(held).toMatchObject({ nextOrdinal: 1, ranges: [{ baseOffset: sequence, digest: BigInt(sequence) }] })
     }
     for (let sequence = Math.max(0, endOffset - 5); sequence < endOffset; sequence++) {
@@ -105,28 +105,28 @@ class Life {
 }
 
 /** Runs the workload and crashes at disk call `dieAt`. The workload completes if it makes fewer calls. */
-function lived(dieAt: number): Life {
-  const life = new Life(dieAt)
+function runUntilCrash(dieAt: number): CrashWorkload {
+  const life = new CrashWorkload(dieAt)
   try {
     life.run()
   } catch (error) {
-    if (!life.bench.disk.isDead || !(error instanceof Stuck)) throw error
+    if (!life.bench.disk.isDead || !(error instanceof SimDeadlockError)) throw error
   }
   return life
 }
 
-const outcomes: [string, (seed: number) => Outcome | null][] = [
+const outcomes: [string, (seed: number) => PowerLossPolicy | null][] = [
   ['only the process dies', () => null],
-  ['everything unsynced is lost', () => allLost],
-  ['everything unsynced is kept', () => allKept],
-  ['unsynced data is randomly lost, kept or torn', (seed) => randomOutcome(new SimRandom(seed, 'power'))],
+  ['everything unsynced is lost', () => loseAllUnsynced],
+  ['everything unsynced is kept', () => keepAllUnsynced],
+  ['unsynced data is randomly lost, kept or torn', (seed) => randomPowerLossPolicy(new SimRandom(seed, 'power'))],
 ]
 
 test.each(outcomes)(
   'acknowledged records and deduplication state survive a crash at any disk call when %s',
   (_, outcome) => {
-    const { calls } = lived(Number.POSITIVE_INFINITY)
+    const { calls } = runUntilCrash(Number.POSITIVE_INFINITY)
     expect(calls).toBeGreaterThan(150)
-    for (const dieAt of callsOfTurn(calls)) lived(dieAt).check(outcome(dieAt))
+    for (const dieAt of rotatingCrashPoints(calls)) runUntilCrash(dieAt).check(outcome(dieAt))
   },
 )

@@ -4,19 +4,19 @@
 
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { allKept, allLost, randomOutcome } from '../../sim/disk.ts'
+import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { keyEntry, PartitionBench } from './partition-bench.ts'
+import { createIdempotencyEntry, PartitionRig } from './partition-bench.ts'
 
-interface TwinBatch {
+interface ReferenceBatch {
   baseOffset: number
   values: string[]
   producer: { id: number; epoch: number; base: number } | null
   key: { key: number; first: number; digest: bigint } | null
 }
 
-class Twin {
-  batches: TwinBatch[] = []
+class ReferencePartition {
+  batches: ReferenceBatch[] = []
   committed = 0
 
   get end(): number {
@@ -25,7 +25,7 @@ class Twin {
   }
 
   /** Returns the expected result of appending a batch, and appends the batch if it is valid. */
-  offer(batch: Omit<TwinBatch, 'baseOffset'>, expectOffset: number | null): string {
+  offer(batch: Omit<ReferenceBatch, 'baseOffset'>, expectOffset: number | null): string {
     const verdict = this.#producer(batch) ?? this.#key(batch)
     if (verdict !== null) return verdict
     if (expectOffset !== null && expectOffset !== this.end) return `offset-mismatch ${this.end}`
@@ -45,7 +45,7 @@ class Twin {
     return this.batches.reduce((sum, b) => sum + (b.key?.key === key ? b.values.length : 0), 0)
   }
 
-  #producer({ producer, values }: Omit<TwinBatch, 'baseOffset'>): string | null {
+  #producer({ producer, values }: Omit<ReferenceBatch, 'baseOffset'>): string | null {
     if (producer === null) return null
     const own = this.batches.filter((b) => b.producer?.id === producer.id)
     if (own.length === 0) return producer.base === 0 ? null : 'producer-unknown'
@@ -60,7 +60,7 @@ class Twin {
     return producer.base === expected ? null : `sequence-gap ${expected}`
   }
 
-  #key({ key, values }: Omit<TwinBatch, 'baseOffset'>): string | null {
+  #key({ key, values }: Omit<ReferenceBatch, 'baseOffset'>): string | null {
     if (key === null) return null
     const next = this.nextOrdinal(key.key)
     if (next === 0 || key.first === next) return null
@@ -72,7 +72,7 @@ class Twin {
   }
 }
 
-function told(outcome: ReturnType<PartitionBench['append']>): string {
+function formatAppendOutcome(outcome: ReturnType<PartitionRig['append']>): string {
   switch (outcome.kind) {
     case 'appended':
     case 'duplicate':
@@ -90,10 +90,10 @@ function told(outcome: ReturnType<PartitionBench['append']>): string {
   }
 }
 
-const count = fc.integer({ min: 1, max: 4 })
-const append = fc.record({
+const recordCountArbitrary = fc.integer({ min: 1, max: 4 })
+const appendArbitrary = fc.record({
   kind: fc.constant('append' as const),
-  count,
+  count: recordCountArbitrary,
   producer: fc.option(
     fc.record({ id: fc.integer({ min: 1, max: 3 }), epoch: fc.nat({ max: 2 }), base: fc.nat({ max: 6 }) }),
     { freq: 2 },
@@ -109,8 +109,8 @@ const append = fc.record({
   isNext: fc.boolean(),
   expectOffset: fc.option(fc.nat({ max: 10 }), { freq: 20 }),
 })
-const step = fc.oneof(
-  { weight: 12, arbitrary: append },
+const stepArbitrary = fc.oneof(
+  { weight: 12, arbitrary: appendArbitrary },
   { weight: 4, arbitrary: fc.constant({ kind: 'settle' as const }) },
   { weight: 1, arbitrary: fc.constant({ kind: 'fill' as const }) },
   {
@@ -128,18 +128,25 @@ const step = fc.oneof(
   },
 )
 
-function restart(bench: PartitionBench, how: string, seed: number): void {
+function restart(bench: PartitionRig, how: string, seed: number): void {
   bench.makeRoom()
   if (how === 'stop') bench.reopen()
   else if (how === 'kill') bench.crash()
-  else bench.crash(how === 'lost' ? allLost : how === 'kept' ? allKept : randomOutcome(new SimRandom(seed, 'power')))
+  else
+    bench.crash(
+      how === 'lost'
+        ? loseAllUnsynced
+        : how === 'kept'
+          ? keepAllUnsynced
+          : randomPowerLossPolicy(new SimRandom(seed, 'power')),
+    )
 }
 
 test('a partition matches the reference model for any sequence of appends, trims, full disks and restarts', () => {
   fc.assert(
-    fc.property(fc.array(step, { maxLength: 60, size: 'max' }), (steps) => {
-      const bench = new PartitionBench({ segmentBytes: 700 }).open()
-      const twin = new Twin()
+    fc.property(fc.array(stepArbitrary, { maxLength: 60, size: 'max' }), (steps) => {
+      const bench = new PartitionRig({ segmentBytes: 700 }).open()
+      const twin = new ReferencePartition()
       let serial = 0
       const follow = (): void => {
         bench.settle()
@@ -162,19 +169,19 @@ test('a partition matches the reference model for any sequence of appends, trims
           // The partition accepts any first ordinal for an unknown key, so start at 0 to match the model.
           if (key !== null && twin.nextOrdinal(key.key) === 0) key.first = 0
           const values = Array.from({ length: s.count }, () => `value ${serial++}`)
-          const sumBefore = bench.partition.stateSum()
+          const sumBefore = bench.partition.stateChecksum()
           const outcome = bench.append(
             values,
             {
               ...(producer === null
                 ? {}
                 : { producerId: producer.id, producerEpoch: producer.epoch, baseSequence: producer.base }),
-              ...(key === null ? {} : { idempotency: keyEntry(key.key, key.first, key.digest) }),
+              ...(key === null ? {} : { idempotency: createIdempotencyEntry(key.key, key.first, key.digest) }),
             },
             s.expectOffset ?? undefined,
           )
-          expect(told(outcome)).toBe(twin.offer({ values, producer, key }, s.expectOffset))
-          if (outcome.kind !== 'appended') expect(bench.partition.stateSum()).toBe(sumBefore)
+          expect(formatAppendOutcome(outcome)).toBe(twin.offer({ values, producer, key }, s.expectOffset))
+          if (outcome.kind !== 'appended') expect(bench.partition.stateChecksum()).toBe(sumBefore)
         } else if (s.kind === 'settle') {
           follow()
         } else if (s.kind === 'fill') {
@@ -190,22 +197,22 @@ test('a partition matches the reference model for any sequence of appends, trims
           follow()
         } else {
           const settled = bench.partition.endOffset === bench.partition.highWatermark
-          const sum = bench.partition.stateSum()
+          const sum = bench.partition.stateChecksum()
           const before = twin.committed
           restart(bench, s.how, s.seed)
           follow()
           expect(bench.partition.endOffset).toBeGreaterThanOrEqual(before)
-          if (settled) expect(bench.partition.stateSum()).toBe(sum)
+          if (settled) expect(bench.partition.stateChecksum()).toBe(sum)
         }
       }
       follow()
       expect(bench.values()).toEqual(twin.values(bench.partition.startOffset))
-      const live = bench.partition.stateSum()
-      bench.crash(allLost)
-      expect(bench.partition.stateSum()).toBe(live)
+      const live = bench.partition.stateChecksum()
+      bench.crash(loseAllUnsynced)
+      expect(bench.partition.stateChecksum()).toBe(live)
       bench.loseSnapshots()
-      bench.crash(allLost)
-      if (bench.partition.startOffset === 0) expect(bench.partition.stateSum()).toBe(live)
+      bench.crash(loseAllUnsynced)
+      if (bench.partition.startOffset === 0) expect(bench.partition.stateChecksum()).toBe(live)
       // An empty snapshot is not synced before records are deleted. If it is lost, the broker cannot tell that it was
       // empty.
       const expected = [

@@ -1,13 +1,13 @@
 import { describe, expect, test } from 'bun:test'
 import { DiskError } from '../../../src/core/ports/index.ts'
-import { allLost } from '../../sim/disk.ts'
-import { FOLDER, keyEntry, PartitionBench } from './partition-bench.ts'
+import { loseAllUnsynced } from '../../sim/disk.ts'
+import { PARTITION_DIRECTORY, createIdempotencyEntry, PartitionRig } from './partition-bench.ts'
 
 const HOUR_MS = 3_600_000
 
 describe('appending to a partition', () => {
   test('assigns offsets immediately, and exposes and acknowledges records only once committed', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     const { partition } = bench
     expect(bench.append(['a', 'b'])).toMatchObject({ kind: 'appended', baseOffset: 0, lastOffset: 1, count: 2 })
     expect(bench.append(['c'])).toMatchObject({ kind: 'appended', baseOffset: 2, lastOffset: 2 })
@@ -24,7 +24,7 @@ describe('appending to a partition', () => {
   })
 
   test('appendedAt does not decrease when the clock is set back', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     bench.append(['a'])
     const was = bench.nowMs
     bench.clock.wallOffsetMs -= HOUR_MS
@@ -35,7 +35,7 @@ describe('appending to a partition', () => {
   })
 
   test('a conditional append succeeds only if the expected offset is the log end offset', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     expect(bench.append(['a'], {}, 0).kind).toBe('appended')
     expect(bench.append(['b'], {}, 0)).toEqual({ kind: 'offset-mismatch', nextOffset: 1 })
     expect(bench.append(['b'], {}, 1).kind).toBe('appended')
@@ -44,14 +44,14 @@ describe('appending to a partition', () => {
   })
 
   test('a retried conditional append is reported as a duplicate instead of an offset mismatch', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     const producer = { producerId: 5, producerEpoch: 0, baseSequence: 0 }
     expect(bench.append(['a'], producer, 0).kind).toBe('appended')
     expect(bench.append(['a'], producer, 0)).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
   })
 
   test('a log with an epoch above the leader epoch stays offline and intact until the leader epoch catches up', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     bench.leaderEpoch = 7
     bench.reopen()
     bench.append(['a'])
@@ -68,7 +68,7 @@ describe('appending to a partition', () => {
   })
 
   test('records appended after a restart carry the new leader epoch', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     bench.append(['a'])
     bench.settle()
     bench.reopen()
@@ -79,15 +79,15 @@ describe('appending to a partition', () => {
   })
 })
 
-const restarts: [string, (bench: PartitionBench) => void][] = [
+const restarts: [string, (bench: PartitionRig) => void][] = [
   ['a clean stop', (bench) => bench.reopen()],
   ['a kill', (bench) => bench.crash()],
-  ['a power loss', (bench) => bench.crash(allLost)],
+  ['a power loss', (bench) => bench.crash(loseAllUnsynced)],
 ]
 
 describe.each(restarts)('deduplication state after %s', (_, restart) => {
   test('detects duplicates, sequence gaps and fenced epochs of an idempotent producer', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     const sent = (baseSequence: number, epoch = 0): unknown =>
       bench.append(['v'], { producerId: 9, producerEpoch: epoch, baseSequence })
     expect(sent(1)).toEqual({ kind: 'producer-unknown' })
@@ -105,14 +105,14 @@ describe.each(restarts)('deduplication state after %s', (_, restart) => {
   })
 
   test('detects retries and conflicts of an idempotency key until the key expires', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     const appendedAt = bench.nowMs
-    bench.append(['a', 'b'], { idempotency: keyEntry(1, 0, 7n) })
+    bench.append(['a', 'b'], { idempotency: createIdempotencyEntry(1, 0, 7n) })
     bench.append(['other'])
-    bench.append(['c'], { idempotency: keyEntry(1, 2, 8n) })
+    bench.append(['c'], { idempotency: createIdempotencyEntry(1, 2, 8n) })
     bench.settle()
     restart(bench)
-    expect(bench.partition.keyHeld(keyEntry(1, 0, 0n).keyHash)).toEqual({
+    expect(bench.partition.lookupIdempotencyKey(createIdempotencyEntry(1, 0, 0n).keyHash)).toEqual({
       partitionCount: 1,
       nextOrdinal: 3,
       ranges: [
@@ -120,24 +120,24 @@ describe.each(restarts)('deduplication state after %s', (_, restart) => {
         { firstOrdinal: 2, count: 1, baseOffset: 3, lastOffset: 3, appendedAt, digest: 8n },
       ],
     })
-    const repeat = bench.append(['a', 'b'], { idempotency: keyEntry(1, 0, 7n) })
+    const repeat = bench.append(['a', 'b'], { idempotency: createIdempotencyEntry(1, 0, 7n) })
     expect(repeat).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
-    const other = bench.append(['x'], { idempotency: keyEntry(1, 0, 9n) })
+    const other = bench.append(['x'], { idempotency: createIdempotencyEntry(1, 0, 9n) })
     expect(other).toEqual({ kind: 'key-conflict', nextOrdinal: 3 })
-    const rest = bench.append(['d'], { idempotency: keyEntry(1, 3, 9n) })
+    const rest = bench.append(['d'], { idempotency: createIdempotencyEntry(1, 3, 9n) })
     expect(rest).toMatchObject({ kind: 'appended', baseOffset: 4 })
     bench.clock.pass(25 * HOUR_MS)
-    expect(bench.append(['later'], { idempotency: keyEntry(2, 0, 1n) }).kind).toBe('appended')
-    expect(bench.partition.keyHeld(keyEntry(1, 0, 0n).keyHash)).toBeNull()
+    expect(bench.append(['later'], { idempotency: createIdempotencyEntry(2, 0, 1n) }).kind).toBe('appended')
+    expect(bench.partition.lookupIdempotencyKey(createIdempotencyEntry(1, 0, 0n).keyHash)).toBeNull()
   })
 })
 
 describe('a partition on a full disk', () => {
   test('fails unwritten appends with disk-full, accepts their retries and keeps committed records', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     const { partition } = bench
     const first = { producerId: 9, producerEpoch: 0, baseSequence: 0 }
-    const second = { ...first, baseSequence: 1, idempotency: keyEntry(3, 0, 1n) }
+    const second = { ...first, baseSequence: 1, idempotency: createIdempotencyEntry(3, 0, 1n) }
     bench.append(['a'], first)
     bench.settle()
     bench.fill()
@@ -153,7 +153,7 @@ describe('a partition on a full disk', () => {
     bench.settle()
     expect(bench.append(['b'], second)).toMatchObject({ kind: 'appended', baseOffset: 1 })
     bench.settle()
-    expect(partition.keyHeld(second.idempotency.keyHash)).toMatchObject({ ranges: [{ baseOffset: 1 }] })
+    expect(partition.lookupIdempotencyKey(second.idempotency.keyHash)).toMatchObject({ ranges: [{ baseOffset: 1 }] })
     expect(bench.append(['a'], first)).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
     bench.reopen()
     expect(bench.append(['b'], second)).toMatchObject({ kind: 'duplicate', baseOffset: 1 })
@@ -161,7 +161,7 @@ describe('a partition on a full disk', () => {
   })
 
   test('rejects appends with loading while producer state is reloaded after a failed write', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     bench.append(['a'])
     bench.settle()
     bench.fill()
@@ -169,7 +169,7 @@ describe('a partition on a full disk', () => {
     const duringLoad = Promise.resolve(bench.partition.whenCommitted(1)).then((fate) => [
       fate,
       bench.append(['c']),
-      bench.partition.keyHeld(new Uint8Array(16)),
+      bench.partition.lookupIdempotencyKey(new Uint8Array(16)),
     ])
     expect(bench.run(duringLoad)).toEqual(['disk-full', { kind: 'loading' }, null])
     bench.makeRoom()
@@ -180,7 +180,7 @@ describe('a partition on a full disk', () => {
   })
 
   test('skips the producer snapshot on a full disk and rebuilds the state from the log', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     bench.append(['a'], { producerId: 9, producerEpoch: 0, baseSequence: 0 })
     bench.settle()
     bench.fill()
@@ -192,7 +192,7 @@ describe('a partition on a full disk', () => {
 
 describe('producer snapshots', () => {
   test('a clean stop writes a producer snapshot, so that the next start reads no log segment', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     bench.append(['a'], { producerId: 9, producerEpoch: 0, baseSequence: 0 })
     bench.settle()
     bench.reopen()
@@ -211,7 +211,7 @@ describe('producer snapshots', () => {
   })
 
   test('writes a producer snapshot at each segment roll and keeps the newest two', () => {
-    const bench = new PartitionBench({ segmentBytes: 2_000 }).open()
+    const bench = new PartitionRig({ segmentBytes: 2_000 }).open()
     for (let i = 0; i < 60; i++) {
       bench.append(['x'.repeat(100)], { producerId: 9, producerEpoch: 0, baseSequence: i })
       bench.settle()
@@ -225,7 +225,7 @@ describe('producer snapshots', () => {
   })
 
   test('falls back to an older snapshot or the log if a producer snapshot is corrupt', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     const sent = (baseSequence: number): unknown =>
       bench.append(['x'], { producerId: 9, producerEpoch: 0, baseSequence })
     for (let i = 0; i < 3; i++) {
@@ -234,12 +234,12 @@ describe('producer snapshots', () => {
       bench.reopen()
     }
     const [older, newest] = bench.snapshots()
-    bench.disk.flip(`${FOLDER}/${newest}`, 70, 2)
+    bench.disk.flip(`${PARTITION_DIRECTORY}/${newest}`, 70, 2)
     bench.crash()
     expect(bench.complaints).toEqual(['producer-snapshot-unreadable'])
     expect(bench.snapshots()).toEqual([older])
     expect(sent(1)).toMatchObject({ kind: 'duplicate', baseOffset: 1 })
-    bench.disk.flip(`${FOLDER}/${older}`, 3, 7)
+    bench.disk.flip(`${PARTITION_DIRECTORY}/${older}`, 3, 7)
     bench.crash()
     expect(bench.complaints).toHaveLength(2)
     expect(bench.snapshots()).toEqual([])
@@ -247,7 +247,7 @@ describe('producer snapshots', () => {
   })
 
   test('discards a producer snapshot that belongs to a divergent log', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     bench.append(['a'])
     bench.settle()
     const early = bench.disk.kill()
@@ -257,7 +257,7 @@ describe('producer snapshots', () => {
     bench.append(['b'], { producerId: 9, producerEpoch: 0, baseSequence: 0 })
     bench.settle()
     bench.run(bench.partition.close())
-    const path = `${FOLDER}/${bench.snapshots().at(-1)}`
+    const path = `${PARTITION_DIRECTORY}/${bench.snapshots().at(-1)}`
     const stale = bench.disk.contentOf(path)
 
     bench.disk = early
@@ -273,10 +273,10 @@ describe('producer snapshots', () => {
 })
 
 describe('trim and retention', () => {
-  const owed = { producerId: 9, producerEpoch: 0, baseSequence: 0, idempotency: keyEntry(1, 0, 7n) }
+  const owed = { producerId: 9, producerEpoch: 0, baseSequence: 0, idempotency: createIdempotencyEntry(1, 0, 7n) }
 
   test('deduplication state survives a trim of its records', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     bench.append(['a', 'b', 'c'], owed)
     bench.append(['d'])
     bench.settle()
@@ -285,75 +285,75 @@ describe('trim and retention', () => {
     expect(bench.values()).toEqual(['c', 'd'])
     expect(bench.partition.read(0, 100)).toEqual({ kind: 'below-start', startOffset: 2 })
     bench.run(bench.partition.trim(4))
-    bench.crash(allLost)
+    bench.crash(loseAllUnsynced)
     expect(bench.partition.startOffset).toBe(4)
     expect(bench.append(['a', 'b', 'c'], owed)).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
-    expect(bench.partition.keyHeld(owed.idempotency.keyHash)).toMatchObject({ nextOrdinal: 3 })
+    expect(bench.partition.lookupIdempotencyKey(owed.idempotency.keyHash)).toMatchObject({ nextOrdinal: 3 })
   })
 
   test.each(['damaged', 'lost'])(
     'deduplication state survives a trim if the snapshot is %s and restored from its copy',
     (how) => {
-      const bench = new PartitionBench().open()
+      const bench = new PartitionRig().open()
       bench.append(['a', 'b', 'c'], owed)
       bench.settle()
       bench.run(bench.partition.trim(1))
-      const path = `${FOLDER}/${bench.snapshots().at(-1)}`
+      const path = `${PARTITION_DIRECTORY}/${bench.snapshots().at(-1)}`
       if (how === 'damaged') bench.disk.flip(path, 70, 2)
       else bench.disk.lose(path)
-      bench.crash(allLost)
+      bench.crash(loseAllUnsynced)
       bench.run(bench.partition.trim(3))
       bench.disk.lose(path)
-      bench.crash(allLost)
+      bench.crash(loseAllUnsynced)
       expect(bench.partition.startOffset).toBe(3)
       expect(bench.append(['a', 'b', 'c'], owed)).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
     },
   )
 
   test('deduplication state survives if the snapshot becomes corrupt between two trims', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     bench.append(['a', 'b', 'c'], owed)
     bench.append(['d', 'e'])
     bench.settle()
     bench.run(bench.partition.trim(3))
-    bench.crash(allLost)
-    bench.disk.flip(`${FOLDER}/${bench.snapshots().at(-1)}`, 70, 2)
+    bench.crash(loseAllUnsynced)
+    bench.disk.flip(`${PARTITION_DIRECTORY}/${bench.snapshots().at(-1)}`, 70, 2)
     bench.run(bench.partition.trim(4))
-    bench.crash(allLost)
+    bench.crash(loseAllUnsynced)
     expect(bench.append(['a', 'b', 'c'], owed)).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
   })
 
   test('deduplication state survives a trim and a power loss with flush set to os', () => {
-    const bench = new PartitionBench({ flush: 'os' }).open()
+    const bench = new PartitionRig({ flush: 'os' }).open()
     bench.append(['a', 'b', 'c'], owed)
     bench.settle()
     bench.reopen()
     bench.append(['d', 'e'])
     bench.settle()
     bench.run(bench.partition.trim(3))
-    bench.crash(allLost)
+    bench.crash(loseAllUnsynced)
     expect(bench.append(['a', 'b', 'c'], owed)).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
   })
 
   test('deduplication state survives a power loss while the only intact snapshot is being copied', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     bench.append(['a', 'b', 'c'], owed)
     bench.append(['d', 'e'])
     bench.settle()
     bench.run(bench.partition.trim(3))
-    bench.disk.flip(`${FOLDER}/${bench.snapshots().at(-1)}`, 70, 2)
-    bench.crash(allLost)
+    bench.disk.flip(`${PARTITION_DIRECTORY}/${bench.snapshots().at(-1)}`, 70, 2)
+    bench.crash(loseAllUnsynced)
     bench.disk.onCall = ({ kind, path }) => {
       if (kind === 'write' && path.endsWith('.copy')) bench.disk.die()
     }
     expect(() => bench.run(bench.partition.trim(4))).toThrow()
     let names = 0
-    bench.crash({ ...allLost, name: () => (names++ === 0 ? 'lost' : 'kept') })
+    bench.crash({ ...loseAllUnsynced, name: () => (names++ === 0 ? 'lost' : 'kept') })
     expect(bench.append(['a', 'b', 'c'], owed)).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
   })
 
   test('rejects a trim while the producer state cannot be loaded', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     bench.append(['a', 'b', 'c'], owed)
     bench.settle()
     bench.fill()
@@ -367,18 +367,18 @@ describe('trim and retention', () => {
     bench.disk.onCall = null
     bench.run(bench.partition.maintain())
     expect(bench.run(bench.partition.trim(3))).toBe('trimmed')
-    bench.crash(allLost)
+    bench.crash(loseAllUnsynced)
     expect(bench.append(['a', 'b', 'c'], owed)).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
   })
 
   test('deduplication state outlives records deleted by retention, until idempotencyMs has passed', () => {
-    const bench = new PartitionBench({ retentionMs: HOUR_MS, segmentMs: HOUR_MS }).open()
+    const bench = new PartitionRig({ retentionMs: HOUR_MS, segmentMs: HOUR_MS }).open()
     bench.append(['a', 'b', 'c'], owed)
     bench.settle()
     bench.clock.pass(3 * HOUR_MS)
     bench.run(bench.partition.maintain())
     expect(bench.partition.startOffset).toBe(3)
-    bench.crash(allLost)
+    bench.crash(loseAllUnsynced)
     expect(bench.append(['a', 'b', 'c'], owed)).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
     bench.clock.pass(25 * HOUR_MS)
     bench.run(bench.partition.maintain())
@@ -386,7 +386,7 @@ describe('trim and retention', () => {
   })
 
   test('rebuilds producer state without a snapshot if the log start offset is inside a batch', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     bench.append(['a', 'b', 'c'], owed)
     bench.settle()
     bench.run(bench.partition.trim(1))
@@ -398,12 +398,12 @@ describe('trim and retention', () => {
 })
 
 test('a corrupt batch is reported by the read and blocks further appends', () => {
-  const bench = new PartitionBench().open()
+  const bench = new PartitionRig().open()
   bench.append(['x'.repeat(300)])
   bench.append(['y'.repeat(300)])
   bench.settle()
   bench.reopen()
-  bench.disk.flip(`${FOLDER}/00000000000000000000.log`, 200, 1)
+  bench.disk.flip(`${PARTITION_DIRECTORY}/00000000000000000000.log`, 200, 1)
   const read = bench.run(Promise.resolve(bench.partition.read(0, 1_000)))
   expect(read).toMatchObject({ kind: 'damaged', offset: 0 })
   expect(bench.append(['z'])).toMatchObject({ kind: 'damaged', offset: 0 })

@@ -1,24 +1,24 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { Producers, type ProducerVerdict } from '../../../src/core/partition/producers/producers.ts'
+import { ProducerTable, type SequenceCheckResult } from '../../../src/core/partition/producers/producers.ts'
 
 const HOUR_MS = 3_600_000
 const EXPIRY_MS = 24 * HOUR_MS
 
 /** Drives the producer state of one partition, assigns offsets as a log would, and returns each result as text. */
-class Story {
-  readonly producers: Producers
+class ProducerRig {
+  readonly producers: ProducerTable
   endOffset = 0
   nowMs = 0
 
   constructor(producersMax?: number) {
-    this.producers = new Producers(producersMax)
+    this.producers = new ProducerTable(producersMax)
   }
 
   /** Sends a batch of `count` records, which is appended if it has the expected sequence number. */
   send(producerId: number, epoch: number, baseSequence: number, count = 1): string {
     const verdict = this.producers.check(producerId, epoch, baseSequence, count, this.nowMs, EXPIRY_MS)
-    if (verdict.kind !== 'next') return told(verdict)
+    if (verdict.kind !== 'next') return formatVerdict(verdict)
     const baseOffset = this.endOffset
     this.endOffset += count
     this.producers.apply(producerId, epoch, { baseSequence, count, baseOffset, appendedAt: this.nowMs }, EXPIRY_MS)
@@ -26,7 +26,7 @@ class Story {
   }
 }
 
-function told(verdict: ProducerVerdict): string {
+function formatVerdict(verdict: SequenceCheckResult): string {
   switch (verdict.kind) {
     case 'next':
       return 'next'
@@ -43,7 +43,7 @@ function told(verdict: ProducerVerdict): string {
 
 describe('producer sequence validation', () => {
   test('accepts batches in sequence, detects a duplicate and rejects a sequence gap', () => {
-    const story = new Story()
+    const story = new ProducerRig()
     expect(story.send(7, 0, 0, 10)).toBe('at 0')
     expect(story.send(7, 0, 10, 5)).toBe('at 10')
     expect(story.send(7, 0, 0, 10)).toBe('duplicate of 0')
@@ -54,7 +54,7 @@ describe('producer sequence validation', () => {
   })
 
   test('detects duplicates of the last five batches and rejects an older one as out of sequence', () => {
-    const story = new Story()
+    const story = new ProducerRig()
     for (let i = 0; i < 6; i++) story.send(7, 0, i)
     expect(story.send(7, 0, 1)).toBe('duplicate of 1')
     expect(story.send(7, 0, 5)).toBe('duplicate of 5')
@@ -62,7 +62,7 @@ describe('producer sequence validation', () => {
   })
 
   test('a new producer epoch must start at sequence 0 and fences the old epoch', () => {
-    const story = new Story()
+    const story = new ProducerRig()
     story.send(7, 3, 0)
     expect(story.send(7, 4, 1)).toBe('ahead, expected 0')
     expect(story.send(7, 4, 0)).toBe('at 1')
@@ -72,13 +72,13 @@ describe('producer sequence validation', () => {
   })
 
   test('an unknown producer must start at sequence 0 but may use any epoch', () => {
-    const story = new Story()
+    const story = new ProducerRig()
     expect(story.send(7, 0, 1)).toBe('unknown')
     expect(story.send(7, 9, 0)).toBe('at 0')
   })
 
   test('sequence numbers wrap around at 2^32', () => {
-    const story = new Story()
+    const story = new ProducerRig()
     const last = 2 ** 32 - 2
     story.producers.apply(7, 0, { baseSequence: last - 4, count: 4, baseOffset: 0, appendedAt: 0 }, EXPIRY_MS)
     expect(story.send(7, 0, last, 5)).toBe('at 0')
@@ -89,7 +89,7 @@ describe('producer sequence validation', () => {
   })
 
   test('a producer expires after a day without a batch', () => {
-    const story = new Story()
+    const story = new ProducerRig()
     story.send(7, 0, 0)
     story.nowMs += EXPIRY_MS
     expect(story.send(7, 0, 1)).toBe('at 1')
@@ -99,7 +99,7 @@ describe('producer sequence validation', () => {
   })
 
   test('evicts the least recently active producer when the limit is reached', () => {
-    const story = new Story(2)
+    const story = new ProducerRig(2)
     story.send(1, 0, 0)
     story.send(2, 0, 0)
     story.send(1, 0, 1)
@@ -111,7 +111,7 @@ describe('producer sequence validation', () => {
 })
 
 /** Reference model that evaluates the sequence rules against the full history of batches. */
-class Historian {
+class ReferenceProducers {
   readonly #batches: { id: number; epoch: number; base: number; count: number; offset: number }[] = []
 
   send(id: number, epoch: number, base: number, count: number, offset: number): string {
@@ -138,8 +138,8 @@ test('sequence validation matches the reference model for any series of batches'
   })
   fc.assert(
     fc.property(fc.array(sending, { maxLength: 100, size: 'max' }), (sendings) => {
-      const story = new Story()
-      const historian = new Historian()
+      const story = new ProducerRig()
+      const historian = new ReferenceProducers()
       for (const { id, epoch, base, count } of sendings) {
         const expected = historian.send(id, epoch, base, count, story.endOffset)
         expect(story.send(id, epoch, base, count)).toBe(expected)

@@ -7,26 +7,26 @@ import {
   BatchAttribute,
   type IdempotencyEntry,
   NO_SEQUENCE,
-  transactionMarker,
+  createTransactionMarker,
 } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/codec.ts'
-import { allLost } from '../../sim/disk.ts'
+import { loseAllUnsynced } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { recordsIn } from '../../support/broker-rig.ts'
-import { PartitionBench } from './partition-bench.ts'
-import { assignment, fetchOnce } from './replica-bench.ts'
+import { decodeBatchRecords } from '../../support/broker-rig.ts'
+import { PartitionRig } from './partition-bench.ts'
+import { createLeaderAssignment, fetchOnceFromLeader } from './replica-bench.ts'
 
 const SEEDS = 100
 const STEPS = 60
 const NODES = [1, 2, 3]
 
-interface Keyed {
+interface KeyedAppend {
   readonly value: string
   readonly offset: number
   readonly idempotency: IdempotencyEntry
 }
 
-class History {
+class ReplicaSimulation {
   readonly #random: SimRandom
   readonly #benches = new Map(NODES.map((nodeId) => [nodeId, this.#fresh(nodeId)]))
   readonly #cut = new Set<number>()
@@ -34,7 +34,7 @@ class History {
   readonly #heard = new Map<number, number>()
   /** The values that readers have received, by offset. */
   readonly #seen = new Map<number, string>()
-  readonly #keyed: Keyed[] = []
+  readonly #keyed: KeyedAppend[] = []
   /** Whether each transaction committed. Null means that it is still open. */
   readonly #transactions = new Map<number, boolean | null>()
   #leader = 1
@@ -80,9 +80,9 @@ class History {
       }
     }
     this.#read()
-    const said = ({ partition }: PartitionBench): unknown => [
+    const said = ({ partition }: PartitionRig): unknown => [
       [partition.startOffset, partition.lastStableOffset, partition.highWatermark, partition.endOffset],
-      partition.stateSum(),
+      partition.stateChecksum(),
     ]
     const leader = this.#bench(this.#leader)
     expect(leader.partition.lastStableOffset).toBe(leader.partition.endOffset)
@@ -93,19 +93,19 @@ class History {
     }
   }
 
-  #bench(nodeId: number): PartitionBench {
+  #bench(nodeId: number): PartitionRig {
     return this.#benches.get(nodeId)!
   }
 
-  #fresh(nodeId: number): PartitionBench {
-    return new PartitionBench({ segmentBytes: 1_000 }, { nodeId, isAlone: false }).open()
+  #fresh(nodeId: number): PartitionRig {
+    return new PartitionRig({ segmentBytes: 1_000 }, { nodeId, isAlone: false }).open()
   }
 
   // Controller actions.
 
   #assign(): void {
     const bench = this.#bench(this.#leader)
-    const given = assignment(this.#epoch, [...this.#isr], 1, ++this.#partitionEpoch)
+    const given = createLeaderAssignment(this.#epoch, [...this.#isr], 1, ++this.#partitionEpoch)
     expect(bench.run(bench.partition.becomeLeader(given))).toBe('leads')
     this.#heard.set(this.#leader, this.#epoch)
   }
@@ -130,7 +130,7 @@ class History {
     const bench = this.#bench(nodeId)
     const isOther = this.#drop(nodeId)
     bench.leaderEpoch = this.#epoch
-    bench.crash(this.#random.chance(0.5) ? allLost : null)
+    bench.crash(this.#random.chance(0.5) ? loseAllUnsynced : null)
     this.#heard.delete(nodeId)
     this.#epoch = bench.leaderEpoch
     this.#elect(isOther ? this.#leader : nodeId)
@@ -157,7 +157,7 @@ class History {
       this.#heard.set(nodeId, this.#epoch)
     }
     const leader = this.#bench(this.#leader)
-    fetchOnce(leader, follower)
+    fetchOnceFromLeader(leader, follower)
     const { partition, clock } = leader
     const bounds = { lagMsMax: Infinity, lagMessagesMax: -1 }
     const proposal = partition.inSync!.propose(partition, bounds, clock.monotonic(), (one) => !this.#cut.has(one))
@@ -189,7 +189,7 @@ class History {
   #end(producerId: number, isCommitted: boolean): void {
     this.#transactions.set(producerId, isCommitted)
     const end = { producerId, producerEpoch: 1, isCommitted, atMs: 0 }
-    this.#bench(this.#leader).partition.append(transactionMarker(hostCodec, end), {})
+    this.#bench(this.#leader).partition.append(createTransactionMarker(hostCodec, end), {})
   }
 
   #trim(): void {
@@ -207,7 +207,7 @@ class History {
       const read = bench.run(Promise.resolve(partition.read(offset, 1 << 20)))
       // A trim completed during the read.
       if (read.kind !== 'batches') return
-      for (const { offset: at, value } of recordsIn(read.bytes, offset)) {
+      for (const { offset: at, value } of decodeBatchRecords(read.bytes, offset)) {
         expect(this.#seen.get(at) ?? value).toBe(value)
         if (value.startsWith('of ')) expect(this.#transactions.get(Number(value.slice(3)))).toBe(true)
         this.#seen.set(at, value)
@@ -230,7 +230,7 @@ class History {
 test('three replicas converge after random failures, and no committed record is lost or duplicated', () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
     try {
-      const history = new History(seed)
+      const history = new ReplicaSimulation(seed)
       for (let i = 0; i < STEPS; i++) history.step()
       history.settle()
     } catch (error) {

@@ -2,13 +2,13 @@
 // after a crash.
 
 import { expect, test } from 'bun:test'
-import { PartitionBench } from './partition-bench.ts'
+import { PartitionRig } from './partition-bench.ts'
 
 const PRODUCER = { producerId: 7, producerEpoch: 0 }
 const RETENTION_MS = 60_000
 
 test('producer state survives retention and a crash while the ISR is below its minimum size', () => {
-  const bench = new PartitionBench({ retentionMs: RETENTION_MS, segmentMs: 1_000 }, { isAlone: false }).open()
+  const bench = new PartitionRig({ retentionMs: RETENTION_MS, segmentMs: 1_000 }, { isAlone: false }).open()
   const lead = (leaderEpoch: number, partitionEpoch: number, isr: readonly number[]): void => {
     const assignment = { leaderEpoch, partitionEpoch, replicas: [1, 2], isr, minInSync: 2 }
     expect(bench.run(bench.partition.becomeLeader(assignment))).toBe('leads')
@@ -16,7 +16,7 @@ test('producer state survives retention and a crash while the ISR is below its m
   lead(1, 1, [1, 2])
   bench.append(['a'], { ...PRODUCER, baseSequence: 0 })
   bench.settle()
-  bench.partition.noteFollower(2, { syncedEnd: 1, startOffset: 0 }, 1)
+  bench.partition.recordFollowerProgress(2, { syncedEnd: 1, startOffset: 0 }, 1)
   lead(1, 2, [1])
   bench.clock.pass(2_000)
   bench.append(['b'])

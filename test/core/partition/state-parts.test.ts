@@ -3,17 +3,17 @@
 
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { KeyBudget } from '../../../src/core/partition/index.ts'
+import { IdempotencyKeyBudget } from '../../../src/core/partition/index.ts'
 import {
-  captureBelow,
-  captureState,
+  captureProducerStateBelow,
+  captureProducerState,
   restoreSnapshot,
-  snapshotSum,
+  producerSnapshotChecksum,
 } from '../../../src/core/partition/producers/producer-snapshot.ts'
 import { ProducerState } from '../../../src/core/partition/producers/producer-state.ts'
-import { StateParts } from '../../../src/core/partition/producers/state-parts.ts'
+import { ProducerStateStream } from '../../../src/core/partition/producers/state-parts.ts'
 import { hostCodec } from '../../../src/edge/host/codec.ts'
-import { keyEntry } from './partition-bench.ts'
+import { createIdempotencyEntry } from './partition-bench.ts'
 
 const EXPIRY_MS = 100
 
@@ -24,7 +24,7 @@ interface Step {
   readonly afterMs: number
 }
 
-function apply(state: ProducerState, steps: readonly Step[], from: number): void {
+function applySteps(state: ProducerState, steps: readonly Step[], from: number): void {
   let appendedAt = steps.slice(0, from).reduce((sum, { afterMs }) => sum + afterMs, 0)
   for (const [offset, { producer, key, epoch, afterMs }] of steps.entries()) {
     if (offset < from) continue
@@ -33,11 +33,11 @@ function apply(state: ProducerState, steps: readonly Step[], from: number): void
     state.expire(appendedAt - EXPIRY_MS)
     const batch = { baseSequence: offset, count: 1, baseOffset: offset, appendedAt }
     if (producer > 0) state.producers.apply(producer, epoch, batch, EXPIRY_MS)
-    if (key > 0) state.keys.apply(keyEntry(key, 0, BigInt(offset)), 1, offset, appendedAt, EXPIRY_MS)
+    if (key > 0) state.keys.apply(createIdempotencyEntry(key, 0, BigInt(offset)), 1, offset, appendedAt, EXPIRY_MS)
   }
 }
 
-function sent(parts: StateParts): Uint8Array {
+function transferParts(parts: ProducerStateStream): Uint8Array {
   const chunks: Uint8Array[] = []
   for (let part = parts.at(0); part !== null; part = parts.at(part.position + part.bytes.length)) {
     // If a response is lost, requesting the same position returns the same part.
@@ -58,17 +58,19 @@ test('a replica restored from state parts at any offset reaches the same state a
   fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), fc.nat(), (steps, seed) => {
       const start = seed % (steps.length + 1)
-      const whole = new ProducerState(0, new KeyBudget())
-      apply(whole, steps, 0)
+      const whole = new ProducerState(0, new IdempotencyKeyBudget())
+      applySteps(whole, steps, 0)
       whole.nextOffset = steps.length
-      const bytes = sent(new StateParts(captureBelow(whole, start, 1), hostCodec))
-      const restoring = restoreSnapshot(bytes, new KeyBudget())
+      const bytes = transferParts(new ProducerStateStream(captureProducerStateBelow(whole, start, 1), hostCodec))
+      const restoring = restoreSnapshot(bytes, new IdempotencyKeyBudget())
       let restored = restoring.next()
       while (restored.done !== true) restored = restoring.next()
       const begun = restored.value
       expect(begun.nextOffset).toBe(start)
-      apply(begun, steps, start)
-      expect(snapshotSum(captureState(begun, 1), hostCodec)).toBe(snapshotSum(captureState(whole, 1), hostCodec))
+      applySteps(begun, steps, start)
+      expect(producerSnapshotChecksum(captureProducerState(begun, 1), hostCodec)).toBe(
+        producerSnapshotChecksum(captureProducerState(whole, 1), hostCodec),
+      )
     }),
     { numRuns: 400 },
   )

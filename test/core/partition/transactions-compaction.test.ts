@@ -7,21 +7,21 @@ import {
   BatchAttribute,
   batchBytesOf,
   type BatchFields,
-  isControl,
+  isControlBatch,
   isTransactional,
   NO_SEQUENCE,
-  transactionMarker,
+  createTransactionMarker,
 } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/codec.ts'
-import { allLost } from '../../sim/disk.ts'
-import { keyedBatch } from '../log/keyed-twin.ts'
-import { PartitionBench } from './partition-bench.ts'
-import { catchUp } from './replica-bench.ts'
+import { loseAllUnsynced } from '../../sim/disk.ts'
+import { buildKeyedBatch } from '../log/keyed-twin.ts'
+import { PartitionRig } from './partition-bench.ts'
+import { catchUpFollower } from './replica-bench.ts'
 
 const HOUR_MS = 3_600_000
 const CONFIG = { cleanup: 'compact', deleteRetentionMs: HOUR_MS, segmentBytes: 900, idempotencyMs: HOUR_MS } as const
 
-interface Written {
+interface WrittenRecord {
   readonly key: string
   readonly value: string
   /** Null if the record is not part of a transaction. */
@@ -30,15 +30,15 @@ interface Written {
   readonly isNumbered: boolean
 }
 
-class Compacted {
-  readonly bench = new PartitionBench(CONFIG).open()
-  readonly written: Written[] = []
+class CompactedLogRig {
+  readonly bench = new PartitionRig(CONFIG).open()
+  readonly written: WrittenRecord[] = []
   readonly outcomes = new Map<string, boolean>()
 
   write(key: string, producerId: number | null = null, producerEpoch = 0, isNumbered = false): void {
     const value = `${this.written.length} ${'x'.repeat(20)}`
     const fields = this.#fieldsOf(producerId, producerEpoch, isNumbered)
-    const batch = keyedBatch({ records: [{ key, value }] }, this.bench.nowMs, fields)
+    const batch = buildKeyedBatch({ records: [{ key, value }] }, this.bench.nowMs, fields)
     const { kind } = this.bench.partition.append(batch, {})
     // The producer was idle for so long that its sequence state expired.
     if (isNumbered && kind === 'producer-unknown') return
@@ -48,21 +48,26 @@ class Compacted {
 
   #fieldsOf(producerId: number | null, producerEpoch: number, isNumbered: boolean): BatchFields {
     if (producerId === null) return {}
-    const isBefore = (one: Written): boolean =>
+    const isBefore = (one: WrittenRecord): boolean =>
       one.isNumbered && one.producerId === producerId && one.producerEpoch === producerEpoch
     const baseSequence = isNumbered ? this.written.filter(isBefore).length : NO_SEQUENCE
     return { attributes: BatchAttribute.transactional, producerId, producerEpoch, baseSequence }
   }
 
   end(isCommitted: boolean, producerId: number, producerEpoch = 0): void {
-    const marker = transactionMarker(hostCodec, { producerId, producerEpoch, isCommitted, atMs: this.bench.nowMs })
+    const marker = createTransactionMarker(hostCodec, {
+      producerId,
+      producerEpoch,
+      isCommitted,
+      atMs: this.bench.nowMs,
+    })
     expect(this.bench.partition.append(marker, {}).kind).toBe('appended')
     this.outcomes.set(`${producerId} ${producerEpoch}`, isCommitted)
   }
 
   /** The committed records before the first record of an open transaction. */
-  get committed(): Written[] {
-    const outcomeOf = ({ producerId, producerEpoch }: Written): boolean | undefined =>
+  get committed(): WrittenRecord[] {
+    const outcomeOf = ({ producerId, producerEpoch }: WrittenRecord): boolean | undefined =>
       producerId === null ? true : this.outcomes.get(`${producerId} ${producerEpoch}`)
     const open = this.written.findIndex((one) => outcomeOf(one) === undefined)
     return this.written.slice(0, open < 0 ? this.written.length : open).filter((one) => outcomeOf(one) === true)
@@ -85,13 +90,13 @@ class Compacted {
   }
 }
 
-function batches(bench: PartitionBench): { isMarker: boolean; isOfTransaction: boolean }[] {
+function classifyBatches(bench: PartitionRig): { isMarker: boolean; isOfTransaction: boolean }[] {
   const { partition } = bench
-  const found: ReturnType<typeof batches> = []
+  const found: ReturnType<typeof classifyBatches> = []
   bench.run(
     partition.scan(partition.startOffset, partition.endOffset, (bytes, at) => {
       expect(batchBytesOf(bytes, at)).toBeGreaterThan(0)
-      found.push({ isMarker: isControl(bytes, at), isOfTransaction: isTransactional(bytes, at) })
+      found.push({ isMarker: isControlBatch(bytes, at), isOfTransaction: isTransactional(bytes, at) })
     }),
   )
   return found
@@ -99,7 +104,7 @@ function batches(bench: PartitionBench): { isMarker: boolean; isOfTransaction: b
 
 describe('compaction of transactional records', () => {
   test('compaction keeps a committed record that is followed by an aborted record with the same key', () => {
-    const log = new Compacted()
+    const log = new CompactedLogRig()
     log.write('k', 7)
     log.end(true, 7)
     log.write('k', 8, 0, true)
@@ -108,11 +113,13 @@ describe('compaction of transactional records', () => {
     log.compact()
     log.check()
     expect(log.bench.values()[0]).toBe(log.written[0].value)
-    expect(batches(log.bench).filter(({ isMarker, isOfTransaction }) => isOfTransaction && !isMarker)).toEqual([])
+    expect(classifyBatches(log.bench).filter(({ isMarker, isOfTransaction }) => isOfTransaction && !isMarker)).toEqual(
+      [],
+    )
   })
 
   test('compaction stops at the first open transaction', () => {
-    const log = new Compacted()
+    const log = new CompactedLogRig()
     for (let i = 0; i < 20; i++) log.write('k')
     log.write('k', 7)
     for (let i = 0; i < 20; i++) log.write('k')
@@ -127,7 +134,7 @@ describe('compaction of transactional records', () => {
   })
 
   test('compaction removes expired transaction markers, and the state can still be rebuilt from the log', () => {
-    const log = new Compacted()
+    const log = new CompactedLogRig()
     for (let epoch = 0; epoch < 10; epoch++) {
       log.write('k', 7, epoch)
       log.end(epoch % 2 === 0, 7, epoch)
@@ -136,20 +143,20 @@ describe('compaction of transactional records', () => {
       for (let i = 0; i < 20; i++) log.write('k')
       log.compact()
       log.check()
-      const markers = batches(log.bench).filter(({ isMarker }) => isMarker).length
+      const markers = classifyBatches(log.bench).filter(({ isMarker }) => isMarker).length
       expect(markers).toBe(round < 2 ? 10 : 0)
       log.bench.run(log.bench.partition.maintain())
       log.bench.clock.pass(0.7 * HOUR_MS)
     }
-    const live = log.bench.partition.stateSum()
+    const live = log.bench.partition.stateChecksum()
     log.bench.loseSnapshots()
-    log.bench.crash(allLost)
-    expect(log.bench.partition.stateSum()).toBe(live)
+    log.bench.crash(loseAllUnsynced)
+    expect(log.bench.partition.stateChecksum()).toBe(live)
     log.check()
   })
 
   test('compaction keeps the marker of a transaction that is open in the newest snapshot', () => {
-    const log = new Compacted()
+    const log = new CompactedLogRig()
     const { bench } = log
     // A snapshot this large delays the next one for a long time.
     for (let producer = 100; producer < 250; producer++) log.write('k', producer, 0, true)
@@ -164,14 +171,14 @@ describe('compaction of transactional records', () => {
       bench.run(bench.partition.maintain())
       bench.clock.pass(0.7 * HOUR_MS)
     }
-    expect(batches(bench).filter(({ isMarker }) => isMarker)).toHaveLength(1)
+    expect(classifyBatches(bench).filter(({ isMarker }) => isMarker)).toHaveLength(1)
     bench.crash()
     expect(bench.partition.lastStableOffset).toBe(bench.partition.endOffset)
     log.check()
   })
 })
 
-const step = fc.oneof(
+const stepArbitrary = fc.oneof(
   {
     weight: 12,
     arbitrary: fc.record({
@@ -194,10 +201,10 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('restart' as const), isForgetful: fc.boolean() }) },
 )
 
-type Step = typeof step extends fc.Arbitrary<infer One> ? One : never
+type Step = typeof stepArbitrary extends fc.Arbitrary<infer One> ? One : never
 
-function play(steps: readonly Step[]): void {
-  const log = new Compacted()
+function runSteps(steps: readonly Step[]): void {
+  const log = new CompactedLogRig()
   const { bench } = log
   const epochs = [0, 0, 0]
   for (const s of steps) {
@@ -212,11 +219,11 @@ function play(steps: readonly Step[]): void {
       bench.settle()
       // A leader also expires state by its clock, so run that expiry before comparing.
       bench.run(bench.partition.maintain())
-      const sum = bench.partition.stateSum()
+      const sum = bench.partition.stateChecksum()
       if (s.isForgetful) bench.loseSnapshots()
-      bench.crash(allLost)
+      bench.crash(loseAllUnsynced)
       bench.run(bench.partition.maintain())
-      expect(bench.partition.stateSum()).toBe(sum)
+      expect(bench.partition.stateChecksum()).toBe(sum)
     }
     bench.settle()
     log.check()
@@ -225,15 +232,15 @@ function play(steps: readonly Step[]): void {
   log.write('a')
   bench.settle()
   log.compact()
-  const follower = new PartitionBench(CONFIG, { nodeId: 2, isAlone: false }).open()
+  const follower = new PartitionRig(CONFIG, { nodeId: 2, isAlone: false }).open()
   follower.partition.becomeFollower(bench.partition.leaderEpoch)
-  catchUp(bench, follower)
+  catchUpFollower(bench, follower)
   log.check(follower)
-  expect(follower.partition.stateSum()).toBe(bench.partition.stateSum())
+  expect(follower.partition.stateChecksum()).toBe(bench.partition.stateChecksum())
 }
 
 test('readers see the latest committed value of each key after any writes, compactions and restarts', () => {
-  fc.assert(fc.property(fc.array(step, { maxLength: 120, size: 'max' }), play), { numRuns: 40 })
+  fc.assert(fc.property(fc.array(stepArbitrary, { maxLength: 120, size: 'max' }), runSteps), { numRuns: 40 })
 })
 
 test('a new replica of a compacted log has the same state as the leader for a long-idle producer', () => {
@@ -246,5 +253,5 @@ test('a new replica of a compacted log has the same state as the leader for a lo
   const end = (producer: number): Step => ({ kind: 'end', producer, isCommitted: false })
   const pass: Step = { kind: 'pass', hours: 0.3 }
   const plain = write(null)
-  play([write(1), pass, pass, write(1), pass, pass, end(1), end(0), plain, plain, plain, end(0), plain])
+  runSteps([write(1), pass, pass, write(1), pass, pass, end(1), end(0), plain, plain, plain, end(0), plain])
 })

@@ -4,14 +4,14 @@
 
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { BatchAttribute, NO_SEQUENCE, transactionMarker } from '../../../src/core/record/index.ts'
+import { BatchAttribute, NO_SEQUENCE, createTransactionMarker } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/codec.ts'
-import { allKept, allLost, randomOutcome } from '../../sim/disk.ts'
+import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import type { PartitionBench } from './partition-bench.ts'
-import { assignment, catchUp, lead, replicas } from './replica-bench.ts'
+import type { PartitionRig } from './partition-bench.ts'
+import { createLeaderAssignment, catchUpFollower, assignLeadership, openThreeReplicas } from './replica-bench.ts'
 
-interface Entry {
+interface ReferenceEntry {
   readonly offset: number
   readonly transaction: string | null
   /** Null for a transaction marker. */
@@ -19,8 +19,8 @@ interface Entry {
   readonly isCommitted: boolean
 }
 
-class Twin {
-  log: Entry[] = []
+class ReferenceLog {
+  log: ReferenceEntry[] = []
 
   get end(): number {
     return (this.log.at(-1)?.offset ?? -1) + 1
@@ -44,7 +44,7 @@ class Twin {
 
 const replica = fc.nat({ max: 2 })
 const producer = fc.nat({ max: 3 })
-const step = fc.oneof(
+const stepArbitrary = fc.oneof(
   { weight: 4, arbitrary: fc.record({ kind: fc.constant('append' as const), producer: fc.option(producer) }) },
   { weight: 3, arbitrary: fc.record({ kind: fc.constant('end' as const), producer, isCommitted: fc.boolean() }) },
   { weight: 3, arbitrary: fc.record({ kind: fc.constant('copy' as const), replica }) },
@@ -64,39 +64,40 @@ const step = fc.oneof(
 )
 
 /** Syncs and restarts a replica, so that none of its records is lost. */
-function restart(bench: PartitionBench, how: string, seed: number): void {
+function restart(bench: PartitionRig, how: string, seed: number): void {
   bench.settle()
   if (how === 'stop') bench.reopen()
   else if (how === 'kill') bench.crash()
-  else if (how === 'kept') bench.crash(allKept)
-  else if (how === 'torn') bench.crash(randomOutcome(new SimRandom(seed, 'power')))
+  else if (how === 'kept') bench.crash(keepAllUnsynced)
+  else if (how === 'torn') bench.crash(randomPowerLossPolicy(new SimRandom(seed, 'power')))
   else {
     bench.loseSnapshots()
-    bench.crash(allLost)
+    bench.crash(loseAllUnsynced)
   }
 }
 
 test('readers on every replica see only committed records, in order, across failovers, trims and restarts', () => {
   fc.assert(
-    fc.property(fc.array(step, { maxLength: 70, size: 'max' }), (steps) => {
-      const all = replicas({ segmentBytes: 600, retentionBytes: 1_800 })
-      const twins = new Map(all.map((bench) => [bench, new Twin()]))
+    fc.property(fc.array(stepArbitrary, { maxLength: 70, size: 'max' }), (steps) => {
+      const all = openThreeReplicas({ segmentBytes: 600, retentionBytes: 1_800 })
+      const twins = new Map(all.map((bench) => [bench, new ReferenceLog()]))
       const epochs = [0, 0, 0, 0]
       let leaderEpoch = 1
       let leader = all[0]
       let isTrimmed = false
-      const assigned = (): ReturnType<typeof assignment> => assignment(leaderEpoch, [1, 2, 3], 1)
+      const assigned = (): ReturnType<typeof createLeaderAssignment> =>
+        createLeaderAssignment(leaderEpoch, [1, 2, 3], 1)
       /** Makes `bench` the leader in a new epoch and the other replicas its followers. */
-      const elect = (bench: PartitionBench): void => {
+      const elect = (bench: PartitionRig): void => {
         leaderEpoch++
         leader = bench
-        lead(leader, assigned())
+        assignLeadership(leader, assigned())
         for (const one of all) if (one !== leader) one.partition.becomeFollower(leaderEpoch)
       }
-      const copy = (bench: PartitionBench): void => {
+      const copy = (bench: PartitionRig): void => {
         leader.settle()
         if (bench === leader) return
-        catchUp(leader, bench)
+        catchUpFollower(leader, bench)
         twins.get(bench)!.log = [...twins.get(leader)!.log]
       }
       const copyAll = (): void => {
@@ -151,7 +152,7 @@ test('readers on every replica see only committed records, in order, across fail
           const producerEpoch = epochs[s.producer]++
           const end = { producerId: s.producer, producerEpoch, isCommitted: s.isCommitted }
           const offset = partition.endOffset
-          const marker = (): Uint8Array => transactionMarker(hostCodec, { ...end, atMs: leader.nowMs })
+          const marker = (): Uint8Array => createTransactionMarker(hostCodec, { ...end, atMs: leader.nowMs })
           expect(partition.append(marker(), {})).toMatchObject({ kind: 'appended', baseOffset: offset })
           expect(partition.append(marker(), {})).toMatchObject({ kind: 'duplicate', baseOffset: offset })
           const transaction = `${s.producer} ${producerEpoch}`
@@ -160,7 +161,7 @@ test('readers on every replica see only committed records, in order, across fail
           copy(all[s.replica])
         } else if (s.kind === 'sync') {
           copyAll()
-          const sums = all.map((bench) => bench.partition.stateSum())
+          const sums = all.map((bench) => bench.partition.stateChecksum())
           expect(sums).toEqual([sums[0], sums[0], sums[0]])
         } else if (s.kind === 'trim') {
           // A trim first saves the producer state, which requires all appended records to be committed.

@@ -3,25 +3,34 @@
 import { describe, expect, spyOn, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
 import { Log } from '../../../src/core/log/index.ts'
-import { restoreTransactions, transactionRows } from '../../../src/core/partition/transactions/transaction-rows.ts'
-import { Transactions } from '../../../src/core/partition/transactions/transactions.ts'
+import {
+  restoreTransactions,
+  encodeTransactionRows,
+} from '../../../src/core/partition/transactions/transaction-rows.ts'
+import { PartitionTransactions } from '../../../src/core/partition/transactions/transactions.ts'
 import {
   assignLeaderHeader,
   BatchAttribute,
   type BatchFields,
   NO_SEQUENCE,
-  transactionMarker,
+  createTransactionMarker,
 } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/codec.ts'
-import { allLost } from '../../sim/disk.ts'
-import { keyEntry, PartitionBench } from './partition-bench.ts'
-import { assignment, catchUp, fetchOnce, lead, replicas } from './replica-bench.ts'
+import { loseAllUnsynced } from '../../sim/disk.ts'
+import { createIdempotencyEntry, PartitionRig } from './partition-bench.ts'
+import {
+  createLeaderAssignment,
+  catchUpFollower,
+  fetchOnceFromLeader,
+  assignLeadership,
+  openThreeReplicas,
+} from './replica-bench.ts'
 
 /**
  * Stored rows of `transaction-rows.ts`: the header, an open, a committed and an aborted transaction, and the row that
  * remembers the abort while its records may exist.
  */
-const STORED = [
+const STORED_TRANSACTION_ROWS = [
   '0900000000000000060000000000000004000000',
   '0300000000010000010000000000000005000000000000000600000000000000',
   '070000000000000002000000020000000700000000000000006ee01ca2010000',
@@ -29,27 +38,27 @@ const STORED = [
   '0800000000000000000000000300000008000000000000000000000000000000',
 ]
 
-const joined = (producerId: number, producerEpoch = 0, baseSequence = NO_SEQUENCE): BatchFields => {
+const transactionalFields = (producerId: number, producerEpoch = 0, baseSequence = NO_SEQUENCE): BatchFields => {
   return { attributes: BatchAttribute.transactional, producerId, producerEpoch, baseSequence }
 }
 
-function end(bench: PartitionBench, isCommitted: boolean, producerId: number, producerEpoch = 0) {
-  const marker = transactionMarker(hostCodec, { producerId, producerEpoch, isCommitted, atMs: bench.nowMs })
+function endTransaction(bench: PartitionRig, isCommitted: boolean, producerId: number, producerEpoch = 0) {
+  const marker = createTransactionMarker(hostCodec, { producerId, producerEpoch, isCommitted, atMs: bench.nowMs })
   return bench.partition.append(marker, {})
 }
 
 describe('reading transactional records', () => {
   test('readers see a transaction and the records after it only once its commit marker is committed', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     bench.append(['plain'])
-    bench.append(['a', 'b'], joined(7))
+    bench.append(['a', 'b'], transactionalFields(7))
     bench.append(['later'])
     bench.settle()
     const { partition } = bench
     expect([partition.highWatermark, partition.lastStableOffset]).toEqual([4, 1])
     expect(bench.values()).toEqual(['plain'])
     expect(bench.values(0, true)).toEqual(['plain', 'a', 'b', 'later'])
-    end(bench, true, 7)
+    endTransaction(bench, true, 7)
     expect(partition.lastStableOffset).toBe(1)
     bench.settle()
     expect(partition.lastStableOffset).toBe(5)
@@ -57,14 +66,14 @@ describe('reading transactional records', () => {
   })
 
   test('readers skip the records of an aborted transaction', () => {
-    const bench = new PartitionBench().open()
-    bench.append(['a'], joined(7))
-    bench.append(['b'], joined(8))
-    bench.append(['c'], joined(7))
-    end(bench, false, 7)
-    end(bench, true, 8)
-    bench.append(['next epoch'], joined(7, 1))
-    end(bench, true, 7, 1)
+    const bench = new PartitionRig().open()
+    bench.append(['a'], transactionalFields(7))
+    bench.append(['b'], transactionalFields(8))
+    bench.append(['c'], transactionalFields(7))
+    endTransaction(bench, false, 7)
+    endTransaction(bench, true, 8)
+    bench.append(['next epoch'], transactionalFields(7, 1))
+    endTransaction(bench, true, 7, 1)
     bench.settle()
     expect(bench.values()).toEqual(['b', 'next epoch'])
     expect(bench.values(0, true)).toEqual(['a', 'b', 'c', 'next epoch'])
@@ -75,13 +84,13 @@ describe('reading transactional records', () => {
   })
 
   test('offsetOfLast does not scan trailing aborted transactions', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     bench.append(['a'])
-    bench.append(['b'], joined(7))
-    end(bench, true, 7)
+    bench.append(['b'], transactionalFields(7))
+    endTransaction(bench, true, 7)
     for (let epoch = 0; epoch < 300; epoch++) {
-      bench.append(['x'.repeat(1_000)], joined(8, epoch))
-      end(bench, false, 8, epoch)
+      bench.append(['x'.repeat(1_000)], transactionalFields(8, epoch))
+      endTransaction(bench, false, 8, epoch)
     }
     bench.settle()
     const { log } = bench.partition as unknown as { log: Log }
@@ -97,10 +106,10 @@ describe('reading transactional records', () => {
   })
 
   test('reads continue while producer state is reloaded, and expose no aborted or open records', () => {
-    const bench = new PartitionBench({ segmentBytes: 300 }).open()
-    bench.append(['a'], joined(7))
-    end(bench, false, 7)
-    bench.append(['b'], joined(8))
+    const bench = new PartitionRig({ segmentBytes: 300 }).open()
+    bench.append(['a'], transactionalFields(7))
+    endTransaction(bench, false, 7)
+    bench.append(['b'], transactionalFields(8))
     bench.settle()
     bench.fill()
     bench.append(['x'.repeat(400)])
@@ -119,78 +128,92 @@ describe('reading transactional records', () => {
 
 describe('appending transactional batches', () => {
   test('rejects new batches of an ended transaction, but returns the original offset for a duplicate', () => {
-    const bench = new PartitionBench().open()
-    expect(bench.append(['a'], joined(7, 0, 0))).toMatchObject({ kind: 'appended', baseOffset: 0 })
-    expect(bench.append(['gap'], joined(7, 0, 5))).toMatchObject({ kind: 'sequence-gap', expectedSequence: 1 })
-    expect(bench.append(['unnumbered'], joined(7))).toMatchObject({ kind: 'appended', baseOffset: 1 })
-    expect(bench.append(['b'], joined(7, 0, 1))).toMatchObject({ kind: 'appended', baseOffset: 2 })
-    expect(end(bench, true, 7)).toMatchObject({ kind: 'appended', baseOffset: 3 })
-    expect(bench.append(['b'], joined(7, 0, 1))).toMatchObject({ kind: 'duplicate', baseOffset: 2 })
-    expect(bench.append(['late'], joined(7, 0, 2))).toEqual({ kind: 'transaction-ended', isCommitted: true, by: null })
-    expect(bench.append(['late'], joined(7))).toEqual({ kind: 'transaction-ended', isCommitted: true, by: null })
-    expect(bench.append(['next'], joined(7, 1, 0))).toMatchObject({ kind: 'appended', baseOffset: 4 })
-    expect(end(bench, false, 7, 1)).toMatchObject({ kind: 'appended', baseOffset: 5 })
-    expect(bench.append(['late'], joined(7))).toEqual({ kind: 'producer-fenced', currentEpoch: 1 })
+    const bench = new PartitionRig().open()
+    expect(bench.append(['a'], transactionalFields(7, 0, 0))).toMatchObject({ kind: 'appended', baseOffset: 0 })
+    expect(bench.append(['gap'], transactionalFields(7, 0, 5))).toMatchObject({
+      kind: 'sequence-gap',
+      expectedSequence: 1,
+    })
+    expect(bench.append(['unnumbered'], transactionalFields(7))).toMatchObject({ kind: 'appended', baseOffset: 1 })
+    expect(bench.append(['b'], transactionalFields(7, 0, 1))).toMatchObject({ kind: 'appended', baseOffset: 2 })
+    expect(endTransaction(bench, true, 7)).toMatchObject({ kind: 'appended', baseOffset: 3 })
+    expect(bench.append(['b'], transactionalFields(7, 0, 1))).toMatchObject({ kind: 'duplicate', baseOffset: 2 })
+    expect(bench.append(['late'], transactionalFields(7, 0, 2))).toEqual({
+      kind: 'transaction-ended',
+      isCommitted: true,
+      by: null,
+    })
+    expect(bench.append(['late'], transactionalFields(7))).toEqual({
+      kind: 'transaction-ended',
+      isCommitted: true,
+      by: null,
+    })
+    expect(bench.append(['next'], transactionalFields(7, 1, 0))).toMatchObject({ kind: 'appended', baseOffset: 4 })
+    expect(endTransaction(bench, false, 7, 1)).toMatchObject({ kind: 'appended', baseOffset: 5 })
+    expect(bench.append(['late'], transactionalFields(7))).toEqual({ kind: 'producer-fenced', currentEpoch: 1 })
   })
 
   test('treats a repeated marker as a duplicate and rejects a conflicting marker', () => {
-    const bench = new PartitionBench().open()
-    bench.append(['a'], joined(7))
-    end(bench, true, 7)
-    const sum = bench.partition.stateSum()
-    expect(end(bench, true, 7)).toMatchObject({ kind: 'duplicate', baseOffset: 1, lastOffset: 1, count: 1 })
-    expect(end(bench, false, 7)).toEqual({ kind: 'transaction-ended', isCommitted: true, by: null })
-    expect([bench.partition.endOffset, bench.partition.stateSum()]).toEqual([2, sum])
+    const bench = new PartitionRig().open()
+    bench.append(['a'], transactionalFields(7))
+    endTransaction(bench, true, 7)
+    const sum = bench.partition.stateChecksum()
+    expect(endTransaction(bench, true, 7)).toMatchObject({ kind: 'duplicate', baseOffset: 1, lastOffset: 1, count: 1 })
+    expect(endTransaction(bench, false, 7)).toEqual({ kind: 'transaction-ended', isCommitted: true, by: null })
+    expect([bench.partition.endOffset, bench.partition.stateChecksum()]).toEqual([2, sum])
   })
 
   test('a marker for a transaction with no records causes its late batches to be rejected', () => {
-    const bench = new PartitionBench().open()
-    expect(end(bench, false, 7, 3)).toMatchObject({ kind: 'appended', baseOffset: 0 })
-    expect(bench.append(['late'], joined(7, 3))).toMatchObject({ kind: 'transaction-ended', isCommitted: false })
-    expect(bench.reopen().append(['late'], joined(7, 3))).toMatchObject({ kind: 'transaction-ended' })
+    const bench = new PartitionRig().open()
+    expect(endTransaction(bench, false, 7, 3)).toMatchObject({ kind: 'appended', baseOffset: 0 })
+    expect(bench.append(['late'], transactionalFields(7, 3))).toMatchObject({
+      kind: 'transaction-ended',
+      isCommitted: false,
+    })
+    expect(bench.reopen().append(['late'], transactionalFields(7, 3))).toMatchObject({ kind: 'transaction-ended' })
   })
 
   test('deduplicates by Idempotency-Key in a transaction, and expectOffset ignores markers and aborted records', () => {
-    const bench = new PartitionBench().open()
+    const bench = new PartitionRig().open()
     bench.append(['plain'])
-    const keyed = { ...joined(7), idempotency: keyEntry(1, 0, 5n) }
+    const keyed = { ...transactionalFields(7), idempotency: createIdempotencyEntry(1, 0, 5n) }
     expect(bench.append(['a'], keyed)).toMatchObject({ kind: 'appended', baseOffset: 1 })
     expect(bench.append(['a'], keyed)).toMatchObject({ kind: 'duplicate', baseOffset: 1 })
     expect(bench.append(['b'], {}, 1)).toEqual({ kind: 'offset-mismatch', nextOffset: 2 })
-    end(bench, false, 7)
+    endTransaction(bench, false, 7)
     expect(bench.append(['b'], {}, 0)).toEqual({ kind: 'offset-mismatch', nextOffset: 3 })
     expect(bench.append(['b'], {}, 1)).toMatchObject({ kind: 'appended', baseOffset: 3 })
     expect(bench.append(['c'], {}, 3)).toEqual({ kind: 'offset-mismatch', nextOffset: 4 })
   })
 
   test('rejects new transactions at the limit instead of evicting one that may still receive batches', () => {
-    const transactions = new Transactions(2)
+    const transactions = new PartitionTransactions(2)
     const marker = (producerId: number, appendedAt: number): Uint8Array => {
-      const batch = transactionMarker(hostCodec, { producerId, producerEpoch: 0, isCommitted: true, atMs: 0 })
+      const batch = createTransactionMarker(hostCodec, { producerId, producerEpoch: 0, isCommitted: true, atMs: 0 })
       assignLeaderHeader(batch, 0, appendedAt, appendedAt, 1)
       return batch
     }
     transactions.apply(marker(1, 0), 0)
     transactions.apply(marker(2, 1), 0)
     const lateMs = limits.TRANSACTION_MS_MAX
-    expect(transactions.judgeBatch(3, 0, lateMs)).toEqual({ kind: 'too-many-transactions' })
-    expect(transactions.judgeMarker(marker(3, lateMs), 0, lateMs)).toEqual({ kind: 'too-many-transactions' })
-    expect(transactions.judgeBatch(1, 1, lateMs + 1)).toBeNull()
+    expect(transactions.validateBatch(3, 0, lateMs)).toEqual({ kind: 'too-many-transactions' })
+    expect(transactions.validateMarker(marker(3, lateMs), 0, lateMs)).toEqual({ kind: 'too-many-transactions' })
+    expect(transactions.validateBatch(1, 1, lateMs + 1)).toBeNull()
     transactions.apply(marker(3, lateMs + 1), 0)
-    expect(transactions.judgeBatch(1, 0, lateMs + 1)).toEqual({ kind: 'too-many-transactions' })
-    expect(transactions.judgeBatch(2, 0, lateMs + 1)).toMatchObject({ kind: 'transaction-ended' })
+    expect(transactions.validateBatch(1, 0, lateMs + 1)).toEqual({ kind: 'too-many-transactions' })
+    expect(transactions.validateBatch(2, 0, lateMs + 1)).toMatchObject({ kind: 'transaction-ended' })
   })
 })
 
 test('remembers an aborted transaction until all of its records are deleted', () => {
-  const transactions = new Transactions()
+  const transactions = new PartitionTransactions()
   let offset = 0
   const apply = (batch: Uint8Array): void => {
     assignLeaderHeader(batch, 0, offset++, 0, 1)
     transactions.apply(batch, 0)
   }
   const of = (producerId: number, producerEpoch: number): Uint8Array => {
-    return new PartitionBench().batch(['v'], joined(producerId, producerEpoch))
+    return new PartitionRig().batch(['v'], transactionalFields(producerId, producerEpoch))
   }
   // The epochs of one producer may end in a different order than they began.
   for (const [id, epoch] of [
@@ -206,7 +229,7 @@ test('remembers an aborted transaction until all of its records are deleted', ()
     [7, 0],
     [7, 1],
   ]) {
-    apply(transactionMarker(hostCodec, { producerId, producerEpoch, isCommitted: false, atMs: 0 }))
+    apply(createTransactionMarker(hostCodec, { producerId, producerEpoch, isCommitted: false, atMs: 0 }))
   }
   const aborted = (): boolean[] =>
     [
@@ -228,71 +251,71 @@ test('remembers an aborted transaction until all of its records are deleted', ()
 })
 
 test('trimming into an open transaction keeps its remaining records hidden', () => {
-  const bench = new PartitionBench().open()
-  bench.append(['a'], joined(7))
-  bench.append(['b'], joined(7))
+  const bench = new PartitionRig().open()
+  bench.append(['a'], transactionalFields(7))
+  bench.append(['b'], transactionalFields(7))
   bench.append(['plain'])
   bench.settle()
   expect(bench.run(bench.partition.trim(1))).toBe('trimmed')
   expect(bench.partition.lastStableOffset).toBe(1)
   expect(bench.values()).toEqual([])
   expect(bench.reopen().partition.lastStableOffset).toBe(1)
-  end(bench, false, 7)
+  endTransaction(bench, false, 7)
   bench.settle()
   expect(bench.values()).toEqual(['plain'])
 })
 
 test('old aborted records stay hidden after all snapshots are lost', () => {
-  const bench = new PartitionBench({ idempotencyMs: 1_000 }).open()
-  bench.append(['aborted'], joined(7))
-  end(bench, false, 7)
-  bench.append(['open'], joined(8))
+  const bench = new PartitionRig({ idempotencyMs: 1_000 }).open()
+  bench.append(['aborted'], transactionalFields(7))
+  endTransaction(bench, false, 7)
+  bench.append(['open'], transactionalFields(8))
   bench.settle()
   bench.clock.pass(3_600_000)
   bench.append(['later'])
   bench.settle()
   bench.run(bench.partition.close())
   bench.loseSnapshots()
-  bench.crash(allLost)
+  bench.crash(loseAllUnsynced)
   expect(bench.partition.lastStableOffset).toBe(2)
-  end(bench, true, 8)
+  endTransaction(bench, true, 8)
   bench.settle()
   expect(bench.values()).toEqual(['open', 'later'])
 })
 
 test('a replica that starts in the middle of a transaction restores it as open', () => {
-  const [a, b] = replicas()
-  lead(a, assignment(5, [1]))
-  a.append(['a'], joined(7))
-  a.append(['b'], joined(8))
-  end(a, false, 8)
-  a.append(['c'], joined(8, 1))
+  const [a, b] = openThreeReplicas()
+  assignLeadership(a, createLeaderAssignment(5, [1]))
+  a.append(['a'], transactionalFields(7))
+  a.append(['b'], transactionalFields(8))
+  endTransaction(a, false, 8)
+  a.append(['c'], transactionalFields(8, 1))
   a.settle()
   expect(a.run(a.partition.trim(2))).toBe('trimmed')
   b.partition.becomeFollower(5)
-  expect(fetchOnce(a, b)).toBe('begun anew')
-  catchUp(a, b)
-  expect([b.partition.startOffset, b.partition.stateSum()]).toEqual([2, a.partition.stateSum()])
-  lead(b, assignment(6, [2]))
+  expect(fetchOnceFromLeader(a, b)).toBe('begun anew')
+  catchUpFollower(a, b)
+  expect([b.partition.startOffset, b.partition.stateChecksum()]).toEqual([2, a.partition.stateChecksum()])
+  assignLeadership(b, createLeaderAssignment(6, [2]))
   b.settle()
   expect([b.partition.highWatermark, b.partition.lastStableOffset]).toEqual([4, 2])
-  expect(b.append(['late'], joined(8))).toMatchObject({ kind: 'transaction-ended', isCommitted: false })
-  end(b, true, 7)
+  expect(b.append(['late'], transactionalFields(8))).toMatchObject({ kind: 'transaction-ended', isCommitted: false })
+  endTransaction(b, true, 7)
   b.settle()
   expect(b.partition.lastStableOffset).toBe(3)
 })
 
 test('transaction state encodes to the fixed stored format and decodes to the same state', () => {
-  const known = new Transactions()
+  const known = new PartitionTransactions()
   known.restore(9, 6)
   known.restoreOpen({ producerId: 2 ** 40 + 3, producerEpoch: 1, firstOffset: 5, endOffset: 6 })
   known.restoreEnded({ producerId: 7, producerEpoch: 2, isCommitted: true, offset: 7, appendedAt: 1_795_780_800_000 })
   known.restoreEnded({ producerId: 8, producerEpoch: 0, isCommitted: false, offset: 8, appendedAt: 1_795_780_800_001 })
   known.restoreAborted(8, 0, 8)
-  const rows = Array.from(transactionRows(known.capture()!), (row) => row.slice())
-  expect(rows.map((row) => row.toHex())).toEqual(STORED)
+  const rows = Array.from(encodeTransactionRows(known.capture()!), (row) => row.slice())
+  expect(rows.map((row) => row.toHex())).toEqual(STORED_TRANSACTION_ROWS)
   const stored = Buffer.concat(rows)
-  const again = new Transactions()
+  const again = new PartitionTransactions()
   for (const _ of restoreTransactions(stored, 0, again));
   expect(again.capture()).toEqual(known.capture())
 })

@@ -5,21 +5,27 @@ import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { BatchBuilder } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { add, BrokerRig, type Given, produceRequest, requestKey } from '../../support/broker-rig.ts'
+import {
+  addRecordsToSession,
+  BrokerRig,
+  type TestRecordInput,
+  buildProduceRequest,
+  buildIdempotencyKey,
+} from '../../support/broker-rig.ts'
 
 const HOUR_MS = 3_600_000
 
-const sumOf = (text: string): bigint => hostCodec.xxHash64(new TextEncoder().encode(text), 0n)
+const hashText = (text: string): bigint => hostCodec.xxHash64(new TextEncoder().encode(text), 0n)
 
 /**
  * Builds the key options as the HTTP layer does for a fully buffered body: the digest is seeded with the entire body.
  */
-const keyOf = (name: string, records: readonly (Given | string)[]) => ({
-  idempotency: requestKey(name, sumOf(JSON.stringify(records))),
+const bufferedKeyOptions = (name: string, records: readonly (TestRecordInput | string)[]) => ({
+  idempotency: buildIdempotencyKey(name, hashText(JSON.stringify(records))),
 })
-const streamed = (name: string) => ({ idempotency: requestKey(name), streaming: true })
+const streamedKeyOptions = (name: string) => ({ idempotency: buildIdempotencyKey(name), streaming: true })
 
-const RECORDS: Given[] = Array.from({ length: 30 }, (_, i) =>
+const RECORDS: TestRecordInput[] = Array.from({ length: 30 }, (_, i) =>
   i % 3 === 0 ? { value: `v${i}` } : { key: `k${i % 7}`, value: `v${i}` },
 )
 
@@ -32,12 +38,12 @@ class BrokenBuilder extends BatchBuilder {
 test('a request that throws inside the broker releases its idempotency key for a retry', () => {
   const rig = new BrokerRig().start().create('t')
   const { builders } = rig.broker
-  builders.give(new BrokenBuilder(hostCodec))
-  const session = rig.open('t', keyOf('k', ['a']))
-  add(session, ['a'])
+  builders.release(new BrokenBuilder(hostCodec))
+  const session = rig.open('t', bufferedKeyOptions('k', ['a']))
+  addRecordsToSession(session, ['a'])
   expect(() => rig.run(session.finish())).toThrow('planted')
   expect(builders.take()).toBeInstanceOf(BrokenBuilder)
-  expect(rig.produce('t', ['a'], keyOf('k', ['a']))).toMatchObject({ count: 1, replayed: false })
+  expect(rig.produce('t', ['a'], bufferedKeyOptions('k', ['a']))).toMatchObject({ count: 1, replayed: false })
 })
 
 describe('a retry under the same idempotency key', () => {
@@ -45,9 +51,9 @@ describe('a retry under the same idempotency key', () => {
     'a retry returns the original result and stores no duplicates in a topic with %d partitions',
     (partitions) => {
       const rig = new BrokerRig().start().create('t', partitions)
-      const first = rig.produce('t', RECORDS, keyOf('a', RECORDS))
+      const first = rig.produce('t', RECORDS, bufferedKeyOptions('a', RECORDS))
       expect(first).toMatchObject({ count: 30, replayed: false })
-      const repeat = rig.produce('t', RECORDS, keyOf('a', RECORDS))
+      const repeat = rig.produce('t', RECORDS, bufferedKeyOptions('a', RECORDS))
       expect(repeat).toMatchObject({ count: 30, replayed: true, partitions: first.partitions })
       expect(rig.values('t')).toHaveLength(30)
     },
@@ -55,58 +61,58 @@ describe('a retry under the same idempotency key', () => {
 
   test('a retry is deduplicated after a restart and after a crash', () => {
     const rig = new BrokerRig().start().create('t', 3)
-    const first = rig.produce('t', RECORDS, keyOf('a', RECORDS))
+    const first = rig.produce('t', RECORDS, bufferedKeyOptions('a', RECORDS))
     rig.restart()
-    expect(rig.produce('t', RECORDS, keyOf('a', RECORDS)).partitions).toEqual(first.partitions)
+    expect(rig.produce('t', RECORDS, bufferedKeyOptions('a', RECORDS)).partitions).toEqual(first.partitions)
     rig.crash()
-    expect(rig.produce('t', RECORDS, keyOf('a', RECORDS)).partitions).toEqual(first.partitions)
+    expect(rig.produce('t', RECORDS, bufferedKeyOptions('a', RECORDS)).partitions).toEqual(first.partitions)
   })
 
   test('a retry returns the original partitions after partitions have been added', () => {
     const rig = new BrokerRig().start().create('t', 2)
-    const first = rig.produce('t', RECORDS, keyOf('a', RECORDS))
+    const first = rig.produce('t', RECORDS, bufferedKeyOptions('a', RECORDS))
     rig.submit({ kind: 'add-partitions', name: 't', count: 8 })
-    const repeat = rig.produce('t', RECORDS, keyOf('a', RECORDS))
+    const repeat = rig.produce('t', RECORDS, bufferedKeyOptions('a', RECORDS))
     expect(repeat).toMatchObject({ replayed: true, partitions: first.partitions })
   })
 
   test('a retry is stored as a new request after its key has expired', () => {
     const rig = new BrokerRig().start().create('t', 1, { idempotencyMs: HOUR_MS })
-    rig.produce('t', ['a'], keyOf('a', ['a']))
+    rig.produce('t', ['a'], bufferedKeyOptions('a', ['a']))
     rig.pass(2 * HOUR_MS)
-    expect(rig.produce('t', ['a'], keyOf('a', ['a']))).toMatchObject({ replayed: false, count: 1 })
+    expect(rig.produce('t', ['a'], bufferedKeyOptions('a', ['a']))).toMatchObject({ replayed: false, count: 1 })
   })
 
   test('a retry waits for the original request that is still in progress', () => {
     const rig = new BrokerRig().start().create('t')
-    const first = rig.open('t', keyOf('a', ['a']))
-    const second = rig.broker.openProduce(produceRequest('t', keyOf('a', ['a'])))
+    const first = rig.open('t', bufferedKeyOptions('a', ['a']))
+    const second = rig.broker.openProduce(buildProduceRequest('t', bufferedKeyOptions('a', ['a'])))
     let isOpen = false
     void Promise.resolve(second).then(() => (isOpen = true))
     rig.pass(100)
     expect(isOpen).toBe(false)
-    add(first, ['a'])
+    addRecordsToSession(first, ['a'])
     const outcome = rig.run(first.finish())
     const session = rig.run(Promise.resolve(second))
     if (!('finish' in session)) throw new Error(session.kind)
-    add(session, ['a'])
+    addRecordsToSession(session, ['a'])
     expect(rig.run(session.finish())).toMatchObject({ replayed: true, partitions: outcome.partitions })
   })
 
   test('a retry stores its records if the original request was abandoned', () => {
     const rig = new BrokerRig().start().create('t')
-    rig.open('t', keyOf('a', ['a'])).abandon()
-    expect(rig.produce('t', ['a'], keyOf('a', ['a']))).toMatchObject({ replayed: false, count: 1 })
+    rig.open('t', bufferedKeyOptions('a', ['a'])).abandon()
+    expect(rig.produce('t', ['a'], bufferedKeyOptions('a', ['a']))).toMatchObject({ replayed: false, count: 1 })
   })
 
   test('a retry is not acknowledged before the original records are durable', () => {
     let syncMs = 1
     const rig = new BrokerRig({ syncMs: () => syncMs }).start().create('t')
     syncMs = 300
-    const first = rig.produce('t', ['a'], { ...keyOf('a', ['a']), timeoutMs: 10 })
+    const first = rig.produce('t', ['a'], { ...bufferedKeyOptions('a', ['a']), timeoutMs: 10 })
     expect(first.refusal).toMatchObject({ kind: 'ack-timeout' })
     const from = rig.clock.monotonic()
-    expect(rig.produce('t', ['a'], keyOf('a', ['a']))).toMatchObject({ replayed: true, count: 1 })
+    expect(rig.produce('t', ['a'], bufferedKeyOptions('a', ['a']))).toMatchObject({ replayed: true, count: 1 })
     expect(rig.clock.monotonic() - from).toBeGreaterThan(100)
     rig.crash()
     expect(rig.values('t')).toEqual(['a'])
@@ -117,30 +123,30 @@ describe('a retry under the same idempotency key', () => {
     const rig = new BrokerRig({ syncMs: () => syncMs }).start().create('t')
     rig.fill()
     syncMs = 100
-    const first = rig.produce('t', ['a'], { ...keyOf('a', ['a']), timeoutMs: 10 })
+    const first = rig.produce('t', ['a'], { ...bufferedKeyOptions('a', ['a']), timeoutMs: 10 })
     expect(first.refusal?.kind).toBe('ack-timeout')
-    const repeat = rig.tryOpen('t', keyOf('a', ['a']))
+    const repeat = rig.tryOpen('t', bufferedKeyOptions('a', ['a']))
     expect(repeat).toEqual({ kind: 'loading' })
     syncMs = 1
     rig.makeRoom()
-    expect(rig.produce('t', ['a'], keyOf('a', ['a']))).toMatchObject({ replayed: false, count: 1 })
+    expect(rig.produce('t', ['a'], bufferedKeyOptions('a', ['a']))).toMatchObject({ replayed: false, count: 1 })
     expect(rig.values('t')).toEqual(['a'])
   })
 
   test('a retry returns the original result even if the disk is full', () => {
     const rig = new BrokerRig().start().create('t')
-    const first = rig.produce('t', ['a'], keyOf('a', ['a']))
+    const first = rig.produce('t', ['a'], bufferedKeyOptions('a', ['a']))
     rig.fill()
     rig.pass(1_500)
     expect(rig.broker.status.disk.isLow).toBe(true)
     expect(rig.produce('t', ['b'], {}).refusal).toMatchObject({ kind: 'disk-low' })
-    const repeat = rig.produce('t', ['a'], keyOf('a', ['a']))
+    const repeat = rig.produce('t', ['a'], bufferedKeyOptions('a', ['a']))
     expect(repeat).toMatchObject({ replayed: true, partitions: first.partitions, refusal: null })
   })
 })
 
 describe('a different body under the same idempotency key', () => {
-  const others: [string, (Given | string)[]][] = [
+  const others: [string, (TestRecordInput | string)[]][] = [
     ['changed', RECORDS.with(29, { value: 'other' })],
     ['shorter', RECORDS.slice(0, 29)],
     ['longer', [...RECORDS, { value: 'more' }]],
@@ -151,8 +157,8 @@ describe('a different body under the same idempotency key', () => {
     'rejects a different body (%s) with key-conflict and the original result, and stores none of it',
     (_, records) => {
       const rig = new BrokerRig().start().create('t', 3)
-      const first = rig.produce('t', RECORDS, keyOf('a', RECORDS))
-      const outcome = rig.produce('t', records, keyOf('a', records))
+      const first = rig.produce('t', RECORDS, bufferedKeyOptions('a', RECORDS))
+      const outcome = rig.produce('t', records, bufferedKeyOptions('a', records))
       expect(outcome.refusal).toEqual({
         kind: 'key-conflict',
         first: expect.arrayContaining(first.partitions) as never,
@@ -165,14 +171,14 @@ describe('a different body under the same idempotency key', () => {
 describe('an interrupted request under an idempotency key', () => {
   /** Sends only the first `count` records, in batches of the given sizes, and ends the request. */
   function broken(rig: BrokerRig, count: number, sizes: readonly number[]): void {
-    const session = rig.open('t', streamed('a'))
+    const session = rig.open('t', streamedKeyOptions('a'))
     let sent = 0
     for (const size of sizes) {
-      add(session, RECORDS.slice(sent, Math.min(sent + size, count)))
+      addRecordsToSession(session, RECORDS.slice(sent, Math.min(sent + size, count)))
       sent = Math.min(sent + size, count)
       session.flush()
     }
-    add(session, RECORDS.slice(sent, count))
+    addRecordsToSession(session, RECORDS.slice(sent, count))
     rig.run(session.finish())
   }
 
@@ -192,10 +198,10 @@ describe('an interrupted request under an idempotency key', () => {
           if (restart === 'clean') rig.restart()
           if (restart === 'kill') rig.crash()
           if (grown) rig.submit({ kind: 'add-partitions', name: 't', count: 7 })
-          const outcome = rig.produce('t', RECORDS, streamed('a'))
+          const outcome = rig.produce('t', RECORDS, streamedKeyOptions('a'))
           expect(outcome).toMatchObject({ count: 30, refusal: null, replayed: count === 30 })
           expect(rig.values('t').sort()).toEqual(RECORDS.map(({ value }) => value).sort())
-          const again = rig.produce('t', RECORDS, streamed('a'))
+          const again = rig.produce('t', RECORDS, streamedKeyOptions('a'))
           expect(again).toMatchObject({ replayed: true, partitions: outcome.partitions })
         },
       ),
@@ -206,7 +212,7 @@ describe('an interrupted request under an idempotency key', () => {
   test('a retry with different records fails with key-conflict', () => {
     const rig = new BrokerRig().start().create('t')
     broken(rig, 10, [4])
-    const outcome = rig.produce('t', RECORDS.with(2, { value: 'other' }), streamed('a'))
+    const outcome = rig.produce('t', RECORDS.with(2, { value: 'other' }), streamedKeyOptions('a'))
     expect(outcome.refusal).toMatchObject({ kind: 'key-conflict' })
     expect(rig.values('t')).toHaveLength(10)
   })
@@ -215,39 +221,39 @@ describe('an interrupted request under an idempotency key', () => {
 test('deduplicates a streamed request that spans several full batches, and detects a changed record', () => {
   const rig = new BrokerRig().start().create('t')
   const records = Array.from({ length: 7 }, (_, i) => `${i} ${'x'.repeat(700 * 1024)}`)
-  expect(rig.produce('t', records, streamed('a'))).toMatchObject({ count: 7, replayed: false })
-  expect(rig.produce('t', records, streamed('a'))).toMatchObject({ count: 7, replayed: true, refusal: null })
-  expect(rig.produce('t', records.with(1, 'other'), streamed('a')).refusal?.kind).toBe('key-conflict')
+  expect(rig.produce('t', records, streamedKeyOptions('a'))).toMatchObject({ count: 7, replayed: false })
+  expect(rig.produce('t', records, streamedKeyOptions('a'))).toMatchObject({ count: 7, replayed: true, refusal: null })
+  expect(rig.produce('t', records.with(1, 'other'), streamedKeyOptions('a')).refusal?.kind).toBe('key-conflict')
   expect(rig.values('t')).toHaveLength(7)
 })
 
 test('the same idempotency key is independent in two topics', () => {
   const rig = new BrokerRig().start().create('t').create('u')
-  const open = rig.open('t', keyOf('a', ['a']))
-  expect(rig.produce('u', ['b'], keyOf('a', ['b']))).toMatchObject({ replayed: false, count: 1 })
+  const open = rig.open('t', bufferedKeyOptions('a', ['a']))
+  expect(rig.produce('u', ['b'], bufferedKeyOptions('a', ['b']))).toMatchObject({ replayed: false, count: 1 })
   open.abandon()
 })
 
 test('a request that waited for its key uses partitions added in the meantime', () => {
   const rig = new BrokerRig().start().create('t', 2)
-  const first = rig.open('t', keyOf('a', RECORDS))
-  const second = rig.broker.openProduce(produceRequest('t', keyOf('a', RECORDS)))
+  const first = rig.open('t', bufferedKeyOptions('a', RECORDS))
+  const second = rig.broker.openProduce(buildProduceRequest('t', bufferedKeyOptions('a', RECORDS)))
   rig.submit({ kind: 'add-partitions', name: 't', count: 5 })
   first.abandon()
   const session = rig.run(Promise.resolve(second))
   if (!('finish' in session)) throw new Error(session.kind)
-  add(session, RECORDS)
+  addRecordsToSession(session, RECORDS)
   rig.run(session.finish())
-  expect(rig.produce('t', RECORDS, keyOf('a', RECORDS))).toMatchObject({ replayed: true, count: 30 })
+  expect(rig.produce('t', RECORDS, bufferedKeyOptions('a', RECORDS))).toMatchObject({ replayed: true, count: 30 })
   expect(rig.records('t').filter((records) => records.length > 0).length).toBeGreaterThan(2)
 })
 
 test('a request that waited for its key fails with unknown-topic if the topic was deleted', () => {
   const rig = new BrokerRig({ settings: { autoCreateTopics: false } }).start().create('t')
-  const first = rig.open('t', keyOf('a', ['a']))
-  const second = rig.broker.openProduce(produceRequest('t', keyOf('a', ['a'])))
+  const first = rig.open('t', bufferedKeyOptions('a', ['a']))
+  const second = rig.broker.openProduce(buildProduceRequest('t', bufferedKeyOptions('a', ['a'])))
   rig.submit({ kind: 'delete-topic', name: 't' })
-  add(first, ['a'])
+  addRecordsToSession(first, ['a'])
   expect(rig.run(first.finish()).refusal).toEqual({ kind: 'unknown-topic', topic: 't', recentlyDeleted: true })
   expect(rig.run(Promise.resolve(second))).toMatchObject({ kind: 'unknown-topic' })
 })

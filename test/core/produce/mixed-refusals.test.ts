@@ -3,27 +3,32 @@
 
 import { expect, test } from 'bun:test'
 import type { ProduceRefusal } from '../../../src/core/contracts/index.ts'
-import type { AppendPlace, Offered } from '../../../src/core/contracts/place.ts'
+import type { PartitionWriter, PartitionAppendResult } from '../../../src/core/contracts/place.ts'
 import { AppendQueue } from '../../../src/core/produce/append-queue.ts'
-import type { Lane } from '../../../src/core/produce/lanes.ts'
+import type { PartitionBuffer } from '../../../src/core/produce/lanes.ts'
 import type { ProduceHost, ProduceRequest } from '../../../src/core/produce/request.ts'
 import type { TopicImage } from '../../../src/core/cluster/index.ts'
-import { batchOf } from '../remote/places-rig.ts'
+import { buildValueBatch } from '../remote/places-rig.ts'
 
-const NOT_LED: ProduceRefusal = { kind: 'not-leader', topic: 't', leader: null }
-const LOST: ProduceRefusal = { kind: 'leader-lost', topic: 't', partition: 1 }
-const LATE: ProduceRefusal = { kind: 'ack-timeout', timeoutMs: 50 }
+const NOT_LEADER: ProduceRefusal = { kind: 'not-leader', topic: 't', leader: null }
+const LEADER_LOST: ProduceRefusal = { kind: 'leader-lost', topic: 't', partition: 1 }
+const ACK_TIMEOUT: ProduceRefusal = { kind: 'ack-timeout', timeoutMs: 50 }
 const TIMEOUT_MS = 50
 
 /**
  * Resolves the append for each partition with the given error, in order, and returns the error of the request. Null
  * makes that append time out.
  */
-async function refusalOf(fates: readonly (ProduceRefusal | null)[]): Promise<ProduceRefusal | null> {
-  const offers = fates.map((refusal) => ({ refusal, ...Promise.withResolvers<Offered>() }))
+async function combineRefusals(fates: readonly (ProduceRefusal | null)[]): Promise<ProduceRefusal | null> {
+  const offers = fates.map((refusal) => ({ refusal, ...Promise.withResolvers<PartitionAppendResult>() }))
   const lanes = offers.map(({ promise }, partition) => {
-    const place = { partition, isHere: false, append: () => promise, end: () => {} } as unknown as AppendPlace
-    return { place, batches: [batchOf(['a'])], firstRecords: [partition], result: null } as unknown as Lane
+    const place = { partition, isLocal: false, append: () => promise, end: () => {} } as unknown as PartitionWriter
+    return {
+      place,
+      batches: [buildValueBatch(['a'])],
+      firstRecords: [partition],
+      result: null,
+    } as unknown as PartitionBuffer
   })
   const host = { appendRefusal: () => null, expired: async () => fates.includes(null) } as unknown as ProduceHost
   const request = { acks: 'all', timeoutMs: TIMEOUT_MS, expectOffset: null } as ProduceRequest
@@ -39,10 +44,10 @@ async function refusalOf(fates: readonly (ProduceRefusal | null)[]): Promise<Pro
 }
 
 test.each([
-  ['both batches are rejected', [NOT_LED, { kind: 'closing' }], NOT_LED],
-  ['one is rejected, then the other loses its leader', [NOT_LED, LOST], LOST],
-  ['one loses its leader, then the other is rejected', [LOST, NOT_LED], LOST],
-  ['one is rejected and the other times out', [NOT_LED, null], LATE],
+  ['both batches are rejected', [NOT_LEADER, { kind: 'closing' }], NOT_LEADER],
+  ['one is rejected, then the other loses its leader', [NOT_LEADER, LEADER_LOST], LEADER_LOST],
+  ['one loses its leader, then the other is rejected', [LEADER_LOST, NOT_LEADER], LEADER_LOST],
+  ['one is rejected and the other times out', [NOT_LEADER, null], ACK_TIMEOUT],
 ] as const)('a produce to two partitions reports the most severe error: %s', async (_, fates, told) => {
-  expect(await refusalOf(fates)).toEqual(told)
+  expect(await combineRefusals(fates)).toEqual(told)
 })

@@ -6,21 +6,21 @@ import { limits } from '../../../src/core/base/index.ts'
 import { ProduceSession } from '../../../src/core/produce/index.ts'
 import { TopicRoute } from '../../../src/core/replicas/index.ts'
 import type { BatchBuilder } from '../../../src/core/record/index.ts'
-import { allLost } from '../../sim/disk.ts'
-import { builtBatch } from '../record/batch-draft.ts'
-import { addAll, plainRecord } from '../record/plain-record.ts'
-import { add, BrokerRig, produceRequest } from '../../support/broker-rig.ts'
+import { loseAllUnsynced } from '../../sim/disk.ts'
+import { buildBatchFromRecords } from '../record/batch-draft.ts'
+import { addRecordsToBuilder, createPlainRecord } from '../record/plain-record.ts'
+import { addRecordsToSession, BrokerRig, buildProduceRequest } from '../../support/broker-rig.ts'
 
 const KIB = 1024
 
-function batch(values: readonly string[], fields = {}): Uint8Array {
-  return builtBatch(
-    values.map((value, offset) => plainRecord({ offset, value, timestamp: 1_700_000_000_000 })),
+function encodeBatch(values: readonly string[], fields = {}): Uint8Array {
+  return buildBatchFromRecords(
+    values.map((value, offset) => createPlainRecord({ offset, value, timestamp: 1_700_000_000_000 })),
     fields,
   )
 }
 
-const big = (kib: number): string => 'x'.repeat(kib * KIB)
+const valueOfKib = (kib: number): string => 'x'.repeat(kib * KIB)
 
 describe('partition selection', () => {
   test('routes keyed records by key and all keyless records of a request to one partition', () => {
@@ -49,7 +49,7 @@ describe('partition selection', () => {
     const rig = new BrokerRig().start().create('t', 3)
     const { count, partitions } = rig.produce(
       't',
-      Array.from({ length: 6 }, () => big(900)),
+      Array.from({ length: 6 }, () => valueOfKib(900)),
       { streaming: true },
     )
     expect(count).toBe(6)
@@ -58,7 +58,7 @@ describe('partition selection', () => {
 
   test('preserves the order of each key in a request that spans several batches', () => {
     const rig = new BrokerRig().start().create('t', 2)
-    const records = Array.from({ length: 12 }, (_, i) => ({ key: `k${i % 4}`, value: `${i} ${big(400)}` }))
+    const records = Array.from({ length: 12 }, (_, i) => ({ key: `k${i % 4}`, value: `${i} ${valueOfKib(400)}` }))
     rig.produce('t', records)
     for (const read of rig.records('t')) {
       const numbers = read.map(({ value }) => Number.parseInt(value, 10))
@@ -106,11 +106,11 @@ describe('produce errors', () => {
   test('an oversized record in a stream keeps the records before it and drops those after it', () => {
     const rig = new BrokerRig().start().create('t', 1, { recordBytesMax: 10 })
     const session = rig.open('t', { streaming: true })
-    add(session, ['a', 'b'])
+    addRecordsToSession(session, ['a', 'b'])
     session.flush()
-    add(session, ['c', 'does not fit', 'd'])
+    addRecordsToSession(session, ['c', 'does not fit', 'd'])
     session.flush()
-    add(session, ['e'])
+    addRecordsToSession(session, ['e'])
     expect(rig.run(session.finish())).toMatchObject({ count: 3, firstUnaccepted: 3 })
     expect(rig.values('t')).toEqual(['a', 'b', 'c'])
   })
@@ -126,10 +126,10 @@ describe('produce errors', () => {
   test('offset-mismatch reports the next offset only after it is committed', () => {
     const rig = new BrokerRig().start().create('t')
     const first = rig.open('t')
-    add(first, ['a'])
+    addRecordsToSession(first, ['a'])
     void first.finish()
     const second = rig.open('t', { partition: 0, expectOffset: 0 })
-    add(second, ['b'])
+    addRecordsToSession(second, ['b'])
     expect(rig.run(second.finish()).refusal).toMatchObject({ kind: 'offset-mismatch', nextOffset: 1 })
     const route = rig.broker.routeOf('t')
     expect('replicas' in route && route.replicas[0].highWatermark).toBe(1)
@@ -144,12 +144,12 @@ describe('produce errors', () => {
   test('a closing broker rejects new requests and further batches of open streams', () => {
     const rig = new BrokerRig().start().create('t')
     const session = rig.open('t', { streaming: true, timeoutMs: 100 })
-    add(session, ['a'])
+    addRecordsToSession(session, ['a'])
     session.flush()
     rig.broker.stopTakingWork()
     expect(rig.tryOpen('t')).toEqual({ kind: 'closing' })
     rig.run(rig.broker.close())
-    add(session, ['b'])
+    addRecordsToSession(session, ['b'])
     session.flush()
     expect(rig.run(session.finish())).toMatchObject({ count: 1, firstUnaccepted: 1, refusal: { kind: 'closing' } })
     rig.disk = rig.disk.kill()
@@ -163,7 +163,7 @@ describe('produce acknowledgements', () => {
     const rig = new BrokerRig({ syncMs: () => syncMs }).start().create('t')
     syncMs = 40
     const session = rig.open('t')
-    add(session, ['a'])
+    addRecordsToSession(session, ['a'])
     const before = rig.clock.monotonic()
     rig.run(session.finish())
     expect(rig.clock.monotonic() - before).toBeGreaterThanOrEqual(40)
@@ -172,7 +172,7 @@ describe('produce acknowledgements', () => {
   test('a produce with acks=0 returns without waiting', () => {
     const rig = new BrokerRig().start().create('t')
     const session = rig.open('t', { acks: '0' })
-    add(session, ['a'])
+    addRecordsToSession(session, ['a'])
     const before = rig.clock.monotonic()
     expect(rig.run(session.finish())).toMatchObject({ refusal: null, partitions: [] })
     expect(rig.clock.monotonic()).toBe(before)
@@ -185,9 +185,9 @@ describe('produce acknowledgements', () => {
     (acks) => {
       const rig = new BrokerRig({ syncMs: () => 5 }).start().create('t')
       const session = rig.open('t', { acks })
-      add(session, ['a'])
+      addRecordsToSession(session, ['a'])
       expect(rig.run(session.finish()).refusal).toBe(null)
-      expect(rig.crash(allLost).values('t')).toEqual(acks === '0' ? [] : ['a'])
+      expect(rig.crash(loseAllUnsynced).values('t')).toEqual(acks === '0' ? [] : ['a'])
     },
   )
 
@@ -197,14 +197,14 @@ describe('produce acknowledgements', () => {
     const told: number[] = []
     const session = rig.open('t', { streaming: true, timeoutMs: 50 })
     session.onBatch = ({ firstRecord }) => told.push(firstRecord)
-    add(session, ['a', 'b'])
+    addRecordsToSession(session, ['a', 'b'])
     session.flush()
     rig.run(session.drained())
     syncMs = 500
-    add(session, ['c'])
+    addRecordsToSession(session, ['c'])
     const outcome = rig.run(session.finish())
     expect(outcome).toMatchObject({ count: 2, firstUnaccepted: 2, refusal: { kind: 'ack-timeout', timeoutMs: 50 } })
-    expect(waitersOf(rig)).toBe(0)
+    expect(countCommitWaiters(rig)).toBe(0)
     rig.pass(1_000)
     expect(told).toEqual([0])
     expect(rig.values('t')).toEqual(['a', 'b', 'c'])
@@ -215,9 +215,9 @@ describe('produce acknowledgements', () => {
     const told: [number, number][] = []
     const session = rig.open('t', { streaming: true })
     session.onBatch = ({ firstRecord, count }) => told.push([firstRecord, count])
-    add(session, ['a', 'b'])
+    addRecordsToSession(session, ['a', 'b'])
     session.flush()
-    add(session, ['c'])
+    addRecordsToSession(session, ['c'])
     session.flush()
     expect(session.backlogBytes).toBeGreaterThan(0)
     rig.run(session.drained())
@@ -234,7 +234,7 @@ describe('idempotent producers', () => {
   test('a retried request of several batches returns the original offsets', () => {
     const rig = new BrokerRig().start().create('t')
     const producer = rig.numbered()
-    const records = Array.from({ length: 5 }, (_, i) => `${i} ${big(900)}`)
+    const records = Array.from({ length: 5 }, (_, i) => `${i} ${valueOfKib(900)}`)
     const first = rig.produce('t', records, producer(0))
     const repeat = rig.produce('t', records, producer(0))
     expect(first.count).toBe(5)
@@ -246,7 +246,7 @@ describe('idempotent producers', () => {
   test('rejects an entire request that has more batches than the deduplication window', () => {
     const rig = new BrokerRig().start().create('t')
     const producer = rig.numbered()
-    const values = Array.from({ length: limits.PRODUCER_BATCHES_KEPT * 2 + 1 }, (_, i) => `${i} ${big(900)}`)
+    const values = Array.from({ length: limits.PRODUCER_BATCHES_KEPT * 2 + 1 }, (_, i) => `${i} ${valueOfKib(900)}`)
     const refused = rig.produce('t', values, producer(0))
     expect(refused).toMatchObject({ count: 0, refusal: { kind: 'too-many-batches', batches: 6, batchesMax: 5 } })
     expect(rig.values('t')).toEqual([])
@@ -262,7 +262,7 @@ describe('idempotent producers', () => {
     rig.produce('t', ['0'], producer(0))
     const sessions = [3, 2, 1].map((sequence) => {
       const session = rig.open('t', producer(sequence))
-      add(session, [`${sequence}`])
+      addRecordsToSession(session, [`${sequence}`])
       return session.finish()
     })
     for (const outcome of rig.run(Promise.all(sessions))) expect(outcome.refusal).toBeNull()
@@ -279,7 +279,7 @@ describe('idempotent producers', () => {
     expect(rig.clock.monotonic() - before).toBeGreaterThanOrEqual(limits.PRODUCER_GAP_WAIT_MS)
 
     const session = rig.open('t', producer(5))
-    add(session, ['5'])
+    addRecordsToSession(session, ['5'])
     const waiting = session.finish()
     rig.pass(10)
     rig.broker.stopTakingWork()
@@ -306,28 +306,28 @@ describe('idempotent producers', () => {
 
 describe('producing pre-encoded batches', () => {
   const send = (rig: BrokerRig, bytes: Uint8Array, fields = {}) =>
-    rig.run(rig.broker.produceBatches({ ...produceRequest('t', fields), partition: 0 }, bytes))
+    rig.run(rig.broker.produceBatches({ ...buildProduceRequest('t', fields), partition: 0 }, bytes))
 
   const joined = (...batches: Uint8Array[]) => Buffer.concat(batches)
 
   test('stores pre-encoded batches only if all of them are valid', () => {
     const rig = new BrokerRig().start().create('t')
-    expect(send(rig, joined(batch(['a', 'b']), batch(['c'])))).toMatchObject({ count: 3, refusal: null })
-    const bad = batch(['d'])
+    expect(send(rig, joined(encodeBatch(['a', 'b']), encodeBatch(['c'])))).toMatchObject({ count: 3, refusal: null })
+    const bad = encodeBatch(['d'])
     bad[bad.length - 1] ^= 1
-    expect(send(rig, joined(batch(['e']), bad))).toMatchObject({ kind: 'bad-batch', batch: 1 })
+    expect(send(rig, joined(encodeBatch(['e']), bad))).toMatchObject({ kind: 'bad-batch', batch: 1 })
     expect(send(rig, new Uint8Array(0))).toMatchObject({ kind: 'bad-batch', batch: 0 })
     expect(rig.values('t')).toEqual(['a', 'b', 'c'])
   })
 
   test("enforces the topic's recordBytesMax on pre-encoded batches", () => {
     const rig = new BrokerRig().start().create('t', 1, { recordBytesMax: 10 })
-    expect(send(rig, batch(['much too large']))).toMatchObject({ kind: 'bad-batch' })
+    expect(send(rig, encodeBatch(['much too large']))).toMatchObject({ kind: 'bad-batch' })
   })
 
   const numberedIn = (rig: BrokerRig) => {
     const { producerId } = rig.run(rig.broker.newProducer()) as { producerId: number }
-    return (value: string, baseSequence: number) => batch([value], { producerId, producerEpoch: 0, baseSequence })
+    return (value: string, baseSequence: number) => encodeBatch([value], { producerId, producerEpoch: 0, baseSequence })
   }
 
   test('rejects more pre-encoded producer batches than the deduplication window holds', () => {
@@ -356,7 +356,7 @@ describe('producing pre-encoded batches', () => {
     send(rig, repeated())
     syncMs = 40
     const before = rig.clock.monotonic()
-    expect(send(rig, joined(batch(['new']), repeated()))).toMatchObject({ count: 2, refusal: null })
+    expect(send(rig, joined(encodeBatch(['new']), repeated()))).toMatchObject({ count: 2, refusal: null })
     expect(rig.clock.monotonic() - before).toBeGreaterThanOrEqual(40)
   })
 
@@ -365,8 +365,8 @@ describe('producing pre-encoded batches', () => {
     const { producerId } = rig.run(rig.broker.newProducer()) as { producerId: number }
     const granted = { producerId, producerEpoch: 0, baseSequence: 0 }
     for (const fields of [{ producerId: 7 }, { producerId: producerId + 5_000 }, { producerEpoch: 1 }]) {
-      const stranger = batch(['theirs'], { ...granted, ...fields })
-      expect(send(rig, joined(batch(['first']), stranger))).toMatchObject({ kind: 'producer-unknown' })
+      const stranger = encodeBatch(['theirs'], { ...granted, ...fields })
+      expect(send(rig, joined(encodeBatch(['first']), stranger))).toMatchObject({ kind: 'producer-unknown' })
     }
     expect(rig.values('t')).toEqual([])
   })
@@ -375,9 +375,9 @@ describe('producing pre-encoded batches', () => {
     let syncMs = 1
     const rig = new BrokerRig({ syncMs: () => syncMs }).start().create('t')
     syncMs = 500
-    const outcome = send(rig, batch(['a']), { timeoutMs: 50 })
+    const outcome = send(rig, encodeBatch(['a']), { timeoutMs: 50 })
     expect(outcome).toMatchObject({ count: 0, partitions: [], firstUnaccepted: 0, refusal: { kind: 'ack-timeout' } })
-    expect(waitersOf(rig)).toBe(0)
+    expect(countCommitWaiters(rig)).toBe(0)
   })
 })
 
@@ -385,7 +385,7 @@ describe('the batch builder pool', () => {
   test('a session that is abandoned twice returns its builder to the pool once', () => {
     const rig = new BrokerRig().start().create('t')
     const session = rig.open('t')
-    add(session, ['a'])
+    addRecordsToSession(session, ['a'])
     session.abandon()
     session.abandon()
     const taken = new Set<BatchBuilder>([rig.broker.builders.take(), rig.broker.builders.take()])
@@ -397,9 +397,9 @@ describe('the batch builder pool', () => {
     const rig = new BrokerRig().start()
     const builders = Array.from({ length: 20 }, () => rig.broker.builders.take())
     for (const builder of builders) {
-      addAll(builder, [plainRecord({ value: big(1000) })])
+      addRecordsToBuilder(builder, [createPlainRecord({ value: valueOfKib(1000) })])
       builder.clear()
-      rig.broker.builders.give(builder)
+      rig.broker.builders.release(builder)
     }
     const kept = Array.from({ length: 20 }, () => rig.broker.builders.take()).filter(
       (b) => b.capacityBytes >= 1000 * KIB,
@@ -410,7 +410,7 @@ describe('the batch builder pool', () => {
 })
 
 /** Returns the number of requests that wait for a commit on the first partition of `t`. */
-function waitersOf(rig: BrokerRig): number {
+function countCommitWaiters(rig: BrokerRig): number {
   const route = rig.broker.routeOf('t')
   if (!(route instanceof TopicRoute)) throw new Error(route.kind)
   return route.replicas[0].waiterCount

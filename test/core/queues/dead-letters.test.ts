@@ -2,7 +2,7 @@
 // brokers or its disk is full.
 
 import { expect, spyOn, test } from 'bun:test'
-import { DeadLetters, type DeadLettersContext } from '../../../src/core/queues/dead-letters.ts'
+import { DeadLetterWriter, type DeadLetterWriterContext } from '../../../src/core/queues/dead-letters.ts'
 import type { FeedCoordinator } from '../../../src/core/queues/queue-feed.ts'
 import { RecordCopier } from '../../../src/core/redelivery/record-copier.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
@@ -22,8 +22,8 @@ test('retries dead-letter copying if the local coordinator replies with not-coor
       return Promise.resolve({ kind: 'not-coordinator', leader: null })
     },
   }
-  const context = { timers: new Timers(clock), clock } as unknown as DeadLettersContext
-  new DeadLetters(coordinator as unknown as FeedCoordinator, context).copy('q', name)
+  const context = { timers: new Timers(clock), clock } as unknown as DeadLetterWriterContext
+  new DeadLetterWriter(coordinator as unknown as FeedCoordinator, context).copy('q', name)
   clock.pass(5_000)
   expect(asked).toBe(3)
 })
@@ -42,9 +42,9 @@ test('backs off between dead-letter retries if the disk is too full to record th
     },
   }
   const fetchPath = { route: () => ({ topic: { name: 't' } }) }
-  const context = { timers: new Timers(clock), clock, fetchPath } as unknown as DeadLettersContext
+  const context = { timers: new Timers(clock), clock, fetchPath } as unknown as DeadLetterWriterContext
   const copy = spyOn(RecordCopier.prototype, 'copy').mockResolvedValue({ kind: 'done', gone: 0, refused: [] } as never)
-  new DeadLetters(coordinator as unknown as FeedCoordinator, context).copy('q', name)
+  new DeadLetterWriter(coordinator as unknown as FeedCoordinator, context).copy('q', name)
   clock.pass(1_000)
   copy.mockRestore()
   expect(notes).toBeWithin(2, 10)

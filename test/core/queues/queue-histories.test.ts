@@ -6,20 +6,20 @@
 // - With per-key ordering, at most one record per key is leased at a time.
 
 import { expect, test } from 'bun:test'
-import { type Plant, plant } from '../../../src/core/base/index.ts'
-import type { Settlement } from '../../../src/core/queues/index.ts'
-import { allLost } from '../../sim/disk-outcome.ts'
+import { type InjectedBug, injectBug } from '../../../src/core/base/index.ts'
+import type { QueueSettlement } from '../../../src/core/queues/index.ts'
+import { loseAllUnsynced } from '../../sim/disk-outcome.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { JOBS, QueueRig, type Received, receivedIn } from './queue-rig.ts'
+import { JOBS_QUEUE, QueueRig, type ReceivedQueueRecord, decodeDelivery } from './queue-rig.ts'
 
-const SEEDS = 4
-const SEARCH_SEEDS = 40
-const STEPS = 120
+const SEED_COUNT = 4
+const BUG_SEARCH_SEED_COUNT = 40
+const STEPS_PER_HISTORY = 120
 const ATTEMPTS_MAX = 4
 const LEASE_MS = 5_000
-const KEYS = 4
-const keyOf = (offset: number): string => `k${(offset * offset) % KEYS}`
-const SETTLEMENTS: readonly Settlement[] = [
+const KEY_COUNT = 4
+const keyOf = (offset: number): string => `k${(offset * offset) % KEY_COUNT}`
+const SETTLEMENTS: readonly QueueSettlement[] = [
   { kind: 'ack' },
   { kind: 'ack' },
   { kind: 'nack', delayMs: null, isDead: false, reason: null },
@@ -29,21 +29,21 @@ const SETTLEMENTS: readonly Settlement[] = [
 ]
 
 /** The deliveries and the acknowledgement that receivers have observed for one record. */
-interface Told {
+interface ObservedRecord {
   deliveries: number
   isDone: boolean
   /** The attempt number of the latest delivery. */
   attempt: number
 }
 
-class History {
+class RandomQueueHistory {
   readonly #random: SimRandom
   readonly #rig: QueueRig
-  readonly #told = new Map<number, Told>()
+  readonly #told = new Map<number, ObservedRecord>()
   readonly #isOrdered: boolean
-  #inHand: Received[] = []
+  #inHand: ReceivedQueueRecord[] = []
   /** Records that a receiver still holds although their lease may have expired. */
-  readonly #mayBeOthers: Received[] = []
+  readonly #mayBeOthers: ReceivedQueueRecord[] = []
   #count = 0
 
   constructor(seed: number) {
@@ -55,12 +55,12 @@ class History {
   }
 
   run(): void {
-    for (let step = 0; step < STEPS; step++) this.#step()
+    for (let step = 0; step < STEPS_PER_HISTORY; step++) this.#step()
     this.#inHand = []
     this.#rig.pass(2 * LEASE_MS)
     for (let got = this.#receive(100); got.length > 0; got = this.#receive(100)) this.#settle(got, { kind: 'ack' })
     const seen = this.#rig.run(
-      this.#rig.broker.queues.look({ ...JOBS, state: 'dead', recordsMax: 1_000, bytesMax: 1 << 20 }),
+      this.#rig.broker.queues.peek({ ...JOBS_QUEUE, state: 'dead', recordsMax: 1_000, bytesMax: 1 << 20 }),
     )
     const dead = 'parts' in seen ? seen.parts.flatMap(({ held }) => [...held.keys()]) : []
     for (let offset = 0; offset < this.#count; offset++) {
@@ -95,7 +95,7 @@ class History {
       rig.pass(ms)
       if (ms > LEASE_MS) this.#lapsed()
     } else {
-      rig.crash(random.chance(0.5) ? allLost : null)
+      rig.crash(random.chance(0.5) ? loseAllUnsynced : null)
       this.#lapsed()
     }
   }
@@ -108,8 +108,8 @@ class History {
     this.#mayBeOthers.push(...this.#inHand)
   }
 
-  #receive(recordsMax: number): Received[] {
-    const received = receivedIn(this.#rig.run(this.#rig.receiving(recordsMax, { waitMs: 300 })))
+  #receive(recordsMax: number): ReceivedQueueRecord[] {
+    const received = decodeDelivery(this.#rig.run(this.#rig.receiving(recordsMax, { waitMs: 300 })))
     for (const { offset, attempt } of received) {
       const told = this.#told.get(offset) ?? { deliveries: 0, isDone: false, attempt: 0 }
       if (told.isDone) throw new Error(`${offset} came after it was done`)
@@ -128,7 +128,7 @@ class History {
     return received
   }
 
-  #settle(records: readonly Received[], settlement: Settlement): void {
+  #settle(records: readonly ReceivedQueueRecord[], settlement: QueueSettlement): void {
     const lost = this.#rig.settle(records, settlement)
     for (const [i, { offset, attempt }] of records.entries()) {
       const told = this.#told.get(offset)!
@@ -140,10 +140,10 @@ class History {
 }
 
 test('every queue record ends up either acknowledged or dead under random receiver failures and broker crashes', () => {
-  for (let seed = 1; seed <= SEEDS; seed++) new History(seed).run()
+  for (let seed = 1; seed <= SEED_COUNT; seed++) new RandomQueueHistory(seed).run()
 }, 60_000)
 
-test.each<[Plant, string]>([
+test.each<[InjectedBug, string]>([
   ['ack-lapsed-lease', 'lapsed receipt'],
   ['count-failure-twice', 'came as attempt'],
   ['pass-leased', 'is lost'],
@@ -152,13 +152,13 @@ test.each<[Plant, string]>([
 ])(
   'the queue history check detects the injected bug %s',
   (mistake, how) => {
-    plant(mistake)
+    injectBug(mistake)
     try {
       expect(() => {
-        for (let seed = 1; seed <= SEARCH_SEEDS; seed++) new History(seed).run()
+        for (let seed = 1; seed <= BUG_SEARCH_SEED_COUNT; seed++) new RandomQueueHistory(seed).run()
       }).toThrow(how)
     } finally {
-      plant(null)
+      injectBug(null)
     }
   },
   60_000,

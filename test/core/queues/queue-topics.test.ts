@@ -67,9 +67,9 @@ test('a queue yields to the event loop while it skips many records because of ta
     let turns = 0
     const count = (): void => {
       turns++
-      if (turns < 1_000) one.clock.nextTurn(count)
+      if (turns < 1_000) one.clock.yieldToEventLoop(count)
     }
-    one.clock.nextTurn(count)
+    one.clock.yieldToEventLoop(count)
     expect(one.receive(1)).toEqual([])
     expect(turns).toBeGreaterThan(5)
   }

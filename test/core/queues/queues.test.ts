@@ -1,30 +1,30 @@
 import { describe, expect, spyOn, test } from 'bun:test'
-import type { ReceiveAsk } from '../../../src/core/queues/index.ts'
+import type { QueueReceiveRequest } from '../../../src/core/queues/index.ts'
 import { TopicRoute } from '../../../src/core/replicas/index.ts'
 import { RecordCopier } from '../../../src/core/redelivery/record-copier.ts'
-import { JOBS, QueueRig, type Received, receivedIn } from './queue-rig.ts'
+import { JOBS_QUEUE, QueueRig, type ReceivedQueueRecord, decodeDelivery } from './queue-rig.ts'
 
-const valuesOf = (received: readonly Received[]): string =>
+const formatDeliveries = (received: readonly ReceivedQueueRecord[]): string =>
   received.map(({ value, attempt }) => (attempt === 1 ? value : `${value}#${attempt}`)).join(' ')
 
-const started = (partitions = 1): QueueRig => new QueueRig().start().create('jobs', partitions)
+const startRigWithJobs = (partitions = 1): QueueRig => new QueueRig().start().create('jobs', partitions)
 const NACK = { kind: 'nack', delayMs: 0, isDead: false, reason: null } as const
 
 describe('receiving from a queue', () => {
   test('delivers each record to one receiver in offset order and does not redeliver acknowledged records', () => {
-    const rig = started().put()
+    const rig = startRigWithJobs().put()
     rig.produce('jobs', ['a', 'b', 'c', 'd', 'e'])
     const first = rig.receive(2)
     const second = rig.receive(2)
-    expect([valuesOf(first), valuesOf(second)]).toEqual(['a b', 'c d'])
+    expect([formatDeliveries(first), formatDeliveries(second)]).toEqual(['a b', 'c d'])
     expect(rig.settle([...second, first[0]])).toEqual([])
     rig.settle([first[1]], NACK)
-    expect(valuesOf(rig.receive())).toBe('b#2 e')
+    expect(formatDeliveries(rig.receive())).toBe('b#2 e')
     expect(rig.states()).toEqual(['next 5 backlog 0 ready 0 leased 2 waiting 0 dead 0'])
   })
 
   test('delivers partial batches from all partitions, up to the byte limit', () => {
-    const rig = started(3).put()
+    const rig = startRigWithJobs(3).put()
     for (let partition = 0; partition < 3; partition++) {
       rig.produce('jobs', ['x'.repeat(100), 'y'.repeat(100), 'z'.repeat(100)], { partition })
     }
@@ -35,66 +35,66 @@ describe('receiving from a queue', () => {
   })
 
   test('serves waiting receivers in arrival order', () => {
-    const rig = started().put()
+    const rig = startRigWithJobs().put()
     const waiting = [1, 2, 3].map(() => rig.receiving(1, { waitMs: 5_000 }))
     rig.pass(1_000)
     rig.produce('jobs', ['a', 'b'])
-    expect(waiting.slice(0, 2).map((one) => valuesOf(receivedIn(rig.run(one))))).toEqual(['a', 'b'])
+    expect(waiting.slice(0, 2).map((one) => formatDeliveries(decodeDelivery(rig.run(one))))).toEqual(['a', 'b'])
     rig.pass(4_100)
-    expect(receivedIn(rig.run(waiting[2]))).toEqual([])
+    expect(decodeDelivery(rig.run(waiting[2]))).toEqual([])
   })
 
   test('wakes a waiting receiver when a record is released or its lease and backoff expire', () => {
-    const rig = started().put({ backoffMs: [2_000] })
+    const rig = startRigWithJobs().put({ backoffMs: [2_000] })
     rig.produce('jobs', ['a', 'b'])
     const [a, b] = rig.receive(2, { leaseMs: 10_000 })
     const waiting = rig.receiving(1, { waitMs: 60_000 })
     rig.settle([b], { kind: 'release' })
-    expect(valuesOf(receivedIn(rig.run(waiting)))).toBe('b')
+    expect(formatDeliveries(decodeDelivery(rig.run(waiting)))).toBe('b')
     const later = rig.receiving(1, { waitMs: 60_000 })
     rig.pass(12_100)
-    expect(valuesOf(receivedIn(rig.run(later)))).toBe('a#2')
+    expect(formatDeliveries(decodeDelivery(rig.run(later)))).toBe('a#2')
     expect(rig.settle([a])).toEqual([0])
   })
 
   test('releases records without counting an attempt if the receiver disconnects during delivery', () => {
-    const rig = started().put()
+    const rig = startRigWithJobs().put()
     let go = (): void => {}
     const gone = rig.receiving(1, { waitMs: 5_000, onPark: (cancel) => void (go = cancel) })
     rig.pass(10)
     rig.produce('jobs', ['a'])
     go()
-    expect(receivedIn(rig.run(gone))).toEqual([])
-    expect(valuesOf(rig.receive())).toBe('a')
+    expect(decodeDelivery(rig.run(gone))).toEqual([])
+    expect(formatDeliveries(rig.receive())).toBe('a')
   })
 
   test('a queue created with from=latest skips the existing records', () => {
-    const rig = started()
+    const rig = startRigWithJobs()
     rig.produce('jobs', ['old'])
     rig.put({}, 'latest')
     rig.produce('jobs', ['new'])
-    expect(valuesOf(rig.receive())).toBe('new')
+    expect(formatDeliveries(rig.receive())).toBe('new')
   })
 })
 
 test('a queue preserves acknowledgements and leases across a broker crash', () => {
-  const rig = started().put({ backoffMs: [0] })
+  const rig = startRigWithJobs().put({ backoffMs: [0] })
   rig.produce('jobs', ['a', 'b', 'c', 'd'])
   const [a, b, c] = rig.receive(3, { leaseMs: 20_000 })
   rig.settle([a])
   rig.settle([b], NACK)
   rig.crash()
-  expect(valuesOf(rig.receive())).toBe('b#2 d')
+  expect(formatDeliveries(rig.receive())).toBe('b#2 d')
   expect(rig.settle([c])).toEqual([])
 })
 
 test('a queue drops records that were trimmed from its topic', () => {
-  const rig = started().put()
+  const rig = startRigWithJobs().put()
   for (const value of ['a', 'b', 'c', 'd']) rig.produce('jobs', [value])
   const [a, b] = rig.receive(2)
   rig.run(rig.broker.trim('jobs', 0, 3))
   rig.settle([a, b], NACK)
-  expect(valuesOf(rig.receive())).toBe('d')
+  expect(formatDeliveries(rig.receive())).toBe('d')
   expect(rig.states()).toEqual(['next 4 backlog 0 ready 0 leased 1 waiting 0 dead 0'])
 })
 
@@ -102,7 +102,7 @@ describe('queue records that are trimmed while they wait for a retry', () => {
   const LATER = { ...NACK, delayMs: 3_600_000 }
 
   test('a trimmed record no longer blocks the next record with the same key', () => {
-    const rig = started().put({ order: 'key' })
+    const rig = startRigWithJobs().put({ order: 'key' })
     rig.produce('jobs', [{ key: 'k', value: 'a' }])
     rig.settle(rig.receive(), LATER)
     rig.produce('jobs', [{ key: 'k', value: 'b' }])
@@ -112,13 +112,13 @@ describe('queue records that are trimmed while they wait for a retry', () => {
     rig.run(rig.broker.trim('jobs', 0, 1))
     rig.produce('jobs', [{ key: 'k', value: 'c' }])
     const askedAt = rig.clock.now()
-    expect(valuesOf(receivedIn(rig.run(waiting)))).toBe('b')
+    expect(formatDeliveries(decodeDelivery(rig.run(waiting)))).toBe('b')
     expect(rig.clock.now() - askedAt).toBeLessThan(20_000)
     expect(rig.states()).toEqual(['next 3 backlog 0 ready 1 leased 1 waiting 0 dead 0'])
   })
 
   test('drops a trimmed record even if another partition has a dead record', () => {
-    const rig = started(2).put()
+    const rig = startRigWithJobs(2).put()
     rig.produce('jobs', ['a'], { partition: 0 })
     rig.settle(rig.receive(), { ...NACK, isDead: true })
     rig.produce('jobs', ['b'], { partition: 1 })
@@ -133,7 +133,7 @@ describe('queue records that are trimmed while they wait for a retry', () => {
   })
 
   test('trimmed records no longer count towards the limit of unacknowledged records', () => {
-    const rig = started().put()
+    const rig = startRigWithJobs().put()
     const values = Array.from({ length: 1_000 }, (_, i) => `${i}`)
     for (let n = 0; n < 10; n++) rig.produce('jobs', values)
     for (let n = 0; n < 10; n++) rig.settle(rig.receive(1_000), LATER)
@@ -142,19 +142,19 @@ describe('queue records that are trimmed while they wait for a retry', () => {
     rig.pass(10)
     rig.run(rig.broker.trim('jobs', 0, 10_000))
     const askedAt = rig.clock.now()
-    expect(valuesOf(receivedIn(rig.run(waiting)))).toBe('new')
+    expect(formatDeliveries(decodeDelivery(rig.run(waiting)))).toBe('new')
     expect(rig.clock.now() - askedAt).toBeLessThan(20_000)
     expect(rig.states()).toEqual(['next 10001 backlog 0 ready 0 leased 1 waiting 0 dead 0'])
   })
 })
 
 test('concurrent put requests never leave the queues of one topic with different deleteDone settings', () => {
-  const rig = started()
+  const rig = startRigWithJobs()
   const put = (queue: string, deleteDone: boolean): Promise<unknown> => {
     const from = { kind: 'earliest' } as const
     return rig.broker.queues.put({ topic: 'jobs', queue, settings: { deleteDone }, deadLetterIfNew: null, from })
   }
-  const settings = (): boolean[] => [...rig.broker.queues.present()].map((queue) => queue.settings.deleteDone)
+  const settings = (): boolean[] => [...rig.broker.queues.localQueues()].map((queue) => queue.settings.deleteDone)
   rig.run(Promise.all(['a', 'b', 'c', 'd', 'e', 'f'].map((queue, i) => put(queue, i % 2 === 0))))
   expect(new Set(settings()).size).toBeLessThan(2)
   for (const queue of ['a', 'b', 'c', 'd', 'e', 'f']) rig.run(rig.broker.queues.delete({ topic: 'jobs', queue }))
@@ -165,27 +165,27 @@ test('concurrent put requests never leave the queues of one topic with different
 })
 
 test('a queue reads added partitions from their first record and is removed when its topic is deleted', () => {
-  const rig = started().put()
+  const rig = startRigWithJobs().put()
   rig.produce('jobs', ['a'])
   const waiting = rig.receiving(5, { waitMs: 60_000 })
-  expect(valuesOf(receivedIn(rig.run(waiting)))).toBe('a')
+  expect(formatDeliveries(decodeDelivery(rig.run(waiting)))).toBe('a')
   rig.submit({ kind: 'add-partitions', name: 'jobs', count: 2 })
   rig.produce('jobs', ['b'], { partition: 1 })
-  expect(valuesOf(rig.receive())).toBe('b')
+  expect(formatDeliveries(rig.receive())).toBe('b')
   const parked = rig.receiving(5, { waitMs: 60_000 })
   rig.pass(10)
   rig.submit({ kind: 'delete-topic', name: 'jobs' })
   expect(rig.run(parked).kind).toMatch(/unreadable|unknown-queue/)
   rig.create('jobs')
-  expect(rig.run(rig.broker.queues.describe(JOBS))).toMatchObject({ kind: 'unknown-queue' })
+  expect(rig.run(rig.broker.queues.describe(JOBS_QUEUE))).toMatchObject({ kind: 'unknown-queue' })
 })
 
 test('a key-ordered queue leases one record per key at a time, across retries and a restart', () => {
-  const rig = started(2).put({ order: 'key', backoffMs: [500], attemptsMax: 3 })
+  const rig = startRigWithJobs(2).put({ order: 'key', backoffMs: [500], attemptsMax: 3 })
   const keys = ['a', 'b', 'c', 'd', 'e']
   for (let n = 0; n < 100; n++) rig.produce('jobs', [{ key: keys[(n * n) % 5], value: `${keys[(n * n) % 5]}${n}` }])
   const done: string[] = []
-  let inHand: Received[] = []
+  let inHand: ReceivedQueueRecord[] = []
   for (let round = 0; done.length < 100; round++) {
     expect(round).toBeLessThan(2_000)
     inHand.push(...rig.receive(1 + (round % 3), { waitMs: 600 }))
@@ -207,7 +207,7 @@ test('a key-ordered queue leases one record per key at a time, across retries an
 })
 
 test('an unacknowledged first record blocks no others until the limit is reached, and the response then lists the full partition', () => {
-  const rig = started().put()
+  const rig = startRigWithJobs().put()
   for (let n = 0; n < 11; n++)
     rig.produce(
       'jobs',
@@ -229,7 +229,7 @@ test('an unacknowledged first record blocks no others until the limit is reached
   rig.pass(10)
   rig.settle([head])
   const askedAt = rig.clock.now()
-  expect(valuesOf(receivedIn(rig.run(waiting)))).toBe('15000')
+  expect(formatDeliveries(decodeDelivery(rig.run(waiting)))).toBe('15000')
   expect(rig.clock.now() - askedAt).toBeLessThan(1_000)
 })
 
@@ -237,7 +237,7 @@ describe('dead-lettering of queue records', () => {
   const DEAD = { kind: 'nack', delayMs: null, isDead: true, reason: 'no' } as const
 
   test('copies a record with its key and value to the dead-letter topic once each time it becomes dead', () => {
-    const rig = started().put()
+    const rig = startRigWithJobs().put()
     rig.produce('jobs', [{ key: 'k', value: 'a' }, 'b', 'c'])
     rig.settle(rig.receive(2), DEAD)
     rig.pass(5_000)
@@ -248,7 +248,7 @@ describe('dead-lettering of queue records', () => {
         .map(({ key, value }) => `${key} ${value}`)
         .toSorted(),
     ).toEqual(['k a', 'null b'])
-    expect(rig.run(rig.broker.queues.settleDead(JOBS, 'redrive', 1))).toMatchObject({ count: 1, isMore: true })
+    expect(rig.run(rig.broker.queues.settleDead(JOBS_QUEUE, 'redrive', 1))).toMatchObject({ count: 1, isMore: true })
     rig.settle(rig.receive(1), DEAD)
     rig.pass(5_000)
     rig.restart()
@@ -264,15 +264,15 @@ describe('dead-lettering of queue records', () => {
   })
 
   test('a redrive skips trimmed and expired dead records and does not copy them again', () => {
-    const rig = started().put({ deadLetterExpired: true })
+    const rig = startRigWithJobs().put({ deadLetterExpired: true })
     rig.produce('jobs', ['trimmed'])
     rig.produce('jobs', ['expired'], { ttlMs: 60_000 })
     rig.produce('jobs', ['whole'])
     rig.settle(rig.receive(), DEAD)
     rig.pass(60_000)
     rig.run(rig.broker.trim('jobs', 0, 1))
-    expect(rig.run(rig.broker.queues.settleDead(JOBS, 'redrive', 9))).toEqual({ count: 1, isMore: false })
-    expect(valuesOf(rig.receive())).toBe('whole')
+    expect(rig.run(rig.broker.queues.settleDead(JOBS_QUEUE, 'redrive', 9))).toEqual({ count: 1, isMore: false })
+    expect(formatDeliveries(rig.receive())).toBe('whole')
     rig.pass(5_000)
     expect(rig.values('jobs.q.dead').toSorted()).toEqual(['expired', 'trimmed', 'whole'])
     expect(rig.states()).toEqual(['next 3 backlog 0 ready 0 leased 1 waiting 0 dead 0'])
@@ -285,11 +285,11 @@ describe('dead-lettering of queue records', () => {
     rig.settle(rig.receive(), DEAD)
     rig.pass(5_000)
     expect(rig.values('jobs.q.dead').toSorted()).toEqual(['a', 'b', 'c'])
-    expect(rig.broker.pictureOf(rig.broker.image.topicNamed('jobs.q.dead')!).config.cleanup).toBe('delete')
+    expect(rig.broker.metadataRouteOf(rig.broker.image.topicNamed('jobs.q.dead')!).config.cleanup).toBe('delete')
   })
 
   test('logs dead-letter-gone if a dead record was trimmed before it could be copied', () => {
-    const rig = started().put()
+    const rig = startRigWithJobs().put()
     rig.produce('jobs', ['a'])
     rig.produce('jobs', ['b'])
     const inHand = rig.receive()
@@ -301,50 +301,52 @@ describe('dead-lettering of queue records', () => {
   })
 
   test('copies a dead record even if its topic is trimmed shortly afterwards', () => {
-    const rig = started().put()
+    const rig = startRigWithJobs().put()
     rig.produce('jobs', ['a', 'b'])
     rig.settle(rig.receive(), DEAD)
     rig.pass(100)
     rig.run(rig.broker.trim('jobs', 0, 2))
     rig.pass(5_000)
     expect(rig.values('jobs.q.dead').toSorted()).toEqual(['a', 'b'])
-    expect(rig.run(rig.broker.queues.settleDead(JOBS, 'redrive', 9))).toEqual({ count: 0, isMore: false })
+    expect(rig.run(rig.broker.queues.settleDead(JOBS_QUEUE, 'redrive', 9))).toEqual({ count: 0, isMore: false })
     expect(rig.states()).toEqual(['next 2 backlog 0 ready 0 leased 0 waiting 0 dead 0'])
   })
 
   test.each(['redrive', 'discard-dead', 'delete'] as const)(
     'finishes copying dead records before it executes a %s request',
     (kind) => {
-      const rig = started().put()
+      const rig = startRigWithJobs().put()
       const values = Array.from({ length: 300 }, (_, n) => `${n}`)
       for (let n = 0; n < 300; n += 50) rig.produce('jobs', values.slice(n, n + 50))
       const { queues } = rig.broker
       for (let n = 0; n < 300; n += 100) rig.settle(rig.receive(n === 0 ? 1 : 150), DEAD)
-      const done = rig.run<object>(kind === 'delete' ? queues.delete(JOBS) : queues.settleDead(JOBS, kind, Infinity))
+      const done = rig.run<object>(
+        kind === 'delete' ? queues.delete(JOBS_QUEUE) : queues.settleDead(JOBS_QUEUE, kind, Infinity),
+      )
       expect(done).toMatchObject(kind === 'delete' ? { kind: 'deleted' } : { count: 300 })
       expect(rig.values('jobs.q.dead').toSorted()).toEqual(values.toSorted())
     },
   )
 
   test('rejects redrive and delete with the number of uncopied records while dead-letter copying fails', () => {
-    const rig = started().put()
+    const rig = startRigWithJobs().put()
     rig.produce('jobs', ['a', 'b'])
     const copying = spyOn(RecordCopier.prototype, 'copy').mockImplementation(async () => ({ kind: 'later' }))
     const uncopied = { kind: 'uncopied', uncopied: 2, count: 0 }
     try {
       rig.settle(rig.receive(), DEAD)
       const { queues } = rig.broker
-      expect(rig.run(queues.settleDead(JOBS, 'redrive', 9))).toMatchObject(uncopied)
-      expect(rig.run(queues.delete(JOBS))).toMatchObject(uncopied)
+      expect(rig.run(queues.settleDead(JOBS_QUEUE, 'redrive', 9))).toMatchObject(uncopied)
+      expect(rig.run(queues.delete(JOBS_QUEUE))).toMatchObject(uncopied)
       rig.put({ deadLetter: null })
-      expect(rig.run(queues.settleDead(JOBS, 'redrive', 9))).toMatchObject({ count: 2 })
+      expect(rig.run(queues.settleDead(JOBS_QUEUE, 'redrive', 9))).toMatchObject({ count: 2 })
     } finally {
       copying.mockRestore()
     }
   })
 
   test('retries the copy until the dead-letter topic is open', () => {
-    const rig = started().put()
+    const rig = startRigWithJobs().put()
     rig.create('jobs.q.dead')
     rig.produce('jobs', ['a'])
     const opening = spyOn(TopicRoute.prototype, 'replica').mockImplementation(function (this: TopicRoute, partition) {
@@ -372,7 +374,7 @@ describe('topic whose queues have deleteDone set', () => {
   }
 
   test('trims the records that all queues have acknowledged and all groups have committed', () => {
-    const rig = started()
+    const rig = startRigWithJobs()
     expect([put(rig, 'q', true), put(rig, 'r', true), put(rig, 's'), put(rig, 's', false)]).toEqual([
       'made',
       'made',
@@ -386,7 +388,7 @@ describe('topic whose queues have deleteDone set', () => {
     rig.pass(40_000)
     expect(startOf(rig)).toBe(0)
     // The second queue completes all records.
-    rig.run(rig.broker.queues.receive({ topic: 'jobs', queue: 'r' }, askOf(rig)))
+    rig.run(rig.broker.queues.receive({ topic: 'jobs', queue: 'r' }, atMostOnceReceiveRequest(rig)))
     rig.pass(6_000)
     expect(startOf(rig)).toBe(1)
     const offsets = [{ topicId: rig.broker.image.topicNamed('jobs')!.id, partition: 0, nextOffset: 4 }]
@@ -407,7 +409,7 @@ describe('topic whose queues have deleteDone set', () => {
   })
 
   test('does not trim a dead record until it is redriven and acknowledged', () => {
-    const rig = started()
+    const rig = startRigWithJobs()
     put(rig, 'q', true)
     for (let n = 0; n < 4; n++) rig.produce('jobs', [`${n}`])
     const [a, b, ...rest] = rig.receive(4)
@@ -415,14 +417,14 @@ describe('topic whose queues have deleteDone set', () => {
     rig.settle([a, ...rest])
     rig.pass(6_000)
     expect(startOf(rig)).toBe(1)
-    rig.run(rig.broker.queues.settleDead(JOBS, 'redrive', 9))
+    rig.run(rig.broker.queues.settleDead(JOBS_QUEUE, 'redrive', 9))
     rig.settle(rig.receive(1))
     rig.pass(6_000)
     expect(startOf(rig)).toBe(-1)
   })
 })
 
-function askOf(rig: QueueRig): ReceiveAsk {
+function atMostOnceReceiveRequest(rig: QueueRig): QueueReceiveRequest {
   const deadlineMs = rig.broker.monotonicMs() + 1
   return { recordsMax: 100, bytesMax: 1 << 20, isDone: true, deadlineMs, onPark: () => {} }
 }

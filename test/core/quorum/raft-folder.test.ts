@@ -6,22 +6,28 @@ import type { LogContext } from '../../../src/core/log/index.ts'
 import type { StoredRecord } from '../../../src/core/machine/index.ts'
 import { StartRefused } from '../../../src/core/quorum/index.ts'
 import { RaftFolder } from '../../../src/core/quorum/raft-folder.ts'
-import { recordsBatch } from '../../../src/core/quorum/raft-records.ts'
-import { controlBatch, type Entry, lastIndexOf, replicaIdOf, type SnapshotHead } from '../../../src/core/raft/index.ts'
+import { encodeRecordsBatch } from '../../../src/core/quorum/raft-records.ts'
+import {
+  encodeControlBatch,
+  type RaftEntry,
+  lastIndexOf,
+  replicaIdOf,
+  type SnapshotHead,
+} from '../../../src/core/raft/index.ts'
 import { BatchBuilder } from '../../../src/core/record/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
-import { allKept, allLost, randomOutcome, SimDisk } from '../../sim/disk.ts'
+import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
 
 const self = replicaIdOf(1, 'a')
 const other = replicaIdOf(2, 'b')
-const none = { info: () => {}, warn: () => {}, error: () => {} }
+const noopEvents = { info: () => {}, warn: () => {}, error: () => {} }
 const meter = { counter: () => ({ add: () => {} }), gauge: () => {}, histogram: () => ({ observe: () => {} }) }
-const valueOf = (text: string): StoredRecord => ({ key: null, value: new TextEncoder().encode(text) })
+const textRecord = (text: string): StoredRecord => ({ key: null, value: new TextEncoder().encode(text) })
 
-class Bench {
+class RaftFolderRig {
   disk = new SimDisk(new SimClock())
   folder!: RaftFolder
   stored = 0
@@ -36,7 +42,7 @@ class Bench {
     const { disk } = this
     const { clock } = disk
     const commits = new GroupCommit(disk, clock, meter, () => disk.die())
-    const world: LogContext = { disk, codec: hostCodec, clock, events: none, commits }
+    const world: LogContext = { disk, codec: hostCodec, clock, events: noopEvents, commits }
     this.folder = await RaftFolder.open(
       { folder: 'metadata', replica, forms: forms ? [replica] : [], isUsed: false },
       world,
@@ -44,7 +50,7 @@ class Bench {
     this.stored = 0
     this.folder.listen({
       onStored: (seq) => void (this.stored = seq),
-      onAtHand: () => {},
+      onEntriesAvailable: () => {},
       onRefused: () => void this.refusals++,
     })
   }
@@ -78,21 +84,21 @@ class Bench {
   /** The log's entries formatted as index ranges and terms, such as `1-2/T3 4/T3`. */
   get log(): string {
     const { folder } = this
-    const entries: Entry[] = []
+    const entries: RaftEntry[] = []
     for (let from = folder.firstIndex(); from <= folder.lastIndex(); from = lastIndexOf(entries.at(-1)!) + 1)
       entries.push(...folder.entries(from, folder.lastIndex(), 1 << 20)!)
-    return entries.map(placeOf).join(' ')
+    return entries.map(formatEntryRange).join(' ')
   }
 }
 
-function placeOf(entry: Entry): string {
+function formatEntryRange(entry: RaftEntry): string {
   const last = lastIndexOf(entry)
   return `${entry.index}${last === entry.index ? '' : `-${last}`}/T${entry.term}`
 }
 
-function records(index: number, term: number, ...values: readonly string[]): Entry {
+function buildRecordsEntry(index: number, term: number, ...values: readonly string[]): RaftEntry {
   const builder = new BatchBuilder(hostCodec)
-  const bytes = recordsBatch(values.map(valueOf), builder, { index, term, nowMs: 1 })
+  const bytes = encodeRecordsBatch(values.map(textRecord), builder, { index, term, nowMs: 1 })
   return { index, count: values.length, term, body: { kind: 'records', bytes } }
 }
 
@@ -100,14 +106,14 @@ function records(index: number, term: number, ...values: readonly string[]): Ent
 function snapshotBytes(head: SnapshotHead, text: string): Uint8Array {
   const { index, term } = head
   const parts = [
-    controlBatch({ kind: 'snapshot', ...head }, index, term, hostCodec),
-    recordsBatch([valueOf(text)], new BatchBuilder(hostCodec), { index, term, nowMs: 0 }),
-    controlBatch({ kind: 'end' }, index, term, hostCodec),
+    encodeControlBatch({ kind: 'snapshot', ...head }, index, term, hostCodec),
+    encodeRecordsBatch([textRecord(text)], new BatchBuilder(hostCodec), { index, term, nowMs: 0 }),
+    encodeControlBatch({ kind: 'end' }, index, term, hostCodec),
   ]
   return Uint8Array.from(parts.flatMap((part) => [...part]))
 }
 
-async function contentOf(bench: Bench): Promise<string[]> {
+async function readSnapshotValues(bench: RaftFolderRig): Promise<string[]> {
   const seen: string[] = []
   const next = await bench.folder.readSnapshot(({ value }) => void seen.push(new TextDecoder().decode(value!)))
   return [...seen, `next ${next}`]
@@ -115,11 +121,11 @@ async function contentOf(bench: Bench): Promise<string[]> {
 
 describe('RaftFolder', () => {
   test('starts at index 1 with one voter and keeps its log and vote when reopened', () => {
-    const bench = new Bench().open()
+    const bench = new RaftFolderRig().open()
     expect([bench.log, bench.folder.vote()]).toEqual(['1/T1', { term: 1, votedFor: null }])
     expect(bench.folder.memberships()).toEqual([{ index: 1, voters: [self] }])
     bench.run(bench.folder.saveVote({ term: 4, votedFor: self }))
-    bench.folder.append(1, [{ index: 2, count: 1, term: 4, body: { kind: 'noop' } }, records(3, 4, 'a', 'b')])
+    bench.folder.append(1, [{ index: 2, count: 1, term: 4, body: { kind: 'noop' } }, buildRecordsEntry(3, 4, 'a', 'b')])
     bench.settle().again()
     expect([bench.log, bench.folder.vote()]).toEqual(['1/T1 2/T4 3-4/T4', { term: 4, votedFor: self }])
     expect([1, 2, 4, 5].map((at) => bench.folder.term(at))).toEqual([1, 4, 4, null])
@@ -127,11 +133,11 @@ describe('RaftFolder', () => {
   })
 
   test('applies appends in order and truncates entries that conflict with a later leader', () => {
-    const bench = new Bench().open()
-    bench.folder.append(1, [records(2, 1, 'a'), records(3, 1, 'b', 'c')])
-    bench.folder.append(2, [records(3, 2, 'd')])
+    const bench = new RaftFolderRig().open()
+    bench.folder.append(1, [buildRecordsEntry(2, 1, 'a'), buildRecordsEntry(3, 1, 'b', 'c')])
+    bench.folder.append(2, [buildRecordsEntry(3, 2, 'd')])
     bench.folder.append(3, [{ index: 4, count: 1, term: 2, body: { kind: 'voters', voters: [self, other] } }])
-    bench.folder.append(4, [records(4, 3, 'e')])
+    bench.folder.append(4, [buildRecordsEntry(4, 3, 'e')])
     bench.settle()
     expect([bench.stored, bench.log]).toEqual([4, '1/T1 2/T1 3/T2 4/T3'])
     expect(bench.folder.memberships()).toEqual([{ index: 1, voters: [self] }])
@@ -139,30 +145,30 @@ describe('RaftFolder', () => {
   })
 
   test('halts the broker before the next append if a read encountered a corrupt entry', () => {
-    const bench = new Bench().open()
-    for (let index = 2; index <= 6; index++) bench.folder.append(index, [records(index, 1, `value ${index}`)])
+    const bench = new RaftFolderRig().open()
+    for (let index = 2; index <= 6; index++) bench.folder.append(index, [buildRecordsEntry(index, 1, `value ${index}`)])
     bench.settle().again()
     const [path] = bench.disk.paths().filter((one) => one.endsWith('.log'))
     bench.disk.flip(path, Math.floor(bench.disk.contentOf(path).length / 2), 0)
     bench.folder.entries(6, 6, 1 << 20)
     bench.settle()
-    expect(bench.folder.entries(6, 6, 1 << 20)?.map(placeOf)).toEqual(['6/T1'])
-    bench.folder.append(7, [records(7, 1, 'after it')])
+    expect(bench.folder.entries(6, 6, 1 << 20)?.map(formatEntryRange)).toEqual(['6/T1'])
+    bench.folder.append(7, [buildRecordsEntry(7, 1, 'after it')])
     bench.settle()
     expect(bench.disk.isDead).toBe(true)
   })
 
   test('reports a full disk once and resumes from the last stored entry', () => {
-    const bench = new Bench().open()
-    bench.folder.append(1, [records(2, 1, 'a')])
+    const bench = new RaftFolderRig().open()
+    bench.folder.append(1, [buildRecordsEntry(2, 1, 'a')])
     bench.settle()
     bench.disk.totalBytes = bench.disk.usedBytes
-    bench.folder.append(2, [records(3, 1, 'b'.repeat(9_000))])
+    bench.folder.append(2, [buildRecordsEntry(3, 1, 'b'.repeat(9_000))])
     bench.settle()
     expect([bench.refusals, bench.stored, bench.log]).toEqual([1, 1, '1/T1 2/T1'])
     bench.disk.totalBytes = Number.POSITIVE_INFINITY
     bench.run(bench.folder.settled())
-    bench.folder.append(1, [records(3, 2, 'c')])
+    bench.folder.append(1, [buildRecordsEntry(3, 2, 'c')])
     bench.settle()
     expect(bench.again().log).toBe('1/T1 2/T1 3/T2')
   })
@@ -171,7 +177,7 @@ describe('RaftFolder', () => {
 describe('RaftFolder snapshots', () => {
   const head: SnapshotHead = { index: 40, term: 6, voters: [self, other] }
 
-  async function install(bench: Bench): Promise<void> {
+  async function install(bench: RaftFolderRig): Promise<void> {
     const bytes = snapshotBytes(head, 'state')
     bench.folder.beginReceiving(head)
     bench.folder.receive(0, bytes.subarray(0, 100))
@@ -181,21 +187,21 @@ describe('RaftFolder snapshots', () => {
   }
 
   test('replaces the log when a received snapshot is installed', () => {
-    const bench = new Bench().open()
+    const bench = new RaftFolderRig().open()
     bench.run(install(bench))
     bench.settle()
     expect([bench.stored, bench.folder.firstIndex(), bench.folder.lastIndex()]).toEqual([9, 41, 40])
-    bench.folder.append(10, [records(41, 6, 'a')])
+    bench.folder.append(10, [buildRecordsEntry(41, 6, 'a')])
     bench.settle().again()
     expect([bench.log, bench.folder.snapshot()]).toEqual(['41/T6', head])
-    expect(bench.run(contentOf(bench))).toEqual(['state', 'next 41'])
+    expect(bench.run(readSnapshotValues(bench))).toEqual(['state', 'next 41'])
   })
 
   test('keeps a corrupt snapshot as current if the log does not reach back to the previous one', () => {
-    const bench = new Bench().open()
-    bench.folder.append(1, [records(2, 1, 'a')])
+    const bench = new RaftFolderRig().open()
+    bench.folder.append(1, [buildRecordsEntry(2, 1, 'a')])
     bench.settle()
-    bench.run(bench.folder.saveSnapshot({ index: 2, term: 1, voters: [self] }, [valueOf('own')], () => {}))
+    bench.run(bench.folder.saveSnapshot({ index: 2, term: 1, voters: [self] }, [textRecord('own')], () => {}))
     bench.run(install(bench))
     bench.settle()
     bench.disk.flip(
@@ -208,7 +214,7 @@ describe('RaftFolder snapshots', () => {
   })
 
   test('rejects a received snapshot with a corrupt byte or a different term', () => {
-    const bench = new Bench().open()
+    const bench = new RaftFolderRig().open()
     const bytes = snapshotBytes(head, 'state')
     bench.folder.beginReceiving(head)
     bench.folder.receive(0, bytes)
@@ -225,8 +231,8 @@ describe('RaftFolder snapshots', () => {
       let wholly = 0
       let calls = Infinity
       for (let dieAt = 1; dieAt <= calls; dieAt++) {
-        const bench = new Bench().open()
-        bench.folder.append(1, [records(2, 1, 'a'), records(3, 1, 'b')])
+        const bench = new RaftFolderRig().open()
+        bench.folder.append(1, [buildRecordsEntry(2, 1, 'a'), buildRecordsEntry(3, 1, 'b')])
         bench.settle()
         bench.run(bench.folder.saveVote({ term: 6, votedFor: null }))
         const from = bench.disk.calls
@@ -236,8 +242,8 @@ describe('RaftFolder snapshots', () => {
         void install(bench).catch(() => {})
         bench.settle()
         calls = bench.disk.isDead ? Infinity : bench.disk.calls - from
-        const random = randomOutcome(new SimRandom(dieAt, 'power'))
-        const outcome = fate === 'all lost' ? allLost : fate === 'all kept' ? allKept : random
+        const random = randomPowerLossPolicy(new SimRandom(dieAt, 'power'))
+        const outcome = fate === 'all lost' ? loseAllUnsynced : fate === 'all kept' ? keepAllUnsynced : random
         const wasStored = bench.stored === 9
         bench.disk = fate === 'killed' ? bench.disk.kill() : bench.disk.powerLoss(outcome)
         bench.open()
@@ -255,25 +261,25 @@ describe('RaftFolder snapshots', () => {
   )
 
   test('trims the log up to the previous snapshot when it saves a new one', () => {
-    const bench = new Bench().open()
+    const bench = new RaftFolderRig().open()
     const make = (index: number) =>
-      bench.run(bench.folder.saveSnapshot({ index, term: 1, voters: [self] }, [valueOf(`up to ${index}`)], () => {}))
-    for (let index = 2; index <= 6; index++) bench.folder.append(index, [records(index, 1, 'x')])
+      bench.run(bench.folder.saveSnapshot({ index, term: 1, voters: [self] }, [textRecord(`up to ${index}`)], () => {}))
+    for (let index = 2; index <= 6; index++) bench.folder.append(index, [buildRecordsEntry(index, 1, 'x')])
     bench.settle()
     expect([make(2), bench.folder.firstIndex()]).toEqual(['saved', 1])
     expect([make(4), bench.folder.firstIndex()]).toEqual(['saved', 3])
     expect([make(5), bench.folder.firstIndex()]).toEqual(['saved', 5])
     expect(bench.again().log).toBe('5/T1 6/T1')
-    expect(bench.run(contentOf(bench))).toEqual(['up to 5', 'next 6'])
+    expect(bench.run(readSnapshotValues(bench))).toEqual(['up to 5', 'next 6'])
   })
 })
 
 test('a Raft snapshot that becomes corrupt at run time is not sent, and the previous one is used instead', () => {
-  const bench = new Bench().open()
-  for (let index = 2; index <= 6; index++) bench.folder.append(index, [records(index, 1, 'x')])
+  const bench = new RaftFolderRig().open()
+  for (let index = 2; index <= 6; index++) bench.folder.append(index, [buildRecordsEntry(index, 1, 'x')])
   bench.settle()
   for (const index of [2, 4])
-    bench.run(bench.folder.saveSnapshot({ index, term: 1, voters: [self] }, [valueOf('s')], () => {}))
+    bench.run(bench.folder.saveSnapshot({ index, term: 1, voters: [self] }, [textRecord('s')], () => {}))
   const newest = bench.disk.paths().findLast((path) => path.endsWith('.snapshot'))!
   bench.disk.flip(newest, 150, 0)
   expect(bench.folder.snapshotChunk({ index: 4, term: 1 }, 0, 1 << 20)).toBeNull()
@@ -282,11 +288,11 @@ test('a Raft snapshot that becomes corrupt at run time is not sent, and the prev
 })
 
 test('corrupt Raft entries are dropped if the newest snapshot covers them, and prevent startup otherwise', () => {
-  const lived = new Bench().open()
-  for (let index = 2; index <= 6; index++) lived.folder.append(index, [records(index, 1, `value ${index}`)])
+  const lived = new RaftFolderRig().open()
+  for (let index = 2; index <= 6; index++) lived.folder.append(index, [buildRecordsEntry(index, 1, `value ${index}`)])
   lived.settle()
   for (const index of [2, 4])
-    lived.run(lived.folder.saveSnapshot({ index, term: 1, voters: [self] }, [valueOf(`up to ${index}`)], () => {}))
+    lived.run(lived.folder.saveSnapshot({ index, term: 1, voters: [self] }, [textRecord(`up to ${index}`)], () => {}))
   lived.again()
   const [path] = lived.disk.paths().filter((one) => one.endsWith('.log'))
   const bytes = Buffer.from(lived.disk.contentOf(path))
@@ -295,7 +301,7 @@ test('corrupt Raft entries are dropped if the newest snapshot covers them, and p
     ['value 4', '5/T1 6/T1'],
     ['value 5', 'refused'],
   ]) {
-    const bench = new Bench()
+    const bench = new RaftFolderRig()
     bench.disk = lived.disk.kill()
     bench.disk.flip(path, bytes.indexOf(value), 0)
     if (log === 'refused') {
@@ -305,8 +311,8 @@ test('corrupt Raft entries are dropped if the newest snapshot covers them, and p
     // A read that has to skip corrupt entries does not complete synchronously.
     expect(bench.open().folder.entries(5, 6, 1 << 20)).toBeNull()
     expect(bench.settle().log).toBe(log)
-    expect(bench.run(contentOf(bench))).toEqual(['up to 4', 'next 5'])
-    bench.folder.append(7, [records(7, 1, 'more')])
+    expect(bench.run(readSnapshotValues(bench))).toEqual(['up to 4', 'next 5'])
+    bench.folder.append(7, [buildRecordsEntry(7, 1, 'more')])
     bench.settle().again()
     expect(bench.folder.entries(5, 7, 1 << 20)).toBeNull()
     expect(bench.settle().log).toBe(`${log} 7/T1`)
@@ -315,25 +321,25 @@ test('corrupt Raft entries are dropped if the newest snapshot covers them, and p
 
 describe('RaftFolder startup errors', () => {
   test('rejects a folder that belongs to another replica and suggests rejoin --as-new', () => {
-    const bench = new Bench().open()
+    const bench = new RaftFolderRig().open()
     expect(bench.refusal(true, other)).toMatch(
       /the vote file in metadata belongs to replica 1\.a, but this broker is 2\.b; .*rejoin --as-new/,
     )
   })
 
   test('refuses to form a new cluster in a folder that is waiting to join one', () => {
-    const bench = new Bench().open(false)
+    const bench = new RaftFolderRig().open(false)
     expect([bench.folder.lastIndex(), bench.folder.vote()]).toEqual([0, { term: 0, votedFor: null }])
     expect(bench.refusal()).toMatch(/belongs to a cluster: pass the address of one of its brokers/)
     expect(bench.refusal(false)).toBe('opened')
   })
 
   test('rejects a trimmed log if no snapshot is readable', () => {
-    const bench = new Bench().open()
-    for (let index = 2; index <= 6; index++) bench.folder.append(index, [records(index, 1, 'x')])
+    const bench = new RaftFolderRig().open()
+    for (let index = 2; index <= 6; index++) bench.folder.append(index, [buildRecordsEntry(index, 1, 'x')])
     bench.settle()
     for (const index of [2, 4, 5])
-      bench.run(bench.folder.saveSnapshot({ index, term: 1, voters: [self] }, [valueOf('s')], () => {}))
+      bench.run(bench.folder.saveSnapshot({ index, term: 1, voters: [self] }, [textRecord('s')], () => {}))
     for (const name of bench.disk.list('metadata')) if (name.endsWith('.snapshot')) bench.disk.lose(`metadata/${name}`)
     expect(bench.refusal()).toMatch(/no snapshot in metadata can be read/)
   })

@@ -2,7 +2,7 @@ import { expect, test } from 'bun:test'
 import { RollbackFiles } from '../../../src/core/quorum/rollback-files.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
-import { allKept, allLost, randomOutcome, SimDisk } from '../../sim/disk.ts'
+import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
 
 const FOLDER = 'metadata'
@@ -17,7 +17,7 @@ function copiedDisk(): SimDisk {
   disk.fileGeneration = 0
   disk.createFolder(FOLDER)
   expect(open(disk).isRolledBack).toBe(false)
-  const copy = disk.powerLoss(allKept)
+  const copy = disk.powerLoss(keepAllUnsynced)
   copy.fileGeneration = 1
   return copy
 }
@@ -26,7 +26,7 @@ test('a copied folder is still detected after a power loss that follows the firs
   for (let seed = 1; seed <= 50; seed++) {
     const disk = copiedDisk()
     expect(open(disk).isRolledBack).toBe(true)
-    const restarted = open(disk.powerLoss(randomOutcome(new SimRandom(seed, 'power loss'))))
+    const restarted = open(disk.powerLoss(randomPowerLossPolicy(new SimRandom(seed, 'power loss'))))
     expect({ seed, isRolledBack: restarted.isRolledBack }).toEqual({ seed, isRolledBack: true })
   }
 })
@@ -37,7 +37,7 @@ test('a copy that is taken after a power loss is detected', () => {
   disk.createFolder(FOLDER)
   disk.clock.run(disk.syncFolder(''))
   disk.clock.run(open(disk).syncOrigin())
-  const copy = disk.powerLoss(allLost)
+  const copy = disk.powerLoss(loseAllUnsynced)
   copy.fileGeneration = 1
   expect(open(copy).isRolledBack).toBe(true)
 })

@@ -8,7 +8,7 @@ import { replicaIdOf } from '../../../src/core/raft/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/codec.ts'
 import { SimClock } from '../../sim/clock.ts'
-import { allLost, SimDisk } from '../../sim/disk.ts'
+import { loseAllUnsynced, SimDisk } from '../../sim/disk.ts'
 
 const meter: Meter = {
   counter: () => ({ add: () => {} }),
@@ -16,7 +16,7 @@ const meter: Meter = {
   histogram: () => ({ observe: () => {} }),
 }
 
-function contextOn(disk: SimDisk): LogContext {
+function createLogContext(disk: SimDisk): LogContext {
   const { clock } = disk
   const fail = (event: string): never => {
     throw new Error(event)
@@ -32,16 +32,16 @@ test.each([0, 4096])(
     const replica = replicaIdOf(1, 'a'.repeat(20))
     disk.createFolder('metadata')
     disk.clock.run(disk.syncFolder(''))
-    const file = new VoteFile('metadata', replica, contextOn(disk))
+    const file = new VoteFile('metadata', replica, createLogContext(disk))
     disk.clock.run(file.create({ term: 1, votedFor: null }))
     disk.clock.run(file.save({ term: 2, votedFor: replica }))
     disk.refuse('metadata/vote', at, at + 512)
-    for (const next of [disk.kill(), disk.powerLoss(allLost)]) {
-      const again = new VoteFile('metadata', replica, contextOn(next))
+    for (const next of [disk.kill(), disk.powerLoss(loseAllUnsynced)]) {
+      const again = new VoteFile('metadata', replica, createLogContext(next))
       expect(next.clock.run(again.read()).kind).toBe('found')
       next.clock.run(again.save({ term: 3, votedFor: replica }))
-      const last = next.powerLoss(allLost)
-      const found = new VoteFile('metadata', replica, contextOn(last))
+      const last = next.powerLoss(loseAllUnsynced)
+      const found = new VoteFile('metadata', replica, createLogContext(last))
       last.clock.run(found.read())
       expect(found.vote).toEqual({ term: 3, votedFor: replica })
     }
@@ -51,7 +51,7 @@ test.each([0, 4096])(
 test('VoteFile completes a save that is in progress when it is closed', () => {
   const disk = new SimDisk(new SimClock())
   const { clock } = disk
-  const context = contextOn(disk)
+  const context = createLogContext(disk)
   const replica = replicaIdOf(1, 'a'.repeat(20))
   disk.createFolder('metadata')
   const file = new VoteFile('metadata', replica, context)

@@ -5,49 +5,49 @@
 import { assert } from '../../../src/core/base/index.ts'
 import {
   defaultRaftOptions,
-  type Entry,
+  type RaftEntry,
   lastIndexOf,
-  type Message,
+  type RaftMessage,
   nodeIdOf,
-  type Position,
+  type RaftLogPosition,
   Raft,
   type RaftOptions,
   type Ready,
   type ReplicaId,
   replicaIdOf,
   type SnapshotHead,
-  type Vote,
-  type Write,
+  type VoteState,
+  type RaftWrite,
 } from '../../../src/core/raft/index.ts'
-import { LogImage } from '../../sim/raft/log-image.ts'
+import { SimRaftLog } from '../../sim/raft/log-image.ts'
 
-export const idOf = (node: number): ReplicaId => replicaIdOf(node, 'a')
+export const testReplicaIdOf = (node: number): ReplicaId => replicaIdOf(node, 'a')
 
-const benchOptions: RaftOptions = {
+const testRaftOptions: RaftOptions = {
   ...defaultRaftOptions,
   electionTicks: 9,
   heartbeatTicks: 1,
   quorumTicks: 9,
 }
 
-export class Replica {
+export class RaftTestReplica {
   readonly id: ReplicaId
-  readonly inbox: Message[] = []
-  readonly applied: Entry[] = []
+  readonly inbox: RaftMessage[] = []
+  readonly applied: RaftEntry[] = []
   readonly restored: SnapshotHead[] = []
   readonly reads: number[] = []
   readonly droppedReads: number[] = []
-  log = new LogImage()
-  vote: Vote = { term: 0, votedFor: null }
+  log = new SimRaftLog()
+  vote: VoteState = { term: 0, votedFor: null }
   /** If true, vote saves and log writes stay pending until the test calls `finishVote` and `finishWrite`. */
   held = false
-  pendingVote: Vote | null = null
-  pendingWrites: Write[] = []
+  pendingVote: VoteState | null = null
+  pendingWrites: RaftWrite[] = []
   raft: Raft
   readonly #options: RaftOptions
 
   constructor(node: number, options: RaftOptions, genesis: readonly ReplicaId[]) {
-    this.id = idOf(node)
+    this.id = testReplicaIdOf(node)
     this.#options = options
     if (genesis.length > 0) {
       this.log.append([{ index: 1, count: 1, term: 1, body: { kind: 'voters', voters: genesis } }])
@@ -57,7 +57,7 @@ export class Replica {
   }
 
   /** Restarts the replica from its stored state. The inbox and all pending writes are discarded. */
-  start(abstainUntil: Position | null = null): Raft {
+  start(abstainUntil: RaftLogPosition | null = null): Raft {
     this.inbox.length = 0
     this.pendingVote = null
     this.pendingWrites = []
@@ -124,24 +124,24 @@ export class Replica {
   }
 }
 
-export class Bench {
-  readonly replicas = new Map<number, Replica>()
+export class RaftClusterRig {
+  readonly replicas = new Map<number, RaftTestReplica>()
   /** Messages that match this predicate are dropped. */
-  lose: (message: Message) => boolean = () => false
+  lose: (message: RaftMessage) => boolean = () => false
   readonly options: RaftOptions
 
   constructor(nodes: number, o: { voters?: readonly number[]; options?: Partial<RaftOptions> } = {}) {
-    this.options = { ...benchOptions, ...o.options }
+    this.options = { ...testRaftOptions, ...o.options }
     const voters = o.voters ?? Array.from({ length: nodes }, (_, i) => i + 1)
     for (let node = 1; node <= nodes; node++) {
-      const genesis = voters.includes(node) ? voters.map(idOf) : []
-      const replica = new Replica(node, this.options, genesis)
-      replica.raft.contact(voters.map(idOf))
+      const genesis = voters.includes(node) ? voters.map(testReplicaIdOf) : []
+      const replica = new RaftTestReplica(node, this.options, genesis)
+      replica.raft.contact(voters.map(testReplicaIdOf))
       this.replicas.set(node, replica)
     }
   }
 
-  at(node: number): Replica {
+  at(node: number): RaftTestReplica {
     const replica = this.replicas.get(node)
     assert(replica !== undefined, 'no such replica')
     return replica
@@ -158,7 +158,7 @@ export class Bench {
     return ready
   }
 
-  post(message: Message): void {
+  post(message: RaftMessage): void {
     if (!this.lose(message)) this.replicas.get(nodeIdOf(message.to))?.inbox.push(message)
   }
 
@@ -173,8 +173,8 @@ export class Bench {
    * Processes every pending `Ready` of `nodes` and returns the messages sent. The messages stay undelivered in the
    * inboxes.
    */
-  work(...nodes: number[]): Message[] {
-    const sent: Message[] = []
+  work(...nodes: number[]): RaftMessage[] {
+    const sent: RaftMessage[] = []
     for (const node of nodes)
       for (let ready = this.process(node); ready !== null; ready = this.process(node)) sent.push(...ready.messages)
     return sent

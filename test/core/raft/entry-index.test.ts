@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { EntryIndex } from '../../../src/core/raft/index.ts'
+import { RaftEntryIndex } from '../../../src/core/raft/index.ts'
 
 type Step = { add: number } | { cut: number } | { forget: number } | { reset: number }
 const step: fc.Arbitrary<Step> = fc.oneof(
@@ -13,7 +13,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 test('EntryIndex matches a plain list under random appends, truncations, trims and resets', () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
-      const index = new EntryIndex(1)
+      const index = new RaftEntryIndex(1)
       let end = 1
       let entries: { start: number; count: number; term: number }[] = []
       let term = 1

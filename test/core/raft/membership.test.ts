@@ -1,15 +1,15 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { isReplicaId, nodeIdOf, type ReplicaId, replicaIdOf } from '../../../src/core/raft/index.ts'
-import { changedVoters, distance, MembershipHistory } from '../../../src/core/raft/membership.ts'
+import { applyMembershipChange, voterSetDistance, MembershipHistory } from '../../../src/core/raft/membership.ts'
 import { majorityOf } from '../../../src/core/raft/replica/quorum.ts'
 
 const ids = (...nodes: number[]): ReplicaId[] => nodes.map((node) => replicaIdOf(node, 'a'))
 
 describe('Raft membership', () => {
   test('returns the complete sorted voter set after adding or removing a voter', () => {
-    expect(changedVoters(ids(1, 3), { kind: 'add', replica: ids(2)[0] })).toEqual(ids(1, 2, 3))
-    expect(changedVoters(ids(1, 3), { kind: 'remove', replica: ids(1)[0] })).toEqual(ids(3))
+    expect(applyMembershipChange(ids(1, 3), { kind: 'add', replica: ids(2)[0] })).toEqual(ids(1, 2, 3))
+    expect(applyMembershipChange(ids(1, 3), { kind: 'remove', replica: ids(1)[0] })).toEqual(ids(3))
   })
 
   test.each([
@@ -17,16 +17,16 @@ describe('Raft membership', () => {
     ['not-a-voter', { kind: 'remove', replica: replicaIdOf(9, 'a') }],
     ['not-a-voter', { kind: 'remove', replica: replicaIdOf(1, 'b') }],
   ] as const)('rejects an invalid voter change with %s', (kind, change) => {
-    expect(changedVoters(ids(1, 2), change)).toEqual({ kind })
+    expect(applyMembershipChange(ids(1, 2), change)).toEqual({ kind })
   })
 
   test('rejects adding a voter whose node id is already used by another data folder', () => {
     const change = { kind: 'add', replica: replicaIdOf(2, 'b') } as const
-    expect(changedVoters(ids(1, 2), change)).toEqual({ kind: 'node-id-in-use', by: replicaIdOf(2, 'a') })
+    expect(applyMembershipChange(ids(1, 2), change)).toEqual({ kind: 'node-id-in-use', by: replicaIdOf(2, 'a') })
   })
 
   test('rejects removing the last voter', () => {
-    expect(changedVoters(ids(1), { kind: 'remove', replica: ids(1)[0] })).toEqual({ kind: 'last-voter' })
+    expect(applyMembershipChange(ids(1), { kind: 'remove', replica: ids(1)[0] })).toEqual({ kind: 'last-voter' })
   })
 
   test('guarantees that majorities overlap before and after a single-voter change', () => {
@@ -34,9 +34,9 @@ describe('Raft membership', () => {
     fc.assert(
       fc.property(sets, fc.integer({ min: 1, max: 9 }), fc.boolean(), (nodes, node, add) => {
         const before = ids(...nodes)
-        const after = changedVoters(before, { kind: add ? 'add' : 'remove', replica: replicaIdOf(node, 'a') })
+        const after = applyMembershipChange(before, { kind: add ? 'add' : 'remove', replica: replicaIdOf(node, 'a') })
         if ('kind' in after) return
-        expect(distance(before, after)).toBe(1)
+        expect(voterSetDistance(before, after)).toBe(1)
         expect(majorityOf(before.length) + majorityOf(after.length)).toBeGreaterThan(
           new Set([...before, ...after]).size,
         )

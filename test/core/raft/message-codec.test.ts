@@ -1,15 +1,15 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import {
-  batchOf,
-  controlBatch,
-  decodeMessage,
-  encodeMessage,
-  type Entry,
-  entryOf,
+  encodeRaftEntry,
+  encodeControlBatch,
+  decodeRaftMessage,
+  encodeRaftMessage,
+  type RaftEntry,
+  decodeRaftEntry,
   lastIndexOf,
-  type Message,
-  type MessageBody,
+  type RaftMessage,
+  type RaftMessageBody,
   type ReplicaId,
   replicaIdOf,
 } from '../../../src/core/raft/index.ts'
@@ -19,7 +19,7 @@ import { hostCodec } from '../../../src/edge/host/index.ts'
 const one = replicaIdOf(1, 'abcdefghij234567klmn')
 const two = replicaIdOf(4_294_967_295, 'x')
 
-function records(index: number, term: number, values: readonly string[]): Entry {
+function buildRecordsEntry(index: number, term: number, values: readonly string[]): RaftEntry {
   const builder = new BatchBuilder(hostCodec)
   const spans = new RecordSpans()
   for (const value of values) {
@@ -50,23 +50,23 @@ const entries = fc
     { maxLength: 5 },
   )
   .map((bodies) => {
-    const made: Entry[] = []
+    const made: RaftEntry[] = []
     let index = 11
     for (const body of bodies) {
       const place = { index, count: 1, term: 3 }
-      const entry: Entry =
+      const entry: RaftEntry =
         body === 'noop'
           ? { ...place, body: { kind: 'noop' } }
           : Array.isArray(body)
             ? { ...place, body: { kind: 'voters', voters: body } }
-            : records(index, 3, body.values)
+            : buildRecordsEntry(index, 3, body.values)
       made.push(entry)
       index = lastIndexOf(entry) + 1
     }
     return made
   })
 
-const body: fc.Arbitrary<MessageBody> = fc.oneof(
+const body: fc.Arbitrary<RaftMessageBody> = fc.oneof(
   fc.record({ kind: fc.constant('pre-vote' as const), lastIndex: number, lastTerm: number }),
   fc.record({ kind: fc.constant('pre-vote-reply' as const), granted: fc.boolean() }),
   fc.record({ kind: fc.constant('vote' as const), lastIndex: number, lastTerm: number, transfer: fc.boolean() }),
@@ -93,12 +93,12 @@ const body: fc.Arbitrary<MessageBody> = fc.oneof(
   }),
 )
 
-const message: fc.Arbitrary<Message> = fc
+const message: fc.Arbitrary<RaftMessage> = fc
   .tuple(replica, replica, term, body)
   .map(([from, to, its, rest]) => ({ from, to, term: Math.max(its, 3), ...rest }))
 
-const decode = (bytes: Uint8Array) => decodeMessage(bytes, hostCodec)
-const encode = (it: Message) => encodeMessage(it, hostCodec)
+const decode = (bytes: Uint8Array) => decodeRaftMessage(bytes, hostCodec)
+const encode = (it: RaftMessage) => encodeRaftMessage(it, hostCodec)
 
 describe('Raft message codec', () => {
   test('decodes every encoded message to an equal message', () => {
@@ -125,7 +125,7 @@ describe('Raft message codec', () => {
     )
   })
 
-  const heartbeat: Message = { from: one, to: two, term: 4, kind: 'heartbeat', commit: 1, round: 2 }
+  const heartbeat: RaftMessage = { from: one, to: two, term: 4, kind: 'heartbeat', commit: 1, round: 2 }
 
   test('encodes a heartbeat to the expected bytes', () => {
     const hex = encode({ ...heartbeat, from: replicaIdOf(1, 'a'), to: replicaIdOf(2, 'b') }).toHex()
@@ -145,7 +145,7 @@ describe('Raft message codec', () => {
     expect(decode(bytes)).toBeNull()
   })
 
-  const append = (prevIndex: number, prevTerm: number, its: number, list: readonly Entry[]): Message => ({
+  const append = (prevIndex: number, prevTerm: number, its: number, list: readonly RaftEntry[]): RaftMessage => ({
     from: one,
     to: two,
     term: its,
@@ -157,10 +157,10 @@ describe('Raft message codec', () => {
   })
 
   test.each([
-    ['a gap', append(1, 1, 3, [records(3, 1, ['a'])])],
-    ['a decreasing term', append(1, 2, 3, [records(2, 1, ['a'])])],
-    ['a term above the message term', append(1, 1, 3, [records(2, 4, ['a'])])],
-    ['an overlap', append(1, 1, 3, [records(2, 1, ['a', 'b']), records(3, 1, ['c'])])],
+    ['a gap', append(1, 1, 3, [buildRecordsEntry(3, 1, ['a'])])],
+    ['a decreasing term', append(1, 2, 3, [buildRecordsEntry(2, 1, ['a'])])],
+    ['a term above the message term', append(1, 1, 3, [buildRecordsEntry(2, 4, ['a'])])],
+    ['an overlap', append(1, 1, 3, [buildRecordsEntry(2, 1, ['a', 'b']), buildRecordsEntry(3, 1, ['c'])])],
   ])('rejects an append whose entries have %s', (_, it) => expect(decode(encode(it))).toBeNull())
 
   test('rejects a message with a malformed replica id', () => {
@@ -172,7 +172,8 @@ describe('Raft entry codec', () => {
   test('round-trips every entry through a record batch', () => {
     fc.assert(
       fc.property(entries, (list) => {
-        for (const entry of list) expect(entryOf(batchOf(entry, hostCodec), 0, hostCodec)).toEqual(entry)
+        for (const entry of list)
+          expect(decodeRaftEntry(encodeRaftEntry(entry, hostCodec), 0, hostCodec)).toEqual(entry)
       }),
     )
   })
@@ -184,6 +185,6 @@ describe('Raft entry codec', () => {
     { kind: 'voters', voters: [1] },
     {},
   ])('returns null for the invalid control batch %p', (value) =>
-    expect(entryOf(controlBatch(value, 5, 2, hostCodec), 0, hostCodec)).toBeNull(),
+    expect(decodeRaftEntry(encodeControlBatch(value, 5, 2, hostCodec), 0, hostCodec)).toBeNull(),
   )
 })

@@ -1,30 +1,33 @@
 // Tests the rules of "In Search of an Understandable Consensus Algorithm". Test titles cite the section of the paper.
 
 import { describe, expect, test } from 'bun:test'
-import type { Entry, Message, MessageBody, MessageOf } from '../../../src/core/raft/index.ts'
-import { Bench, idOf } from './bench.ts'
+import type { RaftEntry, RaftMessage, RaftMessageBody, RaftMessageOf } from '../../../src/core/raft/index.ts'
+import { RaftClusterRig, testReplicaIdOf } from './bench.ts'
 
-const noop = (index: number, term: number): Entry => ({ index, count: 1, term, body: { kind: 'noop' } })
+const noop = (index: number, term: number): RaftEntry => ({ index, count: 1, term, body: { kind: 'noop' } })
 
 /** Injects a message from `from` directly into the Raft instance of `to`. */
-function send(bench: Bench, from: number, to: number, term: number, body: MessageBody): void {
-  bench.raft(to).step({ from: idOf(from), to: idOf(to), term, ...body })
+function send(bench: RaftClusterRig, from: number, to: number, term: number, body: RaftMessageBody): void {
+  bench.raft(to).step({ from: testReplicaIdOf(from), to: testReplicaIdOf(to), term, ...body })
 }
 
 /** Runs `node` until it is idle and returns the messages that it sent, without delivering them. */
-function sentBy(bench: Bench, node: number): Message[] {
-  const sent: Message[] = []
+function drainSentMessages(bench: RaftClusterRig, node: number): RaftMessage[] {
+  const sent: RaftMessage[] = []
   for (let ready = bench.at(node).process(); ready !== null; ready = bench.at(node).process())
     sent.push(...ready.messages)
   return sent
 }
 
-function of<Kind extends MessageBody['kind']>(messages: readonly Message[], kind: Kind): MessageOf<Kind>[] {
-  return messages.filter((message): message is MessageOf<Kind> => message.kind === kind)
+function filterByKind<Kind extends RaftMessageBody['kind']>(
+  messages: readonly RaftMessage[],
+  kind: Kind,
+): RaftMessageOf<Kind>[] {
+  return messages.filter((message): message is RaftMessageOf<Kind> => message.kind === kind)
 }
 
-const heartbeat: MessageBody = { kind: 'heartbeat', commit: 0, round: 0 }
-const vote = (lastIndex: number, lastTerm: number): MessageBody => ({
+const heartbeat: RaftMessageBody = { kind: 'heartbeat', commit: 0, round: 0 }
+const vote = (lastIndex: number, lastTerm: number): RaftMessageBody => ({
   kind: 'vote',
   lastIndex,
   lastTerm,
@@ -34,7 +37,7 @@ const vote = (lastIndex: number, lastTerm: number): MessageBody => ({
 /**
  * Restarts `node` in term `term` with one entry per element of `terms`, starting at index 2. The cluster must be new.
  */
-function withLog(bench: Bench, node: number, terms: readonly number[], term: number): void {
+function restartWithLog(bench: RaftClusterRig, node: number, terms: readonly number[], term: number): void {
   const replica = bench.at(node)
   if (terms.length > 0) replica.log.append(terms.map((it, i) => noop(i + 2, it)))
   replica.vote = { term, votedFor: null }
@@ -45,49 +48,58 @@ describe('§5.1 terms', () => {
   test.each(['follower', 'pre-candidate', 'leader'] as const)(
     'a %s adopts a higher term and becomes a follower',
     (role) => {
-      const bench = new Bench(3)
+      const bench = new RaftClusterRig(3)
       if (role === 'pre-candidate') bench.raft(1).campaign()
       if (role === 'leader') bench.elect(1)
       expect(bench.raft(1).role).toBe(role)
       send(bench, 2, 1, 7, { kind: 'append', prevIndex: 0, prevTerm: 0, entries: [], commit: 0 })
-      expect([bench.raft(1).role, bench.raft(1).term, bench.raft(1).leader]).toEqual(['follower', 7, idOf(2)])
+      expect([bench.raft(1).role, bench.raft(1).term, bench.raft(1).leader]).toEqual([
+        'follower',
+        7,
+        testReplicaIdOf(2),
+      ])
     },
   )
 
   test('a leader ignores an append from an older term and replies with its current term', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.elect(1)
     send(bench, 3, 1, 1, { kind: 'append', prevIndex: 0, prevTerm: 0, entries: [noop(1, 1)], commit: 1 })
     expect(bench.raft(1).role).toBe('leader')
-    expect(sentBy(bench, 1)).toEqual([{ from: idOf(1), to: idOf(3), term: 2, kind: 'newer-term' }])
+    expect(drainSentMessages(bench, 1)).toEqual([
+      { from: testReplicaIdOf(1), to: testReplicaIdOf(3), term: 2, kind: 'newer-term' },
+    ])
   })
 })
 
 describe('§5.2 elections', () => {
   test('every replica starts as a follower', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     expect([...bench.replicas.values()].map(({ raft }) => raft.role)).toEqual(['follower', 'follower', 'follower'])
   })
 
   test('a leader sends a heartbeat to every follower after heartbeatTicks', () => {
-    const bench = new Bench(3, { options: { heartbeatTicks: 3, electionTicks: 9 } })
+    const bench = new RaftClusterRig(3, { options: { heartbeatTicks: 3, electionTicks: 9 } })
     bench.elect(1)
     bench.tick(1, 2)
-    expect(of(sentBy(bench, 1), 'heartbeat')).toEqual([])
+    expect(filterByKind(drainSentMessages(bench, 1), 'heartbeat')).toEqual([])
     bench.tick(1)
-    expect(of(sentBy(bench, 1), 'heartbeat').map(({ to }) => to)).toEqual([idOf(2), idOf(3)])
+    expect(filterByKind(drainSentMessages(bench, 1), 'heartbeat').map(({ to }) => to)).toEqual([
+      testReplicaIdOf(2),
+      testReplicaIdOf(3),
+    ])
   })
 
   test('after an election timeout, a follower increments its term, votes for itself and requests votes from all peers', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.tick(1, 9)
-    sentBy(bench, 1)
+    drainSentMessages(bench, 1)
     send(bench, 2, 1, 2, { kind: 'pre-vote-reply', granted: true })
-    const requests = of(sentBy(bench, 1), 'vote')
-    expect([bench.raft(1).term, bench.raft(1).votedFor]).toEqual([2, idOf(1)])
+    const requests = filterByKind(drainSentMessages(bench, 1), 'vote')
+    expect([bench.raft(1).term, bench.raft(1).votedFor]).toEqual([2, testReplicaIdOf(1)])
     expect(requests.map(({ to, term }) => [to, term])).toEqual([
-      [idOf(2), 2],
-      [idOf(3), 2],
+      [testReplicaIdOf(2), 2],
+      [testReplicaIdOf(3), 2],
     ])
   })
 
@@ -99,47 +111,51 @@ describe('§5.2 elections', () => {
     [5, [2], 'candidate'],
     [5, [2, 4], 'leader'],
   ] as const)('with %i voters and votes from itself and %j, a candidate ends up as %s', (voters, granting, role) => {
-    const bench = new Bench(voters)
+    const bench = new RaftClusterRig(voters)
     bench.raft(1).campaign()
-    sentBy(bench, 1)
+    drainSentMessages(bench, 1)
     for (let node = 2; node <= voters; node++) send(bench, node, 1, 2, { kind: 'pre-vote-reply', granted: true })
-    sentBy(bench, 1)
+    drainSentMessages(bench, 1)
     for (const node of granting) send(bench, node, 1, 2, { kind: 'vote-reply', granted: true })
     expect(bench.raft(1).role).toBe(role)
   })
 
   test('a candidate becomes a follower if a majority rejects it', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.raft(1).campaign()
-    sentBy(bench, 1)
+    drainSentMessages(bench, 1)
     for (const node of [2, 3]) send(bench, node, 1, 2, { kind: 'pre-vote-reply', granted: true })
-    sentBy(bench, 1)
+    drainSentMessages(bench, 1)
     for (const node of [2, 3]) send(bench, node, 1, 2, { kind: 'vote-reply', granted: false })
     expect([bench.raft(1).role, bench.raft(1).term]).toEqual(['follower', 2])
   })
 
   test('a replica votes only for the first candidate in a term, and repeats that vote on a retry', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     const answers = [2, 3, 2].map((candidate) => {
       send(bench, candidate, 1, 2, vote(1, 1))
-      return of(sentBy(bench, 1), 'vote-reply')[0].granted
+      return filterByKind(drainSentMessages(bench, 1), 'vote-reply')[0].granted
     })
     expect(answers).toEqual([true, false, true])
   })
 
   test('a candidate becomes a follower when it receives a heartbeat for its term', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.raft(1).campaign()
-    sentBy(bench, 1)
+    drainSentMessages(bench, 1)
     send(bench, 2, 1, 2, { kind: 'pre-vote-reply', granted: true })
-    sentBy(bench, 1)
+    drainSentMessages(bench, 1)
     expect(bench.raft(1).role).toBe('candidate')
     send(bench, 2, 1, 2, heartbeat)
-    expect([bench.raft(1).role, bench.raft(1).leader, bench.raft(1).votedFor]).toEqual(['follower', idOf(2), idOf(1)])
+    expect([bench.raft(1).role, bench.raft(1).leader, bench.raft(1).votedFor]).toEqual([
+      'follower',
+      testReplicaIdOf(2),
+      testReplicaIdOf(1),
+    ])
   })
 
   test('election timeouts are spread between one and two times electionTicks', () => {
-    const bench = new Bench(9, { voters: [1, 2, 3, 4, 5, 6, 7, 8, 9] })
+    const bench = new RaftClusterRig(9, { voters: [1, 2, 3, 4, 5, 6, 7, 8, 9] })
     const waits = [...bench.replicas.keys()].map((node) => {
       for (let ticks = 1; ; ticks++) {
         bench.tick(node)
@@ -150,7 +166,7 @@ describe('§5.2 elections', () => {
   })
 
   test('a split vote is resolved by a later election timeout', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.raft(1).campaign()
     bench.raft(2).campaign()
     bench.isolate(3)
@@ -164,13 +180,13 @@ describe('§5.2 elections', () => {
 
 describe('§5.3 log replication', () => {
   test('a leader sends a proposal with the previous index and term, and commits it once a majority acknowledges', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.elect(1)
     const index = bench.propose(1)
-    const appends = of(sentBy(bench, 1), 'append')
+    const appends = filterByKind(drainSentMessages(bench, 1), 'append')
     expect(appends.map(({ to, prevIndex, prevTerm, entries }) => [to, prevIndex, prevTerm, entries.length])).toEqual([
-      [idOf(2), 2, 2, 1],
-      [idOf(3), 2, 2, 1],
+      [testReplicaIdOf(2), 2, 2, 1],
+      [testReplicaIdOf(3), 2, 2, 1],
     ])
     expect(bench.raft(1).commitIndex).toBe(2)
     send(bench, 2, 1, 2, { kind: 'append-reply', matchIndex: index })
@@ -186,18 +202,18 @@ describe('§5.3 log replication', () => {
   ] as const)(
     'with %i voters, an entry acknowledged by followers %j is committed: %p',
     (voters, acknowledging, committed) => {
-      const bench = new Bench(voters)
+      const bench = new RaftClusterRig(voters)
       bench.elect(1)
       const index = bench.propose(1)
-      sentBy(bench, 1)
+      drainSentMessages(bench, 1)
       for (const node of acknowledging) send(bench, node, 1, 2, { kind: 'append-reply', matchIndex: index })
       expect(bench.raft(1).commitIndex >= index).toBe(committed)
     },
   )
 
   test('committing an entry also commits all earlier entries, including those from previous terms', () => {
-    const bench = new Bench(3)
-    withLog(bench, 1, [1, 2, 2], 2)
+    const bench = new RaftClusterRig(3)
+    restartWithLog(bench, 1, [1, 2, 2], 2)
     bench.elect(1)
     expect(bench.at(1).applied.map(({ index, term }) => [index, term])).toEqual([
       [1, 1],
@@ -209,7 +225,7 @@ describe('§5.3 log replication', () => {
   })
 
   test('followers learn the commit index and apply entries in order', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.elect(1)
     for (const text of ['a', 'b', 'c']) bench.propose(1, text)
     bench.settle()
@@ -218,8 +234,8 @@ describe('§5.3 log replication', () => {
   })
 
   test('a follower does not advance its commit index beyond the last entry that the append verified', () => {
-    const bench = new Bench(3)
-    withLog(bench, 1, [1, 1], 1)
+    const bench = new RaftClusterRig(3)
+    restartWithLog(bench, 1, [1, 1], 1)
     send(bench, 2, 1, 2, { kind: 'append', prevIndex: 1, prevTerm: 1, entries: [noop(2, 1)], commit: 3 })
     expect(bench.raft(1).commitIndex).toBe(2)
   })
@@ -232,11 +248,11 @@ describe('§5.3 log replication', () => {
   ] as const)(
     'a follower checks prevIndex %i and prevTerm %i against its log (accepted: %p)',
     (prevIndex, prevTerm, accepted) => {
-      const bench = new Bench(3)
-      withLog(bench, 1, [1, 2], 2)
+      const bench = new RaftClusterRig(3)
+      restartWithLog(bench, 1, [1, 2], 2)
       send(bench, 2, 1, 3, { kind: 'append', prevIndex, prevTerm, entries: [], commit: 0 })
-      const answers = sentBy(bench, 1)
-      expect([of(answers, 'append-reply').length, of(answers, 'append-refused').length]).toEqual(
+      const answers = drainSentMessages(bench, 1)
+      expect([filterByKind(answers, 'append-reply').length, filterByKind(answers, 'append-refused').length]).toEqual(
         accepted ? [1, 0] : [0, 1],
       )
     },
@@ -251,8 +267,8 @@ describe('§5.3 log replication', () => {
   ] as const)(
     'an append with prevIndex %i and prevTerm %i replaces only conflicting entries',
     (prevIndex, prevTerm, entries, terms) => {
-      const bench = new Bench(3)
-      withLog(bench, 1, [1, 2], 2)
+      const bench = new RaftClusterRig(3)
+      restartWithLog(bench, 1, [1, 2], 2)
       send(bench, 2, 1, 3, { kind: 'append', prevIndex, prevTerm, entries, commit: 0 })
       const { raft } = bench.at(1)
       expect(Array.from({ length: raft.lastIndex }, (_, i) => raft.termOf(i + 1))).toEqual([...terms])
@@ -269,10 +285,10 @@ describe('§5.3 log replication', () => {
     ['e', [1, 1, 4, 4, 4, 4]],
     ['f', [1, 1, 2, 2, 2, 3, 3, 3, 3, 3]],
   ] as const)('figure 7 (%s): the follower’s log converges to the leader’s log', (_, terms) => {
-    const bench = new Bench(3)
-    withLog(bench, 1, figure7, 7)
-    withLog(bench, 2, terms, 7)
-    withLog(bench, 3, [1], 7)
+    const bench = new RaftClusterRig(3)
+    restartWithLog(bench, 1, figure7, 7)
+    restartWithLog(bench, 2, terms, 7)
+    restartWithLog(bench, 3, [1], 7)
     bench.isolate(2)
     bench.elect(1)
     bench.heal()
@@ -294,10 +310,10 @@ describe('§5.4 safety', () => {
   ] as const)(
     '§5.4.1 a vote requires an up-to-date log (last index %i, last term %i, granted: %p)',
     (lastIndex, lastTerm, granted) => {
-      const bench = new Bench(3)
-      withLog(bench, 1, [1, 2], 2)
+      const bench = new RaftClusterRig(3)
+      restartWithLog(bench, 1, [1, 2], 2)
       send(bench, 2, 1, 4, vote(lastIndex, lastTerm))
-      expect(of(sentBy(bench, 1), 'vote-reply')[0].granted).toBe(granted)
+      expect(filterByKind(drainSentMessages(bench, 1), 'vote-reply')[0].granted).toBe(granted)
     },
   )
 
@@ -308,15 +324,15 @@ describe('§5.4 safety', () => {
   ] as const)(
     '§5.4.2 a leader counts replicas only for entries of its own term (match index %i, commit index %i)',
     (matchIndex, committed) => {
-      const bench = new Bench(3)
-      withLog(bench, 1, [1, 2], 2)
+      const bench = new RaftClusterRig(3)
+      restartWithLog(bench, 1, [1, 2], 2)
       bench.isolate(1)
       bench.raft(1).campaign()
-      sentBy(bench, 1)
+      drainSentMessages(bench, 1)
       send(bench, 2, 1, 3, { kind: 'pre-vote-reply', granted: true })
-      sentBy(bench, 1)
+      drainSentMessages(bench, 1)
       send(bench, 2, 1, 3, { kind: 'vote-reply', granted: true })
-      sentBy(bench, 1)
+      drainSentMessages(bench, 1)
       send(bench, 2, 1, 3, { kind: 'append-reply', matchIndex })
       expect(bench.raft(1).commitIndex).toBe(committed)
     },

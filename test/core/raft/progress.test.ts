@@ -1,10 +1,10 @@
 import { describe, expect, test } from 'bun:test'
-import { Progress } from '../../../src/core/raft/replica/progress.ts'
+import { FollowerProgress } from '../../../src/core/raft/replica/progress.ts'
 
 const window = { inflightMax: 3, inflightBytesMax: 1000 }
 
-function replicating(match: number): Progress {
-  const progress = new Progress(match + 1, 0, window)
+function replicating(match: number): FollowerProgress {
+  const progress = new FollowerProgress(match + 1, 0, window)
   progress.acknowledged(match)
   progress.becomeReplicate()
   return progress
@@ -12,12 +12,12 @@ function replicating(match: number): Progress {
 
 describe('follower Progress', () => {
   test('pauses after sending one append in the probe state', () => {
-    const progress = new Progress(5, 0, window)
+    const progress = new FollowerProgress(5, 0, window)
     expect(progress.paused).toBe(false)
     progress.sent(6, 100)
     expect(progress.paused).toBe(true)
     expect(progress.next).toBe(5)
-    progress.nudge()
+    progress.unpause()
     expect(progress.paused).toBe(false)
   })
 
@@ -38,7 +38,7 @@ describe('follower Progress', () => {
   test('frees one slot of a full window on nudge, so that lost appends do not stall replication', () => {
     const progress = replicating(4)
     for (const last of [5, 6, 7]) progress.sent(last, 10)
-    progress.nudge()
+    progress.unpause()
     expect(progress.inflight).toBe(2)
   })
 
@@ -64,13 +64,13 @@ describe('follower Progress', () => {
   test('ignores a stale append rejection', () => {
     const progress = replicating(4)
     expect(progress.refused(3, 1)).toBe(false)
-    const probing = new Progress(9, 0, window)
+    const probing = new FollowerProgress(9, 0, window)
     expect(probing.refused(5, 2)).toBe(false)
     expect(probing.next).toBe(9)
   })
 
   test('does not probe below the match index, even if the rejection hint is lower', () => {
-    const progress = new Progress(20, 0, window)
+    const progress = new FollowerProgress(20, 0, window)
     progress.acknowledged(6)
     progress.becomeProbe(20)
     expect(progress.refused(19, 3)).toBe(true)

@@ -1,9 +1,14 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { Ballot, majorityOf, reachedByMajority, type Tally } from '../../../src/core/raft/replica/quorum.ts'
+import {
+  VoteTracker,
+  majorityOf,
+  reachedByMajority,
+  type ElectionResult,
+} from '../../../src/core/raft/replica/quorum.ts'
 
 /** Reference implementation that tries every value and counts the voters that have reached it. */
-function slowlyReached(values: readonly number[]): number {
+function referenceMajorityIndex(values: readonly number[]): number {
   const reached = values.filter((value) => values.filter((other) => other >= value).length * 2 > values.length)
   return Math.max(...reached)
 }
@@ -12,7 +17,7 @@ function slowlyReached(values: readonly number[]): number {
  * Reference implementation that checks whether the granted votes, with or without the outstanding ones, form a
  * majority.
  */
-function slowTally(voters: readonly number[], votes: ReadonlyMap<number, boolean>): Tally {
+function referenceTally(voters: readonly number[], votes: ReadonlyMap<number, boolean>): ElectionResult {
   const granted = voters.filter((voter) => votes.get(voter) === true).length
   const open = voters.filter((voter) => !votes.has(voter)).length
   if (granted * 2 > voters.length) return 'won'
@@ -41,7 +46,7 @@ describe('Raft quorum', () => {
 
   test('reachedByMajority agrees with the reference implementation', () => {
     const values = fc.array(fc.integer({ min: 0, max: 12 }), { minLength: 1, maxLength: 9 })
-    fc.assert(fc.property(values, (it) => reachedByMajority([...it]) === slowlyReached(it)))
+    fc.assert(fc.property(values, (it) => reachedByMajority([...it]) === referenceMajorityIndex(it)))
   })
 
   test('reachedByMajority throws if there are no voters', () =>
@@ -52,11 +57,11 @@ describe('Raft quorum', () => {
     fc.assert(
       fc.property(fc.integer({ min: 1, max: 7 }), answers, (count, given) => {
         const voters = Array.from({ length: count }, (_, i) => i)
-        const ballot = new Ballot(voters)
+        const ballot = new VoteTracker(voters)
         const first = new Map<number, boolean>()
         for (const [voter, granted] of given) {
           if (!first.has(voter)) first.set(voter, granted)
-          expect(ballot.record(voter, granted)).toBe(slowTally(voters, first))
+          expect(ballot.record(voter, granted)).toBe(referenceTally(voters, first))
         }
       }),
     )

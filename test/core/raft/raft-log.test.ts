@@ -1,15 +1,15 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { type Entry, lastIndexOf, type RaftStorage, replicaIdOf } from '../../../src/core/raft/index.ts'
+import { type RaftEntry, lastIndexOf, type RaftStorage, replicaIdOf } from '../../../src/core/raft/index.ts'
 import { RaftLog } from '../../../src/core/raft/raft-log.ts'
-import { LogImage } from '../../sim/raft/log-image.ts'
+import { SimRaftLog } from '../../sim/raft/log-image.ts'
 
-const noop = (index: number, term: number, count = 1): Entry => ({ index, count, term, body: { kind: 'noop' } })
+const noop = (index: number, term: number, count = 1): RaftEntry => ({ index, count, term, body: { kind: 'noop' } })
 
 /**
  * Builds entries with the given terms, starting at index 1. `[term, count]` builds an entry that spans several indices.
  */
-function entriesOf(...terms: (number | readonly [number, number])[]): Entry[] {
+function entriesOf(...terms: (number | readonly [number, number])[]): RaftEntry[] {
   let index = 1
   return terms.map((it) => {
     const [term, count] = typeof it === 'number' ? [it, 1] : it
@@ -19,7 +19,7 @@ function entriesOf(...terms: (number | readonly [number, number])[]): Entry[] {
   })
 }
 
-function logOver(image: LogImage): RaftLog {
+function logOver(image: SimRaftLog): RaftLog {
   const storage: RaftStorage = {
     vote: () => ({ term: 9, votedFor: null }),
     snapshot: () => image.snapshot?.head ?? null,
@@ -34,13 +34,13 @@ function logOver(image: LogImage): RaftLog {
 }
 
 function storedLog(...terms: (number | readonly [number, number])[]): RaftLog {
-  const image = new LogImage()
+  const image = new SimRaftLog()
   image.append(entriesOf(...terms))
   return logOver(image)
 }
 
 /** Applies the log's pending writes to `image` and reports them as stored. */
-function store(log: RaftLog, image: LogImage): void {
+function store(log: RaftLog, image: SimRaftLog): void {
   for (const write of log.takeWrites()) {
     image.apply(write, (head) => ({ head, chain: 0 }))
     log.stored(write.seq)
@@ -49,7 +49,7 @@ function store(log: RaftLog, image: LogImage): void {
 
 describe('RaftLog', () => {
   test('starts at index 1 with term 0 at index 0 when it is empty', () => {
-    const log = logOver(new LogImage())
+    const log = logOver(new SimRaftLog())
     expect([log.firstIndex, log.lastIndex, log.lastTerm, log.term(0), log.term(1)]).toEqual([1, 0, 0, 0, null])
     expect(log.isUpToDate(0, 0)).toBe(true)
   })
@@ -93,12 +93,12 @@ describe('RaftLog', () => {
 
   test('returns the highest index at which two logs could match from floorByTerm', () => {
     const log = storedLog(1, 1, 3, 3, [5, 2])
-    const floor = (index: number, term: number) => log.floorByTerm(index, term)
+    const floor = (index: number, term: number) => log.findConflictByTerm(index, term)
     expect([floor(6, 5), floor(6, 4), floor(6, 2), floor(3, 9), floor(99, 3), floor(6, 0)]).toEqual([6, 4, 2, 3, 4, 0])
   })
 
   test('marks entries durable and releases them for applying only after they are stored', () => {
-    const image = new LogImage()
+    const image = new SimRaftLog()
     const log = logOver(image)
     log.append(entriesOf(1, 1))
     expect([log.durable, log.takeCommitted(0, 1e6)]).toEqual([0, []])
@@ -118,7 +118,7 @@ describe('RaftLog', () => {
   })
 
   test('marks a repeatedly overwritten index durable only after its last write is stored', () => {
-    const image = new LogImage()
+    const image = new SimRaftLog()
     const log = logOver(image)
     log.append([noop(1, 1)])
     store(log, image)
@@ -138,7 +138,7 @@ describe('RaftLog', () => {
   })
 
   test('replaces all entries when a snapshot is restored and ignores the completion of earlier writes', () => {
-    const image = new LogImage()
+    const image = new SimRaftLog()
     const log = logOver(image)
     log.append(entriesOf(1, 1, 1))
     const [before] = log.takeWrites()
@@ -169,7 +169,7 @@ describe('RaftLog', () => {
   })
 
   test('loads the voter set from storage on startup', () => {
-    const image = new LogImage()
+    const image = new SimRaftLog()
     const voters = [replicaIdOf(1, 'a'), replicaIdOf(2, 'a')]
     image.append([noop(1, 1), { index: 2, count: 1, term: 1, body: { kind: 'voters', voters } }, noop(3, 1)])
     expect(logOver(image).members.current).toEqual({ index: 2, voters })
@@ -183,15 +183,15 @@ describe('RaftLog', () => {
     })
     fc.assert(
       fc.property(fc.array(command, { maxLength: 20 }), (commands) => {
-        const image = new LogImage()
+        const image = new SimRaftLog()
         const log = logOver(image)
-        let model: Entry[] = []
+        let model: RaftEntry[] = []
         const pending: ReturnType<RaftLog['takeWrites']> = []
         commands.forEach(({ keep, counts, store: stored }, round) => {
           model = model.slice(0, Math.max(0, model.length - keep))
           const prev = model.at(-1)
           const prevIndex = prev === undefined ? 0 : lastIndexOf(prev)
-          const added: Entry[] = []
+          const added: RaftEntry[] = []
           for (const count of counts) {
             const before = added.at(-1)
             added.push(noop(before === undefined ? prevIndex + 1 : lastIndexOf(before) + 1, round + 1, count))

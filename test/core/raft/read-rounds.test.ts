@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'bun:test'
-import { ReadRounds } from '../../../src/core/raft/replica/read-rounds.ts'
+import { ReadIndexQueue } from '../../../src/core/raft/replica/read-rounds.ts'
 
 describe('ReadRounds', () => {
   test('confirms reads that arrive together in one round', () => {
-    const rounds = new ReadRounds()
+    const rounds = new ReadIndexQueue()
     rounds.add(1, 5)
     rounds.add(2, 5)
     expect([rounds.begin(), rounds.round, rounds.begin()]).toEqual([true, 1, false])
@@ -13,7 +13,7 @@ describe('ReadRounds', () => {
   })
 
   test('defers a read that arrives during a round to the next round, which also confirms earlier reads', () => {
-    const rounds = new ReadRounds()
+    const rounds = new ReadIndexQueue()
     rounds.add(1, 5)
     rounds.begin()
     rounds.add(2, 6)
@@ -25,7 +25,7 @@ describe('ReadRounds', () => {
   })
 
   test('releases a confirmed read only after its index is applied', () => {
-    const rounds = new ReadRounds()
+    const rounds = new ReadIndexQueue()
     rounds.add(1, 5)
     rounds.begin()
     expect(rounds.take(1, 4)).toEqual([])
@@ -33,7 +33,7 @@ describe('ReadRounds', () => {
   })
 
   test('drops all pending reads at once and does not reuse round numbers', () => {
-    const rounds = new ReadRounds()
+    const rounds = new ReadIndexQueue()
     rounds.add(1, 5)
     rounds.begin()
     rounds.add(2, 5)

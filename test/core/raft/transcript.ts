@@ -12,9 +12,9 @@
 //   keep-inbox 1 · return-inbox 1   delays the messages in an inbox and later puts them back
 
 import { assert } from '../../../src/core/base/index.ts'
-import { lastIndexOf, type Message, type RaftOptions, type Ready } from '../../../src/core/raft/index.ts'
-import { describeEntry, describeMessage } from '../../sim/raft/describe.ts'
-import { Bench, idOf } from './bench.ts'
+import { lastIndexOf, type RaftMessage, type RaftOptions, type Ready } from '../../../src/core/raft/index.ts'
+import { formatRaftEntry, formatRaftMessage } from '../../sim/raft/describe.ts'
+import { RaftClusterRig, testReplicaIdOf } from './bench.ts'
 
 const OPTIONS: Record<string, keyof RaftOptions> = {
   'quorum-ticks': 'quorumTicks',
@@ -27,7 +27,7 @@ const OPTIONS: Record<string, keyof RaftOptions> = {
 
 /** Runs the transcript and returns its text with each block's output replaced by the actual output. */
 export function runTranscript(text: string): string {
-  const script = new Script()
+  const script = new TranscriptRunner()
   const blocks: string[] = []
   for (const block of text.trimEnd().split(/\n\n+/)) {
     const [commands] = block.split('\n----')
@@ -38,10 +38,10 @@ export function runTranscript(text: string): string {
   return `${blocks.join('\n\n')}\n`
 }
 
-class Script {
-  #bench = new Bench(0)
+class TranscriptRunner {
+  #bench = new RaftClusterRig(0)
   #out: string[] = []
-  #kept: Message[] = []
+  #kept: RaftMessage[] = []
 
   run(commands: readonly string[]): string[] {
     this.#out = []
@@ -63,7 +63,7 @@ class Script {
     const argument = Number(words[1])
     switch (verb) {
       case 'replicas':
-        this.#bench = new Bench(node, {
+        this.#bench = new RaftClusterRig(node, {
           ...(named.has('voters') ? { voters: list('voters') } : {}),
           options: optionsOf(named),
         })
@@ -83,10 +83,10 @@ class Script {
       case 'read':
         return this.#answer(bench.raft(node).readIndex())
       case 'transfer':
-        return this.#answer(bench.raft(node).transfer(idOf(list('to')[0])))
+        return this.#answer(bench.raft(node).transfer(testReplicaIdOf(list('to')[0])))
       case 'add':
       case 'remove':
-        return this.#answer(bench.raft(node).changeMembership({ kind: verb, replica: idOf(argument) }))
+        return this.#answer(bench.raft(node).changeMembership({ kind: verb, replica: testReplicaIdOf(argument) }))
       case 'process-ready':
         return this.#process(node)
       case 'deliver-msgs':
@@ -123,12 +123,12 @@ class Script {
       case 'log': {
         const { log } = bench.at(node)
         if (log.snapshot !== null) this.#say(`snapshot ${log.snapshot.head.index}/T${log.snapshot.head.term}`)
-        this.#say(`[${log.entries(log.firstIndex, log.lastIndex, Infinity).map(describeEntry).join(' ')}]`)
+        this.#say(`[${log.entries(log.firstIndex, log.lastIndex, Infinity).map(formatRaftEntry).join(' ')}]`)
         return
       }
       case 'progress':
         for (const number of bench.replicas.keys()) {
-          const progress = bench.raft(node).progressOf(idOf(number))
+          const progress = bench.raft(node).progressOf(testReplicaIdOf(number))
           if (progress === null) continue
           const { state, match, next, inflight, paused } = progress
           this.#say(`${number}: ${state} match ${match} next ${next} inflight ${inflight}${paused ? ' paused' : ''}`)
@@ -141,7 +141,7 @@ class Script {
         bench.at(node).inbox.push(...this.#kept)
         return
       case 'inbox':
-        for (const message of bench.at(node).inbox) this.#say(`from ${message.from}: ${describeMessage(message)}`)
+        for (const message of bench.at(node).inbox) this.#say(`from ${message.from}: ${formatRaftMessage(message)}`)
         return
       default:
         throw new Error(`unknown command ${verb}`)
@@ -177,8 +177,8 @@ class Script {
   #deliver(node: number, dropped: readonly number[]): void {
     const { inbox } = this.#bench.at(node)
     const kept = inbox.filter((message) => {
-      const lost = dropped.some((from) => idOf(from) === message.from)
-      this.#say(`${lost ? 'dropped' : 'delivered'} ${describeMessage(message)}`)
+      const lost = dropped.some((from) => testReplicaIdOf(from) === message.from)
+      this.#say(`${lost ? 'dropped' : 'delivered'} ${formatRaftMessage(message)}`)
       return !lost
     })
     inbox.splice(0, inbox.length, ...kept)
@@ -186,17 +186,17 @@ class Script {
   }
 
   #tell(node: number, ready: Ready): void {
-    const { standing, vote, writes, messages, restore, committed, reads, droppedReads } = ready
+    const { softState: softState, vote, writes, messages, restore, committed, reads, droppedReads } = ready
     const say = (line: string) => this.#say(`${node}: ${line}`)
-    if (standing !== null) say(`is ${standing.role} T${standing.term} leader ${standing.leader ?? '-'}`)
+    if (softState !== null) say(`is ${softState.role} T${softState.term} leader ${softState.leader ?? '-'}`)
     if (vote !== null) say(`saves T${vote.term} vote ${vote.votedFor ?? '-'}`)
     for (const write of writes)
       say(
         write.kind === 'append'
-          ? `writes ${write.entries.map(describeEntry).join(' ')}`
+          ? `writes ${write.entries.map(formatRaftEntry).join(' ')}`
           : `installs snapshot ${write.head.index}/T${write.head.term}`,
       )
-    for (const message of messages) say(`→ ${describeMessage(message)}`)
+    for (const message of messages) say(`→ ${formatRaftMessage(message)}`)
     if (restore !== null) say(`restores ${restore.index}/T${restore.term}`)
     if (committed.length > 0) say(`applies ${committed[0].index}..${lastIndexOf(committed.at(-1)!)}`)
     if (reads.length > 0) say(`answers reads ${reads.join(' ')}`)

@@ -9,12 +9,12 @@ import { runTranscript } from './transcript.ts'
 
 const FOLDER = join(import.meta.dir, 'transcripts')
 const rewrite = process.env['NARU_REWRITE'] === '1'
-const stories = [...new Glob('*.txt').scanSync(FOLDER)].sort()
+const transcriptFiles = [...new Glob('*.txt').scanSync(FOLDER)].sort()
 
 describe('Raft transcripts', () => {
-  test('finds more than ten transcript files', () => expect(stories.length).toBeGreaterThan(10))
+  test('finds more than ten transcript files', () => expect(transcriptFiles.length).toBeGreaterThan(10))
 
-  test.each(stories)('%s produces its recorded output', (story) => {
+  test.each(transcriptFiles)('%s produces its recorded output', (story) => {
     const path = join(FOLDER, story)
     const written = readFileSync(path, 'utf8')
     const now = runTranscript(written)

@@ -1,34 +1,50 @@
 import { describe, expect, test } from 'bun:test'
 import { gzipSync, zstdCompressSync } from 'node:zlib'
 import { limits, writeU16, writeU32, writeU64 } from '../../../src/core/base/index.ts'
-import { admitBatch, type BatchFault } from '../../../src/core/record/index.ts'
+import { validateClientBatch, type BatchValidationError } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { builtBatch, type Draft, draftBatch, edited, metaEntry, packed, record, sampleBatch } from './batch-draft.ts'
-import { plainRecord } from './plain-record.ts'
+import {
+  buildBatchFromRecords,
+  type RawBatchParts,
+  assembleRawBatch,
+  editBatchCopy,
+  encodeRawMetaEntry,
+  packVarintsAndBytes,
+  encodeRawRecord,
+  buildSampleBatch,
+} from './batch-draft.ts'
+import { createPlainRecord } from './plain-record.ts'
 
-const admit = (batch: Uint8Array): BatchFault | null => admitBatch(batch, 0, batch.length, hostCodec)
-const header = (edit: (bytes: Uint8Array) => void): Uint8Array => edited(sampleBatch(), edit)
-const draft = (records: Uint8Array, rest: Omit<Draft, 'records'> = {}): Uint8Array => draftBatch({ records, ...rest })
+const admit = (batch: Uint8Array): BatchValidationError | null => validateClientBatch(batch, 0, batch.length, hostCodec)
+const header = (edit: (bytes: Uint8Array) => void): Uint8Array => editBatchCopy(buildSampleBatch(), edit)
+const draft = (records: Uint8Array, rest: Omit<RawBatchParts, 'records'> = {}): Uint8Array =>
+  assembleRawBatch({ records, ...rest })
 /** The fields of an empty record: attributes, timestamp delta and offset delta of 0, and no key, value or headers. */
-const EMPTY = [0, 0, 0, 0, 0, 0] as const
-const ONE = record(...EMPTY)
-const tags = (...parts: (number | string | Uint8Array)[]): Uint8Array => metaEntry(1, 1, packed(...parts))
+const EMPTY_RECORD_FIELDS = [0, 0, 0, 0, 0, 0] as const
+const EMPTY_RECORD = encodeRawRecord(...EMPTY_RECORD_FIELDS)
+const tags = (...parts: (number | string | Uint8Array)[]): Uint8Array =>
+  encodeRawMetaEntry(1, 1, packVarintsAndBytes(...parts))
 
 test('admitBatch validates a batch inside a larger buffer and ignores its leader header', () => {
-  const batch = sampleBatch({ producerId: 2 ** 53 - 1, producerEpoch: 0xffff_ffff, baseSequence: 0xffff_ffff })
+  const batch = buildSampleBatch({ producerId: 2 ** 53 - 1, producerEpoch: 0xffff_ffff, baseSequence: 0xffff_ffff })
   batch.fill(0xee, 0, 24)
   const bytes = new Uint8Array(batch.length + 300).fill(0xdd)
   bytes.set(batch, 100)
-  expect(admitBatch(bytes, 100, bytes.length, hostCodec)).toBeNull()
-  expect(admitBatch(bytes, 100, 100 + batch.length, hostCodec)).toBeNull()
-  expect(admitBatch(bytes, 100, 99 + batch.length, hostCodec)?.kind).toBe('cut')
-  expect(admit(draft(ONE))).toBeNull()
+  expect(validateClientBatch(bytes, 100, bytes.length, hostCodec)).toBeNull()
+  expect(validateClientBatch(bytes, 100, 100 + batch.length, hostCodec)).toBeNull()
+  expect(validateClientBatch(bytes, 100, 99 + batch.length, hostCodec)?.kind).toBe('cut')
+  expect(admit(draft(EMPTY_RECORD))).toBeNull()
 })
 
-const table: [what: string, batch: Uint8Array, kind: BatchFault['kind'], detail: RegExp][] = [
+const invalidBatches: [what: string, batch: Uint8Array, kind: BatchValidationError['kind'], detail: RegExp][] = [
   ['zero bytes', new Uint8Array(0), 'cut', /0 bytes are too few for a batch header/],
-  ['half a header', sampleBatch().subarray(0, 79), 'cut', /79 bytes are too few for a batch header/],
-  ['a truncated batch', sampleBatch().subarray(0, 100), 'cut', /the batch is truncated: expected 145 bytes, found 100/],
+  ['half a header', buildSampleBatch().subarray(0, 79), 'cut', /79 bytes are too few for a batch header/],
+  [
+    'a truncated batch',
+    buildSampleBatch().subarray(0, 100),
+    'cut',
+    /the batch is truncated: expected 145 bytes, found 100/,
+  ],
   [
     'a size below the header',
     header((bytes) => writeU32(bytes, 28, 79)),
@@ -49,11 +65,11 @@ const table: [what: string, batch: Uint8Array, kind: BatchFault['kind'], detail:
   ],
   [
     'another magic and checksum',
-    sampleBatch().map((byte, i) => (i === 32 ? 9 : byte)),
+    buildSampleBatch().map((byte, i) => (i === 32 ? 9 : byte)),
     'magic',
     /the data is not a record batch \(wrong magic number\)/,
   ],
-  ['a bad checksum', sampleBatch().map((byte, i) => (i === 24 ? byte ^ 1 : byte)), 'body', /checksum/],
+  ['a bad checksum', buildSampleBatch().map((byte, i) => (i === 24 ? byte ^ 1 : byte)), 'body', /checksum/],
   ['a newer magic number', header((bytes) => (bytes[32] = 2)), 'version', /unknown magic number 2/],
   ['an unknown compression codec', header((bytes) => (bytes[33] = 3)), 'version', /unknown compression codec 3/],
   ['an unknown batch attribute', header((bytes) => (bytes[35] = 0x80)), 'version', /0x8000/],
@@ -72,11 +88,16 @@ const table: [what: string, batch: Uint8Array, kind: BatchFault['kind'], detail:
   ],
   [
     'a record count above the actual count',
-    draft(ONE, { recordCount: 2 }),
+    draft(EMPTY_RECORD, { recordCount: 2 }),
     'structure',
     /record 1 is truncated, missing or not canonically encoded/,
   ],
-  ['bytes after the last record', draft(packed(ONE, 'x')), 'structure', /1 extra bytes follow the last record/],
+  [
+    'bytes after the last record',
+    draft(packVarintsAndBytes(EMPTY_RECORD, 'x')),
+    'structure',
+    /1 extra bytes follow the last record/,
+  ],
   ['10 001 records', header((bytes) => writeU16(bytes, 36, 10_001)), 'structure', /10001 records/],
   ['offset gaps', header((bytes) => writeU16(bytes, 38, 2)), 'structure', /lastOffsetDelta/],
   [
@@ -108,175 +129,206 @@ const table: [what: string, batch: Uint8Array, kind: BatchFault['kind'], detail:
   ['maxTimestamp too high', header((bytes) => writeU64(bytes, 48, 1_700_000_000_006)), 'structure', /maxTimestamp/],
   [
     'a first record that differs from firstTimestamp',
-    draft(record(0, 2, 0, 0, 0, 0)),
+    draft(encodeRawRecord(0, 2, 0, 0, 0, 0)),
     'structure',
     /record 0 has a timestamp that differs from firstTimestamp/,
   ],
-  ['a time before the year 0', draft(ONE, { firstTimestamp: -62_167_219_200_001 }), 'structure', /years/],
-  ['a time beyond the year 9999', draft(ONE, { firstTimestamp: 253_402_300_800_000 }), 'structure', /years/],
+  ['a time before the year 0', draft(EMPTY_RECORD, { firstTimestamp: -62_167_219_200_001 }), 'structure', /years/],
+  ['a time beyond the year 9999', draft(EMPTY_RECORD, { firstTimestamp: 253_402_300_800_000 }), 'structure', /years/],
   [
     'a timestamp beyond the safe integer range',
-    edited(draft(ONE), (bytes) => bytes.fill(0x7f, 40, 56)),
+    editBatchCopy(draft(EMPTY_RECORD), (bytes) => bytes.fill(0x7f, 40, 56)),
     'structure',
     /years/,
   ],
 
-  ['an unknown entry', draft(ONE, { meta: metaEntry(9, 0, packed('x')) }), 'version', /unknown metadata entry type 9/],
+  [
+    'an unknown entry',
+    draft(EMPTY_RECORD, { meta: encodeRawMetaEntry(9, 0, packVarintsAndBytes('x')) }),
+    'version',
+    /unknown metadata entry type 9/,
+  ],
   [
     'an unknown critical entry',
-    draft(ONE, { meta: metaEntry(9, 1, packed('x')) }),
+    draft(EMPTY_RECORD, { meta: encodeRawMetaEntry(9, 1, packVarintsAndBytes('x')) }),
     'version',
     /unknown critical metadata entry type 9/,
   ],
   [
     'unknown meta flags',
-    draft(ONE, { meta: metaEntry(1, 3, packed(1, 1, 'a', 1)) }),
+    draft(EMPTY_RECORD, { meta: encodeRawMetaEntry(1, 3, packVarintsAndBytes(1, 1, 'a', 1)) }),
     'version',
     /a metadata entry has unknown flags/,
   ],
   [
     'reserved meta bits',
-    draft(ONE, { meta: metaEntry(1, 1, packed(1, 1, 'a', 1), 1) }),
+    draft(EMPTY_RECORD, { meta: encodeRawMetaEntry(1, 1, packVarintsAndBytes(1, 1, 'a', 1), 1) }),
     'version',
     /a metadata entry has unknown flags/,
   ],
   [
     'an idempotency entry',
-    draft(ONE, { meta: metaEntry(2, 1, new Uint8Array(32)) }),
+    draft(EMPTY_RECORD, { meta: encodeRawMetaEntry(2, 1, new Uint8Array(32)) }),
     'structure',
     /only brokers can write idempotency entries/,
   ],
   [
     'a short idempotency entry',
-    draft(ONE, { meta: metaEntry(2, 1, new Uint8Array(31)) }),
+    draft(EMPTY_RECORD, { meta: encodeRawMetaEntry(2, 1, new Uint8Array(31)) }),
     'structure',
     /the idempotency entry has the wrong length/,
   ],
   [
     'a truncated metadata entry',
-    draft(ONE, { meta: packed('\u0001\u0001') }),
+    draft(EMPTY_RECORD, { meta: packVarintsAndBytes('\u0001\u0001') }),
     'structure',
     /a metadata entry is truncated/,
   ],
   [
     'an entry that overruns',
-    draft(ONE, { meta: tags(1, 1, 'a', 1).slice(0, -1) }),
+    draft(EMPTY_RECORD, { meta: tags(1, 1, 'a', 1).slice(0, -1) }),
     'structure',
     /a metadata entry extends past the metadata section/,
   ],
   [
     'tags twice',
-    draft(ONE, { meta: packed(tags(1, 1, 'a', 1), tags(1, 1, 'a', 1)) }),
+    draft(EMPTY_RECORD, { meta: packVarintsAndBytes(tags(1, 1, 'a', 1), tags(1, 1, 'a', 1)) }),
     'structure',
     /a metadata entry appears twice/,
   ],
   [
     'tags not critical',
-    draft(ONE, { meta: metaEntry(1, 0, packed(1, 1, 'a', 1)) }),
+    draft(EMPTY_RECORD, { meta: encodeRawMetaEntry(1, 0, packVarintsAndBytes(1, 1, 'a', 1)) }),
     'structure',
     /a metadata entry must be marked critical/,
   ],
-  ['an empty tags entry', draft(ONE, { meta: tags() }), 'structure', /empty/],
-  ['no tags', draft(ONE, { meta: tags(0) }), 'structure', /the tags entry has an invalid tag count/],
-  ['65 tags', draft(ONE, { meta: tags(65) }), 'structure', /the tags entry has an invalid tag count/],
-  ['a tag of no bytes', draft(ONE, { meta: tags(1, 0, 0) }), 'structure', /a tag has an invalid length/],
+  ['an empty tags entry', draft(EMPTY_RECORD, { meta: tags() }), 'structure', /empty/],
+  ['no tags', draft(EMPTY_RECORD, { meta: tags(0) }), 'structure', /the tags entry has an invalid tag count/],
+  ['65 tags', draft(EMPTY_RECORD, { meta: tags(65) }), 'structure', /the tags entry has an invalid tag count/],
+  ['a tag of no bytes', draft(EMPTY_RECORD, { meta: tags(1, 0, 0) }), 'structure', /a tag has an invalid length/],
   [
     'a tag of 129 bytes',
-    draft(ONE, { meta: metaEntry(1, 1, new Uint8Array(132).fill(129)) }),
+    draft(EMPTY_RECORD, { meta: encodeRawMetaEntry(1, 1, new Uint8Array(132).fill(129)) }),
     'structure',
     /the tags entry has an invalid tag count/,
   ],
-  ['a truncated tag', draft(ONE, { meta: tags(1, 5, 'abcd') }), 'structure', /a tag has an invalid length/],
-  ['a truncated tag dictionary', draft(ONE, { meta: tags(2, 1, 'a') }), 'structure', /the tags entry is truncated/],
-  ['a tag named twice', draft(ONE, { meta: tags(2, 1, 'a', 1, 'a', 1) }), 'structure', /a tag appears twice/],
+  ['a truncated tag', draft(EMPTY_RECORD, { meta: tags(1, 5, 'abcd') }), 'structure', /a tag has an invalid length/],
+  [
+    'a truncated tag dictionary',
+    draft(EMPTY_RECORD, { meta: tags(2, 1, 'a') }),
+    'structure',
+    /the tags entry is truncated/,
+  ],
+  ['a tag named twice', draft(EMPTY_RECORD, { meta: tags(2, 1, 'a', 1, 'a', 1) }), 'structure', /a tag appears twice/],
   [
     'a tag not UTF-8',
-    draft(ONE, { meta: tags(1, 1, Uint8Array.of(0xff), 1) }),
+    draft(EMPTY_RECORD, { meta: tags(1, 1, Uint8Array.of(0xff), 1) }),
     'structure',
     /a tag is not valid UTF-8/,
   ],
-  ['a missing tag mask', draft(ONE, { meta: tags(1, 1, 'a') }), 'structure', /record count/],
+  ['a missing tag mask', draft(EMPTY_RECORD, { meta: tags(1, 1, 'a') }), 'structure', /record count/],
   [
     'a mask with a tag too many',
-    draft(ONE, { meta: tags(1, 1, 'a', 2) }),
+    draft(EMPTY_RECORD, { meta: tags(1, 1, 'a', 2) }),
     'structure',
     /a tag mask refers to a tag that is not in the tags entry/,
   ],
 
-  ['an unknown attribute', draft(record(4, 0, 0, 0, 0, 0)), 'version', /record 0 has unknown attributes/],
-  ['offsets out of order', draft(packed(record(0, 0, 1, 0, 0, 0), ONE), { recordCount: 2 }), 'structure', /order/],
+  ['an unknown attribute', draft(encodeRawRecord(4, 0, 0, 0, 0, 0)), 'version', /record 0 has unknown attributes/],
+  [
+    'offsets out of order',
+    draft(packVarintsAndBytes(encodeRawRecord(0, 0, 1, 0, 0, 0), EMPTY_RECORD), { recordCount: 2 }),
+    'structure',
+    /order/,
+  ],
   [
     'a length with a needless byte',
-    draft(packed(Uint8Array.of(0x86, 0), ...EMPTY)),
+    draft(packVarintsAndBytes(Uint8Array.of(0x86, 0), ...EMPTY_RECORD_FIELDS)),
     'structure',
     /record 0 is truncated, missing or not canonically encoded/,
   ],
   [
     'a record that overruns',
-    draft(packed(7, ...EMPTY)),
+    draft(packVarintsAndBytes(7, ...EMPTY_RECORD_FIELDS)),
     'structure',
     /record 0 is truncated, missing or not canonically encoded/,
   ],
   [
     'a key that overruns',
-    draft(record(0, 0, 0, 100, 0, 0)),
+    draft(encodeRawRecord(0, 0, 0, 100, 0, 0)),
     'structure',
     /record 0 is truncated, missing or not canonically encoded/,
   ],
   [
     'a value that overruns',
-    draft(record(0, 0, 0, 0, 0x1_0000_0000, 0)),
+    draft(encodeRawRecord(0, 0, 0, 0, 0x1_0000_0000, 0)),
     'structure',
     /record 0 is truncated, missing or not canonically encoded/,
   ],
-  ['a zero-length record', draft(packed(0)), 'structure', /record 0 is truncated, missing or not canonically encoded/],
+  [
+    'a zero-length record',
+    draft(packVarintsAndBytes(0)),
+    'structure',
+    /record 0 is truncated, missing or not canonically encoded/,
+  ],
   [
     'a key too long',
-    draft(record(0, 0, 0, limits.KEY_BYTES_MAX + 2, new Uint8Array(limits.KEY_BYTES_MAX + 1), 0, 0)),
+    draft(encodeRawRecord(0, 0, 0, limits.KEY_BYTES_MAX + 2, new Uint8Array(limits.KEY_BYTES_MAX + 1), 0, 0)),
     'structure',
     /key/,
   ],
   [
     'a value too long',
-    draft(record(0, 0, 0, 0, limits.RECORD_BYTES_MAX + 1, new Uint8Array(limits.RECORD_BYTES_MAX + 1), 0)),
+    draft(encodeRawRecord(0, 0, 0, 0, limits.RECORD_BYTES_MAX + 1, new Uint8Array(limits.RECORD_BYTES_MAX + 1), 0)),
     'structure',
     /1048577 bytes/,
   ],
-  ['a tombstone without a key', draft(record(2, 0, 0, 0, 0, 0)), 'structure', /without a key/],
-  ['a tombstone with a value', draft(record(2, 0, 0, 2, 'k', 1, 'v', 0)), 'structure', /with a value/],
-  ['a tombstone flagged as JSON', draft(record(3, 0, 0, 2, 'k', 0, 0)), 'structure', /with a value/],
-  ['a header missing', draft(record(0, 0, 0, 0, 0, 1)), 'structure', /record 0 has a truncated header/],
+  ['a tombstone without a key', draft(encodeRawRecord(2, 0, 0, 0, 0, 0)), 'structure', /without a key/],
+  ['a tombstone with a value', draft(encodeRawRecord(2, 0, 0, 2, 'k', 1, 'v', 0)), 'structure', /with a value/],
+  ['a tombstone flagged as JSON', draft(encodeRawRecord(3, 0, 0, 2, 'k', 0, 0)), 'structure', /with a value/],
+  ['a header missing', draft(encodeRawRecord(0, 0, 0, 0, 0, 1)), 'structure', /record 0 has a truncated header/],
   [
     'a header that overruns',
-    draft(record(0, 0, 0, 0, 0, 1, 1, 'n', 2, 'v')),
+    draft(encodeRawRecord(0, 0, 0, 0, 0, 1, 1, 'n', 2, 'v')),
     'structure',
     /record 0 has a truncated header/,
   ],
   [
     'bytes after the headers',
-    draft(record(0, 0, 0, 0, 0, 1, 1, 'n', 1, 'v', 0)),
+    draft(encodeRawRecord(0, 0, 0, 0, 0, 1, 1, 'n', 1, 'v', 0)),
     'structure',
     /record 0 has extra bytes after its headers/,
   ],
   [
     'bytes and no headers',
-    draft(record(0, 0, 0, 0, 0, 0, 0)),
+    draft(encodeRawRecord(0, 0, 0, 0, 0, 0, 0)),
     'structure',
     /record 0 has extra bytes after its headers/,
   ],
-  ['65 headers', draft(record(0, 0, 0, 0, 0, 65, new Uint8Array(130))), 'structure', /too many headers/],
-  ['headers too long', draft(record(0, 0, 0, 0, 0, 1, 0, 8_192, new Uint8Array(8_192))), 'structure', /too long/],
-  ['a header not UTF-8', draft(record(0, 0, 0, 0, 0, 1, 1, Uint8Array.of(0x80), 0)), 'structure', /not valid UTF-8/],
+  ['65 headers', draft(encodeRawRecord(0, 0, 0, 0, 0, 65, new Uint8Array(130))), 'structure', /too many headers/],
+  [
+    'headers too long',
+    draft(encodeRawRecord(0, 0, 0, 0, 0, 1, 0, 8_192, new Uint8Array(8_192))),
+    'structure',
+    /too long/,
+  ],
+  [
+    'a header not UTF-8',
+    draft(encodeRawRecord(0, 0, 0, 0, 0, 1, 1, Uint8Array.of(0x80), 0)),
+    'structure',
+    /not valid UTF-8/,
+  ],
 ]
 
-test.each(table)('admitBatch rejects invalid input: %s', (_, batch, kind, detail) => {
+test.each(invalidBatches)('admitBatch rejects invalid input: %s', (_, batch, kind, detail) => {
   const fault = admit(batch)
   expect(fault?.kind).toBe(kind)
   expect(fault?.detail).toMatch(detail)
 })
 
 describe('admission of values flagged as JSON', () => {
-  const json = (value: string | Uint8Array): Uint8Array => draft(record(1, 0, 0, 0, packed(value).length, value, 0))
+  const json = (value: string | Uint8Array): Uint8Array =>
+    draft(encodeRawRecord(1, 0, 0, 0, packVarintsAndBytes(value).length, value, 0))
 
   test.each(['1', '"é"', '{"a":[true,null,-1.5e3]}', ' [ 1 , 2 ]\t', '"\\ud800"'])(
     'accepts the valid JSON value %p',
@@ -304,21 +356,27 @@ describe('admission of values flagged as JSON', () => {
     for (let before = 0; before < 12; before++) {
       for (let behind = 0; behind < 12; behind++) {
         const around = (...middle: number[]): Uint8Array =>
-          json(packed(' '.repeat(before), '"é', Uint8Array.from(middle), '"', ' '.repeat(behind)))
+          json(packVarintsAndBytes(' '.repeat(before), '"é', Uint8Array.from(middle), '"', ' '.repeat(behind)))
         expect(admit(around(0x61))).toBeNull()
         expect(admit(around(0xc3))?.detail).toMatch(/not valid UTF-8/)
-        expect(admit(json(packed('1', ' '.repeat(before), '\n', ' '.repeat(behind))))?.detail).toMatch(/line breaks/)
-        expect(admit(json(packed('1', ' '.repeat(before), '\r', ' '.repeat(behind))))?.detail).toMatch(/line breaks/)
-        expect(admit(json(packed(' '.repeat(before), '"\u008a\u008d\u010a"', ' '.repeat(behind))))).toBeNull()
+        expect(admit(json(packVarintsAndBytes('1', ' '.repeat(before), '\n', ' '.repeat(behind))))?.detail).toMatch(
+          /line breaks/,
+        )
+        expect(admit(json(packVarintsAndBytes('1', ' '.repeat(before), '\r', ' '.repeat(behind))))?.detail).toMatch(
+          /line breaks/,
+        )
+        expect(
+          admit(json(packVarintsAndBytes(' '.repeat(before), '"\u008a\u008d\u010a"', ' '.repeat(behind)))),
+        ).toBeNull()
       }
     }
   })
 })
 
 test('admitBatch enforces a lower record size limit set by the topic', () => {
-  const batch = builtBatch([plainRecord({ key: 'abc', value: 'x'.repeat(97) })])
-  expect(admitBatch(batch, 0, batch.length, hostCodec, 100)).toBeNull()
-  expect(admitBatch(batch, 0, batch.length, hostCodec, 99)?.detail).toBe(
+  const batch = buildBatchFromRecords([createPlainRecord({ key: 'abc', value: 'x'.repeat(97) })])
+  expect(validateClientBatch(batch, 0, batch.length, hostCodec, 100)).toBeNull()
+  expect(validateClientBatch(batch, 0, batch.length, hostCodec, 99)?.detail).toBe(
     'record 0 is 100 bytes, which exceeds the limit of 99',
   )
 })
@@ -327,7 +385,7 @@ describe('admission of compressed batches', () => {
   const compressed = (codec: number, plain: Uint8Array, recordsBytes = plain.length): Uint8Array =>
     draft(codec === 1 ? gzipSync(plain) : zstdCompressSync(plain), { codec, recordsBytes })
   const value = (bytes: number): Uint8Array =>
-    record(
+    encodeRawRecord(
       0,
       0,
       0,
@@ -339,13 +397,13 @@ describe('admission of compressed batches', () => {
 
   test.each([1, 2])('validates the records and the declared size after decompressing codec %i', (codec) => {
     expect(admit(compressed(codec, value(10_000)))).toBeNull()
-    expect(admit(compressed(codec, packed(value(10_000), 'x')))?.detail).toMatch(/1 extra bytes follow/)
+    expect(admit(compressed(codec, packVarintsAndBytes(value(10_000), 'x')))?.detail).toMatch(/1 extra bytes follow/)
     expect(admit(compressed(codec, value(10_000), 9_999))?.detail).toMatch(/to the declared 9999 bytes/)
     expect(admit(compressed(codec, value(10_000), 10_100))?.detail).toMatch(/to the declared 10100 bytes/)
   })
 
   test('accepts a very high compression ratio for a small batch but rejects it for a large one', () => {
-    const flat = (bytes: number): Uint8Array => record(0, 0, 0, 0, bytes, new Uint8Array(bytes), 0)
+    const flat = (bytes: number): Uint8Array => encodeRawRecord(0, 0, 0, 0, bytes, new Uint8Array(bytes), 0)
     expect(admit(compressed(2, flat(20_000)))).toBeNull()
     expect(admit(compressed(2, flat(100_000)))?.detail).toMatch(/compression ratio is too high/)
   })

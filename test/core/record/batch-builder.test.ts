@@ -2,29 +2,29 @@ import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { limits } from '../../../src/core/base/index.ts'
 import {
-  admitBatch,
+  validateClientBatch,
   BatchBuilder,
-  BatchSieve,
+  BatchRecordFilter,
   batchBytesOf,
   BatchCodec,
   type BatchCompression,
   codecOf,
-  findMeta,
+  findMetaEntry,
   hasTtl,
   MetaType,
   readIdempotency,
   recordCountOf,
   recordsBytesOf,
   RecordSpans,
-  sharedHeaders,
+  encodeSharedHeaders,
   assignLeaderHeader,
-  storedFault,
+  validateStoredBatch,
   ttlMsOf,
 } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { addAll, plainRecord, plainRecords, spansOf } from './plain-record.ts'
-import { readBatch } from './read-batch.ts'
-import { decodeSlowly } from './slow-decoder.ts'
+import { addRecordsToBuilder, createPlainRecord, plainRecordsArbitrary, toRecordSpans } from './plain-record.ts'
+import { readPlainRecords } from './read-batch.ts'
+import { decodeWithReferenceDecoder } from './slow-decoder.ts'
 
 const compression = fc.constantFrom<BatchCompression>('none', 'gzip', 'zstd')
 const OFFSETS = [0, 1, 0xffff_ffff, 2 ** 32, Number.MAX_SAFE_INTEGER - 100]
@@ -32,21 +32,21 @@ const OFFSETS = [0, 1, 0xffff_ffff, 2 ** 32, Number.MAX_SAFE_INTEGER - 100]
 test('batches from a reused builder pass admission and decode to the original records with both decoders', () => {
   const builder = new BatchBuilder(hostCodec)
   fc.assert(
-    fc.property(plainRecords, compression, fc.constantFrom(...OFFSETS), (records, codec, base) => {
-      addAll(builder, records)
+    fc.property(plainRecordsArbitrary, compression, fc.constantFrom(...OFFSETS), (records, codec, base) => {
+      addRecordsToBuilder(builder, records)
       const bytesBefore = builder.batchBytes
       const batch = builder.finish({ compression: codec })
       if (codecOf(batch, 0) === BatchCodec.none) expect(batch.length).toBe(bytesBefore)
-      expect(admitBatch(batch, 0, batch.length, hostCodec)).toBeNull()
+      expect(validateClientBatch(batch, 0, batch.length, hostCodec)).toBeNull()
       assignLeaderHeader(batch, 0, base, 1_800_000_000_000, 0xffff_ffff)
-      expect(storedFault(batch, 0, batch.length, hostCodec)).toBeNull()
+      expect(validateStoredBatch(batch, 0, batch.length, hostCodec)).toBeNull()
       const expected = records.map((record) => ({ ...record, offset: base + record.offset }))
       const sorted = (tags: string[]): string[] => tags.toSorted()
       const tagsSorted = (some: typeof records) => some.map((record) => ({ ...record, tags: sorted(record.tags) }))
-      expect(tagsSorted(readBatch(batch))).toEqual(tagsSorted(expected))
-      expect(tagsSorted(decodeSlowly(batch))).toEqual(tagsSorted(expected))
+      expect(tagsSorted(readPlainRecords(batch))).toEqual(tagsSorted(expected))
+      expect(tagsSorted(decodeWithReferenceDecoder(batch))).toEqual(tagsSorted(expected))
       const from = base + Math.floor(records.length / 2)
-      expect(readBatch(batch, 0, from).map((record) => record.offset)).toEqual(
+      expect(readPlainRecords(batch, 0, from).map((record) => record.offset)).toEqual(
         expected.map((record) => record.offset).filter((offset) => offset >= from),
       )
     }),
@@ -61,18 +61,20 @@ test('shared batch headers apply to each record that does not set the first shar
   )
   const builder = new BatchBuilder(hostCodec)
   fc.assert(
-    fc.property(plainRecords, fc.array(headers, { maxLength: 2 }), headers, (records, own, shared) => {
+    fc.property(plainRecordsArbitrary, fc.array(headers, { maxLength: 2 }), headers, (records, own, shared) => {
       fc.pre(shared.flat().join('').length < 8_000)
       for (const [i, some] of own.entries())
         if (i < records.length) records[i] = { ...records[i], headers: some.slice(0, 1) }
-      builder.headers = sharedHeaders(shared)
-      addAll(builder, records)
+      builder.headers = encodeSharedHeaders(shared)
+      addRecordsToBuilder(builder, records)
       const bytesBefore = builder.batchBytes
       const batch = builder.finish()
       expect(batch.length).toBe(bytesBefore)
-      expect(admitBatch(batch, 0, batch.length, hostCodec)).toBeNull()
-      const read = readBatch(batch)
-      expect(read.map((record) => record.headers)).toEqual(decodeSlowly(batch).map((record) => record.headers))
+      expect(validateClientBatch(batch, 0, batch.length, hostCodec)).toBeNull()
+      const read = readPlainRecords(batch)
+      expect(read.map((record) => record.headers)).toEqual(
+        decodeWithReferenceDecoder(batch).map((record) => record.headers),
+      )
       expect(read.every((record) => record.headers.length > 0)).toBe(true)
     }),
     { numRuns: 300 },
@@ -83,7 +85,7 @@ describe('BatchBuilder limits', () => {
   test('stays within the byte limit for any tags and loses no record when it reports a full batch', () => {
     fc.assert(
       fc.property(
-        fc.array(plainRecords, { minLength: 1, maxLength: 8 }),
+        fc.array(plainRecordsArbitrary, { minLength: 1, maxLength: 8 }),
         fc.integer({ min: 400, max: 2_000 }),
         (groups, bytesMax) => {
           const records = groups.flat()
@@ -91,14 +93,14 @@ describe('BatchBuilder limits', () => {
           const batches: Uint8Array[] = []
           const idempotency = { keyHash: new Uint8Array(16), firstOrdinal: 0, partitionCount: 1, digest: 0n }
           for (const record of records) {
-            if (builder.add(spansOf(record), 0)) continue
+            if (builder.add(toRecordSpans(record), 0)) continue
             batches.push(builder.finish({ idempotency }))
-            expect(builder.add(spansOf(record), 0)).toBe(true)
+            expect(builder.add(toRecordSpans(record), 0)).toBe(true)
           }
           batches.push(builder.finish({ idempotency }))
           for (const batch of batches)
             if (recordCountOf(batch, 0) > 1) expect(batch.length).toBeLessThanOrEqual(bytesMax)
-          const values = batches.flatMap((batch) => readBatch(batch).map((record) => record.value))
+          const values = batches.flatMap((batch) => readPlainRecords(batch).map((record) => record.value))
           expect(values).toEqual(records.map((record) => record.value))
         },
       ),
@@ -108,33 +110,34 @@ describe('BatchBuilder limits', () => {
 
   test('accepts at most 10 000 records per batch', () => {
     const builder = new BatchBuilder(hostCodec)
-    const spans = spansOf(plainRecord({ value: 'x' }))
+    const spans = toRecordSpans(createPlainRecord({ value: 'x' }))
     for (let i = 0; i < limits.BATCH_RECORDS_MAX; i++) expect(builder.add(spans, 0)).toBe(true)
     expect(builder.add(spans, 0)).toBe(false)
     const batch = builder.finish()
     expect(recordCountOf(batch, 0)).toBe(limits.BATCH_RECORDS_MAX)
-    expect(admitBatch(batch, 0, batch.length, hostCodec)).toBeNull()
-    expect(readBatch(batch, 0, 9_999).map((record) => record.offset)).toEqual([9_999])
+    expect(validateClientBatch(batch, 0, batch.length, hostCodec)).toBeNull()
+    expect(readPlainRecords(batch, 0, 9_999).map((record) => record.offset)).toEqual([9_999])
   })
 
   test('accepts at most 64 distinct tags per batch', () => {
     const builder = new BatchBuilder(hostCodec)
-    for (let i = 0; i < 64; i++) expect(builder.add(spansOf(plainRecord({ tags: [`t${i}`] })), 0)).toBe(true)
-    expect(builder.add(spansOf(plainRecord({ tags: ['t64'] })), 0)).toBe(false)
-    expect(builder.add(spansOf(plainRecord({ tags: ['t0', 't63'] })), 0)).toBe(true)
+    for (let i = 0; i < 64; i++)
+      expect(builder.add(toRecordSpans(createPlainRecord({ tags: [`t${i}`] })), 0)).toBe(true)
+    expect(builder.add(toRecordSpans(createPlainRecord({ tags: ['t64'] })), 0)).toBe(false)
+    expect(builder.add(toRecordSpans(createPlainRecord({ tags: ['t0', 't63'] })), 0)).toBe(true)
     const batch = builder.finish()
-    expect(readBatch(batch).at(-1)!.tags).toEqual(['t0', 't63'])
-    expect(admitBatch(batch, 0, batch.length, hostCodec)).toBeNull()
+    expect(readPlainRecords(batch).at(-1)!.tags).toEqual(['t0', 't63'])
+    expect(validateClientBatch(batch, 0, batch.length, hostCodec)).toBeNull()
   })
 
   test('accepts one maximum-size record with 64 tags and rejects a second', () => {
     const builder = new BatchBuilder(hostCodec)
     const tags = Array.from({ length: 64 }, (_, i) => `${i}`.padStart(limits.TAG_BYTES_MAX, '-'))
-    const spans = spansOf(plainRecord({ value: 'x'.repeat(limits.RECORD_BYTES_MAX), tags }))
+    const spans = toRecordSpans(createPlainRecord({ value: 'x'.repeat(limits.RECORD_BYTES_MAX), tags }))
     expect(builder.add(spans, 0)).toBe(true)
     expect(builder.add(spans, 0)).toBe(false)
     const batch = builder.finish()
-    expect(admitBatch(batch, 0, batch.length, hostCodec)).toBeNull()
+    expect(validateClientBatch(batch, 0, batch.length, hostCodec)).toBeNull()
   })
 })
 
@@ -144,15 +147,18 @@ test('a record without a timestamp gets the supplied time, and timestamps may de
   builder.add(spans, 5_000)
   spans.timestamp = 4_000
   builder.add(spans, 6_000)
-  expect(readBatch(builder.finish()).map((record) => record.timestamp)).toEqual([5_000, 4_000])
+  expect(readPlainRecords(builder.finish()).map((record) => record.timestamp)).toEqual([5_000, 4_000])
 })
 
 test('tags that differ only in unpaired surrogates are stored as one tag', () => {
   const builder = new BatchBuilder(hostCodec)
-  addAll(builder, [plainRecord({ tags: ['\ud800', '\ufffd'] }), plainRecord({ tags: ['\udfff'] })])
+  addRecordsToBuilder(builder, [
+    createPlainRecord({ tags: ['\ud800', '\ufffd'] }),
+    createPlainRecord({ tags: ['\udfff'] }),
+  ])
   const batch = builder.finish()
-  expect(admitBatch(batch, 0, batch.length, hostCodec)).toBeNull()
-  expect(readBatch(batch).map((record) => record.tags)).toEqual([['\ufffd'], ['\ufffd']])
+  expect(validateClientBatch(batch, 0, batch.length, hostCodec)).toBeNull()
+  expect(readPlainRecords(batch).map((record) => record.tags)).toEqual([['\ufffd'], ['\ufffd']])
 })
 
 test('an idempotency entry round-trips through the batch metadata', () => {
@@ -163,15 +169,15 @@ test('an idempotency entry round-trips through the batch metadata', () => {
     partitionCount: 1_024,
     digest: 0xfedc_ba98_7654_3210n,
   }
-  addAll(builder, [plainRecord({ tags: ['a'] })])
+  addRecordsToBuilder(builder, [createPlainRecord({ tags: ['a'] })])
   const batch = builder.finish({ idempotency: entry })
   const section = [80, 80 + 8 + 4 + 8 + 32] as const
-  expect(readIdempotency(batch, findMeta(batch, ...section, MetaType.idempotency))).toEqual(entry)
+  expect(readIdempotency(batch, findMetaEntry(batch, ...section, MetaType.idempotency))).toEqual(entry)
 })
 
 test('a batch accepts only records with the same TTL and keeps that TTL when records are filtered out', () => {
   const builder = new BatchBuilder(hostCodec)
-  const spans = spansOf(plainRecord({ tags: ['a'] }))
+  const spans = toRecordSpans(createPlainRecord({ tags: ['a'] }))
   const add = (ttlMs: number): boolean => {
     spans.ttlMs = ttlMs
     return builder.add(spans, 1_800_000_000_000)
@@ -179,9 +185,9 @@ test('a batch accepts only records with the same TTL and keeps that TTL when rec
   expect([add(5_000), add(5_000), add(0), add(6_000)]).toEqual([true, true, false, false])
   const batch = builder.finish()
   expect([recordCountOf(batch, 0), ttlMsOf(batch, 0), hasTtl(batch)]).toEqual([2, 5_000, true])
-  expect(admitBatch(batch, 0, batch.length, hostCodec)).toBeNull()
+  expect(validateClientBatch(batch, 0, batch.length, hostCodec)).toBeNull()
   assignLeaderHeader(batch, 0, 7, 1_800_000_000_000, 1)
-  const sieve = new BatchSieve()
+  const sieve = new BatchRecordFilter()
   sieve.open(batch, 0, hostCodec)
   sieve.next()
   sieve.drop()
@@ -193,7 +199,9 @@ test('a batch accepts only records with the same TTL and keeps that TTL when rec
   for (const ttlMs of [limits.TTL_MS_MAX + 1, 2 ** 53]) {
     add(ttlMs)
     const beyond = builder.finish()
-    expect(admitBatch(beyond, 0, beyond.length, hostCodec)).toMatchObject({ detail: 'the ttl is out of range' })
+    expect(validateClientBatch(beyond, 0, beyond.length, hostCodec)).toMatchObject({
+      detail: 'the ttl is out of range',
+    })
   }
 })
 
@@ -202,7 +210,7 @@ describe('BatchBuilder compression', () => {
 
   test.each(['gzip', 'zstd'] as const)('%s shrinks a batch of repetitive JSON to less than a third', (codec) => {
     const builder = new BatchBuilder(hostCodec)
-    addAll(builder, [plainRecord({ value: text })])
+    addRecordsToBuilder(builder, [createPlainRecord({ value: text })])
     const batch = builder.finish({ compression: codec })
     expect(codecOf(batch, 0)).toBe(BatchCodec[codec])
     expect(batchBytesOf(batch, 0)).toBeLessThan(recordsBytesOf(batch, 0) / 3)
@@ -213,10 +221,10 @@ describe('BatchBuilder compression', () => {
     (codec) => {
       const builder = new BatchBuilder(hostCodec)
       for (const value of ['x', 'x'.repeat(1_000_000)]) {
-        addAll(builder, [plainRecord({ value })])
+        addRecordsToBuilder(builder, [createPlainRecord({ value })])
         const batch = builder.finish({ compression: codec })
         expect(codecOf(batch, 0)).toBe(BatchCodec.none)
-        expect(admitBatch(batch, 0, batch.length, hostCodec)).toBeNull()
+        expect(validateClientBatch(batch, 0, batch.length, hostCodec)).toBeNull()
       }
     },
   )

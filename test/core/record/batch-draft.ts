@@ -10,20 +10,20 @@ import {
   assignLeaderHeader,
 } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { addAll, type PlainRecord, plainRecord } from './plain-record.ts'
+import { addRecordsToBuilder, type PlainRecord, createPlainRecord } from './plain-record.ts'
 
-export function builtBatch(records: readonly PlainRecord[], fields: BatchFields = {}): Uint8Array {
+export function buildBatchFromRecords(records: readonly PlainRecord[], fields: BatchFields = {}): Uint8Array {
   const builder = new BatchBuilder(hostCodec)
-  addAll(builder, records)
+  addRecordsToBuilder(builder, records)
   return builder.finish(fields)
 }
 
 /** Builds a batch of two records. The second has a key, a JSON value, a header and tags. */
-export function sampleBatch(fields: BatchFields = {}): Uint8Array {
-  return builtBatch(
+export function buildSampleBatch(fields: BatchFields = {}): Uint8Array {
+  return buildBatchFromRecords(
     [
-      plainRecord({ timestamp: 1_700_000_000_000, value: 'plain' }),
-      plainRecord({
+      createPlainRecord({ timestamp: 1_700_000_000_000, value: 'plain' }),
+      createPlainRecord({
         offset: 1,
         timestamp: 1_700_000_000_005,
         attributes: 1,
@@ -41,19 +41,19 @@ export function sampleBatch(fields: BatchFields = {}): Uint8Array {
  * Returns an edited copy of the batch with a valid body checksum. If `stamped` is true, also assigns a valid leader
  * header.
  */
-export function edited(batch: Uint8Array, edit: (bytes: Uint8Array) => void, stamped = false): Uint8Array {
+export function editBatchCopy(batch: Uint8Array, edit: (bytes: Uint8Array) => void, stamped = false): Uint8Array {
   const bytes = batch.slice()
   edit(bytes)
-  return sealed(bytes, stamped)
+  return recomputeBatchChecksums(bytes, stamped)
 }
 
-export function sealed(bytes: Uint8Array, stamped = false): Uint8Array {
+export function recomputeBatchChecksums(bytes: Uint8Array, stamped = false): Uint8Array {
   writeU32(bytes, 24, hostCodec.crc32(bytes.subarray(28)))
   if (stamped) assignLeaderHeader(bytes, 0, 42, 1_800_000_000_000, 7)
   return bytes
 }
 
-export interface Draft {
+export interface RawBatchParts {
   codec?: number
   attributes?: number
   recordCount?: number
@@ -66,7 +66,7 @@ export interface Draft {
 }
 
 /** Assembles a batch from the given parts without validating them. */
-export function draftBatch(draft: Draft): Uint8Array {
+export function assembleRawBatch(draft: RawBatchParts): Uint8Array {
   const meta = draft.meta ?? new Uint8Array(0)
   const bytes = concatBytes([new Uint8Array(BATCH_HEADER_BYTES), meta, draft.records])
   const recordCount = draft.recordCount ?? 1
@@ -81,11 +81,11 @@ export function draftBatch(draft: Draft): Uint8Array {
   bytes.fill(0xff, 56, 64)
   writeU32(bytes, 72, draft.recordsBytes ?? draft.records.length)
   writeU32(bytes, 76, meta.length)
-  return sealed(bytes)
+  return recomputeBatchChecksums(bytes)
 }
 
 /** Concatenates the parts, encoding numbers as varints and strings as UTF-8. Adds no length prefix. */
-export function packed(...parts: (number | string | Uint8Array)[]): Uint8Array {
+export function packVarintsAndBytes(...parts: (number | string | Uint8Array)[]): Uint8Array {
   return concatBytes(
     parts.map((part) => {
       if (typeof part === 'string') return new TextEncoder().encode(part)
@@ -96,12 +96,12 @@ export function packed(...parts: (number | string | Uint8Array)[]): Uint8Array {
   )
 }
 
-export function record(...parts: (number | string | Uint8Array)[]): Uint8Array {
-  const body = packed(...parts)
-  return packed(body.length, body)
+export function encodeRawRecord(...parts: (number | string | Uint8Array)[]): Uint8Array {
+  const body = packVarintsAndBytes(...parts)
+  return packVarintsAndBytes(body.length, body)
 }
 
-export function metaEntry(type: number, flags: number, content: Uint8Array, reserved = 0): Uint8Array {
+export function encodeRawMetaEntry(type: number, flags: number, content: Uint8Array, reserved = 0): Uint8Array {
   const header = new Uint8Array(8)
   header[0] = type
   header[1] = flags
@@ -111,9 +111,9 @@ export function metaEntry(type: number, flags: number, content: Uint8Array, rese
 }
 
 /** Truncates the batch to `batchBytes` and updates its length and checksum. */
-export function shortened(batch: Uint8Array, batchBytes: number): Uint8Array {
+export function truncateRawBatch(batch: Uint8Array, batchBytes: number): Uint8Array {
   if (batchBytes > batchBytesOf(batch, 0)) throw new Error('nothing to cut')
   const bytes = batch.slice(0, batchBytes)
   writeU32(bytes, 28, batchBytes)
-  return sealed(bytes)
+  return recomputeBatchChecksums(bytes)
 }

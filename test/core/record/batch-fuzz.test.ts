@@ -4,27 +4,27 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { writeU16, writeU32 } from '../../../src/core/base/index.ts'
-import { admitBatch, RecordReader, storedFault } from '../../../src/core/record/index.ts'
+import { validateClientBatch, RecordReader, validateStoredBatch } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { builtBatch, metaEntry, sealed, shortened } from './batch-draft.ts'
-import { type PlainRecord, plainRecord, plainRecords } from './plain-record.ts'
-import { readBatch } from './read-batch.ts'
-import { seeded } from './seeded.ts'
-import { decodeSlowly } from './slow-decoder.ts'
+import { buildBatchFromRecords, encodeRawMetaEntry, recomputeBatchChecksums, truncateRawBatch } from './batch-draft.ts'
+import { type PlainRecord, createPlainRecord, plainRecordsArbitrary } from './plain-record.ts'
+import { readPlainRecords } from './read-batch.ts'
+import { createSeededRandom } from './seeded.ts'
+import { decodeWithReferenceDecoder } from './slow-decoder.ts'
 
-const MUTANTS_A_BATCH = 60
-const INTERESTING = [0, 1, 2, 0x7f, 0x80, 0xff]
+const MUTATIONS_PER_BATCH = 60
+const BOUNDARY_BYTES = [0, 1, 2, 0x7f, 0x80, 0xff]
 
 /**
  * Returns a randomly mutated copy of the batch: changed bytes after the checksum, an altered header field, a moved
  * range or a truncation.
  */
-function mutant(batch: Uint8Array, below: (bound: number) => number): Uint8Array {
+function mutateBatch(batch: Uint8Array, below: (bound: number) => number): Uint8Array {
   const bytes = batch.slice()
   const at = 28 + below(bytes.length - 28)
   switch (below(6)) {
     case 0:
-      bytes[at] = INTERESTING[below(INTERESTING.length)]
+      bytes[at] = BOUNDARY_BYTES[below(BOUNDARY_BYTES.length)]
       break
     case 1:
       bytes[at] ^= 1 << below(8)
@@ -42,8 +42,8 @@ function mutant(batch: Uint8Array, below: (bound: number) => number): Uint8Array
       writeU16(bytes, [36, 38][below(2)], below(20))
   }
   return below(8) === 0
-    ? shortened(bytes.length > 81 ? withSize(bytes) : batch, 80 + below(bytes.length - 80))
-    : sealed(bytes)
+    ? truncateRawBatch(bytes.length > 81 ? withSize(bytes) : batch, 80 + below(bytes.length - 80))
+    : recomputeBatchChecksums(bytes)
 }
 
 function withSize(bytes: Uint8Array): Uint8Array {
@@ -51,9 +51,9 @@ function withSize(bytes: Uint8Array): Uint8Array {
   return bytes
 }
 
-function slowly(bytes: Uint8Array): PlainRecord[] | null {
+function tryReferenceDecode(bytes: Uint8Array): PlainRecord[] | null {
   try {
-    return decodeSlowly(bytes)
+    return decodeWithReferenceDecoder(bytes)
   } catch {
     return null
   }
@@ -63,19 +63,19 @@ test('admitBatch and the reference decoder agree on randomly mutated batches', (
   let admitted = 0
   fc.assert(
     fc.property(
-      plainRecords,
+      plainRecordsArbitrary,
       fc.constantFrom('none', 'none', 'gzip', 'zstd'),
       fc.nat(),
       (records, compression, seed) => {
-        const batch = builtBatch(records, { compression })
-        const below = seeded(seed)
-        for (let i = 0; i < MUTANTS_A_BATCH; i++) {
-          const bytes = mutant(batch, below)
-          const fault = admitBatch(bytes, 0, bytes.length, hostCodec)
-          const twin = slowly(bytes)
+        const batch = buildBatchFromRecords(records, { compression })
+        const below = createSeededRandom(seed)
+        for (let i = 0; i < MUTATIONS_PER_BATCH; i++) {
+          const bytes = mutateBatch(batch, below)
+          const fault = validateClientBatch(bytes, 0, bytes.length, hostCodec)
+          const twin = tryReferenceDecode(bytes)
           if ((fault === null) !== (twin !== null)) throw new Error(`mutant ${i}: ${fault?.detail ?? 'admitted'}`)
           if (twin === null) continue
-          expect(readBatch(bytes)).toEqual(twin)
+          expect(readPlainRecords(bytes)).toEqual(twin)
           admitted++
         }
       },
@@ -86,15 +86,18 @@ test('admitBatch and the reference decoder agree on randomly mutated batches', (
 })
 
 test('admitBatch rejects a zstd frame that declares a checksum but omits it', () => {
-  const whole = builtBatch([plainRecord({ value: 'row '.repeat(50) })], { compression: 'zstd' })
+  const whole = buildBatchFromRecords([createPlainRecord({ value: 'row '.repeat(50) })], { compression: 'zstd' })
   const cut = whole.slice()
   cut[84] |= 4
-  expect([slowly(sealed(whole)), slowly(sealed(cut))]).toEqual([[expect.anything()], null])
-  expect(admitBatch(cut, 0, cut.length, hostCodec)).toMatchObject({ kind: 'structure' })
+  expect([
+    tryReferenceDecode(recomputeBatchChecksums(whole)),
+    tryReferenceDecode(recomputeBatchChecksums(cut)),
+  ]).toEqual([[expect.anything()], null])
+  expect(validateClientBatch(cut, 0, cut.length, hostCodec)).toMatchObject({ kind: 'structure' })
 })
 
 test('random bytes fail stored-batch validation and never make the reader loop forever', () => {
-  const below = seeded(20_261_122)
+  const below = createSeededRandom(20_261_122)
   const reader = new RecordReader()
   for (let i = 0; i < 20_000; i++) {
     const bytes = new Uint8Array(below(200)).map(() => (below(3) === 0 ? below(256) : below(4)))
@@ -106,18 +109,18 @@ test('random bytes fail stored-batch validation and never make the reader loop f
       writeU32(bytes, 76, below(i % 3 === 0 ? 30 : 1))
       if (i % 3 === 0 && bytes.length > 120)
         bytes.set(
-          metaEntry(
+          encodeRawMetaEntry(
             1,
             1,
             new Uint8Array(below(20)).map(() => below(4)),
           ),
           80,
         )
-      if (i % 4 > 1) sealed(withSize(bytes))
+      if (i % 4 > 1) recomputeBatchChecksums(withSize(bytes))
     }
-    expect(storedFault(bytes, 0, bytes.length, hostCodec)).not.toBeNull()
-    const fault = admitBatch(bytes, 0, bytes.length, hostCodec)
-    if (fault === null) expect(slowly(bytes)).not.toBeNull()
+    expect(validateStoredBatch(bytes, 0, bytes.length, hostCodec)).not.toBeNull()
+    const fault = validateClientBatch(bytes, 0, bytes.length, hostCodec)
+    if (fault === null) expect(tryReferenceDecode(bytes)).not.toBeNull()
     // The reader does not validate records, but it must still terminate on invalid ones.
     if (!reader.open(bytes, 0, hostCodec)) continue
     let count = 0

@@ -8,7 +8,7 @@ import {
   NO_SEQUENCE,
   RecordAttribute,
 } from '../../../src/core/record/index.ts'
-import { type PlainRecord, plainRecord } from './plain-record.ts'
+import { type PlainRecord, createPlainRecord } from './plain-record.ts'
 
 export interface GoldenBatch {
   name: string
@@ -26,7 +26,7 @@ export interface GoldenBatch {
 const NOON = 1_795_780_800_000
 
 const many = Array.from({ length: 12 }, (_, i) =>
-  plainRecord({
+  createPlainRecord({
     timestamp: NOON + i,
     attributes: RecordAttribute.json,
     value: `{"flight":${100 + i},"delay":${(i * 7) % 5}}`,
@@ -34,11 +34,11 @@ const many = Array.from({ length: 12 }, (_, i) =>
 )
 
 export const goldenBatches: GoldenBatch[] = [
-  golden('plain', [plainRecord({ timestamp: NOON, value: 'hello' })], {}),
+  golden('plain', [createPlainRecord({ timestamp: NOON, value: 'hello' })], {}),
   golden(
     'keyed-with-headers',
     [
-      plainRecord({
+      createPlainRecord({
         timestamp: NOON,
         attributes: RecordAttribute.json,
         key: 'k1',
@@ -48,21 +48,21 @@ export const goldenBatches: GoldenBatch[] = [
           ['x', ''],
         ],
       }),
-      plainRecord({ timestamp: NOON - 1, attributes: RecordAttribute.tombstone, key: 'k1' }),
-      plainRecord({ timestamp: NOON + 300, key: '', value: 'v'.repeat(130) }),
+      createPlainRecord({ timestamp: NOON - 1, attributes: RecordAttribute.tombstone, key: 'k1' }),
+      createPlainRecord({ timestamp: NOON + 300, key: '', value: 'v'.repeat(130) }),
     ],
     {},
   ),
   golden(
     'tags',
     [
-      plainRecord({ timestamp: NOON, value: 'a', tags: ['vip'] }),
-      plainRecord({ timestamp: NOON, value: 'b' }),
-      plainRecord({ timestamp: NOON, value: 'c', tags: ['vip', '나루'] }),
+      createPlainRecord({ timestamp: NOON, value: 'a', tags: ['vip'] }),
+      createPlainRecord({ timestamp: NOON, value: 'b' }),
+      createPlainRecord({ timestamp: NOON, value: 'c', tags: ['vip', '나루'] }),
     ],
     {},
   ),
-  golden('idempotency', [plainRecord({ timestamp: NOON, value: 'once' })], {
+  golden('idempotency', [createPlainRecord({ timestamp: NOON, value: 'once' })], {
     idempotency: {
       keyHash: Uint8Array.from({ length: 16 }, (_, i) => 0xa0 + i),
       firstOrdinal: 1_000,
@@ -70,13 +70,13 @@ export const goldenBatches: GoldenBatch[] = [
       digest: 0x0123_4567_89ab_cdefn,
     },
   }),
-  { ...golden('ttl', [plainRecord({ timestamp: NOON, value: 'today' })], {}), ttlMs: 86_400_000 },
+  { ...golden('ttl', [createPlainRecord({ timestamp: NOON, value: 'today' })], {}), ttlMs: 86_400_000 },
   {
     ...golden(
       'shared-headers',
       [
-        plainRecord({ timestamp: NOON, value: 'a' }),
-        plainRecord({ timestamp: NOON, value: 'b', headers: [['traceparent', 'own']] }),
+        createPlainRecord({ timestamp: NOON, value: 'a' }),
+        createPlainRecord({ timestamp: NOON, value: 'b', headers: [['traceparent', 'own']] }),
       ],
       {},
     ),
@@ -85,13 +85,13 @@ export const goldenBatches: GoldenBatch[] = [
       ['x', 'all'],
     ],
   },
-  golden('producer', [plainRecord({ timestamp: NOON, value: 'exactly' })], {
+  golden('producer', [createPlainRecord({ timestamp: NOON, value: 'exactly' })], {
     producerId: 2 ** 40 + 3,
     producerEpoch: 2,
     baseSequence: 77,
   }),
-  golden('control', [plainRecord({ timestamp: 0, value: 'marker' })], { attributes: 1 }),
-  golden('transactional', [plainRecord({ timestamp: NOON, value: 'both or neither' })], {
+  golden('control', [createPlainRecord({ timestamp: 0, value: 'marker' })], { attributes: 1 }),
+  golden('transactional', [createPlainRecord({ timestamp: NOON, value: 'both or neither' })], {
     attributes: BatchAttribute.transactional,
     producerId: 2 ** 40 + 3,
     producerEpoch: 2,
@@ -100,7 +100,7 @@ export const goldenBatches: GoldenBatch[] = [
   {
     ...golden(
       'extremes',
-      [plainRecord({ timestamp: -62_167_219_200_000 }), plainRecord({ timestamp: 253_402_300_799_999 })],
+      [createPlainRecord({ timestamp: -62_167_219_200_000 }), createPlainRecord({ timestamp: 253_402_300_799_999 })],
       {
         producerId: Number.MAX_SAFE_INTEGER,
         producerEpoch: 0xffff_ffff,
@@ -119,7 +119,7 @@ function golden(name: string, records: PlainRecord[], fields: BatchFields): Gold
 }
 
 /** Reads a golden file. `#` starts a comment, and all other text is hexadecimal. */
-export async function goldenBytes(name: string): Promise<Uint8Array> {
+export async function readGoldenBatchFile(name: string): Promise<Uint8Array> {
   const text = await Bun.file(new URL(`golden/${name}.hex`, import.meta.url)).text()
   return Uint8Array.fromHex(text.replaceAll(/#.*$/gm, '').replaceAll(/\s/g, ''))
 }

@@ -2,28 +2,28 @@
 
 import { describe, expect, test } from 'bun:test'
 import {
-  admitBatch,
+  validateClientBatch,
   BatchBuilder,
-  findMeta,
+  findMetaEntry,
   metaBytesOf,
   MetaType,
   readIdempotency,
-  sharedHeaders,
+  encodeSharedHeaders,
   assignLeaderHeader,
-  storedFault,
+  validateStoredBatch,
   ttlMsOf,
 } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { type GoldenBatch, goldenBatches, goldenBytes } from './golden-batches.ts'
-import { spansOf } from './plain-record.ts'
-import { readBatch } from './read-batch.ts'
-import { decodeSlowly } from './slow-decoder.ts'
+import { type GoldenBatch, goldenBatches, readGoldenBatchFile } from './golden-batches.ts'
+import { toRecordSpans } from './plain-record.ts'
+import { readPlainRecords } from './read-batch.ts'
+import { decodeWithReferenceDecoder } from './slow-decoder.ts'
 
-function built(golden: GoldenBatch): Uint8Array {
+function buildGoldenBatch(golden: GoldenBatch): Uint8Array {
   const builder = new BatchBuilder(hostCodec)
-  if (golden.headers !== undefined) builder.headers = sharedHeaders(golden.headers)
+  if (golden.headers !== undefined) builder.headers = encodeSharedHeaders(golden.headers)
   for (const record of golden.records) {
-    const spans = spansOf(record)
+    const spans = toRecordSpans(record)
     spans.ttlMs = golden.ttlMs ?? 0
     builder.add(spans, 0)
   }
@@ -40,20 +40,20 @@ describe.each(goldenBatches.map((golden) => [golden.name, golden] as const))('go
   })
 
   test('decodes to its original records and matches the output of the current builder', async () => {
-    const bytes = await goldenBytes(name)
-    expect(storedFault(bytes, 0, bytes.length, hostCodec)).toBeNull()
-    expect(readBatch(bytes)).toEqual(expected)
+    const bytes = await readGoldenBatchFile(name)
+    expect(validateStoredBatch(bytes, 0, bytes.length, hostCodec)).toBeNull()
+    expect(readPlainRecords(bytes)).toEqual(expected)
     expect(ttlMsOf(bytes, 0)).toBe(golden.ttlMs ?? 0)
     const { idempotency, attributes, compression } = golden.fields
     if (idempotency !== undefined) {
-      const entry = findMeta(bytes, 80, 80 + metaBytesOf(bytes, 0), MetaType.idempotency)
+      const entry = findMetaEntry(bytes, 80, 80 + metaBytesOf(bytes, 0), MetaType.idempotency)
       expect(readIdempotency(bytes, entry)).toEqual(idempotency)
     } else if (attributes === undefined) {
-      expect(admitBatch(bytes, 0, bytes.length, hostCodec)).toBeNull()
-      expect(decodeSlowly(bytes)).toEqual(expected)
+      expect(validateClientBatch(bytes, 0, bytes.length, hostCodec)).toBeNull()
+      expect(decodeWithReferenceDecoder(bytes)).toEqual(expected)
     }
     // Compressed bytes vary between compressor versions, so compare the decoded records instead.
-    if (compression === undefined) expect(built(golden).toHex()).toBe(bytes.toHex())
-    else expect(readBatch(built(golden))).toEqual(expected)
+    if (compression === undefined) expect(buildGoldenBatch(golden).toHex()).toBe(bytes.toHex())
+    else expect(readPlainRecords(buildGoldenBatch(golden))).toEqual(expected)
   })
 })

@@ -1,45 +1,58 @@
 import { describe, expect, test } from 'bun:test'
 import { writeU16, writeU32 } from '../../../src/core/base/index.ts'
 import {
-  admitBatch,
+  validateClientBatch,
   assignLeaderHeader,
   BatchAttribute,
-  type BatchFault,
+  type BatchValidationError,
   isCommitMarker,
-  isControl,
-  isMarker,
+  isControlBatch,
+  isTransactionMarker,
   isTransactional,
   NO_SEQUENCE,
   producerEpochOf,
   producerIdOf,
-  storedFault,
-  transactionMarker,
+  validateStoredBatch,
+  createTransactionMarker,
 } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { builtBatch, draftBatch, edited, metaEntry, record, sampleBatch } from './batch-draft.ts'
-import { goldenBytes } from './golden-batches.ts'
-import { plainRecord } from './plain-record.ts'
+import {
+  buildBatchFromRecords,
+  assembleRawBatch,
+  editBatchCopy,
+  encodeRawMetaEntry,
+  encodeRawRecord,
+  buildSampleBatch,
+} from './batch-draft.ts'
+import { readGoldenBatchFile } from './golden-batches.ts'
+import { createPlainRecord } from './plain-record.ts'
 
 const NOON = 1_795_780_800_000
 const TRANSACTION = { producerId: 2 ** 40 + 3, producerEpoch: 2 }
-const check = (batch: Uint8Array): BatchFault | null => storedFault(batch, 0, batch.length, hostCodec)
+const check = (batch: Uint8Array): BatchValidationError | null => validateStoredBatch(batch, 0, batch.length, hostCodec)
 
 test.each([
   ['marker-committed', true],
   ['marker-aborted', false],
 ])('a transaction marker encodes to the golden file %s', async (name, isCommitted) => {
-  const marker = transactionMarker(hostCodec, { ...TRANSACTION, isCommitted, atMs: NOON })
+  const marker = createTransactionMarker(hostCodec, { ...TRANSACTION, isCommitted, atMs: NOON })
   assignLeaderHeader(marker, 0, 42, NOON + 7, 3)
-  expect(marker.toHex()).toBe((await goldenBytes(name)).toHex())
+  expect(marker.toHex()).toBe((await readGoldenBatchFile(name)).toHex())
   expect(check(marker)).toBeNull()
-  expect([isControl(marker, 0), isTransactional(marker, 0), isMarker(marker, 0)]).toEqual([true, true, true])
+  expect([isControlBatch(marker, 0), isTransactional(marker, 0), isTransactionMarker(marker, 0)]).toEqual([
+    true,
+    true,
+    true,
+  ])
   expect(isCommitMarker(marker, 0)).toBe(isCommitted)
   expect([producerIdOf(marker, 0), producerEpochOf(marker, 0)]).toEqual([2 ** 40 + 3, 2])
 })
 
 test('isMarker is false for a non-transactional control batch and for a transactional data batch', () => {
-  expect(isMarker(sampleBatch({ attributes: BatchAttribute.control }), 0)).toBe(false)
-  expect(isMarker(sampleBatch({ attributes: BatchAttribute.transactional, producerId: 7 }), 0)).toBe(false)
+  expect(isTransactionMarker(buildSampleBatch({ attributes: BatchAttribute.control }), 0)).toBe(false)
+  expect(isTransactionMarker(buildSampleBatch({ attributes: BatchAttribute.transactional, producerId: 7 }), 0)).toBe(
+    false,
+  )
 })
 
 test.each<[string, (bytes: Uint8Array) => void, RegExp]>([
@@ -51,18 +64,18 @@ test.each<[string, (bytes: Uint8Array) => void, RegExp]>([
   ['a key', (bytes) => (bytes[84] = 1), /either a commit or an abort/],
   ['no producer', (bytes) => (bytes.fill(0xff, 56, 64), bytes.fill(0, 64, 72)), /must have a producer id/],
 ])('validation rejects a transaction marker with %s', (_, edit, detail) => {
-  const marker = transactionMarker(hostCodec, { ...TRANSACTION, isCommitted: true, atMs: NOON })
-  const fault = check(edited(marker, edit, true))
+  const marker = createTransactionMarker(hostCodec, { ...TRANSACTION, isCommitted: true, atMs: NOON })
+  const fault = check(editBatchCopy(marker, edit, true))
   expect(fault).toMatchObject({ kind: 'structure' })
   expect(fault?.detail).toMatch(detail)
 })
 
 test('a marker is decoded after a metadata section and rejected if its value has extra bytes', () => {
-  const meta = metaEntry(9, 0, Uint8Array.of(1))
+  const meta = encodeRawMetaEntry(9, 0, Uint8Array.of(1))
   const named = (bytes: Uint8Array): void => (bytes.fill(0, 56, 64), writeU32(bytes, 68, NO_SEQUENCE))
   const draft = (...values: number[]): Uint8Array => {
-    const records = record(0, 0, 0, 0, values.length, Uint8Array.from(values), 0)
-    return edited(draftBatch({ records, meta, attributes: 3 }), named, true)
+    const records = encodeRawRecord(0, 0, 0, 0, values.length, Uint8Array.from(values), 0)
+    return editBatchCopy(assembleRawBatch({ records, meta, attributes: 3 }), named, true)
   }
   expect([check(draft(1)), isCommitMarker(draft(1), 0), isCommitMarker(draft(0), 0)]).toEqual([null, true, false])
   expect(check(draft(1, 1))?.detail).toMatch(/either a commit or an abort/)
@@ -70,9 +83,9 @@ test('a marker is decoded after a metadata section and rejected if its value has
 
 describe('admission of transactional batches', () => {
   const admit = (batch: Uint8Array, transaction: typeof TRANSACTION | null): string | undefined =>
-    admitBatch(batch, 0, batch.length, hostCodec, 1_000, transaction)?.detail
+    validateClientBatch(batch, 0, batch.length, hostCodec, 1_000, transaction)?.detail
   const batch = (attributes: number, producer = TRANSACTION): Uint8Array =>
-    builtBatch([plainRecord({ value: 'v' })], { attributes, baseSequence: NO_SEQUENCE, ...producer })
+    buildBatchFromRecords([createPlainRecord({ value: 'v' })], { attributes, baseSequence: NO_SEQUENCE, ...producer })
 
   test('accepts a batch only if its transactional flag, producer id and epoch match the request', () => {
     const { transactional } = BatchAttribute
@@ -84,7 +97,7 @@ describe('admission of transactional batches', () => {
   })
 
   test('rejects transaction markers sent by a client', () => {
-    const marker = transactionMarker(hostCodec, { ...TRANSACTION, isCommitted: true, atMs: NOON })
+    const marker = createTransactionMarker(hostCodec, { ...TRANSACTION, isCommitted: true, atMs: NOON })
     for (const transaction of [null, TRANSACTION]) expect(admit(marker, transaction)).toMatch(/only brokers can write/)
   })
 })

@@ -18,9 +18,9 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
 const textBytes = (text: string): Uint8Array => encoder.encode(text)
-export const bytesText = (bytes: Uint8Array): string => decoder.decode(bytes)
+export const decodeUtf8Text = (bytes: Uint8Array): string => decoder.decode(bytes)
 
-export function plainRecord(
+export function createPlainRecord(
   fields: Partial<Omit<PlainRecord, 'key' | 'value'>> & { key?: string; value?: string },
 ): PlainRecord {
   return {
@@ -47,7 +47,7 @@ function storedHeaders(headers: PlainRecord['headers']): Uint8Array {
 /**
  * Converts a record to spans. Key, value and headers share one buffer with filler bytes around them, as in a request.
  */
-export function spansOf(record: PlainRecord): RecordSpans {
+export function toRecordSpans(record: PlainRecord): RecordSpans {
   const headers = storedHeaders(record.headers)
   const source = concatBytes([textBytes('??'), record.key ?? new Uint8Array(0), record.value, headers, textBytes('?')])
   const spans = new RecordSpans()
@@ -72,8 +72,8 @@ export function spansOf(record: PlainRecord): RecordSpans {
   return spans
 }
 
-export function addAll(builder: BatchBuilder, records: readonly PlainRecord[]): void {
-  for (const record of records) if (!builder.add(spansOf(record), 0)) throw new Error('the batch is full')
+export function addRecordsToBuilder(builder: BatchBuilder, records: readonly PlainRecord[]): void {
+  for (const record of records) if (!builder.add(toRecordSpans(record), 0)) throw new Error('the batch is full')
 }
 
 const timestamp = fc.oneof(
@@ -105,7 +105,7 @@ const tag = fc.oneof(
   fc.string({ unit: 'grapheme', minLength: 1, maxLength: 3 }),
 )
 
-export const plainRecords: fc.Arbitrary<PlainRecord[]> = fc
+export const plainRecordsArbitrary: fc.Arbitrary<PlainRecord[]> = fc
   .array(
     fc.record({
       timestamp,

@@ -3,9 +3,9 @@
 import { readVarint, varintEnd } from '../../../src/core/base/index.ts'
 import { RecordReader, type RecordSpans } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { bytesText, type PlainRecord } from './plain-record.ts'
+import { decodeUtf8Text, type PlainRecord } from './plain-record.ts'
 
-export function readBatch(bytes: Uint8Array, at = 0, from = 0): PlainRecord[] {
+export function readPlainRecords(bytes: Uint8Array, at = 0, from = 0): PlainRecord[] {
   const reader = new RecordReader()
   if (!reader.open(bytes, at, hostCodec)) throw new Error('not a readable batch')
   if (from > 0) reader.skipTo(from)
@@ -31,7 +31,7 @@ function headersOf(record: RecordSpans): [string, string][] {
     const end = readVarint(record.headers, at, record.headersEnd) + varintEnd
     const bytes = record.headers.slice(varintEnd, end)
     at = end
-    return bytesText(bytes)
+    return decodeUtf8Text(bytes)
   }
   return Array.from({ length: record.headerCount }, () => [text(), text()])
 }

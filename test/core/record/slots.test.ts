@@ -13,7 +13,7 @@ function partitionsOf(active: readonly number[]): Uint16Array {
 }
 
 /** Reference implementation, using BigInt, of the algorithm documented in slots.ts. */
-function partitionSlowly(active: readonly number[], slot: number): number {
+function referencePartitionOf(active: readonly number[], slot: number): number {
   const weight = (partition: number): bigint => {
     let mixed = BigInt.asUintN(32, BigInt(slot) * 65_536n + BigInt(partition) + 0x9e3779b9n)
     mixed = BigInt.asUintN(32, (mixed ^ (mixed >> 16n)) * 0x85ebca6bn)
@@ -68,7 +68,7 @@ describe('SlotTable', () => {
     ({ active, partitions, crc32: sum }) => {
       const all = partitionsOf(active)
       expect(vectors.slots.map((slot) => all[slot])).toEqual(partitions)
-      expect(vectors.slots.map((slot) => partitionSlowly(active, slot))).toEqual(partitions)
+      expect(vectors.slots.map((slot) => referencePartitionOf(active, slot))).toEqual(partitions)
       expect(crc32(new Uint8Array(all.buffer))).toBe(sum)
     },
   )

@@ -1,14 +1,14 @@
 // Tests splitting a stored batch into slices for delivery.
 
 import { expect, test } from 'bun:test'
-import { type CutPart, RecordCut, type Wanted } from '../../../src/core/redelivery/record-cut.ts'
+import { type RecordSlice, RecordSlicer, type RecordSelection } from '../../../src/core/redelivery/record-cut.ts'
 import { BatchBuilder, RecordSpans } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { recordsIn } from '../../support/broker-rig.ts'
+import { decodeBatchRecords } from '../../support/broker-rig.ts'
 
-const RECORDS = 500
+const RECORD_COUNT = 500
 const encoder = new TextEncoder()
-const ALL: Wanted = {
+const ALL_RECORDS_FILTER: RecordSelection = {
   recordsMax: 1_000,
   bytesMax: 1 << 20,
   tags: null,
@@ -17,9 +17,9 @@ const ALL: Wanted = {
   takesExpired: false,
 }
 
-function batchOf(codec: 'none' | 'zstd', valueBytes = 10): Uint8Array {
+function buildBatch(codec: 'none' | 'zstd', valueBytes = 10): Uint8Array {
   const builder = new BatchBuilder(hostCodec)
-  for (let i = 0; i < RECORDS; i++) {
+  for (let i = 0; i < RECORD_COUNT; i++) {
     const record = new RecordSpans()
     record.value = encoder.encode(`${i}`.padEnd(valueBytes, '.'))
     record.valueEnd = record.value.length
@@ -29,54 +29,54 @@ function batchOf(codec: 'none' | 'zstd', valueBytes = 10): Uint8Array {
   return codec === 'none' ? builder.finish().slice() : builder.finish({ compression: codec }).slice()
 }
 
-const valuesOf = ({ batches }: CutPart): string[] =>
-  batches.flatMap((batch) => recordsIn(batch).map(({ value }) => value))
+const valuesOf = ({ batches }: RecordSlice): string[] =>
+  batches.flatMap((batch) => decodeBatchRecords(batch).map(({ value }) => value))
 
 test.each(['none', 'zstd'] as const)(
   'slicing a batch returns every record exactly once and in order (compression: %s)',
   async (codec) => {
-    for (const recordsMax of [1, 7, 64, RECORDS]) {
-      const cut = new RecordCut(batchOf(codec), 0, hostCodec, () => false)
+    for (const recordsMax of [1, 7, 64, RECORD_COUNT]) {
+      const cut = new RecordSlicer(buildBatch(codec), 0, hostCodec, () => false)
       const offsets: number[] = []
       const values: string[] = []
-      while (!cut.isThrough) {
-        const part = await cut.take({ ...ALL, recordsMax })
+      while (!cut.isExhausted) {
+        const part = await cut.take({ ...ALL_RECORDS_FILTER, recordsMax })
         expect(part.offsets.length).toBeLessThanOrEqual(recordsMax)
         offsets.push(...part.offsets)
         values.push(...valuesOf(part))
       }
-      expect(offsets).toEqual(Array.from({ length: RECORDS }, (_, i) => i))
+      expect(offsets).toEqual(Array.from({ length: RECORD_COUNT }, (_, i) => i))
       expect(values).toEqual(offsets.map((offset) => `${offset}`.padEnd(10, '.')))
-      expect(cut.nextOffset).toBe(RECORDS)
+      expect(cut.nextOffset).toBe(RECORD_COUNT)
     }
   },
 )
 
 test('limits a slice by tags, offsets and bytes, and starts the next slice after it', async () => {
-  const cut = new RecordCut(batchOf('none'), 10, hostCodec, () => false)
-  const tagged = await cut.take({ ...ALL, recordsMax: 4, tags: new Set(['third']) })
+  const cut = new RecordSlicer(buildBatch('none'), 10, hostCodec, () => false)
+  const tagged = await cut.take({ ...ALL_RECORDS_FILTER, recordsMax: 4, tags: new Set(['third']) })
   expect(tagged.offsets).toEqual([10, 12, 15, 18])
-  const some = await cut.take({ ...ALL, offsets: new Set([20, 30, 31]) })
+  const some = await cut.take({ ...ALL_RECORDS_FILTER, offsets: new Set([20, 30, 31]) })
   expect([some.offsets, valuesOf(some).map((value) => Number.parseInt(value, 10)), cut.nextOffset]).toEqual([
     [20, 30, 31],
     [20, 30, 31],
     32,
   ])
-  const few = await cut.take({ ...ALL, bytesMax: 25 })
+  const few = await cut.take({ ...ALL_RECORDS_FILTER, bytesMax: 25 })
   expect([few.offsets, cut.nextOffset]).toEqual([[32, 33], 34])
-  expect((await cut.take({ ...ALL, bytesMax: 1 })).offsets).toEqual([34])
-  expect((await cut.take(ALL)).offsets[0]).toBe(35)
+  expect((await cut.take({ ...ALL_RECORDS_FILTER, bytesMax: 1 })).offsets).toEqual([34])
+  expect((await cut.take(ALL_RECORDS_FILTER)).offsets[0]).toBe(35)
 })
 
 test('skips records that expire between two reads, or returns them as expired if takesExpired is set', async () => {
   for (const takesExpired of [false, true]) {
     let isExpired = false
-    const cut = new RecordCut(batchOf('none'), 0, hostCodec, () => isExpired)
-    expect((await cut.take({ ...ALL, recordsMax: 3 })).offsets).toEqual([0, 1, 2])
+    const cut = new RecordSlicer(buildBatch('none'), 0, hostCodec, () => isExpired)
+    expect((await cut.take({ ...ALL_RECORDS_FILTER, recordsMax: 3 })).offsets).toEqual([0, 1, 2])
     isExpired = true
-    const { offsets, expired } = await cut.take({ ...ALL, recordsMax: 3, takesExpired })
+    const { offsets, expired } = await cut.take({ ...ALL_RECORDS_FILTER, recordsMax: 3, takesExpired })
     // Expired records are not delivered, so they do not count towards `recordsMax`.
-    const rest = takesExpired ? Array.from({ length: RECORDS - 3 }, (_, i) => 3 + i) : []
-    expect([offsets, expired, cut.nextOffset]).toEqual([rest, rest, RECORDS])
+    const rest = takesExpired ? Array.from({ length: RECORD_COUNT - 3 }, (_, i) => 3 + i) : []
+    expect([offsets, expired, cut.nextOffset]).toEqual([rest, rest, RECORD_COUNT])
   }
 })

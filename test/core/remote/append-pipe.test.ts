@@ -3,49 +3,53 @@
 
 import { describe, expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
-import type { Offered } from '../../../src/core/contracts/place.ts'
-import { placeMessages } from '../../../src/core/remote/message-codec.ts'
-import { intoTransaction, transactionMarker } from '../../../src/core/record/index.ts'
+import type { PartitionAppendResult } from '../../../src/core/contracts/place.ts'
+import { peerDataCodec } from '../../../src/core/remote/message-codec.ts'
+import { markBatchTransactional, createTransactionMarker } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { batchOf, PlacesRig } from './places-rig.ts'
+import { buildValueBatch, RemotePartitionRig } from './places-rig.ts'
 
 const KEPT = { kind: 'kept' }
 
 describe('forwarding batches to a remote leader', () => {
   test('stores forwarded batches in order and returns their offsets', () => {
-    const rig = new PlacesRig().create('t')
+    const rig = new RemotePartitionRig().create('t')
     const pipe = rig.pipe('t')
-    const offers = ['a', 'b', 'c'].map((value) => pipe.append(batchOf([value]), null))
+    const offers = ['a', 'b', 'c'].map((value) => pipe.append(buildValueBatch([value]), null))
     expect(rig.run(Promise.all(offers))).toMatchObject(
       [0, 1, 2].map((baseOffset) => ({ ...KEPT, baseOffset, count: 1 })),
     )
     pipe.end()
     expect(rig.stored('t')).toEqual(['a', 'b', 'c'])
-    expect(rig.peers.askedCount).toBe(0)
+    expect(rig.peers.pendingRequestCount).toBe(0)
   })
 
   test('coalesces batches of consecutive ticks into one message and piggybacks end-pipe items', () => {
-    const rig = new PlacesRig().create('t')
+    const rig = new RemotePartitionRig().create('t')
     const post = async (value: string): Promise<void> => {
       const pipe = rig.pipe('t')
-      await pipe.append(batchOf([value]), null)
+      await pipe.append(buildValueBatch([value]), null)
       pipe.end()
     }
-    const later = new Promise<void>((resolve) => rig.clock.nextTurn(() => resolve(post('b'))))
+    const later = new Promise<void>((resolve) => rig.clock.yieldToEventLoop(() => resolve(post('b'))))
     rig.run(Promise.all([post('a'), later]))
     rig.pass(5)
     rig.run(post('c'))
     rig.pass(100)
-    const messages = rig.wire.sent.filter(({ from }) => from === 2).map(({ bytes }) => placeMessages.decode(bytes))
+    const messages = rig.wire.sent.filter(({ from }) => from === 2).map(({ bytes }) => peerDataCodec.decode(bytes))
     const kinds = messages.map((one) => one.kind === 'items' && one.items.map(({ item }) => item.kind).join())
     expect(kinds).toEqual(['append,append', 'end-pipe,end-pipe,append', 'end-pipe'])
     expect(rig.stored('t')).toEqual(['a', 'b', 'c'])
   })
 
   test('does not store a forwarded batch that follows a rejected one', () => {
-    const rig = new PlacesRig().create('t')
+    const rig = new RemotePartitionRig().create('t')
     const pipe = rig.pipe('t')
-    const offers = [pipe.append(batchOf(['a']), 0), pipe.append(batchOf(['b']), 7), pipe.append(batchOf(['c']), null)]
+    const offers = [
+      pipe.append(buildValueBatch(['a']), 0),
+      pipe.append(buildValueBatch(['b']), 7),
+      pipe.append(buildValueBatch(['c']), null),
+    ]
     expect(rig.run(Promise.all(offers))).toMatchObject([
       KEPT,
       { kind: 'refused', refusal: { kind: 'offset-mismatch', nextOffset: 1 } },
@@ -56,8 +60,8 @@ describe('forwarding batches to a remote leader', () => {
 
   test('does not retry a non-idempotent batch after a link failure, and reports leader-lost', () => {
     for (const afterMs of [0.5, 1.5]) {
-      const rig = new PlacesRig().create('t')
-      const offer = rig.pipe('t').append(batchOf(['a']), null)
+      const rig = new RemotePartitionRig().create('t')
+      const offer = rig.pipe('t').append(buildValueBatch(['a']), null)
       rig.clock.after(afterMs, () => rig.wire.cut())
       rig.clock.after(20, () => rig.wire.heal())
       expect(rig.run(offer)).toEqual({ kind: 'refused', refusal: { kind: 'leader-lost', topic: 't', partition: 0 } })
@@ -67,10 +71,10 @@ describe('forwarding batches to a remote leader', () => {
   })
 
   test('after a link failure, retries a transaction marker but not an unsequenced transactional batch', () => {
-    const rig = new PlacesRig().create('t')
-    const batch = batchOf(['a'])
-    intoTransaction(batch, hostCodec, 7, 1)
-    const marker = transactionMarker(hostCodec, { producerId: 7, producerEpoch: 1, isCommitted: true, atMs: 0 })
+    const rig = new RemotePartitionRig().create('t')
+    const batch = buildValueBatch(['a'])
+    markBatchTransactional(batch, hostCodec, 7, 1)
+    const marker = createTransactionMarker(hostCodec, { producerId: 7, producerEpoch: 1, isCommitted: true, atMs: 0 })
     const outcomes = [batch, marker].map((bytes) => {
       rig.clock.after(1.5, () => rig.wire.cut())
       rig.clock.after(20, () => rig.wire.heal())
@@ -82,11 +86,11 @@ describe('forwarding batches to a remote leader', () => {
 
   test('retries a sequenced batch after a link failure and stores it once', () => {
     for (const afterMs of [0.5, 1.5]) {
-      const rig = new PlacesRig().create('t')
+      const rig = new RemotePartitionRig().create('t')
       const pipe = rig.pipe('t')
       const { producerId, producerEpoch } = rig.numbered()
       const offers = ['a', 'b', 'c'].map((value, baseSequence) =>
-        pipe.append(batchOf([value], { producerId, producerEpoch, baseSequence }), null),
+        pipe.append(buildValueBatch([value], { producerId, producerEpoch, baseSequence }), null),
       )
       rig.clock.after(afterMs, () => rig.wire.cut())
       rig.clock.after(200, () => rig.wire.heal())
@@ -98,8 +102,8 @@ describe('forwarding batches to a remote leader', () => {
   test('reports leader-lost if the retry of a batch that may already be stored is rejected', () => {
     const full = { isLow: { value: true }, freeBytes: { value: 0 }, freeBytesMin: { value: 1 } }
     for (const afterMs of [0.5, 1.5]) {
-      const rig = new PlacesRig().create('t')
-      const offer = rig.pipe('t').append(batchOf(['a'], { ...rig.numbered(), baseSequence: 0 }), null)
+      const rig = new RemotePartitionRig().create('t')
+      const offer = rig.pipe('t').append(buildValueBatch(['a'], { ...rig.numbered(), baseSequence: 0 }), null)
       rig.clock.after(afterMs, () => rig.wire.cut())
       rig.clock.after(20, () => Object.defineProperties(rig.leader.space, full))
       rig.clock.after(30, () => rig.wire.heal())
@@ -109,14 +113,14 @@ describe('forwarding batches to a remote leader', () => {
   })
 
   test('waits for a leader, and returns not-leader without storing the batch if none appears in time', () => {
-    const rig = new PlacesRig().create('t')
+    const rig = new RemotePartitionRig().create('t')
     rig.lead(null, 't')
-    const early = rig.pipe('t').append(batchOf(['early']), null)
+    const early = rig.pipe('t').append(buildValueBatch(['early']), null)
     rig.clock.after(1_000, () => rig.lead(1, 't'))
     expect(rig.run(early)).toMatchObject(KEPT)
     rig.lead(null, 't')
     const from = rig.clock.monotonic()
-    const late = rig.run(rig.pipe('t', { timeoutMs: 1_000 }).append(batchOf(['late']), null))
+    const late = rig.run(rig.pipe('t', { timeoutMs: 1_000 }).append(buildValueBatch(['late']), null))
     expect(late).toMatchObject({ kind: 'refused', refusal: { kind: 'not-leader', leader: null } })
     expect(rig.clock.monotonic() - from).toBeLessThan(1_000)
     rig.lead(1, 't')
@@ -130,11 +134,11 @@ describe('forwarding batches to a remote leader', () => {
   ])(
     'returns not-leader before the timeout if the leader keeps rejecting a batch (timeoutMs: %p)',
     (timeoutMs, withinMs) => {
-      const rig = new PlacesRig().create('t')
+      const rig = new RemotePartitionRig().create('t')
       rig.leader.lifecycle.phase = 'closing'
       const pipe = rig.pipe('t', { timeoutMs })
-      const told: Offered[] = []
-      for (const value of ['a', 'b']) void pipe.append(batchOf([value]), null).then((one) => told.push(one))
+      const told: PartitionAppendResult[] = []
+      for (const value of ['a', 'b']) void pipe.append(buildValueBatch([value]), null).then((one) => told.push(one))
       rig.pass(withinMs - 10)
       expect(told).toEqual([])
       rig.pass(20)
@@ -146,9 +150,9 @@ describe('forwarding batches to a remote leader', () => {
   )
 
   test('stops retrying a possibly stored batch that the leader keeps rejecting, and reports leader-lost', () => {
-    const rig = new PlacesRig().create('t')
-    const batch = batchOf(['a'], { ...rig.numbered(), baseSequence: 0 })
-    const told: Offered[] = []
+    const rig = new RemotePartitionRig().create('t')
+    const batch = buildValueBatch(['a'], { ...rig.numbered(), baseSequence: 0 })
+    const told: PartitionAppendResult[] = []
     void rig
       .pipe('t')
       .append(batch, null)
@@ -167,20 +171,20 @@ describe('forwarding batches to a remote leader', () => {
   })
 
   test("reports leader-lost at the client's timeout if no response arrives", () => {
-    const rig = new PlacesRig().create('t')
+    const rig = new RemotePartitionRig().create('t')
     rig.wire.delayMs = () => 1e9
     const from = rig.clock.monotonic()
-    const offer = rig.run(rig.pipe('t', { timeoutMs: 2_000 }).append(batchOf(['x']), null))
+    const offer = rig.run(rig.pipe('t', { timeoutMs: 2_000 }).append(buildValueBatch(['x']), null))
     expect(offer).toMatchObject({ kind: 'refused', refusal: { kind: 'leader-lost' } })
     expect(rig.clock.monotonic() - from).toBeWithin(2_000, 2_500)
-    expect(rig.peers.askedCount).toBe(0)
+    expect(rig.peers.pendingRequestCount).toBe(0)
   })
 
   test('stores a batch at most once if the channel delivers it twice', () => {
-    const rig = new PlacesRig().create('t')
+    const rig = new RemotePartitionRig().create('t')
     rig.wire.copies = () => 2
     const pipe = rig.pipe('t')
-    const offers = ['a', 'b'].map((value) => pipe.append(batchOf([value]), null))
+    const offers = ['a', 'b'].map((value) => pipe.append(buildValueBatch([value]), null))
     rig.run(Promise.all(offers))
     rig.pass(1_000)
     expect(rig.stored('t')).toEqual(['a', 'b'].slice(0, rig.stored('t').length))
@@ -188,10 +192,10 @@ describe('forwarding batches to a remote leader', () => {
   })
 
   test('limits the bytes in flight to one leader', () => {
-    const rig = new PlacesRig().create('t')
+    const rig = new RemotePartitionRig().create('t')
     rig.wire.delayMs = () => 100
     const value = 'x'.repeat(900_000)
-    const offers = Array.from({ length: 20 }, () => rig.pipe('t').append(batchOf([value]), null))
+    const offers = Array.from({ length: 20 }, () => rig.pipe('t').append(buildValueBatch([value]), null))
     rig.pass(50)
     const underWay = rig.wire.sent.reduce((sum, { bytes }) => sum + bytes.length, 0)
     expect(underWay).toBeLessThan(limits.PLACE_APPEND_BYTES_MAX + 2_000_000)

@@ -2,18 +2,19 @@
 
 import { expect, test } from 'bun:test'
 import type { Replica } from '../../../src/core/replicas/index.ts'
-import { heldBy } from '../../../src/core/produce/idempotency.ts'
+import { findStoredKeyParts } from '../../../src/core/produce/idempotency.ts'
 
-const LOOKS_MAX = 10
+const KEY_LOOKUPS_MAX = 10
 
 /** Creates a stub replica that reports one record for any key. Its commit waits resolve to `fates` in order. */
-function replicaWith(fates: string[]): Replica {
+function createStubReplica(fates: string[]): Replica {
   let looks = 0
   return {
     isLoading: false,
     partition: 0,
     keyHeld() {
-      if (++looks > LOOKS_MAX) throw new Error('it looks again and again, and nothing else in the process goes on')
+      if (++looks > KEY_LOOKUPS_MAX)
+        throw new Error('it looks again and again, and nothing else in the process goes on')
       return { ranges: [{ appendedAt: 1, lastOffset: 7 }] }
     },
     wallMsOf: (appendedAt: number) => appendedAt,
@@ -25,7 +26,7 @@ function replicaWith(fates: string[]): Replica {
 test('a key lookup returns commit-unknown if the ISR is too small or leadership has ended', async () => {
   for (const fate of ['too-few-in-sync', 'lead-ended']) {
     const fates = Array.from({ length: 100 }, () => fate)
-    expect(await heldBy([replicaWith(fates)], new Uint8Array(32))).toEqual({
+    expect(await findStoredKeyParts([createStubReplica(fates)], new Uint8Array(32))).toEqual({
       kind: 'commit-unknown',
       reason: fate,
     } as never)
@@ -33,6 +34,10 @@ test('a key lookup returns commit-unknown if the ISR is too small or leadership 
 })
 
 test('a key lookup waits for the commit outcome of the first attempt and then checks again', async () => {
-  expect(await heldBy([replicaWith(['committed'])], new Uint8Array(32))).toMatchObject([{ partition: 0 }])
-  expect(await heldBy([replicaWith(['disk-full', 'committed'])], new Uint8Array(32))).toMatchObject([{ partition: 0 }])
+  expect(await findStoredKeyParts([createStubReplica(['committed'])], new Uint8Array(32))).toMatchObject([
+    { partition: 0 },
+  ])
+  expect(await findStoredKeyParts([createStubReplica(['disk-full', 'committed'])], new Uint8Array(32))).toMatchObject([
+    { partition: 0 },
+  ])
 })

@@ -5,23 +5,23 @@
 import { drainMicrotasks } from 'bun:jsc'
 import { concatBytes } from '../../../src/core/base/index.ts'
 import { AppendWindows } from '../../../src/core/remote/append-windows.ts'
-import { AppendPipe, type PipeAsk } from '../../../src/core/remote/append-pipe.ts'
-import { Locator } from '../../../src/core/remote/locator.ts'
-import { PlacePeers } from '../../../src/core/remote/place-peers.ts'
-import { ServedPlaces } from '../../../src/core/broker/peer-handlers/served-places.ts'
-import { ThereReads } from '../../../src/core/remote/there-reads.ts'
-import { ThereTrims } from '../../../src/core/remote/there-trims.ts'
-import { Waiting } from '../../../src/core/contracts/waiting.ts'
+import { AppendPipe, type AppendPipeOptions } from '../../../src/core/remote/append-pipe.ts'
+import { LeaderLocator } from '../../../src/core/remote/locator.ts'
+import { PeerDataTransport } from '../../../src/core/remote/place-peers.ts'
+import { PeerRequestHandler } from '../../../src/core/broker/peer-handlers/served-places.ts'
+import { RemoteFetchManager } from '../../../src/core/remote/there-reads.ts'
+import { RemotePartitionAdmin } from '../../../src/core/remote/there-trims.ts'
+import { WaitManager } from '../../../src/core/contracts/waiting.ts'
 import { FetchPath } from '../../../src/core/fetch/fetch-path.ts'
 import { TopicRoute } from '../../../src/core/replicas/routing.ts'
 import type { TopicRoutes } from '../../../src/core/replicas/topic-routes.ts'
-import { type BrokerParts, startParts } from '../../../src/core/broker/start.ts'
+import { type BrokerComponents, startBrokerComponents } from '../../../src/core/broker/start.ts'
 import type { ClusterImage, TopicImage } from '../../../src/core/cluster/index.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
 import {
-  type Lane,
+  type PeerChannelName,
   type PeerListener,
-  PeerMessageRefused,
+  InvalidPeerMessageError,
   type Peers,
   type PeerSubject,
 } from '../../../src/core/ports/index.ts'
@@ -30,19 +30,19 @@ import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { recordsIn } from '../../support/broker-rig.ts'
-import { PeerCommands } from '../../../src/core/coordinator/index.ts'
+import { decodeBatchRecords } from '../../support/broker-rig.ts'
+import { PeerCommandRegistry } from '../../../src/core/coordinator/index.ts'
 import { GROUP_PROTOCOL } from '../../../src/core/groups/index.ts'
 
-const LEADER = 1
-const OTHER = 2
+const LEADER_ID = 1
+const REQUESTER_ID = 2
 const encoder = new TextEncoder()
 
 /**
  * A simulated link with one channel in each direction. It delivers complete messages in order, and loses those in
  * flight if it breaks.
  */
-export class Wire {
+export class SimulatedPeerLink {
   delayMs: () => number = () => 1
   /** Returns how many times the next message is delivered: 0 drops it and 2 duplicates it. */
   copies: () => number = () => 1
@@ -60,8 +60,8 @@ export class Wire {
 
   end(nodeId: number): Peers {
     return {
-      isRefused: () => Promise.resolve(false),
-      send: (to: number, _lane: Lane, _subject: PeerSubject, parts: readonly Uint8Array[]): boolean => {
+      refusesConnections: () => Promise.resolve(false),
+      send: (to: number, _lane: PeerChannelName, _subject: PeerSubject, parts: readonly Uint8Array[]): boolean => {
         if (!this.isUp) return false
         const bytes = concatBytes(parts)
         this.sent.push({ from: nodeId, bytes })
@@ -70,7 +70,8 @@ export class Wire {
       },
       listen: (_subject: PeerSubject, listener: PeerListener): void => {
         this.#listeners.set(nodeId, listener)
-        for (const other of [LEADER, OTHER]) if (other !== nodeId) listener.onUp?.({ nodeId: other, directoryId: 'd' })
+        for (const other of [LEADER_ID, REQUESTER_ID])
+          if (other !== nodeId) listener.onUp?.({ nodeId: other, directoryId: 'd' })
       },
     }
   }
@@ -85,14 +86,14 @@ export class Wire {
     this.isUp = false
     this.#life++
     for (const [nodeId, listener] of this.#listeners)
-      listener.onDown?.({ nodeId: LEADER + OTHER - nodeId, directoryId: 'd' })
+      listener.onDown?.({ nodeId: LEADER_ID + REQUESTER_ID - nodeId, directoryId: 'd' })
   }
 
   heal(): void {
     if (this.isUp) return
     this.isUp = true
     for (const [nodeId, listener] of this.#listeners)
-      listener.onUp?.({ nodeId: LEADER + OTHER - nodeId, directoryId: 'd' })
+      listener.onUp?.({ nodeId: LEADER_ID + REQUESTER_ID - nodeId, directoryId: 'd' })
   }
 
   #carry(from: number, to: number, bytes: Uint8Array): void {
@@ -109,34 +110,34 @@ export class Wire {
     try {
       void this.#listeners.get(to)!.onMessage({ nodeId: from, directoryId: 'd' }, bytes)
     } catch (error) {
-      if (!(error instanceof PeerMessageRefused)) throw error
+      if (!(error instanceof InvalidPeerMessageError)) throw error
       this.refused.push(error.message)
       this.cut()
     }
   }
 }
 
-export class PlacesRig {
+export class RemotePartitionRig {
   readonly clock = new SimClock()
-  readonly wire: Wire
-  readonly leader: BrokerParts
-  readonly served: ServedPlaces
-  readonly peers: PlacePeers
-  readonly reads: ThereReads
-  readonly waiting: Waiting
+  readonly wire: SimulatedPeerLink
+  readonly leader: BrokerComponents
+  readonly served: PeerRequestHandler
+  readonly peers: PeerDataTransport
+  readonly reads: RemoteFetchManager
+  readonly waiting: WaitManager
   readonly fetchPath: FetchPath
   readonly failures: unknown[] = []
   /** The leader in the metadata of the requesting broker. Null if there is no leader. */
-  leaderId: number | null = LEADER
+  leaderId: number | null = LEADER_ID
   readonly #pipes: ConstructorParameters<typeof AppendPipe>[0]
-  readonly #locator: Locator
+  readonly #locator: LeaderLocator
 
   constructor(seed = 1) {
     const { clock } = this
-    this.wire = new Wire(clock)
+    this.wire = new SimulatedPeerLink(clock)
     const quiet = { info: () => {}, warn: () => {}, error: () => {} }
     this.leader = clock.run(
-      startParts({
+      startBrokerComponents({
         disk: new SimDisk(clock, {}),
         clock,
         random: new SimRandom(seed, 'leader'),
@@ -152,43 +153,43 @@ export class PlacesRig {
       }),
     )
     const { routes, producePath, timers, waiting, fetchPath } = this.leader
-    const served = new PlacePeers({
-      nodeId: LEADER,
-      peers: this.wire.end(LEADER),
+    const served = new PeerDataTransport({
+      nodeId: LEADER_ID,
+      peers: this.wire.end(LEADER_ID),
       clock,
       timers,
       random: new SimRandom(seed, 'a'),
     })
-    const commands = new PeerCommands(served)
+    const commands = new PeerCommandRegistry(served)
     commands.register(GROUP_PROTOCOL, (command) => this.leader.groups.handlePeerCommand(command))
-    this.served = new ServedPlaces({
+    this.served = new PeerRequestHandler({
       peers: served,
       routes,
       host: producePath,
       timers,
       waiting,
       fetchPath,
-      keysUnderWay: producePath.keysUnderWay,
+      keysUnderWay: producePath.keyLocks,
       commands,
       isReady: () => this.leader.lifecycle.phase === 'ready',
-      nextTurn: (run) => clock.nextTurn(run),
+      yieldToEventLoop: (run) => clock.yieldToEventLoop(run),
       onFailure: (error) => this.failures.push(error),
     })
     served.serveWith(this.served)
 
     const timersThere = new Timers(clock)
-    this.waiting = new Waiting(clock, timersThere, { quietSinceMs: -Infinity, afterRound: () => () => {} })
-    this.peers = new PlacePeers({
-      nodeId: OTHER,
-      peers: this.wire.end(OTHER),
+    this.waiting = new WaitManager(clock, timersThere, { quietSinceMs: -Infinity, afterRound: () => () => {} })
+    this.peers = new PeerDataTransport({
+      nodeId: REQUESTER_ID,
+      peers: this.wire.end(REQUESTER_ID),
       clock,
       timers: timersThere,
       random: new SimRandom(seed, 'b'),
     })
-    this.#locator = new Locator(OTHER, () => this.#image)
+    this.#locator = new LeaderLocator(REQUESTER_ID, () => this.#image)
     const there = { peers: this.peers, locator: this.#locator, timers: timersThere, waiting: this.waiting }
     this.#pipes = { ...there, windows: new AppendWindows() }
-    this.reads = new ThereReads(there)
+    this.reads = new RemoteFetchManager(there)
     const spanning = (topic: TopicImage): TopicRoute => new TopicRoute(topic, {}, [])
     const routesThere = {
       spans: true,
@@ -201,7 +202,7 @@ export class PlacesRig {
       waiting: this.waiting,
       reads: this.reads,
       timers: timersThere,
-      trims: new ThereTrims(there),
+      trims: new RemotePartitionAdmin(there),
       codec: hostCodec,
       clock,
       routes: routesThere as unknown as TopicRoutes,
@@ -248,7 +249,7 @@ export class PlacesRig {
     this.#locator.follow({ changed: [this.topic(topic)], removed: [] })
   }
 
-  pipe(topic: string, ask: Partial<PipeAsk> = {}): AppendPipe {
+  pipe(topic: string, ask: Partial<AppendPipeOptions> = {}): AppendPipe {
     return new AppendPipe(this.#pipes, this.topic(topic), 0, { acks: 'all', timeoutMs: null, ...ask })
   }
 
@@ -283,12 +284,12 @@ async function valuesOf(session: { next(bytesMax: number): unknown }): Promise<s
       position: { offset: number }
     } | null
     if (slice === null) return values
-    values.push(...recordsIn(slice.bytes, slice.position.offset).map(({ value }) => value))
+    values.push(...decodeBatchRecords(slice.bytes, slice.position.offset).map(({ value }) => value))
     slice.position.offset = slice.nextOffset
   }
 }
 
-export function batchOf(values: readonly string[], fields: BatchFields = {}): Uint8Array {
+export function buildValueBatch(values: readonly string[], fields: BatchFields = {}): Uint8Array {
   const builder = new BatchBuilder(hostCodec)
   for (const value of values) {
     const record = new RecordSpans()

@@ -4,31 +4,31 @@
 import { describe, expect, test } from 'bun:test'
 import { concatBytes, limits } from '../../../src/core/base/index.ts'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
-import { placeMessages } from '../../../src/core/remote/message-codec.ts'
+import { peerDataCodec } from '../../../src/core/remote/message-codec.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { fetchRequest, recordsIn } from '../../support/broker-rig.ts'
-import { batchOf, PlacesRig } from './places-rig.ts'
+import { buildFetchRequest, decodeBatchRecords } from '../../support/broker-rig.ts'
+import { buildValueBatch, RemotePartitionRig } from './places-rig.ts'
 
 const KEPT = { kind: 'kept' }
 
 describe('fetching from a remote leader', () => {
-  function opened(rig: PlacesRig, fields: Parameters<typeof fetchRequest>[1] = {}): FetchSession {
-    const session = rig.run(rig.fetchPath.open(fetchRequest('t', fields)))
+  function opened(rig: RemotePartitionRig, fields: Parameters<typeof buildFetchRequest>[1] = {}): FetchSession {
+    const session = rig.run(rig.fetchPath.open(buildFetchRequest('t', fields)))
     if (!(session instanceof FetchSession)) throw new Error(session.kind)
     return session
   }
 
-  function write(rig: PlacesRig, from: number, count: number): void {
+  function write(rig: RemotePartitionRig, from: number, count: number): void {
     for (let i = from; i < from + count; i++)
       rig.leader.routes
         .route(rig.topic('t').id)!
         .replica(0)!
-        .append(batchOf([`v${i}`]), null)
+        .append(buildValueBatch([`v${i}`]), null)
     rig.pass(10)
   }
 
   test('a remote fetch starts at the requested position and waits for new records', () => {
-    const rig = new PlacesRig().create('t')
+    const rig = new RemotePartitionRig().create('t')
     write(rig, 0, 5)
     for (const [start, offset] of [
       [{ kind: 'earliest' }, 0],
@@ -47,13 +47,13 @@ describe('fetching from a remote leader', () => {
     expect(rig.run(wake)).toBe('advanced')
     session.close()
     rig.pass(100)
-    expect([rig.served.readCount, rig.peers.askedCount, rig.reads.usedBytes]).toEqual([0, 0, 0])
+    expect([rig.served.readCount, rig.peers.pendingRequestCount, rig.reads.usedBytes]).toEqual([0, 0, 0])
   })
 
   test('a remote fetch beyond the end is rejected, or reports the jump if clamp is set', () => {
-    const rig = new PlacesRig().create('t')
+    const rig = new RemotePartitionRig().create('t')
     write(rig, 0, 5)
-    const asked = fetchRequest('t', { start: { kind: 'offset', offset: 9 } })
+    const asked = buildFetchRequest('t', { start: { kind: 'offset', offset: 9 } })
     expect(rig.run(rig.fetchPath.open(asked))).toMatchObject({
       kind: 'beyond-end',
       offset: 9,
@@ -66,14 +66,14 @@ describe('fetching from a remote leader', () => {
   })
 
   test('a remote fetch reports not-leader after 2 seconds if the leader does not respond', () => {
-    const rig = new PlacesRig().create('t')
+    const rig = new RemotePartitionRig().create('t')
     rig.wire.delayMs = () => 1e9
     const from = rig.clock.monotonic()
     const session = opened(rig)
     expect(rig.clock.monotonic() - from).toBeWithin(2_000, 2_100)
     expect(session.positions[0].problem).toMatchObject({ kind: 'not-leader' })
     session.close()
-    expect(rig.peers.askedCount).toBe(0)
+    expect(rig.peers.pendingRequestCount).toBe(0)
   })
 
   test.each([
@@ -81,7 +81,7 @@ describe('fetching from a remote leader', () => {
     ['is reopened if the open request is lost while the link stays up', 0, 1],
     ['opens even if the leader responds slowly', 1, 3_000],
   ])('a streaming fetch %s', (_, copies, delayMs) => {
-    const rig = new PlacesRig().create('t')
+    const rig = new RemotePartitionRig().create('t')
     write(rig, 0, 3)
     rig.wire.copies = () => copies
     rig.wire.delayMs = () => delayMs
@@ -94,13 +94,13 @@ describe('fetching from a remote leader', () => {
     expect(rig.served.readCount).toBe(1)
     session.close()
     rig.pass(20_000)
-    expect([rig.served.readCount, rig.peers.askedCount]).toEqual([0, 0])
+    expect([rig.served.readCount, rig.peers.pendingRequestCount]).toEqual([0, 0])
   })
 
   test('a remote fetch continues without delay after batches that exceed its credit', () => {
-    const rig = new PlacesRig().create('t')
+    const rig = new RemotePartitionRig().create('t')
     const partition = rig.leader.routes.route(rig.topic('t').id)!.replica(0)!
-    for (let i = 0; i < 4; i++) partition.append(batchOf(['x'.repeat(900_000)]), null)
+    for (let i = 0; i < 4; i++) partition.append(buildValueBatch(['x'.repeat(900_000)]), null)
     rig.pass(10)
     const session = opened(rig)
     const deadlineMs = rig.clock.monotonic() + 1_000
@@ -114,7 +114,7 @@ describe('fetching from a remote leader', () => {
   })
 
   test('a forked remote fetch continues after the original session is closed', () => {
-    const rig = new PlacesRig().create('t')
+    const rig = new RemotePartitionRig().create('t')
     write(rig, 0, 3)
     const first = opened(rig)
     rig.pass(10)
@@ -122,19 +122,19 @@ describe('fetching from a remote leader', () => {
     first.close()
     rig.pass(100)
     const slice = rig.run(Promise.resolve(second.next(limits.FETCH_BYTES_MAX)))
-    expect(recordsIn(slice?.bytes ?? new Uint8Array(0), 1).map(({ value }) => value)).toEqual(['v1', 'v2'])
+    expect(decodeBatchRecords(slice?.bytes ?? new Uint8Array(0), 1).map(({ value }) => value)).toEqual(['v1', 'v2'])
     second.close()
     expect(rig.reads.usedBytes).toBe(0)
   })
 
   test('the leader stops sending at the credit limit if a remote fetch is not consumed', () => {
-    const rig = new PlacesRig().create('t')
+    const rig = new RemotePartitionRig().create('t')
     const session = opened(rig)
     for (let i = 0; i < 40; i++) {
       rig.leader.routes
         .route(rig.topic('t').id)!
         .replica(0)!
-        .append(batchOf(['x'.repeat(50_000)]), null)
+        .append(buildValueBatch(['x'.repeat(50_000)]), null)
     }
     rig.pass(1_000)
     const sent = rig.wire.sent.filter(({ from }) => from === 1).reduce((sum, { bytes }) => sum + bytes.length, 0)
@@ -146,7 +146,7 @@ describe('fetching from a remote leader', () => {
   test.each(Array.from({ length: 30 }, (_, seed) => seed))(
     'a remote fetch returns each record once and in order across link failures, leader changes and seeks (seed %d)',
     (seed) => {
-      const rig = new PlacesRig(seed).create('t')
+      const rig = new RemotePartitionRig(seed).create('t')
       const random = new SimRandom(seed, 'read')
       rig.wire.delayMs = () => random.unit() * 20
       let written = 0
@@ -172,12 +172,12 @@ describe('fetching from a remote leader', () => {
           const slice = next instanceof Promise ? rig.run(next) : next
           if (slice === null) rig.pass(random.unit() * 30)
           else {
-            for (const { offset, value } of recordsIn(slice.bytes, position.offset)) {
+            for (const { offset, value } of decodeBatchRecords(slice.bytes, position.offset)) {
               expect([offset, value]).toEqual([expected, `v${expected}`])
               expected++
               seen.push(value)
             }
-            session.advance(position, { nextOffset: slice.nextOffset, damagedUntil: -1 })
+            session.advance(position, { nextOffset: slice.nextOffset, corruptUntilOffset: -1 })
           }
         }
       }
@@ -190,17 +190,17 @@ describe('fetching from a remote leader', () => {
           rig.pass(30)
           continue
         }
-        for (const { offset, value } of recordsIn(slice.bytes, position.offset)) {
+        for (const { offset, value } of decodeBatchRecords(slice.bytes, position.offset)) {
           expect([offset, value]).toEqual([expected, `v${expected}`])
           expected++
         }
-        session.advance(position, { nextOffset: slice.nextOffset, damagedUntil: -1 })
+        session.advance(position, { nextOffset: slice.nextOffset, corruptUntilOffset: -1 })
       }
       expect(expected).toBe(written)
       expect(session.isCaughtUp).toBe(true)
       session.close()
       rig.pass(1_000)
-      expect([rig.served.readCount, rig.peers.askedCount, rig.reads.usedBytes]).toEqual([0, 0, 0])
+      expect([rig.served.readCount, rig.peers.pendingRequestCount, rig.reads.usedBytes]).toEqual([0, 0, 0])
       expect([rig.failures, rig.wire.refused]).toEqual([[], []])
     },
   )
@@ -208,9 +208,9 @@ describe('fetching from a remote leader', () => {
 
 describe('malformed peer messages', () => {
   test('corrupted peer messages are rejected and close the channel, and the leader keeps serving', () => {
-    const rig = new PlacesRig().create('t')
-    const session = rig.run(rig.fetchPath.open(fetchRequest('t')))
-    rig.run(rig.pipe('t').append(batchOf(['a']), null))
+    const rig = new RemotePartitionRig().create('t')
+    const session = rig.run(rig.fetchPath.open(buildFetchRequest('t')))
+    rig.run(rig.pipe('t').append(buildValueBatch(['a']), null))
     if (session instanceof FetchSession) session.close()
     rig.pass(100)
     const good = rig.wire.sent.map(({ from, bytes }) => ({ from, bytes: bytes.slice() }))
@@ -232,16 +232,16 @@ describe('malformed peer messages', () => {
     expect(rig.failures).toEqual([])
     // Messages that were replayed intact act as duplicate deliveries. A pipe that has ended accepts no more batches.
     expect(new Set(rig.stored('t'))).toEqual(new Set(['a']))
-    expect(rig.run(rig.pipe('t').append(batchOf(['b']), null))).toMatchObject(KEPT)
+    expect(rig.run(rig.pipe('t').append(buildValueBatch(['b']), null))).toMatchObject(KEPT)
   })
 
   test.each([
     ['a batch that was corrupted in transit', 'append', (bytes: Uint8Array) => (bytes[bytes.length - 1] ^= 1)],
     ['two batches', 'append', null],
   ])('the leader rejects an append item with %s', (_, __, change) => {
-    const rig = new PlacesRig().create('t')
-    const batch = batchOf(['a'])
-    const payload = change === null ? new Uint8Array([...batch, ...batchOf(['b'])]) : batch
+    const rig = new RemotePartitionRig().create('t')
+    const batch = buildValueBatch(['a'])
+    const payload = change === null ? new Uint8Array([...batch, ...buildValueBatch(['b'])]) : batch
     change?.(payload)
     const place = { topicId: rig.topic('t').id, partition: 0 }
     const item = {
@@ -253,7 +253,7 @@ describe('malformed peer messages', () => {
       expectOffset: null,
       pipe: null,
     } as const
-    rig.wire.inject(2, 1, concatBytes(placeMessages.encode([{ item, bytes: payload }])))
+    rig.wire.inject(2, 1, concatBytes(peerDataCodec.encode([{ item, bytes: payload }])))
     expect(rig.wire.refused).toHaveLength(1)
     rig.wire.heal()
     expect(rig.stored('t')).toEqual([])
@@ -284,6 +284,6 @@ describe('malformed peer messages', () => {
     const bytes = new Uint8Array(4 + head.length)
     new DataView(bytes.buffer).setUint32(0, head.length, true)
     bytes.set(head, 4)
-    expect(placeMessages.decode(bytes)).toMatchObject({ kind: 'malformed' })
+    expect(peerDataCodec.decode(bytes)).toMatchObject({ kind: 'malformed' })
   })
 })

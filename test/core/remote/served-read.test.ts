@@ -2,21 +2,21 @@
 // wait.
 
 import { expect, test } from 'bun:test'
-import { Waiting, WaitingRoom } from '../../../src/core/contracts/waiting.ts'
-import { ServedRead } from '../../../src/core/broker/peer-handlers/served-read.ts'
+import { WaitManager, WaitList } from '../../../src/core/contracts/waiting.ts'
+import { RemoteFetchHandler } from '../../../src/core/broker/peer-handlers/served-read.ts'
 import type { Replica } from '../../../src/core/replicas/replica.ts'
 import type { TopicId } from '../../../src/core/base/index.ts'
 import type { TopicImage } from '../../../src/core/cluster/index.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
-import type { PlacePeers } from '../../../src/core/remote/place-peers.ts'
+import type { PeerDataTransport } from '../../../src/core/remote/place-peers.ts'
 import { SimClock } from '../../sim/clock.ts'
 
 const topic = { id: 'aaaaaaaaaaaaaaaaaaaa' as TopicId, name: 't' } as TopicImage
 
 test('sends a batch that is committed just before the remote fetch starts waiting', async () => {
   const clock = new SimClock()
-  const waiting = new Waiting(clock, new Timers(clock), { quietSinceMs: -Infinity, afterRound: () => () => {} })
-  const room = new WaitingRoom()
+  const waiting = new WaitManager(clock, new Timers(clock), { quietSinceMs: -Infinity, afterRound: () => () => {} })
+  const room = new WaitList()
   let looks = 0
   const replica = {
     partition: 0,
@@ -45,11 +45,11 @@ test('sends a batch that is committed just before the remote fetch starts waitin
   }
   const sent: string[] = []
   const peers = { send: (_: number, { kind }: { kind: string }) => void sent.push(kind) }
-  const read = new ServedRead(
+  const read = new RemoteFetchHandler(
     {
-      peers: peers as unknown as PlacePeers,
+      peers: peers as unknown as PeerDataTransport,
       waiting,
-      nextTurn: (run) => queueMicrotask(run),
+      yieldToEventLoop: (run) => queueMicrotask(run),
       onEnd: () => {},
       onFailure: (error) => {
         throw error

@@ -2,7 +2,7 @@
 // readable.
 
 import { expect, test } from 'bun:test'
-import { BrokerRig, fetchRequest, readOn } from '../../support/broker-rig.ts'
+import { BrokerRig, buildFetchRequest, drainFetchSession } from '../../support/broker-rig.ts'
 
 test('the intact records of a corrupt partition stay readable if it has no other replica', () => {
   const rig = new BrokerRig({ isFirst: true }).start().create('t')
@@ -15,8 +15,8 @@ test('the intact records of a corrupt partition stay readable if it has no other
   rig.start()
   for (let second = 0; second < 5; second++) {
     expect(() => rig.values('t')).toThrow('"kind":"damaged","offset":1,"nextReadableOffset":2')
-    const session = rig.fetch('t', { ...fetchRequest('t'), start: { kind: 'offset', offset: 2 }, partition: 0 })
-    expect(rig.run(readOn(session)).get(0)).toMatchObject([{ offset: 2, value: 'c' }])
+    const session = rig.fetch('t', { ...buildFetchRequest('t'), start: { kind: 'offset', offset: 2 }, partition: 0 })
+    expect(rig.run(drainFetchSession(session)).get(0)).toMatchObject([{ offset: 2, value: 'c' }])
     session.close()
     rig.pass(1_000)
   }

@@ -7,13 +7,19 @@ import type { TopicId } from '../../../src/core/base/index.ts'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
 import { ProduceSession } from '../../../src/core/produce/index.ts'
 import { TopicRoute } from '../../../src/core/replicas/index.ts'
-import { allKept, allLost } from '../../sim/disk.ts'
-import { add, BrokerRig, fetchRequest, produceRequest, requestKey } from '../../support/broker-rig.ts'
+import { keepAllUnsynced, loseAllUnsynced } from '../../sim/disk.ts'
+import {
+  addRecordsToSession,
+  BrokerRig,
+  buildFetchRequest,
+  buildProduceRequest,
+  buildIdempotencyKey,
+} from '../../support/broker-rig.ts'
 
-type Doing =
+type TopicOperation =
   'produce' | 'keyed' | 'numbered' | 'stream' | 'trim' | 'fetch' | 'time' | 'poll' | 'maintain' | 'alter' | 'grow'
 
-const DOINGS: readonly Doing[] = [
+const TOPIC_OPERATIONS: readonly TopicOperation[] = [
   ...([
     'produce',
     'keyed',
@@ -28,7 +34,7 @@ const DOINGS: readonly Doing[] = [
     'grow',
   ] as const),
 ]
-const KNOWN = [
+const EXPECTED_ERRORS = [
   'unknown-topic',
   'closing',
   'below-start',
@@ -40,21 +46,21 @@ const KNOWN = [
 ]
 
 /** Performs one operation on the topic and returns a label for its result. */
-async function doing(rig: BrokerRig, what: Doing, number: number): Promise<string> {
+async function runOperation(rig: BrokerRig, what: TopicOperation, number: number): Promise<string> {
   const { broker } = rig
   switch (what) {
     case 'produce':
-      return produced(rig, {})
+      return produceOnce(rig, {})
     case 'keyed':
-      return produced(rig, { idempotency: requestKey(`${number % 3}`) })
+      return produceOnce(rig, { idempotency: buildIdempotencyKey(`${number % 3}`) })
     case 'numbered': {
       const granted = await broker.newProducer()
       if (!('producerId' in granted)) return granted.kind
       const producer = { id: granted.producerId, epoch: granted.producerEpoch, sequence: number }
-      return produced(rig, { partition: 0, producer })
+      return produceOnce(rig, { partition: 0, producer })
     }
     case 'stream':
-      return streamed(rig)
+      return produceStream(rig)
     case 'trim': {
       const reply = await broker.trim('t', 0, number % 4)
       return 'kind' in reply ? reply.kind : 'trimmed'
@@ -62,7 +68,7 @@ async function doing(rig: BrokerRig, what: Doing, number: number): Promise<strin
     case 'fetch':
     case 'time': {
       const start = what === 'time' ? { kind: 'time' as const, ms: rig.clock.now() - 1 } : { kind: 'earliest' as const }
-      const session = await broker.openFetch(fetchRequest('t', { start }))
+      const session = await broker.openFetch(buildFetchRequest('t', { start }))
       if (!(session instanceof FetchSession)) return session.kind
       for (let slice = await session.next(100); slice !== null; slice = await session.next(100)) {
         slice.position.offset = slice.nextOffset
@@ -70,7 +76,7 @@ async function doing(rig: BrokerRig, what: Doing, number: number): Promise<strin
       return session.positions[0].problem?.kind ?? 'read'
     }
     case 'poll': {
-      const session = await broker.openFetch(fetchRequest('t', { start: { kind: 'latest' } }))
+      const session = await broker.openFetch(buildFetchRequest('t', { start: { kind: 'latest' } }))
       if (!(session instanceof FetchSession)) return session.kind
       // Acts as a long poll without a deadline, which only the deletion or one megabyte of data can end.
       while (!session.isComplete && session.availableBytes() < 1 << 20) await session.wait(Number.POSITIVE_INFINITY)
@@ -91,18 +97,18 @@ async function doing(rig: BrokerRig, what: Doing, number: number): Promise<strin
   }
 }
 
-async function produced(rig: BrokerRig, fields: Parameters<typeof produceRequest>[1]): Promise<string> {
-  const session = await rig.broker.openProduce(produceRequest('t', fields))
+async function produceOnce(rig: BrokerRig, fields: Parameters<typeof buildProduceRequest>[1]): Promise<string> {
+  const session = await rig.broker.openProduce(buildProduceRequest('t', fields))
   if (!(session instanceof ProduceSession)) return session.kind
-  add(session, ['a', 'b'])
+  addRecordsToSession(session, ['a', 'b'])
   return (await session.finish()).refusal?.kind ?? 'kept'
 }
 
-async function streamed(rig: BrokerRig): Promise<string> {
-  const session = await rig.broker.openProduce(produceRequest('t', { streaming: true }))
+async function produceStream(rig: BrokerRig): Promise<string> {
+  const session = await rig.broker.openProduce(buildProduceRequest('t', { streaming: true }))
   if (!(session instanceof ProduceSession)) return session.kind
   for (let i = 0; i < 5 && session.refusal === null; i++) {
-    add(session, ['a', 'b'])
+    addRecordsToSession(session, ['a', 'b'])
     session.flush()
     await session.drained()
   }
@@ -117,7 +123,7 @@ describe('during topic deletion', () => {
   test('every concurrent operation on a topic completes with a known result when the topic is deleted', () => {
     const told = new Set<string>()
     const schedule = fc.array(
-      fc.record({ what: fc.constantFrom(...DOINGS), afterMs: fc.double({ min: 0, max: 2, noNaN: true }) }),
+      fc.record({ what: fc.constantFrom(...TOPIC_OPERATIONS), afterMs: fc.double({ min: 0, max: 2, noNaN: true }) }),
       {
         minLength: 1,
         maxLength: 12,
@@ -138,7 +144,7 @@ describe('during topic deletion', () => {
           void answers.push(
             new Promise((resolve, reject) => rig.clock.after(ms, () => void run().then(resolve, reject))),
           )
-        steps.forEach(({ what, afterMs }, number) => after(afterMs, () => doing(rig, what, number)))
+        steps.forEach(({ what, afterMs }, number) => after(afterMs, () => runOperation(rig, what, number)))
         after(deleteAfterMs, async () => (await rig.broker.submit({ kind: 'delete-topic', name: 't' })).kind)
         const given = rig.run(Promise.all(answers))
         for (const answer of given) told.add(answer)
@@ -151,7 +157,7 @@ describe('during topic deletion', () => {
     fc.assert(property, { numRuns: 150, seed: 11 })
     for (const answer of told) {
       const isFine = ['kept', 'read', 'trimmed', 'altered', 'grown', 'deleted', 'maintained', 'polled'].includes(answer)
-      expect(isFine || KNOWN.includes(answer) ? '' : answer).toBe('')
+      expect(isFine || EXPECTED_ERRORS.includes(answer) ? '' : answer).toBe('')
     }
     expect([...told]).toEqual(expect.arrayContaining(['kept', 'read', 'trimmed', 'unknown-topic']) as never)
   })
@@ -171,7 +177,7 @@ describe('during topic deletion', () => {
   test('appends in flight are synced and acknowledged when their topic is deleted', () => {
     const rig = new BrokerRig().start().create('t', 4)
     const sessions = Array.from({ length: 8 }, () => rig.open('t'))
-    for (const session of sessions) add(session, ['a'])
+    for (const session of sessions) addRecordsToSession(session, ['a'])
     const finished = sessions.map((session) => session.finish())
     const deleted = rig.broker.submit({ kind: 'delete-topic', name: 't' })
     for (const outcome of rig.run(Promise.all(finished))) expect(outcome).toMatchObject({ count: 1, refusal: null })
@@ -195,8 +201,8 @@ describe('during topic deletion', () => {
 describe('after topic deletion', () => {
   test.each([
     ['a process kill', null],
-    ['a power loss that drops directory changes', allLost],
-    ['a power loss that keeps directory changes', allKept],
+    ['a power loss that drops directory changes', loseAllUnsynced],
+    ['a power loss that keeps directory changes', keepAllUnsynced],
   ])('a restart removes the remaining files of a deleted topic after %s', (_, outcome) => {
     for (let calls = 0; calls < 12; calls++) {
       const rig = new BrokerRig().start().create('t', 2).create('other')

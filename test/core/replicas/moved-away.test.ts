@@ -2,29 +2,29 @@
 // returns, but only if another broker leads the partition.
 
 import { expect, test } from 'bun:test'
-import { Replicas } from '../../../src/core/replicas/replicas.ts'
-import { Traffic } from '../../../src/core/replicas/traffic.ts'
+import { ReplicaManager } from '../../../src/core/replicas/replicas.ts'
+import { BrokerThroughputMetrics } from '../../../src/core/replicas/traffic.ts'
 import type { ClusterImage } from '../../../src/core/cluster/index.ts'
-import { DiskSpace, GroupCommit } from '../../../src/core/volume/index.ts'
+import { DiskSpaceMonitor, GroupCommit } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimDisk } from '../../sim/disk.ts'
-import { ClusterBench } from '../cluster/cluster-bench.ts'
+import { ClusterMachineRig } from '../cluster/cluster-bench.ts'
 
-const GONE = 3
+const OFFLINE_BROKER_ID = 3
 const events = { info: () => {}, warn: () => {}, error: () => {} }
 const meter = { counter: () => ({ add: () => {} }), gauge: () => {}, histogram: () => ({ observe: () => {} }) }
 
 /** Starts the broker's replicas on `disk`, runs all pending work, kills the process and returns the resulting disk. */
-function startedOn(disk: SimDisk, image: ClusterImage): SimDisk {
+function runBrokerOnce(disk: SimDisk, image: ClusterImage): SimDisk {
   const { clock } = disk
   const fail = (why: string): void => {
     throw new Error(why)
   }
-  const space = new DiskSpace(disk, events)
-  const replicas = new Replicas({
-    nodeId: GONE,
-    traffic: new Traffic(),
+  const space = new DiskSpaceMonitor(disk, events)
+  const replicas = new ReplicaManager({
+    nodeId: OFFLINE_BROKER_ID,
+    traffic: new BrokerThroughputMetrics(),
     space,
     topicDefaults: {},
     featureLevel: () => image.featureLevel,
@@ -38,12 +38,12 @@ function startedOn(disk: SimDisk, image: ClusterImage): SimDisk {
     onDamaged: () => {},
     onRemoved: () => {},
     replication: {
-      onRole: () => {},
+      onRoleChanged: () => {},
       onAppended: () => {},
       onCommitted: () => {},
       onSynced: () => {},
-      onCut: () => {},
-      onRefused: () => {},
+      onTruncated: () => {},
+      onDiskFull: () => {},
     },
   })
   clock.run(replicas.load(image))
@@ -55,7 +55,7 @@ test.each([
   ['another broker leads', 1, []],
   ['no broker leads', null, ['0']],
 ] as const)('a returning broker deletes a reassigned partition only if it has a leader: %s', (_, leader, left) => {
-  const bench = new ClusterBench({}, [null, null, null, null])
+  const bench = new ClusterMachineRig({}, [null, null, null, null])
   bench.put({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })
   bench.submit({ kind: 'create-topic', name: 't', partitions: 1 })
   const { id } = bench.image.topicNamed('t')!
@@ -77,10 +77,10 @@ test.each([
   }
   const folders = (): string[] => disk.list(`topics/${id}`)
 
-  hold([1, 2, GONE], 1)
-  let disk = startedOn(new SimDisk(new SimClock()), bench.image)
+  hold([1, 2, OFFLINE_BROKER_ID], 1)
+  let disk = runBrokerOnce(new SimDisk(new SimClock()), bench.image)
   expect(folders()).toEqual(['0'])
   hold([1, 2, 4], leader)
-  disk = startedOn(disk, bench.image)
+  disk = runBrokerOnce(disk, bench.image)
   expect(folders()).toEqual([...left])
 })

@@ -5,12 +5,18 @@ import { describe, expect, test } from 'bun:test'
 import type { ProduceRefusal } from '../../../src/core/contracts/index.ts'
 import type { ProduceRequest } from '../../../src/core/produce/index.ts'
 import type { TopicRoute } from '../../../src/core/replicas/index.ts'
-import { allLost } from '../../sim/disk.ts'
-import { add, BrokerRig, type Given, readOn, requestKey } from '../../support/broker-rig.ts'
+import { loseAllUnsynced } from '../../sim/disk.ts'
+import {
+  addRecordsToSession,
+  BrokerRig,
+  type TestRecordInput,
+  drainFetchSession,
+  buildIdempotencyKey,
+} from '../../support/broker-rig.ts'
 
 const HOUR_MS = 3_600_000
 
-function rigWith(partitions: number): BrokerRig {
+function createRigWithPartitions(partitions: number): BrokerRig {
   const rig = new BrokerRig().start().create('t', partitions)
   for (let partition = 0; partition < partitions; partition++) rig.produce('t', [`in ${partition}`], { partition })
   return rig
@@ -20,7 +26,7 @@ function retire(rig: BrokerRig, partition: number, afterMs: number): string {
   return rig.submit({ kind: 'retire-partition', name: 't', partition, afterMs })
 }
 
-function numbers(rig: BrokerRig): number[] {
+function partitionNumbers(rig: BrokerRig): number[] {
   return (rig.broker.routeOf('t') as TopicRoute).replicas.map(({ partition }) => partition)
 }
 
@@ -28,97 +34,97 @@ function folders(rig: BrokerRig): string[] {
   return rig.disk.list(`topics/${rig.broker.image.topicNamed('t')!.id}`)
 }
 
-function refusal(
+function produceError(
   rig: BrokerRig,
   fields: Partial<ProduceRequest>,
-  records: readonly (Given | string)[] = ['x'],
+  records: readonly (TestRecordInput | string)[] = ['x'],
 ): ProduceRefusal | null {
   const session = rig.open('t', fields)
-  add(session, records)
+  addRecordsToSession(session, records)
   return rig.run(session.finish()).refusal
 }
 
 /** Produces records with many different keys and returns the partitions that received them. */
-function taken(rig: BrokerRig): number[] {
+function findWritablePartitions(rig: BrokerRig): number[] {
   const records = Array.from({ length: 60 }, (_, i) => ({ key: `key ${i}`, value: 'x' }))
   return rig.produce('t', records).partitions.map(({ partition }) => partition)
 }
 
 test('a retiring partition rejects appends, stays readable until its removal time and is then deleted from disk', () => {
-  const rig = rigWith(3)
+  const rig = createRigWithPartitions(3)
   expect(retire(rig, 1, HOUR_MS)).toBe('retiring')
   const states = rig.broker.image.topicNamed('t')!.partitions.map(({ state }) => state)
   expect(states).toEqual(['active', 'retiring', 'active'])
-  expect(refusal(rig, { partition: 1 })).toEqual({ kind: 'partition-retiring', topic: 't', partition: 1 })
-  expect(taken(rig)).toEqual([0, 2])
+  expect(produceError(rig, { partition: 1 })).toEqual({ kind: 'partition-retiring', topic: 't', partition: 1 })
+  expect(findWritablePartitions(rig)).toEqual([0, 2])
   expect(rig.values('t')).toContain('in 1')
   rig.pass(HOUR_MS - 2_000)
-  expect(numbers(rig)).toEqual([0, 1, 2])
+  expect(partitionNumbers(rig)).toEqual([0, 1, 2])
   rig.pass(3_000)
-  expect(numbers(rig)).toEqual([0, 2])
+  expect(partitionNumbers(rig)).toEqual([0, 2])
   expect(rig.values('t')).not.toContain('in 1')
   expect(folders(rig)).toEqual(['0', '2'])
-  expect(refusal(rig, { partition: 1 })).toMatchObject({ kind: 'unknown-partition', partition: 1 })
-  expect(taken(rig)).toEqual([0, 2])
+  expect(produceError(rig, { partition: 1 })).toMatchObject({ kind: 'unknown-partition', partition: 1 })
+  expect(findWritablePartitions(rig)).toEqual([0, 2])
   expect(rig.produce('t', ['x'], { partition: 2 }).count).toBe(1)
 })
 
 test('added partitions never reuse the number of a removed partition', () => {
-  const rig = rigWith(3)
+  const rig = createRigWithPartitions(3)
   retire(rig, 2, 0)
   rig.pass(10)
-  expect(numbers(rig)).toEqual([0, 1])
+  expect(partitionNumbers(rig)).toEqual([0, 1])
   expect(rig.submit({ kind: 'add-partitions', name: 't', count: 2 })).toBe('grown')
-  expect(numbers(rig)).toEqual([0, 1])
+  expect(partitionNumbers(rig)).toEqual([0, 1])
   rig.submit({ kind: 'add-partitions', name: 't', count: 4 })
-  expect(numbers(rig)).toEqual([0, 1, 3, 4])
+  expect(partitionNumbers(rig)).toEqual([0, 1, 3, 4])
   expect(rig.produce('t', ['x'], { partition: 4 }).partitions[0]).toMatchObject({ baseOffset: 0 })
   expect(rig.restart().values('t').toSorted()).toEqual(['in 0', 'in 1', 'x'])
-  expect(numbers(rig)).toEqual([0, 1, 3, 4])
+  expect(partitionNumbers(rig)).toEqual([0, 1, 3, 4])
 })
 
 test.each([
   ['with keys', true],
   ['without keys', false],
 ])('a produce stream (%s) skips a retiring partition and uses added ones', (_, isKeyed) => {
-  const rig = rigWith(2)
+  const rig = createRigWithPartitions(2)
   const session = rig.open('t', { streaming: true })
   const some = (from: number) =>
     Array.from({ length: 50 }, (__, i) => ({ ...(isKeyed ? { key: `key ${from + i}` } : null), value: 'x' }))
-  add(session, some(0))
+  addRecordsToSession(session, some(0))
   session.flush()
   retire(rig, 0, HOUR_MS)
   rig.submit({ kind: 'add-partitions', name: 't', count: 2 })
   session.flush()
   for (let from = 50; from < 550; from += 50) {
-    add(session, some(from))
+    addRecordsToSession(session, some(from))
     session.flush()
   }
   const outcome = rig.run(session.finish())
   expect(outcome).toMatchObject({ count: 550, refusal: null })
   const before = rig.records('t')[0].length
   expect(outcome.partitions.map(({ partition }) => partition)).toContain(2)
-  expect(refusal(rig, { partition: 0 })).toMatchObject({ kind: 'partition-retiring' })
+  expect(produceError(rig, { partition: 0 })).toMatchObject({ kind: 'partition-retiring' })
   expect(rig.records('t')[0]).toHaveLength(before)
 })
 
 test('a restart does not change the removal time of a retiring partition', () => {
-  const rig = rigWith(2)
+  const rig = createRigWithPartitions(2)
   retire(rig, 0, HOUR_MS)
   rig.pass(HOUR_MS / 2)
   rig.restart()
-  expect(refusal(rig, { partition: 0 })).toMatchObject({ kind: 'partition-retiring' })
+  expect(produceError(rig, { partition: 0 })).toMatchObject({ kind: 'partition-retiring' })
   rig.pass(HOUR_MS / 2 - 5_000)
-  expect(numbers(rig)).toEqual([0, 1])
+  expect(partitionNumbers(rig)).toEqual([0, 1])
   rig.pass(6_000)
-  expect(numbers(rig)).toEqual([1])
+  expect(partitionNumbers(rig)).toEqual([1])
 })
 
 test.each([
   ['killed', null],
-  ['power loss', allLost],
+  ['power loss', loseAllUnsynced],
 ])('a restart deletes the files of a removed partition after a crash (%s)', (_, outcome) => {
-  const rig = rigWith(2)
+  const rig = createRigWithPartitions(2)
   retire(rig, 0, 0)
   rig.disk.onCall = () => {
     if (rig.broker.image.topicNamed('t')!.partitions.length === 1) rig.disk.die()
@@ -127,31 +133,31 @@ test.each([
   expect(rig.disk.isDead).toBe(true)
   rig.crash(outcome)
   rig.pass(1_000)
-  expect(numbers(rig)).toEqual([1])
+  expect(partitionNumbers(rig)).toEqual([1])
   expect(folders(rig)).toEqual(['1'])
   expect(rig.complaints).not.toContain('stray-topic-folder')
 })
 
 describe('retire-partition validation', () => {
   test('rejects retiring the last active partition or an unknown one, or with a negative delay', () => {
-    const rig = rigWith(2)
+    const rig = createRigWithPartitions(2)
     expect(retire(rig, 7, 0)).toBe('no-such-partition')
     expect(retire(rig, 0, -1)).toBe('invalid-topic')
     expect(retire(rig, 0, HOUR_MS)).toBe('retiring')
     expect(retire(rig, 1, HOUR_MS)).toBe('last-active-partition')
     rig.submit({ kind: 'add-partitions', name: 't', count: 2 })
     expect(retire(rig, 1, HOUR_MS)).toBe('retiring')
-    expect(taken(rig)).toEqual([2])
+    expect(findWritablePartitions(rig)).toEqual([2])
   })
 
   test('a repeated retire-partition can bring the removal time forward', () => {
-    const rig = rigWith(2)
+    const rig = createRigWithPartitions(2)
     retire(rig, 0, HOUR_MS)
     rig.pass(1_000)
     expect(retire(rig, 0, 2 * HOUR_MS)).toBe('retiring')
     expect(retire(rig, 0, 0)).toBe('retiring')
     rig.pass(1_000)
-    expect(numbers(rig)).toEqual([1])
+    expect(partitionNumbers(rig)).toEqual([1])
   })
 })
 
@@ -159,61 +165,61 @@ describe('retries during partition retirement', () => {
   const records = Array.from({ length: 20 }, (_, i) => ({ key: `key ${i}`, value: `value ${i}` }))
 
   test('a retry under an Idempotency-Key returns the original result although one partition is retiring', () => {
-    const rig = rigWith(3)
-    const first = rig.produce('t', records, { idempotency: requestKey('once') })
+    const rig = createRigWithPartitions(3)
+    const first = rig.produce('t', records, { idempotency: buildIdempotencyKey('once') })
     expect(first.partitions).toHaveLength(3)
     retire(rig, 1, HOUR_MS)
-    const again = rig.produce('t', records, { idempotency: requestKey('once') })
+    const again = rig.produce('t', records, { idempotency: buildIdempotencyKey('once') })
     expect(again).toMatchObject({ replayed: true, partitions: first.partitions })
-    expect(rig.restart().produce('t', records, { idempotency: requestKey('once') }).replayed).toBe(true)
+    expect(rig.restart().produce('t', records, { idempotency: buildIdempotencyKey('once') }).replayed).toBe(true)
     expect(rig.values('t')).toHaveLength(23)
   })
 
   test('a request under a new Idempotency-Key avoids the retiring partition', () => {
-    const rig = rigWith(3)
+    const rig = createRigWithPartitions(3)
     retire(rig, 1, HOUR_MS)
     rig.pass(1)
     for (let i = 0; i < 2; i++) {
-      const { partitions } = rig.produce('t', records, { idempotency: requestKey('late') })
+      const { partitions } = rig.produce('t', records, { idempotency: buildIdempotencyKey('late') })
       expect(partitions.map(({ partition }) => partition)).toEqual([0, 2])
     }
     expect(rig.values('t')).toHaveLength(23)
   })
 
   test("a retiring partition returns the original offsets for a producer's retry and rejects new batches", () => {
-    const rig = rigWith(2)
+    const rig = createRigWithPartitions(2)
     const numbered = rig.numbered()
     const first = rig.produce('t', ['a', 'b'], numbered(0))
     retire(rig, 0, HOUR_MS)
     expect(rig.produce('t', ['a', 'b'], numbered(0)).partitions).toEqual(first.partitions)
-    expect(refusal(rig, numbered(2))).toMatchObject({ kind: 'partition-retiring' })
+    expect(produceError(rig, numbered(2))).toMatchObject({ kind: 'partition-retiring' })
   })
 })
 
 describe('fetches during partition retirement', () => {
   test('a topic-wide fetch silently drops a removed partition and picks up added ones', () => {
-    const rig = rigWith(3)
+    const rig = createRigWithPartitions(3)
     const session = rig.fetch('t')
-    rig.run(readOn(session))
+    rig.run(drainFetchSession(session))
     retire(rig, 1, 0)
     const woken = session.wait(Infinity)
     rig.pass(10)
     expect(rig.run(woken)).toBe('advanced')
     rig.submit({ kind: 'add-partitions', name: 't', count: 3 })
     rig.produce('t', ['new'], { partition: 3 })
-    const read = rig.run(readOn(session))
+    const read = rig.run(drainFetchSession(session))
     expect([...read]).toMatchObject([[3, [{ value: 'new' }]]])
-    session.look()
-    expect(session.positions.map(({ place }) => place.partition)).toEqual([0, 2, 3])
+    session.refreshPartitions()
+    expect(session.positions.map(({ reader: place }) => place.partition)).toEqual([0, 2, 3])
     expect(session.isCaughtUp).toBe(true)
   })
 
   test('a fetch of a removed partition gets unknown-partition, while a cursor continues with the other partitions', () => {
-    const rig = rigWith(2)
+    const rig = createRigWithPartitions(2)
     const session = rig.fetch('t', { partition: 0 })
     retire(rig, 0, 0)
     rig.pass(10)
-    session.look()
+    session.refreshPartitions()
     expect(session.positions[0].problem).toEqual({
       kind: 'unknown-partition',
       topic: 't',
@@ -221,7 +227,7 @@ describe('fetches during partition retirement', () => {
       partitionCount: 1,
     })
     const entries = [0, 1].map((partition) => ({ topicId: null, partition, offset: 1, epoch: null }))
-    expect(rig.run(readOn(rig.fetch('t', { start: { kind: 'cursor', entries } }))).size).toBe(0)
+    expect(rig.run(drainFetchSession(rig.fetch('t', { start: { kind: 'cursor', entries } }))).size).toBe(0)
     expect(rig.values('t')).toEqual(['in 1'])
   })
 })

@@ -7,6 +7,11 @@ import type { TopicImage } from '../../../src/core/cluster/index.ts'
 test('reports a partition that is not open yet as loading instead of unknown', () => {
   const partitions = [0, 1].map((partition) => ({ partition, state: 'active' }))
   const route = new TopicRoute({ name: 't', config: {}, partitions } as unknown as TopicImage, {}, [])
-  expect(route.missing(1)).toEqual({ kind: 'loading' })
-  expect(route.missing(2)).toEqual({ kind: 'unknown-partition', topic: 't', partition: 2, partitionCount: 2 })
+  expect(route.missingPartitionRefusal(1)).toEqual({ kind: 'loading' })
+  expect(route.missingPartitionRefusal(2)).toEqual({
+    kind: 'unknown-partition',
+    topic: 't',
+    partition: 2,
+    partitionCount: 2,
+  })
 })

@@ -3,11 +3,11 @@
 import { expect, test } from 'bun:test'
 import { StartHistory } from '../../../src/core/replicas/start-history.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { PartitionBench } from '../partition/partition-bench.ts'
+import { PartitionRig } from '../partition/partition-bench.ts'
 
 /** Returns a data directory on which process `a` stopped cleanly, and a function that starts another process on it. */
-function folderAfterCleanStop(): { bench: PartitionBench; start: (incarnationId: string) => StartHistory } {
-  const bench = new PartitionBench().open()
+function folderAfterCleanStop(): { bench: PartitionRig; start: (incarnationId: string) => StartHistory } {
+  const bench = new PartitionRig().open()
   const start = (incarnationId: string): StartHistory => {
     const history = new StartHistory({ disk: bench.disk, commits: bench.commits, codec: hostCodec }, incarnationId)
     bench.run(history.recordStart())
@@ -19,7 +19,7 @@ function folderAfterCleanStop(): { bench: PartitionBench; start: (incarnationId:
 
 test('a cleanly stopped data directory is current only if no other process has registered since', () => {
   const history = folderAfterCleanStop().start('b')
-  expect(['a', 'elsewhere', undefined].map((previous) => history.judge(previous))).toEqual([
+  expect(['a', 'elsewhere', undefined].map((previous) => history.classifyFolder(previous))).toEqual([
     'current',
     'rolled-back',
     'unproven',
@@ -30,12 +30,12 @@ test('a crash makes the data directory unproven if that process had registered, 
   const { start } = folderAfterCleanStop()
   start('b')
   const history = start('c')
-  expect([history.judge('b'), history.judge('a')]).toEqual(['unproven', 'current'])
+  expect([history.classifyFolder('b'), history.classifyFolder('a')]).toEqual(['unproven', 'current'])
 })
 
 test('a corrupt starts file makes the data directory unproven instead of rolled back', () => {
   const { bench, start } = folderAfterCleanStop()
   bench.disk.flip('starts', 20, 0)
   const history = start('b')
-  expect([history.judge('a'), history.judge('elsewhere')]).toEqual(['unproven', 'unproven'])
+  expect([history.classifyFolder('a'), history.classifyFolder('elsewhere')]).toEqual(['unproven', 'unproven'])
 })

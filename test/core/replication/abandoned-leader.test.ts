@@ -2,16 +2,16 @@
 // waiters must be failed or they could wait forever.
 
 import { expect, test } from 'bun:test'
-import type { HeldPartition } from '../../../src/core/replicas/held-partition.ts'
-import { Replication, type ReplicationContext } from '../../../src/core/replication/replication.ts'
+import type { LocalPartition } from '../../../src/core/replicas/held-partition.ts'
+import { ReplicationManager, type ReplicationContext } from '../../../src/core/replication/replication.ts'
 import { EMPTY_CLUSTER } from '../../../src/core/cluster/index.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { PartitionBench } from '../partition/partition-bench.ts'
+import { PartitionRig } from '../partition/partition-bench.ts'
 
 test('fails commit waiters with lead-ended after a long loss of the lease, but not during a controller election', () => {
-  const bench = new PartitionBench({}, { nodeId: 1, isAlone: false })
+  const bench = new PartitionRig({}, { nodeId: 1, isAlone: false })
   bench.open()
   const { partition: live } = bench
   const replicas = [1, 2]
@@ -21,10 +21,10 @@ test('fails commit waiters with lead-ended after a long loss of the lease, but n
     isClosed: false,
     leader: null,
     lagBounds: { lagMsMax: 30_000, lagMessagesMax: 0 },
-  } as HeldPartition
+  } as LocalPartition
   const clock = new SimClock()
   let hasLease = true
-  const replication = new Replication({
+  const replication = new ReplicationManager({
     nodeId: 1,
     clock,
     timers: new Timers(clock),
@@ -34,18 +34,18 @@ test('fails commit waiters with lead-ended after a long loss of the lease, but n
     events: { info: () => {}, warn: () => {}, error: () => {} },
     forwarding: { submit: () => new Promise<never>(() => {}) },
     image: () => EMPTY_CLUSTER,
-    held: () => [held],
-    heldOf: () => null,
-    onSure: () => {},
+    localPartitions: () => [held],
+    localPartition: () => null,
+    onLogConfirmed: () => {},
     commits: bench.commits,
     hasLease: () => hasLease,
   })
   replication.start()
-  replication.onRole(held)
+  replication.onRoleChanged(held)
   const waitForCommit = (): string[] => {
     const fates: string[] = []
     bench.append(['a'])
-    live.tellCommitted({ lastOffset: live.endOffset - 1, settle: (fate) => void fates.push(fate) })
+    live.notifyWhenCommitted({ lastOffset: live.endOffset - 1, settle: (fate) => void fates.push(fate) })
     return fates
   }
   const first = waitForCommit()

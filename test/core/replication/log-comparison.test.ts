@@ -1,12 +1,12 @@
 // Tests the decision of an elected leader whose data directory may have been rolled back.
 
 import { expect, test } from 'bun:test'
-import type { HeldPartition } from '../../../src/core/replicas/held-partition.ts'
-import { type Comparison, compareLogs } from '../../../src/core/replication/log-comparison.ts'
+import type { LocalPartition } from '../../../src/core/replicas/held-partition.ts'
+import { type LogComparisonResult, compareLogs } from '../../../src/core/replication/log-comparison.ts'
 import { type ClusterImage, type PartitionImage, RECOVERY_LEVEL } from '../../../src/core/cluster/index.ts'
 import { InSyncSet } from '../../../src/core/partition/in-sync-set.ts'
 
-interface Situation {
+interface ComparisonScenario {
   /** For each follower, its log end offset and, if its log is not a prefix of the leader's, its last epoch. */
   readonly reported: Readonly<Record<number, readonly [endOffset: number, divergentEpoch?: number]>>
   readonly elr?: readonly number[]
@@ -15,22 +15,27 @@ interface Situation {
 }
 
 /** Compares logs for broker 1, which leads with 50 records of epoch 3. By default, only broker 2 is in the ELR. */
-function compare({ reported, elr = [2], hasWaited = false, featureLevel = RECOVERY_LEVEL }: Situation): Comparison {
+function compare({
+  reported,
+  elr = [2],
+  hasWaited = false,
+  featureLevel = RECOVERY_LEVEL,
+}: ComparisonScenario): LogComparisonResult {
   const assignment = { leaderEpoch: 9, partitionEpoch: 9, replicas: [1, 2, 3], isr: [1], minInSync: 2 }
   const inSync = new InSyncSet(1, assignment, 50, 0)
   for (const [nodeId, [syncedEnd, divergentEpoch]] of Object.entries(reported)) {
-    inSync.note(Number(nodeId), 1, { syncedEnd, startOffset: 0, divergentEpoch }, 50, 0)
+    inSync.recordFetch(Number(nodeId), 1, { syncedEnd, startOffset: 0, divergentEpoch }, 50, 0)
   }
   const live = { inSync, isCutShort: false, startOffset: 0, endOffset: 50, epochAt: () => 3 }
-  const held = { live, isUnverified: true, isRolledBack: false, mayLackTail: false } as unknown as HeldPartition
+  const held = { live, isUnverified: true, isRolledBack: false, mayLackTail: false } as unknown as LocalPartition
   const cluster = { featureLevel, broker: (nodeId: number) => ({ isFenced: !(nodeId in reported) }) }
   const partition = { ...assignment, leader: 1, adding: [], elr } as unknown as PartitionImage
   return compareLogs(held, partition, cluster as unknown as ClusterImage, hasWaited)
 }
 
-const LEAD: Comparison = { kind: 'lead' }
+const LEAD: LogComparisonResult = { kind: 'lead' }
 
-test.each<[string, Situation, Comparison]>([
+test.each<[string, ComparisonScenario, LogComparisonResult]>([
   ['leads once one eligible replica reports no additional records', { reported: { 2: [50] }, elr: [2, 3] }, LEAD],
   [
     'waits without a time limit if only an ineligible replica has reported',

@@ -3,36 +3,36 @@
 
 import { expect, test } from 'bun:test'
 import { FetchPath } from '../../../src/core/fetch/fetch-path.ts'
-import { positionOf } from '../../../src/core/fetch/positions.ts'
+import { resolveReplicaPosition } from '../../../src/core/fetch/positions.ts'
 import type { FetchRequest, FetchStart } from '../../../src/core/contracts/index.ts'
 import type { TopicRoute } from '../../../src/core/replicas/index.ts'
 import { Replica, type ReplicaContext } from '../../../src/core/replicas/replica.ts'
-import { Traffic } from '../../../src/core/replicas/traffic.ts'
+import { BrokerThroughputMetrics } from '../../../src/core/replicas/traffic.ts'
 import type { TopicImage } from '../../../src/core/cluster/index.ts'
 import type { Partition } from '../../../src/core/partition/index.ts'
-import { fetchRequest } from '../../support/broker-rig.ts'
+import { buildFetchRequest } from '../../support/broker-rig.ts'
 
-const END = 10
+const END_OFFSET = 10
 const topic = { id: 'i', name: 't', partitions: [] } as unknown as TopicImage
 const live = {
   startOffset: 0,
-  endOffset: END,
-  highWatermark: END,
+  endOffset: END_OFFSET,
+  highWatermark: END_OFFSET,
   isCommitUnknown: false,
-  readableEnd: () => END,
-  endOffsetOfEpoch: (epoch: number) => ({ epoch: Math.min(epoch, 4), endOffset: epoch < 4 ? 5 : END }),
+  readableEnd: () => END_OFFSET,
+  endOffsetOfEpoch: (epoch: number) => ({ epoch: Math.min(epoch, 4), endOffset: epoch < 4 ? 5 : END_OFFSET }),
 } as unknown as Partition
 
-function ask(start: FetchStart, { leadsNow = true, hasLease = true, clamp = false }): unknown {
+function resolvePosition(start: FetchStart, { leadsNow = true, hasLease = true, clamp = false }): unknown {
   const context = {
     nodeId: 1,
-    traffic: new Traffic(),
+    traffic: new BrokerThroughputMetrics(),
     hasLease: () => hasLease,
     leadsNow: () => Promise.resolve(leadsNow),
   }
   const replica = new Replica(topic, 0, live, context as unknown as ReplicaContext)
-  const request: FetchRequest = fetchRequest('t', { start, clamp })
-  return positionOf(topic, replica, request)
+  const request: FetchRequest = buildFetchRequest('t', { start, clamp })
+  return resolveReplicaPosition(topic, replica, request)
 }
 
 const cursor = (offset: number, epoch: number): FetchStart => ({
@@ -41,30 +41,34 @@ const cursor = (offset: number, epoch: number): FetchStart => ({
 })
 
 test.each([
-  ['beyond the log end', { kind: 'offset', offset: END + 1 }, 'beyond-end'],
-  ['beyond the log end with a later epoch', cursor(END + 1, 5), 'diverged'],
+  ['beyond the log end', { kind: 'offset', offset: END_OFFSET + 1 }, 'beyond-end'],
+  ['beyond the log end with a later epoch', cursor(END_OFFSET + 1, 5), 'diverged'],
   ['in truncated records', cursor(6, 3), 'diverged'],
 ] as const)(
   'a fetch position %s yields not-leader on a deposed leader and a position error only on a confirmed one',
   async (_, start, kind) => {
     for (const clamp of [false, true]) {
-      expect(await ask(start, { leadsNow: false, clamp })).toEqual({ kind: 'not-leader', topic: 't', leader: null })
+      expect(await resolvePosition(start, { leadsNow: false, clamp })).toEqual({
+        kind: 'not-leader',
+        topic: 't',
+        leader: null,
+      })
     }
-    expect(await ask(start, {})).toMatchObject({ kind })
-    expect(await ask(start, { clamp: true })).toMatchObject({ jump: { refusal: { kind } } })
+    expect(await resolvePosition(start, {})).toMatchObject({ kind })
+    expect(await resolvePosition(start, { clamp: true })).toMatchObject({ jump: { refusal: { kind } } })
   },
 )
 
 test('a leader without a lease does not resolve the latest offset but accepts a cursor', async () => {
-  expect(await ask({ kind: 'latest' }, { hasLease: false })).toEqual({ kind: 'loading' })
-  expect(await ask({ kind: 'latest' }, {})).toMatchObject({ offset: END })
-  expect(await ask(cursor(3, 2), { hasLease: false })).toMatchObject({ offset: 3 })
+  expect(await resolvePosition({ kind: 'latest' }, { hasLease: false })).toEqual({ kind: 'loading' })
+  expect(await resolvePosition({ kind: 'latest' }, {})).toMatchObject({ offset: END_OFFSET })
+  expect(await resolvePosition(cursor(3, 2), { hasLease: false })).toMatchObject({ offset: 3 })
 })
 
 test('returns trim-unconfirmed if the leader is replaced during a trim', async () => {
   for (const isReplaced of [false, true]) {
     const replica = {
-      highWatermark: END,
+      highWatermark: END_OFFSET,
       startOffset: 0,
       isReplicated: false,
       isLeading: true,
@@ -77,6 +81,6 @@ test('returns trim-unconfirmed if the leader is replaced during a trim', async (
     const route = { topic, replica: () => replica } as unknown as TopicRoute
     const path = new FetchPath({} as ConstructorParameters<typeof FetchPath>[0])
     const kind = isReplaced ? { kind: 'trim-unconfirmed' } : {}
-    expect(await path.trimHere(route, 0, 5)).toMatchObject({ ...kind, logStartOffset: 5 })
+    expect(await path.trimLocal(route, 0, 5)).toMatchObject({ ...kind, logStartOffset: 5 })
   }
 })

@@ -2,12 +2,12 @@
 // replication messages.
 
 import { expect, test } from 'bun:test'
-import { concatBytes, lengthOf } from '../../../src/core/base/index.ts'
+import { concatBytes, totalByteLength } from '../../../src/core/base/index.ts'
 import {
   decodeReplicaMessage,
   encodeReplicaMessage,
-  ENTRIES_MAX,
-  type FetchEntry,
+  REPLICA_FETCH_ENTRIES_MAX,
+  type ReplicaFetchEntry,
   type ReplicaMessage,
 } from '../../../src/core/replication/fetch-codec.ts'
 import { SimRandom } from '../../sim/random.ts'
@@ -30,8 +30,8 @@ test.each([
   expect(bench.partition.inSync!.brokerEpochOf(nodeId)).toBeNull()
 })
 
-const entry = { topicId: 'a'.repeat(20) as FetchEntry['topicId'], partition: 3 }
-const follows: FetchEntry = {
+const entry = { topicId: 'a'.repeat(20) as ReplicaFetchEntry['topicId'], partition: 3 }
+const follows: ReplicaFetchEntry = {
   ...entry,
   what: 'follows',
   leaderEpoch: 4,
@@ -40,7 +40,7 @@ const follows: FetchEntry = {
   startOffset: 2,
   stateBytes: 0,
 }
-const fetchOf = (entries: readonly FetchEntry[], isStreamed = false): ReplicaMessage => {
+const fetchOf = (entries: readonly ReplicaFetchEntry[], isStreamed = false): ReplicaMessage => {
   return { kind: 'fetch', isStreamed, session: 1, number: 2, answered: 1, brokerEpoch: 7, isWhole: true, entries }
 }
 const ends = { highWatermark: 5, startOffset: 1, stableEnd: 4 }
@@ -59,9 +59,13 @@ const answer = {
 const streamed = [fetchOf([{ ...follows, what: 'synced' }], true), { ...answer, count: 3 }]
 
 test('decodes a replication message as malformed if it has too many partitions or is truncated inside an entry', () => {
-  const largest = concatBytes(encodeReplicaMessage(fetchOf(Array.from({ length: ENTRIES_MAX }, () => follows))))
+  const largest = concatBytes(
+    encodeReplicaMessage(fetchOf(Array.from({ length: REPLICA_FETCH_ENTRIES_MAX }, () => follows))),
+  )
   expect(decodeReplicaMessage(largest).kind).toBe('fetch')
-  const tooLarge = concatBytes(encodeReplicaMessage(fetchOf(Array.from({ length: ENTRIES_MAX + 1 }, () => follows))))
+  const tooLarge = concatBytes(
+    encodeReplicaMessage(fetchOf(Array.from({ length: REPLICA_FETCH_ENTRIES_MAX + 1 }, () => follows))),
+  )
   expect(decodeReplicaMessage(tooLarge).kind).toBe('malformed')
   for (const message of [fetchOf([follows]), answer, ...streamed]) {
     const whole = concatBytes(encodeReplicaMessage(message))
@@ -84,7 +88,7 @@ test('decoding a corrupted replication message never reads beyond its bytes', ()
       for (let i = 0; i < 3; i++) bad[Math.floor(random.unit() * bad.length)] ^= 1 << Math.floor(random.unit() * 8)
       const read = decodeReplicaMessage(bad)
       if (read.kind !== 'answer' && read.kind !== 'fetch') continue
-      for (const one of read.entries) if ('pieces' in one) expect(lengthOf(one.pieces)).toBeLessThan(bad.length)
+      for (const one of read.entries) if ('pieces' in one) expect(totalByteLength(one.pieces)).toBeLessThan(bad.length)
     }
   }
 })

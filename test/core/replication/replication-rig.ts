@@ -2,9 +2,9 @@
 // world. Every message passes through the codec, and a test can drop it.
 
 import { concatBytes } from '../../../src/core/base/index.ts'
-import { topicIdOf } from '../../../src/core/base/ids.ts'
-import type { HeldPartition } from '../../../src/core/replicas/held-partition.ts'
-import { CatchUpPace } from '../../../src/core/replication/catch-up-pace.ts'
+import { topicIdFromRandomBytes } from '../../../src/core/base/ids.ts'
+import type { LocalPartition } from '../../../src/core/replicas/held-partition.ts'
+import { CatchUpThrottle } from '../../../src/core/replication/catch-up-pace.ts'
 import {
   decodeReplicaMessage,
   encodeReplicaMessage,
@@ -13,41 +13,41 @@ import {
 import { FollowerFeed } from '../../../src/core/replication/follower-feed.ts'
 import { LeaderLink } from '../../../src/core/replication/leader-link.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
-import type { Assignment, PartitionConfig } from '../../../src/core/partition/index.ts'
+import type { LeaderAssignment, PartitionConfig } from '../../../src/core/partition/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { World } from '../../sim/world.ts'
-import { PartitionBench } from '../partition/partition-bench.ts'
+import { SimWorld } from '../../sim/world.ts'
+import { PartitionRig } from '../partition/partition-bench.ts'
 
-const TOPIC_ID = topicIdOf(new Uint8Array(20).fill(7))
+const TOPIC_ID = topicIdFromRandomBytes(new Uint8Array(20).fill(7))
 
 /** One broker with its replica of the partition. */
-export class ReplicaSide {
+export class ReplicaHost {
   readonly nodeId: number
-  readonly bench: PartitionBench
+  readonly bench: PartitionRig
   readonly timers: Timers
-  readonly held: HeldPartition
+  readonly held: LocalPartition
 
-  constructor(nodeId: number, world: World, config: Partial<PartitionConfig>) {
+  constructor(nodeId: number, world: SimWorld, config: Partial<PartitionConfig>) {
     this.nodeId = nodeId
-    this.bench = new PartitionBench(config, { nodeId, isAlone: false })
+    this.bench = new PartitionRig(config, { nodeId, isAlone: false })
     this.bench.disk = new SimDisk(new SimClock(world))
     this.bench.open()
     this.timers = new Timers(this.bench.clock)
-    this.held = { topicId: TOPIC_ID, partition: 0, live: this.bench.partition, isClosed: false } as HeldPartition
+    this.held = { topicId: TOPIC_ID, partition: 0, live: this.bench.partition, isClosed: false } as LocalPartition
   }
 }
 
 export class ReplicationRig {
-  readonly world = new World()
-  readonly leader: ReplicaSide
+  readonly world = new SimWorld()
+  readonly leader: ReplicaHost
   readonly faults: string[] = []
   /** The fetch responses that the leader has sent, in order. */
   readonly answers: ReplicaMessage[] = []
   /** Returns true for each message that should be dropped. */
   loses: (message: ReplicaMessage) => boolean = () => false
-  readonly pace: CatchUpPace
+  readonly pace: CatchUpThrottle
   /** Limit on the message numbers of one replication session. */
   numbersMax = 2 ** 31
   readonly #links = new Map<number, LeaderLink>()
@@ -58,21 +58,21 @@ export class ReplicationRig {
   constructor(config: Partial<PartitionConfig> = {}, catchUpBytesPerS = 0, isStreamed = true) {
     this.#isStreamed = isStreamed
     this.#config = config
-    this.pace = new CatchUpPace(catchUpBytesPerS)
-    this.leader = new ReplicaSide(1, this.world, config)
+    this.pace = new CatchUpThrottle(catchUpBytesPerS)
+    this.leader = new ReplicaHost(1, this.world, config)
     this.leader.bench.onChange = (change) => {
       if (change === 'appended') for (const feed of this.#feeds.values()) feed.wake(this.leader.held)
     }
   }
 
   lead(isr: readonly number[], replicas: readonly number[], partitionEpoch = 1): void {
-    const assignment: Assignment = { leaderEpoch: 1, partitionEpoch, replicas, isr, minInSync: 1 }
+    const assignment: LeaderAssignment = { leaderEpoch: 1, partitionEpoch, replicas, isr, minInSync: 1 }
     this.leader.bench.run(this.leader.bench.partition.becomeLeader(assignment))
   }
 
   /** Starts a follower with an empty disk. */
-  follow(nodeId: number, leaderEpoch = 1): ReplicaSide {
-    const side = new ReplicaSide(nodeId, this.world, this.#config)
+  follow(nodeId: number, leaderEpoch = 1): ReplicaHost {
+    const side = new ReplicaHost(nodeId, this.world, this.#config)
     const { leader } = this
     const random = new SimRandom(1, `link ${nodeId}`)
     const deliver = (sent: ReplicaMessage, take: (message: never) => void): boolean => {
@@ -84,12 +84,12 @@ export class ReplicationRig {
     }
     const feed = new FollowerFeed(nodeId, {
       timers: leader.timers,
-      pace: this.pace,
-      heldOf: () => leader.held,
-      nextTurn: (run) => leader.bench.clock.nextTurn(run),
+      throttle: this.pace,
+      localPartition: () => leader.held,
+      yieldToEventLoop: (run) => leader.bench.clock.yieldToEventLoop(run),
       send: (_, sent) => {
         return deliver(sent, (message: ReplicaMessage) => {
-          if (message.kind === 'answer') side.bench.commits.atOnce(() => link.onAnswer(message))
+          if (message.kind === 'answer') side.bench.commits.commitImmediately(() => link.onResponse(message))
           else if (message.kind === 'unknown') link.onUnknown(message)
         })
       },
@@ -99,18 +99,18 @@ export class ReplicationRig {
       timers: side.timers,
       random,
       brokerEpoch: () => nodeId,
-      heldOf: () => side.held,
+      localPartition: () => side.held,
       mayStream: () => this.#isStreamed,
       send: (_, sent) => deliver(sent, (message) => feed.onFetch(message)),
-      onFault: (_, why) => this.faults.push(why),
+      onInvalidResponse: (_, why) => this.faults.push(why),
       numbersMax: this.numbersMax,
     })
     this.#feeds.set(nodeId, feed)
     this.#links.set(nodeId, link)
     side.bench.onChange = (change) => {
       if (change === 'synced') link.changed(side.held)
-      if (change === 'cut') link.placeAnew(side.held)
-      if (change === 'refused') link.refused(side.held)
+      if (change === 'cut') link.resetPosition(side.held)
+      if (change === 'refused') link.onDiskFull(side.held)
     }
     side.bench.partition.becomeFollower(leaderEpoch)
     link.follow(side.held)
@@ -119,7 +119,7 @@ export class ReplicationRig {
   }
 
   /** Moves a follower to a new leader epoch within its existing session. */
-  followOn({ nodeId, bench, held }: ReplicaSide, leaderEpoch: number): void {
+  followOn({ nodeId, bench, held }: ReplicaHost, leaderEpoch: number): void {
     bench.partition.becomeFollower(leaderEpoch)
     this.#links.get(nodeId)!.follow(held)
   }

@@ -2,13 +2,17 @@
 // discards batches that were sent for an earlier position.
 
 import { expect, test } from 'bun:test'
-import { CatchUpPace } from '../../../src/core/replication/catch-up-pace.ts'
-import type { AnswerEntry, FetchEntry, ReplicaMessage } from '../../../src/core/replication/fetch-codec.ts'
+import { CatchUpThrottle } from '../../../src/core/replication/catch-up-pace.ts'
+import type {
+  ReplicaResponseEntry,
+  ReplicaFetchEntry,
+  ReplicaMessage,
+} from '../../../src/core/replication/fetch-codec.ts'
 import { FollowerFeed } from '../../../src/core/replication/follower-feed.ts'
 import { LeaderLink } from '../../../src/core/replication/leader-link.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { World } from '../../sim/world.ts'
-import { ReplicaSide, ReplicationRig } from './replication-rig.ts'
+import { SimWorld } from '../../sim/world.ts'
+import { ReplicaHost, ReplicationRig } from './replication-rig.ts'
 
 test('the leader streams a bounded amount while the follower syncs, and commits only synced records', () => {
   const rig = new ReplicationRig()
@@ -91,7 +95,7 @@ test('a follower converges with its leader despite lost messages and random trun
     rig.loses = () => false
     rig.pass(10_000)
     expect(follower.partition.syncedEnd).toBe(100)
-    expect(follower.partition.stateSum()).toBe(bench.partition.stateSum())
+    expect(follower.partition.stateChecksum()).toBe(bench.partition.stateChecksum())
     expect(follower.values()).toEqual(bench.values())
     expect(bench.partition.inSync!.syncedEndOf(2)).toBe(100)
   }
@@ -105,7 +109,7 @@ test('a follower discards a response for an earlier fetch position even if its o
   rig.pass(100)
   const read = await bench.partition.readForFollower(0, 1_000)
   const bytes = read.kind === 'batches' ? read.bytes : new Uint8Array(0)
-  const side = new ReplicaSide(2, new World(), {})
+  const side = new ReplicaHost(2, new SimWorld(), {})
   side.bench.partition.becomeFollower(1)
   const sent: ReplicaMessage[] = []
   const link = new LeaderLink(1, {
@@ -113,21 +117,21 @@ test('a follower discards a response for an earlier fetch position even if its o
     random: new SimRandom(1, 'link'),
     brokerEpoch: () => 2,
     mayStream: () => true,
-    heldOf: () => side.held,
+    localPartition: () => side.held,
     send: (_, message) => sent.push(message) > 0,
-    onFault: (_, why) => expect(why).toBe(''),
+    onInvalidResponse: (_, why) => expect(why).toBe(''),
   })
   link.follow(side.held)
   link.up()
   await Promise.resolve()
-  link.placeAnew(side.held)
+  link.resetPosition(side.held)
   await Promise.resolve()
   expect(sent.map(({ number }) => number)).toEqual([1, 2])
   const { topicId, partition, live } = side.held
   const ends = { highWatermark: 0, startOffset: 0, stableEnd: 0 }
-  const entry: AnswerEntry = { topicId, partition, kind: 'batches', ends, pieces: [bytes] }
+  const entry: ReplicaResponseEntry = { topicId, partition, kind: 'batches', ends, pieces: [bytes] }
   const answer = (number: number, count: number): void =>
-    link.onAnswer({ kind: 'answer', session: sent[0].session, number, count, entries: [entry] })
+    link.onResponse({ kind: 'answer', session: sent[0].session, number, count, entries: [entry] })
   answer(1, 1)
   expect(live.endOffset).toBe(0)
   answer(2, 2)
@@ -135,9 +139,9 @@ test('a follower discards a response for an earlier fetch position even if its o
 })
 
 test('a fetch response lists a partition once even if its follower reports progress while the response is built', async () => {
-  const world = new World()
+  const world = new SimWorld()
   const leads = [0, 1].map(() => {
-    const side = new ReplicaSide(1, world, {})
+    const side = new ReplicaHost(1, world, {})
     side.bench.run(
       side.bench.partition.becomeLeader({
         leaderEpoch: 1,
@@ -153,13 +157,13 @@ test('a fetch response lists a partition once even if its follower reports progr
   const sent: ReplicaMessage[] = []
   const feed = new FollowerFeed(2, {
     timers: leads[0].timers,
-    pace: new CatchUpPace(0),
-    nextTurn: (run) => run(),
+    throttle: new CatchUpThrottle(0),
+    yieldToEventLoop: (run) => run(),
     onBehind: () => {},
-    heldOf: ({ partition }) => leads[partition].held,
+    localPartition: ({ partition }) => leads[partition].held,
     send: (_, message) => sent.push(message) > 0,
   })
-  const fetch = (number: number, what: FetchEntry['what'], partitions: readonly number[]): void =>
+  const fetch = (number: number, what: ReplicaFetchEntry['what'], partitions: readonly number[]): void =>
     feed.onFetch({
       kind: 'fetch',
       isStreamed: true,
@@ -205,7 +209,7 @@ test.each([true, false])(
     )
     const { partition: copy } = rig.follow(2, 2).bench
     rig.pass(50)
-    expect([copy.syncedEnd, copy.following!.isWhole]).toEqual([1, true])
+    expect([copy.syncedEnd, copy.following!.hasAllCommitted]).toEqual([1, true])
   },
 )
 
@@ -225,7 +229,7 @@ test('a follower that starts inside a batch of an earlier epoch learns that it i
   const sync = disk.sync.bind(disk)
   disk.sync = (files) => new Promise<void>((resolve) => rig.world.after(5, resolve)).then(() => sync(files))
   rig.pass(60_000)
-  expect([copy.startOffset, copy.syncedEnd, copy.following!.isWhole]).toEqual([1, 3, true])
+  expect([copy.startOffset, copy.syncedEnd, copy.following!.hasAllCommitted]).toEqual([1, 3, true])
 })
 
 test.each([true, false])(
@@ -242,6 +246,6 @@ test.each([true, false])(
     )
     rig.followOn(side, 2)
     rig.pass(60_000)
-    expect(side.bench.partition.following!.isWhole).toBe(true)
+    expect(side.bench.partition.following!.hasAllCommitted).toBe(true)
   },
 )

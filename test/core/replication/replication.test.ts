@@ -2,17 +2,17 @@
 // records, and the data that the leader must retain for it.
 
 import { describe, expect, test } from 'bun:test'
-import type { HeldPartition } from '../../../src/core/replicas/held-partition.ts'
-import { CatchUpPace } from '../../../src/core/replication/catch-up-pace.ts'
+import type { LocalPartition } from '../../../src/core/replicas/held-partition.ts'
+import { CatchUpThrottle } from '../../../src/core/replication/catch-up-pace.ts'
 import type { ReplicaMessage } from '../../../src/core/replication/fetch-codec.ts'
 import { FollowerFeed } from '../../../src/core/replication/follower-feed.ts'
-import { World } from '../../sim/world.ts'
-import { keyedBatch } from '../log/keyed-twin.ts'
-import { keyEntry } from '../partition/partition-bench.ts'
-import { ReplicaSide, ReplicationRig } from './replication-rig.ts'
+import { SimWorld } from '../../sim/world.ts'
+import { buildKeyedBatch } from '../log/keyed-twin.ts'
+import { createIdempotencyEntry } from '../partition/partition-bench.ts'
+import { ReplicaHost, ReplicationRig } from './replication-rig.ts'
 
 const AGE_MS = 600_000
-const COMPACTED = {
+const COMPACTED_CONFIG = {
   cleanup: 'compact',
   deleteRetentionMs: AGE_MS,
   segmentBytes: 1_500,
@@ -22,7 +22,7 @@ const COMPACTED = {
 
 function appendKeyed(rig: ReplicationRig, key: string, value: string | null): void {
   const { bench } = rig.leader
-  const batch = keyedBatch({ records: [{ key, value }] }, bench.nowMs)
+  const batch = buildKeyedBatch({ records: [{ key, value }] }, bench.nowMs)
   expect(bench.partition.append(batch, {})).toMatchObject({ kind: 'appended' })
 }
 
@@ -39,7 +39,7 @@ describe.each([
     for (let i = 0; i < 6_000; i++) {
       const keyHash = new Uint8Array(16)
       new DataView(keyHash.buffer).setUint32(0, i * 700_001)
-      bench.append([`${i}`], { idempotency: { ...keyEntry(0, 0, 1n), keyHash } })
+      bench.append([`${i}`], { idempotency: { ...createIdempotencyEntry(0, 0, 1n), keyHash } })
     }
     rig.pass(100)
     bench.run(bench.partition.trim(5_990))
@@ -54,7 +54,7 @@ describe.each([
     expect(follower.partition.startOffset).toBe(5_990)
     expect(follower.partition.endOffset).toBe(6_000)
     expect(follower.partition.keyRangeCount).toBe(6_000)
-    expect(follower.partition.stateSum()).toBe(bench.partition.stateSum())
+    expect(follower.partition.stateChecksum()).toBe(bench.partition.stateChecksum())
   })
 
   test('sends each record once if it is appended while the leader reads for a follower', () => {
@@ -115,7 +115,7 @@ describe.each([
     rig.cut(2)
     bench.run(bench.partition.trim(3))
     let fate: string | null = null
-    bench.partition.tellTrimmed({ lastOffset: 2, settle: (told) => (fate = told) })
+    bench.partition.notifyWhenTrimmed({ lastOffset: 2, settle: (told) => (fate = told) })
     rig.pass(5_000)
     expect(fate).toBeNull()
     rig.join(2)
@@ -139,7 +139,7 @@ describe.each([
     const fates: string[] = []
     for (const offset of [2, 4]) {
       bench.run(bench.partition.trim(offset))
-      bench.partition.tellTrimmed({ lastOffset: offset - 1, settle: (fate) => void fates.push(fate) })
+      bench.partition.notifyWhenTrimmed({ lastOffset: offset - 1, settle: (fate) => void fates.push(fate) })
       rig.pass(10)
     }
     expect(fates).toEqual([])
@@ -152,7 +152,7 @@ describe.each([
     'compaction retains a tombstone only while %s',
     (why) => {
       const isArchived = why.includes('archive')
-      const rig = rigOf(COMPACTED)
+      const rig = rigOf(COMPACTED_CONFIG)
       rig.lead([1, 2], [1, 2, 3])
       const { bench } = rig.leader
       const [second, third] = [rig.follow(2).bench, rig.follow(3).bench]
@@ -188,7 +188,7 @@ describe.each([
   )
 
   test('a follower whose log ends inside a compacted range resets and matches the leader', () => {
-    const rig = rigOf(COMPACTED)
+    const rig = rigOf(COMPACTED_CONFIG)
     rig.lead([1], [1, 2])
     const { bench } = rig.leader
     const follower = rig.follow(2).bench
@@ -206,7 +206,7 @@ describe.each([
     expect(rig.faults).toEqual([])
     expect(follower.partition.endOffset).toBe(60)
     expect(follower.values()).toEqual(bench.values())
-    expect(follower.partition.stateSum()).toBe(bench.partition.stateSum())
+    expect(follower.partition.stateChecksum()).toBe(bench.partition.stateChecksum())
   })
 
   test("housekeeping during a follower's log reset or truncation preserves its key state", () => {
@@ -215,7 +215,7 @@ describe.each([
       // A third replica is in the ISR but never fetches, so the records to be truncated stay uncommitted.
       rig.lead(cuts ? [1, 3] : [1], [1, 2, 3])
       const { bench } = rig.leader
-      const keyed = { idempotency: keyEntry(7, 0, 1n) }
+      const keyed = { idempotency: createIdempotencyEntry(7, 0, 1n) }
       bench.append(['keyed'], keyed)
       bench.append(['later'])
       rig.pass(100)
@@ -233,7 +233,7 @@ describe.each([
       expect(rig.faults).toEqual([])
       expect(follower.partition.endOffset).toBe(2)
       expect(follower.partition.keyRangeCount).toBe(1)
-      expect(follower.partition.stateSum()).toBe(bench.partition.stateSum())
+      expect(follower.partition.stateChecksum()).toBe(bench.partition.stateChecksum())
     }
   })
 
@@ -291,7 +291,7 @@ describe.each([
     follower.space.refresh()
     rig.pass(3_000)
     expect(follower.partition.endOffset).toBe(21)
-    expect(follower.partition.stateSum()).toBe(bench.partition.stateSum())
+    expect(follower.partition.stateChecksum()).toBe(bench.partition.stateChecksum())
   })
 
   test('a follower receives all records after its link breaks during a read on the leader', () => {
@@ -319,15 +319,15 @@ test.each([
   ['receives more records', false],
   ['gains an ISR member and receives more records', true],
 ])('a partition that %s while a fetch response is built appears in that response once', (_, joins) => {
-  const world = new World()
+  const world = new SimWorld()
   const replicas = [0, 1].map((partition) => {
-    const { bench, timers, held } = new ReplicaSide(1, world, {})
+    const { bench, timers, held } = new ReplicaHost(1, world, {})
     // The follower is catching up on partition 0 and is in sync on partition 1.
     const isr = partition === 0 ? [1] : [1, 2]
     const assignment = { leaderEpoch: 1, partitionEpoch: 1, replicas: [1, 2], isr, minInSync: 1 }
     bench.run(bench.partition.becomeLeader(assignment))
     bench.append(['a'])
-    return { bench, timers, held: { ...held, partition } as HeldPartition }
+    return { bench, timers, held: { ...held, partition } as LocalPartition }
   })
   const [{ held: behind }, { bench, timers }] = replicas
   const { partition: second } = bench
@@ -342,10 +342,10 @@ test.each([
   const answers: ReplicaMessage[] = []
   const feed = new FollowerFeed(2, {
     timers,
-    pace: new CatchUpPace(0),
-    heldOf: ({ partition }) => replicas[partition].held,
+    throttle: new CatchUpThrottle(0),
+    localPartition: ({ partition }) => replicas[partition].held,
     onBehind: () => {},
-    nextTurn: (run) => bench.clock.nextTurn(run),
+    yieldToEventLoop: (run) => bench.clock.yieldToEventLoop(run),
     send: (_, message) => answers.push(message) > 0,
   })
   const { topicId } = behind
@@ -366,17 +366,17 @@ test.each([
 })
 
 test('a response lists a partition once if its follower restarts it while an update for the old replica is pending', () => {
-  const { bench, timers, held } = new ReplicaSide(1, new World(), {})
+  const { bench, timers, held } = new ReplicaHost(1, new SimWorld(), {})
   const assignment = { leaderEpoch: 1, partitionEpoch: 1, replicas: [1, 2], isr: [1, 2], minInSync: 1 }
   bench.run(bench.partition.becomeLeader(assignment))
   for (const value of ['a', 'b']) bench.append([value])
   const answers: ReplicaMessage[] = []
   const feed = new FollowerFeed(2, {
     timers,
-    pace: new CatchUpPace(0),
-    heldOf: () => held,
+    throttle: new CatchUpThrottle(0),
+    localPartition: () => held,
     onBehind: () => {},
-    nextTurn: (run) => bench.clock.nextTurn(run),
+    yieldToEventLoop: (run) => bench.clock.yieldToEventLoop(run),
     send: (_, message) => answers.push(message) > 0,
   })
   let number = 0

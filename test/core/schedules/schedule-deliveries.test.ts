@@ -1,8 +1,8 @@
 import { expect, test } from 'bun:test'
-import { topicIdOf } from '../../../src/core/base/ids.ts'
+import { topicIdFromRandomBytes } from '../../../src/core/base/ids.ts'
 import type { TopicId } from '../../../src/core/base/index.ts'
-import { Deliveries } from '../../../src/core/schedules/deliveries.ts'
-import type { DeliveryContext, DeliveryHost } from '../../../src/core/schedules/delivery-host.ts'
+import { ScheduledDeliveries } from '../../../src/core/schedules/deliveries.ts'
+import type { ScheduledDeliveryContext, ScheduledDeliveryHost } from '../../../src/core/schedules/delivery-host.ts'
 import type { StoredRecords } from '../../../src/core/schedules/stored-records.ts'
 import { TargetDelivery } from '../../../src/core/schedules/target-delivery.ts'
 import { TopicDelivery } from '../../../src/core/schedules/topic-delivery.ts'
@@ -17,8 +17,8 @@ test('a schedule coordinator that was loaded without a lease starts delivering o
   const clock = new SimClock()
   let hasLease = false
   let answered = 0
-  const deliveries = new Deliveries(
-    { clock, timers: new Timers(clock) } as unknown as DeliveryContext,
+  const deliveries = new ScheduledDeliveries(
+    { clock, timers: new Timers(clock) } as unknown as ScheduledDeliveryContext,
     new ScheduleMachine(clock.now()),
     {} as StoredRecords,
     () => {
@@ -57,14 +57,14 @@ test('backs off between retries if a full disk rejects the renumbering of a sche
     },
     producePath: { builders: { take: () => ({ finish: () => new Uint8Array(0), clear() {} }), give() {} } },
   }
-  new TargetDelivery(host as unknown as DeliveryHost, name, { drained() {}, retired() {} }).run()
+  new TargetDelivery(host as unknown as ScheduledDeliveryHost, name, { drained() {}, retired() {} }).run()
   clock.pass(1_000)
   expect(refused).toBeWithin(2, 10)
 })
 
 test('redirects a scheduled record that a retiring partition rejected once the local metadata shows the retirement', () => {
   const clock = new SimClock()
-  const topicId = topicIdOf(new Uint8Array(20).fill(7))
+  const topicId = topicIdFromRandomBytes(new Uint8Array(20).fill(7))
   const writer = new ScheduledWriter(hostCodec, { scheduledAt: 1, topicId, partition: 1 })
   writer.add(new RecordSpans(), null, 1)
   const topic = new TopicSchedule(topicId, clock.now(), () => true)
@@ -96,7 +96,7 @@ test('redirects a scheduled record that a retiring partition rejected once the l
     routes: { image: { isDeleted: () => false }, dataRoute: () => route },
     producePath: { builders: { take: () => new BatchBuilder(hostCodec), give() {} } },
   }
-  new TopicDelivery(host as unknown as DeliveryHost, topic).wake()
+  new TopicDelivery(host as unknown as ScheduledDeliveryHost, topic).wake()
   clock.pass(1_000)
   expect(takenBack).toBeWithin(1, 10)
   route.active = [0]

@@ -4,26 +4,30 @@
 import { expect, test } from 'bun:test'
 import { ScheduleSession } from '../../../src/core/schedules/index.ts'
 import { RecordSpans } from '../../../src/core/record/index.ts'
-import { allLost } from '../../sim/disk.ts'
-import { BrokerRig, produceRequest } from '../../support/broker-rig.ts'
+import { loseAllUnsynced } from '../../sim/disk.ts'
+import { BrokerRig, buildProduceRequest } from '../../support/broker-rig.ts'
 
 const HOUR_MS = 3_600_000
-const RARELY_MS = 600_000
+const LONG_INTERVAL_MS = 600_000
 const encoder = new TextEncoder()
 
-interface Later {
+interface DelayedTestRecord {
   readonly value: string
   readonly delayMs: number
   readonly key?: string
   readonly id?: string
 }
 
-function schedule(rig: BrokerRig, records: readonly Later[], partition: number | null = null): void {
-  expect(rig.run(sessionOf(rig, records, partition).finish())).toHaveProperty('places')
+function schedule(rig: BrokerRig, records: readonly DelayedTestRecord[], partition: number | null = null): void {
+  expect(rig.run(openScheduleSession(rig, records, partition).finish())).toHaveProperty('places')
 }
 
-function sessionOf(rig: BrokerRig, records: readonly Later[], partition: number | null = null): ScheduleSession {
-  const session = rig.run(rig.broker.schedules.open(produceRequest('t', { partition })))
+function openScheduleSession(
+  rig: BrokerRig,
+  records: readonly DelayedTestRecord[],
+  partition: number | null = null,
+): ScheduleSession {
+  const session = rig.run(rig.broker.schedules.open(buildProduceRequest('t', { partition })))
   if (!(session instanceof ScheduleSession)) throw new Error(session.kind)
   for (const { value, delayMs, key, id = null } of records) {
     const record = new RecordSpans()
@@ -46,7 +50,7 @@ test('delivers overdue records exactly once and in order of due time after the b
   }
   rig.pass(HOUR_MS - 60_000)
   expect(rig.values('t')).toEqual([])
-  rig.crash(allLost)
+  rig.crash(loseAllUnsynced)
   rig.pass(1_000)
   expect(rig.broker.schedules.count).toBe(delays.length)
   rig.run(rig.stopping())
@@ -77,7 +81,7 @@ test('restores scheduled records from a snapshot, and replays the full log if th
   some(300, 400)
   expect(rig.complaints).toEqual([])
   // The snapshot was never synced to disk.
-  rig.crash(allLost)
+  rig.crash(loseAllUnsynced)
   const [path] = saved()
   const file = rig.disk.open(path, 'write')
   const byte = new Uint8Array(1)
@@ -101,7 +105,7 @@ test('a deleted schedule stays deleted after a restart from an old snapshot, eve
   const topicDefaults = { partitions: 1, replicationFactor: 1, config }
   const rig = new BrokerRig({ scheduleSnapshotBytes: 4_000, settings: { topicDefaults } }).start().create('t')
   const { crons } = rig.broker.schedules
-  const record = crons.recordOf(rig.broker.image.topicNamed('t')!.id, new RecordSpans())
+  const record = crons.encodeTemplate(rig.broker.image.topicNamed('t')!.id, new RecordSpans())
   for (let hours = 100; hours < 140; hours++) {
     const rule = { cron: null, everyMs: hours * HOUR_MS, timeZone: 'UTC', from: null, until: null }
     rig.run(crons.put({ name: 'c', rule, missed: 'skip', topic: 't', record }))
@@ -144,7 +148,7 @@ test('chooses the partition of a delayed record at delivery time and skips retir
 test("validates a schedule's record against the topic's configuration at the time of each run", () => {
   const rig = new BrokerRig().start().create('t')
   const { crons } = rig.broker.schedules
-  const record = crons.recordOf(rig.broker.image.topicNamed('t')!.id, new RecordSpans())
+  const record = crons.encodeTemplate(rig.broker.image.topicNamed('t')!.id, new RecordSpans())
   const rule = { cron: null, everyMs: 60_000, timeZone: 'UTC', from: null, until: null }
   expect(rig.run(crons.put({ name: 'c', rule, missed: 'skip', topic: 't', record }))).toHaveProperty('cron')
   rig.pass(61_000)
@@ -201,7 +205,7 @@ test('a schedule loses no missed runs when it is stored again, changed, paused o
     const record = new RecordSpans()
     record.value = encoder.encode(value)
     record.valueEnd = record.value.length
-    const given = { name: 'c', rule, missed: 'all', topic: 't', record: crons.recordOf(topicId, record) } as const
+    const given = { name: 'c', rule, missed: 'all', topic: 't', record: crons.encodeTemplate(topicId, record) } as const
     expect(rig.run(rig.broker.schedules.crons.put(given))).toHaveProperty('cron')
   }
   put('a')
@@ -242,13 +246,13 @@ test('a schedule returns to its normal interval after a wall clock that was ahea
   for (const [name, everyMs, until] of [
     ['often', 20_000, null],
     ['ended', 20_000, untilMs],
-    ['rarely', RARELY_MS, null],
+    ['rarely', LONG_INTERVAL_MS, null],
   ] as const) {
     const record = new RecordSpans()
     record.value = encoder.encode(name)
     record.valueEnd = record.value.length
     const rule = { cron: null, everyMs, timeZone: 'UTC', from: null, until }
-    const given = { name, rule, missed: 'skip', topic: 't', record: crons.recordOf(topicId, record) } as const
+    const given = { name, rule, missed: 'skip', topic: 't', record: crons.encodeTemplate(topicId, record) } as const
     expect(rig.run(crons.put(given))).toHaveProperty('cron')
   }
   const firedIn = (ms: number): Record<string, number> => {
@@ -264,15 +268,15 @@ test('a schedule returns to its normal interval after a wall clock that was ahea
   rig.disk = rig.disk.kill()
   rig.start()
   firedIn(15_000)
-  expect(firedIn(RARELY_MS)).toEqual({ often: 30, ended: 30, rarely: 1 })
+  expect(firedIn(LONG_INTERVAL_MS)).toEqual({ often: 30, ended: 30, rarely: 1 })
   // Repeat the jump while the broker runs. The broker adopts the new wall clock time after 30 seconds.
   rig.clock.wallOffsetMs += 48 * HOUR_MS
   firedIn(50_000)
   rig.clock.wallOffsetMs -= 48 * HOUR_MS
   firedIn(50_000)
-  expect(firedIn(RARELY_MS)).toEqual({ often: 30, ended: 30, rarely: 1 })
+  expect(firedIn(LONG_INTERVAL_MS)).toEqual({ often: 30, ended: 30, rarely: 1 })
   // A small backward correction does not repeat a run.
-  firedIn(RARELY_MS - (rig.broker.nowMs() % RARELY_MS) + 500)
+  firedIn(LONG_INTERVAL_MS - (rig.broker.nowMs() % LONG_INTERVAL_MS) + 500)
   rig.clock.wallOffsetMs -= 5_000
   expect(firedIn(50_000)).toMatchObject({ rarely: 0 })
 })
@@ -285,7 +289,7 @@ test('find, list and cancel see a scheduled record at every point while it is be
     const id = `id${ticks}`
     const name = { value: id, delayMs: HOUR_MS, id }
     const replaceWhile = <T>(act: () => Promise<T>): T => {
-      const session = sessionOf(rig, [name])
+      const session = openScheduleSession(rig, [name])
       const later = async (): Promise<T> => {
         const acting = (async () => {
           for (let left = ticks; left > 0; left--) await Promise.resolve()

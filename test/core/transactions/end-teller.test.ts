@@ -5,19 +5,19 @@ import { expect, test } from 'bun:test'
 import type { AppendPipeContext } from '../../../src/core/remote/append-pipe.ts'
 import { EndTeller } from '../../../src/core/transactions/end-teller.ts'
 import type { TopicRoutes } from '../../../src/core/replicas/topic-routes.ts'
-import { transactionMarker } from '../../../src/core/record/index.ts'
+import { createTransactionMarker } from '../../../src/core/record/index.ts'
 import type { TransactionChanged } from '../../../src/core/transactions/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { PlacesRig } from '../remote/places-rig.ts'
+import { RemotePartitionRig } from '../remote/places-rig.ts'
 
 test.each([
   ['a later transaction of the same producer has ended', 7],
   ['the transaction was committed', 5],
 ])("stops retrying an abort marker if the partition's log shows that %s", (_, epoch) => {
-  const rig = new PlacesRig().create('t')
+  const rig = new RemotePartitionRig().create('t')
   const { routes } = rig.leader
   const { id: topicId } = rig.topic('t')
-  const marker = transactionMarker(hostCodec, { producerId: 3, producerEpoch: epoch, isCommitted: true, atMs: 0 })
+  const marker = createTransactionMarker(hostCodec, { producerId: 3, producerEpoch: epoch, isCommitted: true, atMs: 0 })
   expect(routes.route(topicId)!.replica(0)!.append(marker, null).kind).toBe('appended')
   rig.pass(10)
   const teller = new EndTeller({

@@ -2,7 +2,7 @@
 // log rejects appends.
 
 import { expect, test } from 'bun:test'
-import { JournalPen } from '../../../src/core/coordinator/journal-pen.ts'
+import { StateBatchEncoder } from '../../../src/core/coordinator/journal-pen.ts'
 import type { Replica } from '../../../src/core/replicas/index.ts'
 import {
   TransactionCoordinator,
@@ -15,7 +15,7 @@ import { SimClock } from '../../sim/clock.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { FakeReplica } from '../../support/fake-replica.ts'
 
-const BEGIN = {
+const BEGIN_COMMAND = {
   kind: 'begin-transaction',
   coordinator: 3,
   name: 'worker',
@@ -25,7 +25,7 @@ const BEGIN = {
   request: null,
 } as const
 
-function coordinating(clock: SimClock, replica: FakeReplica, tell: () => Promise<void>): TransactionCoordinator {
+function createCoordinator(clock: SimClock, replica: FakeReplica, tell: () => Promise<void>): TransactionCoordinator {
   let nextId = 7
   return new TransactionCoordinator(
     replica as unknown as Replica,
@@ -34,7 +34,7 @@ function coordinating(clock: SimClock, replica: FakeReplica, tell: () => Promise
       codec: hostCodec,
       random: new SimRandom(1, 'secrets'),
       timers: new Timers(clock),
-      pen: new JournalPen(hostCodec, clock),
+      pen: new StateBatchEncoder(hostCodec, clock),
       traffic: new TransactionTraffic(),
       hasLease: () => true,
       events: { info: () => {}, warn: () => {}, error: () => {} },
@@ -49,30 +49,30 @@ function coordinating(clock: SimClock, replica: FakeReplica, tell: () => Promise
 test("a transaction name becomes usable again once the coordinator's log accepts the completion record", () => {
   const clock = new SimClock()
   const replica = new FakeReplica()
-  const coordinator = coordinating(clock, replica, () => {
+  const coordinator = createCoordinator(clock, replica, () => {
     replica.isRefusing = true
     return Promise.resolve()
   })
   const ask = (command: Parameters<TransactionCoordinator['ask']>[0]) => clock.run(coordinator.ask(command))
 
-  const begun = ask(BEGIN)
+  const begun = ask(BEGIN_COMMAND)
   if (begun.kind !== 'begun') throw new Error(begun.kind)
   const { coordinator: partition, ...id } = begun.handle
   ask({ kind: 'join-transaction', coordinator: partition, id, partitions: [], groups: ['billing'] })
   const end = { id, by: 'holder', isCommitted: true, result: null, waitMs: 100 } as const
   expect(ask({ kind: 'end-transaction', coordinator: partition, ...end })).toMatchObject({ kind: 'ended' })
   clock.pass(5_000)
-  expect(ask(BEGIN)).toMatchObject({ kind: 'transaction-pending' })
+  expect(ask(BEGIN_COMMAND)).toMatchObject({ kind: 'transaction-pending' })
   replica.isRefusing = false
   clock.pass(5_000)
-  expect(ask(BEGIN)).toMatchObject({ kind: 'begun' })
+  expect(ask(BEGIN_COMMAND)).toMatchObject({ kind: 'begun' })
 })
 
 test('requests that wait for a transaction to complete fail with not-coordinator as soon as leadership is lost', () => {
   const clock = new SimClock()
   const replica = new FakeReplica()
-  const coordinator = coordinating(clock, replica, () => new Promise(() => {}))
-  const begun = clock.run(coordinator.ask(BEGIN))
+  const coordinator = createCoordinator(clock, replica, () => new Promise(() => {}))
+  const begun = clock.run(coordinator.ask(BEGIN_COMMAND))
   if (begun.kind !== 'begun') throw new Error(begun.kind)
   const { coordinator: partition, ...id } = begun.handle
   clock.run(
@@ -80,7 +80,7 @@ test('requests that wait for a transaction to complete fail with not-coordinator
   )
   const end = { id, by: 'holder', isCommitted: true, result: null, waitMs: 60_000 } as const
   const ended = coordinator.ask({ kind: 'end-transaction', coordinator: partition, ...end })
-  const next = coordinator.ask({ ...BEGIN, waitMs: 60_000 })
+  const next = coordinator.ask({ ...BEGIN_COMMAND, waitMs: 60_000 })
   clock.pass(1_000)
   replica.isRemoved = true
   replica.onMove?.()
@@ -91,9 +91,9 @@ test('requests that wait for a transaction to complete fail with not-coordinator
 
 test('three requests with the same idempotency key wait for each other, even if they use different producer ids', () => {
   const clock = new SimClock()
-  const coordinator = coordinating(clock, new FakeReplica(), () => Promise.resolve())
+  const coordinator = createCoordinator(clock, new FakeReplica(), () => Promise.resolve())
   const begin = (request: { keyHash: string; digest: string } | null) =>
-    coordinator.ask({ ...BEGIN, name: null, waitMs: 30_000, request })
+    coordinator.ask({ ...BEGIN_COMMAND, name: null, waitMs: 30_000, request })
   const begun = (reply: Awaited<ReturnType<typeof begin>>) => {
     if (reply.kind !== 'begun') throw new Error(reply.kind)
     return reply.handle

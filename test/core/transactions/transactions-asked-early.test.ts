@@ -5,13 +5,13 @@ import { Transactions, type TransactionsOptions } from '../../../src/core/transa
 import { hostCodec } from '../../../src/edge/host/index.ts'
 
 const id = { producerId: 7, producerEpoch: 1, token: null }
-const describing = { kind: 'describe-transaction', coordinator: 0, id } as const
+const describeCommand = { kind: 'describe-transaction', coordinator: 0, id } as const
 
 /**
  * Creates `Transactions` on a broker with stale metadata. After it catches up, the transactions topic has `partitions`
  * partitions, led by another broker. If `partitions` is null, the broker cannot catch up.
  */
-function lagging(partitions: number | null): Transactions {
+function createWithStaleMetadata(partitions: number | null): Transactions {
   let nextPartition = 0
   const image = { topicNamed: () => (nextPartition === 0 ? null : { nextPartition }) }
   const elsewhere = () => ({ kind: 'not-leader', leader: { nodeId: 2, address: 'two' } })
@@ -26,10 +26,13 @@ function lagging(partitions: number | null): Transactions {
 }
 
 test('a broker refreshes its metadata before it responds with unknown-transaction', async () => {
-  expect(await lagging(1).ask(describing)).toEqual({ kind: 'not-coordinator', leader: { nodeId: 2, address: 'two' } })
-  expect(await lagging(0).ask(describing)).toEqual({ kind: 'unknown-transaction' })
+  expect(await createWithStaleMetadata(1).ask(describeCommand)).toEqual({
+    kind: 'not-coordinator',
+    leader: { nodeId: 2, address: 'two' },
+  })
+  expect(await createWithStaleMetadata(0).ask(describeCommand)).toEqual({ kind: 'unknown-transaction' })
 })
 
 test('a broker responds with coordinator-loading if it cannot refresh its metadata', async () => {
-  expect(await lagging(null).ask(describing)).toEqual({ kind: 'coordinator-loading' })
+  expect(await createWithStaleMetadata(null).ask(describeCommand)).toEqual({ kind: 'coordinator-loading' })
 })

@@ -1,13 +1,13 @@
 import { expect, test } from 'bun:test'
 import { DataFolder, StorageRefusal } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { SimClock, Stuck } from '../../sim/clock.ts'
-import { allKept, allLost, randomOutcome, SimDisk } from '../../sim/disk.ts'
+import { SimClock, SimDeadlockError } from '../../sim/clock.ts'
+import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { EventList } from '../log/log-rig.ts'
+import { EventRecorder } from '../log/log-rig.ts'
 
 function open(disk: SimDisk, expected: { clusterId?: string; nodeId?: number } = {}, seed = 1): DataFolder {
-  const world = { disk, codec: hostCodec, random: new SimRandom(seed, 'ids'), events: new EventList() }
+  const world = { disk, codec: hostCodec, random: new SimRandom(seed, 'ids'), events: new EventRecorder() }
   return disk.clock.run(DataFolder.open(world, expected, ['lock']))
 }
 
@@ -29,7 +29,7 @@ test('a data folder creates its identity on first open and keeps it after a powe
   expect(made.identity.nodeId).toBe(1)
   expect(made.identity.directoryId).toMatch(/^[a-z2-7]{20}$/)
   expect(made.identity.clusterId).not.toBe(made.identity.directoryId)
-  const again = open(disk.powerLoss(allLost), {}, 2)
+  const again = open(disk.powerLoss(loseAllUnsynced), {}, 2)
   expect(again.isUsed).toBe(false)
   expect(again.identity).toEqual(made.identity)
 })
@@ -75,7 +75,7 @@ test('the used flag is recovered from either identity copy after a crash between
   disk.onCall = ({ kind, path }) => {
     if (kind === 'rename' && path === 'identity.new') disk.die()
   }
-  expect(() => disk.clock.run(folder.markUsed())).toThrow(Stuck)
+  expect(() => disk.clock.run(folder.markUsed())).toThrow(SimDeadlockError)
   const next = disk.kill()
   expect(open(next).isUsed).toBe(true)
   next.lose('identity')
@@ -101,9 +101,9 @@ test('a data folder can be opened after a crash at any disk call of its first st
     try {
       made = open(disk)
     } catch (error) {
-      if (!(error instanceof Stuck)) throw error
+      if (!(error instanceof SimDeadlockError)) throw error
     }
-    for (const outcome of [allLost, allKept, randomOutcome(new SimRandom(dieAt, 'fate'))]) {
+    for (const outcome of [loseAllUnsynced, keepAllUnsynced, randomPowerLossPolicy(new SimRandom(dieAt, 'fate'))]) {
       const again = open(disk.powerLoss(outcome), {}, 2)
       if (made !== null) expect(again.identity).toEqual(made.identity)
       expect(open(disk.kill(), {}, 3).identity.nodeId).toBe(1)

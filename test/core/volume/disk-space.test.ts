@@ -1,8 +1,8 @@
 import { expect, test } from 'bun:test'
-import { DISK_SPACE_DEFAULTS, DiskSpace } from '../../../src/core/volume/index.ts'
+import { DISK_SPACE_DEFAULTS, DiskSpaceMonitor } from '../../../src/core/volume/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimDisk } from '../../sim/disk.ts'
-import { EventList } from '../log/log-rig.ts'
+import { EventRecorder } from '../log/log-rig.ts'
 
 const GIB = 1024 ** 3
 
@@ -14,10 +14,10 @@ class FakeVolume extends SimDisk {
   }
 }
 
-function volume(totalBytes: number, floorBytes = 0) {
+function createFakeVolume(totalBytes: number, floorBytes = 0) {
   const disk = new FakeVolume(new SimClock(), { totalBytes })
-  const events = new EventList()
-  const space = new DiskSpace(disk, events, { ...DISK_SPACE_DEFAULTS, floorBytes })
+  const events = new EventRecorder()
+  const space = new DiskSpaceMonitor(disk, events, { ...DISK_SPACE_DEFAULTS, floorBytes })
   const at = (freeBytes: number) => {
     disk.free = freeBytes
     space.refresh()
@@ -27,7 +27,7 @@ function volume(totalBytes: number, floorBytes = 0) {
 }
 
 test('the disk space level drops at each threshold and recovers with hysteresis', () => {
-  const { space, at, events } = volume(100 * GIB)
+  const { space, at, events } = createFakeVolume(100 * GIB)
   expect(at(50 * GIB)).toBe('ok')
   expect(at(1.9 * GIB)).toBe('soft')
   expect(space.isLow).toBe(false)
@@ -46,7 +46,7 @@ test('the disk space level drops at each threshold and recovers with hysteresis'
 })
 
 test('disk space thresholds are percentages of the size on a small volume', () => {
-  const { at, space } = volume(100 * 1024 * 1024)
+  const { at, space } = createFakeVolume(100 * 1024 * 1024)
   expect(at(11 * 1024 * 1024)).toBe('ok')
   expect(at(6 * 1024 * 1024)).toBe('soft')
   expect(at(4 * 1024 * 1024)).toBe('hard')
@@ -54,12 +54,12 @@ test('disk space thresholds are percentages of the size on a small volume', () =
 })
 
 test('disk space thresholds are at least floorBytes, except on a small volume', () => {
-  expect(volume(1000 * GIB, 3 * GIB).at(2.9 * GIB)).toBe('critical')
-  expect(volume(GIB, 3 * GIB).at(0.06 * GIB)).toBe('soft')
+  expect(createFakeVolume(1000 * GIB, 3 * GIB).at(2.9 * GIB)).toBe('critical')
+  expect(createFakeVolume(GIB, 3 * GIB).at(0.06 * GIB)).toBe('soft')
 })
 
 test('an out-of-space error marks disk space as low until a refresh finds free space', () => {
-  const { space, at } = volume(100 * GIB)
+  const { space, at } = createFakeVolume(100 * GIB)
   at(50 * GIB)
   space.noteNoSpace()
   expect(space.isLow).toBe(true)
@@ -67,7 +67,7 @@ test('an out-of-space error marks disk space as low until a refresh finds free s
 })
 
 test('written bytes count against free space before the next refresh', () => {
-  const { space, at, disk } = volume(100 * GIB)
+  const { space, at, disk } = createFakeVolume(100 * GIB)
   at(20 * GIB)
   disk.free = 0.5 * GIB
   space.noteWritten(18 * GIB)
@@ -78,7 +78,7 @@ test('written bytes count against free space before the next refresh', () => {
 })
 
 test('reported free space never becomes negative', () => {
-  const { space, at } = volume(100 * GIB)
+  const { space, at } = createFakeVolume(100 * GIB)
   at(0)
   space.noteWritten(587)
   expect(space.freeBytes).toBe(0)

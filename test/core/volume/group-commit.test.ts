@@ -1,11 +1,11 @@
 import { expect, test } from 'bun:test'
 import type { DiskFile } from '../../../src/core/ports/index.ts'
-import { type CommitMember, GroupCommit, type SyncRound } from '../../../src/core/volume/index.ts'
+import { type GroupCommitMember, GroupCommit, type SyncRound } from '../../../src/core/volume/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimDisk } from '../../sim/disk.ts'
-import { quietMeter } from '../log/log-rig.ts'
+import { noopMeter } from '../log/log-rig.ts'
 
-class Member implements CommitMember {
+class RecordingCommitMember implements GroupCommitMember {
   readonly file: DiskFile
   hasFolder = false
 
@@ -45,9 +45,9 @@ function rig() {
   const disk = new SimDisk(clock)
   const story: string[] = []
   const halts: string[] = []
-  const commits = new GroupCommit(disk, clock, quietMeter, (why) => halts.push(why))
-  const a = new Member('a', disk, story)
-  const b = new Member('b', disk, story)
+  const commits = new GroupCommit(disk, clock, noopMeter, (why) => halts.push(why))
+  const a = new RecordingCommitMember('a', disk, story)
+  const b = new RecordingCommitMember('b', disk, story)
   disk.onCall = ({ kind, path }) => {
     if (kind === 'sync' || kind === 'sync-folder') story.push(`${kind} ${path}`)
   }
@@ -58,7 +58,7 @@ test('a group commit waits one idle tick, syncs all members together and acknowl
   const { clock, commits, story, a, b } = rig()
   commits.add(a)
   commits.add(a)
-  clock.nextTurn(() => commits.add(b))
+  clock.yieldToEventLoop(() => commits.add(b))
   clock.run(commits.idle())
   expect(story).toEqual(['a writes', 'b writes', 'sync a b', 'a synced', 'b synced', 'a settles', 'b settles'])
 })
@@ -69,7 +69,7 @@ test('a group commit syncs after four ticks even if new writes arrive in every t
   const again = () => {
     if (turns++ >= 10) return
     commits.add(a)
-    clock.nextTurn(again)
+    clock.yieldToEventLoop(again)
   }
   again()
   clock.run(commits.idle())

@@ -2,16 +2,16 @@ import { describe, expect, test } from 'bun:test'
 import type { Disk, DiskFile } from '../../../src/core/ports/index.ts'
 import { JournaledDisk } from '../../../src/core/volume/journal/journaled-disk.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { SimClock, Stuck } from '../../sim/clock.ts'
-import { allKept, allLost, type DiskCall, randomOutcome, SimDisk } from '../../sim/disk.ts'
+import { SimClock, SimDeadlockError } from '../../sim/clock.ts'
+import { keepAllUnsynced, loseAllUnsynced, type DiskCall, randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { callsOfTurn } from '../../sim/turn.ts'
+import { rotatingCrashPoints } from '../../sim/turn.ts'
 import { FileHistory } from '../log/file-history.ts'
 
 /** Uses the smallest journal halves, so that even a short script switches between them often. */
-const SMALL = { filesMin: 2, bytesPerFileMax: 8 * 1024, halfBytes: 16 * 4096 }
+const SMALL_JOURNAL_SETTINGS = { filesMin: 2, bytesPerFileMax: 8 * 1024, halfBytes: 16 * 4096 }
 
-interface Told {
+interface LoggedEvent {
   kind: string
   fields: Readonly<Record<string, unknown>> | undefined
 }
@@ -19,13 +19,17 @@ interface Told {
 /** Shared random source, so that every start gets a different salt. */
 const salts = new SimRandom(1, 'salt')
 
-async function openOn(disk: Disk, told: Told[] = [], settings = SMALL): Promise<JournaledDisk> {
+async function openJournaledDisk(
+  disk: Disk,
+  told: LoggedEvent[] = [],
+  settings = SMALL_JOURNAL_SETTINGS,
+): Promise<JournaledDisk> {
   const tell = (kind: string, fields?: Readonly<Record<string, unknown>>) => void told.push({ kind, fields })
   const world = { codec: hostCodec, random: salts, events: { info: tell, warn: tell, error: tell } }
   return JournaledDisk.open(disk, world, (path) => path.endsWith('.log'), settings)
 }
 
-function bytesOf(random: SimRandom, length: number): Uint8Array {
+function randomBytes(random: SimRandom, length: number): Uint8Array {
   const bytes = new Uint8Array(length)
   for (let i = 0; i < length; i++) bytes[i] = random.int(1, 255)
   return bytes
@@ -40,7 +44,7 @@ function contentOf(disk: Disk, path: string): Uint8Array {
 }
 
 /** Runs random operations on a few files and tracks the states that a crash may leave at any point. */
-class Script {
+class RandomFileScript {
   readonly #random: SimRandom
   readonly #open = new Map<string, DiskFile>()
   /**
@@ -74,7 +78,7 @@ class Script {
     const random = this.#random
     const file = this.#file(disk, path)
     const position = random.chance(0.8) ? file.size() : random.int(0, file.size())
-    const bytes = bytesOf(random, random.chance(0.9) ? random.int(1, 600) : random.int(2000, 9000))
+    const bytes = randomBytes(random, random.chance(0.9) ? random.int(1, 600) : random.int(2000, 9000))
     this.#life(path).write(bytes, position)
     file.write(bytes, position)
   }
@@ -160,14 +164,18 @@ class Script {
 }
 
 /** Runs the script and crashes the process at disk call `crashAt`. */
-function crashedAt(seed: number, steps: number, crashAt: number): { script: Script; disk: SimDisk } {
+function runScriptUntilCrash(
+  seed: number,
+  steps: number,
+  crashAt: number,
+): { script: RandomFileScript; disk: SimDisk } {
   const clock = new SimClock()
   const times = new SimRandom(seed, 'sync times')
   const disk = new SimDisk(clock, { syncMs: () => (times.chance(0.2) ? 5 : 0.1) })
-  const script = new Script(seed)
-  const settings = { ...SMALL, filesMin: 1 + (seed % 2) }
+  const script = new RandomFileScript(seed)
+  const settings = { ...SMALL_JOURNAL_SETTINGS, filesMin: 1 + (seed % 2) }
   runUntil(disk, crashAt, async () => {
-    const journaled = await openOn(disk, [], settings)
+    const journaled = await openJournaledDisk(disk, [], settings)
     await script.run(journaled, steps, () => disk.isDead)
   })
   return { script, disk }
@@ -181,12 +189,12 @@ function runUntil(disk: SimDisk, crashAt: number, program: () => Promise<void>):
   try {
     disk.clock.run(program())
   } catch (error) {
-    if (!(error instanceof Stuck && disk.isDead)) throw error
+    if (!(error instanceof SimDeadlockError && disk.isDead)) throw error
   }
 }
 
-function callsOf(seed: number, steps: number): number {
-  const { disk } = crashedAt(seed, steps, Infinity)
+function countDiskCalls(seed: number, steps: number): number {
+  const { disk } = runScriptUntilCrash(seed, steps, Infinity)
   return disk.calls
 }
 
@@ -195,13 +203,18 @@ describe('JournaledDisk crash recovery', () => {
     'keeps durable data and exposes no unwritten data after a crash at any disk call (seed %d)',
     (seed) => {
       const steps = 50
-      for (const crashAt of callsOfTurn(callsOf(seed, steps))) {
-        const { script, disk } = crashedAt(seed, steps, crashAt)
+      for (const crashAt of rotatingCrashPoints(countDiskCalls(seed, steps))) {
+        const { script, disk } = runScriptUntilCrash(seed, steps, crashAt)
         const random = new SimRandom(crashAt, 'power')
-        for (const outcome of [allLost, allKept, randomOutcome(random), randomOutcome(random)]) {
+        for (const outcome of [
+          loseAllUnsynced,
+          keepAllUnsynced,
+          randomPowerLossPolicy(random),
+          randomPowerLossPolicy(random),
+        ]) {
           const next = disk.powerLoss(outcome)
-          const told: Told[] = []
-          next.clock.run(openOn(next, told))
+          const told: LoggedEvent[] = []
+          next.clock.run(openJournaledDisk(next, told))
           expect(told.filter(({ kind }) => kind === 'journal-damaged')).toEqual([])
           script.check(next)
         }
@@ -210,17 +223,17 @@ describe('JournaledDisk crash recovery', () => {
   )
 
   test('recovers correctly after a second crash during journal replay', () => {
-    const { script, disk } = crashedAt(5, 150, callsOf(5, 150) - 10)
+    const { script, disk } = runScriptUntilCrash(5, 150, countDiskCalls(5, 150) - 10)
     const random = new SimRandom(5, 'power')
-    const first = disk.powerLoss(randomOutcome(random))
+    const first = disk.powerLoss(randomPowerLossPolicy(random))
     const whole = first.kill()
-    whole.clock.run(openOn(whole))
+    whole.clock.run(openJournaledDisk(whole))
     expect(whole.calls).toBeGreaterThan(20)
     for (let crashAt = 1; crashAt <= whole.calls; crashAt++) {
       const replaying = first.kill()
-      runUntil(replaying, crashAt, async () => void (await openOn(replaying)))
-      const next = replaying.powerLoss(randomOutcome(random))
-      next.clock.run(openOn(next))
+      runUntil(replaying, crashAt, async () => void (await openJournaledDisk(replaying)))
+      const next = replaying.powerLoss(randomPowerLossPolicy(random))
+      next.clock.run(openJournaledDisk(next))
       script.check(next)
     }
   })
@@ -247,7 +260,7 @@ describe('JournaledDisk', () => {
 
   test('makes many small files durable with a single journal sync', () => {
     const { clock, disk, syncs } = world()
-    const journaled = clock.run(openOn(disk))
+    const journaled = clock.run(openJournaledDisk(disk))
     const files = clock.run(manyOn(journaled, 20))
     syncs.length = 0
     clock.run(journaled.sync(files))
@@ -258,7 +271,7 @@ describe('JournaledDisk', () => {
 
   test('bypasses the journal for a single file, large writes and files that are not logs', () => {
     const { clock, disk, syncs } = world()
-    const journaled = clock.run(openOn(disk))
+    const journaled = clock.run(openJournaledDisk(disk))
     const files = clock.run(manyOn(journaled, 3))
     syncs.length = 0
     clock.run(journaled.sync(files.slice(0, 1)))
@@ -274,12 +287,12 @@ describe('JournaledDisk', () => {
 
   test('replays nothing on the next start after a clean close', () => {
     const { clock, disk } = world()
-    const journaled = clock.run(openOn(disk))
+    const journaled = clock.run(openJournaledDisk(disk))
     clock.run(manyOn(journaled, 5).then((files) => journaled.sync(files)))
     clock.run(journaled.close())
-    const next = disk.powerLoss(allLost)
-    const told: Told[] = []
-    next.clock.run(openOn(next, told))
+    const next = disk.powerLoss(loseAllUnsynced)
+    const told: LoggedEvent[] = []
+    next.clock.run(openJournaledDisk(next, told))
     expect(told.find(({ kind }) => kind === 'journal-replayed')).toBeUndefined()
     for (let i = 0; i < 5; i++) expect(contentOf(next, `${i}.log`)).toEqual(new Uint8Array(100).fill(7))
   })
@@ -287,7 +300,7 @@ describe('JournaledDisk', () => {
   test('fails all later syncs after a foreground or background sync fails', () => {
     for (let failing = 1; failing <= 6; failing++) {
       const { clock, disk } = world()
-      const journaled = clock.run(openOn(disk))
+      const journaled = clock.run(openJournaledDisk(disk))
       const files = clock.run(manyOn(journaled, 10))
       disk.syncsUntilFailure = failing
       let failures = 0
@@ -319,11 +332,11 @@ describe('JournaledDisk', () => {
   test('does not reuse a journal half until its files are durable', () => {
     for (let count = 8; count < 40; count += 3) {
       const { clock, disk } = world()
-      const journaled = clock.run(openOn(disk))
+      const journaled = clock.run(openJournaledDisk(disk))
       const files = clock.run(manyOn(journaled, 30))
       clock.run(rounds(journaled, files, count))
-      const next = disk.powerLoss(allLost)
-      next.clock.run(openOn(next))
+      const next = disk.powerLoss(loseAllUnsynced)
+      next.clock.run(openJournaledDisk(next))
       for (let i = 0; i < 30; i++) {
         const content = contentOf(next, `${i}.log`)
         expect(content.length).toBe(100 * (count + 1))
@@ -336,15 +349,15 @@ describe('JournaledDisk', () => {
     const ends = new Set<number>()
     for (let dieAt = 1, isOver = false; !isOver; dieAt++) {
       const { clock, disk } = world()
-      const journaled = clock.run(openOn(disk))
+      const journaled = clock.run(openJournaledDisk(disk))
       clock.run(rounds(journaled, clock.run(manyOn(journaled, 30)), 2))
       let calls = 0
       disk.onCall = () => void (++calls === dieAt && disk.die())
       journaled.remove('0.log')
       clock.pass(10)
       isOver = !disk.isDead
-      const next = disk.powerLoss(allLost)
-      next.clock.run(openOn(next))
+      const next = disk.powerLoss(loseAllUnsynced)
+      next.clock.run(openJournaledDisk(next))
       ends.add(next.exists('0.log') ? contentOf(next, '0.log').length : -1)
     }
     expect([...ends]).toEqual([300, -1])
@@ -352,23 +365,23 @@ describe('JournaledDisk', () => {
 
   test('reports a durable journal entry that has become corrupt', () => {
     const { clock, disk } = world()
-    const journaled = clock.run(openOn(disk))
+    const journaled = clock.run(openJournaledDisk(disk))
     const files = clock.run(manyOn(journaled, 4))
     for (let round = 0; round < 4; round++) {
       for (const file of files) file.write(new Uint8Array(10).fill(round), file.size())
       clock.run(journaled.sync(files))
     }
     disk.flip('journal', 8192 + 4096 + 100, 3)
-    const told: Told[] = []
-    const next = disk.powerLoss(allLost)
-    next.clock.run(openOn(next, told))
+    const told: LoggedEvent[] = []
+    const next = disk.powerLoss(loseAllUnsynced)
+    next.clock.run(openJournaledDisk(next, told))
     const fields = { missingEntries: 1, readableEntries: 3, files: '0.log 1.log 2.log 3.log' }
     expect(told).toContainEqual({ kind: 'journal-damaged', fields })
   })
 
   test('does not mistake client data for a journal entry', () => {
     const { clock, disk } = world()
-    const journaled = clock.run(openOn(disk))
+    const journaled = clock.run(openJournaledDisk(disk))
     const files = clock.run(manyOn(journaled, 2))
     clock.run(journaled.sync(files))
     // Use a copy of a real journal entry as the payload, to imitate an entry on a block boundary after a torn one.
@@ -377,17 +390,17 @@ describe('JournaledDisk', () => {
     files[0].write(forged, 100)
     files[1].write(new Uint8Array(10), 100)
     clock.run(journaled.sync(files))
-    const told: Told[] = []
-    const next = disk.powerLoss(allLost)
-    next.clock.run(openOn(next, told))
+    const told: LoggedEvent[] = []
+    const next = disk.powerLoss(loseAllUnsynced)
+    next.clock.run(openJournaledDisk(next, told))
     expect(told.map(({ kind }) => kind)).toEqual(['journal-replayed'])
   })
 
   test('disables the journal and logs an event if the volume is too small', () => {
     const { clock, disk, syncs } = world()
     disk.totalBytes = 1024 * 1024
-    const told: Told[] = []
-    const journaled = clock.run(openOn(disk, told))
+    const told: LoggedEvent[] = []
+    const journaled = clock.run(openJournaledDisk(disk, told))
     expect(told.map(({ kind }) => kind)).toEqual(['journal-off'])
     clock.run(manyOn(journaled, 3).then((files) => journaled.sync(files)))
     expect(syncs.at(-1)).toBe('0.log 1.log 2.log')
@@ -395,29 +408,29 @@ describe('JournaledDisk', () => {
 
   test('does not replay an old journal after a run with the journal disabled', () => {
     const { clock, disk } = world()
-    const journaled = clock.run(openOn(disk))
+    const journaled = clock.run(openJournaledDisk(disk))
     const files = clock.run(manyOn(journaled, 2))
     for (const fill of [1, 2]) {
       for (const file of files) file.write(new Uint8Array(50).fill(fill), 0)
       clock.run(journaled.sync(files))
     }
-    const small = disk.powerLoss(allLost)
+    const small = disk.powerLoss(loseAllUnsynced)
     small.totalBytes = 1024 * 1024
-    const told: Told[] = []
-    const without = small.clock.run(openOn(small, told))
+    const told: LoggedEvent[] = []
+    const without = small.clock.run(openJournaledDisk(small, told))
     expect(told.map(({ kind }) => kind)).toEqual(['journal-replayed', 'journal-off'])
     const file = without.open('0.log', 'write')
     file.write(new Uint8Array(90).fill(3), 0)
     small.clock.run(without.sync([file]))
-    const next = small.powerLoss(allLost)
-    next.clock.run(openOn(next))
+    const next = small.powerLoss(loseAllUnsynced)
+    next.clock.run(openJournaledDisk(next))
     expect(contentOf(next, '0.log').slice(0, 90)).toEqual(new Uint8Array(90).fill(3))
     expect(contentOf(next, '1.log').slice(0, 50)).toEqual(new Uint8Array(50).fill(2))
   })
 
   test('switches journal halves early if the volume is too full for the journal to grow', () => {
     const { clock, disk } = world()
-    const journaled = clock.run(openOn(disk, [], { ...SMALL, halfBytes: 8 * 1024 * 1024 }))
+    const journaled = clock.run(openJournaledDisk(disk, [], { ...SMALL_JOURNAL_SETTINGS, halfBytes: 8 * 1024 * 1024 }))
     const files = clock.run(manyOn(journaled, 4))
     const size = disk.contentOf('journal').length
     disk.totalBytes = size + 4 * 100
@@ -427,14 +440,14 @@ describe('JournaledDisk', () => {
     }
     // A failed attempt to grow the journal may have used the remaining space.
     expect(disk.contentOf('journal').length - size).toBeLessThanOrEqual(4 * 100)
-    const next = disk.powerLoss(allLost)
-    next.clock.run(openOn(next))
+    const next = disk.powerLoss(loseAllUnsynced)
+    next.clock.run(openJournaledDisk(next))
     for (let i = 0; i < 4; i++) expect(contentOf(next, `${i}.log`)).toEqual(new Uint8Array(100).fill(599))
   })
 
   test('rejects a rename from or to a file that has entries in the journal', () => {
     const { clock, disk } = world()
-    const journaled = clock.run(openOn(disk))
+    const journaled = clock.run(openJournaledDisk(disk))
     journaled.open('free', 'create').close()
     journaled.rename('free', 'moved')
     expect(journaled.exists('moved')).toBe(true)
@@ -445,7 +458,7 @@ describe('JournaledDisk', () => {
 
   test('throws if a closed file is used', () => {
     const { clock, disk } = world()
-    const file = clock.run(openOn(disk)).open('1.log', 'create')
+    const file = clock.run(openJournaledDisk(disk)).open('1.log', 'create')
     file.close()
     file.close()
     expect(() => file.write(new Uint8Array(1), 0)).toThrow('closed')

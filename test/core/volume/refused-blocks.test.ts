@@ -4,9 +4,9 @@ import { expect, test } from 'bun:test'
 import { JournaledDisk } from '../../../src/core/volume/journal/journaled-disk.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
-import { allLost, SimDisk } from '../../sim/disk.ts'
+import { loseAllUnsynced, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { EventList } from '../log/log-rig.ts'
+import { EventRecorder } from '../log/log-rig.ts'
 
 const BLOCK_BYTES = 4096
 /** Uses the smallest journal halves, so that the journal switches between them often. */
@@ -14,14 +14,14 @@ const SETTINGS = { filesMin: 1, bytesPerFileMax: 8 * 1024, halfBytes: 16 * BLOCK
 const PATHS = ['0.log', '1.log']
 const salts = new SimRandom(1, 'salt')
 
-function openOn(disk: SimDisk): JournaledDisk {
-  const dependencies = { codec: hostCodec, random: salts, events: new EventList() }
+function openJournaledDisk(disk: SimDisk): JournaledDisk {
+  const dependencies = { codec: hostCodec, random: salts, events: new EventRecorder() }
   return disk.clock.run(JournaledDisk.open(disk, dependencies, (path) => path.endsWith('.log'), SETTINGS))
 }
 
-function lived(rounds: number): SimDisk {
+function writeJournalRounds(rounds: number): SimDisk {
   const disk = new SimDisk(new SimClock())
-  const journaled = openOn(disk)
+  const journaled = openJournaledDisk(disk)
   const files = PATHS.map((path) => journaled.open(path, 'create'))
   disk.clock.run(journaled.sync(files))
   for (let round = 1; round <= rounds; round++) {
@@ -35,13 +35,13 @@ function lived(rounds: number): SimDisk {
 test('journal replay skips an unreadable block, or fails startup if the block may contain required data', () => {
   const ends = { whole: 0, refused: 0 }
   for (let rounds = 1; rounds <= 20; rounds++) {
-    const disk = lived(rounds)
+    const disk = writeJournalRounds(rounds)
     const contents = PATHS.map((path) => disk.contentOf(path))
     for (let at = 0; at < disk.contentOf('journal').length; at += BLOCK_BYTES) {
-      const next = disk.powerLoss(allLost)
+      const next = disk.powerLoss(loseAllUnsynced)
       next.refuse('journal', at, at + BLOCK_BYTES)
       try {
-        openOn(next)
+        openJournaledDisk(next)
       } catch (error) {
         expect(String(error)).toContain('the disk returned a read error for journal')
         ends.refused++

@@ -5,15 +5,15 @@ import { JournaledDisk } from '../../../src/core/volume/journal/journaled-disk.t
 import type { Disk } from '../../../src/core/ports/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
-import { allLost, SimDisk } from '../../sim/disk.ts'
+import { loseAllUnsynced, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { EventList } from '../log/log-rig.ts'
+import { EventRecorder } from '../log/log-rig.ts'
 
 const SETTINGS = { filesMin: 2, bytesPerFileMax: 1 << 20, halfBytes: 512 * 4096 }
 const salts = new SimRandom(1, 'salt')
 
-function openOn(disk: Disk): Promise<JournaledDisk> {
-  const dependencies = { codec: hostCodec, random: salts, events: new EventList() }
+function openJournaledDisk(disk: Disk): Promise<JournaledDisk> {
+  const dependencies = { codec: hostCodec, random: salts, events: new EventRecorder() }
   return JournaledDisk.open(disk, dependencies, (path) => path.endsWith('.log'), SETTINGS)
 }
 
@@ -27,7 +27,7 @@ function contentOf(disk: Disk, path: string): Uint8Array {
 
 test('truncating one file externally while it is being journaled does not affect other files', () => {
   const sim = new SimDisk(new SimClock())
-  const disk = sim.clock.run(openOn(sim))
+  const disk = sim.clock.run(openJournaledDisk(sim))
   disk.createFolder('a')
   const files = ['a/hurt.log', 'a/whole.log'].map((path) => disk.open(path, 'create'))
   const writeAll = (fill: number, position: number, bytes: number): void => {
@@ -49,8 +49,8 @@ test('truncating one file externally while it is being journaled does not affect
   sim.onCall = null
   writeAll(3, 600_100, 100)
   sim.clock.run(disk.sync(files))
-  const after = sim.powerLoss(allLost)
-  const again = after.clock.run(openOn(after))
+  const after = sim.powerLoss(loseAllUnsynced)
+  const again = after.clock.run(openJournaledDisk(after))
   expect(contentOf(again, 'a/whole.log')).toEqual(
     new Uint8Array(600_200).fill(1, 0, 100).fill(2, 100, 600_100).fill(3, 600_100),
   )

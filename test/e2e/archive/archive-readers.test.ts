@@ -6,18 +6,18 @@ import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { Consumer, type Transport } from '../../../src/client/index.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { scratchFolder, until } from '../../support/broker-process.ts'
-import { archivedUpTo, fillTopic, valuesOf } from './archived-topic.ts'
+import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from './archived-topic.ts'
 
-const WITHIN_MS = 60_000
-const scratch = scratchFolder('archive-readers')
+const WAIT_TIMEOUT_MS = 60_000
+const scratch = createScratchFolder('archive-readers')
 const folder = join(scratch.folder, 'archive')
 let cluster: ClusterProcesses
-let count = 0
+let recordCount = 0
 
-const upTo = (end: number, from = 0): number[] => Array.from({ length: end - from }, (_, n) => from + n)
+const range = (end: number, from = 0): number[] => Array.from({ length: end - from }, (_, n) => from + n)
 
-async function leader(): Promise<number> {
+async function fetchLeaderId(): Promise<number> {
   const { partitions } = await cluster
     .broker(cluster.up[0])
     .call<{ partitions: { leader: number }[] }>('GET', '/v1/topics/t')
@@ -35,19 +35,22 @@ afterAll(async () => {
 })
 
 test('every broker serves all records after partition leaders are killed during archive uploads', async () => {
-  count = await fillTopic(cluster.broker(1), 't', 0, 2_000)
+  recordCount = await fillArchivedTopic(cluster.broker(1), 't', 0, 2_000)
   for (let round = 0; round < 2; round++) {
-    const killed = await leader()
+    const killed = await fetchLeaderId()
     const other = cluster.up.find((id) => id !== killed)!
     await cluster.kill(killed)
-    await until(Date.now() + WITHIN_MS, async () => ![killed, null].includes(await leader()))
-    await until(Date.now() + WITHIN_MS, async () => (await valuesOf(cluster.broker(other), 't')).length === count)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => ![killed, null].includes(await fetchLeaderId()))
+    await pollUntilTrue(
+      Date.now() + WAIT_TIMEOUT_MS,
+      async () => (await readRecordNumbers(cluster.broker(other), 't')).length === recordCount,
+    )
     await cluster.startBroker(killed)
     await cluster.settled(3)
-    count = await fillTopic(cluster.broker(other), 't', count, 500)
+    recordCount = await fillArchivedTopic(cluster.broker(other), 't', recordCount, 500)
   }
-  await archivedUpTo(cluster.broker(1), 't', count - 500)
-  for (const id of cluster.up) expect(await valuesOf(cluster.broker(id), 't')).toEqual(upTo(count))
+  await waitUntilArchived(cluster.broker(1), 't', recordCount - 500)
+  for (const id of cluster.up) expect(await readRecordNumbers(cluster.broker(id), 't')).toEqual(range(recordCount))
 }, 240_000)
 
 test.each<Transport>(['websocket', 'events', 'poll'])(
@@ -57,11 +60,11 @@ test.each<Transport>(['websocket', 'events', 'poll'])(
     const numbers: number[] = []
     for await (const { value } of consumer) {
       numbers.push((value as { n: number }).n)
-      if (numbers.length === count) break
+      if (numbers.length === recordCount) break
     }
-    expect(numbers).toEqual(upTo(count))
+    expect(numbers).toEqual(range(recordCount))
   },
-  WITHIN_MS,
+  WAIT_TIMEOUT_MS,
 )
 
 test(
@@ -72,9 +75,9 @@ test(
     const numbers: number[] = []
     for await (const { value } of consumer) {
       numbers.push((value as { n: number }).n)
-      if (numbers.length === count) break
+      if (numbers.length === recordCount) break
     }
-    expect(numbers).toEqual(upTo(count))
+    expect(numbers).toEqual(range(recordCount))
     interface Page {
       records: { value: { n: number }; appendedAt: number }[]
     }
@@ -85,9 +88,9 @@ test(
     const found = await at(`@${new Date(appendedAt).toISOString()}`)
     expect(found.appendedAt).toBe(appendedAt)
     expect(found.value.n).toBeLessThanOrEqual(700)
-    expect((await at(`-${count - 10}`)).value.n).toBe(10)
+    expect((await at(`-${recordCount - 10}`)).value.n).toBe(10)
   },
-  WITHIN_MS,
+  WAIT_TIMEOUT_MS,
 )
 
 test(
@@ -97,9 +100,9 @@ test(
     for (const id of cluster.up) {
       const read = (from: number): Promise<Response> =>
         fetch(`${cluster.urlOf(id)}/v1/topics/t/partitions/0/batches?from=${from}&maxBytes=16KiB`)
-      await until(Date.now() + 10_000, async () => (await read(0)).headers.has('etag'))
-      expect((await read(count - 1)).headers.get('cache-control')).toBe('no-store')
+      await pollUntilTrue(Date.now() + 10_000, async () => (await read(0)).headers.has('etag'))
+      expect((await read(recordCount - 1)).headers.get('cache-control')).toBe('no-store')
     }
   },
-  WITHIN_MS,
+  WAIT_TIMEOUT_MS,
 )

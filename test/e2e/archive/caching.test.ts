@@ -3,11 +3,11 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
-import { archivedUpTo, fillTopic } from './archived-topic.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { waitUntilArchived, fillArchivedTopic } from './archived-topic.ts'
 
-const WITHIN_MS = 10_000
-const scratch = scratchFolder('archive-caching')
+const WAIT_TIMEOUT_MS = 10_000
+const scratch = createScratchFolder('archive-caching')
 const archive = join(scratch.folder, 'archive')
 let broker: BrokerProcess
 
@@ -17,8 +17,8 @@ beforeAll(async () => {
     data: join(scratch.folder, 'data'),
     flags: ['--archive', `file://${archive}`],
   })
-  await fillTopic(broker, 't', 0, 1_000)
-  await archivedUpTo(broker, 't', 250)
+  await fillArchivedTopic(broker, 't', 0, 1_000)
+  await waitUntilArchived(broker, 't', 250)
 })
 
 afterAll(async () => {
@@ -31,7 +31,7 @@ test('an archived range is served with an ETag and as immutable only after archi
     fetch(`${broker.url}/v1/topics/t/partitions/0/batches?from=${from}&maxBytes=16KiB`, { headers })
   expect((await read(0)).headers.get('cache-control')).toBe('no-store')
   await broker.call('PATCH', '/v1/topics/t', { config: { archiveCaching: 'public' } })
-  await until(Date.now() + WITHIN_MS, async () => (await read(0)).headers.has('etag'))
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await read(0)).headers.has('etag'))
   const first = await read(0)
   expect(first.headers.get('cache-control')).toBe('public, max-age=31536000, immutable')
   const etag = first.headers.get('etag')!

@@ -3,17 +3,17 @@
 // point; these tests confirm the behaviour with real processes.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { archivedUpTo, fillTopic, valuesOf } from './archived-topic.ts'
-import { BUCKET, IS_STRICT, S3Server } from './s3-server.ts'
+import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from './archived-topic.ts'
+import { S3_TEST_BUCKET, S3_VALIDATES_CREDENTIALS, S3Server } from './s3-server.ts'
 
-const WITHIN_MS = 40_000
+const WAIT_TIMEOUT_MS = 40_000
 let storage: S3Server
 let cluster: ClusterProcesses
-let count = 0
+let recordCount = 0
 
-const upTo = (end: number): number[] => Array.from({ length: end }, (_, n) => n)
+const range = (end: number): number[] => Array.from({ length: end }, (_, n) => n)
 
 /** Starts a broker with its id as the access key id, so that the proxy can identify its requests. */
 async function startBroker(id: number): Promise<void> {
@@ -21,14 +21,14 @@ async function startBroker(id: number): Promise<void> {
 }
 
 async function startCluster(): Promise<void> {
-  cluster = new ClusterProcesses(['--archive', `s3://${BUCKET}`, '--archive-endpoint', storage.endpoint])
+  cluster = new ClusterProcesses(['--archive', `s3://${S3_TEST_BUCKET}`, '--archive-endpoint', storage.endpoint])
   await startBroker(1)
   await Promise.all([2, 3].map(startBroker))
   await cluster.settled(3)
 }
 
 /** Kills the broker that sends the next matching storage request. Resolves to its id after it has exited. */
-function killedAt(method: string, path: string): Promise<number> {
+function killOnStorageRequest(method: string, path: string): Promise<number> {
   return new Promise((resolve) => {
     storage.beforeAnswer = async (done) => {
       if (done.method !== method || !done.url.includes(path)) return
@@ -39,16 +39,16 @@ function killedAt(method: string, path: string): Promise<number> {
   })
 }
 
-async function bringBack(id: number): Promise<void> {
+async function restartBroker(id: number): Promise<void> {
   await startBroker(id)
   await cluster.settled(3)
 }
 
-const recordObjects = async (): Promise<string[]> =>
+const listRecordObjects = async (): Promise<string[]> =>
   (await storage.objects()).filter((name) => name.startsWith('topics/'))
 
 beforeAll(async () => {
-  if (IS_STRICT) return
+  if (S3_VALIDATES_CREDENTIALS) return
   storage = await S3Server.start()
   await startCluster()
 }, 240_000)
@@ -58,36 +58,36 @@ afterAll(async () => {
   await storage?.stop()
 })
 
-test.skipIf(IS_STRICT)(
+test.skipIf(S3_VALIDATES_CREDENTIALS)(
   'no record is lost and no orphaned object remains if a broker is killed during an archive PUT, GET or DELETE',
   async () => {
-    await fillTopic(cluster.broker(1), 'gone', 0, 500)
-    await until(Date.now() + WITHIN_MS, async () => (await recordObjects()).length > 0, 100)
+    await fillArchivedTopic(cluster.broker(1), 'gone', 0, 500)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await listRecordObjects()).length > 0, 100)
     await cluster.broker(1).call('DELETE', '/v1/topics/gone')
-    await bringBack(await killedAt('DELETE', '/topics/'))
+    await restartBroker(await killOnStorageRequest('DELETE', '/topics/'))
     for (const method of ['PUT', 'GET']) {
       // Block uploads until all records are acknowledged.
       storage.fault = 'slow-down'
-      count = await fillTopic(cluster.broker(1), 't', count, 500)
-      const killed = killedAt(method, '/topics/')
+      recordCount = await fillArchivedTopic(cluster.broker(1), 't', recordCount, 500)
+      const killed = killOnStorageRequest(method, '/topics/')
       storage.fault = 'none'
-      await bringBack(await killed)
+      await restartBroker(await killed)
     }
-    await archivedUpTo(cluster.broker(1), 't', count - 250)
+    await waitUntilArchived(cluster.broker(1), 't', recordCount - 250)
     const { topicId } = await cluster.broker(1).call<{ topicId: string }>('GET', '/v1/topics/t')
     const isTidy = async (): Promise<boolean> => {
       const asked = { topic: 't', partition: 0 }
       const { objects } = await cluster.broker(1).call<{ objects: number }>('POST', '/v1/archive/verify', asked)
-      const names = await recordObjects()
+      const names = await listRecordObjects()
       return names.length === objects && names.every((name) => name.includes(topicId))
     }
-    await until(Date.now() + WITHIN_MS, isTidy, 500)
-    for (const id of cluster.up) expect(await valuesOf(cluster.broker(id), 't')).toEqual(upTo(count))
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isTidy, 500)
+    for (const id of cluster.up) expect(await readRecordNumbers(cluster.broker(id), 't')).toEqual(range(recordCount))
   },
   180_000,
 )
 
-test.skipIf(IS_STRICT)(
+test.skipIf(S3_VALIDATES_CREDENTIALS)(
   'a restore completes if the restoring broker is killed before or after it creates the topics',
   async () => {
     await cluster.end()
@@ -95,7 +95,7 @@ test.skipIf(IS_STRICT)(
     const restore = (id: number): Promise<{ state: string }> =>
       cluster.broker(id).call('POST', '/v1/archive/restore', { takeOver: true })
     for (const prefix of ['starts', 'groups']) {
-      const killed = killedAt('GET', `prefix=${prefix}`)
+      const killed = killOnStorageRequest('GET', `prefix=${prefix}`)
       const isOver = killed.then(() => true)
       while (
         !(await Promise.race([
@@ -107,12 +107,12 @@ test.skipIf(IS_STRICT)(
         ]))
       )
         continue
-      await bringBack(await killed)
+      await restartBroker(await killed)
     }
-    await until(Date.now() + WITHIN_MS, async () => (await restore(3)).state === 'done')
-    const values = await valuesOf(cluster.broker(1), 't')
-    expect(values.length).toBeGreaterThanOrEqual(count - 250)
-    expect(values).toEqual(upTo(values.length))
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await restore(3)).state === 'done')
+    const values = await readRecordNumbers(cluster.broker(1), 't')
+    expect(values.length).toBeGreaterThanOrEqual(recordCount - 250)
+    expect(values).toEqual(range(values.length))
   },
   180_000,
 )

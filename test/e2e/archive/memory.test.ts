@@ -3,17 +3,17 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
-import { archivedUpTo } from './archived-topic.ts'
+import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
+import { waitUntilArchived } from './archived-topic.ts'
 
 const CACHE_BYTES = 16 << 20
 const TOPICS = Array.from({ length: 12 }, (_, i) => `t${i}`)
-const RECORDS = 64
-const scratch = scratchFolder('archive-memory')
+const RECORDS_PER_TOPIC = 64
+const scratch = createScratchFolder('archive-memory')
 let broker: BrokerProcess
 
 const valuesFor = (topic: string): string[] =>
-  Array.from({ length: RECORDS }, (_, n) => `${topic}-${n} `.repeat(16_000))
+  Array.from({ length: RECORDS_PER_TOPIC }, (_, n) => `${topic}-${n} `.repeat(16_000))
 
 beforeAll(async () => {
   broker = await BrokerProcess.start({
@@ -26,7 +26,7 @@ beforeAll(async () => {
     const body = valuesFor(topic).join('\n')
     await fetch(`${broker.url}/v1/topics/${topic}/records?split=lines`, { method: 'POST', body })
   }
-  for (const topic of TOPICS) await archivedUpTo(broker, topic, 1)
+  for (const topic of TOPICS) await waitUntilArchived(broker, topic, 1)
 }, 90_000)
 
 afterAll(async () => {
@@ -39,9 +39,9 @@ async function cachedBytes(): Promise<number> {
   return Number(/^naru_budget_used_bytes\{pool="archive"\} (\S+)/m.exec(metrics)![1])
 }
 
-async function read(topic: string): Promise<string[]> {
+async function readTopicValues(topic: string): Promise<string[]> {
   const values: string[] = []
-  for (let from = 'from=earliest'; values.length < RECORDS;) {
+  for (let from = 'from=earliest'; values.length < RECORDS_PER_TOPIC;) {
     const path = `/v1/topics/${topic}/records?${from}`
     const page = await broker.call<{ records: { value: string }[]; cursor: string }>('GET', path)
     values.push(...page.records.map(({ value }) => value))
@@ -52,7 +52,7 @@ async function read(topic: string): Promise<string[]> {
 }
 
 test('concurrent readers receive the correct records if the archived data exceeds the cache size', async () => {
-  const all = await Promise.all(TOPICS.map(read))
+  const all = await Promise.all(TOPICS.map(readTopicValues))
   expect(all.map((values, i) => Bun.deepEquals(values, valuesFor(TOPICS[i])))).toEqual(TOPICS.map(() => true))
   expect(await cachedBytes()).toBeGreaterThan(0)
 }, 60_000)

@@ -3,26 +3,26 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import type { ArchiveView } from '../../../src/edge/api/archive/index.ts'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
-import { archivedUpTo, fillTopic, valuesOf } from './archived-topic.ts'
+import type { ArchiveStatusView } from '../../../src/edge/api/archive/index.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from './archived-topic.ts'
 
 /** Returns an error response for a request, or null to serve it. `key` is empty for a listing. */
 type Fault = (key: string) => Response | null
 
-const scratch = scratchFolder('restore-faults')
+const scratch = createScratchFolder('restore-faults')
 const archived = new Map<string, Uint8Array>()
 let archivedEnd = 0
 
 beforeAll(async () => {
   await withBroker(archived, null, async (broker) => {
     for (let round = 0; round < 3; round++) {
-      await fillTopic(broker, 't', round * 500, 500)
-      await until(Date.now() + 20_000, async () => recordKeys(archived).length > round)
+      await fillArchivedTopic(broker, 't', round * 500, 500)
+      await pollUntilTrue(Date.now() + 20_000, async () => recordKeys(archived).length > round)
     }
-    await archivedUpTo(broker, 't', 0)
-    await until(Date.now() + 20_000, async () => {
-      const [{ unarchived, pending }] = (await broker.call<ArchiveView>('GET', '/v1/archive')).brokers
+    await waitUntilArchived(broker, 't', 0)
+    await pollUntilTrue(Date.now() + 20_000, async () => {
+      const [{ unarchived, pending }] = (await broker.call<ArchiveStatusView>('GET', '/v1/archive')).brokers
       archivedEnd = 1_500 - unarchived!.records
       return pending.partitions === 0 && archivedEnd >= 1_250 && archived.has('seen')
     })
@@ -35,7 +35,7 @@ test('restore follows the continuation token of an empty listing page and retrie
   const throttle: Fault = (key) => (key === '' && ++listings <= 2 ? s3Error(503, 'SlowDown') : null)
   await withBroker(new Map(archived), throttle, async (broker) => {
     expect(await naru(broker, 'restore', '--take-over')).toMatchObject({ code: 0 })
-    expect(await valuesOf(broker, 't')).toEqual(Array.from({ length: archivedEnd }, (_, n) => n))
+    expect(await readRecordNumbers(broker, 't')).toEqual(Array.from({ length: archivedEnd }, (_, n) => n))
   })
 }, 60_000)
 
@@ -51,7 +51,9 @@ test('restore names an object in cold storage, and --accept-data-loss skips it',
     const forced = await naru(broker, 'restore', '--take-over', '--accept-data-loss')
     expect(forced).toMatchObject({ code: 0, output: expect.stringContaining(frozen) })
     const first = Number(/\/(\d+)[^/]*$/.exec(second)![1])
-    expect(await valuesOf(broker, 't')).toEqual(Array.from({ length: archivedEnd - first }, (_, n) => first + n))
+    expect(await readRecordNumbers(broker, 't')).toEqual(
+      Array.from({ length: archivedEnd - first }, (_, n) => first + n),
+    )
     expect(objects.has(frozen)).toBe(true)
   })
 }, 60_000)
@@ -65,8 +67,8 @@ test('topics and groups are archived before any segment closes, and status count
     await broker.call('POST', '/v1/topics/t/records', { records: [{ value: 1 }, { value: 2 }, { value: 3 }] })
     await broker.call('PUT', '/v1/groups/g/offsets', { offsets: [{ topic: 't', partition: 0, nextOffset: 2 }] })
     const hasGroup = (): boolean => [...objects.values()].some((bytes) => Buffer.from(bytes).includes('"group":"g"'))
-    await until(Date.now() + 60_000, async () => objects.has('seen') && hasGroup())
-    const [{ unarchived }] = (await broker.call<ArchiveView>('GET', '/v1/archive')).brokers
+    await pollUntilTrue(Date.now() + 60_000, async () => objects.has('seen') && hasGroup())
+    const [{ unarchived }] = (await broker.call<ArchiveStatusView>('GET', '/v1/archive')).brokers
     expect(unarchived!.records).toBe(3)
     expect(unarchived!.oldestSeconds).toBeGreaterThanOrEqual(1)
     expect((await naru(broker, 'archive', 'status')).output).toMatch(/UNARCHIVED +OLDEST\n.* 3 +\d+ ?s\n/)

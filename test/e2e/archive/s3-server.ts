@@ -7,96 +7,104 @@
 import { existsSync, mkdirSync } from 'node:fs'
 import { createServer, request, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import { join } from 'node:path'
-import { scratchFolder, until } from '../../support/broker-process.ts'
-import { freePort } from '../../support/free-port.ts'
+import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { findFreePort } from '../../support/free-port.ts'
 
-const TOOLS = join(import.meta.dir, '../../../.tools')
-const WITHIN_MS = 60_000
-export const BUCKET = 'records'
-export const KEYS = { accessKeyId: 'AKIDEXAMPLE', secretAccessKey: 'not-to-be-seen-in-any-log' }
+const TOOLS_DIR = join(import.meta.dir, '../../../.tools')
+const STARTUP_TIMEOUT_MS = 60_000
+export const S3_TEST_BUCKET = 'records'
+export const S3_TEST_CREDENTIALS = { accessKeyId: 'AKIDEXAMPLE', secretAccessKey: 'not-to-be-seen-in-any-log' }
 
-interface Program {
+interface S3ServerProgram {
   readonly path: string
   readonly installs: readonly (readonly string[])[]
   arguments(port: number, folder: string): readonly string[]
 }
 
-const MOTO = join(TOOLS, 'moto-5.2.7')
-const VERSITY = join(TOOLS, 'versitygw-1.8.0')
-const PROGRAMS: Readonly<Record<string, Program>> = {
+const MOTO_DIR = join(TOOLS_DIR, 'moto-5.2.7')
+const VERSITYGW_DIR = join(TOOLS_DIR, 'versitygw-1.8.0')
+const PROGRAMS: Readonly<Record<string, S3ServerProgram>> = {
   moto: {
-    path: join(MOTO, 'bin/moto_server'),
+    path: join(MOTO_DIR, 'bin/moto_server'),
     installs: [
-      ['python3', '-m', 'venv', MOTO],
+      ['python3', '-m', 'venv', MOTO_DIR],
       // Install only the packages needed to serve S3. The full dependency list of moto has about a hundred more, for
       // other services.
-      [join(MOTO, 'bin/pip'), 'install', '-q', '--no-compile', 'moto[s3]==5.2.7', 'flask==3.1.3', 'flask-cors==6.0.5'],
+      [
+        join(MOTO_DIR, 'bin/pip'),
+        'install',
+        '-q',
+        '--no-compile',
+        'moto[s3]==5.2.7',
+        'flask==3.1.3',
+        'flask-cors==6.0.5',
+      ],
     ],
     arguments: (port) => ['-p', String(port)],
   },
   versitygw: {
-    path: join(VERSITY, 'versitygw'),
-    installs: [['env', `GOBIN=${VERSITY}`, 'go', 'install', 'github.com/versity/versitygw/cmd/versitygw@v1.8.0']],
+    path: join(VERSITYGW_DIR, 'versitygw'),
+    installs: [['env', `GOBIN=${VERSITYGW_DIR}`, 'go', 'install', 'github.com/versity/versitygw/cmd/versitygw@v1.8.0']],
     arguments: (port, folder) => [
       '--quiet',
       '--port',
       `127.0.0.1:${port}`,
       '--access',
-      KEYS.accessKeyId,
+      S3_TEST_CREDENTIALS.accessKeyId,
       '--secret',
-      KEYS.secretAccessKey,
+      S3_TEST_CREDENTIALS.secretAccessKey,
       'posix',
       folder,
     ],
   },
 }
-const NAME = process.env['NARU_S3_SERVER'] ?? 'moto'
+const S3_SERVER_NAME = process.env['NARU_S3_SERVER'] ?? 'moto'
 /** True if the S3 server itself rejects invalid credentials and skewed request times. */
-export const IS_STRICT = NAME === 'versitygw'
+export const S3_VALIDATES_CREDENTIALS = S3_SERVER_NAME === 'versitygw'
 
-export type Fault = 'none' | 'slow-down' | 'cut' | 'forbidden' | 'skewed' | 'no-ranges'
+export type S3ProxyFault = 'none' | 'slow-down' | 'cut' | 'forbidden' | 'skewed' | 'no-ranges'
 
 /** A request that the S3 server has executed and whose response the proxy has not yet forwarded. */
-export interface Done {
+export interface CompletedS3Request {
   readonly method: string
   readonly url: string
   readonly accessKeyId: string
 }
 
 /** The status and S3 error code returned for every request while a rejecting fault is active. */
-const REFUSALS: Partial<Record<Fault, readonly [status: number, code: string]>> = {
+const ERROR_RESPONSES: Partial<Record<S3ProxyFault, readonly [status: number, code: string]>> = {
   'slow-down': [503, 'SlowDown'],
   forbidden: [403, 'InvalidAccessKeyId'],
   skewed: [403, 'RequestTimeTooSkewed'],
 }
 
 export class S3Server {
-  fault: Fault = 'none'
+  fault: S3ProxyFault = 'none'
   /** The proxy awaits this hook before it forwards each response. */
-  beforeAnswer: ((done: Done) => Promise<void>) | null = null
+  beforeAnswer: ((done: CompletedS3Request) => Promise<void>) | null = null
   /** Number of requests that the proxy has received, regardless of their outcome. */
   requests = 0
   /** An S3 client that connects directly to the server, bypassing the proxy. */
   readonly client: Bun.S3Client
-  readonly #port = freePort()
-  readonly #scratch = scratchFolder('s3')
+  readonly #port = findFreePort()
+  readonly #scratch = createScratchFolder('s3')
   readonly #process: Bun.Subprocess
   readonly #proxy: Server
 
-  private constructor(program: Program) {
+  private constructor(program: S3ServerProgram) {
     // versitygw treats each directory as a bucket.
-    mkdirSync(join(this.#scratch.folder, BUCKET))
+    mkdirSync(join(this.#scratch.folder, S3_TEST_BUCKET))
     this.#process = Bun.spawn([program.path, ...program.arguments(this.#port, this.#scratch.folder)], {
       stdout: 'ignore',
       stderr: 'ignore',
     })
     this.#proxy = createServer((asked, answer) => this.#pass(asked, answer))
     const endpoint = `http://127.0.0.1:${this.#port}`
-    this.client = new Bun.S3Client({ ...KEYS, bucket: BUCKET, region: 'us-east-1', endpoint })
+    this.client = new Bun.S3Client({ ...S3_TEST_CREDENTIALS, bucket: S3_TEST_BUCKET, region: 'us-east-1', endpoint })
   }
 
   static async start(): Promise<S3Server> {
-    const program = PROGRAMS[NAME]!
+    const program = PROGRAMS[S3_SERVER_NAME]!
     for (const command of existsSync(program.path) ? [] : program.installs) {
       if ((await Bun.spawn([...command], { stdout: 'ignore', stderr: 'inherit' }).exited) !== 0) {
         throw new Error(`${command.join(' ')} failed`)
@@ -104,8 +112,9 @@ export class S3Server {
     }
     const server = new S3Server(program)
     await new Promise<void>((resolve) => server.#proxy.listen(0, '127.0.0.1', resolve))
-    await until(Date.now() + WITHIN_MS, async () => {
-      if (!IS_STRICT) await fetch(`http://127.0.0.1:${server.#port}/${BUCKET}`, { method: 'PUT' })
+    await pollUntilTrue(Date.now() + STARTUP_TIMEOUT_MS, async () => {
+      if (!S3_VALIDATES_CREDENTIALS)
+        await fetch(`http://127.0.0.1:${server.#port}/${S3_TEST_BUCKET}`, { method: 'PUT' })
       return (await server.objects()).length === 0
     })
     return server
@@ -132,7 +141,7 @@ export class S3Server {
   #pass(asked: IncomingMessage, answer: ServerResponse): void {
     this.requests++
     const { fault } = this
-    const refusal = REFUSALS[fault]
+    const refusal = ERROR_RESPONSES[fault]
     if (refusal !== undefined) {
       const [status, code] = refusal
       asked.resume()

@@ -3,20 +3,27 @@
 import { afterAll, afterEach, beforeAll, expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { ArchiveView } from '../../../src/edge/api/archive/index.ts'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
-import { CAN_SET_CLOCK, clockAt } from '../../support/set-clock.ts'
-import { archivedUpTo, fillTopic, valuesOf } from './archived-topic.ts'
-import { BUCKET, type Fault, IS_STRICT, KEYS, S3Server } from './s3-server.ts'
+import type { ArchiveStatusView } from '../../../src/edge/api/archive/index.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { CAN_SET_CLOCK, fakeClockEnvironment } from '../../support/set-clock.ts'
+import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from './archived-topic.ts'
+import {
+  S3_TEST_BUCKET,
+  type S3ProxyFault,
+  S3_VALIDATES_CREDENTIALS,
+  S3_TEST_CREDENTIALS,
+  S3Server,
+} from './s3-server.ts'
 
-const WITHIN_MS = 40_000
+const WAIT_TIMEOUT_MS = 40_000
 const DAY_MS = 24 * 60 * 60_000
-const scratch = scratchFolder('archive')
+const scratch = createScratchFolder('archive')
 let storage: S3Server
 let broker: BrokerProcess
 const keyFile = join(scratch.folder, 'keys')
 
-const keysOf = (secret: string): string => `AWS_ACCESS_KEY_ID=${KEYS.accessKeyId}\nAWS_SECRET_ACCESS_KEY=${secret}\n`
+const formatKeyFile = (secret: string): string =>
+  `AWS_ACCESS_KEY_ID=${S3_TEST_CREDENTIALS.accessKeyId}\nAWS_SECRET_ACCESS_KEY=${secret}\n`
 
 const startOn = (data: string, archive: string, environment: Record<string, string> = {}): Promise<BrokerProcess> =>
   BrokerProcess.start({
@@ -33,10 +40,10 @@ const startOn = (data: string, archive: string, environment: Record<string, stri
       String(16 << 20),
     ],
   })
-const start = (): Promise<BrokerProcess> => startOn('data', `s3://${BUCKET}/naru`)
+const start = (): Promise<BrokerProcess> => startOn('data', `s3://${S3_TEST_BUCKET}/naru`)
 
 beforeAll(async () => {
-  writeFileSync(keyFile, keysOf(KEYS.secretAccessKey), { mode: 0o600 })
+  writeFileSync(keyFile, formatKeyFile(S3_TEST_CREDENTIALS.secretAccessKey), { mode: 0o600 })
   storage = await S3Server.start()
   broker = await start()
 }, 240_000)
@@ -52,13 +59,17 @@ afterEach(() => {
 })
 
 /** Number of records in the `history` topic. */
-let count = 0
+let recordCount = 0
 
-const upTo = (end: number): number[] => Array.from({ length: end }, (_, n) => n)
+const range = (end: number): number[] => Array.from({ length: end }, (_, n) => n)
 
 /** Waits until `naru archive status` and the metrics report `state`, and the status line contains `why`. */
-async function told(of: BrokerProcess, state: ArchiveView['brokers'][number]['state'], why: string): Promise<void> {
-  await until(Date.now() + WITHIN_MS, async () => {
+async function waitForArchiveState(
+  of: BrokerProcess,
+  state: ArchiveStatusView['brokers'][number]['state'],
+  why: string,
+): Promise<void> {
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     const command = Bun.spawn([binaryPath(), 'archive', 'status', '--server', of.url], { stdout: 'pipe' })
     const line = (await new Response(command.stdout).text()).split('\n')[1] ?? ''
     const metrics = await (await fetch(`${of.url}/metrics`)).text()
@@ -71,25 +82,25 @@ async function told(of: BrokerProcess, state: ArchiveView['brokers'][number]['st
 /**
  * Asserts that reads of archived records fail with a retryable error while new records can still be produced and read.
  */
-async function localWorkGoesOn(): Promise<void> {
-  count = await fillTopic(broker, 'history', count, 500)
+async function expectOnlyLocalRecordsAvailable(): Promise<void> {
+  recordCount = await fillArchivedTopic(broker, 'history', recordCount, 500)
   const old = await fetch(`${broker.url}/v1/topics/history/records?from=earliest`)
   expect(old.status).toBe(503)
   expect(await old.json()).toMatchObject({ code: 'archive-unavailable', retryable: true, outcome: 'none' })
-  const path = `/v1/topics/history/partitions/0/records?from=${count - 1}`
+  const path = `/v1/topics/history/partitions/0/records?from=${recordCount - 1}`
   const latest = await broker.call<{ records: { value: { n: number } }[] }>('GET', path)
-  expect(latest.records.map(({ value }) => value.n)).toEqual([count - 1])
+  expect(latest.records.map(({ value }) => value.n)).toEqual([recordCount - 1])
 }
 
 test('records are uploaded to the bucket, deleted from disk and then served from the bucket', async () => {
-  count = await fillTopic(broker, 'history', 0, 2_000)
-  await archivedUpTo(broker, 'history', 1_000)
+  recordCount = await fillArchivedTopic(broker, 'history', 0, 2_000)
+  await waitUntilArchived(broker, 'history', 1_000)
   expect((await storage.objects()).some((name) => name.startsWith('naru/topics/'))).toBe(true)
-  expect(await valuesOf(broker, 'history')).toEqual(upTo(count))
-  await told(broker, 'ok', '')
+  expect(await readRecordNumbers(broker, 'history')).toEqual(range(recordCount))
+  await waitForArchiveState(broker, 'ok', '')
 }, 60_000)
 
-test.each<[Fault, 'refused' | 'unavailable', string]>([
+test.each<[S3ProxyFault, 'refused' | 'unavailable', string]>([
   ['slow-down', 'unavailable', 'SlowDown'],
   ['cut', 'unavailable', ''],
   ['forbidden', 'refused', 'InvalidAccessKeyId'],
@@ -101,12 +112,12 @@ test.each<[Fault, 'refused' | 'unavailable', string]>([
     await broker.kill()
     storage.fault = fault
     broker = await start()
-    await localWorkGoesOn()
-    await told(broker, state, why)
+    await expectOnlyLocalRecordsAvailable()
+    await waitForArchiveState(broker, state, why)
     storage.fault = 'none'
-    expect(await valuesOf(broker, 'history')).toEqual(upTo(count))
-    await told(broker, 'ok', '')
-    expect(broker.output).not.toContain(KEYS.secretAccessKey)
+    expect(await readRecordNumbers(broker, 'history')).toEqual(range(recordCount))
+    await waitForArchiveState(broker, 'ok', '')
+    expect(broker.output).not.toContain(S3_TEST_CREDENTIALS.secretAccessKey)
   },
   90_000,
 )
@@ -115,11 +126,11 @@ test('reports the archive as unavailable rather than corrupt if the storage igno
   await broker.kill()
   storage.fault = 'no-ranges'
   broker = await start()
-  await localWorkGoesOn()
+  await expectOnlyLocalRecordsAvailable()
 }, 60_000)
 
 test('reports an emptied bucket and rejects archive reads without skipping records until the objects are restored', async () => {
-  await archivedUpTo(broker, 'history', count - 400)
+  await waitUntilArchived(broker, 'history', recordCount - 400)
   await broker.kill()
   const objects = new Map<string, Uint8Array>()
   for (const name of await storage.objects()) {
@@ -127,11 +138,11 @@ test('reports an emptied bucket and rejects archive reads without skipping recor
     await storage.client.delete(name)
   }
   broker = await start()
-  await localWorkGoesOn()
-  await told(broker, 'emptied', '')
+  await expectOnlyLocalRecordsAvailable()
+  await waitForArchiveState(broker, 'emptied', '')
   for (const [name, bytes] of objects) await storage.client.write(name, bytes)
-  expect(await valuesOf(broker, 'history')).toEqual(upTo(count))
-  await told(broker, 'ok', '')
+  expect(await readRecordNumbers(broker, 'history')).toEqual(range(recordCount))
+  await waitForArchiveState(broker, 'ok', '')
 }, 120_000)
 
 test('reports a truncated archive object as corrupt and does not serve it', async () => {
@@ -147,14 +158,14 @@ test('reports a truncated archive object as corrupt and does not serve it', asyn
   expect(verified).toMatchObject({ damaged: [object.replace('naru/', '')] })
   expect(object).toContain(topicId)
   await storage.client.write(object, bytes)
-  expect(await valuesOf(broker, 'history')).toEqual(upTo(count))
+  expect(await readRecordNumbers(broker, 'history')).toEqual(range(recordCount))
 }, 90_000)
 
 /**
  * Starts a new broker with a faulty archive setup. Asserts that it serves produce and fetch requests and reports why it
  * cannot archive.
  */
-async function toldAnew(
+async function expectArchiveRejectedAtStartup(
   data: string,
   archive: string,
   why: string,
@@ -162,9 +173,9 @@ async function toldAnew(
 ): Promise<void> {
   const other = await startOn(data, archive, environment)
   try {
-    await fillTopic(other, 'here', 0, 1_000)
-    await told(other, 'refused', why)
-    expect((await valuesOf(other, 'here')).length).toBe(1_000)
+    await fillArchivedTopic(other, 'here', 0, 1_000)
+    await waitForArchiveState(other, 'refused', why)
+    expect((await readRecordNumbers(other, 'here')).length).toBe(1_000)
   } finally {
     await other.kill()
   }
@@ -172,22 +183,28 @@ async function toldAnew(
 
 test(
   'keeps serving records and reports NoSuchBucket if the bucket does not exist',
-  () => toldAnew('no-bucket', 's3://no-such-bucket', 'NoSuchBucket'),
+  () => expectArchiveRejectedAtStartup('no-bucket', 's3://no-such-bucket', 'NoSuchBucket'),
   90_000,
 )
 
-test.if(IS_STRICT)(
+test.if(S3_VALIDATES_CREDENTIALS)(
   'keeps serving records and reports SignatureDoesNotMatch if the S3 secret is wrong',
   async () => {
-    writeFileSync(keyFile, keysOf('wrong'))
-    await toldAnew('wrong-key', `s3://${BUCKET}/other`, 'SignatureDoesNotMatch')
-    writeFileSync(keyFile, keysOf(KEYS.secretAccessKey))
+    writeFileSync(keyFile, formatKeyFile('wrong'))
+    await expectArchiveRejectedAtStartup('wrong-key', `s3://${S3_TEST_BUCKET}/other`, 'SignatureDoesNotMatch')
+    writeFileSync(keyFile, formatKeyFile(S3_TEST_CREDENTIALS.secretAccessKey))
   },
   90_000,
 )
 
-test.if(IS_STRICT && CAN_SET_CLOCK)(
+test.if(S3_VALIDATES_CREDENTIALS && CAN_SET_CLOCK)(
   'keeps serving records and reports RequestTimeTooSkewed if the broker clock is a day ahead',
-  () => toldAnew('skewed', `s3://${BUCKET}/ahead`, 'RequestTimeTooSkewed', clockAt(Date.now() + DAY_MS)),
+  () =>
+    expectArchiveRejectedAtStartup(
+      'skewed',
+      `s3://${S3_TEST_BUCKET}/ahead`,
+      'RequestTimeTooSkewed',
+      fakeClockEnvironment(Date.now() + DAY_MS),
+    ),
   90_000,
 )

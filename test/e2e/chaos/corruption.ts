@@ -4,15 +4,15 @@ import { closeSync, openSync, readdirSync, readFileSync, writeSync } from 'node:
 import { basename, join } from 'node:path'
 import { baseOffsetOf, batchBytesOf } from '../../../src/core/record/index.ts'
 import type { TopicVerificationView } from '../../../src/edge/api/replication/index.ts'
-import { until } from '../../support/broker-process.ts'
-import type { Fault } from './faults.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
+import type { ChaosFault } from './faults.ts'
 import { replicaFolder } from './replica-bytes.ts'
-import { TOPIC } from './stage.ts'
+import { CHAOS_TOPIC } from './stage.ts'
 
-const REPAIRED_WITHIN_MS = 40_000
-const RESTART_SHARE = 0.5
+const REPAIR_TIMEOUT_MS = 40_000
+const RESTART_PROBABILITY = 0.5
 
-export const corruptEveryReplica: Fault = {
+export const corruptEveryReplica: ChaosFault = {
   kind: 'corrupt-every-replica',
   weight: 5,
   isGeneral: true,
@@ -33,13 +33,16 @@ export const corruptEveryReplica: Fault = {
       return offset
     })
     // A restart empties the broker's cache of recent writes, so that readers and recovery meet the corruption too.
-    if (random.chance(RESTART_SHARE)) {
+    if (random.chance(RESTART_PROBABILITY)) {
       await stage.kill(id)
       await stage.start(id)
     }
-    await until(Date.now() + REPAIRED_WITHIN_MS, async () => {
+    await pollUntilTrue(Date.now() + REPAIR_TIMEOUT_MS, async () => {
       for (let from: number | null = 0; from !== null;) {
-        const page: TopicVerificationView = await stage.call('POST', `/v1/topics/${TOPIC}/verify`, { partition, from })
+        const page: TopicVerificationView = await stage.call('POST', `/v1/topics/${CHAOS_TOPIC}/verify`, {
+          partition,
+          from,
+        })
         if (page.replicas.some(({ state }) => state !== 'ok')) return false
         from = page.nextOffset
       }

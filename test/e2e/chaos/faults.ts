@@ -6,10 +6,10 @@ import { cpSync, renameSync, rmSync } from 'node:fs'
 import type { SeededRandom } from '../soak/seeded-random.ts'
 import { corruptEveryReplica } from './corruption.ts'
 import { networkFaults } from './network-faults.ts'
-import { operations } from './operations.ts'
-import type { Stage } from './stage.ts'
+import { operatorFaults } from './operations.ts'
+import type { ChaosCluster } from './stage.ts'
 
-export interface Fault {
+export interface ChaosFault {
   readonly kind: string
   /** Relative probability that this fault is chosen. */
   readonly weight: number
@@ -27,23 +27,23 @@ export interface Fault {
   /**
    * Injects the fault and resolves to a description for the report. `beside` lists the other faults in the same round.
    */
-  strike(stage: Stage, id: number, random: SeededRandom, beside: readonly Fault[]): Promise<string>
+  strike(stage: ChaosCluster, id: number, random: SeededRandom, beside: readonly ChaosFault[]): Promise<string>
 }
 
-const AWAY_MS_MAX = 2_500
+const DOWNTIME_MS_MAX = 2_500
 /** Longest pause of a broker. It exceeds the broker session timeout (3 s) and every election timeout. */
 const PAUSE_MS_MAX = 9_000
-const SILENT_SHARE = 0.3
-const FULL_MS_MAX = 5_000
+const SILENT_KILL_PROBABILITY = 0.3
+const DISK_FULL_MS_MAX = 5_000
 /** Free space that a full-disk fault leaves. All values are below the broker's free-space reserve. */
-const LEFT_BYTES = [0, 1 << 20, 64 << 20]
+const FREE_BYTES_CHOICES = [0, 1 << 20, 64 << 20]
 
-const kill: Fault = {
+const kill: ChaosFault = {
   kind: 'kill',
   weight: 20,
   async strike(stage, id, random) {
-    const awayMs = random.between(0, AWAY_MS_MAX)
-    const isSilent = random.chance(SILENT_SHARE)
+    const awayMs = random.between(0, DOWNTIME_MS_MAX)
+    const isSilent = random.chance(SILENT_KILL_PROBABILITY)
     await stage.kill(id, isSilent)
     await Bun.sleep(awayMs)
     await stage.start(id)
@@ -51,11 +51,11 @@ const kill: Fault = {
   },
 }
 
-const stop: Fault = {
+const stop: ChaosFault = {
   kind: 'stop',
   weight: 20,
   async strike(stage, id, random) {
-    const awayMs = random.between(0, AWAY_MS_MAX)
+    const awayMs = random.between(0, DOWNTIME_MS_MAX)
     await stage.stop(id)
     await Bun.sleep(awayMs)
     await stage.start(id)
@@ -63,7 +63,7 @@ const stop: Fault = {
   },
 }
 
-const pause: Fault = {
+const pause: ChaosFault = {
   kind: 'pause',
   weight: 8,
   async strike(stage, id, random) {
@@ -79,7 +79,7 @@ const pause: Fault = {
  * Simulates a power loss: pauses the brokers, snapshots their block devices, and restarts the brokers from the
  * snapshots.
  */
-async function losePower(stage: Stage, ids: readonly number[], awayMs: number): Promise<void> {
+async function losePower(stage: ChaosCluster, ids: readonly number[], awayMs: number): Promise<void> {
   for (const id of ids) stage.pause(id)
   const pictures = await Promise.all(ids.map((id) => stage.stand(id).volume!.picture()))
   await Promise.all(ids.map((id) => stage.kill(id, true)))
@@ -88,18 +88,18 @@ async function losePower(stage: Stage, ids: readonly number[], awayMs: number): 
   await Promise.all(ids.map((id) => stage.start(id)))
 }
 
-const powerLoss: Fault = {
+const powerLoss: ChaosFault = {
   kind: 'power-loss',
   weight: 3,
   needsVolumes: true,
   async strike(stage, id, random) {
-    const awayMs = random.between(0, AWAY_MS_MAX)
+    const awayMs = random.between(0, DOWNTIME_MS_MAX)
     await losePower(stage, [id], awayMs)
     return `${awayMs} ms`
   },
 }
 
-const blackout: Fault = {
+const blackout: ChaosFault = {
   kind: 'power-loss-everywhere',
   weight: 2,
   needsVolumes: true,
@@ -114,7 +114,7 @@ const blackout: Fault = {
  * Copies the data folder of a stopped or paused broker and restores the copy later. In half of the runs, all brokers
  * are down during the restore.
  */
-const rollback: Fault = {
+const rollback: ChaosFault = {
   kind: 'rollback',
   weight: 5,
   isGeneral: true,
@@ -128,7 +128,7 @@ const rollback: Fault = {
     if (isLive) stage.resume(id)
     else await stage.start(id)
     await stage.whole()
-    await Bun.sleep(random.between(0, AWAY_MS_MAX))
+    await Bun.sleep(random.between(0, DOWNTIME_MS_MAX))
     const first = random.between(0, stage.ids.length - 1)
     const down = random.chance(0.5) ? [...stage.ids.slice(first), ...stage.ids.slice(0, first)] : [id]
     const isKilled = random.chance(0.5)
@@ -136,7 +136,7 @@ const rollback: Fault = {
     rmSync(folder, { recursive: true })
     renameSync(copy, folder)
     const starts = down.map(async (one) => {
-      await Bun.sleep(random.between(0, AWAY_MS_MAX))
+      await Bun.sleep(random.between(0, DOWNTIME_MS_MAX))
       await stage.start(one)
     })
     await Promise.all(starts)
@@ -144,7 +144,7 @@ const rollback: Fault = {
   },
 }
 
-const rackLost: Fault = {
+const rackLost: ChaosFault = {
   kind: 'rack-lost',
   weight: 3,
   isGeneral: true,
@@ -163,14 +163,14 @@ const rackLost: Fault = {
   },
 }
 
-const fullDisk: Fault = {
+const fullDisk: ChaosFault = {
   kind: 'full-disk',
   weight: 4,
   needsVolumes: true,
   async strike(stage, id, random) {
     const { volume } = stage.stand(id)
-    const leftBytes = random.pick(LEFT_BYTES)
-    const forMs = random.between(500, FULL_MS_MAX)
+    const leftBytes = random.pick(FREE_BYTES_CHOICES)
+    const forMs = random.between(500, DISK_FULL_MS_MAX)
     await volume!.fill(leftBytes)
     await Bun.sleep(forMs)
     volume!.free()
@@ -178,7 +178,7 @@ const fullDisk: Fault = {
   },
 }
 
-const FAULTS: readonly Fault[] = [
+const FAULTS: readonly ChaosFault[] = [
   kill,
   stop,
   pause,
@@ -189,12 +189,12 @@ const FAULTS: readonly Fault[] = [
   fullDisk,
   corruptEveryReplica,
   ...networkFaults,
-  ...operations,
+  ...operatorFaults,
 ]
 
 export const FAULT_KINDS: readonly string[] = FAULTS.map(({ kind }) => kind)
 
-export function chooseFault(stage: Stage, random: SeededRandom, kinds: readonly string[]): Fault {
+export function chooseFault(stage: ChaosCluster, random: SeededRandom, kinds: readonly string[]): ChaosFault {
   const possible = FAULTS.filter(
     ({ kind, needsVolumes }) =>
       (kinds.length === 0 || kinds.includes(kind)) && (needsVolumes !== true || stage.hasVolumes),

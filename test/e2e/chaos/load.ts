@@ -2,46 +2,46 @@
 // consumer group members, and a client that creates and deletes topics. Each client records the responses that it
 // receives.
 
-import { GroupMember, HandledLedger } from '../soak/group-member.ts'
+import { GroupMember, ProcessedRecordLedger } from '../soak/group-member.ts'
 import { LiveConsumer } from '../soak/consumer.ts'
 import { LogView, ProducerLedger } from '../soak/ledger.ts'
 import {
   JsonProducer,
-  LinesKeyedProducer,
-  LineStreamProducer,
-  type Producer,
-  type ProducerWorld,
-  RawKeyedProducer,
+  IdempotentNdjsonProducer,
+  StreamingNdjsonProducer,
+  type SoakProducer,
+  type SoakProducerDeps,
+  IdempotentRawProducer,
   RawProducer,
-  SequenceProducer,
-  WeakProducer,
+  SequenceNumberProducer,
+  WeakAcksProducer,
 } from '../soak/producers.ts'
 import type { SeededRandom } from '../soak/seeded-random.ts'
-import type { Brokers } from '../soak/site.ts'
-import { EventReader, SocketReader } from './push-readers.ts'
-import { type Stage, TOPIC } from './stage.ts'
+import type { BrokerUrlProvider } from '../soak/site.ts'
+import { SsePushReader, WebSocketPushReader } from './push-readers.ts'
+import { type ChaosCluster, CHAOS_TOPIC } from './stage.ts'
 import { TopicChurn } from './topic-churn.ts'
 
-export const GROUP = 'g'
-const MEMBERS = 3
+export const CHAOS_GROUP = 'g'
+const MEMBER_COUNT = 3
 const REQUEST_RECORDS_MAX = 30
 /**
  * Timeout that producers send with each request. A response that takes longer than `RESPONSE_MS_MAX` fails the test.
  */
-const TIMEOUT_MS = 3_000
-const ANSWER_MS_MAX = 12_000
+const PRODUCE_TIMEOUT_MS = 3_000
+const RESPONSE_MS_MAX = 12_000
 const SESSION_MS = 6_000
 
-const KINDS: readonly { name: string; mayLose?: true; make: (world: ProducerWorld) => Producer }[] = [
+const PRODUCER_KINDS: readonly { name: string; mayLose?: true; make: (world: SoakProducerDeps) => SoakProducer }[] = [
   { name: 'plain', make: (world) => new RawProducer(world) },
-  { name: 'with key', make: (world) => new RawKeyedProducer(world) },
+  { name: 'with key', make: (world) => new IdempotentRawProducer(world) },
   { name: 'JSON, half with key', make: (world) => new JsonProducer(world) },
-  { name: 'NDJSON with key', make: (world) => new LinesKeyedProducer(world) },
-  { name: 'NDJSON stream', make: (world) => new LineStreamProducer(world) },
-  { name: 'sequences', make: (world) => new SequenceProducer(world) },
-  { name: 'sequences', make: (world) => new SequenceProducer(world) },
-  { name: 'acks=1', mayLose: true, make: (world) => new WeakProducer(world, 1) },
-  { name: 'acks=0', mayLose: true, make: (world) => new WeakProducer(world, 0) },
+  { name: 'NDJSON with key', make: (world) => new IdempotentNdjsonProducer(world) },
+  { name: 'NDJSON stream', make: (world) => new StreamingNdjsonProducer(world) },
+  { name: 'sequences', make: (world) => new SequenceNumberProducer(world) },
+  { name: 'sequences', make: (world) => new SequenceNumberProducer(world) },
+  { name: 'acks=1', mayLose: true, make: (world) => new WeakAcksProducer(world, 1) },
+  { name: 'acks=0', mayLose: true, make: (world) => new WeakAcksProducer(world, 0) },
 ]
 
 interface Reader {
@@ -51,11 +51,11 @@ interface Reader {
 }
 
 /** Picks a random running broker. Paused brokers are included, because clients cannot detect a pause. */
-class AnyBroker implements Brokers {
-  readonly #stage: Stage
+class RandomBrokerPicker implements BrokerUrlProvider {
+  readonly #stage: ChaosCluster
   readonly #random: SeededRandom
 
-  constructor(stage: Stage, random: SeededRandom) {
+  constructor(stage: ChaosCluster, random: SeededRandom) {
     this.#stage = stage
     this.#random = random
   }
@@ -73,49 +73,51 @@ class AnyBroker implements Brokers {
   }
 }
 
-export class Load {
-  readonly ledgers = KINDS.map(({ name, mayLose }, id) => new ProducerLedger(id, name, mayLose ?? false))
+export class ChaosWorkload {
+  readonly ledgers = PRODUCER_KINDS.map(({ name, mayLose }, id) => new ProducerLedger(id, name, mayLose ?? false))
   readonly views: ReadonlyMap<string, LogView>
-  readonly handled: HandledLedger
+  readonly handled: ProcessedRecordLedger
   readonly topics: TopicChurn
   #failure: Error | null = null
-  readonly #producers: Producer[]
+  readonly #producers: SoakProducer[]
   readonly #readers: Reader[]
   readonly #members: GroupMember[] = []
   readonly #makeMember: (name: string) => GroupMember
 
-  constructor(stage: Stage, random: SeededRandom, partitionCount: number, runName: string, pauseMsMax: number) {
-    const site = new AnyBroker(stage, random.fork())
+  constructor(stage: ChaosCluster, random: SeededRandom, partitionCount: number, runName: string, pauseMsMax: number) {
+    const site = new RandomBrokerPicker(stage, random.fork())
     const view = (): LogView => new LogView(partitionCount)
     this.views = new Map([
       ['long polls', view()],
       ['a WebSocket', view()],
       ['events', view()],
     ])
-    this.#producers = KINDS.map(({ make }, id) =>
+    this.#producers = PRODUCER_KINDS.map(({ make }, id) =>
       make({
         site,
-        topic: TOPIC,
+        topic: CHAOS_TOPIC,
         partitionCount,
         random: random.fork(),
         ledger: this.ledgers[id],
         runName,
         pauseMsMax,
         requestRecordsMax: REQUEST_RECORDS_MAX,
-        timeoutMs: TIMEOUT_MS,
-        answerMsMax: ANSWER_MS_MAX,
+        timeoutMs: PRODUCE_TIMEOUT_MS,
+        answerMsMax: RESPONSE_MS_MAX,
         onUnanswered: (url, sinceMs) => {
           if (!stage.hasRunSince(url, sinceMs)) return
-          this.#failure ??= new Error(`${KINDS[id].name}: ${url} has not answered within ${ANSWER_MS_MAX} ms`)
+          this.#failure ??= new Error(
+            `${PRODUCER_KINDS[id].name}: ${url} has not answered within ${RESPONSE_MS_MAX} ms`,
+          )
         },
       }),
     )
     this.#readers = [
-      new LiveConsumer(site, TOPIC, this.views.get('long polls')!),
-      new SocketReader(site, TOPIC, this.views.get('a WebSocket')!),
-      new EventReader(site, TOPIC, this.views.get('events')!),
+      new LiveConsumer(site, CHAOS_TOPIC, this.views.get('long polls')!),
+      new WebSocketPushReader(site, CHAOS_TOPIC, this.views.get('a WebSocket')!),
+      new SsePushReader(site, CHAOS_TOPIC, this.views.get('events')!),
     ]
-    this.handled = new HandledLedger(partitionCount)
+    this.handled = new ProcessedRecordLedger(partitionCount)
     stage.readUpTo = (partition) => {
       const read = Array.from(this.views.values(), ({ partitions }) => partitions[partition].length)
       return Math.min(this.handled.acknowledged[partition], ...read)
@@ -123,8 +125,8 @@ export class Load {
     this.topics = new TopicChurn(stage, random.fork())
     this.#makeMember = (name) =>
       new GroupMember(name, {
-        group: GROUP,
-        topic: TOPIC,
+        group: CHAOS_GROUP,
+        topic: CHAOS_TOPIC,
         ledger: this.handled,
         join: { sessionMs: SESSION_MS },
         random: random.fork(),
@@ -138,7 +140,7 @@ export class Load {
   start(): void {
     for (const producer of this.#producers) producer.start((error) => (this.#failure ??= error))
     for (const reader of this.#readers) reader.start()
-    for (let i = 0; i < MEMBERS; i++) this.#members.push(this.#makeMember(`m${i}`))
+    for (let i = 0; i < MEMBER_COUNT; i++) this.#members.push(this.#makeMember(`m${i}`))
     this.topics.start()
   }
 

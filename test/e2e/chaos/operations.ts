@@ -1,15 +1,15 @@
 // Operator actions that the chaos test performs on a cluster under load.
 
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import type { SeededRandom } from '../soak/seeded-random.ts'
-import type { Fault } from './faults.ts'
-import { type Stage, TOPIC } from './stage.ts'
+import type { ChaosFault } from './faults.ts'
+import { type ChaosCluster, CHAOS_TOPIC } from './stage.ts'
 
-const DONE_MS = 90_000
-const REPLICAS = 3
+const OPERATION_TIMEOUT_MS = 90_000
+const REPLICATION_FACTOR = 3
 
 /** Permanently removes a broker and its disk, and replaces it with a broker that has a new id. */
-const wipe: Fault = {
+const wipe: ChaosFault = {
   kind: 'wipe',
   weight: 4,
   isMoving: true,
@@ -29,7 +29,7 @@ const wipe: Fault = {
  * Wipes the disk of the oldest broker and restarts it with the same command line. The broker must wait until an
  * operator replaces it.
  */
-const founderWiped: Fault = {
+const founderWiped: ChaosFault = {
   kind: 'founder-wiped',
   weight: 3,
   isGeneral: true,
@@ -40,8 +40,8 @@ const founderWiped: Fault = {
     stage.wipe(id)
     const replace = async (): Promise<void> => {
       const isWaiting = async (): Promise<boolean> => stage.stand(id).process!.output.includes('replacement-required')
-      await until(Date.now() + DONE_MS, isWaiting)
-      const { status } = await stage.ask(id, 'POST', `/v1/topics/${TOPIC}/records`, { value: 0 })
+      await pollUntilTrue(Date.now() + OPERATION_TIMEOUT_MS, isWaiting)
+      const { status } = await stage.ask(id, 'POST', `/v1/topics/${CHAOS_TOPIC}/records`, { value: 0 })
       if (status !== 503) throw new Error(`broker ${id} responded ${status} to a write before it was replaced`)
       await stage.call('POST', `/v1/brokers/${id}/replace`, {})
     }
@@ -50,14 +50,14 @@ const founderWiped: Fault = {
   },
 }
 
-const drain: Fault = {
+const drain: ChaosFault = {
   kind: 'drain',
   weight: 4,
   isMoving: true,
   async strike(stage, id) {
-    const replicas = stage.ids.length > REPLICAS
+    const replicas = stage.ids.length > REPLICATION_FACTOR
     await stage.call('POST', `/v1/brokers/${id}/drain`, { replicas })
-    await until(Date.now() + DONE_MS, async () => {
+    await pollUntilTrue(Date.now() + OPERATION_TIMEOUT_MS, async () => {
       const left = await stage.call<{ leads: number; replicas: number }>('GET', `/v1/brokers/${id}`)
       return left.leads === 0 && (!replicas || left.replicas === 0)
     })
@@ -66,27 +66,29 @@ const drain: Fault = {
   },
 }
 
-const reassign: Fault = {
+const reassign: ChaosFault = {
   kind: 'reassign',
   weight: 4,
   isMoving: true,
   async strike(stage, _, random, beside) {
     const { partition } = random.pick((await stage.topic()).partitions)
     const isContested = beside.some(({ isMoving }) => isMoving === true)
-    const few = await move(stage, partition, REPLICAS - 1, random, isContested)
-    const full = await move(stage, partition, REPLICAS, random, isContested)
+    const few = await reassignPartition(stage, partition, REPLICATION_FACTOR - 1, random, isContested)
+    const full = await reassignPartition(stage, partition, REPLICATION_FACTOR, random, isContested)
     return `partition ${partition} to ${few.join()}, then ${full.join()}`
   },
 }
 
-const lead: Fault = {
+const transferLeadership: ChaosFault = {
   kind: 'lead',
   weight: 2,
   async strike(stage, _, random) {
     const { partition, isr } = random.pick((await stage.topic()).partitions)
     const broker = random.pick(isr)
     // The response is ignored, because the chosen broker may have left the ISR in the meantime.
-    await stage.ask(random.pick(stage.ids), 'POST', `/v1/topics/${TOPIC}/partitions/${partition}/leader`, { broker })
+    await stage.ask(random.pick(stage.ids), 'POST', `/v1/topics/${CHAOS_TOPIC}/partitions/${partition}/leader`, {
+      broker,
+    })
     await Bun.sleep(random.between(0, 1_000))
     await stage.call('POST', '/v1/cluster/balance', {})
     return `partition ${partition} to ${broker}, and balanced`
@@ -97,32 +99,32 @@ const lead: Fault = {
  * Trims records that every consumer has read. Replicas created afterwards start above offset 0, with the leader's
  * producer state at that offset.
  */
-const trim: Fault = {
+const trim: ChaosFault = {
   kind: 'trim',
   weight: 4,
   async strike(stage, _, random) {
     const { partition } = random.pick((await stage.topic()).partitions)
     const beforeOffset = random.between(0, stage.readUpTo(partition))
-    await stage.call('POST', `/v1/topics/${TOPIC}/trim`, { partition, beforeOffset })
+    await stage.call('POST', `/v1/topics/${CHAOS_TOPIC}/trim`, { partition, beforeOffset })
     return `partition ${partition} below ${beforeOffset}`
   },
 }
 
-export const operations: readonly Fault[] = [wipe, founderWiped, drain, reassign, lead, trim]
+export const operatorFaults: readonly ChaosFault[] = [wipe, founderWiped, drain, reassign, transferLeadership, trim]
 
 /**
  * Reassigns a partition to `count` random brokers and resolves to their ids. If `isContested` is true, a concurrent
  * fault may remove or replace them, so the final replica set is not checked.
  */
-async function move(
-  stage: Stage,
+async function reassignPartition(
+  stage: ChaosCluster,
   partition: number,
   count: number,
   random: SeededRandom,
   isContested: boolean,
 ): Promise<number[]> {
-  const deadline = Date.now() + DONE_MS
-  const path = `/v1/topics/${TOPIC}/partitions/${partition}/replicas`
+  const deadline = Date.now() + OPERATION_TIMEOUT_MS
+  const path = `/v1/topics/${CHAOS_TOPIC}/partitions/${partition}/replicas`
   let target: number[] = []
   let seen: unknown = null
   const isTaken = async (): Promise<boolean> => {
@@ -136,8 +138,8 @@ async function move(
     return adding.length + removing.length === 0 && (isContested || target.every((id) => replicas.includes(id)))
   }
   try {
-    await until(deadline, isTaken, 50)
-    await until(deadline, isMoved, 50)
+    await pollUntilTrue(deadline, isTaken, 50)
+    await pollUntilTrue(deadline, isMoved, 50)
   } catch {
     throw new Error(`partition ${partition} has not moved to ${target.join()}: ${JSON.stringify(seen)}`)
   }

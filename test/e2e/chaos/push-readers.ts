@@ -2,10 +2,10 @@
 // long, the reader reconnects to a random broker and resumes from its cursor.
 
 import type { LogView } from '../soak/ledger.ts'
-import { nameIn } from '../soak/record-value.ts'
-import type { Brokers } from '../soak/site.ts'
+import { parseSoakRecordId } from '../soak/record-value.ts'
+import type { BrokerUrlProvider } from '../soak/site.ts'
 
-interface Pushed {
+interface PushMessage {
   op?: string
   type?: string
   cursor?: string
@@ -14,20 +14,20 @@ interface Pushed {
 }
 
 /** Idle time after which a reader reconnects. It exceeds the heartbeat interval of a subscription. */
-const SILENT_MS_MAX = 20_000
-const RETRY_MS = 50
+const IDLE_TIMEOUT_MS = 20_000
+const RECONNECT_DELAY_MS = 50
 
 abstract class PushReader {
   failure: Error | null = null
   protected cursor: string | null = null
   protected readonly topic: string
-  readonly #site: Brokers
+  readonly #site: BrokerUrlProvider
   readonly #view: LogView
   #ending = new AbortController()
   #isOver = false
   #done: Promise<void> = Promise.resolve()
 
-  constructor(site: Brokers, topic: string, view: LogView) {
+  constructor(site: BrokerUrlProvider, topic: string, view: LogView) {
     this.#site = site
     this.topic = topic
     this.#view = view
@@ -45,18 +45,18 @@ abstract class PushReader {
   }
 
   /** Passes each received message to `onPushed` until the connection closes or `signal` is aborted. */
-  protected abstract follow(url: string, signal: AbortSignal, onPushed: (pushed: Pushed) => void): Promise<void>
+  protected abstract follow(url: string, signal: AbortSignal, onPushed: (pushed: PushMessage) => void): Promise<void>
 
   async #run(): Promise<void> {
     while (!this.#isOver && this.failure === null) {
       const ending = new AbortController()
       this.#ending = ending
       const silent = (): void => ending.abort()
-      let timer = setTimeout(silent, SILENT_MS_MAX)
+      let timer = setTimeout(silent, IDLE_TIMEOUT_MS)
       await this.follow(await this.#site.urlToRead(), ending.signal, (pushed) => {
         if (ending.signal.aborted) return
         clearTimeout(timer)
-        timer = setTimeout(silent, SILENT_MS_MAX)
+        timer = setTimeout(silent, IDLE_TIMEOUT_MS)
         try {
           this.#take(pushed)
         } catch (error) {
@@ -65,25 +65,25 @@ abstract class PushReader {
         }
       }).catch(() => {})
       clearTimeout(timer)
-      await Bun.sleep(RETRY_MS)
+      await Bun.sleep(RECONNECT_DELAY_MS)
     }
   }
 
-  #take(pushed: Pushed): void {
+  #take(pushed: PushMessage): void {
     const { op, type, cursor, records, problem } = pushed
     if (op === 'reset' || type === 'reset' || problem?.retryable === false) {
       throw new Error(`a reader that lost nothing was told ${JSON.stringify(pushed)}`)
     }
     for (const { partition, offset, value } of records ?? []) {
-      const { producer, counter } = nameIn(value)
+      const { producer, counter } = parseSoakRecordId(value)
       this.#view.add(partition, offset, producer, counter)
     }
     if (cursor !== undefined) this.cursor = cursor
   }
 }
 
-export class SocketReader extends PushReader {
-  protected override follow(url: string, signal: AbortSignal, onPushed: (pushed: Pushed) => void): Promise<void> {
+export class WebSocketPushReader extends PushReader {
+  protected override follow(url: string, signal: AbortSignal, onPushed: (pushed: PushMessage) => void): Promise<void> {
     const socket = new WebSocket(`${url.replace('http', 'ws')}/v1/ws`, 'naru.v1.json')
     const place = this.cursor === null ? { from: 'earliest' } : { cursor: this.cursor }
     return new Promise((resolve) => {
@@ -92,15 +92,19 @@ export class SocketReader extends PushReader {
         resolve()
       })
       socket.onopen = () => socket.send(JSON.stringify({ op: 'subscribe', id: 's', topics: [this.topic], ...place }))
-      socket.onmessage = ({ data }) => onPushed(JSON.parse(data as string) as Pushed)
+      socket.onmessage = ({ data }) => onPushed(JSON.parse(data as string) as PushMessage)
       socket.onclose = () => resolve()
       socket.onerror = () => resolve()
     })
   }
 }
 
-export class EventReader extends PushReader {
-  protected override async follow(url: string, signal: AbortSignal, onPushed: (pushed: Pushed) => void): Promise<void> {
+export class SsePushReader extends PushReader {
+  protected override async follow(
+    url: string,
+    signal: AbortSignal,
+    onPushed: (pushed: PushMessage) => void,
+  ): Promise<void> {
     const headers = this.cursor === null ? {} : { 'last-event-id': this.cursor }
     const response = await fetch(`${url}/v1/topics/${this.topic}/records/stream?from=earliest`, { headers, signal })
     if (response.status !== 200) return
@@ -113,7 +117,7 @@ export class EventReader extends PushReader {
         const data = /^data: ?(.*)$/m.exec(event)?.[1]
         const id = /^id: ?(.*)$/m.exec(event)?.[1]
         if (data !== undefined)
-          onPushed({ ...(JSON.parse(data) as Pushed), ...(id === undefined ? null : { cursor: id }) })
+          onPushed({ ...(JSON.parse(data) as PushMessage), ...(id === undefined ? null : { cursor: id }) })
       }
     }
   }

@@ -4,17 +4,17 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { batchBytesOf, lastOffsetOf } from '../../../src/core/record/index.ts'
-import type { Stage } from './stage.ts'
+import type { ChaosCluster } from './stage.ts'
 
 /** Stops all brokers and returns a message for each replica that differs from the first replica of its partition. */
-export async function replicaDifferences(stage: Stage): Promise<string[]> {
+export async function findReplicaDifferences(stage: ChaosCluster): Promise<string[]> {
   const { topicId, partitions } = await stage.topic()
   await Promise.all(stage.ids.map((id) => stage.stop(id)))
   const differences: string[] = []
   for (const { partition, replicas, logStartOffset } of partitions) {
     const logs = replicas.map((id) => {
-      const log = logOf(join(stage.stand(id).folder, 'topics', topicId), partition)
-      return log.subarray(positionOf(logStartOffset ?? 0, log))
+      const log = readLogBytes(join(stage.stand(id).folder, 'topics', topicId), partition)
+      return log.subarray(findBatchPosition(logStartOffset ?? 0, log))
     })
     for (const [i, log] of logs.entries()) {
       if (log.equals(logs[0])) continue
@@ -37,7 +37,7 @@ export function replicaFolder(topic: string, partition: number): string {
   return join(topic, folders.toSorted((a, b) => numberOf(b) - numberOf(a))[0] ?? String(partition))
 }
 
-function logOf(topic: string, partition: number): Buffer {
+function readLogBytes(topic: string, partition: number): Buffer {
   const folder = replicaFolder(topic, partition)
   const names = readdirSync(folder).filter((name) => name.endsWith('.log'))
   return Buffer.concat(names.toSorted().map((name) => readFileSync(join(folder, name))))
@@ -47,7 +47,7 @@ function logOf(topic: string, partition: number): Buffer {
  * Returns the byte position of the first batch that ends at or after `offset`. A log may still contain batches below
  * its start offset, because only complete segments are deleted.
  */
-function positionOf(offset: number, log: Buffer): number {
+function findBatchPosition(offset: number, log: Buffer): number {
   let at = 0
   while (at < log.length && lastOffsetOf(log, at) < offset) at += batchBytesOf(log, at)
   return at

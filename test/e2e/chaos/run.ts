@@ -3,14 +3,14 @@
 // against the stored log. Every broker must return each record once, in order and at its acknowledged offset, and the
 // replicas on disk must be byte-identical.
 
-import { scratchFolder, until } from '../../support/broker-process.ts'
-import { readAll } from '../soak/consumer.ts'
-import { differencesOf, type LogView, violationsOf } from '../soak/ledger.ts'
+import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { readTopicIntoView } from '../soak/consumer.ts'
+import { findConsumerMismatches, type LogView, findLedgerViolations } from '../soak/ledger.ts'
 import { SeededRandom } from '../soak/seeded-random.ts'
 import { chooseFault } from './faults.ts'
-import { GROUP, Load } from './load.ts'
-import { replicaDifferences } from './replica-bytes.ts'
-import { Stage, TOPIC } from './stage.ts'
+import { CHAOS_GROUP, ChaosWorkload } from './load.ts'
+import { findReplicaDifferences } from './replica-bytes.ts'
+import { ChaosCluster, CHAOS_TOPIC } from './stage.ts'
 
 export interface ChaosOptions {
   /**
@@ -27,7 +27,7 @@ export interface ChaosOptions {
   readonly report?: (line: string) => void
 }
 
-export interface ChaosFigures {
+export interface ChaosRunStats {
   readonly rounds: number
   /** Number of injected faults by kind. */
   readonly faults: Readonly<Record<string, number>>
@@ -40,20 +40,20 @@ export interface ChaosFigures {
 
 const PARTITIONS = 6
 const SEGMENT_BYTES = 1 << 16
-const TWO_AT_ONCE_SHARE = 0.5
+const DOUBLE_FAULT_PROBABILITY = 0.5
 const PAUSE_MS_MAX = 60
-const CALM_MS_MAX = 600
-const CAUGHT_UP_MS_MAX = 60_000
+const ROUND_GAP_MS_MAX = 600
+const CATCH_UP_TIMEOUT_MS = 60_000
 /** Conventional exit code of a process that was terminated by SIGINT. */
-const INTERRUPTED = 130
+const SIGINT_EXIT_CODE = 130
 
 /** Runs the chaos test. Throws on the first violation and keeps the data folder for inspection. */
-export async function runChaos(options: ChaosOptions): Promise<ChaosFigures> {
+export async function runChaos(options: ChaosOptions): Promise<ChaosRunStats> {
   const { rounds: roundsMax = Infinity, seconds = Infinity, seed, brokers } = options
   const { kinds = [], pauseMsMax = PAUSE_MS_MAX, report = () => {} } = options
   const random = new SeededRandom(seed)
-  const scratch = scratchFolder('chaos')
-  const stage = new Stage(scratch.folder)
+  const scratch = createScratchFolder('chaos')
+  const stage = new ChaosCluster(scratch.folder)
   const faults: Record<string, number> = {}
   let rounds = 0
   let isInterrupted = false
@@ -61,28 +61,31 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosFigures> {
     isInterrupted = true
     void stage.end().then(() => {
       scratch.remove()
-      process.exit(INTERRUPTED)
+      process.exit(SIGINT_EXIT_CODE)
     })
   }
   process.once('SIGINT', interrupt).once('SIGTERM', interrupt)
   try {
     await stage.begin(brokers)
-    await stage.call('PUT', `/v1/topics/${TOPIC}`, { partitions: PARTITIONS, config: { segmentBytes: SEGMENT_BYTES } })
+    await stage.call('PUT', `/v1/topics/${CHAOS_TOPIC}`, {
+      partitions: PARTITIONS,
+      config: { segmentBytes: SEGMENT_BYTES },
+    })
     await stage.whole()
-    const load = new Load(stage, random.fork(), PARTITIONS, `chaos-${seed}`, pauseMsMax)
+    const load = new ChaosWorkload(stage, random.fork(), PARTITIONS, `chaos-${seed}`, pauseMsMax)
     load.start()
     const endsAtMs = Date.now() + seconds * 1_000
     while (rounds < roundsMax && Date.now() < endsAtMs) {
       rounds++
-      const struck = await strike(stage, random, kinds, faults)
+      const struck = await injectRoundFaults(stage, random, kinds, faults)
       const struckAtMs = Date.now()
       await stage.whole()
       report(`round ${rounds}: ${struck}; whole after ${Date.now() - struckAtMs} ms`)
       if (load.failure !== null) throw load.failure
-      await Bun.sleep(random.between(0, CALM_MS_MAX))
+      await Bun.sleep(random.between(0, ROUND_GAP_MS_MAX))
     }
-    const records = await judge(stage, load)
-    const wrong = [...(await replicaDifferences(stage)), ...stage.errors]
+    const records = await verifyWorkload(stage, load)
+    const wrong = [...(await findReplicaDifferences(stage)), ...stage.errors]
     if (wrong.length > 0) throw new Error(wrong.join('\n'))
     await stage.end()
     scratch.remove()
@@ -102,14 +105,14 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosFigures> {
   }
 }
 
-async function strike(
-  stage: Stage,
+async function injectRoundFaults(
+  stage: ChaosCluster,
   random: SeededRandom,
   kinds: readonly string[],
   faults: Record<string, number>,
 ): Promise<string> {
   const chosen = [chooseFault(stage, random, kinds)]
-  if (random.chance(TWO_AT_ONCE_SHARE)) chosen.push(chooseFault(stage, random, kinds))
+  if (random.chance(DOUBLE_FAULT_PROBABILITY)) chosen.push(chooseFault(stage, random, kinds))
   const isTooMuch = chosen.some(({ isGeneral }) => isGeneral) || chosen.every(({ isLasting }) => isLasting)
   const together = isTooMuch ? chosen.slice(0, 1) : chosen
   const first = random.between(0, stage.ids.length - 1)
@@ -123,27 +126,30 @@ async function strike(
 }
 
 /** Stops the workload and checks its history against the stored log. Resolves to the number of stored records. */
-async function judge(stage: Stage, load: Load): Promise<number> {
+async function verifyWorkload(stage: ChaosCluster, load: ChaosWorkload): Promise<number> {
   await load.stopProducing()
   await stage.whole()
   const startOffsets = (await stage.topic()).partitions.map(({ logStartOffset }) => logStartOffset ?? 0)
   const [stored, ...others] = await Promise.all(
     stage.ids.map(async (id) => {
       const view = load.firstView.upTo(startOffsets)
-      await readAll(stage.urlOf(id), TOPIC, view)
+      await readTopicIntoView(stage.urlOf(id), CHAOS_TOPIC, view)
       return view
     }),
   )
-  const wrong = violationsOf(load.ledgers, stored)
-  for (const other of others) wrong.push(...differencesOf(other, stored), ...differencesOf(stored, other))
+  const wrong = findLedgerViolations(load.ledgers, stored)
+  for (const other of others)
+    wrong.push(...findConsumerMismatches(other, stored), ...findConsumerMismatches(stored, other))
   for (const [reader, view] of load.views) {
     const isThere = async (): Promise<boolean> => load.failure !== null || view.recordCount >= stored.recordCount
-    await until(Date.now() + CAUGHT_UP_MS_MAX, isThere).catch(() => wrong.push(`${reader}: did not come to the end`))
-    wrong.push(...differencesOf(view, stored).map((difference) => `${reader}: ${difference}`))
+    await pollUntilTrue(Date.now() + CATCH_UP_TIMEOUT_MS, isThere).catch(() =>
+      wrong.push(`${reader}: did not come to the end`),
+    )
+    wrong.push(...findConsumerMismatches(view, stored).map((difference) => `${reader}: ${difference}`))
   }
   const { failure } = load
   if (failure !== null) wrong.push(String(failure))
-  wrong.push(...(await groupFaults(stage, load, stored)))
+  wrong.push(...(await findGroupViolations(stage, load, stored)))
   await load.stopReading()
   if (wrong.length > 0) throw new Error(wrong.join('\n'))
   return stored.recordCount
@@ -152,14 +158,14 @@ async function judge(stage: Stage, load: Load): Promise<number> {
 /**
  * Checks that the group processed every record and committed the end offset of every partition. Returns the violations.
  */
-async function groupFaults(stage: Stage, load: Load, stored: LogView): Promise<string[]> {
+async function findGroupViolations(stage: ChaosCluster, load: ChaosWorkload, stored: LogView): Promise<string[]> {
   let places: { partition: number; nextOffset: number | null }[] = []
   const isAtEnd = async (): Promise<boolean> => {
-    places = (await stage.call<{ partitions: typeof places }>('GET', `/v1/groups/${GROUP}`)).partitions
+    places = (await stage.call<{ partitions: typeof places }>('GET', `/v1/groups/${CHAOS_GROUP}`)).partitions
     return places.every(({ partition, nextOffset }) => nextOffset === stored.partitions[partition].length)
   }
   const faults: string[] = []
-  await until(Date.now() + CAUGHT_UP_MS_MAX, isAtEnd).catch(() => {
+  await pollUntilTrue(Date.now() + CATCH_UP_TIMEOUT_MS, isAtEnd).catch(() => {
     faults.push(`the group did not come to the end: ${JSON.stringify(places)}`)
   })
   for (const [partition, { length }] of stored.partitions.entries()) {

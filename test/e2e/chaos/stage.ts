@@ -3,10 +3,10 @@
 
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, until } from '../../support/broker-process.ts'
-import { freePort } from '../../support/free-port.ts'
-import { Volume } from './volume.ts'
-import { Wires } from './wires.ts'
+import { binaryPath, BrokerProcess, pollUntilTrue } from '../../support/broker-process.ts'
+import { findFreePort } from '../../support/free-port.ts'
+import { LoopbackVolume } from './volume.ts'
+import { NetworkFaultProxy } from './wires.ts'
 
 export interface PartitionView {
   partition: number
@@ -29,9 +29,9 @@ interface ClusterView {
   voters: number[]
 }
 
-export interface Stand {
+export interface BrokerSlot {
   readonly folder: string
-  readonly volume: Volume | null
+  readonly volume: LoopbackVolume | null
   readonly port: number
   readonly rack: string
   process: BrokerProcess | null
@@ -40,25 +40,25 @@ export interface Stand {
   runsSinceMs: number
 }
 
-export const TOPIC = 't'
+export const CHAOS_TOPIC = 't'
 const RACKS = ['a', 'b', 'c']
 const VOLUME_BYTES = 2 ** 31
-const WHOLE_MS = 40_000
-const ANSWER_MS = 5_000
+const RECOVERY_TIMEOUT_MS = 40_000
+const REQUEST_TIMEOUT_MS = 5_000
 
-export class Stage {
+export class ChaosCluster {
   readonly folder: string
-  readonly wires = new Wires()
+  readonly wires = new NetworkFaultProxy()
   /** Log lines that a fault is meant to cause. */
   readonly expectedErrors: RegExp[] = []
   /** Returns the offset below which every consumer has read the partition, so that those records may be trimmed. */
   readUpTo: (partition: number) => number = () => 0
-  readonly #stands = new Map<number, Stand>()
+  readonly #stands = new Map<number, BrokerSlot>()
   readonly #secretFile: string
   readonly #wiped = new Set<number>()
   #idMax = 0
   /** The most recent volume creation. Shutdown waits for it, so that the volume is unmounted too. */
-  #making: Promise<Volume | null> = Promise.resolve(null)
+  #making: Promise<LoopbackVolume | null> = Promise.resolve(null)
   #ending: Promise<void> | null = null
 
   constructor(folder: string) {
@@ -71,12 +71,12 @@ export class Stage {
   async begin(count: number): Promise<void> {
     for (let id = 1; id <= count; id++) {
       const place = join(this.folder, `volume-${id}`)
-      this.#making = Volume.make(place, VOLUME_BYTES)
+      this.#making = LoopbackVolume.make(place, VOLUME_BYTES)
       const volume = await this.#making
       await this.#add({
         folder: join(place, 'data'),
         volume,
-        port: freePort(),
+        port: findFreePort(),
         rack: RACKS[(id - 1) % RACKS.length],
         process: null,
         isPaused: false,
@@ -85,13 +85,13 @@ export class Stage {
     }
     await this.start(1)
     await Promise.all(this.ids.slice(1).map((id) => this.start(id)))
-    await until(
-      Date.now() + WHOLE_MS,
+    await pollUntilTrue(
+      Date.now() + RECOVERY_TIMEOUT_MS,
       async () => (await this.call<ClusterView>('GET', '/v1/cluster')).voters.length >= count,
     )
   }
 
-  async #add(stand: Stand): Promise<number> {
+  async #add(stand: BrokerSlot): Promise<number> {
     const id = ++this.#idMax
     await this.wires.add(id, () => (stand.process === null ? 0 : stand.port))
     this.#stands.set(id, stand)
@@ -106,7 +106,7 @@ export class Stage {
     return [...this.#stands.values()].every(({ volume }) => volume !== null)
   }
 
-  stand(id: number): Stand {
+  stand(id: number): BrokerSlot {
     return this.#stands.get(id)!
   }
 
@@ -144,7 +144,7 @@ export class Stage {
         ...(joins ? ['--join', others.map((other) => this.wires.urlOf(other)).join()] : []),
       ],
     })
-    await stand.process.ready(WHOLE_MS)
+    await stand.process.ready(RECOVERY_TIMEOUT_MS)
     stand.runsSinceMs = Date.now()
   }
 
@@ -162,7 +162,7 @@ export class Stage {
 
   async stop(id: number): Promise<void> {
     const { process } = this.stand(id)
-    const code = await process!.stop(WHOLE_MS)
+    const code = await process!.stop(RECOVERY_TIMEOUT_MS)
     if (code !== 0) throw new Error(`broker ${id} exited with ${code} after SIGTERM:\n${process!.output}`)
     this.stand(id).process = null
     this.wires.shut(id)
@@ -201,11 +201,11 @@ export class Stage {
     })
     if ((await child.exited) !== 0) throw new Error(`rejoin: ${await child.stderr.text()}`)
     this.#stands.delete(id)
-    return this.#add({ ...stand, port: freePort() })
+    return this.#add({ ...stand, port: findFreePort() })
   }
 
   /** Sends a request to the running brokers in turn until one succeeds. Throws with the last error after `withinMs`. */
-  async call<Answer>(method: string, path: string, body?: object, withinMs = WHOLE_MS): Promise<Answer> {
+  async call<Answer>(method: string, path: string, body?: object, withinMs = RECOVERY_TIMEOUT_MS): Promise<Answer> {
     let refused = 'nobody is up'
     let mayBeDone = false
     const deadline = Date.now() + withinMs
@@ -235,7 +235,7 @@ export class Stage {
     try {
       const response = await fetch(this.urlOf(id) + path, {
         method,
-        signal: AbortSignal.timeout(ANSWER_MS),
+        signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
         ...(body !== undefined && { body: JSON.stringify(body) }),
         headers: { ...headers, ...(body !== undefined && { 'content-type': 'application/json' }) },
       })
@@ -247,7 +247,7 @@ export class Stage {
   }
 
   topic(): Promise<TopicView> {
-    return this.call<TopicView>('GET', `/v1/topics/${TOPIC}`)
+    return this.call<TopicView>('GET', `/v1/topics/${CHAOS_TOPIC}`)
   }
 
   /** Waits until every broker is a live voter and every partition has a leader and a full ISR. */
@@ -266,13 +266,13 @@ export class Stage {
       return odd.length === 0 && away.length === 0
     }
     try {
-      await until(Date.now() + WHOLE_MS, isWhole, 50)
+      await pollUntilTrue(Date.now() + RECOVERY_TIMEOUT_MS, isWhole, 50)
     } catch {
       const told = this.ids.map(
         async (id) => `broker ${id}: ${JSON.stringify(await this.ask(id, 'GET', '/v1/cluster'))}`,
       )
       throw new Error(
-        `not whole again within ${WHOLE_MS} ms: ${JSON.stringify(seen)}\n${(await Promise.all(told)).join('\n')}`,
+        `not whole again within ${RECOVERY_TIMEOUT_MS} ms: ${JSON.stringify(seen)}\n${(await Promise.all(told)).join('\n')}`,
       )
     }
   }

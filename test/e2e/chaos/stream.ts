@@ -3,26 +3,26 @@
 
 import type { Socket } from 'node:net'
 
-export interface Weather {
+export interface LinkConditions {
   readonly isHeld: boolean
   readonly delayMs: number
   readonly bytesPerMs: number
 }
 
 /** If more than this many bytes are buffered, the stream stops reading from the sender. */
-const WAITING_BYTES_MAX = 1 << 20
+const BUFFERED_BYTES_MAX = 1 << 20
 
-export class Stream {
+export class ThrottledStream {
   readonly #from: Socket
   readonly #to: Socket
-  readonly #weather: () => Weather
+  readonly #weather: () => LinkConditions
   readonly #waiting: { chunk: Buffer; atMs: number }[] = []
   #waitingBytes = 0
   /** Time at which the last buffered byte will have been transmitted. */
   #busyUntilMs = 0
   #timer: ReturnType<typeof setTimeout> | null = null
 
-  constructor(from: Socket, to: Socket, weather: () => Weather) {
+  constructor(from: Socket, to: Socket, weather: () => LinkConditions) {
     this.#from = from
     this.#to = to
     this.#weather = weather
@@ -38,7 +38,7 @@ export class Stream {
     this.#busyUntilMs = Math.max(this.#busyUntilMs, nowMs) + chunk.length / bytesPerMs
     this.#waiting.push({ chunk, atMs: this.#busyUntilMs + delayMs })
     this.#waitingBytes += chunk.length
-    if (this.#waitingBytes > WAITING_BYTES_MAX) this.#from.pause()
+    if (this.#waitingBytes > BUFFERED_BYTES_MAX) this.#from.pause()
     this.#send()
   }
 
@@ -66,7 +66,7 @@ export class Stream {
       this.#waitingBytes -= chunk.length
       this.#to.write(chunk)
     }
-    if (this.#waitingBytes <= WAITING_BYTES_MAX && this.#from.isPaused()) this.#from.resume()
+    if (this.#waitingBytes <= BUFFERED_BYTES_MAX && this.#from.isPaused()) this.#from.resume()
     if (this.#waiting.length > 0) this.#timer = setTimeout(() => this.#send(), this.#waiting[0].atMs - nowMs)
   }
 

@@ -3,31 +3,31 @@
 // take effect much later.
 
 import type { SeededRandom } from '../soak/seeded-random.ts'
-import type { Stage } from './stage.ts'
+import type { ChaosCluster } from './stage.ts'
 
-const NAMES = ['brief-a', 'brief-b']
+const TOPIC_NAMES = ['brief-a', 'brief-b']
 const RECORDS_MAX = 20
-const REST_MS_MAX = 1_500
+const CYCLE_GAP_MS_MAX = 1_500
 /** Maximum time for acknowledged records to become readable. A new leader must first recover the high watermark. */
-const COMMITTED_MS_MAX = 60_000
+const VISIBILITY_TIMEOUT_MS = 60_000
 
 export class TopicChurn {
   failure: Error | null = null
   /** Number of completed create, write and delete cycles. */
   count = 0
-  readonly #stage: Stage
+  readonly #stage: ChaosCluster
   readonly #random: SeededRandom
   #unanswered = 0
   #isOver = false
   #done: Promise<unknown> = Promise.resolve()
 
-  constructor(stage: Stage, random: SeededRandom) {
+  constructor(stage: ChaosCluster, random: SeededRandom) {
     this.#stage = stage
     this.#random = random
   }
 
   start(): void {
-    this.#done = Promise.all(NAMES.map((name) => this.#run(name))).catch((error: unknown) => {
+    this.#done = Promise.all(TOPIC_NAMES.map((name) => this.#run(name))).catch((error: unknown) => {
       this.failure = error as Error
     })
   }
@@ -44,7 +44,7 @@ export class TopicChurn {
       await this.#live(topic, life)
       if (this.#unanswered !== unansweredBefore) topic = `${name}-${life}`
       this.count++
-      await Bun.sleep(this.#random.between(0, REST_MS_MAX))
+      await Bun.sleep(this.#random.between(0, CYCLE_GAP_MS_MAX))
     }
   }
 
@@ -55,7 +55,7 @@ export class TopicChurn {
     for (const value of values) {
       await this.#write(path, value, `${name}-${value}`)
     }
-    const deadline = Date.now() + COMMITTED_MS_MAX
+    const deadline = Date.now() + VISIBILITY_TIMEOUT_MS
     for (let missing = values; missing.length > 0;) {
       const { records } = (await this.#say('GET', `${path}/records?limit=1000`)) as { records: { value: string }[] }
       const found = records.map(({ value }) => value)

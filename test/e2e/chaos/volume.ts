@@ -4,9 +4,9 @@
 
 import { mkdirSync, rmSync, statfsSync, truncateSync, writeFileSync } from 'node:fs'
 
-const RUNNING_MS = 60_000
+const COMMAND_TIMEOUT_MS = 60_000
 
-export class Volume {
+export class LoopbackVolume {
   readonly folder: string
   #image: string
   #images = 0
@@ -17,12 +17,12 @@ export class Volume {
    * Creates `folder` and mounts a new image file on it. The image is stored next to the folder. Returns null if the
    * host cannot mount it.
    */
-  static async make(folder: string, bytes: number): Promise<Volume | null> {
-    const volume = new Volume(folder)
+  static async make(folder: string, bytes: number): Promise<LoopbackVolume | null> {
+    const volume = new LoopbackVolume(folder)
     mkdirSync(folder)
     writeFileSync(volume.#image, '')
     truncateSync(volume.#image, bytes)
-    const isMade = await run('mkfs.ext4', '-q', '-F', '-m', '0', volume.#image)
+    const isMade = await runCommand('mkfs.ext4', '-q', '-F', '-m', '0', volume.#image)
     if (isMade && (await volume.#mount())) return volume
     rmSync(volume.#image)
     return null
@@ -36,7 +36,7 @@ export class Volume {
   /** Fills the volume until only `leaveBytes` are free. */
   async fill(leaveBytes: number): Promise<void> {
     const { bavail, bsize } = statfsSync(this.folder)
-    await run('fallocate', '-l', String(Math.max(bsize, bavail * bsize - leaveBytes)), this.#ballast)
+    await runCommand('fallocate', '-l', String(Math.max(bsize, bavail * bsize - leaveBytes)), this.#ballast)
   }
 
   free(): void {
@@ -46,7 +46,8 @@ export class Volume {
   /** Copies the current contents of the device and returns the path of the copy. All writers must be paused. */
   async picture(): Promise<string> {
     const path = `${this.folder}.${++this.#images}.img`
-    if (!(await run('cp', '--sparse=always', this.#image, path))) throw new Error(`${this.#image} cannot be copied`)
+    if (!(await runCommand('cp', '--sparse=always', this.#image, path)))
+      throw new Error(`${this.#image} cannot be copied`)
     return path
   }
 
@@ -55,7 +56,7 @@ export class Volume {
    * volume.
    */
   async restore(picture: string): Promise<void> {
-    await run('umount', this.folder)
+    await runCommand('umount', this.folder)
     rmSync(this.#image)
     this.#image = picture
     if (!(await this.#mount())) throw new Error(`${picture} cannot be mounted`)
@@ -66,12 +67,12 @@ export class Volume {
     this.#isOver = true
     if (!(await this.#mounting)) return
     // A fault that is still in progress may have a file open, so fall back to a lazy unmount.
-    if (!(await run('umount', this.folder))) await run('umount', '--lazy', this.folder)
+    if (!(await runCommand('umount', this.folder))) await runCommand('umount', '--lazy', this.folder)
   }
 
   #mount(): Promise<boolean> {
     if (this.#isOver) return Promise.resolve(false)
-    return (this.#mounting = run('mount', '-o', 'loop', this.#image, this.folder))
+    return (this.#mounting = runCommand('mount', '-o', 'loop', this.#image, this.folder))
   }
 
   get #ballast(): string {
@@ -79,9 +80,9 @@ export class Volume {
   }
 }
 
-async function run(...command: string[]): Promise<boolean> {
+async function runCommand(...command: string[]): Promise<boolean> {
   try {
-    return (await Bun.spawn(command, { stdout: 'ignore', stderr: 'ignore', timeout: RUNNING_MS }).exited) === 0
+    return (await Bun.spawn(command, { stdout: 'ignore', stderr: 'ignore', timeout: COMMAND_TIMEOUT_MS }).exited) === 0
   } catch {
     return false
   }

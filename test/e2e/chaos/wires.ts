@@ -4,26 +4,26 @@
 
 import { createServer, type Server, type Socket } from 'node:net'
 import { connect } from 'node:net'
-import { Stream, type Weather } from './stream.ts'
+import { ThrottledStream, type LinkConditions } from './stream.ts'
 
-export const CLEAR: Weather = { isHeld: false, delayMs: 0, bytesPerMs: Infinity }
+export const HEALTHY_LINK: LinkConditions = { isHeld: false, delayMs: 0, bytesPerMs: Infinity }
 
 /**
  * Maximum number of initial bytes to search for the dialer's id. They contain the upgrade request and the hello
  * message.
  */
-const OPENING_BYTES_MAX = 16_384
+const HANDSHAKE_BYTES_MAX = 16_384
 
-export class Wires {
-  readonly #doors = new Map<number, Door>()
+export class NetworkFaultProxy {
+  readonly #doors = new Map<number, ProxyListener>()
   /** Link conditions, keyed by `from>to`. */
-  readonly #weather = new Map<string, Weather>()
+  readonly #weather = new Map<string, LinkConditions>()
   readonly #cut = new Set<string>()
   readonly #connections = new Set<Connection>()
 
   /** Opens a proxy port for broker `id` that forwards to the port returned by `target`. */
   async add(id: number, target: () => number): Promise<void> {
-    const door = new Door((dialer) => {
+    const door = new ProxyListener((dialer) => {
       this.#join(dialer, id, target())
     })
     await door.open()
@@ -44,14 +44,14 @@ export class Wires {
   }
 
   /** Sets the conditions of the link from `from` to `to`. They also apply to bytes that are in flight. */
-  set(from: number, to: number, weather: Weather): void {
+  set(from: number, to: number, weather: LinkConditions): void {
     this.#weather.set(`${from}>${to}`, weather)
     for (const connection of this.#connections) connection.changed()
   }
 
   /** Closes all connections between the two brokers and rejects new ones until `clear` is called. */
   cut(one: number, other: number): void {
-    this.#cut.add(pairOf(one, other))
+    this.#cut.add(brokerPairKey(one, other))
     for (const connection of this.#between(one, other)) connection.end()
   }
 
@@ -75,16 +75,16 @@ export class Wires {
     for (const connection of [...this.#connections]) connection.end()
   }
 
-  weatherOf(from: number, to: number): Weather {
-    return this.#weather.get(`${from}>${to}`) ?? CLEAR
+  weatherOf(from: number, to: number): LinkConditions {
+    return this.#weather.get(`${from}>${to}`) ?? HEALTHY_LINK
   }
 
   isCut(one: number, other: number): boolean {
-    return this.#cut.has(pairOf(one, other))
+    return this.#cut.has(brokerPairKey(one, other))
   }
 
   #between(one: number, other: number): Connection[] {
-    return [...this.#connections].filter(({ pair }) => pair === pairOf(one, other))
+    return [...this.#connections].filter(({ pair }) => pair === brokerPairKey(one, other))
   }
 
   #join(dialer: Socket, id: number, port: number): void {
@@ -97,7 +97,7 @@ export class Wires {
   }
 }
 
-function pairOf(one: number, other: number): string {
+function brokerPairKey(one: number, other: number): string {
   return one < other ? `${one}-${other}` : `${other}-${one}`
 }
 
@@ -106,25 +106,25 @@ function pairOf(one: number, other: number): string {
  * identified.
  */
 class Connection {
-  readonly #wires: Wires
+  readonly #wires: NetworkFaultProxy
   readonly #dialer: Socket
   readonly #dialled: Socket
   readonly #to: number
-  readonly #there: Stream
-  readonly #back: Stream
+  readonly #there: ThrottledStream
+  readonly #back: ThrottledStream
   readonly #onEnd: () => void
   #from = 0
   #opening: Buffer | null = Buffer.alloc(0)
   #isHalf = false
 
-  constructor(wires: Wires, dialer: Socket, to: number, port: number, onEnd: () => void) {
+  constructor(wires: NetworkFaultProxy, dialer: Socket, to: number, port: number, onEnd: () => void) {
     this.#wires = wires
     this.#dialer = dialer
     this.#to = to
     this.#onEnd = onEnd
     this.#dialled = connect(port, '127.0.0.1')
-    this.#there = new Stream(dialer, this.#dialled, () => this.#weather(this.#from, to))
-    this.#back = new Stream(this.#dialled, dialer, () => this.#weather(to, this.#from))
+    this.#there = new ThrottledStream(dialer, this.#dialled, () => this.#weather(this.#from, to))
+    this.#back = new ThrottledStream(this.#dialled, dialer, () => this.#weather(to, this.#from))
     dialer.on('data', (chunk: Buffer) => {
       this.#learn(chunk)
       this.#there.push(chunk)
@@ -139,7 +139,7 @@ class Connection {
   }
 
   get pair(): string {
-    return pairOf(this.#from, this.#to)
+    return brokerPairKey(this.#from, this.#to)
   }
 
   changed(): void {
@@ -161,15 +161,15 @@ class Connection {
     this.#onEnd()
   }
 
-  #weather(from: number, to: number): Weather {
+  #weather(from: number, to: number): LinkConditions {
     return this.#wires.weatherOf(from, to)
   }
 
   #learn(chunk: Buffer): void {
     if (this.#opening === null) return
     this.#opening = Buffer.concat([this.#opening, chunk])
-    this.#from = dialerIn(this.#opening)
-    if (this.#from === 0 && this.#opening.length < OPENING_BYTES_MAX) return
+    this.#from = parseDialerId(this.#opening)
+    if (this.#from === 0 && this.#opening.length < HANDSHAKE_BYTES_MAX) return
     this.#opening = null
     if (this.#wires.isCut(this.#from, this.#to)) this.end()
   }
@@ -178,7 +178,7 @@ class Connection {
 /**
  * Parses the node id from the first WebSocket message, which the client masks. Returns 0 if the id has not arrived yet.
  */
-function dialerIn(opening: Buffer): number {
+function parseDialerId(opening: Buffer): number {
   const head = opening.indexOf('\r\n\r\n')
   if (head < 0 || opening.length < head + 8) return 0
   const frame = opening.subarray(head + 4)
@@ -192,7 +192,7 @@ function dialerIn(opening: Buffer): number {
 }
 
 /** A TCP listener that keeps its port number when it is closed and reopened. */
-class Door {
+class ProxyListener {
   port = 0
   readonly #onDialer: (socket: Socket) => void
   #server: Server | null = null

@@ -1,11 +1,11 @@
 // Tests that the CLI reports an untrusted TLS certificate as a certificate error, not as a connection failure.
 
 import { expect, test } from 'bun:test'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
-import { Authority } from '../http/authority.ts'
-import { sh } from '../../support/shell.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { TestCertificateAuthority } from '../http/authority.ts'
+import { runShellScript } from '../../support/shell.ts'
 
-async function health(server: string, environment: Record<string, string> = {}): Promise<[number, string]> {
+async function runHealthCommand(server: string, environment: Record<string, string> = {}): Promise<[number, string]> {
   const env = { ...process.env, ...environment }
   const child = Bun.spawn([binaryPath(), 'cluster', 'health', '--server', server], { env, stderr: 'pipe' })
   const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
@@ -13,13 +13,13 @@ async function health(server: string, environment: Record<string, string> = {}):
 }
 
 test('the CLI explains an expired, untrusted or mismatched certificate, and connects if verification is disabled', async () => {
-  const { folder, remove } = scratchFolder('certificates')
+  const { folder, remove } = createScratchFolder('certificates')
   try {
-    const authority = await Authority.make(folder, 'ca')
+    const authority = await TestCertificateAuthority.make(folder, 'ca')
     const good = await authority.sign('good', 'broker')
     const request = 'openssl req -new -key good.key -subj /CN=broker'
     const signed = 'openssl x509 -req -CA ca.pem -CAkey ca.key -CAcreateserial -days -1 -out old.pem'
-    await sh(`${request} | ${signed} 2>&1`, folder)
+    await runShellScript(`${request} | ${signed} 2>&1`, folder)
     const trusting = { NODE_EXTRA_CA_CERTS: authority.path }
     const serve = (cert: string) =>
       Bun.serve({
@@ -31,20 +31,20 @@ test('the CLI explains an expired, untrusted or mismatched certificate, and conn
     using server = serve(good.cert)
     using old = serve(`${folder}/old.pem`)
     const at = `https://127.0.0.1:${server.port}`
-    expect(await health(at, trusting)).toEqual([0, 'ok: nothing is wrong\n'])
-    expect(await health(at)).toEqual([
+    expect(await runHealthCommand(at, trusting)).toEqual([0, 'ok: nothing is wrong\n'])
+    expect(await runHealthCommand(at)).toEqual([
       1,
       `naru: the TLS certificate of ${at} is signed by an unknown CA: pass the CA certificate, or the ` +
         'certificate itself, with --ca file.pem\nTo skip verification (insecure: an impostor could receive your ' +
         'API key), run NODE_TLS_REJECT_UNAUTHORIZED=0 naru …\n',
     ])
-    const [, ended] = await health(`https://127.0.0.1:${old.port}`, trusting)
+    const [, ended] = await runHealthCommand(`https://127.0.0.1:${old.port}`, trusting)
     expect(ended).toMatch(/ expired on \d+ [A-Z][a-z]+ 20\d\d: replace the file in the broker's --tls-cert, /)
-    const [, other] = await health(`https://127.0.0.2:${server.port}`, trusting)
+    const [, other] = await runHealthCommand(`https://127.0.0.2:${server.port}`, trusting)
     expect(other).toContain(
       'is valid only for other host names (DNS:localhost, IP Address:127.0.0.1): use one of them in --server',
     )
-    const [code] = await health(`https://127.0.0.1:${old.port}`, { NODE_TLS_REJECT_UNAUTHORIZED: '0' })
+    const [code] = await runHealthCommand(`https://127.0.0.1:${old.port}`, { NODE_TLS_REJECT_UNAUTHORIZED: '0' })
     expect(code).toBe(0)
   } finally {
     remove()
@@ -52,8 +52,11 @@ test('the CLI explains an expired, untrusted or mismatched certificate, and conn
 }, 60_000)
 
 test('--ca sets the only trusted CA for requests, producers, WebSockets and HTTP/2', async () => {
-  const { folder, remove } = scratchFolder('authority')
-  const [authority, other] = [await Authority.make(folder, 'ca'), await Authority.make(folder, 'other')]
+  const { folder, remove } = createScratchFolder('authority')
+  const [authority, other] = [
+    await TestCertificateAuthority.make(folder, 'ca'),
+    await TestCertificateAuthority.make(folder, 'other'),
+  ]
   const { cert, key } = await authority.sign('good', 'broker')
   const broker = BrokerProcess.spawn({ data: `${folder}/data`, flags: ['--tls-cert', cert, '--tls-key', key] })
   const naru = async (line: string, ca = authority.path, more = {}): Promise<[number, string]> => {
@@ -64,13 +67,13 @@ test('--ca sets the only trusted CA for requests, producers, WebSockets and HTTP
     return [code, out + err]
   }
   try {
-    await until(Date.now() + 60_000, async () => broker.port > 0)
+    await pollUntilTrue(Date.now() + 60_000, async () => broker.port > 0)
     expect(await naru('ready --wait 1m')).toEqual([0, ''])
     expect(await naru('produce log')).toEqual([0, '1 record stored in log\n'])
     // The consumer falls back to HTTP if the WebSocket fails, so check the metrics for an open socket.
     const following = naru('consume log --follow --limit 2')
     const trusting = { tls: { ca: Bun.file(authority.path) }, proxy: '' }
-    await until(
+    await pollUntilTrue(
       Date.now() + 60_000,
       async () => {
         const metrics = await fetch(`https://127.0.0.1:${broker.port}/metrics`, trusting)

@@ -3,10 +3,10 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { spawn } from 'node:child_process'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ShellRun, type ShellResult } from '../../support/shell.ts'
 
-const { folder, remove } = scratchFolder('cli-ends')
+const { folder, remove } = createScratchFolder('cli-ends')
 let broker: BrokerProcess
 
 beforeAll(async () => {
@@ -17,19 +17,19 @@ afterAll(async () => {
   remove()
 })
 
-function shell(script: string, environment: Readonly<Record<string, string>> = {}): Promise<ShellResult> {
+function runShell(script: string, environment: Readonly<Record<string, string>> = {}): Promise<ShellResult> {
   const named = { naru: binaryPath(), S: `--server ${broker.url}`, port: String(broker.port), ...environment }
   return new ShellRun(script, folder, named).result
 }
 
-async function topicOf(topic: string, count: number): Promise<void> {
+async function ensureTopicWithRecords(topic: string, count: number): Promise<void> {
   if ((await fetch(`${broker.url}/v1/topics/${topic}`)).ok) return
   await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
   const records = Array.from({ length: count }, (_, n) => ({ value: n }))
   if (count > 0) await broker.call('POST', `/v1/topics/${topic}/records`, { records })
 }
 
-async function committed(group: string): Promise<number | null> {
+async function fetchCommittedOffset(group: string): Promise<number | null> {
   const { partitions } = await broker.call<{ partitions: { nextOffset: number | null }[] }>(
     'GET',
     `/v1/groups/${group}`,
@@ -51,27 +51,27 @@ test.each([
   ['(head -1; cat)', 3_000],
 ])('consume --group commits only the polls that the pipe reader fully consumed: | %s', async (reader, count) => {
   const group = `taken-${Bun.hash(reader)}`
-  await topicOf('many', 3_000)
-  await shell(`$naru consume many --group ${group} $S | ${reader}`)
-  expect((await committed(group)) ?? 0).toBe(count)
-  const { out } = await shell(`$naru consume many --group ${group} $S`)
+  await ensureTopicWithRecords('many', 3_000)
+  await runShell(`$naru consume many --group ${group} $S | ${reader}`)
+  expect((await fetchCommittedOffset(group)) ?? 0).toBe(count)
+  const { out } = await runShell(`$naru consume many --group ${group} $S`)
   expect(out).toBe(Array.from({ length: 3_000 - count }, (_, n) => `${n + count}\n`).join(''))
-  expect(await committed(group)).toBe(3_000)
+  expect(await fetchCommittedOffset(group)).toBe(3_000)
 })
 
 test('consume --group does not commit unread records if stdout is a socket to the parent process', async () => {
-  await topicOf('many', 3_000)
+  await ensureTopicWithRecords('many', 3_000)
   const args = ['consume', 'many', '--group', 'spawned', '--server', broker.url]
   const consuming = spawn(binaryPath(), args, { stdio: ['ignore', 'pipe', 'inherit'] })
   const ended = new Promise((resolve) => consuming.once('exit', resolve))
-  await until(Date.now() + 10_000, async () => {
+  await pollUntilTrue(Date.now() + 10_000, async () => {
     const { ok } = await fetch(`${broker.url}/v1/groups/spawned`)
     return ok
   })
   consuming.stdout.destroy()
   await ended
-  expect((await committed('spawned')) ?? 0).toBe(0)
-  const { out } = await shell('$naru consume many --group spawned $S')
+  expect((await fetchCommittedOffset('spawned')) ?? 0).toBe(0)
+  const { out } = await runShell('$naru consume many --group spawned $S')
   expect(out).toStartWith('0\n1\n')
   expect(out).toEndWith('\n2999\n')
 })
@@ -87,16 +87,16 @@ test.each([
   ['consume empty --follow', 'true'],
   ['consume empty --group gone-empty --follow', 'true'],
 ])('consume --follow exits when the pipe reader exits: naru %s | %s', async (command, reader) => {
-  await topicOf('few', 3)
-  await topicOf('empty', 0)
-  const { code, err } = await shell(`set -o pipefail; $naru ${command} $S | ${reader}`)
+  await ensureTopicWithRecords('few', 3)
+  await ensureTopicWithRecords('empty', 0)
+  const { code, err } = await runShell(`set -o pipefail; $naru ${command} $S | ${reader}`)
   expect(err).toBe('')
   expect(code).toBe(0)
   const group = /--group (\S+)/.exec(command)?.[1]
   if (group === undefined) return
   const { members } = await broker.call<{ members: unknown[] }>('GET', `/v1/groups/${group}`)
   expect(members).toEqual([])
-  expect((await committed(group)) ?? 0).toBe(reader === 'head -3' ? 3 : 0)
+  expect((await fetchCommittedOffset(group)) ?? 0).toBe(reader === 'head -3' ? 3 : 0)
 })
 
 test.each([
@@ -110,7 +110,7 @@ test.each([
   ['$naru dump absent'],
   ['$naru produce many --idempotency-key k $S < /'],
 ])('an I/O failure prints one error line and exits with code 1: %s', async (script) => {
-  const { code, err } = await shell(script)
+  const { code, err } = await runShell(script)
   const lines = err.trimEnd().split('\n')
   expect(lines.at(-1)).toStartWith('naru: ')
   expect(lines).toHaveLength(1)
@@ -118,13 +118,13 @@ test.each([
 })
 
 test('an invalid --server URL prints one error line and exits with code 2', async () => {
-  const { code, err } = await shell('$naru topic list --server "http://["')
+  const { code, err } = await runShell('$naru topic list --server "http://["')
   expect(err).toMatch(/^naru: .*\n$/)
   expect(code).toBe(2)
 })
 
 test('serve exits with code 78 and names the cause or the owner if the data directory is not writable', async () => {
-  const { code, err } = await shell('$naru serve --data /dev/null/data --port 0')
+  const { code, err } = await runShell('$naru serve --data /dev/null/data --port 0')
   expect([code, err]).toEqual([
     78,
     'naru: cannot write to the data directory /dev/null/data: /dev/null is not a directory\n',
@@ -133,7 +133,7 @@ test('serve exits with code 78 and names the cause or the owner if the data dire
   const other = '--reuid 65534 --regid 65534 --clear-groups'
   // The other user cannot access the executable's directory, so open the file before switching users.
   const script = `mkdir -m 755 /tmp/owned-$$; exec 9< $naru; setpriv ${other} /proc/self/fd/9 serve --data /tmp/owned-$$/a/b --port 0; code=$?; rmdir /tmp/owned-$$; exit $code`
-  const owned = await shell(script)
+  const owned = await runShell(script)
   expect(owned.err).toMatch(
     /^naru: cannot write to the data directory \S+: \S+ is owned by uid 0, gid 0 with mode 0755, but this process runs as uid 65534, gid 65534 \(EACCES\)\n$/,
   )
@@ -143,7 +143,7 @@ test('serve exits with code 78 and names the cause or the owner if the data dire
 test.each([['--admin-key-file'], ['--audit-file'], ['--jwt-file']])(
   'serve prints one error line and exits with code 78 if %s is unusable',
   async (flag) => {
-    const { code, err } = await shell(
+    const { code, err } = await runShell(
       `$naru serve --data /tmp/unused-$$ --port 0 ${flag} /dev/null/file; code=$?; rm -rf /tmp/unused-$$; exit $code`,
     )
     expect([code, err.trimEnd().split('\n')]).toEqual([78, [expect.stringContaining(`naru: ${flag}: `)]])
@@ -154,13 +154,13 @@ test.each([
   ['--tls-cert /dev/null --tls-key /dev/null', 'TLS'],
   ['--topic-defaults partitions', '--topic-defaults'],
 ])('serve exits with code 78 if it is started with %s', async (flags, about) => {
-  const { code, err } = await shell(`$naru serve --data unstarted --port 0 ${flags}`)
+  const { code, err } = await runShell(`$naru serve --data unstarted --port 0 ${flags}`)
   expect([code, err]).toEqual([78, expect.stringContaining(`naru: ${about}: `)])
 })
 
 test('the CLI accepts a loopback --server without a scheme and bypasses HTTP_PROXY for it', async () => {
   const proxy = { HTTP_PROXY: 'http://127.0.0.1:9', http_proxy: 'http://127.0.0.1:9' }
-  const { code, out } = await shell(
+  const { code, out } = await runShell(
     '$naru topic list --server 127.0.0.1:$port; echo 7 | $naru produce many --server localhost:$port',
     proxy,
   )
@@ -170,13 +170,13 @@ test('the CLI accepts a loopback --server without a scheme and bypasses HTTP_PRO
 
 test('topic retire marks the partition as retiring', async () => {
   await broker.call('PUT', '/v1/topics/wide', { partitions: 2 })
-  const { code, out } = await shell('$naru topic retire wide --partition 1 --after-ms 3600000 $S')
+  const { code, out } = await runShell('$naru topic retire wide --partition 1 --after-ms 3600000 $S')
   expect(out).toMatch(/1\s+retiring/)
   expect(code).toBe(0)
 })
 
 test('text logs contain no colour codes if stderr is not a terminal', async () => {
-  const { err } = await shell('timeout 2 $naru serve --data colours --port 0 --log-format text')
+  const { err } = await runShell('timeout 2 $naru serve --data colours --port 0 --log-format text')
   expect(err).toContain('listening')
   expect(err).not.toContain('\u001b')
 })
@@ -192,7 +192,7 @@ test('the CLI escapes terminal control characters in server responses', async ()
   })
   const server = `--server 127.0.0.1:${fake.port}`
   for (const command of ['topic list', 'topic list --json', 'topic describe t', 'group list']) {
-    const { out, err } = await shell(`$naru ${command} ${server}`)
+    const { out, err } = await runShell(`$naru ${command} ${server}`)
     expect((out + err).replaceAll('\n', '')).not.toMatch(/[\p{Cc}\u202e\u2066]/u)
     expect(out + err).toContain('\\u202egnp')
   }

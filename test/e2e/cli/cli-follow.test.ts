@@ -2,10 +2,10 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { FaultyProxy } from '../../client/faulty-proxy.ts'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
-const { folder, remove } = scratchFolder('follow')
-const followers: Follower[] = []
+const { folder, remove } = createScratchFolder('follow')
+const followers: FollowProcess[] = []
 let broker: BrokerProcess
 let port = 0
 
@@ -24,7 +24,7 @@ async function restart(): Promise<void> {
   broker = await BrokerProcess.start({ data: folder, flags: ['--port', String(port)] })
 }
 
-class Follower {
+class FollowProcess {
   out = ''
   err = ''
   readonly #child: Bun.Subprocess<'ignore', 'pipe', 'pipe'>
@@ -43,7 +43,7 @@ class Follower {
 
   async printed(lines: number): Promise<string[]> {
     const count = async () => this.out.split('\n').length - 1 >= lines
-    await until(Date.now() + 10_000, count).catch(() => {
+    await pollUntilTrue(Date.now() + 10_000, count).catch(() => {
       throw new Error(`${this.out.split('\n').length - 1} lines of ${lines}; ${this.err}`)
     })
     return this.out.trimEnd().split('\n')
@@ -64,23 +64,23 @@ async function produce(topic: string, records: readonly object[], partition = 0)
   await broker.call('POST', `/v1/topics/${topic}/partitions/${partition}/records`, { records })
 }
 
-function numbers(from: number, to: number): { value: number }[] {
+function numberedRecords(from: number, to: number): { value: number }[] {
   return Array.from({ length: to - from }, (_, i) => ({ value: from + i }))
 }
 
 test('consume --follow prints every record once and in order across broker crashes and restarts', async () => {
   await broker.call('PUT', '/v1/topics/lasting', {})
-  const follower = new Follower(['lasting'])
+  const follower = new FollowProcess(['lasting'])
   for (let round = 0; round < 3; round++) {
-    await produce('lasting', numbers(round * 1_000, round * 1_000 + 500))
+    await produce('lasting', numberedRecords(round * 1_000, round * 1_000 + 500))
     await follower.printed(round * 1_000 + 1)
-    await produce('lasting', numbers(round * 1_000 + 500, round * 1_000 + 1_000))
+    await produce('lasting', numberedRecords(round * 1_000 + 500, round * 1_000 + 1_000))
     if (round === 1) await broker.stop()
     else await broker.kill()
     await restart()
   }
-  await produce('lasting', numbers(3_000, 3_001))
-  expect(await follower.printed(3_001)).toEqual(numbers(0, 3_001).map(({ value }) => String(value)))
+  await produce('lasting', numberedRecords(3_000, 3_001))
+  expect(await follower.printed(3_001)).toEqual(numberedRecords(0, 3_001).map(({ value }) => String(value)))
   expect(follower.err.match(/lost the connection to .*; reconnecting/g)).toHaveLength(3)
 }, 30_000)
 
@@ -95,25 +95,25 @@ test('consume --follow prints values and records byte for byte as the HTTP API r
   await fetch(`${url}/records`, { method: 'POST', body: 'line\n"two"', headers: { 'content-type': 'text/plain' } })
   for (const format of ['value', 'record']) {
     const stored = await fetch(`${url}/records?format=${format}`, { headers: { accept: 'application/x-ndjson' } })
-    const follower = new Follower(['exact', '--format', format])
+    const follower = new FollowProcess(['exact', '--format', format])
     expect(`${(await follower.printed(5)).join('\n')}\n`).toBe(await stored.text())
   }
-  expect((await new Follower(['exact']).printed(1))[0]).toBe('12345678901234567890.10')
+  expect((await new FollowProcess(['exact']).printed(1))[0]).toBe('12345678901234567890.10')
 })
 
 test('consume --follow honours --partition, --from, --limit and --tags', async () => {
   await broker.call('PUT', '/v1/topics/parts', { partitions: 2 })
-  await produce('parts', numbers(0, 10), 1)
+  await produce('parts', numberedRecords(0, 10), 1)
   await produce('parts', [{ value: 'tagged', tags: ['new'] }], 0)
-  const last = new Follower(['parts', '--partition', '1', '--from', '7', '--limit', '4'])
+  const last = new FollowProcess(['parts', '--partition', '1', '--from', '7', '--limit', '4'])
   expect(await last.printed(3)).toEqual(['7', '8', '9'])
-  await produce('parts', numbers(10, 20), 1)
+  await produce('parts', numberedRecords(10, 20), 1)
   expect(await last.exited).toBe(0)
   expect(last.out).toBe('7\n8\n9\n10\n')
-  expect(await new Follower(['parts', '--tags', 'new,other']).printed(1)).toEqual(['"tagged"'])
-  const later = new Follower(['parts', '--from', 'latest'])
+  expect(await new FollowProcess(['parts', '--tags', 'new,other']).printed(1)).toEqual(['"tagged"'])
+  const later = new FollowProcess(['parts', '--from', 'latest'])
   // The consumer skips records produced before it connects, so keep producing until it prints one.
-  await until(Date.now() + 10_000, async () => {
+  await pollUntilTrue(Date.now() + 10_000, async () => {
     await produce('parts', [{ value: 'late' }])
     return later.out !== ''
   })
@@ -124,7 +124,7 @@ test('consume --follow falls back to another transport if a proxy rejects WebSoc
   const proxy = new FaultyProxy(() => broker.url)
   proxy.fault = ({ url }) =>
     url.includes('/ws') ? { kind: 'refuse', response: new Response('', { status: 502 }) } : null
-  const follower = new Follower(['exact', '--server', proxy.url])
+  const follower = new FollowProcess(['exact', '--server', proxy.url])
   expect((await follower.printed(1))[0]).toBe('12345678901234567890.10')
   await follower.end()
   await proxy.end()
@@ -132,7 +132,7 @@ test('consume --follow falls back to another transport if a proxy rejects WebSoc
 
 test('consume --follow fails immediately on an unknown topic or partition, invalid flags or an unreachable broker', async () => {
   const ended = async (...args: string[]): Promise<[number, string]> => {
-    const follower = new Follower(args)
+    const follower = new FollowProcess(args)
     return [await follower.exited, follower.err]
   }
   expect(await ended('nowhere')).toEqual([1, expect.stringContaining('Topic "nowhere" does not exist')])

@@ -5,9 +5,9 @@ import { Glob } from 'bun'
 import { createWriteStream, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import packageJson from '../../../package.json'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
-const { folder, remove } = scratchFolder('cli')
+const { folder, remove } = createScratchFolder('cli')
 let broker: BrokerProcess
 
 beforeAll(async () => {
@@ -18,24 +18,24 @@ afterAll(async () => {
   remove()
 })
 
-interface Ended {
+interface CommandResult {
   out: string
   err: string
   code: number
 }
 
-async function naru(args: readonly string[], input = ''): Promise<Ended> {
+async function naru(args: readonly string[], input = ''): Promise<CommandResult> {
   const child = Bun.spawn([binaryPath(), ...args], { stdin: new Blob([input]), stdout: 'pipe', stderr: 'pipe' })
   const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
   return { out, err, code }
 }
 
 /** Runs a CLI command against the test broker. */
-function told(args: readonly string[], input = ''): Promise<Ended> {
+function runAgainstBroker(args: readonly string[], input = ''): Promise<CommandResult> {
   return naru([...args, '--server', broker.url], input)
 }
 
-function segmentOf(topicId: string): string {
+function findSegmentPath(topicId: string): string {
   const data = join(folder, 'data')
   return join(data, [...new Glob(`topics/${topicId}/*/*.log`).scanSync(data)][0])
 }
@@ -95,32 +95,34 @@ describe('CLI without a broker', () => {
 
 describe('CLI with a broker', () => {
   test('topic commands create, list, alter, describe, trim and delete a topic', async () => {
-    expect((await told(['topic', 'create', 'orders', '--partitions', '3'])).code).toBe(0)
-    expect((await told(['topic', 'create', 'orders', '--partitions', '4'])).code).toBe(1)
-    expect((await told(['topic', 'list'])).out).toMatch(
+    expect((await runAgainstBroker(['topic', 'create', 'orders', '--partitions', '3'])).code).toBe(0)
+    expect((await runAgainstBroker(['topic', 'create', 'orders', '--partitions', '4'])).code).toBe(1)
+    expect((await runAgainstBroker(['topic', 'list'])).out).toMatch(
       /^TOPIC +PARTITIONS +REPLICAS +RECORDS +SIZE .*\norders +3 +3 +0 +0 B .* ok$/m,
     )
-    await told(['topic', 'alter', 'orders', '--config', 'retentionMs=60000'])
-    const described = await told(['topic', 'describe', 'orders'])
+    await runAgainstBroker(['topic', 'alter', 'orders', '--config', 'retentionMs=60000'])
+    const described = await runAgainstBroker(['topic', 'describe', 'orders'])
     expect(described.out).toMatch(/^retentionMs +60000 +topic$/m)
-    const refused = await told(['topic', 'alter', 'orders', '--config', 'retention=1'])
+    const refused = await runAgainstBroker(['topic', 'alter', 'orders', '--config', 'retention=1'])
     expect(refused).toMatchObject({ code: 1, err: expect.stringContaining('retention') })
 
-    await told(['produce', 'orders'], '1\n2\n3\n4\n')
-    const { partitions } = JSON.parse((await told(['topic', 'describe', 'orders', '--json'])).out) as {
+    await runAgainstBroker(['produce', 'orders'], '1\n2\n3\n4\n')
+    const { partitions } = JSON.parse((await runAgainstBroker(['topic', 'describe', 'orders', '--json'])).out) as {
       partitions: { partition: number; highWatermark: number }[]
     }
     const full = partitions.find(({ highWatermark }) => highWatermark >= 2)!
     const trim = ['topic', 'trim', 'orders', '--partition', String(full.partition), '--before', '2', '--yes']
-    expect((await told(trim)).out).toBe(`orders partition ${full.partition} now starts at offset 2\n`)
-    expect((await told(['topic', 'delete', 'orders', '--yes'])).out).toBe('deleted orders\n')
-    expect((await told(['topic', 'describe', 'orders'])).code).toBe(1)
+    expect((await runAgainstBroker(trim)).out).toBe(`orders partition ${full.partition} now starts at offset 2\n`)
+    expect((await runAgainstBroker(['topic', 'delete', 'orders', '--yes'])).out).toBe('deleted orders\n')
+    expect((await runAgainstBroker(['topic', 'describe', 'orders'])).code).toBe(1)
   })
 
   test('topic list prints all topics if they span several pages', async () => {
     const names = Array.from({ length: 130 }, (_, i) => `many-${i}`)
     for (const name of names) await broker.call('PUT', `/v1/topics/${name}`, {})
-    const listed = JSON.parse((await told(['topic', 'list', '--prefix', 'many-', '--json'])).out) as { topic: string }[]
+    const listed = JSON.parse((await runAgainstBroker(['topic', 'list', '--prefix', 'many-', '--json'])).out) as {
+      topic: string
+    }[]
     expect(listed.map(({ topic }) => topic).sort()).toEqual(names.sort())
   })
 
@@ -131,13 +133,13 @@ describe('CLI with a broker', () => {
     }
     const waiting = ['schedule', 'waiting', 'later', '--json']
     const idsOf = ({ out }: { out: string }): string[] => (JSON.parse(out) as { id: string }[]).map(({ id }) => id)
-    expect(idsOf(await told(waiting))).toEqual(['a', 'b', 'c', 'd', 'e'])
-    expect(idsOf(await told([...waiting, '--limit', '3']))).toEqual(['a', 'b', 'c'])
+    expect(idsOf(await runAgainstBroker(waiting))).toEqual(['a', 'b', 'c', 'd', 'e'])
+    expect(idsOf(await runAgainstBroker([...waiting, '--limit', '3']))).toEqual(['a', 'b', 'c'])
   })
 
   test('consume writes every line exactly once to a slow pipe reader', async () => {
     const lines = Array.from({ length: 60_000 }, (_, i) => `slow ${i}`)
-    await told(['produce', 'slow'], `${lines.join('\n')}\n`)
+    await runAgainstBroker(['produce', 'slow'], `${lines.join('\n')}\n`)
     // The pipe fills before the reader starts, so the command blocks in the middle of a write.
     const slowly = '"$0" consume slow --server "$1" | { sleep 0.5; cat; }'
     const child = Bun.spawn(['sh', '-c', slowly, binaryPath(), broker.url], { stdout: 'pipe' })
@@ -146,13 +148,23 @@ describe('CLI with a broker', () => {
 
   test('consume prints all lines from produce in order', async () => {
     const lines = Array.from({ length: 50_000 }, (_, i) => `line ${i}`)
-    const produced = await told(['produce', 'lines'], `${lines.join('\n')}\n`)
+    const produced = await runAgainstBroker(['produce', 'lines'], `${lines.join('\n')}\n`)
     expect(produced).toMatchObject({ code: 0, out: '', err: '50000 records stored in lines\n' })
-    const consumed = await told(['consume', 'lines'])
+    const consumed = await runAgainstBroker(['consume', 'lines'])
     expect(consumed.code).toBe(0)
     expect(consumed.out).toBe(lines.map((line) => `${JSON.stringify(line)}\n`).join(''))
-    expect((await told(['consume', 'lines', '--from', '-2'])).out).toBe('"line 49998"\n"line 49999"\n')
-    const two = await told(['consume', 'lines', '--partition', '0', '--from', '7', '--limit', '2', '--json'])
+    expect((await runAgainstBroker(['consume', 'lines', '--from', '-2'])).out).toBe('"line 49998"\n"line 49999"\n')
+    const two = await runAgainstBroker([
+      'consume',
+      'lines',
+      '--partition',
+      '0',
+      '--from',
+      '7',
+      '--limit',
+      '2',
+      '--json',
+    ])
     expect(
       two.out
         .trim()
@@ -162,25 +174,25 @@ describe('CLI with a broker', () => {
   })
 
   test('produce extracts keys with --key-pointer, and a retry with the same --idempotency-key adds no duplicates', async () => {
-    await told(['topic', 'create', 'keyed', '--partitions', '4'])
+    await runAgainstBroker(['topic', 'create', 'keyed', '--partitions', '4'])
     const lines = Array.from({ length: 100 }, (_, i) => JSON.stringify({ user: `u${i % 9}`, i })).join('\n')
     const args = ['produce', 'keyed', '--key-pointer', '/user', '--idempotency-key', 'once', '--json']
-    const first = await told(args, lines)
+    const first = await runAgainstBroker(args, lines)
     expect(JSON.parse(first.out)).toMatchObject({ done: true, count: 100 })
-    expect((await told(args, lines)).code).toBe(0)
-    const records = (await told(['consume', 'keyed', '--json'])).out.trim().split('\n')
+    expect((await runAgainstBroker(args, lines)).code).toBe(0)
+    const records = (await runAgainstBroker(['consume', 'keyed', '--json'])).out.trim().split('\n')
     expect(records.length).toBe(100)
-    const bad = await told(['produce', 'keyed', '--key-pointer', '/user'], '{"user":{}}\n')
+    const bad = await runAgainstBroker(['produce', 'keyed', '--key-pointer', '/user'], '{"user":{}}\n')
     expect(bad).toMatchObject({ code: 1, err: expect.stringContaining('0 records stored') })
   })
 
   test('produce stores lines unchanged and stops at the first invalid or oversized line', async () => {
     const lines = ['{"user":{"id":7},"n":12345678901234567890.10}', '{"user":{"id":"é"},"kind":"new"}', '[1e400]', '']
     const pointed = ['produce', 'kept', '--key-pointer', '/user/id', '--tag-pointer', '/kind', '--json']
-    const { code, out } = await told(pointed, lines.join('\r\n'))
+    const { code, out } = await runAgainstBroker(pointed, lines.join('\r\n'))
     expect([code, JSON.parse(out)]).toMatchObject([0, { done: true, topic: 'kept', count: 3, failed: 0 }])
-    expect((await told(['consume', 'kept'])).out).toBe(lines.join('\n'))
-    const records = (await told(['consume', 'kept', '--json'])).out.trim().split('\n')
+    expect((await runAgainstBroker(['consume', 'kept'])).out).toBe(lines.join('\n'))
+    const records = (await runAgainstBroker(['consume', 'kept', '--json'])).out.trim().split('\n')
     expect(records.map((record) => JSON.parse(record) as object)).toMatchObject([
       { key: '7' },
       { key: 'é', tags: ['new'] },
@@ -190,19 +202,19 @@ describe('CLI with a broker', () => {
     const again = records.map((record) =>
       record.replace(/"partition".*?"timestamp"/, '"timestamp"').replace(/"appendedAt":\d+,/, ''),
     )
-    expect((await told(['produce', 'again', '--format', 'record'], again.join('\n'))).code).toBe(0)
-    expect((await told(['consume', 'again'])).out).toBe(lines.join('\n'))
+    expect((await runAgainstBroker(['produce', 'again', '--format', 'record'], again.join('\n'))).code).toBe(0)
+    expect((await runAgainstBroker(['consume', 'again'])).out).toBe(lines.join('\n'))
 
-    const bad = await told(['produce', 'bad', '--format', 'ndjson'], '1\n2\n{"a":\n4\n')
+    const bad = await runAgainstBroker(['produce', 'bad', '--format', 'ndjson'], '1\n2\n{"a":\n4\n')
     expect(bad).toMatchObject({
       code: 1,
       err: 'naru: line 3: invalid JSON: unexpected end of input (2 records stored)\n',
     })
-    await told(['topic', 'alter', 'bad', '--config', 'recordBytesMax=1000'])
-    const large = await told(['produce', 'bad'], `3\n${'x'.repeat(1_001)}\n4\n`)
+    await runAgainstBroker(['topic', 'alter', 'bad', '--config', 'recordBytesMax=1000'])
+    const large = await runAgainstBroker(['produce', 'bad'], `3\n${'x'.repeat(1_001)}\n4\n`)
     expect(large).toMatchObject({ code: 1, err: expect.stringContaining('line 2: the record is 1001 bytes') })
-    expect((await told(['consume', 'bad'])).out).toBe('1\n2\n"3"\n')
-    expect(await told(['produce', '__x'], '1\n')).toMatchObject({
+    expect((await runAgainstBroker(['consume', 'bad'])).out).toBe('1\n2\n"3"\n')
+    expect(await runAgainstBroker(['produce', '__x'], '1\n')).toMatchObject({
       code: 4,
       err: expect.stringContaining('are reserved for internal topics'),
     })
@@ -223,7 +235,7 @@ describe('CLI with a broker', () => {
       (await own.call<{ records: { value: string }[] }>('GET', '/v1/topics/lasting/records?limit=100000')).records
     try {
       await write(0, 1_000)
-      await until(Date.now() + 10_000, async () => (await kept()).length > 0)
+      await pollUntilTrue(Date.now() + 10_000, async () => (await kept()).length > 0)
       const flags = ['--port', String(own.port)]
       await own.kill()
       await write(1_000, 2_000)
@@ -250,7 +262,7 @@ describe('CLI with a broker', () => {
       for await (const chunk of child.stdout) shown += Buffer.from(chunk).toString()
     })()
     lines.write('some line\n'.repeat(1_000))
-    await until(Date.now() + 5_000, async () => /1000 records  \d+ records\/s  9.8 KiB  /.test(shown))
+    await pollUntilTrue(Date.now() + 5_000, async () => /1000 records  \d+ records\/s  9.8 KiB  /.test(shown))
     lines.end()
     await reading
     expect(await child.exited).toBe(0)
@@ -258,7 +270,7 @@ describe('CLI with a broker', () => {
   })
 
   test('consume --follow prints new records and exits silently when stdout is closed', async () => {
-    await told(['produce', 'live'], 'one\n')
+    await runAgainstBroker(['produce', 'live'], 'one\n')
     const follower = Bun.spawn([binaryPath(), 'consume', 'live', '--follow', '--server', broker.url], {
       stdout: 'pipe',
       stderr: 'pipe',
@@ -266,18 +278,18 @@ describe('CLI with a broker', () => {
     const reader = follower.stdout.getReader()
     const read = async () => Buffer.from((await reader.read()).value ?? []).toString()
     expect(await read()).toBe('"one"\n')
-    await told(['produce', 'live'], 'two\n')
+    await runAgainstBroker(['produce', 'live'], 'two\n')
     expect(await read()).toBe('"two"\n')
     await reader.cancel()
-    await told(['produce', 'live'], 'three\n')
+    await runAgainstBroker(['produce', 'live'], 'three\n')
     expect(await follower.exited).toBe(0)
     expect(await follower.stderr.text()).toBe('')
   })
 
   test('dump prints all batches and records of a live segment and reports corrupt batches', async () => {
-    await told(['produce', 'dumped'], Array.from({ length: 30_000 }, (_, i) => `value ${i}\n`).join(''))
+    await runAgainstBroker(['produce', 'dumped'], Array.from({ length: 30_000 }, (_, i) => `value ${i}\n`).join(''))
     const { topicId } = await broker.call<{ topicId: string }>('GET', '/v1/topics/dumped')
-    const segment = segmentOf(topicId)
+    const segment = findSegmentPath(topicId)
     const whole = await naru(['dump', segment, '--records'])
     expect(whole.code).toBe(0)
     expect(whole.out.match(/^ {4}\{/gm)?.length).toBe(30_000)

@@ -3,9 +3,9 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 
-const { folder, remove } = scratchFolder('commands')
+const { folder, remove } = createScratchFolder('commands')
 let broker: BrokerProcess
 
 beforeAll(async () => {
@@ -25,7 +25,7 @@ async function naru(line: string, server = broker.url): Promise<{ out: string; e
   return { out, err, code }
 }
 
-const linesOf = (out: string): unknown[] =>
+const parseNdjson = (out: string): unknown[] =>
   out
     .split('\n')
     .slice(0, -1)
@@ -105,7 +105,7 @@ test('cluster health --wait waits for a starting broker, and --watch prints only
 test('topic grow adds partitions, and topic list -o ndjson prints one line per topic', async () => {
   await broker.call('PUT', '/v1/topics/grown', {})
   expect((await naru('topic grow grown --partitions 3')).out).toMatch(/^ +2 +active /m)
-  expect(linesOf((await naru('topic list -o ndjson')).out)).toMatchObject([
+  expect(parseNdjson((await naru('topic list -o ndjson')).out)).toMatchObject([
     { topic: 'grown', partitions: 3 },
     { topic: 'orders' },
   ])
@@ -113,7 +113,7 @@ test('topic grow adds partitions, and topic list -o ndjson prints one line per t
 })
 
 test('consume --search returns all matching records, even if they span several responses', async () => {
-  const found = async (asked: string): Promise<unknown[]> => linesOf((await naru(`consume ${asked}`)).out)
+  const found = async (asked: string): Promise<unknown[]> => parseNdjson((await naru(`consume ${asked}`)).out)
   expect(await found('orders --search key=ann')).toMatchObject([{ offset: 0 }, { offset: 2 }])
   expect(await found('orders --search contains=rope')).toMatchObject([{ key: 'bob' }])
   expect(await found('orders --search key=ann --search /n=2')).toMatchObject([{ offset: 2 }])

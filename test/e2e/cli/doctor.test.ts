@@ -3,14 +3,14 @@
 import { afterAll, expect, test } from 'bun:test'
 import { chmodSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
-import { Authority } from '../http/authority.ts'
+import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
+import { TestCertificateAuthority } from '../http/authority.ts'
 
-const { folder, remove } = scratchFolder('doctor')
+const { folder, remove } = createScratchFolder('doctor')
 afterAll(remove)
 
 /** Runs `naru doctor` and returns the state and finding of each check, keyed by check name. */
-async function doctor(args: readonly string[], environment = {}): Promise<Record<string, string>> {
+async function runDoctor(args: readonly string[], environment = {}): Promise<Record<string, string>> {
   const env = { ...process.env, NARU_SERVER: 'http://127.0.0.1:1', ...environment }
   const child = Bun.spawn([binaryPath(), 'doctor', '--json', ...args], { env, stderr: 'inherit' })
   const { checks } = (await child.stdout.json()) as { checks: { check: string; state: string; found: string }[] }
@@ -19,22 +19,22 @@ async function doctor(args: readonly string[], environment = {}): Promise<Record
 }
 
 /** Runs `naru doctor` with a config file. The data directory cannot be created, which skips the disk checks. */
-function withSettings(settings: object, args: readonly string[] = []): Promise<Record<string, string>> {
+function runDoctorWithSettings(settings: object, args: readonly string[] = []): Promise<Record<string, string>> {
   const file = join(folder, 'naru.json')
   writeFileSync(file, JSON.stringify({ data: '/dev/null/data', ...settings }))
-  return doctor(['--config', file, ...args])
+  return runDoctor(['--config', file, ...args])
 }
 
 test('doctor reports invalid settings, world-readable secrets, bad certificates, used ports and unresolvable hosts', async () => {
-  expect(await withSettings({ prot: 1 })).toMatchObject({ settings: 'fail: invalid' })
-  const authority = await Authority.make(folder, 'ca')
+  expect(await runDoctorWithSettings({ prot: 1 })).toMatchObject({ settings: 'fail: invalid' })
+  const authority = await TestCertificateAuthority.make(folder, 'ca')
   const [ending, other] = [await authority.sign('ending', 'broker', 3), await authority.sign('other', 'broker')]
   const clusterSecretFile = join(folder, 'secret')
   writeFileSync(clusterSecretFile, 'a secret of the cluster')
   chmodSync(clusterSecretFile, 0o644)
   using stranger = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: () => new Response('') })
   const faulty = { clusterSecretFile, join: 'localhost:1,nowhere.invalid:1', port: stranger.port }
-  expect(await withSettings({ ...faulty, tlsCert: ending.cert, tlsKey: ending.key })).toMatchObject({
+  expect(await runDoctorWithSettings({ ...faulty, tlsCert: ending.cert, tlsKey: ending.key })).toMatchObject({
     settings: 'ok: valid',
     '--cluster-secret-file': 'warn: world-readable',
     '--tls-key': 'ok: not world-readable',
@@ -44,25 +44,30 @@ test('doctor reports invalid settings, world-readable secrets, bad certificates,
     'name nowhere.invalid': 'fail: does not resolve',
     'data folder': 'fail: /dev/null is not a directory',
   })
-  expect(await withSettings({ port: 0, tlsCert: ending.cert, tlsKey: other.key })).toMatchObject({
+  expect(await runDoctorWithSettings({ port: 0, tlsCert: ending.cert, tlsKey: other.key })).toMatchObject({
     certificate: 'fail: unusable',
     'port 0': 'ok: free',
   })
   const broker = await BrokerProcess.start({ data: join(folder, 'data'), readyMs: 60_000 })
   try {
-    expect(await withSettings({ port: broker.port })).toMatchObject({ [`port ${broker.port}`]: 'ok: used by Naru' })
+    expect(await runDoctorWithSettings({ port: broker.port })).toMatchObject({
+      [`port ${broker.port}`]: 'ok: used by Naru',
+    })
   } finally {
     await broker.kill()
   }
 }, 180_000)
 
 test('doctor recognises a Naru broker on the configured port even if its CA is not trusted', async () => {
-  const [own, foreign] = [await Authority.make(folder, 'own'), await Authority.make(folder, 'foreign')]
+  const [own, foreign] = [
+    await TestCertificateAuthority.make(folder, 'own'),
+    await TestCertificateAuthority.make(folder, 'foreign'),
+  ]
   const { cert: tlsCert, key: tlsKey } = await own.sign('served', 'broker')
   const flags = ['--tls-cert', tlsCert, '--tls-key', tlsKey]
   const broker = await BrokerProcess.start({ data: join(folder, 'sealed'), flags, caFile: own.path, readyMs: 60_000 })
   try {
-    const found = await withSettings({ port: broker.port, tlsCert, tlsKey }, ['--ca', foreign.path])
+    const found = await runDoctorWithSettings({ port: broker.port, tlsCert, tlsKey }, ['--ca', foreign.path])
     expect(found[`port ${broker.port}`]).toBe('ok: used by Naru')
   } finally {
     await broker.kill()
@@ -82,7 +87,7 @@ test('doctor warns about an unsynchronised clock, a broker with clock skew and a
   using first = serve(1, 0)
   using second = serve(2, 3_600_000)
   brokers.push({ id: 2, address: second.url.href })
-  expect(await doctor(['--server', first.url.href], { PATH: `${programs}:${process.env['PATH']}` })).toMatchObject({
+  expect(await runDoctor(['--server', first.url.href], { PATH: `${programs}:${process.env['PATH']}` })).toMatchObject({
     'clock synchronised': 'warn: no',
     'broker 1': expect.stringMatching(/^ok: responds in [\d.]+ ms$/),
     'clock of broker 1': 'ok: in sync',

@@ -4,9 +4,9 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 
-const { folder, remove } = scratchFolder('handed-over')
+const { folder, remove } = createScratchFolder('handed-over')
 const keyFile = join(folder, 'admin.key')
 let broker: BrokerProcess
 let key: string
@@ -77,7 +77,7 @@ test('the active profile supplies the default server, and its API key is not sen
 }, 180_000)
 
 /** Runs `naru debug bundle` and extracts its files. The command takes ten seconds, mostly idle. */
-async function bundle(name: string, ...more: string[]): Promise<{ out: string; texts: Map<string, string> }> {
+async function collectBundle(name: string, ...more: string[]): Promise<{ out: string; texts: Map<string, string> }> {
   const output = join(folder, `${name}.tar.gz`)
   const asAdmin = ['--server', broker.url, '--key-file', keyFile]
   const { out, err, code } = await naru(['debug', 'bundle', '-o', output, ...asAdmin, ...more])
@@ -98,7 +98,7 @@ test('a debug bundle describes the cluster and contains no record data or API ke
     body: JSON.stringify({ records: [record] }),
   })
   expect([sent.status, await sent.text()]).toEqual([200, expect.any(String)])
-  const { out, texts } = await bundle('whole')
+  const { out, texts } = await collectBundle('whole')
   expect([...texts.keys()].sort()).toContain('events-1.json')
   for (const name of texts.keys()) if (name !== 'contents.txt') expect(out).toContain(`${name}: `)
   expect(texts.get('topics.json')).toContain('"orders"')
@@ -138,8 +138,8 @@ test('debug bundle hashes names with --hash-names, and includes only recent even
   const recent = '{"time":"2999-01-01T00:00:00.000Z","event":"halt"}\nwhat follows it\n'
   writeFileSync(log, `{"time":"2001-01-01T00:00:00.000Z","event":"starting"}\n${recent}`)
   const [hashed, short] = await Promise.all([
-    bundle('hashed', '--hash-names'),
-    bundle('short', '--since', '1ms', '--log-file', log),
+    collectBundle('hashed', '--hash-names'),
+    collectBundle('short', '--since', '1ms', '--log-file', log),
   ])
   expect(short.texts.get('log.txt')).toBe(recent)
   expect(short.texts.get('events-1.json')).not.toContain('"starting"')

@@ -3,9 +3,9 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
-const { folder, remove } = scratchFolder('operate')
+const { folder, remove } = createScratchFolder('operate')
 let broker: BrokerProcess
 
 beforeAll(async () => {
@@ -121,7 +121,7 @@ test('bench --compress compresses records, and bench deletes its topic on SIGINT
   const child = Bun.spawn([binaryPath(), ...line.split(' ')], { env })
   type Listed = { topics: { stats: { records: number; bytes: number } }[] }
   const benches = async () => (await broker.call<Listed>('GET', '/v1/topics?prefix=bench-&stats=true')).topics
-  await until(Date.now() + 20_000, async () => (await benches())[0].stats.records >= 300, 50)
+  await pollUntilTrue(Date.now() + 20_000, async () => (await benches())[0].stats.records >= 300, 50)
   const [{ stats }] = await benches()
   child.kill('SIGINT')
   expect(await child.exited).toBe(130)

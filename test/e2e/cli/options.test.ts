@@ -2,10 +2,10 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
-const DOWN = 'http://127.0.0.1:1'
-const { folder, remove } = scratchFolder('options')
+const UNREACHABLE_URL = 'http://127.0.0.1:1'
+const { folder, remove } = createScratchFolder('options')
 let broker: BrokerProcess
 
 beforeAll(async () => {
@@ -16,20 +16,20 @@ afterAll(async () => {
   remove()
 })
 
-function spawned(line: string): Bun.Subprocess<'pipe', 'pipe', 'pipe'> {
+function spawnNaru(line: string): Bun.Subprocess<'pipe', 'pipe', 'pipe'> {
   const env = { ...process.env, NARU_SERVER: broker.url }
   return Bun.spawn([binaryPath(), ...line.split(' ')], { env, stdin: 'pipe', stdout: 'pipe', stderr: 'pipe' })
 }
 
 async function naru(line: string, input = ''): Promise<{ out: string; err: string; code: number }> {
-  const child = spawned(line)
+  const child = spawnNaru(line)
   void child.stdin.write(input)
   void child.stdin.end()
   const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
   return { out, err, code }
 }
 
-async function valuesOf(topic: string, query = ''): Promise<unknown[]> {
+async function fetchValues(topic: string, query = ''): Promise<unknown[]> {
   const { records } = await broker.call<{ records: { value: unknown }[] }>('GET', `/v1/topics/${topic}/records${query}`)
   return records.map(({ value }) => value)
 }
@@ -37,18 +37,18 @@ async function valuesOf(topic: string, query = ''): Promise<unknown[]> {
 test('--server with several brokers picks a ready one and skips those that are down, hanging or starting', async () => {
   using hanging = Bun.serve({ port: 0, fetch: () => new Promise<Response>(() => {}) })
   using starting = Bun.serve({ port: 0, fetch: () => new Response('', { status: 503 }) })
-  const all = [DOWN, hanging.url.href, starting.url.href, `127.0.0.1:${broker.port}`].join(',')
+  const all = [UNREACHABLE_URL, hanging.url.href, starting.url.href, `127.0.0.1:${broker.port}`].join(',')
   expect(await naru(`topic create several --server ${all}`)).toMatchObject({ err: '', code: 0 })
-  expect(await naru(`produce several -q --server ${DOWN},${broker.url}`, 'one\n')).toEqual({
+  expect(await naru(`produce several -q --server ${UNREACHABLE_URL},${broker.url}`, 'one\n')).toEqual({
     out: '',
     err: '',
     code: 0,
   })
-  expect(await valuesOf('several')).toEqual(['one'])
-  const none = await naru(`topic list --server ${DOWN},${DOWN}/b`)
+  expect(await fetchValues('several')).toEqual(['one'])
+  const none = await naru(`topic list --server ${UNREACHABLE_URL},${UNREACHABLE_URL}/b`)
   expect([none.code, none.err]).toEqual([
     5,
-    expect.stringContaining(`cannot connect to a broker at ${DOWN} or ${DOWN}/b: `),
+    expect.stringContaining(`cannot connect to a broker at ${UNREACHABLE_URL} or ${UNREACHABLE_URL}/b: `),
   ])
 }, 120_000)
 
@@ -99,14 +99,16 @@ test('produce --transaction commits all lines, or none if a line is invalid or t
     err: expect.stringContaining('(no records were committed)'),
     code: 1,
   })
-  const interrupted = spawned(line)
+  const interrupted = spawnNaru(line)
   void interrupted.stdin.write('4\n')
   void interrupted.stdin.flush()
-  await until(Date.now() + 60_000, async () => (await valuesOf('whole', '?isolation=uncommitted')).includes(4))
+  await pollUntilTrue(Date.now() + 60_000, async () =>
+    (await fetchValues('whole', '?isolation=uncommitted')).includes(4),
+  )
   interrupted.kill('SIGINT')
   expect(await interrupted.exited).toBe(130)
   // This record becomes readable only after all earlier transactions have ended.
   await broker.call('POST', '/v1/topics/whole/records', { value: 5 })
-  await until(Date.now() + 60_000, async () => (await valuesOf('whole')).includes(5))
-  expect(await valuesOf('whole')).toEqual([1, 2, 5])
+  await pollUntilTrue(Date.now() + 60_000, async () => (await fetchValues('whole')).includes(5))
+  expect(await fetchValues('whole')).toEqual([1, 2, 5])
 }, 180_000)

@@ -5,16 +5,16 @@
 // test/e2e/archive run those commands against real clusters.
 
 import type {
-  BalanceView,
+  BalanceResultView,
   BrokerView,
-  ForgottenView,
+  BrokerRemovalView,
   ReassignmentsView,
-  RecoveredView,
+  RecoveredPartitionView,
 } from '../../../src/edge/api/replication/index.ts'
 import type { HealthReportView, VotersView } from '../../../src/edge/wire/index.ts'
-import type { RestoredView, VerifiedView } from '../../../src/edge/api/archive/index.ts'
+import type { ArchiveRestoreProgressView, ArchiveVerifyResultView } from '../../../src/edge/api/archive/index.ts'
 
-const TIME = '2030-01-02T03:04:05.678Z'
+const FIXED_TIME = '2030-01-02T03:04:05.678Z'
 const MIB = 1 << 20
 const REPLICAS = {
   topic: 'orders',
@@ -27,7 +27,7 @@ const REPLICAS = {
 }
 
 /** Replacement values by JSON field name, applied at any depth of a response. */
-const FIXED: Readonly<Record<string, unknown>> = {
+const FIXED_FIELD_VALUES: Readonly<Record<string, unknown>> = {
   bytes: 1_536,
   inBytesPerS: 3 * MIB,
   outBytesPerS: 512,
@@ -44,18 +44,18 @@ const FIXED: Readonly<Record<string, unknown>> = {
   },
 }
 
-const CANNED: Readonly<Record<string, object>> = {
+const CANNED_RESPONSES: Readonly<Record<string, object>> = {
   'GET /v1/health': {
     status: 'degraded',
     broker: 1,
     version: '1.0.0',
-    now: TIME,
+    now: FIXED_TIME,
     findings: [
       {
         code: 'queue-dead',
         severity: 'warning',
         subject: { topic: 'orders', queue: 'mail' },
-        since: TIME,
+        since: FIXED_TIME,
         what: 'Queue mail of orders has 1 dead record',
         runbook: '/docs/runbooks',
         doNext: 'Look at it: `naru queue records orders mail`.',
@@ -72,7 +72,7 @@ const CANNED: Readonly<Record<string, object>> = {
     left: 0,
     dryRun: true,
     moves: [{ topic: 'orders', partition: 0, from: 3, to: 2 }],
-  } satisfies BalanceView,
+  } satisfies BalanceResultView,
   'POST /v1/brokers/3/drain': {
     id: 3,
     state: 'live',
@@ -84,9 +84,14 @@ const CANNED: Readonly<Record<string, object>> = {
     moving: 2,
   } satisfies BrokerView,
   'DELETE /v1/cluster/voters/3': { voters: [1, 2, 4] } satisfies VotersView,
-  'DELETE /v1/brokers/3': { broker: 3, left: 0 } satisfies ForgottenView,
-  'POST /v1/topics/orders/partitions/0/recover': { ...REPLICAS, lostFrom: 4 } satisfies RecoveredView,
-  'POST /v1/archive/verify': { objects: 3, bytes: 150 * MIB, damaged: [], nextOffset: null } satisfies VerifiedView,
+  'DELETE /v1/brokers/3': { broker: 3, left: 0 } satisfies BrokerRemovalView,
+  'POST /v1/topics/orders/partitions/0/recover': { ...REPLICAS, lostFrom: 4 } satisfies RecoveredPartitionView,
+  'POST /v1/archive/verify': {
+    objects: 3,
+    bytes: 150 * MIB,
+    damaged: [],
+    nextOffset: null,
+  } satisfies ArchiveVerifyResultView,
   'POST /v1/archive/restore': {
     state: 'done',
     objects: 6,
@@ -95,15 +100,16 @@ const CANNED: Readonly<Record<string, object>> = {
     emptyTopics: 1,
     groups: 1,
     unknownObjects: 0,
-    seenAt: TIME,
-    lastRecordAt: TIME,
-  } satisfies RestoredView,
+    seenAt: FIXED_TIME,
+    lastRecordAt: FIXED_TIME,
+  } satisfies ArchiveRestoreProgressView,
 }
 
 /** Starts the proxy for the broker at `url`. `aliases` maps each stable alias to the id that the broker generated. */
-export function steadyBroker(url: string, aliases: Readonly<Record<string, string>>): Bun.Server<undefined> {
+export function startDeterministicProxy(url: string, aliases: Readonly<Record<string, string>>): Bun.Server<undefined> {
   const named = new Map(Object.entries(aliases).map(([alias, id]) => [id, alias]))
-  const steady = (member: string, value: unknown): unknown => FIXED[member] ?? named.get(value as string) ?? value
+  const steady = (member: string, value: unknown): unknown =>
+    FIXED_FIELD_VALUES[member] ?? named.get(value as string) ?? value
   return Bun.serve({
     hostname: '127.0.0.1',
     port: 0,
@@ -112,7 +118,7 @@ export function steadyBroker(url: string, aliases: Readonly<Record<string, strin
       const { method, headers } = request
       const { pathname, search } = new URL(request.url)
       const body = await request.bytes()
-      const canned = CANNED[`${method} ${pathname}`]
+      const canned = CANNED_RESPONSES[`${method} ${pathname}`]
       if (canned !== undefined) return Response.json(canned)
       const path = pathname.replaceAll(/[^/]+/g, (part) => aliases[part] ?? part)
       headers.delete('transfer-encoding')

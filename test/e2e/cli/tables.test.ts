@@ -2,16 +2,18 @@
 
 import { expect, test } from 'bun:test'
 import type { Command } from 'commander'
-import { programOf } from '../../../src/edge/cli/program.ts'
-import { expectTranscript, LINES } from './transcript.ts'
+import { buildProgram } from '../../../src/edge/cli/program.ts'
+import { expectTranscript, TRANSCRIPT_COMMANDS } from './transcript.ts'
 
-function commandsOf(command: Command): string[] {
+function listLeafCommands(command: Command): string[] {
   if (command.commands.length === 0) return [command.name()]
-  return command.commands.flatMap(commandsOf).map((rest) => `${command.name()} ${rest}`)
+  return command.commands.flatMap(listLeafCommands).map((rest) => `${command.name()} ${rest}`)
 }
 
 test('the transcript covers every command except the internal __complete', () => {
-  const untyped = commandsOf(programOf('')).filter((name) => !LINES.some((line) => `${line} `.startsWith(`${name} `)))
+  const untyped = listLeafCommands(buildProgram('')).filter(
+    (name) => !TRANSCRIPT_COMMANDS.some((line) => `${line} `.startsWith(`${name} `)),
+  )
   expect(untyped).toEqual(['naru __complete'])
 })
 

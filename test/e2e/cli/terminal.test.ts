@@ -2,12 +2,12 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
-const OTHER_SCREEN = '\u001B[?1049h'
-const FIRST_SCREEN = '\u001B[?1049l'
+const ENTER_ALTERNATE_SCREEN = '\u001B[?1049h'
+const LEAVE_ALTERNATE_SCREEN = '\u001B[?1049l'
 
-const { folder, remove } = scratchFolder('terminal')
+const { folder, remove } = createScratchFolder('terminal')
 let broker: BrokerProcess
 
 beforeAll(async () => {
@@ -39,7 +39,7 @@ class Terminal {
 
   /** Waits until the output matches `expected`. Returns all output so far, including escape sequences. */
   async shows(expected: RegExp): Promise<string> {
-    await until(Date.now() + 120_000, async () => expected.test(this.#shown), 20).catch(() => {})
+    await pollUntilTrue(Date.now() + 120_000, async () => expected.test(this.#shown), 20).catch(() => {})
     expect(this.#shown).toMatch(expected)
     return this.#shown
   }
@@ -52,7 +52,7 @@ class Terminal {
       const drawings = this.#shown.slice(from).split('\u001B[H').slice(1)
       return Bun.stripANSI(drawings.findLast((one) => one.includes('\u001B[J')) ?? '').replaceAll('\r', '')
     }
-    await until(Date.now() + 60_000, async () => expected.test(latest()), 20).catch(() => {})
+    await pollUntilTrue(Date.now() + 60_000, async () => expected.test(latest()), 20).catch(() => {})
     expect(latest()).toMatch(expected)
     return latest()
   }
@@ -69,12 +69,12 @@ class Terminal {
 
 test('top uses the alternate screen, changes its sort column on a key press and restores the terminal on exit', async () => {
   const top = new Terminal('"$naru" top')
-  expect(await top.shows(/TOPIC +IN\/S ▾[^]*shipments/)).toContain(OTHER_SCREEN)
+  expect(await top.shows(/TOPIC +IN\/S ▾[^]*shipments/)).toContain(ENTER_ALTERNATE_SCREEN)
   top.type('s')
   await top.shows(/OUT\/S ▾/)
   top.type('q')
   expect(await top.ends()).toBe(0)
-  expect(await top.shows(/OUT/)).toContain(FIRST_SCREEN)
+  expect(await top.shows(/OUT/)).toContain(LEAVE_ALTERNATE_SCREEN)
 }, 180_000)
 
 test('topic delete on a terminal proceeds only if the user types the topic name', async () => {
@@ -221,7 +221,7 @@ const SHELLS = {
 } as const
 
 /** Per-shell commands that define `naru` and load its completion script. */
-const SET_UP = {
+const COMPLETION_SETUP = {
   bash: 'naru() { "$naru" "$@"; }; eval "$(naru completion bash)"',
   zsh: 'naru() { "$naru" "$@"; }; autoload -U compinit; compinit -u; eval "$(naru completion zsh)"',
   fish: 'function naru; $naru $argv; end; naru completion fish | source',
@@ -231,7 +231,7 @@ test.each(['bash', 'zsh', 'fish'] as const)(
   '%s completes commands and topic names, and prints no error if the broker is down or hangs',
   async (shell) => {
     const terminal = new Terminal(SHELLS[shell])
-    terminal.type(`${SET_UP[shell]}; echo rea""dy\n`)
+    terminal.type(`${COMPLETION_SETUP[shell]}; echo rea""dy\n`)
     await terminal.shows(/ready/)
     terminal.type('naru topic des\tship\t\n')
     // This output appears only if the line was completed to `naru topic describe shipments`.

@@ -4,14 +4,14 @@
 import { expect } from 'bun:test'
 import { mkdirSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
-import { steadyBroker } from './steady-broker.ts'
+import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
+import { startDeterministicProxy } from './steady-broker.ts'
 
 /** A topic name that does not fit in an 80-column table. */
-const LONG = 'returns.of-customers.in-the-north-and-the-west.that-wait-for-a-refund'
+const LONG_TOPIC_NAME = 'returns.of-customers.in-the-north-and-the-west.that-wait-for-a-refund'
 
 /** Read-only commands, which can be run a second time with `-o json`. */
-const LOOKING = [
+const READ_ONLY_COMMANDS = [
   'naru topic list',
   'naru topic describe orders',
   'naru group list',
@@ -35,7 +35,7 @@ const LOOKING = [
   'naru top --once',
 ]
 
-const OTHERS = [
+const OTHER_COMMANDS = [
   'naru ready',
   'naru consume orders --limit 2',
   'naru consume orders --search key=3',
@@ -93,20 +93,20 @@ const OTHERS = [
 ]
 
 /** This command takes ten seconds, so it runs concurrently with the others. */
-const BUNDLE = 'naru debug bundle -o bundle.tar.gz'
+const BUNDLE_COMMAND = 'naru debug bundle -o bundle.tar.gz'
 
-export const LINES: readonly string[] = [...LOOKING, ...OTHERS, BUNDLE]
+export const TRANSCRIPT_COMMANDS: readonly string[] = [...READ_ONLY_COMMANDS, ...OTHER_COMMANDS, BUNDLE_COMMAND]
 
 /**
  * Runs all commands and compares their output with the golden file for `columns`. If `withJson` is true, the transcript
  * also lists the field names of the JSON output.
  */
 export async function expectTranscript(columns: number, withJson: boolean): Promise<void> {
-  const { folder, remove } = scratchFolder('tables')
+  const { folder, remove } = createScratchFolder('tables')
   const broker = await BrokerProcess.start({ data: join(folder, 'data'), readyMs: 60_000 })
   try {
-    const { aliases, segment } = await fill(broker)
-    using steady = steadyBroker(broker.url, aliases)
+    const { aliases, segment } = await createFixtures(broker)
+    using steady = startDeterministicProxy(broker.url, aliases)
     for (const made of ['bin', 'lost']) mkdirSync(join(folder, made))
     symlinkSync(binaryPath(), join(folder, 'bin/naru'))
     await Bun.write(join(folder, 'lines'), 'one\n')
@@ -128,12 +128,14 @@ export async function expectTranscript(columns: number, withJson: boolean): Prom
     const told = async (line: string): Promise<string> => {
       const { text, code } = await typed(line)
       const json =
-        withJson && LOOKING.includes(line) ? membersText((await typed(`${line} -o json 2>/dev/null`)).text) : ''
-      return `$ ${line}\n${steadyText(line, text)}${code === 0 ? '' : `exit ${code}\n`}${json}`
+        withJson && READ_ONLY_COMMANDS.includes(line)
+          ? formatJsonFieldNames((await typed(`${line} -o json 2>/dev/null`)).text)
+          : ''
+      return `$ ${line}\n${normalizeOutput(line, text)}${code === 0 ? '' : `exit ${code}\n`}${json}`
     }
-    const bundled = told(BUNDLE)
+    const bundled = told(BUNDLE_COMMAND)
     const texts: string[] = []
-    for (const line of [...LOOKING, ...OTHERS]) texts.push(await told(line))
+    for (const line of [...READ_ONLY_COMMANDS, ...OTHER_COMMANDS]) texts.push(await told(line))
     const transcript = [...texts, await bundled].join('\n')
     const expected = join(import.meta.dir, `tables-${columns}.txt`)
     if (process.env['NARU_UPDATE'] === '1') await Bun.write(expected, transcript)
@@ -145,12 +147,12 @@ export async function expectTranscript(columns: number, withJson: boolean): Prom
 }
 
 /** Creates enough resources for every table to have at least one row. */
-async function fill(broker: BrokerProcess): Promise<{ aliases: Record<string, string>; segment: string }> {
+async function createFixtures(broker: BrokerProcess): Promise<{ aliases: Record<string, string>; segment: string }> {
   const orders = '/v1/topics/orders'
   const records = [1, 2, 3, 4, 5].map((value) => ({ key: `${value}`, value }))
   const made = { partitions: 2, config: { retentionMs: 86_400_000 } }
   const { topicId } = await broker.call<{ topicId: string }>('PUT', orders, made)
-  await broker.call('PUT', `/v1/topics/${LONG}`, {})
+  await broker.call('PUT', `/v1/topics/${LONG_TOPIC_NAME}`, {})
   await broker.call('POST', `${orders}/partitions/0/records`, { records })
   await broker.call('PUT', '/v1/groups/billing/offsets', {
     offsets: [{ topic: 'orders', partition: 0, nextOffset: 2 }],
@@ -158,12 +160,12 @@ async function fill(broker: BrokerProcess): Promise<{ aliases: Record<string, st
   await broker.call('PUT', `${orders}/queues/mail`, { attemptsMax: 3 })
   await broker.call('POST', `${orders}/queues/mail/receive?limit=1&lease=1h`)
   await broker.call('POST', `${orders}/records?delay=1h&scheduleId=reminder`, { key: 'ann', value: 1 })
-  await broker.call('PUT', '/v1/schedules/yearly', { cron: '0 0 1 1 *', topic: LONG, record: { value: 1 } })
+  await broker.call('PUT', '/v1/schedules/yearly', { cron: '0 0 1 1 *', topic: LONG_TOPIC_NAME, record: { value: 1 } })
   const begun = { name: 'copier', timeoutMs: 900_000 }
   const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', begun)
-  await broker.call('POST', `/v1/topics/${LONG}/records?transaction=${transaction}`, { value: 1 })
+  await broker.call('POST', `/v1/topics/${LONG_TOPIC_NAME}/records?transaction=${transaction}`, { value: 1 })
   const { transactions } = await broker.call<{ transactions: { transaction: string }[] }>('GET', '/v1/transactions')
-  const grants = [{ actions: ['read', 'write'], topics: ['orders', LONG] }]
+  const grants = [{ actions: ['read', 'write'], topics: ['orders', LONG_TOPIC_NAME] }]
   const { id } = await broker.call<{ id: string }>('POST', '/v1/keys', { name: 'shop', grants })
   return {
     aliases: { '1-2-3': transactions[0].transaction, 'shop-key-id': id },
@@ -171,23 +173,23 @@ async function fill(broker: BrokerProcess): Promise<{ aliases: Record<string, st
   }
 }
 
-function membersText(json: string): string {
+function formatJsonFieldNames(json: string): string {
   const told = JSON.parse(json) as object | object[]
   return `-o json: ${Array.isArray(told) ? `[${Object.keys(told[0] ?? {}).join(' ')}]` : Object.keys(told).join(' ')}\n`
 }
 
 /** Matches progress lines that were drawn and then erased. */
-const PROGRESS = new RegExp(`[^\\n]*\\r${'\u001B'}\\[J`, 'g')
+const ERASED_PROGRESS_PATTERN = new RegExp(`[^\\n]*\\r${'\u001B'}\\[J`, 'g')
 /** Matches the lines of `naru doctor` output that do not depend on the host. */
-const OF_ANY_MACHINE = /^Host checks|CHECK|settings|^Cluster health|^degraded/
+const HOST_INDEPENDENT_PATTERN = /^Host checks|CHECK|settings|^Cluster health|^degraded/
 
 /**
  * Replaces output that varies between runs. Timestamps keep their length; measurements lose their values and column
  * padding.
  */
-function steadyText(line: string, printed: string): string {
+function normalizeOutput(line: string, printed: string): string {
   const text = printed
-    .replaceAll(PROGRESS, '')
+    .replaceAll(ERASED_PROGRESS_PATTERN, '')
     .replaceAll(/http:\/\/127[\d.:]+/g, 'ADDRESS')
     .replaceAll(/request [\w-]+\)/g, 'request ID)')
     .replaceAll(/"receipt":"[^"]+"/g, '"receipt":"RECEIPT"')
@@ -195,12 +197,12 @@ function steadyText(line: string, printed: string): string {
     .replaceAll(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, (time) => time.replaceAll(/\d/g, '0'))
     .replaceAll(/\b\d{13}\b/g, 'TIME')
   if (line.startsWith('naru dump')) return text.replace(/epoch \d+/, 'epoch N')
-  if (line === BUNDLE) return text.replace(/[\d.]+ KiB/, 'SIZE')
+  if (line === BUNDLE_COMMAND) return text.replace(/[\d.]+ KiB/, 'SIZE')
   const lines = text
     .replaceAll(/^ +/gm, '')
     .replaceAll(/ {2,}/g, '  ')
     .split(/(?<=\n)/)
-  if (line.startsWith('naru doctor')) return lines.filter((one) => OF_ANY_MACHINE.test(one)).join('')
+  if (line.startsWith('naru doctor')) return lines.filter((one) => HOST_INDEPENDENT_PATTERN.test(one)).join('')
   if (!line.startsWith('naru bench')) return text
   const measured = lines.filter((one) => !one.startsWith('The benchmark client was CPU-bound')).join('')
   return measured.replaceAll(/(?<![\w.])[\d.]+(?! lost| duplicated)/g, 'N').replaceAll(/[KMG]iB/g, 'B')

@@ -5,10 +5,10 @@ import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Finding } from '../../../src/core/health/index.ts'
 import { findingView, type HealthReportView } from '../../../src/edge/wire/index.ts'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const WITHIN_MS = 30_000
+const WAIT_TIMEOUT_MS = 30_000
 const TOPICS = ['clicks', 'mail', 'orders']
 
 type Cause = NonNullable<HealthReportView['causes']>[number]
@@ -34,27 +34,27 @@ async function expectSuccess(broker: BrokerProcess, lines: readonly string[]): P
 }
 
 /** Waits until the report has exactly one cause, with the given code and number of related findings. */
-async function onlyCause(broker: BrokerProcess, code: string, relatedCount: number): Promise<Cause> {
+async function waitForSingleCause(broker: BrokerProcess, code: string, relatedCount: number): Promise<Cause> {
   let causes: Cause[] = []
-  await until(Date.now() + WITHIN_MS, async () => {
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     causes = (await health(broker)).causes!
     return causes.length === 1 && causes[0].code === code && causes[0].related.length === relatedCount
   })
   return causes[0]
 }
 
-function healthy(broker: BrokerProcess): Promise<void> {
-  return until(Date.now() + WITHIN_MS, async () => (await health(broker)).status === 'ok')
+function waitUntilHealthy(broker: BrokerProcess): Promise<void> {
+  return pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await health(broker)).status === 'ok')
 }
 
 async function createTopics(broker: BrokerProcess): Promise<void> {
   for (const topic of TOPICS) {
-    await until(Date.now() + WITHIN_MS, async () => {
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
       await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 3, replicationFactor: 3 })
       return true
     })
   }
-  await healthy(broker)
+  await waitUntilHealthy(broker)
 }
 
 test('a stopped voter is reported once, and the advised commands remove it from the cluster', async () => {
@@ -62,7 +62,7 @@ test('a stopped voter is reported once, and the advised commands remove it from 
     const broker = cluster.broker(1)
     await createTopics(broker)
     await cluster.kill(3)
-    const cause = await onlyCause(broker, 'broker-down', TOPICS.length)
+    const cause = await waitForSingleCause(broker, 'broker-down', TOPICS.length)
     expect(cause.related.map(({ subject }) => subject.topic!).sort()).toEqual(TOPICS)
     const { code, out } = await naru(broker, 'cluster health')
     expect([code, out.match(/^(warning|critical): .*/gm)]).toEqual([3, [`warning: ${cause.what}`]])
@@ -70,7 +70,7 @@ test('a stopped voter is reported once, and the advised commands remove it from 
 
     await expectSuccess(broker, commandsIn(cause.related[0]))
     await expectSuccess(broker, removalCommands(cause))
-    await healthy(broker)
+    await waitUntilHealthy(broker)
     expect(await broker.call('POST', '/v1/topics/orders/records', { value: 1 })).toMatchObject({ count: 1 })
   })
 }, 120_000)
@@ -81,11 +81,11 @@ test('the advised command lets a broker that lost its disk rejoin', async () => 
     await createTopics(broker)
     await cluster.kill(3)
     rmSync(join(cluster.folder, '3'), { recursive: true })
-    const cause = await onlyCause(broker, 'broker-down', TOPICS.length)
+    const cause = await waitForSingleCause(broker, 'broker-down', TOPICS.length)
     expect((await naru(broker, 'cluster health')).out).toContain('If its disk is lost, run `naru cluster replace 3`')
     await expectSuccess(broker, commandsIn(cause).filter(isReplacement))
     await cluster.startBroker(3)
-    await healthy(broker)
+    await waitUntilHealthy(broker)
     expect(await broker.call('GET', '/v1/brokers/3')).toMatchObject({ state: 'live', replicas: 9 })
   })
 }, 120_000)
@@ -95,26 +95,26 @@ test('a lost quorum is reported once, and starting the voters resolves it', asyn
     const broker = cluster.broker(1)
     await createTopics(broker)
     await Promise.all([cluster.kill(2), cluster.kill(3)])
-    const cause = await onlyCause(broker, 'no-controller', 2)
+    const cause = await waitForSingleCause(broker, 'no-controller', 2)
     expect(cause.related.map(({ what }) => what).sort()).toEqual([
       'Broker 1 cannot reach broker 2',
       'Broker 1 cannot reach broker 3',
     ])
     await expectSuccess(broker, commandsIn(cause).slice(0, 1))
     await Promise.all([cluster.startBroker(2), cluster.startBroker(3)])
-    await healthy(broker)
+    await waitUntilHealthy(broker)
   })
 }, 120_000)
 
 test('the advised commands remove a broker that has the last copy of a partition only with --accept-data-loss', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const broker = cluster.broker(1)
-    await until(Date.now() + WITHIN_MS, async () => {
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
       await broker.call('PUT', '/v1/topics/single', { partitions: 3, replicationFactor: 1 })
       return true
     })
     await cluster.kill(3)
-    const cause = await onlyCause(broker, 'broker-down', 1)
+    const cause = await waitForSingleCause(broker, 'broker-down', 1)
     expect(cause).toMatchObject({ severity: 'critical', related: [{ code: 'partitions-offline' }] })
     await expectSuccess(broker, commandsIn(cause.related[0]))
 
@@ -124,13 +124,13 @@ test('the advised commands remove a broker that has the last copy of a partition
     await expectSuccess(broker, commands)
     expect(await naru(broker, removal)).toMatchObject({ code: 1 })
     await expectSuccess(broker, [`${removal} --accept-data-loss`])
-    await healthy(broker)
+    await waitUntilHealthy(broker)
   })
 }, 120_000)
 
 // These findings appear only after several minutes, so the test builds their advice for resources that it creates.
 test('the commands advised for a stuck group, hot partition, full queue, low disk and upgrade run as printed', async () => {
-  const data = scratchFolder('advice')
+  const data = createScratchFolder('advice')
   const broker = await BrokerProcess.start({ data: data.folder })
   const follow = (code: Finding['code'], subject: Finding['subject']): Promise<void> =>
     expectSuccess(broker, commandsIn(findingView({ code, subject, what: '' })))

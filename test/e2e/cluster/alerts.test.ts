@@ -7,35 +7,35 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Glob } from 'bun'
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { RULES } from '../../../scripts/rules.ts'
-import { scratchFolder, until } from '../../support/broker-process.ts'
+import { ALERT_RULES } from '../../../scripts/rules.ts'
+import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { Authority } from '../http/authority.ts'
-import { binaryOfVersion } from '../../support/released.ts'
-import { clockAt, LeapingClock } from '../../support/set-clock.ts'
+import { TestCertificateAuthority } from '../http/authority.ts'
+import { buildBinaryWithVersion } from '../../support/released.ts'
+import { fakeClockEnvironment, AdvanceableProcessClock } from '../../support/set-clock.ts'
 import { SmallVolume } from '../../support/small-volume.ts'
-import { Prometheus } from './prometheus.ts'
+import { PrometheusProcess } from './prometheus.ts'
 
-type Alert = keyof typeof RULES
+type Alert = keyof typeof ALERT_RULES
 
 /** Detecting a hot partition takes two checks, one minute apart. */
-const WITHIN_MS = 180_000
-const TEST_MS = 600_000
+const WAIT_TIMEOUT_MS = 180_000
+const TEST_TIMEOUT_MS = 600_000
 const IDS = [1, 2, 3]
 /**
  * The brokers first run with clocks this far in the past. After a restart with the real clock, all pending work appears
  * to be this old.
  */
-const AGO_MS = 11 * 60_000
+const CLOCK_BACKDATE_MS = 11 * 60_000
 const DAY_MS = 86_400_000
 /** Alerts that a heavily loaded test host can also trigger. */
-const OF_THE_MACHINE: readonly Alert[] = ['sync-slow', 'produce-slow', 'loop-stalls', 'disk-full-soon']
+const LOAD_SENSITIVE_ALERTS: readonly Alert[] = ['sync-slow', 'produce-slow', 'loop-stalls', 'disk-full-soon']
 
 const volume = new SmallVolume(256 << 20)
-const scratch = scratchFolder('alerts')
+const scratch = createScratchFolder('alerts')
 let cluster = new ClusterProcesses()
 const seen = new Set<Alert>()
-let prometheus: Prometheus
+let prometheus: PrometheusProcess
 
 function start(id: number, environment: Readonly<Record<string, string>> = {}): Promise<unknown> {
   const data = id === 3 ? ['--data', join(volume.folder, 'data')] : []
@@ -44,7 +44,7 @@ function start(id: number, environment: Readonly<Record<string, string>> = {}): 
 
 /** Sends a request to broker 1 and retries on 503 or 504. */
 async function call<Answer>(method: string, path: string, body?: unknown): Promise<Answer> {
-  for (const untilMs = Date.now() + WITHIN_MS; ; await Bun.sleep(200)) {
+  for (const untilMs = Date.now() + WAIT_TIMEOUT_MS; ; await Bun.sleep(200)) {
     try {
       return await cluster.broker(1).call<Answer>(method, path, body)
     } catch (error) {
@@ -53,49 +53,56 @@ async function call<Answer>(method: string, path: string, body?: unknown): Promi
   }
 }
 
-async function withValue(alerts: readonly Alert[]): Promise<Alert[]> {
-  const values = await Promise.all(alerts.map((alert) => prometheus.valuesOf(RULES[alert].expr)))
+async function findActiveAlerts(alerts: readonly Alert[]): Promise<Alert[]> {
+  const values = await Promise.all(alerts.map((alert) => prometheus.valuesOf(ALERT_RULES[alert].expr)))
   return alerts.filter((_, at) => values[at].length > 0)
 }
 
 /** Calls `cause` repeatedly until the expression of each alert has returned a value. */
-async function sees(alerts: readonly Alert[], cause: () => Promise<unknown> = () => Bun.sleep(300)): Promise<void> {
+async function expectAlertsTriggered(
+  alerts: readonly Alert[],
+  cause: () => Promise<unknown> = () => Bun.sleep(300),
+): Promise<void> {
   const left = (): Alert[] => alerts.filter((alert) => !seen.has(alert))
-  for (const untilMs = Date.now() + WITHIN_MS; left().length > 0 && Date.now() < untilMs;) {
+  for (const untilMs = Date.now() + WAIT_TIMEOUT_MS; left().length > 0 && Date.now() < untilMs;) {
     await cause()
-    for (const alert of await withValue(left())) seen.add(alert)
+    for (const alert of await findActiveAlerts(left())) seen.add(alert)
   }
   expect(left()).toEqual([])
 }
 
-async function hold(id: number, ms: number): Promise<void> {
+async function pauseBroker(id: number, ms: number): Promise<void> {
   process.kill(cluster.broker(id).pid, 'SIGSTOP')
   await Bun.sleep(ms)
   process.kill(cluster.broker(id).pid, 'SIGCONT')
 }
 
-async function scrape(caFile?: string): Promise<void> {
+async function startScraping(caFile?: string): Promise<void> {
   const urls = IDS.map((id) => cluster.urlOf(id))
-  prometheus = await Prometheus.start(cluster.folder, urls, caFile)
-  await until(Date.now() + WITHIN_MS, async () => (await prometheus.valuesOf('up == 1')).length === 3, 200)
+  prometheus = await PrometheusProcess.start(cluster.folder, urls, caFile)
+  await pollUntilTrue(
+    Date.now() + WAIT_TIMEOUT_MS,
+    async () => (await prometheus.valuesOf('up == 1')).length === 3,
+    200,
+  )
 }
 
 /** Replaces the cluster with three new brokers and starts a new Prometheus with no history. */
-async function anew(flags: readonly string[], environment = {}, caFile?: string): Promise<void> {
+async function replaceCluster(flags: readonly string[], environment = {}, caFile?: string): Promise<void> {
   await prometheus.end()
   await cluster.end()
   cluster = await ClusterProcesses.start(3, flags, environment, caFile)
-  await scrape(caFile)
+  await startScraping(caFile)
 }
 
 beforeAll(async () => {
-  await start(1, clockAt(Date.now() - AGO_MS))
-  await Promise.all([2, 3].map((id) => start(id, clockAt(Date.now() - AGO_MS))))
+  await start(1, fakeClockEnvironment(Date.now() - CLOCK_BACKDATE_MS))
+  await Promise.all([2, 3].map((id) => start(id, fakeClockEnvironment(Date.now() - CLOCK_BACKDATE_MS))))
   await cluster.settled(3)
   await call('PUT', '/v1/topics/orders', { partitions: 3 })
   await call('POST', '/v1/topics/orders/partitions/0/records', { value: 1 })
-  await scrape()
-}, TEST_MS)
+  await startScraping()
+}, TEST_TIMEOUT_MS)
 
 afterAll(async () => {
   await prometheus?.end()
@@ -104,15 +111,17 @@ afterAll(async () => {
   scratch.remove()
 })
 
-const ALERTS = Object.keys(RULES) as Alert[]
+const ALERTS = Object.keys(ALERT_RULES) as Alert[]
 
 test(
   'only clock-off triggers on an idle cluster with skewed clocks',
   async () => {
-    await sees(['clock-off'])
-    expect(await withValue(ALERTS.filter((alert) => !OF_THE_MACHINE.includes(alert)))).toEqual(['clock-off'])
+    await expectAlertsTriggered(['clock-off'])
+    expect(await findActiveAlerts(ALERTS.filter((alert) => !LOAD_SENSITIVE_ALERTS.includes(alert)))).toEqual([
+      'clock-off',
+    ])
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -126,21 +135,23 @@ test(
       records: [{ receipt }],
     } = await call<{ records: { receipt: string }[] }>('POST', `${queue}/receive?wait=10s`)
     await call('POST', `${queue}/nack`, { receipts: [receipt], dead: true })
-    await sees(['queue-dead', 'queue-full'], () => call('POST', `${queue}/receive?limit=1000&lease=1h&wait=300ms`))
+    await expectAlertsTriggered(['queue-dead', 'queue-full'], () =>
+      call('POST', `${queue}/receive?limit=1000&lease=1h&wait=300ms`),
+    )
     await call('DELETE', queue)
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
   'stall, latency and resource alerts trigger if a broker is paused or runs low on memory budget or descriptors',
   async () => {
-    await sees(['loop-stalls'], async () => {
-      await hold(2, 180)
+    await expectAlertsTriggered(['loop-stalls'], async () => {
+      await pauseBroker(2, 180)
       await Bun.sleep(30)
     })
-    await sees(['produce-slow'], () =>
-      Promise.all([hold(2, 1_200), call('POST', '/v1/topics/orders/partitions/0/records', { value: 1 })]),
+    await expectAlertsTriggered(['produce-slow'], () =>
+      Promise.all([pauseBroker(2, 1_200), call('POST', '/v1/topics/orders/partitions/0/records', { value: 1 })]),
     )
     const { port } = cluster.broker(1)
     const sockets: Bun.Socket[] = []
@@ -150,7 +161,7 @@ test(
       return socket
     }
     const head = `POST /v1/topics/orders/records HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000\r\n\r\n`
-    await sees(['budget-full'], async () => {
+    await expectAlertsTriggered(['budget-full'], async () => {
       for (let i = 0; i < 20; i++) (await connect()).write(head + 'x'.repeat(990_000))
       await Bun.sleep(500)
     })
@@ -158,10 +169,10 @@ test(
     const { pid } = cluster.broker(2)
     const open = [...new Glob('*').scanSync({ cwd: `/proc/${pid}/fd`, onlyFiles: false })].length
     await Bun.$`prlimit --pid ${pid} --nofile=${Math.ceil(open * 1.15)}:`
-    await sees(['descriptors-low'])
+    await expectAlertsTriggered(['descriptors-low'])
     await Bun.$`prlimit --pid ${pid} --nofile=4096:`
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -169,12 +180,12 @@ test(
   async () => {
     const records = Array.from({ length: 100 }, (_, value) => ({ value }))
     await call('PUT', '/v1/topics/skewed', { partitions: 3 })
-    await sees(['partition-hot'], async () => {
+    await expectAlertsTriggered(['partition-hot'], async () => {
       await call('POST', '/v1/topics/skewed/partitions/0/records', { records })
       await Bun.sleep(500)
     })
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -194,26 +205,29 @@ test(
       if (at >= 0) writeFileSync(path, bytes.fill(0, at, at + 1))
     }
     await Promise.all(IDS.map((id) => start(id, id === 3 ? { BUN_JSC_useJIT: '0' } : {})))
-    await sees(['group-stuck', 'transaction-hangs', 'schedule-late', 'jit-off', 'damaged'], async () => {
-      for (const partition of [0, 1, 2])
-        await fetch(`${cluster.urlOf(1)}/v1/topics/lone/partitions/${partition}/records`, { proxy: '' })
-      await Bun.sleep(300)
-    })
+    await expectAlertsTriggered(
+      ['group-stuck', 'transaction-hangs', 'schedule-late', 'jit-off', 'damaged'],
+      async () => {
+        for (const partition of [0, 1, 2])
+          await fetch(`${cluster.urlOf(1)}/v1/topics/lone/partitions/${partition}/records`, { proxy: '' })
+        await Bun.sleep(300)
+      },
+    )
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
   'disk-low, disk-full-soon and disk-refusing trigger as a disk fills',
   async () => {
     volume.fill(20 << 20)
-    await sees(['disk-low', 'disk-full-soon'])
+    await expectAlertsTriggered(['disk-low', 'disk-full-soon'])
     volume.free()
     volume.fill(4 << 20)
-    await sees(['disk-refusing'])
+    await expectAlertsTriggered(['disk-refusing'])
     volume.free()
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -223,8 +237,8 @@ test(
     await call('PUT', '/v1/topics/pair', { replicationFactor: 2, config: { minInSyncReplicas: 1 } })
     await call('PUT', '/v1/topics/pair/partitions/0/replicas', { replicas: [2, 3] })
     const inSync = (brokers: string): Promise<void> =>
-      until(
-        Date.now() + WITHIN_MS,
+      pollUntilTrue(
+        Date.now() + WAIT_TIMEOUT_MS,
         async () =>
           (await call<{ isr: number[] }>('GET', '/v1/topics/pair/partitions/0')).isr
             .toSorted((a, b) => a - b)
@@ -233,8 +247,8 @@ test(
       )
     await inSync('2,3')
     await cluster.kill(3)
-    await sees(['broker-down', 'peer-down', 'under-replicated', 'under-min-isr', 'partitions-offline'])
-    await sees(['produce-errors'], async () => {
+    await expectAlertsTriggered(['broker-down', 'peer-down', 'under-replicated', 'under-min-isr', 'partitions-offline'])
+    await expectAlertsTriggered(['produce-errors'], async () => {
       await cluster
         .broker(1)
         .call('POST', '/v1/topics/strict/records?timeout=200ms', { value: 1 })
@@ -244,7 +258,7 @@ test(
     await inSync('2')
     await call('POST', '/v1/topics/pair/records', { value: 1 })
     await cluster.kill(2)
-    await sees(['no-controller'])
+    await expectAlertsTriggered(['no-controller'])
     await start(3)
     // Like an operator, wait until broker 3 is live again and the partition is reported as leaderless.
     const isDue = async (): Promise<boolean> => {
@@ -254,81 +268,86 @@ test(
       const scraped = await prometheus.valuesOf('up == 1')
       return partitions[0].leader === null && states === 'live,fenced,live' && scraped.length === 2
     }
-    await until(Date.now() + WITHIN_MS, isDue, 200)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isDue, 200)
     await call('POST', '/v1/topics/pair/partitions/0/recover', { broker: 3, acceptDataLoss: true })
-    await sees(['unclean-election'])
+    await expectAlertsTriggered(['unclean-election'])
     await start(2)
-    await sees(['controller-changes'], async () => {
+    await expectAlertsTriggered(['controller-changes'], async () => {
       const id = await cluster.controller()
       await cluster.stop(id)
       await start(id)
       await Bun.sleep(1_000)
     })
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
   'sync-slow triggers if fdatasync is delayed',
   async () => {
-    await anew([])
+    await replaceCluster([])
     const delay = ['-e', 'trace=fdatasync', '-e', 'inject=fdatasync:delay_exit=300ms']
     const strace = Bun.spawn(['strace', '-f', '-qq', '-o', '/dev/null', ...delay, '-p', String(cluster.broker(2).pid)])
     try {
-      await sees(['sync-slow'], () => call('POST', '/v1/topics/orders/records', { value: 1 }))
+      await expectAlertsTriggered(['sync-slow'], () => call('POST', '/v1/topics/orders/records', { value: 1 }))
     } finally {
       strace.kill()
       await strace.exited
     }
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
   'mixed-versions triggers after a partial upgrade, and two-controllers if an empty broker forms its own cluster',
   async () => {
-    const newer = await binaryOfVersion('99.0.0', join(scratch.folder, 'newer'))
-    expect(await withValue(['mixed-versions'])).toEqual([])
+    const newer = await buildBinaryWithVersion('99.0.0', join(scratch.folder, 'newer'))
+    expect(await findActiveAlerts(['mixed-versions'])).toEqual([])
     await cluster.stop(3)
     await cluster.startBroker(3, [], newer)
-    await sees(['mixed-versions'])
+    await expectAlertsTriggered(['mixed-versions'])
     await cluster.stop(3)
     await cluster.startBroker(3, ['--data', join(scratch.folder, 'empty'), '--join', ''])
-    await sees(['two-controllers'])
+    await expectAlertsTriggered(['two-controllers'])
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
   'archive-stuck triggers if the archive stays unwritable for several minutes',
   async () => {
-    const clock = new LeapingClock(join(scratch.folder, 'clock'))
+    const clock = new AdvanceableProcessClock(join(scratch.folder, 'clock'))
     const noFolder = join(scratch.folder, 'no-folder')
     writeFileSync(noFolder, '')
-    await anew(['--archive', `file://${noFolder}/archive`], clock.environment)
+    await replaceCluster(['--archive', `file://${noFolder}/archive`], clock.environment)
     await call('PUT', '/v1/topics/kept', { partitions: 3, config: { archive: 'copy', segmentBytes: 64 * 1024 } })
     const records = Array.from({ length: 300 }, (_, i) => ({ key: `${i}`, value: crypto.randomUUID().repeat(30) }))
     const isWaiting = async (): Promise<boolean> => {
       await call('POST', '/v1/topics/kept/records', { records })
       return (await prometheus.valuesOf('naru_archive_pending_bytes > 0')).length > 0
     }
-    await until(Date.now() + WITHIN_MS, isWaiting, 1_000)
-    expect(await withValue(['archive-stuck'])).toEqual([])
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isWaiting, 1_000)
+    expect(await findActiveAlerts(['archive-stuck'])).toEqual([])
     // A clock jump can cause a leader change, which resets the timer, so keep advancing the clock.
-    await sees(['archive-stuck'], async () => {
+    await expectAlertsTriggered(['archive-stuck'], async () => {
       clock.leap(11 * 60)
       await Bun.sleep(4_000)
     })
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
   'certificate-expires triggers shortly before a certificate expires, and certificate-expired afterwards',
   async () => {
-    const authority = await Authority.make(scratch.folder, 'authority')
+    const authority = await TestCertificateAuthority.make(scratch.folder, 'authority')
     const sign = async (leftMs: number): Promise<string[]> => {
-      const { cert, key } = await authority.sign('broker', 'broker', 20, clockAt(Date.now() + leftMs - 20 * DAY_MS))
+      const { cert, key } = await authority.sign(
+        'broker',
+        'broker',
+        20,
+        fakeClockEnvironment(Date.now() + leftMs - 20 * DAY_MS),
+      )
       appendFileSync(cert, readFileSync(authority.path))
       return ['--tls-cert', cert, '--tls-key', key]
     }
@@ -337,14 +356,14 @@ test(
       for (const id of IDS) process.kill(cluster.broker(id).pid, 'SIGHUP')
       await Bun.sleep(5_000)
     }
-    await anew(await sign(19 * DAY_MS), {}, authority.path)
-    expect(await withValue(['certificate-expires', 'certificate-expired'])).toEqual([])
-    await sees(['certificate-expires'], () => renew(10 * DAY_MS))
-    expect(await withValue(['certificate-expired'])).toEqual([])
+    await replaceCluster(await sign(19 * DAY_MS), {}, authority.path)
+    expect(await findActiveAlerts(['certificate-expires', 'certificate-expired'])).toEqual([])
+    await expectAlertsTriggered(['certificate-expires'], () => renew(10 * DAY_MS))
+    expect(await findActiveAlerts(['certificate-expired'])).toEqual([])
     // Prometheus validates the certificate only when it connects, so it keeps scraping over the open connection.
-    await sees(['certificate-expired'], () => renew(4_000))
+    await expectAlertsTriggered(['certificate-expired'], () => renew(4_000))
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test('the preceding tests triggered every alert rule', () => {

@@ -5,18 +5,18 @@ import { expect, test } from 'bun:test'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { newKeyText } from '../../../src/edge/auth/index.ts'
+import { generateApiKey } from '../../../src/edge/auth/index.ts'
 import { hostRandom } from '../../../src/edge/host/index.ts'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const WITHIN_MS = 10_000
+const WAIT_TIMEOUT_MS = 10_000
 const IDS = [1, 2, 3]
 
 test('every broker enforces API keys and rejects a key after it is revoked', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'naru-keys-'))
   const file = join(folder, 'admin.key')
-  const admin = newKeyText((bytes) => hostRandom.fill(bytes))
+  const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
   writeFileSync(file, admin, { mode: 0o600 })
   const cluster = await ClusterProcesses.start(3, ['--access', 'open', '--admin-key-file', file])
   const ask = async (id: number, key: string | null, method: string, path: string, body?: unknown) => {
@@ -99,7 +99,10 @@ test('every broker enforces API keys and rejects a key after it is revoked', asy
     expect([told.status, told.json['outcome'], told.json['brokers']]).toEqual([504, 'partial', [stopped]])
     process.kill(cluster.broker(stopped).pid, 'SIGCONT')
     for (const id of IDS) {
-      await until(Date.now() + WITHIN_MS, async () => (await ask(id, key, 'GET', '/v1/whoami')).status === 401)
+      await pollUntilTrue(
+        Date.now() + WAIT_TIMEOUT_MS,
+        async () => (await ask(id, key, 'GET', '/v1/whoami')).status === 401,
+      )
     }
   } finally {
     await cluster.end()

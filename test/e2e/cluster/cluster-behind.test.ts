@@ -4,13 +4,13 @@
 
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { expect, test } from 'bun:test'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const ANSWERED_MS_MAX = 20_000
+const RESPONSE_TIMEOUT_MS = 20_000
 const ROUNDS = 5
 
-interface Told {
+interface JsonResponse {
   readonly status: number
   readonly body: {
     readonly topics?: { topic: string }[]
@@ -21,13 +21,13 @@ interface Told {
   }
 }
 
-async function ask(cluster: ClusterProcesses, id: number, method: string, path: string): Promise<Told> {
-  const init = { method, proxy: '', signal: AbortSignal.timeout(ANSWERED_MS_MAX) }
+async function sendRequest(cluster: ClusterProcesses, id: number, method: string, path: string): Promise<JsonResponse> {
+  const init = { method, proxy: '', signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS) }
   const answer = await fetch(cluster.urlOf(id) + path, init)
-  return { status: answer.status, body: (await answer.json()) as Told['body'] }
+  return { status: answer.status, body: (await answer.json()) as JsonResponse['body'] }
 }
 
-function others(cluster: ClusterProcesses, id: number): number[] {
+function otherBrokerIds(cluster: ClusterProcesses, id: number): number[] {
   return cluster.up.filter((other) => other !== id)
 }
 
@@ -36,7 +36,7 @@ function signal(cluster: ClusterProcesses, ids: readonly number[], name: NodeJS.
 }
 
 /** Returns the id of a broker that is not the controller. */
-async function follower(cluster: ClusterProcesses): Promise<number> {
+async function findNonController(cluster: ClusterProcesses): Promise<number> {
   const controller = await cluster.controller()
   return cluster.up.find((id) => id !== controller)!
 }
@@ -44,24 +44,24 @@ async function follower(cluster: ClusterProcesses): Promise<number> {
 test('a broker isolated from the quorum responds with 503 or 504 instead of reporting a topic as missing', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     await cluster.broker(1).call('PUT', '/v1/topics/before')
-    const alone = await follower(cluster)
-    expect((await ask(cluster, alone, 'GET', '/v1/topics')).body.topics).toMatchObject([{ topic: 'before' }])
+    const alone = await findNonController(cluster)
+    expect((await sendRequest(cluster, alone, 'GET', '/v1/topics')).body.topics).toMatchObject([{ topic: 'before' }])
     await cluster.broker(1).call('POST', '/v1/topics/before/partitions/0/leader', { broker: alone })
     const records = '/v1/topics/before/records'
-    await until(
-      Date.now() + ANSWERED_MS_MAX,
-      async () => (await ask(cluster, alone, 'GET', records)).body.caughtUp === true,
+    await pollUntilTrue(
+      Date.now() + RESPONSE_TIMEOUT_MS,
+      async () => (await sendRequest(cluster, alone, 'GET', records)).body.caughtUp === true,
     )
-    signal(cluster, others(cluster, alone), 'SIGSTOP')
+    signal(cluster, otherBrokerIds(cluster, alone), 'SIGSTOP')
     try {
       const [list, one, other, made, dropped, read, wrote] = await Promise.all([
-        ask(cluster, alone, 'GET', '/v1/topics'),
-        ask(cluster, alone, 'GET', '/v1/topics/before'),
-        ask(cluster, alone, 'GET', '/v1/topics/other'),
-        ask(cluster, alone, 'PUT', '/v1/topics/made'),
-        ask(cluster, alone, 'DELETE', '/v1/topics/before'),
-        ask(cluster, alone, 'GET', '/v1/topics/other/records'),
-        ask(cluster, alone, 'POST', '/v1/topics/other/records'),
+        sendRequest(cluster, alone, 'GET', '/v1/topics'),
+        sendRequest(cluster, alone, 'GET', '/v1/topics/before'),
+        sendRequest(cluster, alone, 'GET', '/v1/topics/other'),
+        sendRequest(cluster, alone, 'PUT', '/v1/topics/made'),
+        sendRequest(cluster, alone, 'DELETE', '/v1/topics/before'),
+        sendRequest(cluster, alone, 'GET', '/v1/topics/other/records'),
+        sendRequest(cluster, alone, 'POST', '/v1/topics/other/records'),
       ])
       for (const { status, body } of [list, one, other, read]) {
         expect([503, 504]).toContain(status)
@@ -73,31 +73,34 @@ test('a broker isolated from the quorum responds with 503 or 504 instead of repo
         if (status === 504) expect(body.outcome).toBe('unknown')
       }
       // The broker was the partition leader, but another broker may have taken over, so it must not report `caughtUp`.
-      expect(await ask(cluster, alone, 'GET', records)).toMatchObject({ status: 200, body: { caughtUp: false } })
+      expect(await sendRequest(cluster, alone, 'GET', records)).toMatchObject({
+        status: 200,
+        body: { caughtUp: false },
+      })
     } finally {
-      signal(cluster, others(cluster, alone), 'SIGCONT')
+      signal(cluster, otherBrokerIds(cluster, alone), 'SIGCONT')
     }
-    await until(
-      Date.now() + ANSWERED_MS_MAX,
-      async () => (await ask(cluster, alone, 'GET', '/v1/topics')).status === 200,
+    await pollUntilTrue(
+      Date.now() + RESPONSE_TIMEOUT_MS,
+      async () => (await sendRequest(cluster, alone, 'GET', '/v1/topics')).status === 200,
     )
   })
 }, 90_000)
 
 test('a broker that was paused during topic changes never returns a stale topic list after it resumes', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
-    const late = await follower(cluster)
-    const [maker] = others(cluster, late)
+    const late = await findNonController(cluster)
+    const [maker] = otherBrokerIds(cluster, late)
     for (let round = 0; round < ROUNDS; round++) {
       const names = Array.from({ length: 20 }, (_, i) => `t${round}-${String(i).padStart(2, '0')}`)
       signal(cluster, [late], 'SIGSTOP')
       for (const name of names) await cluster.broker(maker).call('PUT', `/v1/topics/${name}`)
       await cluster.broker(maker).call('DELETE', `/v1/topics/${names[0]}`)
       const asked = Promise.all([
-        ask(cluster, late, 'GET', '/v1/topics'),
-        ask(cluster, late, 'GET', `/v1/topics/${names[19]}`),
-        ask(cluster, late, 'GET', `/v1/topics/${names[0]}`),
-        ask(cluster, late, 'PUT', `/v1/topics/made-${round}`),
+        sendRequest(cluster, late, 'GET', '/v1/topics'),
+        sendRequest(cluster, late, 'GET', `/v1/topics/${names[19]}`),
+        sendRequest(cluster, late, 'GET', `/v1/topics/${names[0]}`),
+        sendRequest(cluster, late, 'PUT', `/v1/topics/made-${round}`),
       ])
       signal(cluster, [late], 'SIGCONT')
       const [list, last, deleted, made] = await asked
@@ -110,7 +113,7 @@ test('a broker that was paused during topic changes never returns a stale topic 
       expect([404, 503]).toContain(deleted.status)
       // A topic whose creation was acknowledged must be visible to the next request.
       if (made.status === 201) {
-        expect((await ask(cluster, late, 'GET', `/v1/topics/made-${round}`)).status).toBe(200)
+        expect((await sendRequest(cluster, late, 'GET', `/v1/topics/made-${round}`)).status).toBe(200)
       } else {
         expect(made.body).toMatchObject({ outcome: made.status === 504 ? 'unknown' : 'none' })
         expect([503, 504]).toContain(made.status)
@@ -121,16 +124,16 @@ test('a broker that was paused during topic changes never returns a stale topic 
 
 test('a broker that was paused while a topic was deleted and recreated does not report the topic as missing', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
-    const late = await follower(cluster)
-    const maker = cluster.broker(others(cluster, late)[0])
+    const late = await findNonController(cluster)
+    const maker = cluster.broker(otherBrokerIds(cluster, late)[0])
     const records = '/v1/topics/again/records'
     await maker.call('PUT', '/v1/topics/again')
     for (let round = 0; round < ROUNDS; round++) {
       // Open the connections before the pause, so that the broker reads the requests together with the metadata that it
       // missed.
-      await Promise.all([1, 2, 3].map(() => ask(cluster, late, 'GET', '/v1/topics/again')))
+      await Promise.all([1, 2, 3].map(() => sendRequest(cluster, late, 'GET', '/v1/topics/again')))
       signal(cluster, [late], 'SIGSTOP')
-      const asked = Promise.all([1, 2, 3].map(() => ask(cluster, late, 'GET', `${records}?wait=200ms`)))
+      const asked = Promise.all([1, 2, 3].map(() => sendRequest(cluster, late, 'GET', `${records}?wait=200ms`)))
       await maker.call('DELETE', '/v1/topics/again')
       await maker.call('PUT', '/v1/topics/again')
       signal(cluster, [late], 'SIGCONT')
@@ -143,7 +146,7 @@ test('a broker that was paused while a topic was deleted and recreated does not 
  * A TCP proxy that can drop the frames sent by the target broker. While `isGagged` is set, peer sockets opened after
  * `gagsNew` was set stay open but deliver only responses to forwarded commands.
  */
-class GaggedProxy {
+class FrameDroppingProxy {
   target = 0
   isGagged = false
   gagsNew = false
@@ -187,7 +190,7 @@ class GaggedProxy {
         return
       }
       unread = Buffer.concat([unread, bytes])
-      for (let end = frameBytesOf(unread); end > 0 && end <= unread.length; end = frameBytesOf(unread)) {
+      for (let end = parseFrameLength(unread); end > 0 && end <= unread.length; end = parseFrameLength(unread)) {
         const frame = unread.subarray(0, end)
         if (!gagsNew || !this.isGagged || frame.includes('"answer"')) client.write(frame)
         unread = unread.subarray(end)
@@ -199,7 +202,7 @@ class GaggedProxy {
 /**
  * Returns the total length of the unmasked WebSocket frame at the start of `bytes`, or 0 if its header is incomplete.
  */
-function frameBytesOf(bytes: Buffer): number {
+function parseFrameLength(bytes: Buffer): number {
   if (bytes.length < 2) return 0
   const short = bytes[1] & 0x7f
   if (short < 126) return 2 + short
@@ -209,7 +212,7 @@ function frameBytesOf(bytes: Buffer): number {
 
 test('a broker reports an unknown outcome if the controller confirms a topic change but its metadata never arrives', async () => {
   const cluster = new ClusterProcesses()
-  const proxy = new GaggedProxy()
+  const proxy = new FrameDroppingProxy()
   try {
     // The broker with the lower id opens the connection, so the frames of broker 3 are unmasked. Broker 3 starts first
     // and becomes the controller.
@@ -223,14 +226,18 @@ test('a broker reports an unknown outcome if the controller confirms a topic cha
     expect(await cluster.controller()).toBe(3)
     await cluster.broker(1).call('PUT', '/v1/topics/before')
     proxy.isGagged = true
-    const changes = [ask(cluster, 1, 'PUT', '/v1/topics/made'), ask(cluster, 1, 'DELETE', '/v1/topics/before')]
-    const [made, dropped, list] = await Promise.all([...changes, ask(cluster, 1, 'GET', '/v1/topics')])
+    const changes = [
+      sendRequest(cluster, 1, 'PUT', '/v1/topics/made'),
+      sendRequest(cluster, 1, 'DELETE', '/v1/topics/before'),
+    ]
+    const [made, dropped, list] = await Promise.all([...changes, sendRequest(cluster, 1, 'GET', '/v1/topics')])
     for (const { status, body } of [made, dropped]) expect([status, body.outcome]).toEqual([504, 'unknown'])
     expect([list.status, list.body.outcome]).toEqual([503, 'none'])
     proxy.isGagged = false
     proxy.cutAll()
-    const told = async (topic: string): Promise<number> => (await ask(cluster, 1, 'GET', `/v1/topics/${topic}`)).status
-    await until(Date.now() + ANSWERED_MS_MAX, async () => (await told('made')) === 200)
+    const told = async (topic: string): Promise<number> =>
+      (await sendRequest(cluster, 1, 'GET', `/v1/topics/${topic}`)).status
+    await pollUntilTrue(Date.now() + RESPONSE_TIMEOUT_MS, async () => (await told('made')) === 200)
     expect(await told('before')).toBe(404)
   } finally {
     await cluster.end()

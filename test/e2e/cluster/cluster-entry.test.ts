@@ -4,17 +4,17 @@
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { cpSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const TEST_MS = 60_000
-const WITHIN_MS = 15_000
+const TEST_TIMEOUT_MS = 60_000
+const WAIT_TIMEOUT_MS = 15_000
 
-let scratch: ReturnType<typeof scratchFolder>
+let scratch: ReturnType<typeof createScratchFolder>
 let flags: string[]
 
 beforeEach(() => {
-  scratch = scratchFolder('entry')
+  scratch = createScratchFolder('entry')
   writeFileSync(join(scratch.folder, 'secret'), 'a secret of this cluster only', { mode: 0o600 })
   flags = ['--cluster-secret-file', join(scratch.folder, 'secret')]
 })
@@ -33,7 +33,7 @@ test.each([
   async (more) => {
     const broker = spawn(more)
     expect(await broker.exited).toBe(78)
-    await until(Date.now() + WITHIN_MS, async () => broker.output.includes('openssl rand'))
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => broker.output.includes('openssl rand'))
   },
 )
 
@@ -53,14 +53,14 @@ test(
       try {
         await broker.ready()
         await broker.call('PUT', `/v1/topics/t${code}`, {})
-        await until(Date.now() + WITHIN_MS, async () => broker.output.includes('go away'))
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => broker.output.includes('go away'))
       } finally {
         await broker.kill()
         await stranger.stop(true)
       }
     }
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -70,8 +70,10 @@ test(
     const url = `${broker.url.replace('http', 'ws')}/v1/peer`
     const silent = Array.from({ length: 64 }, () => new WebSocket(url, ['naru.peer']))
     try {
-      await until(Date.now() + WITHIN_MS, async () => silent.every((it) => it.readyState === WebSocket.CLOSED))
-      await until(Date.now() + WITHIN_MS, async () => {
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
+        silent.every((it) => it.readyState === WebSocket.CLOSED),
+      )
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
         const page = await (await fetch(`${broker.url}/metrics`)).text()
         const counts = [...page.matchAll(/^naru_peer_refused_total\{reason="(?:busy|late)"\} (\d+)/gm)]
         return counts.reduce((sum, [, count]) => sum + Number(count), 0) === 64
@@ -81,7 +83,7 @@ test(
       await broker.kill()
     }
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -99,13 +101,13 @@ test(
       expect(cluster.broker(1).output.split('peer-down').length).toBe(downs)
       const lonely = BrokerProcess.spawn({ data: copy })
       try {
-        await until(Date.now() + WITHIN_MS, async () => lonely.output.includes('cluster-secret-missing'))
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => lonely.output.includes('cluster-secret-missing'))
         expect(lonely.output).toContain('--cluster-secret-file')
       } finally {
         await lonely.kill()
       }
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -120,12 +122,12 @@ test(
       for (const name of ['lock', 'lock-wal', 'lock-shm']) rmSync(join(copy, name), { force: true })
       const again = cluster.spawn(3, ['--data', copy, '--port', '0'])
       try {
-        await again.ready(WITHIN_MS)
+        await again.ready(WAIT_TIMEOUT_MS)
         await again.call('PUT', '/v1/topics/back', { partitions: 1 })
         for (const id of [1, 2]) expect(cluster.broker(id).output).not.toContain('peer-twice')
       } finally {
         await before.kill()
       }
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )

@@ -1,27 +1,27 @@
 // Tests failover in a cluster of three broker processes that loses its controller or a partition leader.
 
 import { expect, test } from 'bun:test'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { runFailovers } from '../soak/failover-run.ts'
+import { runFailoverSoak } from '../soak/failover-run.ts'
 
-const TEST_MS = 60_000
+const TEST_TIMEOUT_MS = 60_000
 /**
  * Maximum failover time. It is looser than the limit of `scripts/soak --failovers`, because other tests run
  * concurrently.
  */
-const FAILOVER_MS = 8_000
+const FAILOVER_MS_MAX = 8_000
 /** Timeout for waits that have no specified time limit. It is generous so that a slow host does not fail the test. */
-const WITHIN_MS = 20_000
+const WAIT_TIMEOUT_MS = 20_000
 
 test(
   'failover takes seconds and loses no acknowledged record if a broker is killed, paused or stopped',
   async () => {
     const faults = ['leader killed', 'controller killed', 'controller held up', 'stopped'] as const
-    const figures = await runFailovers({ rounds: 1, faults })
-    for (const fault of faults) expect(figures.get(fault)!.longestMs).toBeLessThan(FAILOVER_MS)
+    const figures = await runFailoverSoak({ rounds: 1, faults })
+    for (const fault of faults) expect(figures.get(fault)!.longestMs).toBeLessThan(FAILOVER_MS_MAX)
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -37,14 +37,14 @@ test(
       )
       const topicOf = new Map(views)
       const gone = topicOf.get(3)!
-      await until(Date.now() + WITHIN_MS, async () => {
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
         return (await fetch(`${cluster.urlOf(1)}/v1/topics/${gone}/records`, { method: 'POST', body: 'x' })).ok
       })
       expect(await cluster.broker(3).stop()).toBe(0)
       await cluster.kill(3)
       const ask = (): Promise<Response> => fetch(`${cluster.urlOf(1)}/v1/topics/${gone}/records`)
-      await until(
-        Date.now() + WITHIN_MS,
+      await pollUntilTrue(
+        Date.now() + WAIT_TIMEOUT_MS,
         async () => ((await (await ask()).json()) as { code?: string }).code === 'no-leader',
       )
       const refused = await fetch(`${cluster.urlOf(2)}/v1/topics/${gone}/records`, { method: 'POST', body: 'y' })
@@ -53,12 +53,12 @@ test(
       const kept = await fetch(`${cluster.urlOf(1)}/v1/topics/${other}/records`, { method: 'POST', body: 'z' })
       expect(kept.status).toBe(200)
       await cluster.startBroker(3)
-      await until(Date.now() + WITHIN_MS, async () => {
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
         const { records = [] } = (await (await ask()).json()) as { records?: { value: string }[] }
         return records.map(({ value }) => value).join() === 'x'
       })
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -94,15 +94,15 @@ test(
         }
       }
       const work = [1, 2, 3].flatMap((id) => [writer(id), reader(id)])
-      await until(Date.now() + 10_000, async () => acked.length > 20)
+      await pollUntilTrue(Date.now() + 10_000, async () => acked.length > 20)
       const dead = await cluster.controller()
       const before = acked.length
       await cluster.kill(dead)
-      await until(Date.now() + 10_000, async () => acked.length > before + 20)
+      await pollUntilTrue(Date.now() + 10_000, async () => acked.length > before + 20)
       isOver = true
       await Promise.all(work)
       expect(missed).toEqual([])
       expect(lists).toBeGreaterThan(20)
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )

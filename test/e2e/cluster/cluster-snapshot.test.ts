@@ -3,12 +3,12 @@
 import { expect, test } from 'bun:test'
 import { readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 const SNAPSHOT_BYTES = 16 * 1024
-const CHANGES = 800
-const AT_ONCE = 16
+const CONFIG_CHANGE_COUNT = 800
+const CONCURRENCY = 16
 
 interface TopicView {
   config: Record<string, { value: unknown }>
@@ -21,20 +21,20 @@ test('an empty broker that joins the cluster catches up from a metadata snapshot
       await cluster.broker(1).call('PUT', '/v1/topics/changing')
       let next = 0
       const change = async (): Promise<void> => {
-        while (next < CHANGES) {
+        while (next < CONFIG_CHANGE_COUNT) {
           await cluster
             .broker((next % 3) + 1)
             .call('PATCH', '/v1/topics/changing', { config: { retentionMs: 60_000 + next++ } })
         }
       }
-      await Promise.all(Array.from({ length: AT_ONCE }, change))
+      await Promise.all(Array.from({ length: CONCURRENCY }, change))
       await cluster.broker(2).call('PATCH', '/v1/topics/changing', { config: { retentionMs: 12_345_678 } })
 
       await cluster.kill(3)
       rmSync(join(cluster.folder, '3'), { recursive: true })
       // A node id is bound to its data directory, so the empty broker joins with a new id.
       await cluster.startBroker(4)
-      await until(Date.now() + 20_000, async () => {
+      await pollUntilTrue(Date.now() + 20_000, async () => {
         const view = await fetch(`${cluster.urlOf(4)}/v1/topics/changing`)
         return view.ok && ((await view.json()) as TopicView).config['retentionMs'].value === 12_345_678
       })
@@ -43,7 +43,7 @@ test('an empty broker that joins the cluster catches up from a metadata snapshot
       const firstLog = files.filter((name) => name.endsWith('.log')).toSorted()[0]
       expect(Number.parseInt(firstLog, 10)).toBeGreaterThan(1)
 
-      await until(Date.now() + 20_000, async () => {
+      await pollUntilTrue(Date.now() + 20_000, async () => {
         const { voters } = await cluster.broker(1).call<{ voters: number[] }>('PUT', '/v1/cluster/voters/4')
         return voters.includes(4)
       })

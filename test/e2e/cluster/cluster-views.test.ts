@@ -5,8 +5,8 @@ import { binaryPath } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const TEST_MS = 60_000
-const WITHIN_MS = 15_000
+const TEST_TIMEOUT_MS = 60_000
+const WAIT_TIMEOUT_MS = 15_000
 
 /**
  * Runs `use` against three brokers and the topic `spread`. Each broker leads one partition, and each partition has two
@@ -41,7 +41,7 @@ test(
         )
       }
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -53,7 +53,7 @@ test(
         const page = await browser.newPage()
         const complaints: string[] = []
         page.on('pageerror', (error) => complaints.push(error.message))
-        page.setDefaultTimeout(WITHIN_MS)
+        page.setDefaultTimeout(WAIT_TIMEOUT_MS)
         await page.goto(`${cluster.urlOf(1)}/#/topics/spread/partitions`)
         await page.getByText('6 records in 3 partitions', { exact: true }).waitFor()
         const cells = await page
@@ -71,5 +71,5 @@ test(
         await browser.close()
       }
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )

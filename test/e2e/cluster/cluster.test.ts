@@ -4,10 +4,10 @@
 import { expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const TEST_MS = 60_000
+const TEST_TIMEOUT_MS = 60_000
 
 test(
   'at feature level 1, any broker can create, produce to and fetch from a topic, and responses name the leader',
@@ -52,7 +52,7 @@ test(
           const member = `${cluster.urlOf((i % 3) + 1)}/v1/groups/${group}/members/me`
           const body = JSON.stringify({ topics: [topic] })
           let code: string | undefined
-          await until(Date.now() + 20_000, async () => {
+          await pollUntilTrue(Date.now() + 20_000, async () => {
             const joined = await fetch(member, { method: 'PUT', body, headers: { 'content-type': 'application/json' } })
             code = ((await joined.json()) as { code?: string }).code
             return joined.ok || code === 'unsupported'
@@ -61,7 +61,7 @@ test(
             const poll = await fetch(`${member}/poll?wait=1s`, { method: 'POST' })
             outcomes.add(((await poll.json()) as { records: unknown[] }).records.length)
           } else outcomes.add(code)
-          const answers = await Promise.all([1, 2, 3].map((id) => socketJoin(cluster.urlOf(id), group, topic)))
+          const answers = await Promise.all([1, 2, 3].map((id) => joinGroupOverSocket(cluster.urlOf(id), group, topic)))
           const coordinators = answers.filter((answer) => answer.code !== 'not-coordinator')
           expect(coordinators).toMatchObject([code === undefined ? { op: 'subscribed' } : { code }])
           const named = answers.flatMap(({ leader }) => (leader === undefined ? [] : [leader.nodeId]))
@@ -72,7 +72,7 @@ test(
       },
       ['--feature-level', 'hold'],
     ),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -89,24 +89,24 @@ test(
       }
       expect(led.size).toBeGreaterThan(1)
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
-interface SocketAnswer {
+interface SubscribeResponse {
   op: string
   code?: string
   leader?: { nodeId: number }
 }
 
 /** Subscribes to a group over a WebSocket and resolves to the first `subscribed` or `error` message. */
-function socketJoin(url: string, group: string, topic: string): Promise<SocketAnswer> {
+function joinGroupOverSocket(url: string, group: string, topic: string): Promise<SubscribeResponse> {
   const socket = new WebSocket(`${url.replace('http', 'ws')}/v1/ws`, ['naru.v1.json'])
   return new Promise((resolve, reject) => {
     socket.onerror = () => reject(new Error('the socket failed'))
     socket.onopen = () =>
       socket.send(JSON.stringify({ op: 'subscribe', id: 's', topics: [topic], group, member: 'ws' }))
     socket.onmessage = ({ data }) => {
-      const answer = JSON.parse(String(data)) as SocketAnswer & { problem?: Omit<SocketAnswer, 'op'> }
+      const answer = JSON.parse(String(data)) as SubscribeResponse & { problem?: Omit<SubscribeResponse, 'op'> }
       if (answer.op !== 'subscribed' && answer.op !== 'error') return
       socket.close()
       resolve({ ...answer, ...answer.problem })
@@ -115,7 +115,7 @@ function socketJoin(url: string, group: string, topic: string): Promise<SocketAn
 }
 
 /** Proxy environment variables that point to a closed port. */
-const DEAD_PROXY = Object.fromEntries(
+const UNREACHABLE_PROXY_ENV = Object.fromEntries(
   ['HTTP_PROXY', 'HTTPS_PROXY', 'ALL_PROXY'].flatMap((name) =>
     [name, name.toLowerCase()].map((variable) => [variable, 'http://127.0.0.1:9']),
   ),
@@ -138,9 +138,9 @@ test(
         }
       },
       [],
-      DEAD_PROXY,
+      UNREACHABLE_PROXY_ENV,
     ),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -165,7 +165,7 @@ test(
       expect(((await (await upload).json()) as { count: number }).count).toBe(3)
       await lines.cancel()
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -176,8 +176,8 @@ test(
       await cluster.startBroker(4)
       const vote = (method: string, id: number) =>
         cluster.broker(1).call<{ voters: number[] }>(method, `/v1/cluster/voters/${id}`)
-      await until(Date.now() + 20_000, async () => (await vote('PUT', 4)).voters.includes(4))
-      await until(Date.now() + 20_000, async () => (await vote('DELETE', 3)).voters.join() === '1,2,4')
+      await pollUntilTrue(Date.now() + 20_000, async () => (await vote('PUT', 4)).voters.includes(4))
+      await pollUntilTrue(Date.now() + 20_000, async () => (await vote('DELETE', 3)).voters.join() === '1,2,4')
       await cluster.settled(3)
 
       const refused = async (id: number, flags: readonly string[]): Promise<string> => {
@@ -192,7 +192,7 @@ test(
       // The responding peer is not authenticated either, so the joining broker logs an error and retries instead of
       // exiting.
       const waiting = cluster.spawn(6, wrong)
-      await until(Date.now() + 10_000, async () => waiting.output.includes('the cluster secrets differ'))
+      await pollUntilTrue(Date.now() + 10_000, async () => waiting.output.includes('the cluster secrets differ'))
       await waiting.kill()
       const alone = cluster.spawn(1, [...folder('other'), '--port', '0'])
       await alone.ready()
@@ -202,5 +202,5 @@ test(
       )
       for (const id of cluster.up) expect((await cluster.status(id)).voters).toEqual([1, 2, 4])
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )

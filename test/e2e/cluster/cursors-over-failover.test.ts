@@ -2,11 +2,11 @@
 // record was written.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const TEST_MS = 90_000
-const WITHIN_MS = 30_000
+const TEST_TIMEOUT_MS = 90_000
+const WAIT_TIMEOUT_MS = 30_000
 const PARTITIONS = 6
 const ROUNDS = 3
 
@@ -19,7 +19,7 @@ let cluster: ClusterProcesses
 
 beforeAll(async () => {
   cluster = await ClusterProcesses.start(3)
-}, TEST_MS)
+}, TEST_TIMEOUT_MS)
 afterAll(() => cluster.end())
 
 interface Page {
@@ -31,7 +31,7 @@ interface Page {
  * Follows cursors until `isOver` returns true. Returns the rejected requests; there should be none, because no
  * committed record is lost.
  */
-async function readOn(broker: number, topic: string, isOver: () => boolean): Promise<string[]> {
+async function followCursors(broker: number, topic: string, isOver: () => boolean): Promise<string[]> {
   const refused: string[] = []
   let place = 'from=earliest'
   while (!isOver()) {
@@ -55,7 +55,9 @@ test(
     const partitions = async (broker: number): Promise<PartitionView[]> =>
       (await cluster.broker(broker).call<{ partitions: PartitionView[] }>('GET', `/v1/topics/${topic}`)).partitions
     const whole = (broker: number): Promise<void> =>
-      until(Date.now() + WITHIN_MS, async () => (await partitions(broker)).every(({ isr }) => isr.length === 3))
+      pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
+        (await partitions(broker)).every(({ isr }) => isr.length === 3),
+      )
     await whole(1)
     let isOver = false
     const write = async (broker: number): Promise<void> => {
@@ -67,14 +69,14 @@ test(
       }
     }
     const writing = [1, 2, 3, 1, 2, 3].map(write)
-    const reading = [1, 2, 3, 1, 2, 3, 1, 2, 3].map((broker) => readOn(broker, topic, () => isOver))
+    const reading = [1, 2, 3, 1, 2, 3, 1, 2, 3].map((broker) => followCursors(broker, topic, () => isOver))
     for (let round = 0; round < ROUNDS; round++) {
       const held = (await partitions(1))[0].leader!
       const { pid } = cluster.broker(held)
       const other = held === 1 ? 2 : 1
       process.kill(pid, 'SIGSTOP')
       try {
-        await until(Date.now() + WITHIN_MS, async () =>
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
           (await partitions(other)).every(({ leader }) => leader !== held),
         )
       } finally {
@@ -86,5 +88,5 @@ test(
     await Promise.all(writing)
     expect((await Promise.all(reading)).flat()).toEqual([])
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )

@@ -3,21 +3,26 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { DASHBOARDS, dashboardFiles, familiesIn, type Panel } from '../../../scripts/dashboards.ts'
-import { CATALOGUE } from '../../../src/edge/metrics/catalogue.ts'
-import { type BrokerProcess, until } from '../../support/broker-process.ts'
+import {
+  DASHBOARDS,
+  renderDashboardFiles,
+  findMetricsInQuery,
+  type DashboardPanel,
+} from '../../../scripts/dashboards.ts'
+import { METRIC_CATALOGUE } from '../../../src/edge/metrics/catalogue.ts'
+import { type BrokerProcess, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { Prometheus } from './prometheus.ts'
+import { PrometheusProcess } from './prometheus.ts'
 
-const WITHIN_MS = 90_000
-const panels: readonly Panel[] = Object.values(DASHBOARDS).flatMap((rows) => Object.values(rows).flat())
+const WAIT_TIMEOUT_MS = 90_000
+const panels: readonly DashboardPanel[] = Object.values(DASHBOARDS).flatMap((rows) => Object.values(rows).flat())
 const CERTIFICATE = join(import.meta.dir, '../http/localhost-cert.pem')
 const TLS = ['--tls-cert', CERTIFICATE, '--tls-key', join(import.meta.dir, '../http/localhost-key.pem')]
 
 let cluster: ClusterProcesses
-let prometheus: Prometheus
+let prometheus: PrometheusProcess
 /** A broker with the wrong cluster secret, which repeatedly tries to join. */
-let stranger: BrokerProcess
+let wrongSecretBroker: BrokerProcess
 
 beforeAll(async () => {
   cluster = new ClusterProcesses(TLS, {}, CERTIFICATE)
@@ -32,24 +37,24 @@ beforeAll(async () => {
   await cluster.startBroker(1, flags(1))
   await Promise.all([2, 3].map((id) => cluster.startBroker(id, flags(id))))
   await cluster.settled(3)
-  prometheus = await Prometheus.start(
+  prometheus = await PrometheusProcess.start(
     cluster.folder,
     cluster.up.map((id) => cluster.urlOf(id)),
     CERTIFICATE,
   )
   const secret = join(cluster.folder, 'another-secret')
   writeFileSync(secret, 'the secret of another cluster', { mode: 0o600 })
-  stranger = cluster.spawn(4, ['--cluster-secret-file', secret])
-}, WITHIN_MS)
+  wrongSecretBroker = cluster.spawn(4, ['--cluster-secret-file', secret])
+}, WAIT_TIMEOUT_MS)
 
 afterAll(async () => {
-  await stranger?.kill()
+  await wrongSecretBroker?.kill()
   await prometheus?.end()
   await cluster.end()
 })
 
 /** Runs a small workload that exercises every feature with metrics. */
-async function use(round: number): Promise<void> {
+async function runWorkload(round: number): Promise<void> {
   const broker = cluster.broker(1)
   const call = <Answer>(method: string, path: string, body?: unknown): Promise<Answer> =>
     broker.call<Answer>(method, path, body)
@@ -67,36 +72,37 @@ async function use(round: number): Promise<void> {
   await call('POST', '/v1/topics/orders/records?delay=100ms', { value: round })
 }
 
-function valuesOf(expr: string): Promise<string[]> {
+function queryPanel(expr: string): Promise<string[]> {
   return prometheus.valuesOf(expr.replaceAll('$__rate_interval', '1m').replaceAll('$instance', '.*'))
 }
 
 test('every metric appears on a dashboard, and the checked-in dashboards match the generated ones', async () => {
-  const shown = new Set(panels.flatMap(({ expr }) => familiesIn(expr)))
-  expect(Object.keys(CATALOGUE).filter((name) => !shown.has(name as keyof typeof CATALOGUE))).toEqual([])
-  for (const [path, text] of dashboardFiles()) expect(JSON.parse(await Bun.file(path).text())).toEqual(JSON.parse(text))
+  const shown = new Set(panels.flatMap(({ expr }) => findMetricsInQuery(expr)))
+  expect(Object.keys(METRIC_CATALOGUE).filter((name) => !shown.has(name as keyof typeof METRIC_CATALOGUE))).toEqual([])
+  for (const [path, text] of renderDashboardFiles())
+    expect(JSON.parse(await Bun.file(path).text())).toEqual(JSON.parse(text))
 })
 
 test(
   'every dashboard panel query returns data under a mixed workload',
   async () => {
     let empty: string[] = []
-    const untilMs = Date.now() + WITHIN_MS
-    await until(untilMs, async () => (await valuesOf('up')).length === 3)
+    const untilMs = Date.now() + WAIT_TIMEOUT_MS
+    await pollUntilTrue(untilMs, async () => (await queryPanel('up')).length === 3)
     for (let round = 0; Date.now() < untilMs; round++) {
       // A request can fail while a coordinator is still loading. The next round retries it.
-      const refused = await use(round).then(
+      const refused = await runWorkload(round).then(
         () => [],
         (error: unknown) => [String(error)],
       )
       empty = refused
       for (const { title, expr } of panels) {
-        if ((await valuesOf(expr)).length === 0) empty.push(`${title}: ${expr}`)
+        if ((await queryPanel(expr)).length === 0) empty.push(`${title}: ${expr}`)
       }
       if (empty.length === 0) break
       await Bun.sleep(1_000)
     }
     expect(empty).toEqual([])
   },
-  2 * WITHIN_MS,
+  2 * WAIT_TIMEOUT_MS,
 )

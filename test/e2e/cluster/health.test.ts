@@ -1,13 +1,13 @@
 // Causes real faults and checks that each broker's health report includes the finding and its remedy.
 
 import { expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
-import { Wires } from '../chaos/wires.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { NetworkFaultProxy } from '../chaos/wires.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { freePort } from '../../support/free-port.ts'
-import { CAN_SET_CLOCK, clockAt } from '../../support/set-clock.ts'
+import { findFreePort } from '../../support/free-port.ts'
+import { CAN_SET_CLOCK, fakeClockEnvironment } from '../../support/set-clock.ts'
 
-const WITHIN_MS = 30_000
+const WAIT_TIMEOUT_MS = 30_000
 
 interface Report {
   status: string
@@ -23,15 +23,15 @@ interface Report {
   }[]
 }
 
-const health = (cluster: ClusterProcesses, at: number): Promise<Report> =>
+const fetchHealth = (cluster: ClusterProcesses, at: number): Promise<Report> =>
   cluster.broker(at).call<Report>('GET', '/v1/health')
 
-const codes = ({ findings }: Report): string[] => findings.map(({ code }) => code).sort()
+const findingCodes = ({ findings }: Report): string[] => findings.map(({ code }) => code).sort()
 
 test('health reports a killed broker and its affected partitions, and returns to ok after the broker restarts', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     // On a loaded host the metadata change can time out, so retry it.
-    await until(Date.now() + WITHIN_MS, async () => {
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
       await cluster.broker(1).call('PUT', '/v1/topics/orders', { partitions: 1, replicationFactor: 3 })
       return true
     })
@@ -40,12 +40,14 @@ test('health reports a killed broker and its affected partitions, and returns to
     })
     const killed = lone.partitions[0].leader
     const left = [1, 2, 3].filter((id) => id !== killed)
-    await until(Date.now() + WITHIN_MS, async () => (await health(cluster, 1)).status === 'ok')
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchHealth(cluster, 1)).status === 'ok')
     await cluster.kill(killed)
     for (const id of left) {
       const expected = ['broker-down', 'partitions-offline', 'under-replicated']
-      await until(Date.now() + WITHIN_MS, async () => Bun.deepEquals(codes(await health(cluster, id)), expected))
-      const { status, findings, broker } = await health(cluster, id)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
+        Bun.deepEquals(findingCodes(await fetchHealth(cluster, id)), expected),
+      )
+      const { status, findings, broker } = await fetchHealth(cluster, id)
       expect([status, broker]).toEqual(['failing', id])
       // The root cause is listed before the findings that result from it.
       expect(findings.map(({ code, severity, subject }) => [code, severity, subject]).slice(0, 2)).toEqual([
@@ -60,18 +62,18 @@ test('health reports a killed broker and its affected partitions, and returns to
     }
     await cluster.startBroker(killed)
     for (const id of cluster.up) {
-      await until(Date.now() + WITHIN_MS, async () => (await health(cluster, id)).status === 'ok')
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchHealth(cluster, id)).status === 'ok')
     }
   })
 }, 120_000)
 
 test('health and metrics report a broken link between two running brokers', async () => {
   const cluster = new ClusterProcesses()
-  const wires = new Wires()
+  const wires = new NetworkFaultProxy()
   try {
     for (const id of [1, 2, 3]) {
       // Reserve the port first, because peers connect to a broker before it logs its listening address.
-      const port = freePort()
+      const port = findFreePort()
       await wires.add(id, () => port)
       await cluster.startBroker(id, ['--port', String(port), '--advertise', wires.urlOf(id)])
     }
@@ -79,8 +81,8 @@ test('health and metrics report a broken link between two running brokers', asyn
     const controller = await cluster.controller()
     const [one, other] = cluster.up.filter((id) => id !== controller)
     const says = (isUp: number): Promise<void> =>
-      until(
-        Date.now() + WITHIN_MS,
+      pollUntilTrue(
+        Date.now() + WAIT_TIMEOUT_MS,
         async () => {
           const page = await (await fetch(`${cluster.urlOf(one)}/metrics`, { proxy: '' })).text()
           return page.includes(`naru_peer_up{peer="${other}"} ${isUp}\n`)
@@ -90,7 +92,11 @@ test('health and metrics report a broken link between two running brokers', asyn
     await says(1)
     wires.cut(one, other)
     await says(0)
-    await until(Date.now() + WITHIN_MS, async () => codes(await health(cluster, one)).includes('peer-down'), 500)
+    await pollUntilTrue(
+      Date.now() + WAIT_TIMEOUT_MS,
+      async () => findingCodes(await fetchHealth(cluster, one)).includes('peer-down'),
+      500,
+    )
     wires.clear()
     await says(1)
   } finally {
@@ -105,13 +111,13 @@ test.skipIf(!CAN_SET_CLOCK)(
     const cluster = new ClusterProcesses()
     try {
       await cluster.startBroker(1)
-      await cluster.startBroker(2, [], undefined, clockAt(Date.now() + 3 * 3_600_000))
+      await cluster.startBroker(2, [], undefined, fakeClockEnvironment(Date.now() + 3 * 3_600_000))
       for (const [id, other, where] of [
         [1, 2, 'ahead of'],
         [2, 1, 'behind'],
       ] as const) {
-        const found = async () => (await health(cluster, id)).findings.find(({ code }) => code === 'clock-off')
-        await until(Date.now() + WITHIN_MS, async () => (await found()) !== undefined)
+        const found = async () => (await fetchHealth(cluster, id)).findings.find(({ code }) => code === 'clock-off')
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await found()) !== undefined)
         expect(await found()).toMatchObject({ severity: 'warning', subject: { broker: other } })
         expect(await found()).not.toHaveProperty('since')
         expect((await found())!.what).toMatch(
@@ -126,12 +132,12 @@ test.skipIf(!CAN_SET_CLOCK)(
 )
 
 test('health reports jit-off if the JIT compiler is disabled', async () => {
-  const data = scratchFolder('jit')
+  const data = createScratchFolder('jit')
   const broker = await BrokerProcess.start({ data: data.folder, environment: { BUN_JSC_useJIT: '0' } })
   try {
     // Send requests first, because the runtime discards idle code and then reports no compilation data for it.
     for (let i = 0; i < 300; i++) await broker.call('GET', '/v1/topics')
-    expect(codes(await broker.call<Report>('GET', '/v1/health'))).toEqual(['jit-off'])
+    expect(findingCodes(await broker.call<Report>('GET', '/v1/health'))).toEqual(['jit-off'])
   } finally {
     await broker.stop()
     data.remove()

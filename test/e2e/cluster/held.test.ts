@@ -4,15 +4,15 @@
 import { expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { newKeyText } from '../../../src/edge/auth/index.ts'
+import { generateApiKey } from '../../../src/edge/auth/index.ts'
 import { hostRandom } from '../../../src/edge/host/index.ts'
-import { scratchFolder, until } from '../../support/broker-process.ts'
+import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const WITHIN_MS = 15_000
+const WAIT_TIMEOUT_MS = 15_000
 const IDS = [1, 2, 3]
 
-interface Asked {
+interface JsonResponse {
   readonly status: number
   readonly json: Readonly<Record<string, unknown>>
 }
@@ -32,11 +32,11 @@ class Client {
     path: string,
     body?: unknown,
     more: Record<string, string> = {},
-  ): Promise<Asked> {
+  ): Promise<JsonResponse> {
     const headers = { authorization: `Bearer ${this.#key}`, 'content-type': 'application/json', ...more }
     const given = body === undefined ? {} : { body: JSON.stringify(body) }
     const response = await fetch(this.#cluster.urlOf(at) + path, { method, headers, ...given })
-    return { status: response.status, json: (await response.json()) as Asked['json'] }
+    return { status: response.status, json: (await response.json()) as JsonResponse['json'] }
   }
 
   /** Sends one operation over a new WebSocket and returns the response. */
@@ -58,9 +58,9 @@ class Client {
 }
 
 test("an API key cannot use or fence another key's producer id, transaction or receipt, before or after failover", async () => {
-  const { folder, remove } = scratchFolder('held')
+  const { folder, remove } = createScratchFolder('held')
   const file = join(folder, 'admin.key')
-  const adminKey = newKeyText((bytes) => hostRandom.fill(bytes))
+  const adminKey = generateApiKey((bytes) => hostRandom.fill(bytes))
   writeFileSync(file, adminKey, { mode: 0o600 })
   const cluster = await ClusterProcesses.start(3, ['--access', 'open', '--admin-key-file', file])
   try {
@@ -73,7 +73,7 @@ test("an API key cannot use or fence another key's producer id, transaction or r
     const [ann, ben] = [await clientOf('ann'), await clientOf('ben')]
     const { producerId, producerEpoch } = (await ann.ask(1, 'POST', '/v1/producers')).json
     let sequence = 0
-    const write = (client: Client, at: number): Promise<Asked> => {
+    const write = (client: Client, at: number): Promise<JsonResponse> => {
       const named = { 'producer-id': String(producerId), 'producer-epoch': String(producerEpoch) }
       const path = '/v1/topics/held/partitions/0/records'
       return client.ask(at, 'POST', path, { value: sequence }, { ...named, 'producer-seq': String(sequence) })
@@ -85,7 +85,7 @@ test("an API key cannot use or fence another key's producer id, transaction or r
       const transaction = String(begun.json['transaction'])
       for (const at of ids) {
         expect([at, (await write(ben, at)).status]).toEqual([at, 403])
-        await until(Date.now() + WITHIN_MS, async () => (await write(ann, at)).status === 200)
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await write(ann, at)).status === 200)
         sequence++
         expect((await ben.ask(at, 'POST', `/v1/transactions/${transaction}/abort`)).status).toBe(403)
         // The same transaction name under another key starts a separate transaction.
@@ -109,8 +109,8 @@ test("an API key cannot use or fence another key's producer id, transaction or r
     const lost = partitions[0].leader
     await cluster.kill(lost)
     const left = IDS.filter((id) => id !== lost)
-    await until(
-      Date.now() + WITHIN_MS,
+    await pollUntilTrue(
+      Date.now() + WAIT_TIMEOUT_MS,
       async () =>
         (await ann.ask(left[0], 'POST', '/v1/topics/held/partitions/0/records', { value: 'up' })).status === 200,
     )

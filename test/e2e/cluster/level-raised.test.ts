@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const TOPICS = 12
+const TOPIC_COUNT = 12
 /** Enough produce rounds to outlast the first heartbeats at the new feature level. */
 const ROUNDS = 200
 
@@ -11,7 +11,7 @@ test('upgrading to feature level 2 under produce load rejects and loses no write
   await ClusterProcesses.run(
     3,
     async (cluster) => {
-      const topics = Array.from({ length: TOPICS }, (_, n) => `t${n}`)
+      const topics = Array.from({ length: TOPIC_COUNT }, (_, n) => `t${n}`)
       const early = await fetch(`${cluster.urlOf(1)}/v1/brokers/2/drain`, { method: 'POST', proxy: '' })
       expect(await early.json()).toMatchObject({ code: 'operation-conflict', why: 'level-too-low' })
       for (const topic of topics) await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { replicationFactor: 1 })

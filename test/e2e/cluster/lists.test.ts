@@ -1,17 +1,17 @@
 // Tests that topic and group lists, with statistics, sorting and pagination, are the same on every broker.
 
 import { expect, test } from 'bun:test'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const WITHIN_MS = 30_000
+const WAIT_TIMEOUT_MS = 30_000
 
-interface Listed {
+interface ListedTopic {
   topic: string
   stats?: { records: number; bytes: number; inRecordsPerS: number; outBytesPerS: number; health: string }
 }
 interface Page {
-  topics: Listed[]
+  topics: ListedTopic[]
   after: string | null
   silent?: number[]
 }
@@ -48,13 +48,13 @@ test('every broker lists topics by name and size and groups by lag, with cluster
       expect((await list(at, 'q=MID')).topics.map(({ topic }) => topic)).toEqual(['middle'])
       expect((await list(at, 'limit=1')).topics[0].stats).toBeUndefined()
     }
-    await behind(cluster)
-    await overTime(cluster)
+    await expectGroupsSortedByLag(cluster)
+    await expectClusterStatsAndEvents(cluster)
   })
 }, 120_000)
 
 /** Commits offsets for several groups on the topic `big` and checks that every broker sorts the groups by lag. */
-async function behind(cluster: ClusterProcesses): Promise<void> {
+async function expectGroupsSortedByLag(cluster: ClusterProcesses): Promise<void> {
   for (const [group, nextOffset] of [
     ['near', 9],
     ['far', 1],
@@ -69,7 +69,7 @@ async function behind(cluster: ClusterProcesses): Promise<void> {
   }
   for (const at of cluster.up) {
     const list = (query: string): Promise<Groups> => cluster.broker(at).call<Groups>('GET', `/v1/groups?${query}`)
-    await until(Date.now() + WITHIN_MS, async () => {
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
       const { groups } = await list('sort=lag')
       return Bun.deepEquals(
         groups.map(({ group, stats }) => [group, stats.lagRecords, stats.topics]),
@@ -91,7 +91,7 @@ async function behind(cluster: ClusterProcesses): Promise<void> {
 }
 
 /** Checks that one broker returns the time series and event logs of the other brokers. */
-async function overTime(cluster: ClusterProcesses): Promise<void> {
+async function expectClusterStatsAndEvents(cluster: ClusterProcesses): Promise<void> {
   interface Stats {
     stepMs: number
     brokers: { broker: number; from: string; series: Record<string, (number | null)[]> }[]
@@ -100,7 +100,7 @@ async function overTime(cluster: ClusterProcesses): Promise<void> {
   const sum = ({ brokers }: Stats, name: string): number =>
     brokers.flatMap(({ series }) => series[name]).reduce<number>((all, value) => all + (value ?? 0), 0)
   await stats('topic=small')
-  await until(Date.now() + WITHIN_MS, async () => {
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     await cluster.broker(1).call('POST', '/v1/topics/small/records', { records: [{ value: 1 }] })
     const [all, small] = [await stats('since=5m'), await stats('topic=small')]
     const isThere = [all, small].every(({ brokers, stepMs }) => brokers.length === 3 && stepMs === 2_000)

@@ -2,14 +2,14 @@
 // one in its rack, and continues to do so while other brokers hang.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const START_MS = 60_000
-const WITHIN_MS = 30_000
-const NEAREST = 'replica=nearest'
+const STARTUP_TIMEOUT_MS = 60_000
+const WAIT_TIMEOUT_MS = 30_000
+const NEAREST_QUERY = 'replica=nearest'
 
-interface Fetched {
+interface FetchResponse {
   records: { value: unknown }[]
   cursor: string
   caughtUp: boolean
@@ -29,27 +29,27 @@ beforeAll(async () => {
   await cluster.settled(3)
   await cluster.broker(1).call('POST', '/v1/cluster/upgrade', {})
   await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 3 })
-  await cluster.broker(1).call('POST', '/v1/topics/t/records', { records: valuesOf(60) })
-}, START_MS)
+  await cluster.broker(1).call('POST', '/v1/topics/t/records', { records: createRecords(60) })
+}, STARTUP_TIMEOUT_MS)
 
 afterAll(() => cluster.end())
 
-const valuesOf = (count: number): object[] =>
+const createRecords = (count: number): object[] =>
   Array.from({ length: count }, (_, i) => ({ key: `k${i}`, value: `v${i}` }))
 
-const read = (id: number, query = NEAREST, topic = 't'): Promise<Fetched> =>
+const read = (id: number, query = NEAREST_QUERY, topic = 't'): Promise<FetchResponse> =>
   cluster.broker(id).call('GET', `/v1/topics/${topic}/records?limit=1000&${query}`)
 
 /**
  * Waits until the broker serves all 60 records. A follower learns the high watermark only from the leader's next fetch
  * response.
  */
-const hasAll = (id: number): Promise<void> =>
-  until(Date.now() + WITHIN_MS, async () => (await read(id)).records.length === 60)
+const waitForAllRecords = (id: number): Promise<void> =>
+  pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await read(id)).records.length === 60)
 
 test('with replica=nearest, each broker reads from its local replica and reports itself in servedBy', async () => {
   for (const id of [1, 2, 3]) {
-    await hasAll(id)
+    await waitForAllRecords(id)
     const { partitions, caughtUp } = await read(id)
     expect(partitions.map(({ servedBy }) => servedBy)).toEqual([id, id, id])
     expect(caughtUp).toBe(true)
@@ -64,8 +64,8 @@ test('with replica=nearest, a follower returns no records instead of an error if
   const asked = [1, 2, 3].filter((id) => id !== leader).map((id) => `${cluster.urlOf(id)}/v1/topics/t/${ahead}`)
   for (const url of asked) {
     expect((await fetch(url)).status).toBe(410)
-    const nearest = await fetch(`${url}&${NEAREST}`)
-    expect((await nearest.json()) as Fetched).toMatchObject({ records: [], caughtUp: true })
+    const nearest = await fetch(`${url}&${NEAREST_QUERY}`)
+    expect((await nearest.json()) as FetchResponse).toMatchObject({ records: [], caughtUp: true })
   }
 })
 
@@ -80,23 +80,27 @@ test('replica=nearest applies to NDJSON, batch, follow, SSE and WebSocket reads 
     gone.abort()
     return brokers
   }
-  expect(await servedBy(`/records?${NEAREST}`, 'application/x-ndjson')).toBe(String(id))
-  expect(await servedBy(`/batches?${NEAREST}`, '*/*')).toBe(String(id))
-  expect(await servedBy(`/records?${NEAREST}&follow=true`, 'application/x-ndjson')).toBe(String(id))
-  expect(await servedBy(`/records?${NEAREST}`, 'text/event-stream')).toBe(String(id))
+  expect(await servedBy(`/records?${NEAREST_QUERY}`, 'application/x-ndjson')).toBe(String(id))
+  expect(await servedBy(`/batches?${NEAREST_QUERY}`, '*/*')).toBe(String(id))
+  expect(await servedBy(`/records?${NEAREST_QUERY}&follow=true`, 'application/x-ndjson')).toBe(String(id))
+  expect(await servedBy(`/records?${NEAREST_QUERY}`, 'text/event-stream')).toBe(String(id))
 
   const socket = new WebSocket(`${cluster.urlOf(id).replace('http', 'ws')}/v1/ws`, 'naru.v1.json')
   const heard: { op: string; servedBy?: number[]; records?: { value: string }[] }[] = []
   socket.onmessage = ({ data }) => void heard.push(JSON.parse(String(data)) as (typeof heard)[number])
   await new Promise((resolve) => (socket.onopen = resolve))
   socket.send(JSON.stringify({ op: 'subscribe', id: 's', topics: ['t'], from: 'latest', replica: 'nearest' }))
-  await until(Date.now() + WITHIN_MS, async () => heard.some(({ op }) => op === 'subscribed'))
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => heard.some(({ op }) => op === 'subscribed'))
   expect(heard.find(({ op }) => op === 'subscribed')!.servedBy).toEqual([id])
-  const waiting = cluster.broker(id).call<Fetched>('GET', `/v1/topics/t/records?${NEAREST}&from=latest&wait=20s`)
+  const waiting = cluster
+    .broker(id)
+    .call<FetchResponse>('GET', `/v1/topics/t/records?${NEAREST_QUERY}&from=latest&wait=20s`)
   await Bun.sleep(0)
   await cluster.broker(1).call('POST', '/v1/topics/t/partitions/0/records', { value: 'new' })
   expect((await waiting).records).toMatchObject([{ value: 'new' }])
-  await until(Date.now() + WITHIN_MS, async () => heard.some(({ records }) => records?.[0].value === 'new'))
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
+    heard.some(({ records }) => records?.[0].value === 'new'),
+  )
   socket.close()
 })
 
@@ -104,16 +108,19 @@ test('with replica=nearest, a broker without a replica reads from a replica in i
   const first = cluster.broker(1)
   await first.call('PUT', '/v1/topics/two', { partitions: 1, replicationFactor: 2 })
   await first.call('PUT', '/v1/topics/two/partitions/0/replicas', { replicas: [1, 2] })
-  await until(Date.now() + WITHIN_MS, async () => {
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     const { partitions } = await first.call<Topic>('GET', '/v1/topics/two')
     const [{ replicas, isr, leader }] = partitions
     if (leader !== 1) await first.call('POST', '/v1/topics/two/partitions/0/leader', { broker: 1 })
     return leader === 1 && replicas.join() === '1,2' && isr.length === 2
   })
   await first.call('POST', '/v1/topics/two/records', { value: 'x' })
-  await until(Date.now() + WITHIN_MS, async () => (await read(3, NEAREST, 'two')).records.length === 1)
-  expect((await read(3, NEAREST, 'two')).partitions).toMatchObject([{ servedBy: 2 }])
-  expect((await read(1, NEAREST, 'two')).partitions).toMatchObject([{ servedBy: 1 }])
+  await pollUntilTrue(
+    Date.now() + WAIT_TIMEOUT_MS,
+    async () => (await read(3, NEAREST_QUERY, 'two')).records.length === 1,
+  )
+  expect((await read(3, NEAREST_QUERY, 'two')).partitions).toMatchObject([{ servedBy: 2 }])
+  expect((await read(1, NEAREST_QUERY, 'two')).partitions).toMatchObject([{ servedBy: 1 }])
 })
 
 test('with replica=nearest, a broker keeps serving reads while all other brokers are paused', async () => {

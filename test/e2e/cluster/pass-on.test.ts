@@ -3,20 +3,20 @@
 
 import { connect, type Socket } from 'node:net'
 import { expect, test } from 'bun:test'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const WITHIN_MS = 15_000
+const WAIT_TIMEOUT_MS = 15_000
 /** Extra time allowed beyond a timeout, for slow test hosts. */
 const SLACK_MS = 4_000
 
-interface Told {
+interface ProblemBody {
   code: string
   outcome: string
 }
 
 /** Creates topics until broker 1 reports broker 2 as the leader of one, and returns that topic. */
-async function topicOnTwo(cluster: ClusterProcesses): Promise<string> {
+async function createTopicLedByBroker2(cluster: ClusterProcesses): Promise<string> {
   for (let i = 0; ; i++) {
     const topic = `t${i}`
     await cluster.broker(1).call('PUT', `/v1/topics/${topic}`)
@@ -27,40 +27,40 @@ async function topicOnTwo(cluster: ClusterProcesses): Promise<string> {
   }
 }
 
-async function inFlight(cluster: ClusterProcesses): Promise<number> {
+async function fetchInFlightCount(cluster: ClusterProcesses): Promise<number> {
   const text = await (await fetch(`${cluster.urlOf(1)}/metrics`)).text()
   return Number(/^naru_http_in_flight\S* (\d+)$/m.exec(text)?.[1] ?? 'NaN')
 }
 
-async function timed(asked: Promise<Response>): Promise<{ status: number; told: Told; ms: number }> {
+async function timeResponse(asked: Promise<Response>): Promise<{ status: number; told: ProblemBody; ms: number }> {
   const startMs = performance.now()
   const answer = await asked
-  return { status: answer.status, told: (await answer.json()) as Told, ms: performance.now() - startMs }
+  return { status: answer.status, told: (await answer.json()) as ProblemBody, ms: performance.now() - startMs }
 }
 
 test("requests forwarded to a paused leader time out as requested and do not delay the forwarding broker's shutdown", async () => {
   await ClusterProcesses.run(
     2,
     async (cluster) => {
-      const records = `${cluster.urlOf(1)}/v1/topics/${await topicOnTwo(cluster)}/records`
+      const records = `${cluster.urlOf(1)}/v1/topics/${await createTopicLedByBroker2(cluster)}/records`
       const stream = await fetch(`${records}/stream?from=latest`)
       const reader = stream.body!.getReader()
       await reader.read()
       process.kill(cluster.broker(2).pid, 'SIGSTOP')
       try {
         const [read, write] = await Promise.all([
-          timed(fetch(`${records}?from=latest&wait=1s`)),
-          timed(fetch(`${records}?timeout=2s`, { method: 'POST', body: 'x' })),
+          timeResponse(fetch(`${records}?from=latest&wait=1s`)),
+          timeResponse(fetch(`${records}?timeout=2s`, { method: 'POST', body: 'x' })),
         ])
         expect([read.status, read.told.outcome]).toEqual([503, 'none'])
         expect(read.ms).toBeLessThan(6_000 + SLACK_MS)
         expect([write.status, write.told.code, write.told.outcome]).toEqual([504, 'outcome-unknown', 'unknown'])
         expect(write.ms).toBeLessThan(2_000 + SLACK_MS)
 
-        const waiting = timed(fetch(`${records}?from=latest&wait=50s`))
-        const writing = timed(fetch(records, { method: 'POST', body: 'x' }))
+        const waiting = timeResponse(fetch(`${records}?from=latest&wait=50s`))
+        const writing = timeResponse(fetch(records, { method: 'POST', body: 'x' }))
         // Three requests are in flight: the read, the write and the metrics request itself.
-        await until(Date.now() + WITHIN_MS, async () => (await inFlight(cluster)) >= 3)
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchInFlightCount(cluster)) >= 3)
         const startMs = performance.now()
         const stopped = cluster.broker(1).stop(60_000)
         let text = ''
@@ -86,7 +86,7 @@ test('forwarded request bodies share a memory limit, and stalled uploads time ou
   await ClusterProcesses.run(
     2,
     async (cluster) => {
-      const topic = await topicOnTwo(cluster)
+      const topic = await createTopicLedByBroker2(cluster)
       const records = `${cluster.urlOf(1)}/v1/topics/${topic}/records`
       const { port } = cluster.broker(1)
       const sockets: { socket: Socket; received: string }[] = []
@@ -106,22 +106,24 @@ test('forwarded request bodies share a memory limit, and stalled uploads time ou
       try {
         await Promise.all(Array.from({ length: 3 }, () => nearlyAll(16 << 20, (16 << 20) - 1)))
         let refusal!: Response
-        await until(Date.now() + WITHIN_MS, async () => {
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
           refusal = await fetch(records, { method: 'POST', body: new Uint8Array(10 << 20) })
           return refusal.status !== 200
         })
-        expect([refusal.status, ((await refusal.json()) as Told).code]).toEqual([503, 'busy'])
+        expect([refusal.status, ((await refusal.json()) as ProblemBody).code]).toEqual([503, 'busy'])
         // Each upload gets 500 ms plus one second per 64 KiB received, so the small upload times out first.
         await nearlyAll(1_000, 10)
-        await until(Date.now() + WITHIN_MS, async () => sockets.at(-1)!.received.includes('"code":'))
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => sockets.at(-1)!.received.includes('"code":'))
         expect(sockets.at(-1)!.received).toMatch(/^HTTP\/1\.1 (408|503)/)
         for (const { socket } of sockets) socket.destroy()
-        await until(
-          Date.now() + WITHIN_MS,
+        await pollUntilTrue(
+          Date.now() + WAIT_TIMEOUT_MS,
           async () => (await fetch(records, { method: 'POST', body: 'y' })).status === 200,
         )
         await nearlyAll(1_000, 10)
-        await until(Date.now() + WITHIN_MS, async () => sockets.at(-1)!.received.includes('"upload-stalled"'))
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
+          sockets.at(-1)!.received.includes('"upload-stalled"'),
+        )
       } finally {
         for (const { socket } of sockets) socket.destroy()
       }

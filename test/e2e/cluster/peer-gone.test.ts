@@ -5,10 +5,10 @@ import { expect, test } from 'bun:test'
 import { connect } from 'node:net'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const SOCKETS = 20
+const SOCKET_COUNT = 20
 
 /** Sends a WebSocket upgrade request and immediately resets the connection. */
-function askAndGo(port: number, path: string, protocol: string): Promise<void> {
+function sendUpgradeAndReset(port: number, path: string, protocol: string): Promise<void> {
   const lines = [
     `GET ${path} HTTP/1.1`,
     `Host: localhost:${port}`,
@@ -35,9 +35,9 @@ test('the broker keeps running if a client resets its connection before the WebS
     const { pid, port } = broker
     process.kill(pid, 'SIGSTOP')
     try {
-      const asked = Array.from({ length: SOCKETS }, () => [
-        askAndGo(port, '/v1/peer', 'naru.peer'),
-        askAndGo(port, '/v1/ws', 'naru.v1.json'),
+      const asked = Array.from({ length: SOCKET_COUNT }, () => [
+        sendUpgradeAndReset(port, '/v1/peer', 'naru.peer'),
+        sendUpgradeAndReset(port, '/v1/ws', 'naru.v1.json'),
       ])
       await Promise.all(asked.flat())
     } finally {

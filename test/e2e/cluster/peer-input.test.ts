@@ -8,22 +8,22 @@ import { concatBytes, type TopicId } from '../../../src/core/base/index.ts'
 import { decodeReplicaMessage, encodeReplicaMessage } from '../../../src/core/replication/fetch-codec.ts'
 import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
 import { hostClock, hostRandom } from '../../../src/edge/host/index.ts'
-import { dial, introduce } from '../../../src/edge/peer/dial.ts'
+import { dialPeer, introduceToPeer } from '../../../src/edge/peer/dial.ts'
 import type { PeerSocket } from '../../../src/edge/peer/socket.ts'
 import type { PeerSubject } from '../../../src/core/ports/index.ts'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
 const SECRET = 'a secret of this cluster only'
-const WITHIN_MS = 10_000
-const world = { clock: hostClock, random: hostRandom, secretsNow: () => [SECRET], tls: null }
-const DIRECTORY = 'a'.repeat(20)
+const WAIT_TIMEOUT_MS = 10_000
+const peerDeps = { clock: hostClock, random: hostRandom, currentSecrets: () => [SECRET], tls: null }
+const DIRECTORY_ID = 'a'.repeat(20)
 const encoder = new TextEncoder()
 
-let scratch: ReturnType<typeof scratchFolder>
+let scratch: ReturnType<typeof createScratchFolder>
 let broker: BrokerProcess
 
 beforeEach(async () => {
-  scratch = scratchFolder('peer-input')
+  scratch = createScratchFolder('peer-input')
   writeFileSync(join(scratch.folder, 'secret'), SECRET, { mode: 0o600 })
   broker = await start()
 })
@@ -39,22 +39,22 @@ function start(): Promise<BrokerProcess> {
 }
 
 /** A scripted peer that opens both channels as node 1 and records whether the broker closed either. */
-class HandMadePeer {
+class ScriptedPeer {
   isClosed = false
   readonly received: string[] = []
   /** The kinds of the replication messages that this peer received. */
   readonly replicated: string[] = []
   readonly #lanes: PeerSocket[] = []
 
-  static async connect(address = 'http://127.0.0.1:9'): Promise<HandMadePeer> {
+  static async connect(address = 'http://127.0.0.1:9'): Promise<ScriptedPeer> {
     const self = { clusterId: null, nodeId: 1, directoryId: null, address: 'http://127.0.0.1:9' }
-    const met = await introduce(world, self, broker.url)
+    const met = await introduceToPeer(peerDeps, self, broker.url)
     if (met.kind !== 'met') throw new Error(met.refused.reason)
-    const peer = new HandMadePeer()
-    const known = { ...self, clusterId: met.peer.clusterId, directoryId: DIRECTORY, address }
+    const peer = new ScriptedPeer()
+    const known = { ...self, clusterId: met.peer.clusterId, directoryId: DIRECTORY_ID, address }
     for (const lane of ['control', 'bulk'] as const) {
       await new Promise<void>((resolve) => {
-        const socket = dial(world, known, broker.url, lane, {
+        const socket = dialPeer(peerDeps, known, broker.url, lane, {
           onEstablished: () => resolve(),
           onMessage: (_, subject, bytes) => {
             if (subject === 'forward') peer.received.push(new TextDecoder().decode(bytes))
@@ -78,7 +78,7 @@ class HandMadePeer {
 
   async answer(id: number): Promise<unknown> {
     let found: unknown
-    await until(Date.now() + WITHIN_MS, async () => {
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
       const messages = this.received.map((text) => JSON.parse(text) as { id: number; answer: unknown })
       found = messages.find((message) => message.id === id)?.answer
       return found !== undefined
@@ -91,7 +91,7 @@ class HandMadePeer {
   }
 }
 
-async function works(name: string): Promise<void> {
+async function expectBrokerWorks(name: string): Promise<void> {
   await broker.call('PUT', `/v1/topics/${name}`, {})
   await broker.call('POST', `/v1/topics/${name}/records`, { value: name })
   const read = await broker.call<{ records: { value: string }[] }>('GET', `/v1/topics/${name}/records`)
@@ -103,11 +103,11 @@ async function restart(): Promise<void> {
   broker = await start()
 }
 
-const REGISTER = {
+const REGISTER_COMMAND = {
   kind: 'register-broker',
   nodeId: 1,
   incarnationId: 'b'.repeat(20),
-  directoryId: DIRECTORY,
+  directoryId: DIRECTORY_ID,
   rack: null,
   address: 'http://127.0.0.1:9',
   isCaughtUp: false,
@@ -117,12 +117,12 @@ const REGISTER = {
 
 test('an invalid peer address is rejected in the handshake and does not prevent startup if it is in the peers file', async () => {
   const self = { clusterId: null, nodeId: 9, directoryId: null, address: 'not a url' }
-  expect((await introduce(world, self, broker.url)).kind).toBe('refused')
-  await works('one')
+  expect((await introduceToPeer(peerDeps, self, broker.url)).kind).toBe('refused')
+  await expectBrokerWorks('one')
   expect(await broker.stop()).toBe(0)
   writeFileSync(join(scratch.folder, 'data/peers'), '{"9":"not a url","3":"ftp://x"}\n')
   broker = await start()
-  await works('two')
+  await expectBrokerWorks('two')
 }, 30_000)
 
 test('an invalid forwarded command closes the peer channel, and the broker keeps working before and after a restart', async () => {
@@ -134,40 +134,40 @@ test('an invalid forwarded command closes the peer channel, and the broker keeps
     { kind: 'delete-topic', name: null },
     { kind: 'allocate-producer-ids', count: 2 ** 53 - 2 },
     { kind: 'create-internal-topic', name: 'x' },
-    { ...REGISTER, address: 'not a url' },
-    { ...REGISTER, nodeId: 5 },
-    { ...REGISTER, directoryId: 'c'.repeat(20) },
-    { ...REGISTER, epochAtLeast: -1 },
-    { ...REGISTER, rack: 5 },
+    { ...REGISTER_COMMAND, address: 'not a url' },
+    { ...REGISTER_COMMAND, nodeId: 5 },
+    { ...REGISTER_COMMAND, directoryId: 'c'.repeat(20) },
+    { ...REGISTER_COMMAND, epochAtLeast: -1 },
+    { ...REGISTER_COMMAND, rack: 5 },
     { kind: 'broker-heartbeat', nodeId: 5, brokerEpoch: 1, isCaughtUp: true, isStopping: true },
   ]
   for (const command of bad) {
-    const peer = await HandMadePeer.connect()
+    const peer = await ScriptedPeer.connect()
     peer.send('forward', { id: 1, command })
-    await until(Date.now() + WITHIN_MS, async () => peer.isClosed).catch(() => {
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => peer.isClosed).catch(() => {
       throw new Error(`not closed: ${JSON.stringify(command)}`)
     })
     expect(peer.received.filter((text) => text.includes('"answer"'))).toEqual([])
   }
   expect(broker.output).toContain('peer-message-refused')
-  await works('one')
+  await expectBrokerWorks('one')
   await restart()
-  await works('two')
+  await expectBrokerWorks('two')
 }, 60_000)
 
 test('the controller rejects a broker registration whose epochAtLeast could exhaust the epoch range', async () => {
   for (const [i, epochAtLeast] of [2 ** 53 - 2, 2 ** 53 - 1, 2 ** 32, 50_000_000].entries()) {
-    const peer = await HandMadePeer.connect()
-    peer.send('forward', { id: i, command: { ...REGISTER, epochAtLeast } })
+    const peer = await ScriptedPeer.connect()
+    peer.send('forward', { id: i, command: { ...REGISTER_COMMAND, epochAtLeast } })
     expect(await peer.answer(i)).toMatchObject({ kind: 'decided', reply: { kind: 'epoch-out-of-bounds' } })
     peer.close()
   }
   await restart()
-  await works('one')
+  await expectBrokerWorks('one')
 }, 60_000)
 
 test('the broker stays live if a peer forwards the controller-only fence-broker command', async () => {
-  const peer = await HandMadePeer.connect()
+  const peer = await ScriptedPeer.connect()
   const { brokers } = await broker.call<{ brokers: { id: number; state: string }[] }>('GET', '/v1/cluster')
   expect(brokers).toMatchObject([{ id: 5, state: 'live' }])
   for (let brokerEpoch = 1; brokerEpoch < 20; brokerEpoch++) {
@@ -176,30 +176,30 @@ test('the broker stays live if a peer forwards the controller-only fence-broker 
   peer.send('forward', { id: 99, command: { kind: 'look' } })
   expect(await peer.answer(99)).toMatchObject({ kind: 'decided' })
   peer.close()
-  await works('one')
+  await expectBrokerWorks('one')
 }, 30_000)
 
 test('a replica fetch with an unregistered broker epoch gets no data, and a truncated fetch closes the channel', async () => {
-  await works('one')
+  await expectBrokerWorks('one')
   const { topicId } = await broker.call<{ topicId: TopicId }>('GET', '/v1/topics/one')
   const place = { topicId, partition: 0, what: 'follows', leaderEpoch: 1, offset: 0, lastEpoch: -1 } as const
   const entries = [{ ...place, startOffset: 0, stateBytes: 0 }]
   const session = { isStreamed: true, session: 5, number: 1, answered: 0, isWhole: true }
   const fetchUnder = (brokerEpoch: number): Uint8Array =>
     concatBytes(encodeReplicaMessage({ kind: 'fetch', ...session, brokerEpoch, entries }))
-  const peer = await HandMadePeer.connect()
+  const peer = await ScriptedPeer.connect()
   for (const [i, brokerEpoch] of [0, 1, 2, 1_000].entries()) {
     peer.send('replication', fetchUnder(brokerEpoch))
-    await until(Date.now() + WITHIN_MS, async () => peer.replicated.length > i)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => peer.replicated.length > i)
   }
   expect(new Set(peer.replicated)).toEqual(new Set(['unknown']))
   peer.send('replication', fetchUnder(1).subarray(0, -3))
-  await until(Date.now() + WITHIN_MS, async () => peer.isClosed)
-  await works('two')
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => peer.isClosed)
+  await expectBrokerWorks('two')
 }, 30_000)
 
 test('random peer messages on every subject do not crash the broker', async () => {
-  let peer = await HandMadePeer.connect()
+  let peer = await ScriptedPeer.connect()
   const subjects = fc.constantFrom<PeerSubject>('raft', 'snapshot', 'forward', 'heartbeat', 'replication')
   const kinds = [
     'create-topic',
@@ -216,7 +216,7 @@ test('random peer messages on every subject do not crash the broker', async () =
       .record({
         kind: fc.constantFrom(...kinds),
         rest: fc.dictionary(
-          fc.constantFrom(...Object.keys(REGISTER), 'name', 'config', 'partition', 'afterMs', 'count'),
+          fc.constantFrom(...Object.keys(REGISTER_COMMAND), 'name', 'config', 'partition', 'afterMs', 'count'),
           fc.jsonValue(),
         ),
       })
@@ -226,19 +226,19 @@ test('random peer messages on every subject do not crash the broker', async () =
   const raft = fc
     .tuple(fc.nat(15), fc.nat(1), fc.uint8Array({ minLength: 8, maxLength: 8 }), fc.uint8Array({ maxLength: 60 }))
     .map(([kind, flag, term, rest]) => {
-      const from = encoder.encode(`1.${DIRECTORY}`)
+      const from = encoder.encode(`1.${DIRECTORY_ID}`)
       return new Uint8Array([1, kind, flag, 0, ...term.subarray(0, 4), 0, 0, 0, 0, from.length, ...from, ...rest])
     })
   const message = fc.oneof(commands, answers, raft, fc.uint8Array({ maxLength: 200 }))
   await fc.assert(
     fc.asyncProperty(subjects, message, async (subject, value) => {
-      if (peer.isClosed) peer = await HandMadePeer.connect()
+      if (peer.isClosed) peer = await ScriptedPeer.connect()
       peer.send(subject, value)
     }),
     { numRuns: 400 },
   )
   peer.close()
-  await works('one')
+  await expectBrokerWorks('one')
   await restart()
-  await works('two')
+  await expectBrokerWorks('two')
 }, 120_000)

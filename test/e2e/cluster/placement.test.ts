@@ -1,7 +1,7 @@
 // Tests replica placement with drained brokers, and leader balancing after a cold start.
 
 import { expect, test } from 'bun:test'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 interface TopicView {
@@ -29,12 +29,12 @@ test('after a cold start, leaders are balanced within 30 s of the replicas being
     await Promise.all([1, 2, 3].map((id) => cluster.startBroker(id)))
     const partitions = async (): Promise<TopicView['partitions']> =>
       (await cluster.broker(1).call<TopicView>('GET', '/v1/topics/t')).partitions
-    await until(Date.now() + 60_000, async () => (await partitions()).every(({ isr }) => isr.length === 3), 250)
+    await pollUntilTrue(Date.now() + 60_000, async () => (await partitions()).every(({ isr }) => isr.length === 3), 250)
     const leaderCounts = async (): Promise<number[]> => {
       const all = await partitions()
       return [1, 2, 3].map((id) => all.filter(({ leader }) => leader === id).length)
     }
-    await until(Date.now() + 30_000, async () => (await leaderCounts()).every((count) => count === 110), 250)
+    await pollUntilTrue(Date.now() + 30_000, async () => (await leaderCounts()).every((count) => count === 110), 250)
     expect(await leaderCounts()).toEqual([110, 110, 110])
   })
 }, 150_000)

@@ -2,11 +2,11 @@
 // and transport, in a healthy cluster and while a leader is killed or paused.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const TEST_MS = 90_000
-const WITHIN_MS = 30_000
+const TEST_TIMEOUT_MS = 90_000
+const WAIT_TIMEOUT_MS = 30_000
 /** Extra time allowed beyond a timeout, for slow test hosts. */
 const SLACK_MS = 4_000
 const BROKERS = [1, 2, 3]
@@ -24,13 +24,13 @@ let topics = 0
 
 beforeAll(async () => {
   cluster = await ClusterProcesses.start(3)
-}, TEST_MS)
+}, TEST_TIMEOUT_MS)
 afterAll(() => cluster.end())
 
 async function freshTopic(replicationFactor: number): Promise<string> {
   const topic = `t${topics++}`
   await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS, replicationFactor })
-  await until(Date.now() + WITHIN_MS, async () => {
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     const views = await partitionsOf(topic, 1)
     return views.length === PARTITIONS && new Set(views.map(({ leader }) => leader)).size === 3
   })
@@ -41,7 +41,7 @@ async function partitionsOf(topic: string, broker: number): Promise<PartitionVie
   return (await cluster.broker(broker).call<{ partitions: PartitionView[] }>('GET', `/v1/topics/${topic}`)).partitions
 }
 
-interface Answer {
+interface TimedResponse {
   status: number
   ms: number
   body: {
@@ -54,29 +54,33 @@ interface Answer {
   }
 }
 
-async function ask(broker: number, path: string, init: RequestInit = {}): Promise<Answer> {
+async function sendRequest(broker: number, path: string, init: RequestInit = {}): Promise<TimedResponse> {
   const startMs = performance.now()
   const response = await fetch(cluster.urlOf(broker) + path, init)
-  return { status: response.status, body: (await response.json()) as Answer['body'], ms: performance.now() - startMs }
+  return {
+    status: response.status,
+    body: (await response.json()) as TimedResponse['body'],
+    ms: performance.now() - startMs,
+  }
 }
 
-function post(broker: number, topic: string, key: string, value: string, query = ''): Promise<Answer> {
+function post(broker: number, topic: string, key: string, value: string, query = ''): Promise<TimedResponse> {
   const body = JSON.stringify({ records: [{ key, value }] })
   const headers = { 'content-type': 'application/json' }
-  return ask(broker, `/v1/topics/${topic}/records${query}`, { method: 'POST', body, headers })
+  return sendRequest(broker, `/v1/topics/${topic}/records${query}`, { method: 'POST', body, headers })
 }
 
 /**
  * The values that one client produced, in send order, split into acknowledged values and those with an unknown outcome.
  */
-interface Sent {
+interface ProduceOutcomes {
   readonly kept: string[]
   readonly unknown: Set<string>
 }
 
 /** Produces values sequentially. A write is retried if its outcome is `none`, but not if its outcome is unknown. */
-async function produce(broker: () => number, topic: string, client: string, count: number): Promise<Sent> {
-  const sent: Sent = { kept: [], unknown: new Set() }
+async function produce(broker: () => number, topic: string, client: string, count: number): Promise<ProduceOutcomes> {
+  const sent: ProduceOutcomes = { kept: [], unknown: new Set() }
   for (let i = 0; i < count; i++) {
     const value = `${client}-${i}`
     for (;;) {
@@ -94,7 +98,7 @@ async function produce(broker: () => number, topic: string, client: string, coun
 }
 
 /** Collects the record values of an SSE or NDJSON stream until it closes. */
-class Follower {
+class HttpStreamReader {
   readonly values: string[] = []
   readonly #reader: ReadableStreamDefaultReader<Uint8Array>
   readonly ended: Promise<void>
@@ -104,10 +108,10 @@ class Follower {
     this.ended = this.#run()
   }
 
-  static async open(broker: number, path: string, accept: string): Promise<Follower> {
+  static async open(broker: number, path: string, accept: string): Promise<HttpStreamReader> {
     const response = await fetch(cluster.urlOf(broker) + path, { headers: { accept } })
     expect([response.status, path]).toEqual([200, path])
-    return new Follower(response.body!.getReader() as ReadableStreamDefaultReader<Uint8Array>)
+    return new HttpStreamReader(response.body!.getReader() as ReadableStreamDefaultReader<Uint8Array>)
   }
 
   async #run(): Promise<void> {
@@ -128,7 +132,7 @@ class Follower {
   }
 }
 
-class SocketFollower {
+class WebSocketReader {
   readonly values: string[] = []
   readonly #socket: WebSocket
 
@@ -136,9 +140,9 @@ class SocketFollower {
     this.#socket = socket
   }
 
-  static async open(broker: number, topic: string): Promise<SocketFollower> {
+  static async open(broker: number, topic: string): Promise<WebSocketReader> {
     const socket = new WebSocket(`${cluster.urlOf(broker).replace('http', 'ws')}/v1/ws`, ['naru.v1.json'])
-    const follower = new SocketFollower(socket)
+    const follower = new WebSocketReader(socket)
     await new Promise<void>((resolve, reject) => {
       socket.onopen = () => socket.send(JSON.stringify({ op: 'subscribe', id: 's', topics: [topic], from: 'earliest' }))
       socket.onerror = () => reject(new Error('the socket failed'))
@@ -157,15 +161,15 @@ class SocketFollower {
   }
 }
 
-type Reader = Pick<Follower, 'values' | 'close'>
+type Reader = Pick<HttpStreamReader, 'values' | 'close'>
 
-function followersOf(topic: string, brokers: readonly number[]): Promise<Reader[]> {
+function openStreamReaders(topic: string, brokers: readonly number[]): Promise<Reader[]> {
   const records = `/v1/topics/${topic}/records`
   return Promise.all(
     brokers.flatMap((broker): Promise<Reader>[] => [
-      Follower.open(broker, `${records}?follow=true&format=record`, 'application/x-ndjson'),
-      Follower.open(broker, `${records}/stream`, 'text/event-stream'),
-      SocketFollower.open(broker, topic),
+      HttpStreamReader.open(broker, `${records}?follow=true&format=record`, 'application/x-ndjson'),
+      HttpStreamReader.open(broker, `${records}/stream`, 'text/event-stream'),
+      WebSocketReader.open(broker, topic),
     ]),
   )
 }
@@ -174,8 +178,8 @@ function followersOf(topic: string, brokers: readonly number[]): Promise<Reader[
 async function readAll(broker: number, topic: string): Promise<string[]> {
   const values: string[] = []
   let cursor = ''
-  await until(Date.now() + WITHIN_MS, async () => {
-    const { status, body } = await ask(broker, `/v1/topics/${topic}/records?limit=50${cursor}`)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+    const { status, body } = await sendRequest(broker, `/v1/topics/${topic}/records?limit=50${cursor}`)
     if (status !== 200) return false
     cursor = `&cursor=${body.cursor}`
     values.push(...body.records.map(({ value }) => value))
@@ -188,7 +192,7 @@ async function readAll(broker: number, topic: string): Promise<string[]> {
  * Asserts that acknowledged values appear exactly once and in send order, values with an unknown outcome at most once,
  * and no other values.
  */
-function check(values: readonly string[], sent: readonly Sent[]): void {
+function expectDeliveredOnceInOrder(values: readonly string[], sent: readonly ProduceOutcomes[]): void {
   expect(new Set(values).size).toBe(values.length)
   const known = new Set(sent.flatMap(({ kept, unknown }) => [...kept, ...unknown]))
   expect(values.filter((value) => !known.has(value))).toEqual([])
@@ -209,7 +213,7 @@ test(
   'records produced concurrently through every broker are delivered once and in order on every transport',
   async () => {
     const topic = await freshTopic(1)
-    const readers = await followersOf(topic, BROKERS)
+    const readers = await openStreamReaders(topic, BROKERS)
     const sent = await Promise.all(
       Array.from({ length: 12 }, (_, i) => {
         let turn = i
@@ -219,22 +223,25 @@ test(
     const count = sent.reduce((sum, { kept }) => sum + kept.length, 0)
     expect(count).toBe(12 * 25)
     for (const { values } of readers) {
-      await until(Date.now() + WITHIN_MS, () => Promise.resolve(values.length >= count))
-      check(values, sent)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () => Promise.resolve(values.length >= count))
+      expectDeliveredOnceInOrder(values, sent)
     }
     for (const broker of BROKERS) {
-      check(await readAll(broker, topic), sent)
+      expectDeliveredOnceInOrder(await readAll(broker, topic), sent)
       const views = await partitionsOf(topic, broker)
       expect(views.reduce((sum, { highWatermark }) => sum + highWatermark!, 0)).toBe(count)
     }
     for (const reader of readers) await reader.close()
     // Remote fetches must stop after their consumers disconnect.
     for (const broker of BROKERS) {
-      await until(Date.now() + WITHIN_MS, async () => (await metric(broker, 'naru_place_reads_served')) === 0)
+      await pollUntilTrue(
+        Date.now() + WAIT_TIMEOUT_MS,
+        async () => (await metric(broker, 'naru_place_reads_served')) === 0,
+      )
       expect(await metric(broker, 'naru_place_asked')).toBe(0)
     }
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -243,14 +250,14 @@ test(
     const topic = await freshTopic(1)
     const values = Array.from({ length: 4 }, (_, i) => `${i}-${'x'.repeat(192 * 1024)}`)
     for (const value of values) expect((await post(1, topic, 'k', value)).status).toBe(200)
-    const readers = await followersOf(topic, BROKERS)
+    const readers = await openStreamReaders(topic, BROKERS)
     for (const reader of readers) {
-      await until(Date.now() + WITHIN_MS, () => Promise.resolve(reader.values.length >= values.length))
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () => Promise.resolve(reader.values.length >= values.length))
       expect(reader.values.map((value) => value.slice(0, 3))).toEqual(values.map((value) => value.slice(0, 3)))
       await reader.close()
     }
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -264,14 +271,18 @@ test(
     process.kill(cluster.broker(2).pid, 'SIGSTOP')
     try {
       const [all, waited, alone, written, here] = await Promise.all([
-        ask(1, records),
-        ask(3, `${records}?wait=1s&minBytes=1MiB`),
-        ask(1, `/v1/topics/${topic}/partitions/${own[0]}/records`),
-        ask(1, `/v1/topics/${topic}/partitions/${own[0]}/records?timeout=2s`, { method: 'POST', body: 'x' }),
-        ask(1, `/v1/topics/${topic}/partitions/${views.find(({ leader }) => leader === 3)!.partition}/records`, {
-          method: 'POST',
-          body: 'y',
-        }),
+        sendRequest(1, records),
+        sendRequest(3, `${records}?wait=1s&minBytes=1MiB`),
+        sendRequest(1, `/v1/topics/${topic}/partitions/${own[0]}/records`),
+        sendRequest(1, `/v1/topics/${topic}/partitions/${own[0]}/records?timeout=2s`, { method: 'POST', body: 'x' }),
+        sendRequest(
+          1,
+          `/v1/topics/${topic}/partitions/${views.find(({ leader }) => leader === 3)!.partition}/records`,
+          {
+            method: 'POST',
+            body: 'y',
+          },
+        ),
       ])
       for (const { status, body, ms } of [all, waited]) {
         expect(status).toBe(200)
@@ -289,52 +300,52 @@ test(
     } finally {
       process.kill(cluster.broker(2).pid, 'SIGCONT')
     }
-    await until(Date.now() + WITHIN_MS, async () => (await post(1, topic, 'k0', 'again')).status === 200)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await post(1, topic, 'k0', 'again')).status === 200)
     const values = await readAll(1, topic)
     for (let i = 0; i < 30; i++) expect(values.filter((value) => value === `v${i}`)).toEqual([`v${i}`])
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
   'acknowledged records stay readable and streams on other brokers continue if a leader is killed',
   async () => {
     const topic = await freshTopic(3)
-    await until(Date.now() + WITHIN_MS, async () => {
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
       const views = await partitionsOf(topic, 1)
       return views.every(({ isr }) => isr.length === 3)
     })
-    const readers = await followersOf(topic, [1, 3])
+    const readers = await openStreamReaders(topic, [1, 3])
     const producing = Promise.all(
       Array.from({ length: 8 }, (_, i) => {
         let turn = i
         return produce(() => [1, 3][turn++ % 2], topic, `k${i}`, 60)
       }),
     )
-    await until(Date.now() + WITHIN_MS, () => Promise.resolve(readers[0].values.length > 100))
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () => Promise.resolve(readers[0].values.length > 100))
     await cluster.kill(2)
     const sent = await producing
     const kept = sent.reduce((sum, one) => sum + one.kept.length, 0)
     const stored = await readAll(1, topic)
-    check(stored, sent)
-    check(await readAll(3, topic), sent)
+    expectDeliveredOnceInOrder(stored, sent)
+    expectDeliveredOnceInOrder(await readAll(3, topic), sent)
     for (const { values } of readers) {
-      await until(Date.now() + WITHIN_MS, () => Promise.resolve(values.length >= stored.length))
-      check(values, sent)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () => Promise.resolve(values.length >= stored.length))
+      expectDeliveredOnceInOrder(values, sent)
     }
     expect(kept).toBeGreaterThan(8 * 60 * 0.9)
     for (const reader of readers) await reader.close()
     await cluster.startBroker(2)
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
   'a request with an Idempotency-Key is applied once if it is sent concurrently through all brokers',
   async () => {
     const topic = await freshTopic(1)
-    const repeat = (broker: number, key: string, values: readonly string[]): Promise<Answer> =>
-      ask(broker, `/v1/topics/${topic}/records`, {
+    const repeat = (broker: number, key: string, values: readonly string[]): Promise<TimedResponse> =>
+      sendRequest(broker, `/v1/topics/${topic}/records`, {
         method: 'POST',
         body: JSON.stringify({ records: values.map((value, i) => ({ key: `k${i}`, value })) }),
         headers: { 'content-type': 'application/json', 'idempotency-key': key },
@@ -354,5 +365,5 @@ test(
     }
     for (const broker of BROKERS) expect((await readAll(broker, topic)).sort()).toEqual([...sent].sort())
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )

@@ -1,13 +1,13 @@
 // Runs a Prometheus server that scrapes brokers every second, using the configuration and rules in scripts/deploy.
 
 import { join } from 'node:path'
-import { freePort } from '../../support/free-port.ts'
+import { findFreePort } from '../../support/free-port.ts'
 
-const DEPLOYED = join(import.meta.dir, '../../../scripts/deploy/prometheus')
+const PROMETHEUS_CONFIG_DIR = join(import.meta.dir, '../../../scripts/deploy/prometheus')
 
-export class Prometheus {
+export class PrometheusProcess {
   readonly #child: Bun.Subprocess
-  readonly #port = freePort()
+  readonly #port = findFreePort()
 
   private constructor(folder: string, config: string) {
     const storage = `--storage.tsdb.path=${join(folder, 'prometheus')}`
@@ -18,15 +18,15 @@ export class Prometheus {
   }
 
   /** Starts Prometheus with its data in `folder`. If `caFile` is set, it scrapes over TLS and trusts that CA. */
-  static async start(folder: string, urls: readonly string[], caFile?: string): Promise<Prometheus> {
+  static async start(folder: string, urls: readonly string[], caFile?: string): Promise<PrometheusProcess> {
     const tls = caFile === undefined ? '' : `    scheme: https\n    tls_config: { ca_file: ${caFile} }\n`
-    const config = (await Bun.file(join(DEPLOYED, 'prometheus.yml')).text())
+    const config = (await Bun.file(join(PROMETHEUS_CONFIG_DIR, 'prometheus.yml')).text())
       .replace('scrape_interval: 15s', 'scrape_interval: 1s')
-      .replace('[naru.rules.yml]', `[${join(DEPLOYED, 'naru.rules.yml')}]`)
+      .replace('[naru.rules.yml]', `[${join(PROMETHEUS_CONFIG_DIR, 'naru.rules.yml')}]`)
       .replace("['localhost:7070']", JSON.stringify(urls.map((url) => new URL(url).host)))
     const path = join(folder, 'prometheus.yml')
     await Bun.write(path, config + tls)
-    return new Prometheus(folder, path)
+    return new PrometheusProcess(folder, path)
   }
 
   /** Runs an instant query and returns the value of each series, omitting NaN. */

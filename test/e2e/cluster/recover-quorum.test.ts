@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, until } from '../../support/broker-process.ts'
+import { binaryPath, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 async function naru(...args: readonly string[]): Promise<{ code: number; output: string }> {
@@ -16,7 +16,7 @@ function recover(cluster: ClusterProcesses, id: number, ...flags: readonly strin
   return naru('cluster', 'recover-quorum', '--data', join(cluster.folder, String(id)), ...flags)
 }
 
-async function values(cluster: ClusterProcesses, id: number, topic: string): Promise<unknown[]> {
+async function fetchValues(cluster: ClusterProcesses, id: number, topic: string): Promise<unknown[]> {
   const path = `/v1/topics/${topic}/records?from=earliest`
   const { records } = await cluster.broker(id).call<{ records: { value: unknown }[] }>('GET', path)
   return records.map(({ value }) => value)
@@ -55,7 +55,7 @@ test(
 
       await cluster.startBroker(1)
       expect(await cluster.status(1)).toMatchObject({ controller: 1, voters: [1], brokers: [{ id: 1 }] })
-      expect(await values(cluster, 1, 't')).toEqual([0, 1, 2])
+      expect(await fetchValues(cluster, 1, 't')).toEqual([0, 1, 2])
       expect(await call('GET', '/v1/groups/g')).toMatchObject({ partitions: [{ nextOffset: 2 }] })
       expect((await receive(10)).map(({ value }) => value)).toEqual([1, 2])
       await call('POST', '/v1/topics/t/records', { value: 3 })
@@ -64,12 +64,12 @@ test(
 
       await Promise.all([2, 3].map((id) => cluster.startBroker(id)))
       await cluster.settled(3)
-      await until(Date.now() + 20_000, async () => {
+      await pollUntilTrue(Date.now() + 20_000, async () => {
         const { partitions } = await call<{ partitions: { isr: number[] }[] }>('GET', '/v1/topics/t')
         return partitions[0].isr.length === 3
       })
       await cluster.stop(1)
-      expect(await values(cluster, 2, 't')).toEqual([0, 1, 2, 3])
+      expect(await fetchValues(cluster, 2, 't')).toEqual([0, 1, 2, 3])
     }),
   90_000,
 )
@@ -85,9 +85,9 @@ test(
       await cluster.broker(1).call('PUT', '/v1/topics/old-cluster', {})
       await cluster.startBroker(3)
       const rejection = 'broker 1 was removed by naru cluster recover-quorum'
-      await until(Date.now() + 15_000, async () => cluster.broker(1).output.includes(rejection))
+      await pollUntilTrue(Date.now() + 15_000, async () => cluster.broker(1).output.includes(rejection))
       await cluster.broker(3).call('POST', '/v1/topics/t/records', { value: 'after' })
-      expect(await values(cluster, 3, 't')).toEqual(['before', 'after'])
+      expect(await fetchValues(cluster, 3, 't')).toEqual(['before', 'after'])
       expect(await cluster.status(3)).toMatchObject({ voters: [3], brokers: [{ id: 3 }], topics: 1 })
 
       await cluster.kill(2)

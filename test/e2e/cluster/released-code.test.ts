@@ -2,11 +2,11 @@
 
 import { expect, test } from 'bun:test'
 import { binaryPath } from '../../support/broker-process.ts'
-import type { Plant } from '../../../src/core/base/index.ts'
-import type { PlantedFault as GroupFault } from '../../../src/core/groups/index.ts'
-import type { PlantedFault as RaftFault } from '../../../src/core/raft/index.ts'
+import type { InjectedBug } from '../../../src/core/base/index.ts'
+import type { InjectedGroupBug as GroupFault } from '../../../src/core/groups/index.ts'
+import type { InjectedRaftBug as RaftFault } from '../../../src/core/raft/index.ts'
 
-const FAULTS: Readonly<Record<Plant | GroupFault | RaftFault, true>> = {
+const INJECTED_BUGS: Readonly<Record<InjectedBug | GroupFault | RaftFault, true>> = {
   'commit-without-fencing': true,
   'assign-before-revoked': true,
   'session-reset-by-stale-commit': true,
@@ -63,5 +63,5 @@ test('the executable contains none of the injected bugs', async () => {
   const binary = Buffer.from(await Bun.file(binaryPath()).arrayBuffer())
   // Confirm that string literals can be found in the binary, so that the next check is meaningful.
   expect(binary.includes('pre-candidate')).toBe(true)
-  expect(Object.keys(FAULTS).filter((name) => binary.includes(name))).toEqual([])
+  expect(Object.keys(INJECTED_BUGS).filter((name) => binary.includes(name))).toEqual([])
 })

@@ -4,18 +4,18 @@
 import { expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { newKeyText } from '../../../src/edge/auth/index.ts'
+import { generateApiKey } from '../../../src/edge/auth/index.ts'
 import { hostRandom } from '../../../src/edge/host/index.ts'
-import { scratchFolder, until } from '../../support/broker-process.ts'
+import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const WITHIN_MS = 15_000
+const WAIT_TIMEOUT_MS = 15_000
 const IDS = [1, 2, 3]
 
 test('revoking an API key ends its WebSockets, streams and long polls on every broker', async () => {
-  const { folder, remove } = scratchFolder('revoked')
+  const { folder, remove } = createScratchFolder('revoked')
   const file = join(folder, 'admin.key')
-  const admin = newKeyText((bytes) => hostRandom.fill(bytes))
+  const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
   writeFileSync(file, admin, { mode: 0o600 })
   const cluster = await ClusterProcesses.start(3, ['--access', 'open', '--admin-key-file', file])
   const ask = async (id: number, key: string, method: string, path: string, body?: unknown): Promise<Response> => {
@@ -31,7 +31,10 @@ test('revoking an API key ends its WebSockets, streams and long polls on every b
   try {
     await ask(1, admin, 'PUT', '/v1/topics/quiet', { partitions: 3 })
     await ask(1, admin, 'PUT', '/v1/access', { mode: 'required' })
-    await until(Date.now() + WITHIN_MS, async () => (await ask(1, admin, 'PUT', '/v1/topics/quiet/queues/q', {})).ok)
+    await pollUntilTrue(
+      Date.now() + WAIT_TIMEOUT_MS,
+      async () => (await ask(1, admin, 'PUT', '/v1/topics/quiet/queues/q', {})).ok,
+    )
     const grants = [{ actions: ['read', 'write', 'consume'], topics: ['quiet'], groups: ['*'] }]
     const made = await ask(2, admin, 'POST', '/v1/keys', { name: 'x', grants })
     const { key, id: keyId } = (await made.json()) as { key: string; id: string }
@@ -72,7 +75,9 @@ test('revoking an API key ends its WebSockets, streams and long polls on every b
     expect([...ends.values()].every((how) => how === null)).toBe(true)
     expect((await ask(3, admin, 'DELETE', `/v1/keys/${keyId}`)).status).toBe(200)
     // Without the revocation, each request would last at least 50 seconds.
-    await until(Date.now() + WITHIN_MS, () => Promise.resolve([...ends.values()].every((how) => how !== null)))
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () =>
+      Promise.resolve([...ends.values()].every((how) => how !== null)),
+    )
     expect(Object.fromEntries(ends)).toEqual(
       Object.fromEntries([...ends.keys()].map((name) => [name, 'token-invalid'])),
     )

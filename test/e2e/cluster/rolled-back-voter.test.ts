@@ -4,7 +4,7 @@
 import { expect, test } from 'bun:test'
 import { cpSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 /** A block-level snapshot keeps file ids. A copy without the `origin` file is equally unrecognizable as a copy. */
@@ -26,15 +26,15 @@ async function topicNames(cluster: ClusterProcesses, id: number): Promise<string
   return topics.map(({ topic }) => topic).sort()
 }
 
-function logged(cluster: ClusterProcesses, id: number, text: string): Promise<void> {
-  return until(Date.now() + 15_000, async () => cluster.broker(id).output.includes(text))
+function waitForLog(cluster: ClusterProcesses, id: number, text: string): Promise<void> {
+  return pollUntilTrue(Date.now() + 15_000, async () => cluster.broker(id).output.includes(text))
 }
 
 /** Starts broker 3 and the lagging broker 2, checks that they elect no controller, and then starts broker 1. */
 async function startStaleMajorityFirst(cluster: ClusterProcesses): Promise<void> {
   const starts = [cluster.startBroker(3), cluster.startBroker(2)]
-  await logged(cluster, 3, 'metadata-rolled-back')
-  await logged(cluster, 2, 'peer-up')
+  await waitForLog(cluster, 3, 'metadata-rolled-back')
+  await waitForLog(cluster, 2, 'peer-up')
   // Two healthy voters elect a controller within 0.8 s.
   expect(await Promise.race([...starts, Bun.sleep(2_000).then(() => 'waiting')])).toBe('waiting')
   await Promise.all([...starts, cluster.startBroker(1)])
@@ -51,7 +51,7 @@ test.each<Backup>(['file copy', 'block snapshot'])(
       await cluster.kill(3)
       restore()
       await cluster.startBroker(3)
-      await logged(cluster, 3, 'metadata-caught-up')
+      await waitForLog(cluster, 3, 'metadata-caught-up')
       expect(await topicNames(cluster, 3)).toEqual(['later'])
       await cluster.stop(1)
       await cluster.controller()
@@ -101,7 +101,7 @@ test(
       await Promise.all([1, 2, 3].map((id) => cluster.kill(id)))
       for (const id of [1, 2, 3]) backUp(cluster, id, 'file copy')()
       await Promise.all([1, 2, 3].map((id) => cluster.startBroker(id)))
-      for (const id of [1, 2, 3]) await logged(cluster, id, 'metadata-caught-up')
+      for (const id of [1, 2, 3]) await waitForLog(cluster, id, 'metadata-caught-up')
       await Promise.all([1, 2, 3].map((id) => cluster.kill(id)))
       await Promise.all([2, 3].map((id) => cluster.startBroker(id)))
       expect(cluster.broker(3).output).not.toContain('metadata-rolled-back')

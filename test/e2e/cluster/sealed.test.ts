@@ -5,24 +5,27 @@ import { expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { connect, createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
-import { freePort } from '../../support/free-port.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { findFreePort } from '../../support/free-port.ts'
 
-const WITHIN_MS = 20_000
+const WAIT_TIMEOUT_MS = 20_000
 const IDS = [1, 2, 3]
-const drawn = (): string => crypto.getRandomValues(new Uint8Array(32)).toHex()
+const randomSecret = (): string => crypto.getRandomValues(new Uint8Array(32)).toHex()
 
 /** The ways in which the proxy between two brokers can tamper with a chunk of traffic. */
-const SPOILS = ['changed', 'twice', 'cut', 'sent back', 'after an old one'] as const
-type Spoil = (typeof SPOILS)[number]
+const TAMPER_MODES = ['changed', 'twice', 'cut', 'sent back', 'after an old one'] as const
+type TamperMode = (typeof TAMPER_MODES)[number]
 
 /**
  * Starts a TCP proxy that records the traffic in both directions. Each entry pushed to `spoils` tampers with one
  * subsequent chunk.
  */
-async function tap(port: number, target: number): Promise<{ heard: Buffer[]; spoils: Spoil[]; end: () => void }> {
+async function startRecordingProxy(
+  port: number,
+  target: number,
+): Promise<{ heard: Buffer[]; spoils: TamperMode[]; end: () => void }> {
   const heard: Buffer[] = []
-  const spoils: Spoil[] = []
+  const spoils: TamperMode[] = []
   const sockets: Socket[] = []
   const server = createServer((client) => {
     const broker = connect(target, '127.0.0.1')
@@ -52,16 +55,16 @@ async function tap(port: number, target: number): Promise<{ heard: Buffer[]; spo
 }
 
 test('brokers without certificates encrypt peer traffic, survive tampering and rotate their secret while running', async () => {
-  const { folder, remove } = scratchFolder('sealed')
+  const { folder, remove } = createScratchFolder('sealed')
   const secretFile = join(folder, 'secret')
-  const [first, second] = [drawn(), drawn()]
+  const [first, second] = [randomSecret(), randomSecret()]
   writeFileSync(secretFile, first, { mode: 0o600 })
   const brokers: BrokerProcess[] = []
-  const taps: Awaited<ReturnType<typeof tap>>[] = []
+  const taps: Awaited<ReturnType<typeof startRecordingProxy>>[] = []
   const addresses: string[] = []
   const start = async (id: number): Promise<void> => {
-    const [port, tapped] = [freePort(), freePort()]
-    taps.push(await tap(tapped, port))
+    const [port, tapped] = [findFreePort(), findFreePort()]
+    taps.push(await startRecordingProxy(tapped, port))
     addresses.push(`http://0.0.0.0:${tapped}`)
     const joins = id === 1 ? [] : ['--join', addresses[0]]
     const flags = ['--node-id', String(id), '--cluster-secret-file', secretFile, '--port', String(port), ...joins]
@@ -70,7 +73,7 @@ test('brokers without certificates encrypt peer traffic, survive tampering and r
     brokers.push(broker)
   }
   const isWhole = (): Promise<void> =>
-    until(Date.now() + WITHIN_MS, async () => {
+    pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
       const said = await Promise.all(
         brokers.map((broker) => broker.call<{ voters: number[]; brokers: { state: string }[] }>('GET', '/v1/cluster')),
       )
@@ -109,11 +112,11 @@ test('brokers without certificates encrypt peer traffic, survive tampering and r
     expect(scheduled).toHaveLength(6)
 
     // Tampering closes the connection but does not lose, duplicate or forge records.
-    const kept = Array.from({ length: 4 * SPOILS.length }, (_, i) => `kept ${i}`)
+    const kept = Array.from({ length: 4 * TAMPER_MODES.length }, (_, i) => `kept ${i}`)
     for (const [i, value] of kept.entries()) {
       // The broker with the lower id opens the connection, so no traffic passes through the proxy of broker 1.
       const { spoils } = taps[1 + (i % 2)]
-      spoils.push(SPOILS[i % SPOILS.length])
+      spoils.push(TAMPER_MODES[i % TAMPER_MODES.length])
       const headers = { 'idempotency-key': value }
       const keep = async (): Promise<boolean> => {
         const to = `${brokers[(i + 1) % 3].url}/v1/topics/kept/records`
@@ -121,8 +124,8 @@ test('brokers without certificates encrypt peer traffic, survive tampering and r
         await answer.text()
         return answer.ok
       }
-      await until(Date.now() + WITHIN_MS, keep)
-      await until(Date.now() + WITHIN_MS, () => Promise.resolve(spoils.length === 0))
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, keep)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () => Promise.resolve(spoils.length === 0))
     }
     expect(brokers.map(({ output }) => output).join('')).toContain('peer-down')
     await isWhole()
@@ -138,7 +141,7 @@ test('brokers without certificates encrypt peer traffic, survive tampering and r
       for (const { pid } of brokers) process.kill(pid, 'SIGHUP')
       const isRead = async (): Promise<boolean> =>
         brokers.every(({ output }, i) => output.split('cluster-secret-reloaded').length > renewed[i])
-      await until(Date.now() + WITHIN_MS, isRead)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isRead)
     }
     expect(await brokers[2].stop()).toBe(0)
     brokers[2] = await BrokerProcess.start({

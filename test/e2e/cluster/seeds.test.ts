@@ -3,12 +3,12 @@
 import { afterEach, expect, test } from 'bun:test'
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { freePort } from '../../support/free-port.ts'
+import { findFreePort } from '../../support/free-port.ts'
 
-const WITHIN_MS = 30_000
-const TEST_MS = 120_000
+const WAIT_TIMEOUT_MS = 30_000
+const TEST_TIMEOUT_MS = 120_000
 
 interface ClusterView {
   clusterId: string
@@ -27,13 +27,13 @@ function track(broker: BrokerProcess): BrokerProcess {
   return broker
 }
 
-function logged(broker: BrokerProcess, pattern: RegExp): Promise<void> {
-  return until(Date.now() + WITHIN_MS, async () => pattern.test(broker.output))
+function waitForLog(broker: BrokerProcess, pattern: RegExp): Promise<void> {
+  return pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => pattern.test(broker.output))
 }
 
 /** Waits until the broker rejects requests with 503 `loading` and a detail that contains `text`. */
-function blocked(url: string, text: string): Promise<void> {
-  return until(Date.now() + WITHIN_MS, async () => {
+function waitUntilBlocked(url: string, text: string): Promise<void> {
+  return pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     const response = await fetch(`${url}/readyz`)
     const { code, detail } = (await response.json()) as { code: string; detail: string }
     return response.status === 503 && code === 'loading' && detail.includes(text)
@@ -44,15 +44,15 @@ function clusterOf(broker: BrokerProcess): Promise<ClusterView> {
   return broker.call<ClusterView>('GET', '/v1/cluster')
 }
 
-function allVote(broker: BrokerProcess): Promise<void> {
-  return until(
-    Date.now() + WITHIN_MS,
+function waitForThreeVoters(broker: BrokerProcess): Promise<void> {
+  return pollUntilTrue(
+    Date.now() + WAIT_TIMEOUT_MS,
     async () => (await clusterOf(broker)).voters.toSorted((a, b) => a - b).join() === '1,2,3',
   )
 }
 
-function fenced(broker: BrokerProcess, nodeId: number): Promise<void> {
-  return until(Date.now() + WITHIN_MS, async () =>
+function waitUntilFenced(broker: BrokerProcess, nodeId: number): Promise<void> {
+  return pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
     (await clusterOf(broker)).brokers.some(({ id, state }) => id === nodeId && state === 'fenced'),
   )
 }
@@ -66,11 +66,11 @@ async function naru(...args: readonly string[]): Promise<{ code: number; output:
 test(
   'brokers with the same --seeds wait for a missing seed, form one cluster and readmit a replaced founding broker',
   async () => {
-    const { folder, remove } = scratchFolder('seeds')
+    const { folder, remove } = createScratchFolder('seeds')
     cleanups.push(remove)
     const secret = join(folder, 'secret')
     writeFileSync(secret, 'a secret of this cluster only', { mode: 0o600 })
-    const ports = [freePort(), freePort(), freePort()].map(String).toSorted()
+    const ports = [findFreePort(), findFreePort(), findFreePort()].map(String).toSorted()
     const seeds = ports.map((port) => `127.0.0.1:${port}`).join()
     const spawn = (id: number): BrokerProcess => {
       const flags = ['--seeds', seeds, '--cluster-secret-file', secret, '--node-id', `${id}`, '--port', ports[id - 1]]
@@ -78,12 +78,12 @@ test(
     }
 
     const [one, two] = [spawn(1), spawn(2)]
-    for (const broker of [one, two]) await logged(broker, new RegExp(`join-waiting.*127.0.0.1:${ports[2]}`))
+    for (const broker of [one, two]) await waitForLog(broker, new RegExp(`join-waiting.*127.0.0.1:${ports[2]}`))
     const urls = ports.map((port) => `http://127.0.0.1:${port}`)
-    await blocked(urls[0], `waiting for its seeds (127.0.0.1:${ports[2]}). Start the seeds`)
+    await waitUntilBlocked(urls[0], `waiting for its seeds (127.0.0.1:${ports[2]}). Start the seeds`)
     const brokers = [one, two, spawn(3)]
     await Promise.all(brokers.map((broker) => broker.ready()))
-    await allVote(two)
+    await waitForThreeVoters(two)
     const { clusterId } = await clusterOf(two)
     for (const broker of brokers) expect((await clusterOf(broker)).clusterId).toBe(clusterId)
     expect(brokers.map(({ output }) => output.includes('cluster-formed'))).toEqual([true, false, false])
@@ -99,15 +99,15 @@ test(
     await one.kill()
     rmSync(join(folder, '1'), { recursive: true })
     const replacement = spawn(1)
-    await logged(replacement, /replacement-required/)
-    await blocked(urls[0], 'run `naru cluster replace 1` against another broker')
-    await fenced(two, 1)
+    await waitForLog(replacement, /replacement-required/)
+    await waitUntilBlocked(urls[0], 'run `naru cluster replace 1` against another broker')
+    await waitUntilFenced(two, 1)
     const command = /"command":"naru ([^"]+)"/.exec(replacement.output)![1]
     expect(await naru(...command.split(' '))).toMatchObject({ code: 0 })
     await replacement.ready()
-    await allVote(replacement)
-    await until(
-      Date.now() + WITHIN_MS,
+    await waitForThreeVoters(replacement)
+    await pollUntilTrue(
+      Date.now() + WAIT_TIMEOUT_MS,
       async () => {
         const { partitions } = await two.call<{ partitions: { leader: number; isr: number[] }[] }>(
           'GET',
@@ -128,8 +128,8 @@ test(
     await Promise.all([replacement.kill(), two.kill()])
     rmSync(join(folder, '1'), { recursive: true })
     spawn(1)
-    await blocked(urls[0], 'waiting')
-    await until(Date.now() + WITHIN_MS, async () => (await fetch(`${urls[2]}/readyz`)).status === 503)
+    await waitUntilBlocked(urls[0], 'waiting')
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetch(`${urls[2]}/readyz`)).status === 503)
     const [health, replace, waiting] = await Promise.all([
       naru('cluster', 'health', '--server', urls.join()),
       naru('cluster', 'replace', '1', '--server', urls.join()),
@@ -139,7 +139,7 @@ test(
     expect(replace).toEqual({ code: 5, output: expect.stringContaining('naru cluster recover-quorum') })
     expect(waiting).toEqual({ code: 5, output: expect.stringContaining('is waiting') })
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -149,9 +149,9 @@ test(
       const { clusterId } = await clusterOf(cluster.broker(1))
       await cluster.kill(1)
       rmSync(join(cluster.folder, '1'), { recursive: true })
-      await fenced(cluster.broker(2), 1)
+      await waitUntilFenced(cluster.broker(2), 1)
       const wiped = track(cluster.spawn(1))
-      await logged(wiped, /replacement-required.*naru cluster replace 1/)
+      await waitForLog(wiped, /replacement-required.*naru cluster replace 1/)
       const write = await fetch(`${cluster.urlOf(1)}/v1/topics/t/records`, { method: 'POST', body: 'x' })
       expect(write.status).toBe(503)
 
@@ -159,10 +159,10 @@ test(
       await cluster.startBroker(2)
       expect(await naru('cluster', 'replace', '1', '--server', cluster.urlOf(2))).toMatchObject({ code: 0 })
       await wiped.ready()
-      await allVote(wiped)
+      await waitForThreeVoters(wiped)
       expect((await clusterOf(wiped)).clusterId).toBe(clusterId)
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -179,5 +179,5 @@ test(
         expect((await clusterOf(broker)).clusterId).toBe(clusterId)
       }
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )

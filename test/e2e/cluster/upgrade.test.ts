@@ -4,18 +4,18 @@
 import { beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { BEFORE_LEVELS, releasedBinary, stopReleased } from '../../support/released.ts'
+import { COMMIT_BEFORE_FEATURE_LEVELS, releasedBinary, stopReleasedBroker } from '../../support/released.ts'
 
-const WITHIN_MS = 20_000
-let older = ''
+const WAIT_TIMEOUT_MS = 20_000
+let olderBinary = ''
 
 beforeAll(async () => {
-  older = await releasedBinary(BEFORE_LEVELS)
+  olderBinary = await releasedBinary(COMMIT_BEFORE_FEATURE_LEVELS)
 }, 240_000)
 
-interface Upgraded {
+interface UpgradeResponse {
   status: number
   body: {
     code?: string
@@ -25,7 +25,7 @@ interface Upgraded {
   }
 }
 
-async function upgrade(broker: BrokerProcess, body: object = {}): Promise<Upgraded> {
+async function upgrade(broker: BrokerProcess, body: object = {}): Promise<UpgradeResponse> {
   const init = {
     method: 'POST',
     body: JSON.stringify(body),
@@ -33,22 +33,22 @@ async function upgrade(broker: BrokerProcess, body: object = {}): Promise<Upgrad
     proxy: '',
   }
   const response = await fetch(`${broker.url}/v1/cluster/upgrade`, init)
-  return { status: response.status, body: (await response.json()) as Upgraded['body'] }
+  return { status: response.status, body: (await response.json()) as UpgradeResponse['body'] }
 }
 
 test('a rolling upgrade and downgrade loses no records, and the old version is rejected once the feature level is raised', async () => {
   const cluster = new ClusterProcesses()
   const kept: string[] = []
   try {
-    await cluster.startBroker(1, [], older)
-    await Promise.all([cluster.startBroker(2, [], older), cluster.startBroker(3, [], older)])
+    await cluster.startBroker(1, [], olderBinary)
+    await Promise.all([cluster.startBroker(2, [], olderBinary), cluster.startBroker(3, [], olderBinary)])
     await cluster.settled(3)
     await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 2 })
     const produce = async (): Promise<void> => {
       for (const id of cluster.up) {
         const value = `${kept.length} through ${id}`
         // The topic's leader may be the broker that is restarting, so retry as a client would.
-        await until(Date.now() + WITHIN_MS, async () => {
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
           const init = { method: 'POST', body: value, headers: { 'idempotency-key': value }, proxy: '' }
           return (await fetch(`${cluster.urlOf(id)}/v1/topics/t/records`, init)).ok
         })
@@ -57,16 +57,16 @@ test('a rolling upgrade and downgrade loses no records, and the old version is r
     }
     const runsOlder = new Set([1, 2, 3])
     const replace = async (id: number, binary?: string): Promise<void> => {
-      await (runsOlder.has(id) ? stopReleased(cluster.broker(id)) : cluster.stop(id))
+      await (runsOlder.has(id) ? stopReleasedBroker(cluster.broker(id)) : cluster.stop(id))
       await cluster.startBroker(id, [], binary)
-      if (binary === older) runsOlder.add(id)
+      if (binary === olderBinary) runsOlder.add(id)
       else runsOlder.delete(id)
       await cluster.settled(3)
       await produce()
     }
     await produce()
     await replace(3)
-    await replace(3, older)
+    await replace(3, olderBinary)
     for (const id of [3, 2]) await replace(id)
 
     const early = await upgrade(cluster.broker(3))
@@ -75,23 +75,27 @@ test('a rolling upgrade and downgrade loses no records, and the old version is r
     else expect(early).toMatchObject({ status: 409, body: { code: 'upgrade-conflict', brokers: [{ broker: 1 }] } })
 
     await replace(1)
-    await until(Date.now() + WITHIN_MS, async () => (await upgrade(cluster.broker(2), { dryRun: true })).status === 200)
-    expect((await cluster.broker(2).call<Upgraded['body']>('GET', '/v1/cluster')).featureLevel).toBe(0)
+    await pollUntilTrue(
+      Date.now() + WAIT_TIMEOUT_MS,
+      async () => (await upgrade(cluster.broker(2), { dryRun: true })).status === 200,
+    )
+    expect((await cluster.broker(2).call<UpgradeResponse['body']>('GET', '/v1/cluster')).featureLevel).toBe(0)
     expect(await upgrade(cluster.broker(2))).toMatchObject({
       status: 200,
       body: { featureLevel: NEWEST_FEATURE_LEVEL, was: 0 },
     })
     for (const id of cluster.up) {
-      await until(Date.now() + WITHIN_MS, async () => {
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
         return (
-          (await cluster.broker(id).call<Upgraded['body']>('GET', '/v1/cluster')).featureLevel === NEWEST_FEATURE_LEVEL
+          (await cluster.broker(id).call<UpgradeResponse['body']>('GET', '/v1/cluster')).featureLevel ===
+          NEWEST_FEATURE_LEVEL
         )
       })
     }
     await produce()
 
     await cluster.broker(3).stop()
-    const refused = cluster.spawn(3, [], older)
+    const refused = cluster.spawn(3, [], olderBinary)
     expect(await refused.exited).not.toBe(0)
     expect(refused.output).toContain('run the same version of naru')
     await cluster.startBroker(3)
@@ -105,19 +109,19 @@ test('a rolling upgrade and downgrade loses no records, and the old version is r
 }, 240_000)
 
 test('a standalone broker upgrades to the newest feature level at startup unless --feature-level is hold', async () => {
-  const { folder, remove } = scratchFolder('levels')
+  const { folder, remove } = createScratchFolder('levels')
   const data = join(folder, 'data')
   const levelOf = async (broker: BrokerProcess): Promise<number> =>
-    (await broker.call<Upgraded['body']>('GET', '/v1/cluster')).featureLevel
+    (await broker.call<UpgradeResponse['body']>('GET', '/v1/cluster')).featureLevel
   try {
-    const first = await BrokerProcess.start({ data, binary: older })
+    const first = await BrokerProcess.start({ data, binary: olderBinary })
     await first.call('POST', '/v1/topics/t/records', { value: 1 })
     await first.stop()
     const holding = await BrokerProcess.start({ data, flags: ['--feature-level', 'hold'] })
     expect(await levelOf(holding)).toBe(0)
     await holding.call('POST', '/v1/topics/t/records', { value: 2 })
     await holding.stop()
-    const back = await BrokerProcess.start({ data, binary: older })
+    const back = await BrokerProcess.start({ data, binary: olderBinary })
     await back.call('POST', '/v1/topics/t/records', { value: 3 })
     await back.stop()
     const raised = await BrokerProcess.start({ data })
@@ -125,7 +129,7 @@ test('a standalone broker upgrades to the newest feature level at startup unless
     const { records } = await raised.call<{ records: { value: number }[] }>('GET', '/v1/topics/t/records')
     expect(records.map(({ value }) => value)).toEqual([1, 2, 3])
     await raised.stop()
-    const late = BrokerProcess.spawn({ data, binary: older })
+    const late = BrokerProcess.spawn({ data, binary: olderBinary })
     expect(await late.exited).not.toBe(0)
     expect(late.output).toContain('feature-level-raised')
   } finally {

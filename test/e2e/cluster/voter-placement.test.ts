@@ -1,7 +1,7 @@
 // Tests that the voter set adapts to the racks and the size of the cluster, and that health warns until it does.
 
 import { expect, test } from 'bun:test'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 async function findings(cluster: ClusterProcesses, id: number): Promise<{ code: string; what: string }[]> {
@@ -9,18 +9,18 @@ async function findings(cluster: ClusterProcesses, id: number): Promise<{ code: 
   return report.findings
 }
 
-function votersAre(cluster: ClusterProcesses, id: number, voters: string): Promise<void> {
-  return until(Date.now() + 15_000, async () => (await cluster.status(id)).voters.join() === voters)
+function waitForVoters(cluster: ClusterProcesses, id: number, voters: string): Promise<void> {
+  return pollUntilTrue(Date.now() + 15_000, async () => (await cluster.status(id)).voters.join() === voters)
 }
 
 /** Retries while leaders fail over. */
-function succeeds(run: () => Promise<unknown>): Promise<void> {
+function retryUntilSuccess(run: () => Promise<unknown>): Promise<void> {
   const attempt = (): Promise<boolean> =>
     run().then(
       () => true,
       () => false,
     )
-  return until(Date.now() + 20_000, attempt, 100)
+  return pollUntilTrue(Date.now() + 20_000, attempt, 100)
 }
 
 test('brokers in racks a, a, b and c accept writes after rack a is lost', async () => {
@@ -34,14 +34,16 @@ test('brokers in racks a, a, b and c accept writes after rack a is lost', async 
     expect(await warnings()).toEqual(['Losing rack a would stop all writes, because it has 2 of 3 voters', ofTopic])
 
     await cluster.startBroker(4, ['--rack', 'c'])
-    await votersAre(cluster, 4, '1,3,4')
+    await waitForVoters(cluster, 4, '1,3,4')
     await cluster.settled(3)
     await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 4 })
     expect(await warnings()).toEqual([ofTopic])
 
     await Promise.all([cluster.kill(1), cluster.kill(2)])
     for (const partition of [0, 1, 2, 3])
-      await succeeds(() => cluster.broker(3).call('POST', `/v1/topics/t/partitions/${partition}/records`, { value: 1 }))
+      await retryUntilSuccess(() =>
+        cluster.broker(3).call('POST', `/v1/topics/t/partitions/${partition}/records`, { value: 1 }),
+      )
   } finally {
     await cluster.end()
   }
@@ -54,15 +56,15 @@ test(
       const broker = cluster.broker(1)
       await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
       await cluster.stop(3)
-      await succeeds(() => broker.call('DELETE', '/v1/cluster/voters/3'))
+      await retryUntilSuccess(() => broker.call('DELETE', '/v1/cluster/voters/3'))
       expect(await findings(cluster, 1)).toContainEqual(
         expect.objectContaining({ what: 'The metadata quorum has 2 voters, but a cluster of 3 brokers should have 3' }),
       )
       await broker.call('DELETE', '/v1/brokers/3?lost=true')
-      await votersAre(cluster, 1, '1')
-      await until(Date.now() + 15_000, async () => (await findings(cluster, 1)).length === 0)
+      await waitForVoters(cluster, 1, '1')
+      await pollUntilTrue(Date.now() + 15_000, async () => (await findings(cluster, 1)).length === 0)
       await cluster.stop(2)
-      await succeeds(() => broker.call('POST', '/v1/topics/t/records?acks=1', { value: 1 }))
+      await retryUntilSuccess(() => broker.call('POST', '/v1/topics/t/records?acks=1', { value: 1 }))
       await broker.call('PUT', '/v1/topics/later', {})
     }),
   90_000,

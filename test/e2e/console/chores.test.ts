@@ -6,33 +6,33 @@ import axe from 'axe-core'
 import type { Browser, Page } from 'playwright-core'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 
-const WITHIN_MS = 30_000
-const TEST_MS = 120_000
-const DESK = { width: 1280, height: 800 }
-const PHONE = { width: 360, height: 740 }
-const HOSTILE = '<img src=x>'
+const WAIT_TIMEOUT_MS = 30_000
+const TEST_TIMEOUT_MS = 120_000
+const DESKTOP_VIEWPORT = { width: 1280, height: 800 }
+const PHONE_VIEWPORT = { width: 360, height: 740 }
+const HTML_INJECTION_TEXT = '<img src=x>'
 
-const data = scratchFolder('chores')
+const data = createScratchFolder('chores')
 let broker: BrokerProcess
 let browser: Browser
 let page: Page
 
 beforeAll(async () => {
-  const start = { data: data.folder, flags: ['--rack', HOSTILE], environment: { NARU_SLOW_MS: '20000' } }
+  const start = { data: data.folder, flags: ['--rack', HTML_INJECTION_TEXT], environment: { NARU_SLOW_MS: '20000' } }
   ;[broker, browser] = await Promise.all([BrokerProcess.start(start), startChromium()])
-  page = await browser.newPage({ viewport: DESK, reducedMotion: 'reduce' })
-  page.setDefaultTimeout(WITHIN_MS)
+  page = await browser.newPage({ viewport: DESKTOP_VIEWPORT, reducedMotion: 'reduce' })
+  page.setDefaultTimeout(WAIT_TIMEOUT_MS)
   await page.addInitScript(axe.source)
-}, TEST_MS)
+}, TEST_TIMEOUT_MS)
 
 afterAll(async () => {
   await browser?.close()
   await broker?.kill()
   data.remove()
-}, TEST_MS)
+}, TEST_TIMEOUT_MS)
 
 const open = (place: string): Promise<unknown> => page.goto(`${broker.url}/#/${place}`)
 const rows = () => page.locator('tbody tr[data-key]')
@@ -41,11 +41,11 @@ const rows = () => page.locator('tbody tr[data-key]')
  * Asserts that the page has no axe violations and no horizontal overflow, in dark mode at phone size and in light mode
  * at desktop size.
  */
-async function expectFit(name: string): Promise<void> {
+async function expectAccessibleLayout(name: string): Promise<void> {
   const folder = process.env['NARU_PICTURES']
-  for (const viewport of [PHONE, DESK]) {
+  for (const viewport of [PHONE_VIEWPORT, DESKTOP_VIEWPORT]) {
     await page.setViewportSize(viewport)
-    await page.emulateMedia({ colorScheme: viewport === PHONE ? 'dark' : 'light' })
+    await page.emulateMedia({ colorScheme: viewport === PHONE_VIEWPORT ? 'dark' : 'light' })
     if (folder !== undefined) await page.screenshot({ path: join(folder, `${name}-${viewport.width}.png`) })
     const found = await page.evaluate<string[]>(`axe.run({ resultTypes: ['violations'] }).then(({ violations }) =>
       violations.flatMap(({ nodes }) => nodes.map((node) => node.html + node.failureSummary)))`)
@@ -64,16 +64,16 @@ test(
     await page.getByText(`Bun ${Bun.version}`).waitFor()
     const shown = (await rows().allInnerTexts()).map((text) => text.split('\t').slice(0, 4))
     expect(shown.slice(2, 5)).toEqual([
-      ['--rack', HOSTILE, 'flag', 'none'],
+      ['--rack', HTML_INJECTION_TEXT, 'flag', 'none'],
       ['--slow-ms', '20000', 'NARU_SLOW_MS', '30000'],
       ['--host', '127.0.0.1', 'default', ''],
     ])
-    await expectFit('settings')
+    await expectAccessibleLayout('settings')
     await page.getByLabel('Filter settings by name').fill('NARU_DRAIN')
     await rows().nth(1).waitFor({ state: 'detached' })
     expect(await rows().innerText()).toStartWith('--drain-ms')
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -83,20 +83,20 @@ test(
     const records = [{ value: 1 }, { value: 2 }, { value: 3 }]
     for (const partition of [0, 1])
       await broker.call('POST', `/v1/topics/orders/partitions/${partition}/records`, { records })
-    await broker.call('PUT', '/v1/groups/billing/members/ann', { topics: ['orders'], sessionMs: TEST_MS })
+    await broker.call('PUT', '/v1/groups/billing/members/ann', { topics: ['orders'], sessionMs: TEST_TIMEOUT_MS })
     await open('groups')
     await page.getByRole('row', { name: 'billing unknown' }).getByRole('link').click()
     await page.getByText('The group has no committed offset in 2 partitions containing 6 records').waitFor()
     expect(await page.locator('.figures > div').first().innerText()).toMatch(/^Lag\s+unknown$/)
-    await expectFit('group')
+    await expectAccessibleLayout('group')
     const offsets = [{ topic: 'orders', partition: 0, nextOffset: 1 }]
     await broker.call('PUT', '/v1/groups/billing/offsets', { member: 'ann', offsets })
     await page.getByText('at least 2 records', { exact: true }).waitFor()
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
-async function exported(form: RegExp): Promise<string> {
+async function downloadExport(form: RegExp): Promise<string> {
   const coming = page.waitForEvent('download')
   await page.getByRole('button', { name: form }).click()
   return readFileSync(await (await coming).path(), 'utf8')
@@ -115,14 +115,14 @@ test(
     await open('topics/odd?from=earliest')
     await page.getByRole('button', { name: 'Export…' }).click()
     await page.getByRole('heading', { name: 'Export 7 records' }).waitFor()
-    await expectFit('export')
-    const lines = (await exported(/^NDJSON/)).trimEnd().split('\n')
+    await expectAccessibleLayout('export')
+    const lines = (await downloadExport(/^NDJSON/)).trimEnd().split('\n')
     const { records } = await broker.call<{ records: unknown[] }>('GET', '/v1/topics/odd/records')
     expect(lines.map((line): unknown => JSON.parse(line))).toEqual(records)
     expect(lines[0]).toMatch(/12345678901234567890,\s*"price": 2\.50/)
 
     await page.getByRole('button', { name: 'Export…' }).click()
-    const csv = (await exported(/^CSV/)).replaceAll(/"\d{4}-[\d:.T-]+Z"/g, 'T')
+    const csv = (await downloadExport(/^CSV/)).replaceAll(/"\d{4}-[\d:.T-]+Z"/g, 'T')
     expect(csv.replace(/,\s*""price/, ', ""price').split('\r\n')).toEqual([
       '\uFEFFpartition,offset,appendedAt,timestamp,key,value,tags,headers,keyBase64,valueBase64,tombstone',
       `0,0,T,T,"'=1+1","{""n"": 12345678901234567890, ""price"": 2.50}","[""a""]","{""h"":""b""}",,,`,
@@ -138,9 +138,9 @@ test(
     await open('topics/odd?find=long')
     await page.getByText('1 found in 7 records', { exact: true }).waitFor()
     await page.getByRole('button', { name: 'Export…' }).click()
-    expect(JSON.parse(await exported(/^NDJSON/))).toMatchObject({ offset: 6, value: long })
+    expect(JSON.parse(await downloadExport(/^NDJSON/))).toMatchObject({ offset: 6, value: long })
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -153,9 +153,9 @@ test(
     const records = Array.from({ length: 6_200 }, (_, value) => ({ value }))
     await broker.call('POST', '/v1/topics/busy/records', { records })
     await page.getByText('Showing the newest 5,000 records (1,201 older not shown).').waitFor()
-    await expectFit('live')
+    await expectAccessibleLayout('live')
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -175,13 +175,13 @@ test(
     await broker.call('DELETE', '/v1/topics/tmp-b')
     await broker.call('PUT', '/v1/topics/tmp-later', {})
     await dialog.getByLabel(/^Type/).fill('3')
-    await expectFit('delete')
+    await expectAccessibleLayout('delete')
     await dialog.getByRole('button', { name: 'Delete topics' }).click()
     await dialog.waitFor({ state: 'detached' })
     const { topics } = await broker.call<{ topics: { topic: string }[] }>('GET', '/v1/topics?prefix=t')
     expect(topics.map(({ topic }) => topic)).toEqual(['temple', 'tmp-later'])
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 // This test must run last, because it makes the broker require API keys.
@@ -191,7 +191,7 @@ test(
     const make = (name: string, grant: object) =>
       broker.call<{ id: string; key: string }>('POST', '/v1/keys', { name, grants: [grant] })
     const keeper = await make('keeper', { actions: ['access', 'monitor'], cluster: true })
-    const reader = await make(HOSTILE.repeat(20), { actions: ['read'], topics: ['orders'] })
+    const reader = await make(HTML_INJECTION_TEXT.repeat(20), { actions: ['read'], topics: ['orders'] })
     const headers = { authorization: `Bearer ${keeper.key}`, 'content-type': 'application/json' }
     await open('access')
     expect((await fetch(`${broker.url}/v1/access`, { method: 'PUT', headers, body: '{"mode":"required"}' })).ok).toBe(
@@ -212,12 +212,12 @@ test(
     await dialog.getByText('Allowed', { exact: true }).waitFor({ state: 'detached' })
     await dialog.getByRole('button', { name: 'Check', exact: true }).click()
     await dialog.getByText('Denied', { exact: true }).waitFor()
-    await expectFit('check')
+    await expectAccessibleLayout('check')
     await page.keyboard.press('Escape')
 
     await page.getByRole('link', { name: 'Cluster' }).click()
     await page.getByRole('link', { name: 'Limits' }).waitFor()
     expect(await page.getByRole('link', { name: 'Settings' }).count()).toBe(0)
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )

@@ -7,42 +7,42 @@ import axe from 'axe-core'
 import type { Browser, BrowserContext, Page } from 'playwright-core'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
-import { freePort } from '../../support/free-port.ts'
+import { findFreePort } from '../../support/free-port.ts'
 
-const WITHIN_MS = 30_000
-const TEST_MS = 120_000
-const HOSTILE = '<img src=x onerror="document.title=1"> it\'s text'
+const WAIT_TIMEOUT_MS = 30_000
+const TEST_TIMEOUT_MS = 120_000
+const HTML_INJECTION_TEXT = '<img src=x onerror="document.title=1"> it\'s text'
 /** Size budget for the gzip-compressed assets of a first visit. */
 const SIZE_BYTES_MAX = 150 * 1024
 
-const data = scratchFolder('console')
+const data = createScratchFolder('console')
 let broker: BrokerProcess
 let browser: Browser
 let context: BrowserContext
 let page: Page
 /** Page errors, console messages and the URLs of requests to other origins. */
-const complaints: string[] = []
+const pageProblems: string[] = []
 
 beforeAll(async () => {
   ;[broker, browser] = await Promise.all([BrokerProcess.start({ data: data.folder }), startChromium()])
   context = await browser.newContext({ viewport: { width: 1280, height: 800 }, timezoneId: 'UTC' })
-  context.setDefaultTimeout(WITHIN_MS)
+  context.setDefaultTimeout(WAIT_TIMEOUT_MS)
   page = await context.newPage()
-  page.on('pageerror', (error) => complaints.push(error.message))
-  page.on('console', (message) => complaints.push(message.text()))
+  page.on('pageerror', (error) => pageProblems.push(error.message))
+  page.on('console', (message) => pageProblems.push(message.text()))
   page.on('request', (request) => {
     const { origin, protocol } = new URL(request.url())
-    if (origin !== broker.url && protocol !== 'data:') complaints.push(request.url())
+    if (origin !== broker.url && protocol !== 'data:') pageProblems.push(request.url())
   })
-}, TEST_MS)
+}, TEST_TIMEOUT_MS)
 
 afterAll(async () => {
   await browser?.close()
   await broker?.stop()
   data.remove()
-}, TEST_MS)
+}, TEST_TIMEOUT_MS)
 
 /** Opens a console route. Pass a large `height` to make the list render every row. */
 async function open(place: string, height = 800): Promise<void> {
@@ -70,13 +70,13 @@ test(
 
     await page.getByRole('link', { name: 'Publish from the console' }).click()
     const form = page.getByRole('complementary', { name: 'Publish' })
-    await form.getByRole('textbox', { name: 'Value' }).fill(HOSTILE)
+    await form.getByRole('textbox', { name: 'Value' }).fill(HTML_INJECTION_TEXT)
     await form.getByRole('textbox', { name: 'Key' }).fill('ann')
     await form.getByRole('textbox', { name: 'Tags' }).fill('vip, eu')
     await form.getByRole('button', { name: 'Publish' }).click()
     await form.getByText(/^Published to partition \d, offset 0$/).waitFor()
     await rows().first().waitFor()
-    expect(await rows().first().innerText()).toContain(HOSTILE)
+    expect(await rows().first().innerText()).toContain(HTML_INJECTION_TEXT)
     expect(await rows().first().innerText()).toMatch(/ann\s[^]*vip\s*eu/)
 
     const written = '{"n": 12345678901234567890, "price": 2.50, "2": "b", "1": "a"}'
@@ -108,7 +108,7 @@ test(
     await record.getByText('7b 22 6e 22 3a 20 31').waitFor()
     expect(await page.title()).toBe('first.minute · Naru')
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -133,7 +133,7 @@ test(
     // The previous list can have the same row count, so wait for the values instead.
     const isOldest = async (): Promise<boolean> =>
       requests(await shownValues()).join() === requests(values(0, 100)).join()
-    await until(Date.now() + WITHIN_MS, isOldest)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isOldest)
 
     await page.getByRole('link', { name: 'Newest' }).click()
     await page.getByLabel('Tags').fill('round')
@@ -162,7 +162,7 @@ test(
     await page.getByRole('heading', { name: 'Partition 1, offset 32' }).waitFor()
     await page.getByRole('complementary').getByText('102', { exact: true }).waitFor()
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -175,10 +175,10 @@ test(
       await page.evaluate(toEnd)
       return /^9\d$/.test((await shownValues()).at(-1) ?? '')
     }
-    await until(Date.now() + WITHIN_MS, isAtEnd)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isAtEnd)
     expect(await rows().count()).toBeLessThan(60)
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -191,7 +191,7 @@ test(
     }
     await produce(0, 60)
     const small = await browser.newContext({ colorScheme: 'dark', viewport: { width: 360, height: 740 } })
-    small.setDefaultTimeout(WITHIN_MS)
+    small.setDefaultTimeout(WAIT_TIMEOUT_MS)
     await small.addInitScript(`window.WebSocket = class {
       constructor() { setTimeout(() => this.onclose({ code: 1006, reason: '' })) }
       close() {}
@@ -210,7 +210,7 @@ test(
       await tab.locator('.scroller').hover()
       await tab.mouse.wheel(0, 400)
       const isScrolled = (): Promise<boolean> => tab.evaluate("document.querySelector('.scroller').scrollTop > 0")
-      await until(Date.now() + WITHIN_MS, isScrolled)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isScrolled)
     }
     await produce(62, 90)
     for (const tab of [page, phone]) {
@@ -224,7 +224,7 @@ test(
     }
     await small.close()
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -258,7 +258,7 @@ test(
     await page.getByText('90 records', { exact: true }).waitFor()
     expect(await broker.call(`GET`, group)).toMatchObject({ partitions: [{ nextOffset: 0 }] })
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -280,7 +280,7 @@ test(
     await page.keyboard.press('t')
     await page.getByRole('heading', { name: 'Topics' }).waitFor()
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -306,7 +306,7 @@ test(
     await page.getByText('4 records queued for retry').waitFor()
     expect(await broker.call('GET', queue)).toMatchObject({ dead: 0, ready: 5 })
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -323,7 +323,7 @@ test(
     await rows().first().waitFor()
     expect(await told.count()).toBe(0)
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -350,7 +350,7 @@ test(
     await page.keyboard.press('Escape')
     await page.getByText('read, consume on topics orders and groups *').waitFor()
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -370,7 +370,7 @@ test(
     await page.getByRole('link', { name: 'chores' }).click()
     await page.locator('td', { hasText: 'clean up' }).waitFor()
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 const nginx = Bun.which('nginx')
@@ -378,8 +378,8 @@ const nginx = Bun.which('nginx')
 test.skipIf(nginx === null)(
   'the console follows and publishes records through nginx under a path prefix',
   async () => {
-    const { folder, remove } = scratchFolder('console-nginx')
-    const port = freePort()
+    const { folder, remove } = createScratchFolder('console-nginx')
+    const port = findFreePort()
     const folders = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${folder};`)
     const config = `daemon off; pid ${folder}/pid; error_log stderr crit; events {}
       http { access_log off; ${folders.join(' ')} server { listen 127.0.0.1:${port}; location /naru/ {
@@ -388,10 +388,10 @@ test.skipIf(nginx === null)(
     writeFileSync(join(folder, 'config'), config)
     const proxy = Bun.spawn([nginx!, '-e', 'stderr', '-p', folder, '-c', join(folder, 'config')])
     const own = await browser.newPage()
-    own.setDefaultTimeout(WITHIN_MS)
+    own.setDefaultTimeout(WAIT_TIMEOUT_MS)
     try {
       const url = `http://127.0.0.1:${port}/naru/`
-      await until(Date.now() + WITHIN_MS, async () => (await fetch(`${url}readyz`)).ok)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetch(`${url}readyz`)).ok)
       await own.goto(`${url}#/topics/busy?live=1&publish=1`)
       await own.locator('.state.live').waitFor()
       await own.getByRole('textbox', { name: 'Value' }).fill('through nginx')
@@ -411,7 +411,7 @@ test.skipIf(nginx === null)(
       remove()
     }
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 const VIEWS = [
@@ -443,7 +443,7 @@ test(
   async () => {
     for (const colorScheme of ['light', 'dark'] as const) {
       const reader = await browser.newContext({ colorScheme, bypassCSP: true, reducedMotion: 'reduce' })
-      reader.setDefaultTimeout(WITHIN_MS)
+      reader.setDefaultTimeout(WAIT_TIMEOUT_MS)
       await reader.addInitScript(axe.source)
       const tab = await reader.newPage()
       for (const view of colorScheme === 'dark' ? DARK_VIEWS : VIEWS) {
@@ -458,7 +458,7 @@ test(
       await reader.close()
     }
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test('the console fits its size budget, logs no errors and sends no requests to other origins', async () => {
@@ -468,5 +468,5 @@ test('the console fits its size budget, logs no errors and sends no requests to 
   const texts = await Promise.all(parts.map((part) => part.text()))
   expect(Bun.gzipSync(texts.join('')).length).toBeLessThan(SIZE_BYTES_MAX)
   expect(parts[0].headers.get('content-security-policy')).toContain("require-trusted-types-for 'script'")
-  expect(complaints).toEqual([])
+  expect(pageProblems).toEqual([])
 })

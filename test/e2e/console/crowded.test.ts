@@ -3,34 +3,34 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import type { Browser, Page } from 'playwright-core'
-import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 
-const WITHIN_MS = 30_000
-const TEST_MS = 300_000
-const TOPICS = 10_000
+const WAIT_TIMEOUT_MS = 30_000
+const TEST_TIMEOUT_MS = 300_000
+const TOPIC_COUNT = 10_000
 const RECORDS_PER_S = 2_000
-const LIVE_S = 60
+const LIVE_DURATION_S = 60
 const REQUESTS_PER_S = 20
 const ROWS_MAX = 60
 
-const data = scratchFolder('crowded')
+const data = createScratchFolder('crowded')
 let broker: BrokerProcess
 let browser: Browser
 
 beforeAll(async () => {
   ;[broker, browser] = await Promise.all([BrokerProcess.start({ data: data.folder }), startChromium()])
-}, TEST_MS)
+}, TEST_TIMEOUT_MS)
 
 afterAll(async () => {
   await browser?.close()
   await broker?.kill()
   data.remove()
-}, TEST_MS)
+}, TEST_TIMEOUT_MS)
 
 async function newPage(): Promise<Page> {
   const page = await browser.newPage({ viewport: { width: 1280, height: 800 } })
-  page.setDefaultTimeout(WITHIN_MS)
+  page.setDefaultTimeout(WAIT_TIMEOUT_MS)
   return page
 }
 
@@ -51,7 +51,7 @@ test(
     let heapBytes = 0
     let sent = 0
     const beganMs = performance.now()
-    for (let request = 1; request <= LIVE_S * REQUESTS_PER_S; request++) {
+    for (let request = 1; request <= LIVE_DURATION_S * REQUESTS_PER_S; request++) {
       const records = Array.from({ length: RECORDS_PER_S / REQUESTS_PER_S }, () => ({
         key: `customer-${sent % 7}`,
         value: { n: sent++, note: 'x'.repeat(80) },
@@ -81,7 +81,7 @@ test(
     expect(seen.longestTaskMs).toBeLessThanOrEqual(100)
     expect(seen.rows).toBeLessThanOrEqual(ROWS_MAX)
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -89,7 +89,7 @@ test(
   async () => {
     let made = 0
     const make = async (): Promise<void> => {
-      while (made < TOPICS) await broker.call('PUT', `/v1/topics/topic-${String(made++).padStart(5, '0')}`, {})
+      while (made < TOPIC_COUNT) await broker.call('PUT', `/v1/topics/topic-${String(made++).padStart(5, '0')}`, {})
     }
     await Promise.all(Array.from({ length: 32 }, make))
     const page = await newPage()
@@ -123,5 +123,5 @@ test(
     expect(seen.scrollP95Ms).toBeLessThanOrEqual(16)
     expect(seen.rows).toBeLessThanOrEqual(ROWS_MAX)
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )

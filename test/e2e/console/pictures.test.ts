@@ -8,48 +8,56 @@ import { expect, test } from 'bun:test'
 import type { Browser, Page } from 'playwright-core'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import known from './pictures.json'
 
-const WITHIN_MS = 30_000
-const TEST_MS = 120_000
-const COLUMNS = 40
-const ROWS = 25
+const WAIT_TIMEOUT_MS = 30_000
+const TEST_TIMEOUT_MS = 120_000
+const GRID_COLUMNS = 40
+const GRID_ROWS = 25
 /**
  * Comparison tolerances: the greyscale difference (0 to 255) allowed per cell, and the fraction of cells that may
  * exceed it.
  */
-const GREY_MAX = 10
-const SHARE_MAX = 0.06
+const GREY_DIFFERENCE_MAX = 10
+const CHANGED_FRACTION_MAX = 0.06
 
-const DESK = { width: 1280, height: 800 }
-const PHONE = { width: 360, height: 740 }
-const PICTURES = [
+const DESKTOP_VIEWPORT = { width: 1280, height: 800 }
+const PHONE_VIEWPORT = { width: 360, height: 740 }
+const SCREENSHOTS = [
   ...['', 'topics', 'topics/orders?from=earliest', 'topics/orders?at=0.1', 'topics/orders/partitions', 'groups'].map(
-    (view) => ({ view, colorScheme: 'light' as const, viewport: DESK }),
+    (view) => ({ view, colorScheme: 'light' as const, viewport: DESKTOP_VIEWPORT }),
   ),
-  ...['cluster', 'schedules', 'cluster/limits'].map((view) => ({ view, colorScheme: 'dark' as const, viewport: DESK })),
+  ...['cluster', 'schedules', 'cluster/limits'].map((view) => ({
+    view,
+    colorScheme: 'dark' as const,
+    viewport: DESKTOP_VIEWPORT,
+  })),
   ...['topics?new=1', 'topics/orders/settings'].map((view) => ({
     view,
     colorScheme: 'light' as const,
-    viewport: PHONE,
+    viewport: PHONE_VIEWPORT,
   })),
-  ...['topics/orders?publish=1', 'groups'].map((view) => ({ view, colorScheme: 'dark' as const, viewport: PHONE })),
+  ...['topics/orders?publish=1', 'groups'].map((view) => ({
+    view,
+    colorScheme: 'dark' as const,
+    viewport: PHONE_VIEWPORT,
+  })),
 ]
 
 test(
   'console screenshots match the stored baseline',
   async () => {
-    const scratch = scratchFolder('pictures')
+    const scratch = createScratchFolder('pictures')
     const [broker, browser] = await Promise.all([BrokerProcess.start({ data: scratch.folder }), startChromium()])
     try {
-      await fill(broker)
-      const greys = await greysOf(browser)
+      await createFixtures(broker)
+      const greys = await createGreyscaleSampler(browser)
       const folder = process.env['NARU_PICTURES']
       if (folder !== undefined) mkdirSync(folder, { recursive: true })
       const found: Record<string, string> = {}
-      for (const { view, colorScheme, viewport } of PICTURES) {
+      for (const { view, colorScheme, viewport } of SCREENSHOTS) {
         const context = await browser.newContext({
           viewport,
           colorScheme,
@@ -57,11 +65,11 @@ test(
           timezoneId: 'UTC',
         })
         const page = await context.newPage()
-        page.setDefaultTimeout(WITHIN_MS)
+        page.setDefaultTimeout(WAIT_TIMEOUT_MS)
         await page.goto(`${broker.url}/#/${view}`)
         await page.locator('main :is(table, .ways, aside)').filter({ visible: true }).first().waitFor()
-        const name = `${view || 'overview'}, ${colorScheme}${viewport === PHONE ? ', phone' : ''}`
-        const png = await settled(page)
+        const name = `${view || 'overview'}, ${colorScheme}${viewport === PHONE_VIEWPORT ? ', phone' : ''}`
+        const png = await takeStableScreenshot(page)
         found[name] = (await greys(png)).toHex()
         if (folder !== undefined) writeFileSync(join(folder, `${name.replaceAll(/\W+/g, '-')}.png`), png)
         await context.close()
@@ -70,18 +78,20 @@ test(
         writeFileSync(join(import.meta.dir, 'pictures.json'), `${JSON.stringify(found, null, 2)}\n`)
       const before: Readonly<Record<string, string>> = folder === undefined ? known : found
       expect(Object.keys(found).sort()).toEqual(Object.keys(before).sort())
-      const shares = Object.entries(found).map(([name, cells]) => [name, shareOf(cells, before[name])] as const)
-      expect(shares.filter(([, share]) => share > SHARE_MAX)).toEqual([])
+      const shares = Object.entries(found).map(
+        ([name, cells]) => [name, changedCellFraction(cells, before[name])] as const,
+      )
+      expect(shares.filter(([, share]) => share > CHANGED_FRACTION_MAX)).toEqual([])
     } finally {
       await browser.close()
       await broker.stop()
       scratch.remove()
     }
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
-async function fill(broker: BrokerProcess): Promise<void> {
+async function createFixtures(broker: BrokerProcess): Promise<void> {
   for (const topic of ['orders', 'mail', 'clicks']) await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 3 })
   const records = Array.from({ length: 100 }, (_, i) => ({
     key: `customer-${i % 7}`,
@@ -94,7 +104,7 @@ async function fill(broker: BrokerProcess): Promise<void> {
 }
 
 /** Takes screenshots until two consecutive ones are identical, and returns the last. */
-async function settled(page: Page): Promise<Buffer> {
+async function takeStableScreenshot(page: Page): Promise<Buffer> {
   for (let last = await page.screenshot(); ;) {
     const next = await page.screenshot()
     if (next.equals(last)) return next
@@ -103,7 +113,7 @@ async function settled(page: Page): Promise<Buffer> {
 }
 
 /** Returns a function that converts a PNG screenshot into a grid of average greyscale values. */
-async function greysOf(browser: Browser): Promise<(png: Buffer) => Promise<Uint8Array>> {
+async function createGreyscaleSampler(browser: Browser): Promise<(png: Buffer) => Promise<Uint8Array>> {
   const page = await browser.newPage()
   return async (png) => {
     const cells = await page.evaluate<number[]>(`(async () => {
@@ -114,11 +124,11 @@ async function greysOf(browser: Browser): Promise<(png: Buffer) => Promise<Uint8
       const context = canvas.getContext('2d')
       context.drawImage(image, 0, 0)
       const { data } = context.getImageData(0, 0, image.width, image.height)
-      const [sums, counts] = [new Float64Array(${COLUMNS * ROWS}), new Float64Array(${COLUMNS * ROWS})]
+      const [sums, counts] = [new Float64Array(${GRID_COLUMNS * GRID_ROWS}), new Float64Array(${GRID_COLUMNS * GRID_ROWS})]
       for (let at = 0; at < data.length; at += 4) {
         const pixel = at / 4
-        const column = Math.floor(((pixel % image.width) * ${COLUMNS}) / image.width)
-        const cell = column + ${COLUMNS} * Math.floor((Math.floor(pixel / image.width) * ${ROWS}) / image.height)
+        const column = Math.floor(((pixel % image.width) * ${GRID_COLUMNS}) / image.width)
+        const cell = column + ${GRID_COLUMNS} * Math.floor((Math.floor(pixel / image.width) * ${GRID_ROWS}) / image.height)
         sums[cell] += 0.3 * data[at] + 0.6 * data[at + 1] + 0.1 * data[at + 2]
         counts[cell]++
       }
@@ -129,7 +139,7 @@ async function greysOf(browser: Browser): Promise<(png: Buffer) => Promise<Uint8
 }
 
 /** Returns the fraction of cells that differ from the baseline by more than the tolerance. */
-function shareOf(cells: string, before: string): number {
+function changedCellFraction(cells: string, before: string): number {
   const [now, then] = [cells, before].map((hex) => Uint8Array.fromHex(hex))
-  return now.filter((grey, cell) => Math.abs(grey - then[cell]) > GREY_MAX).length / now.length
+  return now.filter((grey, cell) => Math.abs(grey - then[cell]) > GREY_DIFFERENCE_MAX).length / now.length
 }

@@ -2,14 +2,14 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import type { Browser, Page } from 'playwright-core'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const WITHIN_MS = 30_000
-const TEST_MS = 120_000
+const WAIT_TIMEOUT_MS = 30_000
+const TEST_TIMEOUT_MS = 120_000
 
-const data = scratchFolder('trouble')
+const data = createScratchFolder('trouble')
 let broker: BrokerProcess
 let browser: Browser
 let page: Page
@@ -17,14 +17,14 @@ let page: Page
 beforeAll(async () => {
   ;[broker, browser] = await Promise.all([BrokerProcess.start({ data: data.folder }), startChromium()])
   page = await browser.newPage({ viewport: { width: 1280, height: 800 } })
-  page.setDefaultTimeout(WITHIN_MS)
-}, TEST_MS)
+  page.setDefaultTimeout(WAIT_TIMEOUT_MS)
+}, TEST_TIMEOUT_MS)
 
 afterAll(async () => {
   await browser?.close()
   await broker?.kill()
   data.remove()
-}, TEST_MS)
+}, TEST_TIMEOUT_MS)
 
 test(
   'a very long topic name does not push the other table columns off the screen',
@@ -34,7 +34,7 @@ test(
     const last = await page.locator('tbody tr[data-key] td').last().boundingBox()
     expect(last!.x + last!.width).toBeLessThanOrEqual(1280)
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -54,7 +54,7 @@ test(
     expect(await page.locator('main').textContent()).not.toContain('\u202E')
     expect(await page.locator('main b').count()).toBe(0)
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -75,7 +75,7 @@ test(
     await silence.waitFor({ state: 'detached' })
     expect(await page.locator('td.value').allTextContents()).toEqual(['after', 'before'])
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -83,7 +83,7 @@ test(
   async () => {
     await ClusterProcesses.run(3, async (cluster) => {
       for (const topic of ['orders', 'mail']) {
-        await until(Date.now() + WITHIN_MS, async () => {
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
           await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { replicationFactor: 3 })
           return true
         })
@@ -98,5 +98,5 @@ test(
       await page.getByRole('heading', { name: 'broker-down' }).waitFor()
     })
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )

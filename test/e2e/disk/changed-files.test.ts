@@ -5,17 +5,17 @@
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { cpSync, readdirSync, renameSync, rmSync, statSync, truncateSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 
 const TOPICS = ['hurt', 'other', 'whole']
 const RECORDS = 20
 
-let scratch: ReturnType<typeof scratchFolder>
+let scratch: ReturnType<typeof createScratchFolder>
 let broker: BrokerProcess
 
 beforeEach(async () => {
-  scratch = scratchFolder('changed')
-  broker = await filled(scratch.folder)
+  scratch = createScratchFolder('changed')
+  broker = await startPopulatedBroker(scratch.folder)
 })
 
 afterEach(async () => {
@@ -23,7 +23,7 @@ afterEach(async () => {
   scratch.remove()
 })
 
-async function filled(folder: string): Promise<BrokerProcess> {
+async function startPopulatedBroker(folder: string): Promise<BrokerProcess> {
   broker = await BrokerProcess.start({ data: folder })
   for (const topic of TOPICS) {
     await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
@@ -36,12 +36,12 @@ function produce(topic: string, value: string): Promise<Response> {
   return fetch(`${broker.url}/v1/topics/${topic}/records`, { method: 'POST', body: value })
 }
 
-async function folderOf(topic: string): Promise<string> {
+async function partitionFolderOf(topic: string): Promise<string> {
   const { topicId } = await broker.call<{ topicId: string }>('GET', `/v1/topics/${topic}`)
   return join(scratch.folder, 'topics', topicId, '0')
 }
 
-function segmentIn(folder: string): string {
+function findSegmentFile(folder: string): string {
   return join(
     folder,
     readdirSync(folder).find((name) => name.endsWith('.log'))!,
@@ -71,7 +71,7 @@ async function readAll(topic: string): Promise<{ values: Map<number, string>; is
   }
 }
 
-async function expectWhole(topic: string): Promise<void> {
+async function expectTopicIntact(topic: string): Promise<void> {
   const { values, isDamaged } = await readAll(topic)
   expect(isDamaged).toBe(false)
   for (let i = 0; i < RECORDS; i++) expect(values.get(i)).toBe(`${topic} ${i}`)
@@ -81,7 +81,7 @@ async function expectWhole(topic: string): Promise<void> {
  * Asserts that readable records match the written ones, that missing records are reported as corruption, and that a new
  * record does not reuse an acknowledged offset.
  */
-async function expectNothingWrong(topic: string): Promise<void> {
+async function expectNoSilentCorruption(topic: string): Promise<void> {
   const { values, isDamaged } = await readAll(topic)
   for (const [offset, value] of values) expect(value).toMatch(offset < RECORDS ? `${topic} ${offset}` : /^later/)
   for (let i = 0; i < RECORDS; i++) expect(values.has(i) || isDamaged).toBe(true)
@@ -91,28 +91,28 @@ async function expectNothingWrong(topic: string): Promise<void> {
   else expect(body).toMatchObject({ code: 'damaged', outcome: 'none' })
 }
 
-const SHORTENINGS: Record<string, (bytes: number) => number> = {
+const TRUNCATIONS: Record<string, (bytes: number) => number> = {
   emptied: () => 0,
   'shortened within a batch': (bytes) => Math.floor(bytes / 2) + 3,
 }
 
-for (const [name, sizeOf] of Object.entries(SHORTENINGS))
+for (const [name, sizeOf] of Object.entries(TRUNCATIONS))
   test(`returns no wrong record and reuses no offset if a running broker's segment is ${name}`, async () => {
-    const path = segmentIn(await folderOf('hurt'))
+    const path = findSegmentFile(await partitionFolderOf('hurt'))
     truncateSync(path, sizeOf(statSync(path).size))
     // Write concurrently to the truncated topic and to another one, so that the writes go through the journal.
     const later = Array.from({ length: 50 }, (_, i) => produce(i % 2 === 0 ? 'hurt' : 'whole', `later ${i}`))
     for (const answer of await Promise.all(later)) expect([200, 500]).toContain(answer.status)
     // Recent records may be served from memory. In that case the corruption is reported only after the restart.
-    await expectNothingWrong('hurt')
-    await expectWhole('whole')
-    await expectWhole('other')
+    await expectNoSilentCorruption('hurt')
+    await expectTopicIntact('whole')
+    await expectTopicIntact('other')
     // The journal still holds the data that the segment lost, so crash recovery may restore the segment.
     for (const end of ['kill', 'stop'] as const) {
       await broker[end]()
       broker = await BrokerProcess.start({ data: scratch.folder })
-      await expectNothingWrong('hurt')
-      await expectWhole('whole')
+      await expectNoSilentCorruption('hurt')
+      await expectTopicIntact('whole')
     }
   }, 60_000)
 
@@ -122,7 +122,7 @@ async function expectOffline(topic: string): Promise<void> {
   expect(await produced.json()).toMatchObject({ code: 'damaged', outcome: 'none' })
 }
 
-function swap(a: string, b: string): void {
+function swapFolders(a: string, b: string): void {
   const aside = join(scratch.folder, 'aside')
   renameSync(a, aside)
   renameSync(b, a)
@@ -130,34 +130,34 @@ function swap(a: string, b: string): void {
 }
 
 test('takes two partitions offline if their folders are swapped, and serves them once the folders are restored', async () => {
-  const [hurt, other] = [await folderOf('hurt'), await folderOf('other')]
+  const [hurt, other] = [await partitionFolderOf('hurt'), await partitionFolderOf('other')]
   for (const end of ['stop', 'kill'] as const) {
     await broker[end]()
-    swap(hurt, other)
+    swapFolders(hurt, other)
     broker = await BrokerProcess.start({ data: scratch.folder })
     for (const topic of ['hurt', 'other']) await expectOffline(topic)
-    await expectWhole('whole')
+    await expectTopicIntact('whole')
     await broker.stop()
-    swap(hurt, other)
+    swapFolders(hurt, other)
     broker = await BrokerProcess.start({ data: scratch.folder })
-    for (const topic of TOPICS) await expectWhole(topic)
+    for (const topic of TOPICS) await expectTopicIntact(topic)
   }
 }, 60_000)
 
 test('takes a partition offline if its folder was copied from another broker', async () => {
-  const elsewhere = scratchFolder('elsewhere')
+  const elsewhere = createScratchFolder('elsewhere')
   try {
-    const hurt = await folderOf('hurt')
+    const hurt = await partitionFolderOf('hurt')
     expect(await broker.stop()).toBe(0)
-    await filled(elsewhere.folder)
+    await startPopulatedBroker(elsewhere.folder)
     expect(await broker.stop()).toBe(0)
     const [topicId] = readdirSync(join(elsewhere.folder, 'topics'))
     rmSync(hurt, { recursive: true })
     cpSync(join(elsewhere.folder, 'topics', topicId, '0'), hurt, { recursive: true })
     broker = await BrokerProcess.start({ data: scratch.folder })
     await expectOffline('hurt')
-    await expectWhole('whole')
-    await expectWhole('other')
+    await expectTopicIntact('whole')
+    await expectTopicIntact('other')
   } finally {
     elsewhere.remove()
   }

@@ -5,17 +5,17 @@
 import { $, Glob } from 'bun'
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
-const FOLDERS = join(import.meta.dir, 'golden/clock-ahead')
+const GOLDEN_FOLDER = join(import.meta.dir, 'golden/clock-ahead')
 const VALUES = ['one', 'two', 'three', 'ahead', 'after']
 
-interface Answer {
+interface FetchResponse {
   records: { value: string; appendedAt: number }[]
 }
 
 async function read(broker: BrokerProcess, query: string): Promise<string[]> {
-  const { records } = await broker.call<Answer>('GET', `/v1/topics/t/records?${query}`)
+  const { records } = await broker.call<FetchResponse>('GET', `/v1/topics/t/records?${query}`)
   return records.map(({ value }) => value)
 }
 
@@ -29,10 +29,10 @@ async function append(broker: BrokerProcess, value: string): Promise<number> {
   return partitions[0].appendedAt
 }
 
-for (const archive of [...new Glob('*.tar.gz').scanSync(FOLDERS)].sort()) {
+for (const archive of [...new Glob('*.tar.gz').scanSync(GOLDEN_FOLDER)].sort()) {
   test(`${archive}: timestamps keep increasing, time queries follow the wall clock, and records expire`, async () => {
-    const scratch = scratchFolder('clock-ahead')
-    await $`tar -C ${scratch.folder} -xzf ${join(FOLDERS, archive)}`
+    const scratch = createScratchFolder('clock-ahead')
+    await $`tar -C ${scratch.folder} -xzf ${join(GOLDEN_FOLDER, archive)}`
     const start = { data: join(scratch.folder, 'data') }
     let broker = await BrokerProcess.start(start)
     try {
@@ -40,7 +40,7 @@ for (const archive of [...new Glob('*.tar.gz').scanSync(FOLDERS)].sort()) {
       expect(await read(broker, 'from=earliest')).toEqual(VALUES)
       expect(await read(broker, `from=earliest&until=@${openedAt + 1}`)).toEqual(VALUES)
       const sixth = await append(broker, 'six')
-      await until(Date.now() + 5_000, async () => Date.now() > openedAt + 50)
+      await pollUntilTrue(Date.now() + 5_000, async () => Date.now() > openedAt + 50)
       const betweenAt = Date.now()
       expect(await append(broker, 'seven')).toBeGreaterThan(sixth)
       expect(await read(broker, `from=earliest&until=@${betweenAt}`)).toEqual([...VALUES, 'six'])
@@ -56,7 +56,7 @@ for (const archive of [...new Glob('*.tar.gz').scanSync(FOLDERS)].sort()) {
 
       const config = { retentionMs: 1_000, segmentMs: 1_000 }
       await broker.call('PATCH', '/v1/topics/t', { config })
-      await until(Date.now() + 20_000, async () => (await read(broker, 'from=earliest')).length === 0)
+      await pollUntilTrue(Date.now() + 20_000, async () => (await read(broker, 'from=earliest')).length === 0)
       expect(await append(broker, 'eight')).toBeGreaterThan(sixth)
       expect(await read(broker, 'from=earliest')).toEqual(['eight'])
     } finally {

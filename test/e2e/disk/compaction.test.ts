@@ -4,9 +4,9 @@
 import { afterAll, expect, test } from 'bun:test'
 import { readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
-const scratch = scratchFolder('compaction')
+const scratch = createScratchFolder('compaction')
 let broker: BrokerProcess | null = null
 
 afterAll(async () => {
@@ -14,7 +14,7 @@ afterAll(async () => {
   scratch.remove()
 })
 
-interface Stored {
+interface FetchedRecord {
   offset: number
   key: string
   value: unknown
@@ -39,21 +39,23 @@ function storedBytes(): number {
 }
 
 /** Reads all committed records of the partition, one page at a time. */
-async function readAll(from: BrokerProcess): Promise<Stored[]> {
-  const stored: Stored[] = []
+async function readAll(from: BrokerProcess): Promise<FetchedRecord[]> {
+  const stored: FetchedRecord[] = []
   for (let offset = 0; ;) {
     const query = `from=${offset}&until=latest&limit=50000&maxBytes=4MiB`
-    const page = await from.call<{ records: Stored[]; next: { offset: number }[]; caughtUp: boolean; cursor: string }>(
-      'GET',
-      `/v1/topics/facts/partitions/0/records?${query}`,
-    )
+    const page = await from.call<{
+      records: FetchedRecord[]
+      next: { offset: number }[]
+      caughtUp: boolean
+      cursor: string
+    }>('GET', `/v1/topics/facts/partitions/0/records?${query}`)
     stored.push(...page.records)
     if (page.caughtUp) return stored
     offset = Number(page.cursor.split('.')[1])
   }
 }
 
-function viewOf(records: readonly Stored[]): Map<string, unknown> {
+function latestValuesByKey(records: readonly FetchedRecord[]): Map<string, unknown> {
   const view = new Map<string, unknown>()
   for (const { key, value, tombstone } of records) {
     if (tombstone === true) view.delete(key)
@@ -98,9 +100,9 @@ test('compaction removes superseded values and retains the latest value of each 
 
   for (let i = 0; i < 20; i++) await produce(running, view, 100)
   // The log has 2,000 records of more than 200 bytes each, and only 60 of them are the latest for their key.
-  await until(Date.now() + 20 * SECONDS, async () => storedBytes() < 40_000)
+  await pollUntilTrue(Date.now() + 20 * SECONDS, async () => storedBytes() < 40_000)
   const left = await readAll(running)
-  expect(viewOf(left)).toEqual(view)
+  expect(latestValuesByKey(left)).toEqual(view)
   expect(left.length).toBeLessThanOrEqual(KEYS)
   expect(left.map(({ offset }) => offset)).toEqual(left.map(({ offset }) => offset).toSorted((a, b) => a - b))
 
@@ -110,13 +112,13 @@ test('compaction removes superseded values and retains the latest value of each 
     if (kills % 2 === 0) await Bun.sleep(Math.random() * 1_500)
     await running.kill()
     running = await start()
-    expect(viewOf(await readAll(running))).toEqual(view)
+    expect(latestValuesByKey(await readAll(running))).toEqual(view)
   }
 
   // A slow host may have written little data, so wait for the duplicate keys to disappear instead of checking the size.
-  await until(Date.now() + 20 * SECONDS, async () => (await readAll(running)).length <= KEYS)
+  await pollUntilTrue(Date.now() + 20 * SECONDS, async () => (await readAll(running)).length <= KEYS)
   const last = await readAll(running)
-  expect(viewOf(last)).toEqual(view)
+  expect(latestValuesByKey(last)).toEqual(view)
   expect(last.length).toBeLessThanOrEqual(KEYS)
   expect(await running.stop()).toBe(0)
   running = await start()

@@ -2,12 +2,12 @@
 // order.
 
 import { expect, test } from 'bun:test'
-import { runCrashes } from '../soak/crash-run.ts'
+import { runCrashSoak } from '../soak/crash-run.ts'
 
 test('loses and duplicates no acknowledged record if the broker is killed at random times under load', async () => {
   const seed = Math.floor(Math.random() * 2 ** 32)
   const lines = [`seed ${seed}`]
-  const figures = await runCrashes({ rounds: 8, seed, upMsMax: 1_000, report: (line) => lines.push(line) }).catch(
+  const figures = await runCrashSoak({ rounds: 8, seed, upMsMax: 1_000, report: (line) => lines.push(line) }).catch(
     (error: unknown) => {
       console.error(lines.join('\n'))
       throw error

@@ -6,21 +6,21 @@ import { afterEach, beforeEach, describe, expect, test } from 'bun:test'
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { baseOffsetOf, batchBytesOf, lastOffsetOf } from '../../../src/core/record/index.ts'
-import { binaryPath, BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 
 const RECORDS = 600
-const FILLING = 'f'.repeat(900)
-const RECORDS_A_REQUEST = 10
+const PADDING = 'f'.repeat(900)
+const RECORDS_PER_REQUEST = 10
 
-let scratch: ReturnType<typeof scratchFolder>
+let scratch: ReturnType<typeof createScratchFolder>
 let broker: BrokerProcess
 
 beforeEach(async () => {
-  scratch = scratchFolder('damage')
+  scratch = createScratchFolder('damage')
   broker = await BrokerProcess.start({ data: scratch.folder })
   await broker.call('PUT', '/v1/topics/d', { partitions: 1, config: { segmentBytes: 64 << 10 } })
-  for (let i = 0; i < RECORDS; i += RECORDS_A_REQUEST) {
-    const records = Array.from({ length: RECORDS_A_REQUEST }, (_, j) => ({ value: { i: i + j, FILLING } }))
+  for (let i = 0; i < RECORDS; i += RECORDS_PER_REQUEST) {
+    const records = Array.from({ length: RECORDS_PER_REQUEST }, (_, j) => ({ value: { i: i + j, FILLING: PADDING } }))
     await broker.call('POST', '/v1/topics/d/records', { records })
   }
 })
@@ -51,13 +51,13 @@ function flipBit(path: string, at: number): void {
   writeFileSync(path, bytes)
 }
 
-interface Damaged {
+interface CorruptRange {
   base: number
   next: number
 }
 
 /** Flips a bit at byte `into` of the segment's second batch, and returns the offset range of that batch. */
-function damageSecondBatch(segment: string, into: number): Damaged {
+function corruptSecondBatch(segment: string, into: number): CorruptRange {
   const bytes = readFileSync(segment)
   const at = batchBytesOf(bytes, 0)
   const damaged = { base: baseOffsetOf(bytes, at), next: lastOffsetOf(bytes, at) + 1 }
@@ -77,27 +77,27 @@ async function readFrom(
     const records = body['records'] as { offset: number; value: unknown }[]
     for (const { offset, value } of records) {
       expect(offset).toBe(next)
-      expect(value).toEqual({ i: offset, FILLING })
+      expect(value).toEqual({ i: offset, FILLING: PADDING })
       next++
     }
     if (body['caughtUp'] === true) return { next, status: 200, problem: null }
   }
 }
 
-const PLACES = [
+const CORRUPTION_SITES = [
   { name: 'a body', into: 200 },
   { name: 'a stamp', into: 3 },
   { name: 'a length', into: 28 },
 ]
 
 describe('corruption in a sealed segment', () => {
-  for (const { name, into } of PLACES) {
+  for (const { name, into } of CORRUPTION_SITES) {
     test(`reports a flipped bit in ${name} and serves the records before and after the corruption`, async () => {
-      let damaged!: Damaged
+      let damaged!: CorruptRange
       await whileStopped((files) => {
         const segments = segmentsOf(files)
         expect(segments.length).toBeGreaterThan(4)
-        damaged = damageSecondBatch(segments[2], into)
+        damaged = corruptSecondBatch(segments[2], into)
       })
       const before = await readFrom(0)
       expect(before.next).toBe(damaged.base)
@@ -112,11 +112,11 @@ describe('corruption in a sealed segment', () => {
 })
 
 describe('corruption in the synced part of the active segment', () => {
-  for (const { name, into } of PLACES) {
+  for (const { name, into } of CORRUPTION_SITES) {
     test(`reports a flipped bit in ${name} instead of truncating the log, and rejects further appends`, async () => {
-      let damaged!: Damaged
+      let damaged!: CorruptRange
       await whileStopped((files) => {
-        damaged = damageSecondBatch(segmentsOf(files).at(-1)!, into)
+        damaged = corruptSecondBatch(segmentsOf(files).at(-1)!, into)
       })
       const before = await readFrom(0)
       expect(before.next).toBe(damaged.base)
@@ -131,9 +131,9 @@ describe('corruption in the synced part of the active segment', () => {
 })
 
 test('health reports the corrupt offsets, and its suggested commands restore reads and writes', async () => {
-  let damaged!: Damaged
+  let damaged!: CorruptRange
   await whileStopped((files) => {
-    damaged = damageSecondBatch(segmentsOf(files).at(-1)!, 200)
+    damaged = corruptSecondBatch(segmentsOf(files).at(-1)!, 200)
   })
   // The broker detects the corruption only when it reads the batch.
   await readFrom(0)

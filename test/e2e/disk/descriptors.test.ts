@@ -5,13 +5,13 @@
 import { afterEach, beforeEach, describe, expect, test } from 'bun:test'
 import { chmodSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
-let scratch: ReturnType<typeof scratchFolder>
+let scratch: ReturnType<typeof createScratchFolder>
 let broker: BrokerProcess | null = null
 
 beforeEach(() => {
-  scratch = scratchFolder('descriptors')
+  scratch = createScratchFolder('descriptors')
 })
 
 afterEach(async () => {
@@ -21,7 +21,7 @@ afterEach(async () => {
 })
 
 /** Starts a broker with the given file descriptor limit. */
-async function startWith(descriptors: number): Promise<BrokerProcess> {
+async function startWithDescriptorLimit(descriptors: number): Promise<BrokerProcess> {
   const limited = join(scratch.folder, 'limited')
   writeFileSync(limited, `#!/bin/sh\nulimit -n ${descriptors}\nexec '${binaryPath()}' "$@"\n`)
   chmodSync(limited, 0o755)
@@ -43,10 +43,10 @@ interface Limits {
 }
 
 /** Fetches the broker's limits over an existing connection, because a new connection may be rejected. */
-async function limitsOver(socket: Bun.Socket, said: Map<Bun.Socket, string>, host: string): Promise<Limits> {
+async function fetchLimitsOverSocket(socket: Bun.Socket, said: Map<Bun.Socket, string>, host: string): Promise<Limits> {
   said.delete(socket)
   socket.write(`GET /v1/limits HTTP/1.1\r\n${host}\r\n`)
-  await until(Date.now() + 5_000, async () => said.get(socket)?.trimEnd().endsWith('}') === true)
+  await pollUntilTrue(Date.now() + 5_000, async () => said.get(socket)?.trimEnd().endsWith('}') === true)
   return JSON.parse(said.get(socket)!.split('\r\n\r\n')[1]) as Limits
 }
 
@@ -54,13 +54,13 @@ async function limitsOver(socket: Bun.Socket, said: Map<Bun.Socket, string>, hos
  * Number of client connections: more than the descriptor limit, but few enough for the excess to fit in the accept
  * backlog.
  */
-const CROWD = 700
+const CONNECTION_COUNT = 700
 const isPosix = process.platform !== 'win32'
 
 test.skipIf(!isPosix)(
   'writes, reads and recovers more partitions than the file descriptor limit',
   async () => {
-    const { url } = await startWith(200)
+    const { url } = await startWithDescriptorLimit(200)
     for (let topic = 0; topic < 20; topic++) {
       await broker!.call('PUT', `/v1/topics/t${topic}`, { partitions: 16 })
       for (let partition = 0; partition < 16; partition++) {
@@ -82,7 +82,7 @@ test.skipIf(!isPosix)(
     }
     await check()
     await broker!.kill()
-    await startWith(200)
+    await startWithDescriptorLimit(200)
     await check()
     expect(await broker!.stop()).toBe(0)
   },
@@ -92,7 +92,7 @@ test.skipIf(!isPosix)(
 test.skipIf(!isPosix)(
   'rejects excess connections with 503 and can still create a topic when descriptors are low',
   async () => {
-    const { port } = await startWith(200)
+    const { port } = await startWithDescriptorLimit(200)
     await broker!.call('PUT', '/v1/topics/t', { partitions: 1 })
     const said = new Map<Bun.Socket, string>()
     const open = async (request: string): Promise<Bun.Socket> => {
@@ -106,20 +106,23 @@ test.skipIf(!isPosix)(
     }
     const host = `host: 127.0.0.1:${port}\r\n`
     const first = await open(`GET /healthz HTTP/1.1\r\n${host}\r\n`)
-    await until(Date.now() + 5_000, async () => said.get(first)?.includes('200 OK') === true)
+    await pollUntilTrue(Date.now() + 5_000, async () => said.get(first)?.includes('200 OK') === true)
     const poll = `GET /v1/topics/t/partitions/0/records?from=latest&wait=5s HTTP/1.1\r\n${host}\r\n`
     const crowd: Bun.Socket[] = []
-    for (let i = 0; i < CROWD; i++) crowd.push(await open(poll))
+    for (let i = 0; i < CONNECTION_COUNT; i++) crowd.push(await open(poll))
     // Create a topic over the existing connection. Its files need descriptors, although the clients have used up all
     // that they can get.
     const body = '{"partitions":4}'
     const type = 'content-type: application/json\r\n'
     said.delete(first)
     first.write(`PUT /v1/topics/after HTTP/1.1\r\n${host}${type}content-length: ${body.length}\r\n\r\n${body}`)
-    await until(Date.now() + 10_000, async () => said.get(first)?.includes('HTTP/1.1 201') === true)
+    await pollUntilTrue(Date.now() + 10_000, async () => said.get(first)?.includes('HTTP/1.1 201') === true)
     const isRefused = (socket: Bun.Socket): boolean => said.get(socket)?.startsWith('HTTP/1.1 503') === true
-    const limits = await limitsOver(first, said, host)
-    await until(Date.now() + 10_000, async () => crowd.filter(isRefused).length >= CROWD - limits.connectionsMax)
+    const limits = await fetchLimitsOverSocket(first, said, host)
+    await pollUntilTrue(
+      Date.now() + 10_000,
+      async () => crowd.filter(isRefused).length >= CONNECTION_COUNT - limits.connectionsMax,
+    )
     const refusal = said.get(crowd.find(isRefused)!)!
     expect(refusal.toLowerCase()).toContain('connection: close')
     expect(refusal).toContain('"code":"busy"')
@@ -129,7 +132,7 @@ test.skipIf(!isPosix)(
     expect(crowd.filter((socket) => !isRefused(socket)).length).toBeGreaterThan(limits.connectionsMax / 2)
     // A health request on a new connection still gets a response.
     const found: unknown[] = []
-    await until(Date.now() + 10_000, async () => {
+    await pollUntilTrue(Date.now() + 10_000, async () => {
       const response = await fetch(`${broker!.url}/v1/health`, { headers: { connection: 'close' } })
       const { findings } = (await response.json()) as { findings: { code: string; what: string }[] }
       found.push(...findings.map(({ code }) => code))
@@ -137,7 +140,7 @@ test.skipIf(!isPosix)(
     })
     expect(found).toContain('descriptors-low')
     for (const socket of [first, ...crowd]) socket.end()
-    await until(Date.now() + 20_000, async () => {
+    await pollUntilTrue(Date.now() + 20_000, async () => {
       const response = await fetch(`${broker!.url}/healthz`, { signal: AbortSignal.timeout(1_000) })
       return response.ok
     })
@@ -151,17 +154,17 @@ test.skipIf(!isPosix)(
 )
 
 /** Data that a connection can send without ever completing a request. */
-const NO_REQUESTS: Readonly<Record<string, string>> = {
+const INCOMPLETE_REQUESTS: Readonly<Record<string, string>> = {
   nothing: '',
   'half a request head': 'GET /healthz HTTP/1.1\r\nhost: 127.',
   'the preface of HTTP/2': 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0',
 }
 
-describe.skipIf(process.platform !== 'linux').each(Object.keys(NO_REQUESTS))(
+describe.skipIf(process.platform !== 'linux').each(Object.keys(INCOMPLETE_REQUESTS))(
   'more idle connections than file descriptors, each sending %s',
   (sent) => {
     test('closes the idle connections and keeps serving requests although the clients reconnect', async () => {
-      const { port, url } = await startWith(200)
+      const { port, url } = await startWithDescriptorLimit(200)
       await broker!.call('PUT', '/v1/topics/t', { partitions: 1 })
       const crowd = new Set<Bun.Socket>()
       let isOver = false
@@ -175,12 +178,12 @@ describe.skipIf(process.platform !== 'linux').each(Object.keys(NO_REQUESTS))(
         const socket = { data: () => {}, error: closed, close: closed }
         const one = await Bun.connect({ hostname: '127.0.0.1', port, socket })
         crowd.add(one)
-        one.write(NO_REQUESTS[sent])
+        one.write(INCOMPLETE_REQUESTS[sent])
       }
       // An earlier connection with a pending long poll must not be treated as idle.
       const poll = fetch(`${url}/v1/topics/t/partitions/0/records?from=0&wait=30s`)
-      await until(Date.now() + 5_000, async () => (await metric('naru_fetch_waiting')) === 1)
-      await Promise.all(Array.from({ length: CROWD }, join))
+      await pollUntilTrue(Date.now() + 5_000, async () => (await metric('naru_fetch_waiting')) === 1)
+      await Promise.all(Array.from({ length: CONNECTION_COUNT }, join))
       // Bun alone would close no connection for twelve seconds. While the broker accepts and closes the idle
       // connections, it may also close a legitimate one, so these requests are retried.
       const isTaken = async (method: string, path: string, body?: string): Promise<boolean> => {
@@ -188,13 +191,13 @@ describe.skipIf(process.platform !== 'linux').each(Object.keys(NO_REQUESTS))(
         const signal = AbortSignal.timeout(2_000)
         return (await fetch(`${url}${path}`, { method, headers, signal, ...(body && { body }) })).ok
       }
-      await until(Date.now() + 10_000, () => isTaken('GET', '/healthz'))
-      await until(Date.now() + 10_000, async () => closedCount > 0)
+      await pollUntilTrue(Date.now() + 10_000, () => isTaken('GET', '/healthz'))
+      await pollUntilTrue(Date.now() + 10_000, async () => closedCount > 0)
       isOver = true
       const over = [...crowd]
       crowd.clear()
       for (const socket of over) socket.end()
-      await until(Date.now() + 20_000, () => isTaken('POST', '/v1/topics/t/records', 'stored'))
+      await pollUntilTrue(Date.now() + 20_000, () => isTaken('POST', '/v1/topics/t/records', 'stored'))
       const { records } = (await (await poll).json()) as { records: { value: string }[] }
       expect(records.map(({ value }) => value)).toEqual(['stored'])
       expect(await broker!.stop()).toBe(0)
@@ -205,7 +208,7 @@ describe.skipIf(process.platform !== 'linux').each(Object.keys(NO_REQUESTS))(
 test.skipIf(process.platform !== 'linux')(
   'reports process statistics while idle connections exhaust the file descriptors',
   async () => {
-    const { port } = await startWith(200)
+    const { port } = await startWithDescriptorLimit(200)
     const said = new Map<Bun.Socket, string>()
     const open = (closed: () => void): Promise<Bun.Socket> => {
       const data = (socket: Bun.Socket, bytes: Buffer): void => {
@@ -217,7 +220,7 @@ test.skipIf(process.platform !== 'linux')(
     const ask = async (): Promise<string> => {
       said.delete(first)
       first.write(`GET /v1/brokers/1 HTTP/1.1\r\nhost: 127.0.0.1:${port}\r\n\r\n`)
-      await until(Date.now() + 10_000, async () => said.get(first)?.trimEnd().endsWith('}') === true)
+      await pollUntilTrue(Date.now() + 10_000, async () => said.get(first)?.trimEnd().endsWith('}') === true)
       return said.get(first)!
     }
     expect(await ask()).toContain('"memoryBytes":')
@@ -225,7 +228,7 @@ test.skipIf(process.platform !== 'linux')(
     const join = async (): Promise<void> => {
       await open(() => void (isOver || join().catch(() => {})))
     }
-    await Promise.all(Array.from({ length: CROWD }, join))
+    await Promise.all(Array.from({ length: CONNECTION_COUNT }, join))
     for (let i = 0; i < 200; i++) expect(await ask()).toStartWith('HTTP/1.1 200')
     isOver = true
     expect(await broker!.stop()).toBe(0)
@@ -236,7 +239,7 @@ test.skipIf(process.platform !== 'linux')(
 test.skipIf(!isPosix)(
   'rejects new partitions beyond the partition limit that the descriptor limit allows',
   async () => {
-    const { url } = await startWith(128)
+    const { url } = await startWithDescriptorLimit(128)
     const limits = await broker!.call<Limits>('GET', '/v1/limits')
     expect(limits).toEqual(expect.objectContaining({ openFilesMax: 64, partitionsMax: 2_048 }))
     const ask = async (method: string, path: string, body: object): Promise<[number, unknown]> => {
@@ -268,7 +271,7 @@ test.skipIf(!isPosix)(
 test.skipIf(!isPosix)(
   'accepts concurrent uploads that span more partitions than the file descriptor limit',
   async () => {
-    const { url } = await startWith(200)
+    const { url } = await startWithDescriptorLimit(200)
     const topics = ['a', 'b', 'c']
     for (const topic of topics) await broker!.call('PUT', `/v1/topics/${topic}`, { partitions: 250 })
     const records = Array.from({ length: 5_000 }, (_, i) => ({ key: `k${i}`, value: i }))

@@ -4,14 +4,14 @@
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { BrokerProcess, until } from '../../support/broker-process.ts'
+import { BrokerProcess, pollUntilTrue } from '../../support/broker-process.ts'
 import { SmallVolume } from '../../support/small-volume.ts'
 
 const VOLUME_BYTES = 48 << 20
 const VALUE = 'f'.repeat(30_000)
-const RECOVERS_MS_MAX = 20_000
+const RECOVERY_TIMEOUT_MS = 20_000
 /** Free space to leave on the volume. It is less than the broker requires to accept a produce request. */
-const LEFT_BYTES = 2 << 20
+const REMAINING_FREE_BYTES = 2 << 20
 
 let volume: SmallVolume
 let broker: BrokerProcess
@@ -36,7 +36,7 @@ async function produce(topic: string, body = VALUE): Promise<number> {
 }
 
 /** Produces until the broker responds with 503, and returns the number of accepted records. */
-async function fill(): Promise<number> {
+async function produceUntilFull(): Promise<number> {
   for (let count = 0; ; count++) {
     const status = await produce('large')
     if (status !== 200) {
@@ -46,7 +46,7 @@ async function fill(): Promise<number> {
   }
 }
 
-const MENDS: Record<string, () => Promise<unknown>> = {
+const REMEDIES: Record<string, () => Promise<unknown>> = {
   'the topic is deleted': () => broker.call('DELETE', '/v1/topics/large'),
   'its retention is shortened': () =>
     broker.call('PATCH', '/v1/topics/large', { config: { retentionMs: 1_000, segmentMs: 1_000 } }),
@@ -62,14 +62,14 @@ const { isMounted } = (() => {
   return probe
 })()
 
-for (const [name, mend] of Object.entries(MENDS))
+for (const [name, mend] of Object.entries(REMEDIES))
   test.skipIf(!isMounted)(
     `accepts writes again on a full volume after ${name}`,
     async () => {
-      const count = await fill()
+      const count = await produceUntilFull()
       const full = volume.freeBlocks
       await mend()
-      await until(Date.now() + RECOVERS_MS_MAX, async () => (await produce('small')) === 200, 50)
+      await pollUntilTrue(Date.now() + RECOVERY_TIMEOUT_MS, async () => (await produce('small')) === 200, 50)
       const freed = (volume.freeBlocks - full) * 4096
       expect(freed).toBeGreaterThan((count * VALUE.length) / 2)
     },
@@ -83,11 +83,11 @@ test.skipIf(!isMounted)(
     for (let i = 0; i < count; i++) expect(await produce('large')).toBe(200)
     // Leave a little space, so that the broker rejects writes before one fails with a full disk. A failed write would
     // close the active segment.
-    volume.fill(LEFT_BYTES)
+    volume.fill(REMAINING_FREE_BYTES)
     const full = volume.freeBlocks
-    await until(Date.now() + RECOVERS_MS_MAX, async () => (await produce('small', 'tiny')) === 503, 50)
+    await pollUntilTrue(Date.now() + RECOVERY_TIMEOUT_MS, async () => (await produce('small', 'tiny')) === 503, 50)
     await broker.call('PATCH', '/v1/topics/large', { config: { retentionMs: 1_000 } })
-    await until(Date.now() + RECOVERS_MS_MAX, async () => (await produce('small')) === 200, 50)
+    await pollUntilTrue(Date.now() + RECOVERY_TIMEOUT_MS, async () => (await produce('small')) === 200, 50)
     expect((volume.freeBlocks - full) * 4096).toBeGreaterThan((count * VALUE.length) / 2)
     const { records } = await broker.call<{ records: unknown[] }>('GET', '/v1/topics/large/records')
     expect(records).toEqual([])

@@ -3,13 +3,13 @@
 
 import { afterAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { BrokerProcess, until } from '../../support/broker-process.ts'
+import { BrokerProcess, pollUntilTrue } from '../../support/broker-process.ts'
 import { SmallVolume } from '../../support/small-volume.ts'
 
 const VOLUME_BYTES = 48 << 20
 const VALUE_BYTES = 200_000
 const LARGE_VALUE_BYTES = 1_000_000
-const RECOVERS_MS_MAX = 10_000
+const RECOVERY_TIMEOUT_MS = 10_000
 
 const volume = new SmallVolume(VOLUME_BYTES)
 let broker: BrokerProcess | null = null
@@ -20,7 +20,7 @@ afterAll(async () => {
   volume.end()
 })
 
-interface Attempt {
+interface ProduceAttempt {
   status: number
   retryAfter: string | null
   problem: { code: string; outcome: string; retryable: boolean; freeBytes?: number }
@@ -30,19 +30,19 @@ let counter = 0
 const acked: number[] = []
 
 /** Produces one record, and adds its number to `acked` if the broker acknowledges it. */
-async function produce(valueBytes = VALUE_BYTES): Promise<Attempt> {
+async function produce(valueBytes = VALUE_BYTES): Promise<ProduceAttempt> {
   const value = counter++
   const response = await fetch(`${broker!.url}/v1/topics/t/records`, {
     method: 'POST',
     body: JSON.stringify({ value: { n: value, filling: 'f'.repeat(valueBytes) } }),
     headers: { 'content-type': 'application/json' },
   })
-  const problem = (await response.json()) as Attempt['problem']
+  const problem = (await response.json()) as ProduceAttempt['problem']
   if (response.status === 200) acked.push(value)
   return { status: response.status, retryAfter: response.headers.get('retry-after'), problem }
 }
 
-async function stored(): Promise<number[]> {
+async function readStoredNumbers(): Promise<number[]> {
   const numbers: number[] = []
   let from = 0
   for (;;) {
@@ -58,14 +58,14 @@ async function stored(): Promise<number[]> {
   }
 }
 
-function expectRefusal({ status, retryAfter, problem }: Attempt): void {
+function expectRefusal({ status, retryAfter, problem }: ProduceAttempt): void {
   expect(status).toBe(503)
   expect(problem).toMatchObject({ outcome: 'none', retryable: true })
   expect(retryAfter).not.toBeNull()
 }
 
-async function producesAgain(): Promise<void> {
-  await until(Date.now() + RECOVERS_MS_MAX, async () => (await produce()).status === 200, 50)
+async function waitUntilProduceSucceeds(): Promise<void> {
+  await pollUntilTrue(Date.now() + RECOVERY_TIMEOUT_MS, async () => (await produce()).status === 200, 50)
 }
 
 test.skipIf(!volume.isMounted)(
@@ -78,10 +78,10 @@ test.skipIf(!volume.isMounted)(
     // Fill the volume externally, so that the next writes fail before the broker checks its free-space threshold.
     volume.fill()
     for (let i = 0; i < 5; i++) expectRefusal(await produce())
-    expect(await stored()).toEqual(acked)
+    expect(await readStoredNumbers()).toEqual(acked)
     volume.free()
-    await producesAgain()
-    expect(await stored()).toEqual(acked)
+    await waitUntilProduceSucceeds()
+    expect(await readStoredNumbers()).toEqual(acked)
 
     // Fill the volume by producing until the free-space threshold is reached. This takes less than the one second
     // between periodic free-space checks.
@@ -90,23 +90,23 @@ test.skipIf(!volume.isMounted)(
       last = await produce(LARGE_VALUE_BYTES)
     expectRefusal(last)
     expect(last.problem.freeBytes).toBeGreaterThan(LARGE_VALUE_BYTES)
-    expect(await stored()).toEqual(acked)
+    expect(await readStoredNumbers()).toEqual(acked)
 
     // Acknowledged records survive a stop or kill and a restart while the volume is full.
     volume.fill()
     expect(await broker.stop()).toBe(0)
     broker = await BrokerProcess.start({ data })
-    expect(await stored()).toEqual(acked)
+    expect(await readStoredNumbers()).toEqual(acked)
     await broker.kill()
     broker = await BrokerProcess.start({ data })
-    expect(await stored()).toEqual(acked)
+    expect(await readStoredNumbers()).toEqual(acked)
     expectRefusal(await produce())
     volume.free()
 
     // Trimming the topic also frees space.
     const { highWatermark } = await broker.call<{ highWatermark: number }>('GET', '/v1/topics/t/partitions/0')
     await broker.call('POST', '/v1/topics/t/trim', { partition: 0, beforeOffset: highWatermark })
-    await producesAgain()
+    await waitUntilProduceSucceeds()
   },
   120_000,
 )

@@ -10,7 +10,7 @@ import { join } from 'node:path'
 import { BrokerProcess } from '../../support/broker-process.ts'
 import { FIRST_PRODUCER, KEYED, NUMBERED, numbersOf, picture, sent } from './golden/contents.ts'
 import { type Begun, shootAgain } from './golden/transactions.ts'
-import { CAN_SET_CLOCK, clockAt } from '../../support/set-clock.ts'
+import { CAN_SET_CLOCK, fakeClockEnvironment } from '../../support/set-clock.ts'
 
 const GOLDEN = join(import.meta.dir, 'golden')
 const folders: string[] = []
@@ -19,21 +19,21 @@ afterEach(() => {
   for (const folder of folders.splice(0)) rmSync(folder, { recursive: true, force: true })
 })
 
-interface Golden<Seen> {
+interface GoldenSnapshot<Seen> {
   madeAt: number
   seen: Seen
 }
 
 /** Extracts an archive. Returns its recorded responses and the options that start a broker on it. */
-async function unpacked<Seen>(archive: string) {
+async function unpackArchive<Seen>(archive: string) {
   const folder = mkdtempSync(join(tmpdir(), 'naru-golden-'))
   folders.push(folder)
   await $`tar -C ${folder} -xzf ${join(GOLDEN, archive)}`
-  const { madeAt, seen } = (await Bun.file(join(folder, 'picture.json')).json()) as Golden<Seen>
-  return { seen, start: { data: join(folder, 'data'), environment: clockAt(madeAt + 60_000) } }
+  const { madeAt, seen } = (await Bun.file(join(folder, 'picture.json')).json()) as GoldenSnapshot<Seen>
+  return { seen, start: { data: join(folder, 'data'), environment: fakeClockEnvironment(madeAt + 60_000) } }
 }
 
-async function expectRepeatsRecognised(broker: BrokerProcess): Promise<void> {
+async function expectRetriesDeduplicated(broker: BrokerProcess): Promise<void> {
   const keyed = { 'idempotency-key': KEYED.key, 'content-type': 'application/json' }
   const repeated = await sent(broker, KEYED.path, JSON.stringify(KEYED.body), keyed)
   expect(repeated.headers.get('idempotency-replayed')).toBe('true')
@@ -45,12 +45,12 @@ for (const archive of [...new Glob('*.tar.gz').scanSync(GOLDEN)].sort()) {
   test.skipIf(!CAN_SET_CLOCK)(
     `${archive}: serves the recorded data, deduplicates retries and appends at the next offset`,
     async () => {
-      const { seen: expected, start } = await unpacked<Record<string, unknown>>(archive)
+      const { seen: expected, start } = await unpackArchive<Record<string, unknown>>(archive)
       const first = await BrokerProcess.start(start)
       try {
         expect(await picture(first)).toMatchObject(expected)
 
-        await expectRepeatsRecognised(first)
+        await expectRetriesDeduplicated(first)
         expect(await picture(first)).toMatchObject(expected)
 
         const next = await sent(first, NUMBERED.path, 'next', numbersOf(FIRST_PRODUCER, NUMBERED.seq + 1))
@@ -77,7 +77,7 @@ for (const archive of [...new Glob('transactions/*.tar.gz').scanSync(GOLDEN)].so
   test.skipIf(!CAN_SET_CLOCK)(
     `${archive}: finished transactions keep their outcome, and the open transaction can be committed`,
     async () => {
-      const { seen: begun, start } = await unpacked<Begun>(archive)
+      const { seen: begun, start } = await unpackArchive<Begun>(archive)
       const broker = await BrokerProcess.start(start)
       try {
         const valuesOf = async (isolation: string): Promise<unknown[]> => {

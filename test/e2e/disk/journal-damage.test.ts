@@ -4,15 +4,15 @@
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { copyFileSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 
 const RECORDS = 31
 
-let scratch: ReturnType<typeof scratchFolder>
+let scratch: ReturnType<typeof createScratchFolder>
 let broker: BrokerProcess
 
 beforeEach(async () => {
-  scratch = scratchFolder('journal')
+  scratch = createScratchFolder('journal')
   broker = await BrokerProcess.start({ data: scratch.folder })
   for (const topic of ['t', 'quiet']) await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
   await produce('t', 'first')
@@ -32,15 +32,15 @@ async function produce(topic: string, value: string): Promise<Response> {
   return fetch(`${broker.url}/v1/topics/${topic}/records`, { method: 'POST', body: value })
 }
 
-interface Found {
+interface PartitionReadResult {
   values: (string | null)[]
   refusal: Record<string, unknown> | null
 }
 
 /** Returns every readable record by offset, and the last error. Skips corrupt ranges by using `nextReadableOffset`. */
-async function readAll(topic: string): Promise<Found> {
+async function readAll(topic: string): Promise<PartitionReadResult> {
   const values: (string | null)[] = []
-  let refusal: Found['refusal'] = null
+  let refusal: PartitionReadResult['refusal'] = null
   for (let from = 0; ;) {
     const response = await fetch(`${broker.url}/v1/topics/${topic}/partitions/0/records?from=${from}&limit=1`)
     const body = (await response.json()) as Record<string, unknown>
@@ -87,7 +87,7 @@ function flipBitAt(value: string, distance: number): void {
  * The parts of a journal entry to corrupt. An entry has a 40-byte header, then 24 bytes for its only item, then the
  * path.
  */
-const PLACES = [
+const CORRUPTION_SITES = [
   { name: 'the record', place: () => ({ value: 'rec-15', distance: 1 }) },
   { name: 'the path', place: () => ({ value: 'rec-15', distance: offsetOfPath() }) },
 ]
@@ -98,7 +98,7 @@ function offsetOfPath(): number {
   return bytes.lastIndexOf('topics/', at) + 10 - at
 }
 
-for (const { name, place } of PLACES) {
+for (const { name, place } of CORRUPTION_SITES) {
   test(`loses only one record and reports corruption if a bit is flipped in ${name} of a journal entry`, async () => {
     await powerLossAfter(async () => {
       for (let i = 0; i < RECORDS; i++) expect((await produce('t', `rec-${i}`)).status).toBe(200)

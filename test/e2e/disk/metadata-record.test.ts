@@ -5,20 +5,20 @@ import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { cpSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { RaftFolder } from '../../../src/core/quorum/raft-folder.ts'
-import { recordsBatch } from '../../../src/core/quorum/raft-records.ts'
+import { encodeRecordsBatch } from '../../../src/core/quorum/raft-records.ts'
 import { replicaIdOf } from '../../../src/core/raft/index.ts'
 import { BatchBuilder } from '../../../src/core/record/index.ts'
 import { DataFolder, GroupCommit } from '../../../src/core/volume/index.ts'
 import { hostClock, hostCodec, HostDisk, hostRandom } from '../../../src/edge/host/index.ts'
-import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 
 const ID = 'abcdefghijklmnopqrst'
 
-let scratch: ReturnType<typeof scratchFolder>
+let scratch: ReturnType<typeof createScratchFolder>
 let broker: BrokerProcess
 
 beforeEach(async () => {
-  scratch = scratchFolder('metadata-record')
+  scratch = createScratchFolder('metadata-record')
   broker = await BrokerProcess.start({ data: scratch.folder })
   await broker.call('PUT', '/v1/topics/kept', { partitions: 1 })
   await fetch(`${broker.url}/v1/topics/kept/records`, { method: 'POST', body: 'a record' })
@@ -31,7 +31,7 @@ afterEach(async () => {
 })
 
 /** Appends a record to the stopped broker's metadata log, as the Raft leader would, and returns its offset. */
-async function forge(record: object): Promise<number> {
+async function appendMetadataRecord(record: object): Promise<number> {
   const disk = new HostDisk(scratch.folder, 64)
   const none = { info: () => {}, warn: () => {}, error: () => {} }
   const meter = { counter: () => ({ add: () => {} }), gauge: () => {}, histogram: () => ({ observe: () => {} }) }
@@ -47,9 +47,9 @@ async function forge(record: object): Promise<number> {
   const index = folder.lastIndex() + 1
   const term = folder.term(index - 1)!
   const stored = [{ key: null, value: new TextEncoder().encode(JSON.stringify(record)) }]
-  const bytes = recordsBatch(stored, new BatchBuilder(hostCodec), { index, term, nowMs: Date.now() })
+  const bytes = encodeRecordsBatch(stored, new BatchBuilder(hostCodec), { index, term, nowMs: Date.now() })
   const isStored = new Promise<void>((resolve) => {
-    folder.listen({ onStored: () => resolve(), onAtHand: () => {}, onRefused: () => {} })
+    folder.listen({ onStored: () => resolve(), onEntriesAvailable: () => {}, onRefused: () => {} })
   })
   folder.append(1, [{ index, count: 1, term, body: { kind: 'records', bytes } }])
   await isStored
@@ -57,7 +57,7 @@ async function forge(record: object): Promise<number> {
   return index
 }
 
-const broken: [string, object, string][] = [
+const invalidRecords: [string, object, string][] = [
   ['of a kind that is not known', { kind: 'topic-frozen', id: ID }, 'kind "topic-frozen" is not known to this version'],
   [
     'of a level that is not known',
@@ -82,13 +82,13 @@ const broken: [string, object, string][] = [
   ['that makes no end of partitions', { kind: 'partitions-added', id: ID, partitionCount: 2 ** 50 }, 'partitionCount'],
 ]
 
-test.each(broken)(
+test.each(invalidRecords)(
   'fails to start and reports the offset and reason if the metadata log has a record %s',
   async (_, record, why) => {
     const before = join(scratch.folder, '..', `${scratch.folder.split('/').at(-1)}-before`)
     cpSync(scratch.folder, before, { recursive: true })
     try {
-      const offset = await forge(record)
+      const offset = await appendMetadataRecord(record)
       for (let start = 0; start < 2; start++) {
         broker = BrokerProcess.spawn({ data: scratch.folder })
         expect(await broker.exited).toBe(1)

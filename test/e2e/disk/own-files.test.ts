@@ -5,14 +5,14 @@
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { chmodSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 
-let scratch: ReturnType<typeof scratchFolder>
+let scratch: ReturnType<typeof createScratchFolder>
 let data: string
 let broker: BrokerProcess | null = null
 
 beforeEach(() => {
-  scratch = scratchFolder('own-files')
+  scratch = createScratchFolder('own-files')
   data = join(scratch.folder, 'data')
 })
 
@@ -22,7 +22,7 @@ afterEach(async () => {
   scratch.remove()
 })
 
-async function lived(): Promise<void> {
+async function startAndProduce(): Promise<void> {
   broker = await BrokerProcess.start({ data })
   await broker.call('PUT', '/v1/topics/t', { partitions: 2 })
   const response = await fetch(`${broker.url}/v1/topics/t/records`, { method: 'POST', body: 'one' })
@@ -30,45 +30,45 @@ async function lived(): Promise<void> {
 }
 
 /** Returns the paths in the data folder that grant any permission to the group or to other users. */
-function openToOthers(): string[] {
+function findPathsOpenToOthers(): string[] {
   const names = ['.', ...(readdirSync(data, { recursive: true }) as string[])]
   return names.filter((name) => (statSync(join(data, name)).mode & 0o077) !== 0)
 }
 
 /** Starts a broker that is expected to exit with `code`, and returns its output. */
-async function refusal(flags: readonly string[] = [], code = 1): Promise<string> {
+async function expectStartupFailure(flags: readonly string[] = [], code = 1): Promise<string> {
   broker = BrokerProcess.spawn({ data, flags })
   expect(await broker.exited).toBe(code)
   return broker.output
 }
 
 test('creates all files and folders with owner-only permissions', async () => {
-  await lived()
-  expect(openToOthers()).toEqual([])
+  await startAndProduce()
+  expect(findPathsOpenToOthers()).toEqual([])
 })
 
 test('removes group and world permissions from the data folder at startup', async () => {
-  await lived()
+  await startAndProduce()
   expect(await broker!.stop()).toBe(0)
   const names = ['.', ...(readdirSync(data, { recursive: true }) as string[])]
   for (const name of names) {
     const path = join(data, name)
     chmodSync(path, statSync(path).isDirectory() ? 0o755 : 0o644)
   }
-  await lived()
-  expect(openToOthers()).toEqual([])
+  await startAndProduce()
+  expect(findPathsOpenToOthers()).toEqual([])
   expect(broker!.output).toContain('data-folder-tightened')
 })
 
 for (const name of ['lock', 'lock.holder', 'identity', 'journal', 'partitions'])
   test(`fails to start if ${name} is a symlink, and leaves the link's target unchanged`, async () => {
-    await lived()
+    await startAndProduce()
     expect(await broker!.stop()).toBe(0)
     const target = join(scratch.folder, 'target')
     writeFileSync(target, 'precious\n')
     rmSync(join(data, name), { force: true })
     symlinkSync(target, join(data, name))
-    expect(await refusal()).toContain(name)
+    expect(await expectStartupFailure()).toContain(name)
     expect(readFileSync(target, 'utf8')).toBe('precious\n')
   })
 
@@ -78,7 +78,7 @@ test('rejects a world-readable admin key file and accepts a group-readable one',
   writeFileSync(secret, await Bun.$`${binaryPath()} key new`.text())
   chmodSync(secret, 0o644)
   const flags = ['--admin-key-file', secret]
-  const said = await refusal(flags, 78)
+  const said = await expectStartupFailure(flags, 78)
   expect(said.trim().split('\n').at(-1)).toContain(`chmod o= ${secret}`)
   chmodSync(secret, 0o640)
   broker = await BrokerProcess.start({ data, flags })

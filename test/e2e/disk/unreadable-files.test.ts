@@ -4,17 +4,17 @@
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 
 const RECORDS = ['one', 'two', 'three']
 
-let scratch: ReturnType<typeof scratchFolder>
+let scratch: ReturnType<typeof createScratchFolder>
 let broker: BrokerProcess
 let topicFolder: string
 let folder: string
 
 beforeEach(async () => {
-  scratch = scratchFolder('unreadable')
+  scratch = createScratchFolder('unreadable')
   broker = await BrokerProcess.start({ data: scratch.folder })
   for (const topic of ['hurt', 'whole']) {
     await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1, config: { segmentBytes: 64 << 10 } })
@@ -42,7 +42,7 @@ async function read(topic: string): Promise<{ status: number; values: string[]; 
   return { status: response.status, values: records.map(({ value }) => value), body }
 }
 
-async function expectWhole(topic: string): Promise<void> {
+async function expectTopicIntact(topic: string): Promise<void> {
   expect((await read(topic)).values).toEqual(RECORDS)
   expect((await produce(topic, 'more')).status).toBe(200)
 }
@@ -58,21 +58,21 @@ async function expectOffline(topic: string): Promise<void> {
   expect(broker.output).toContain('log-offline')
 }
 
-function folderInPlaceOf(path: string): void {
+function replaceWithFolder(path: string): void {
   rmSync(path, { recursive: true, force: true })
   mkdirSync(join(path, 'within'), { recursive: true })
 }
 
-function fileOf(pattern: RegExp): string {
+function findPartitionFile(pattern: RegExp): string {
   return join(
     folder,
     readdirSync(folder).find((name) => pattern.test(name))!,
   )
 }
 
-const LOSSES: Record<string, () => void> = {
-  'the durable end is a folder': () => folderInPlaceOf(join(folder, 'durable')),
-  'the segment is a folder': () => folderInPlaceOf(fileOf(/\.log$/)),
+const DATA_FILE_FAULTS: Record<string, () => void> = {
+  'the durable end is a folder': () => replaceWithFolder(join(folder, 'durable')),
+  'the segment is a folder': () => replaceWithFolder(findPartitionFile(/\.log$/)),
   'the partition is a file': () => {
     rmSync(folder, { recursive: true })
     writeFileSync(folder, 'something else')
@@ -83,20 +83,20 @@ const LOSSES: Record<string, () => void> = {
   },
   'the topic is gone': () => rmSync(topicFolder, { recursive: true }),
   'the partition is gone': () => rmSync(folder, { recursive: true }),
-  'the partition is empty': () => folderInPlaceOf(folder),
+  'the partition is empty': () => replaceWithFolder(folder),
   'the durable end is a link': () => {
     rmSync(join(folder, 'durable'))
     symlinkSync('/etc/hostname', join(folder, 'durable'))
   },
 }
 
-for (const [name, lose] of Object.entries(LOSSES))
+for (const [name, lose] of Object.entries(DATA_FILE_FAULTS))
   test(`keeps only the affected partition offline, across restarts, if ${name}`, async () => {
     lose()
     for (let starts = 0; starts < 2; starts++) {
       broker = await BrokerProcess.start({ data: scratch.folder })
       await expectOffline('hurt')
-      if (starts === 0) await expectWhole('whole')
+      if (starts === 0) await expectTopicIntact('whole')
       expect((await fetch(`${broker.url}/readyz`)).status).toBe(200)
       expect(await broker.stop()).toBe(0)
     }
@@ -107,18 +107,18 @@ for (const [name, lose] of Object.entries(LOSSES))
     expect((await read('hurt')).values).toEqual(['anew'])
   }, 60_000)
 
-const DERIVED: Record<string, () => void> = {
-  'the epochs are a folder': () => folderInPlaceOf(join(folder, 'epochs')),
-  'the index is a folder': () => folderInPlaceOf(join(folder, '00000000000000000000.index')),
-  'the state of producers is a folder': () => folderInPlaceOf(join(folder, '00000000000000000003.producers')),
-  'the state of compaction is a folder': () => folderInPlaceOf(join(folder, 'compacted')),
+const DERIVED_FILE_FAULTS: Record<string, () => void> = {
+  'the epochs are a folder': () => replaceWithFolder(join(folder, 'epochs')),
+  'the index is a folder': () => replaceWithFolder(join(folder, '00000000000000000000.index')),
+  'the state of producers is a folder': () => replaceWithFolder(join(folder, '00000000000000000003.producers')),
+  'the state of compaction is a folder': () => replaceWithFolder(join(folder, 'compacted')),
 }
 
-for (const [name, lose] of Object.entries(DERIVED))
+for (const [name, lose] of Object.entries(DERIVED_FILE_FAULTS))
   test(`loses no records if ${name}, because that file is derived from the log`, async () => {
     lose()
     broker = await BrokerProcess.start({ data: scratch.folder })
-    await expectWhole('hurt')
-    await expectWhole('whole')
+    await expectTopicIntact('hurt')
+    await expectTopicIntact('whole')
     expect(await broker.stop()).toBe(0)
   }, 60_000)

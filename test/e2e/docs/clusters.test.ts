@@ -4,15 +4,15 @@ import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { Glob } from 'bun'
 import { cpSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
-import { example, exampleOutput } from '../../support/documented.ts'
-import { freePort } from '../../support/free-port.ts'
-import { sh } from '../../support/shell.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { readDocExample, readDocExampleOutput } from '../../support/documented.ts'
+import { findFreePort } from '../../support/free-port.ts'
+import { runShellScript } from '../../support/shell.ts'
 
-const TEST_MS = 180_000
-const WITHIN_MS = 60_000
+const TEST_TIMEOUT_MS = 180_000
+const WAIT_TIMEOUT_MS = 60_000
 
-let scratch: ReturnType<typeof scratchFolder>
+let scratch: ReturnType<typeof createScratchFolder>
 let ports: Map<string, number>
 let acknowledged: string[]
 /** The running brokers and their documented command lines, by the name of the data directory. */
@@ -35,22 +35,22 @@ async function stop(name: string, how: 'stop' | 'kill'): Promise<void> {
 }
 
 /** Runs an example line by line and returns its output. `onComment` performs the steps that it describes in comments. */
-async function run(name: string, onComment?: (line: string) => Promise<void>): Promise<string> {
+async function runExample(name: string, onComment?: (line: string) => Promise<void>): Promise<string> {
   const environment = {
     PATH: `${dirname(binaryPath())}:${process.env['PATH']}`,
     NARU_SERVER: `http://localhost:${ports.get('7070')}`,
   }
   let output = ''
-  for (const pasted of example(name).trimEnd().split('\n')) {
+  for (const pasted of readDocExample(name).trimEnd().split('\n')) {
     const line = pasted.replaceAll(/\b707[0-3]\b/g, (port) => String(ports.get(port)))
     const data = /^naru serve --data (\w+)/.exec(line)?.[1]
     if (line.startsWith('#')) await onComment!(line)
-    else if (data === undefined) output += await sh(line, scratch.folder, environment)
+    else if (data === undefined) output += await runShellScript(line, scratch.folder, environment)
     else {
       commandLines.set(data, line)
       start(data)
       // A seed cannot become ready before the other seeds have started.
-      if (data === 'four') await brokers.get(data)!.ready(WITHIN_MS)
+      if (data === 'four') await brokers.get(data)!.ready(WAIT_TIMEOUT_MS)
     }
   }
   return output
@@ -68,18 +68,22 @@ async function expectAllRecordsOn(name: string): Promise<void> {
       .get(name)!
       .call<{ records: { value: string }[] }>('GET', '/v1/topics/orders/records?replica=nearest')
       .then(({ records }) => records.map(({ value }) => value))
-  await until(Date.now() + WITHIN_MS, async () => (await read().catch(() => [])).length >= acknowledged.length, 100)
+  await pollUntilTrue(
+    Date.now() + WAIT_TIMEOUT_MS,
+    async () => (await read().catch(() => [])).length >= acknowledged.length,
+    100,
+  )
   expect(await read()).toEqual(acknowledged)
 }
 
 beforeEach(async () => {
-  scratch = scratchFolder('docs-cluster')
-  ports = new Map(['7070', '7071', '7072', '7073'].map((port) => [port, freePort()]))
+  scratch = createScratchFolder('docs-cluster')
+  ports = new Map(['7070', '7071', '7072', '7073'].map((port) => [port, findFreePort()]))
   acknowledged = []
-  expect(await run('cluster')).toBe(exampleOutput('cluster'))
-  await Promise.all([...brokers.values()].map((broker) => broker.ready(WITHIN_MS)))
+  expect(await runExample('cluster')).toBe(readDocExampleOutput('cluster'))
+  await Promise.all([...brokers.values()].map((broker) => broker.ready(WAIT_TIMEOUT_MS)))
   await produce()
-}, TEST_MS)
+}, TEST_TIMEOUT_MS)
 
 afterEach(async () => {
   await Promise.all([...brokers.keys()].map((name) => stop(name, 'kill')))
@@ -89,12 +93,14 @@ afterEach(async () => {
 test(
   'the documented commands add a broker and remove two without losing a record',
   async () => {
-    await run('cluster-changes', (line) => (line.includes('broker 2') ? stop('two', 'stop') : stop('three', 'kill')))
+    await runExample('cluster-changes', (line) =>
+      line.includes('broker 2') ? stop('two', 'stop') : stop('three', 'kill'),
+    )
     await expectAllRecordsOn('four')
     const status = await brokers.get('one')!.call<{ brokers: { id: number }[] }>('GET', '/v1/cluster')
     expect(status.brokers.map(({ id }) => id).toSorted((a, b) => a - b)).toEqual([1, 4])
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -109,7 +115,7 @@ test(
     rmSync(path('three'), { recursive: true })
     renameSync(path('snapshot'), path('three'))
     start('three')
-    await run('old-snapshot')
+    await runExample('old-snapshot')
     await expectAllRecordsOn('three')
     expect(brokers.get('three')!.output).toContain('data-folder-rolled-back')
 
@@ -117,25 +123,27 @@ test(
     const segment = segments.find((file) => readFileSync(file).includes('record-0'))!
     const intact = readFileSync(segment)
     writeFileSync(segment, intact.with(intact.indexOf('record-0'), 0), { flag: 'r+' })
-    await run('corruption')
+    await runExample('corruption')
     expect(readFileSync(segment)).toEqual(intact)
 
     await stop('three', 'kill')
     rmSync(path('three'), { recursive: true })
     start('three')
-    await until(Date.now() + WITHIN_MS, async () => brokers.get('three')!.output.includes('replacement-required'))
-    await run('lost-disk')
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
+      brokers.get('three')!.output.includes('replacement-required'),
+    )
+    await runExample('lost-disk')
     await produce()
     await expectAllRecordsOn('three')
 
     for (const name of ['two', 'three']) await stop(name, 'kill')
     await stop('one', 'stop')
     for (const name of ['two', 'three']) rmSync(path(name), { recursive: true })
-    await run('lost-quorum')
+    await runExample('lost-quorum')
     for (const name of ['one', 'two', 'three']) start(name)
-    await run('old-snapshot')
+    await runExample('old-snapshot')
     await produce()
     for (const name of ['one', 'two', 'three']) await expectAllRecordsOn(name)
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )

@@ -4,19 +4,21 @@
 import { expect, test } from 'bun:test'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
-import { documented, example, PAGES } from '../../support/documented.ts'
-import { sh, ShellRun } from '../../support/shell.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { readMarkedDocSection, readDocExample, DOCUMENTATION_PAGES } from '../../support/documented.ts'
+import { runShellScript, ShellRun } from '../../support/shell.ts'
 
-const STEP = /(?<!-->\n)```sh\n([^]*?)```(?:\n\n```(?:json|text)\n([^]*?)```)?/g
+const SHELL_EXAMPLE_PATTERN = /(?<!-->\n)```sh\n([^]*?)```(?:\n\n```(?:json|text)\n([^]*?)```)?/g
 
-const guides = [...PAGES].filter(([page]) => /^docs\/(start|guides)\/|^docs\/operations\/monitoring/.test(page))
-const scripts = [['README.md', documented('first-minute')], ...guides]
-  .map(([page, text]) => [page, [...text.matchAll(STEP)]] as const)
+const guides = [...DOCUMENTATION_PAGES].filter(([page]) =>
+  /^docs\/(start|guides)\/|^docs\/operations\/monitoring/.test(page),
+)
+const scripts = [['README.md', readMarkedDocSection('first-minute')], ...guides]
+  .map(([page, text]) => [page, [...text.matchAll(SHELL_EXAMPLE_PATTERN)]] as const)
   .filter(([, steps]) => steps.length > 0)
 
 /** Removes white space and masks the values that differ between runs: times, cursors, receipts and tickets. */
-function normalized(output: string): string {
+function normalizeOutput(output: string): string {
   return output
     .replaceAll(/\b\d{13}\b/g, 'TIME')
     .replaceAll(/"(cursor|receipt)":"[^"]+"/g, '$1')
@@ -25,7 +27,7 @@ function normalized(output: string): string {
 }
 
 async function withBroker(run: (broker: BrokerProcess, folder: string) => Promise<void>): Promise<void> {
-  const { folder, remove } = scratchFolder('guide')
+  const { folder, remove } = createScratchFolder('guide')
   const broker = await BrokerProcess.start({ data: join(folder, 'data') })
   try {
     await run(broker, folder)
@@ -41,12 +43,12 @@ test.each(scripts)(
     withBroker(async (broker, folder) => {
       const environment = { PATH: `${dirname(binaryPath())}:${process.env['PATH']}`, NARU_SERVER: broker.url }
       for (const [, script, output = ''] of steps) {
-        const printed = await sh(
+        const printed = await runShellScript(
           `set -eo pipefail\n${script.replaceAll(':7070', `:${broker.port}`)}`,
           folder,
           environment,
         )
-        expect(normalized(printed), script).toBe(normalized(output))
+        expect(normalizeOutput(printed), script).toBe(normalizeOutput(output))
       }
     }),
   60_000,
@@ -59,12 +61,12 @@ test(
       await broker.call('POST', '/v1/topics/orders/records', { value: 'rudder' })
       const work = '#!/bin/sh\n[ -e tried ] || { touch tried; exit 1; }\njq -r .value >> billed\n'
       writeFileSync(join(folder, 'work'), work, { mode: 0o755 })
-      const loop = new ShellRun(example('group').replace('7070', String(broker.port)), folder)
+      const loop = new ShellRun(readDocExample('group').replace('7070', String(broker.port)), folder)
       const file = join(folder, 'billed')
       const billed = (): string => (existsSync(file) ? readFileSync(file, 'utf8') : '')
-      await until(Date.now() + 10_000, async () => billed().includes('rudder'))
+      await pollUntilTrue(Date.now() + 10_000, async () => billed().includes('rudder'))
       await broker.call('POST', '/v1/topics/orders/records', { value: 'sail' })
-      await until(Date.now() + 10_000, async () => billed().includes('sail'))
+      await pollUntilTrue(Date.now() + 10_000, async () => billed().includes('sail'))
       await loop.end()
       expect(billed()).toBe('rudder\nsail\n')
     }),

@@ -3,33 +3,34 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import axe from 'axe-core'
 import type { Browser } from 'playwright-core'
-import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
-import { example } from '../../support/documented.ts'
+import { readDocExample } from '../../support/documented.ts'
 
-const TEST_MS = 60_000
-const data = scratchFolder('docs-pages')
+const TEST_TIMEOUT_MS = 60_000
+const data = createScratchFolder('docs-pages')
 let broker: BrokerProcess
 let browser: Browser
 
-const forBroker = (name: string): string => example(name).replace('localhost:7070', `127.0.0.1:${broker.port}`)
+const exampleWithBrokerAddress = (name: string): string =>
+  readDocExample(name).replace('localhost:7070', `127.0.0.1:${broker.port}`)
 const site = Bun.serve({
   hostname: '127.0.0.1',
   port: 0,
-  fetch: () => new Response(forBroker('chat-page'), { headers: { 'content-type': 'text/html' } }),
+  fetch: () => new Response(exampleWithBrokerAddress('chat-page'), { headers: { 'content-type': 'text/html' } }),
 })
 
 beforeAll(async () => {
   const flags = ['--allow-origins', site.url.origin]
   ;[broker, browser] = await Promise.all([BrokerProcess.start({ data: data.folder, flags }), startChromium()])
-}, TEST_MS)
+}, TEST_TIMEOUT_MS)
 
 afterAll(async () => {
   await browser?.close()
   await site.stop(true)
   await broker?.kill()
   data.remove()
-}, TEST_MS)
+}, TEST_TIMEOUT_MS)
 
 test(
   'the chat page and the WebSocket example exchange messages from another origin',
@@ -38,7 +39,7 @@ test(
     await page.goto(site.url.href, { waitUntil: 'load' })
     await page.waitForFunction('document.querySelector("form").onsubmit !== null')
     const joined = page.waitForEvent('console', (message) => message.text() === 'joined')
-    await page.addScriptTag({ content: forBroker('socket-page') })
+    await page.addScriptTag({ content: exampleWithBrokerAddress('socket-page') })
     await joined
     const received = page.waitForEvent('console', (message) => message.text() === '<b>hello</b>')
     await page.getByLabel('Message').fill('<b>hello</b>')
@@ -47,7 +48,7 @@ test(
     await page.locator('li').nth(1).waitFor()
     expect(await page.locator('li').allTextContents()).toEqual(['joined', '<b>hello</b>'])
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -66,5 +67,5 @@ test(
     const { violations } = await page.evaluate<axe.AxeResults>('axe.run()')
     expect([violations.map(({ id }) => id), complaints]).toEqual([[], []])
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )

@@ -3,10 +3,10 @@
 import { afterAll, expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
-import { example, exampleOutput } from '../../support/documented.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { readDocExample, readDocExampleOutput } from '../../support/documented.ts'
 
-const { folder, remove } = scratchFolder('python')
+const { folder, remove } = createScratchFolder('python')
 const cleanups: (() => unknown)[] = []
 
 afterAll(async () => {
@@ -21,10 +21,10 @@ async function startBroker(port: number): Promise<BrokerProcess> {
 }
 
 function startProgram(name: string) {
-  writeFileSync(join(folder, `${name}.py`), example(`python-${name}`))
+  writeFileSync(join(folder, `${name}.py`), readDocExample(`python-${name}`))
   const child = Bun.spawn(['python3', `${name}.py`], { cwd: folder, stdout: 'pipe', stderr: 'inherit' })
   cleanups.push(() => child.kill())
-  const program = { child, output: '', expected: exampleOutput(`python-${name}`) }
+  const program = { child, output: '', expected: readDocExampleOutput(`python-${name}`) }
   const finished = (async () => {
     for await (const chunk of child.stdout) program.output += Buffer.from(chunk).toString()
     return child.exited
@@ -36,7 +36,7 @@ test.skipIf(Bun.which('python3') === null)(
   'the Python producer, consumer and worker print the documented output and survive a broker crash',
   async () => {
     const first = await startBroker(0)
-    writeFileSync(join(folder, 'naru.py'), example('python-naru').replace('http://localhost:7070', first.url))
+    writeFileSync(join(folder, 'naru.py'), readDocExample('python-naru').replace('http://localhost:7070', first.url))
     const producer = startProgram('producer')
     expect([await producer.finished, producer.output]).toEqual([0, producer.expected])
     const [consumer, worker] = ['consumer', 'worker'].map(startProgram)
@@ -45,13 +45,13 @@ test.skipIf(Bun.which('python3') === null)(
       const queue = await broker.call<{ backlog: number; leased: number }>('GET', '/v1/topics/orders/queues/ship')
       return group.partitions[0].nextOffset === offset && queue.backlog + queue.leased === 0
     }
-    await until(Date.now() + 20_000, () => isSettled(first, 2))
+    await pollUntilTrue(Date.now() + 20_000, () => isSettled(first, 2))
 
     await first.kill()
     const retrying = startProgram('producer')
     const second = await startBroker(first.port)
     expect([await retrying.finished, retrying.output]).toEqual([0, 'stored at offset 2\nstored at offset 3\n'])
-    await until(Date.now() + 20_000, () => isSettled(second, 4))
+    await pollUntilTrue(Date.now() + 20_000, () => isSettled(second, 4))
 
     consumer.child.kill('SIGINT')
     worker.child.kill()

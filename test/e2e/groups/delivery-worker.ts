@@ -11,7 +11,7 @@ import {
   type Transaction,
 } from '../../../src/client/index.ts'
 
-export interface WorkerOrders {
+export interface DeliveryWorkerOptions {
   readonly url: string
   readonly topic: string
   readonly group: string
@@ -27,14 +27,17 @@ export interface WorkerOrders {
   readonly ends: number
 }
 
-export interface Input {
+export interface DeliveryInputValue {
   readonly n: number
   /** Marks the end of the partition's input. Such a record is not processed. */
   readonly isEnd?: true
 }
 
-async function effect({ url, outputTopic, file }: WorkerOrders, { topic, partition, offset, value }: ConsumedRecord) {
-  const { n } = value as Input
+async function writeOutput(
+  { url, outputTopic, file }: DeliveryWorkerOptions,
+  { topic, partition, offset, value }: ConsumedRecord,
+) {
+  const { n } = value as DeliveryInputValue
   if (outputTopic === null) return appendFileSync(file, `${n}\n`)
   const answer = await fetch(`${url}/v1/topics/${outputTopic}/records`, {
     method: 'POST',
@@ -48,20 +51,20 @@ function die(): void {
   process.kill(process.pid, 'SIGKILL')
 }
 
-async function work(orders: WorkerOrders): Promise<void> {
+async function consumeRecords(orders: DeliveryWorkerOptions): Promise<void> {
   const { url, topic, group, delivery } = orders
   // Use a small prefetch, so that unfetched records remain when the worker dies.
   const consumer = new Consumer({ brokers: url, topics: topic, group, delivery, prefetchBytes: 100_000 })
   let handled = 0
   let ends = 0
   for await (const record of consumer) {
-    if ((record.value as Input).isEnd === true) {
+    if ((record.value as DeliveryInputValue).isEnd === true) {
       if (++ends === orders.ends) consumer.close()
       continue
     }
     handled++
     if (handled === orders.dieBefore) die()
-    await effect(orders, record)
+    await writeOutput(orders, record)
     if (handled === orders.dieBehind) die()
   }
 }
@@ -77,7 +80,15 @@ class DyingProducer extends Producer {
   }
 }
 
-async function transact({ url, topic, group, outputTopic, dieBefore, dieBehind, ends }: WorkerOrders): Promise<void> {
+async function consumeInTransactions({
+  url,
+  topic,
+  group,
+  outputTopic,
+  dieBefore,
+  dieBehind,
+  ends,
+}: DeliveryWorkerOptions): Promise<void> {
   const producer = new DyingProducer({ brokers: url })
   // Static membership replaces the killed worker without waiting for its session to expire.
   const consumer = new Consumer({ brokers: url, topics: topic, group, static: 'worker', prefetchRecords: 3 })
@@ -85,7 +96,7 @@ async function transact({ url, topic, group, outputTopic, dieBefore, dieBehind, 
   let seenEnds = 0
   await consumer.transact(producer, ({ records }, transaction) => {
     for (const { value } of records) {
-      const { n, isEnd = false } = value as Input
+      const { n, isEnd = false } = value as DeliveryInputValue
       if (!isEnd) transaction.add(outputTopic!, { value: { n } })
       else if (++seenEnds === ends) consumer.close()
       if (!isEnd) handled++
@@ -96,6 +107,6 @@ async function transact({ url, topic, group, outputTopic, dieBefore, dieBehind, 
 }
 
 if (import.meta.main) {
-  const orders = JSON.parse(process.argv[2]) as WorkerOrders
-  await (orders.isTransactional ? transact(orders) : work(orders))
+  const orders = JSON.parse(process.argv[2]) as DeliveryWorkerOptions
+  await (orders.isTransactional ? consumeInTransactions(orders) : consumeRecords(orders))
 }

@@ -9,15 +9,15 @@ import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Producer } from '../../../src/client/index.ts'
 import { FaultyProxy } from '../../client/faulty-proxy.ts'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
-import { documented } from '../../support/documented.ts'
-import type { WorkerOrders } from './delivery-worker.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { readMarkedDocSection } from '../../support/documented.ts'
+import type { DeliveryWorkerOptions } from './delivery-worker.ts'
 
 const WORKER = join(import.meta.dir, 'delivery-worker.ts')
 const INPUTS = 48
 const PARTITIONS = 2
 /** Pads each record so that only a few fit in one frame. */
-const FILLING = '-'.repeat(30_000)
+const PADDING = '-'.repeat(30_000)
 const WORK_MS_MAX = 20_000
 
 const PRODUCERS = ['acks=0', 'acks=1, by hand', 'acks=all, by hand', 'acks=1', 'acks=all'] as const
@@ -29,20 +29,20 @@ const CONSUMERS = ['at-most-once', 'at-least-once', 'written back', 'in transact
 const NOT_IN_TRANSACTIONS: ReadonlySet<string> = new Set(['acks=1, by hand', 'acks=1'])
 type ProducerKind = (typeof PRODUCERS)[number]
 type ConsumerKind = (typeof CONSUMERS)[number]
-type Word = 'exactly once' | 'at most once' | 'at least once' | 'no guarantee'
+type DeliveryGuarantee = 'exactly once' | 'at most once' | 'at least once' | 'no guarantee'
 
-const scratch = scratchFolder('delivery')
+const scratch = createScratchFolder('delivery')
 let broker: BrokerProcess
 let proxy: FaultyProxy
 /** Number of produce requests that the proxy has seen. It determines which requests get a fault. */
-let carried = 0
+let produceRequestCount = 0
 
 beforeAll(async () => {
   broker = await BrokerProcess.start({ data: join(scratch.folder, 'data') })
   proxy = new FaultyProxy(() => broker.url)
   proxy.fault = ({ url, method }) => {
     if (method !== 'POST' || !/\/(records|batches)(\?|$)/.test(url)) return null
-    const nth = carried++
+    const nth = produceRequestCount++
     // Drop some requests before they reach the broker, and drop the responses to some others.
     if (nth % 7 === 4) return { kind: 'refuse', response: new Response('lost on the way', { status: 502 }) }
     return nth % 5 === 2 ? { kind: 'lose-answer' } : null
@@ -58,7 +58,7 @@ afterAll(async () => {
 // Producers
 
 async function produce(kind: ProducerKind, topic: string): Promise<void> {
-  carried = 0
+  produceRequestCount = 0
   const acks = kind.startsWith('acks=0') ? '0' : kind.startsWith('acks=1') ? '1' : 'all'
   if (kind.endsWith('by hand')) {
     for (let n = 0; n < INPUTS; n++) await postUntilAcknowledged(topic, n, acks)
@@ -74,7 +74,7 @@ async function produce(kind: ProducerKind, topic: string): Promise<void> {
 }
 
 function recordOf(n: number): { key: string; value: object } {
-  return { key: `k${n}`, value: { n, filling: FILLING } }
+  return { key: `k${n}`, value: { n, filling: PADDING } }
 }
 
 /** Retries the request without an idempotency key until it succeeds, as `curl --retry` does. */
@@ -92,12 +92,12 @@ async function postUntilAcknowledged(topic: string, n: number, acks: string): Pr
 
 // Consumers
 
-async function workThatDies(orders: WorkerOrders): Promise<void> {
+async function runCrashingWorkers(orders: DeliveryWorkerOptions): Promise<void> {
   for (const death of [{ dieBehind: 8 }, { dieBefore: 5 }]) {
     const worker = spawnWorker({ ...orders, ...death })
     // If too few records remain for the worker to kill itself, kill it once all offsets are committed.
     const idle = new AbortController()
-    const allCommitted = until(
+    const allCommitted = pollUntilTrue(
       Date.now() + WORK_MS_MAX,
       async () => idle.signal.aborted || (await isCommitted(orders.group)),
     )
@@ -108,7 +108,7 @@ async function workThatDies(orders: WorkerOrders): Promise<void> {
   }
 }
 
-function spawnWorker(orders: WorkerOrders): Bun.Subprocess {
+function spawnWorker(orders: DeliveryWorkerOptions): Bun.Subprocess {
   return Bun.spawn(['bun', WORKER, JSON.stringify(orders)], { stdout: 'ignore', stderr: 'inherit' })
 }
 
@@ -117,7 +117,7 @@ async function isCommitted(group: string): Promise<boolean> {
   return partitions.every(({ lag }) => lag === 0)
 }
 
-function ordersFor(kind: ConsumerKind, topic: string): WorkerOrders {
+function buildWorkerOptions(kind: ConsumerKind, topic: string): DeliveryWorkerOptions {
   const group = `${topic}.${kind.replaceAll(' ', '-')}`
   return {
     url: broker.url,
@@ -134,7 +134,7 @@ function ordersFor(kind: ConsumerKind, topic: string): WorkerOrders {
 }
 
 /** Returns how many times each input was processed. */
-async function effectsOf({ outputTopic, file }: WorkerOrders): Promise<number[]> {
+async function countOutputs({ outputTopic, file }: DeliveryWorkerOptions): Promise<number[]> {
   const counts = Array.from({ length: INPUTS }, () => 0)
   if (outputTopic === null) {
     if (existsSync(file)) for (const line of readFileSync(file, 'utf8').trimEnd().split('\n')) counts[Number(line)]++
@@ -146,7 +146,7 @@ async function effectsOf({ outputTopic, file }: WorkerOrders): Promise<number[]>
   return counts
 }
 
-function wordFor(counts: readonly number[]): Word {
+function classifyGuarantee(counts: readonly number[]): DeliveryGuarantee {
   const isMissed = counts.includes(0)
   const isTwice = counts.some((count) => count > 1)
   if (isMissed) return isTwice ? 'no guarantee' : 'at most once'
@@ -156,9 +156,9 @@ function wordFor(counts: readonly number[]): Word {
 // Comparison with the documented guarantees
 
 /** Returns the guarantee that the documented table states for this producer and consumer mode. */
-function promised(producer: ProducerKind, consumer: ConsumerKind): string {
+function documentedGuarantee(producer: ProducerKind, consumer: ConsumerKind): string {
   const row = PRODUCERS.indexOf(producer) === 0 ? 0 : producer.endsWith('by hand') ? 1 : 2
-  const table = documented('delivery')
+  const table = readMarkedDocSection('delivery')
   const cells = table
     .trim()
     .split('\n')
@@ -175,19 +175,19 @@ describe.each(PRODUCERS.map((kind) => [kind]))('records produced with %s', (prod
   beforeAll(async () => {
     await broker.call('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS })
     await produce(producer, topic)
-    const orders = consumers.map((kind) => ordersFor(kind, topic))
-    await Promise.all(orders.map((each) => workThatDies(each)))
+    const orders = consumers.map((kind) => buildWorkerOptions(kind, topic))
+    await Promise.all(orders.map((each) => runCrashingWorkers(each)))
     for (let partition = 0; partition < PARTITIONS; partition++) {
       await broker.call('POST', `/v1/topics/${topic}/partitions/${partition}/records`, { value: { isEnd: true } })
     }
     await Promise.all(orders.map((each) => spawnWorker(each).exited))
-    for (const [i, kind] of consumers.entries()) counts.set(kind, await effectsOf(orders[i]))
+    for (const [i, kind] of consumers.entries()) counts.set(kind, await countOutputs(orders[i]))
   }, 60_000)
 
   test.each(consumers.map((kind) => [kind]))('match the documented delivery guarantee when consumed %s', (consumer) => {
-    expect(wordFor(counts.get(consumer)!)).toBe(promised(producer, consumer) as Word)
+    expect(classifyGuarantee(counts.get(consumer)!)).toBe(documentedGuarantee(producer, consumer) as DeliveryGuarantee)
   })
 
   if (producer === 'acks=0')
-    test('are sent only once, even if a request or response is lost', () => expect(carried).toBe(INPUTS))
+    test('are sent only once, even if a request or response is lost', () => expect(produceRequestCount).toBe(INPUTS))
 })

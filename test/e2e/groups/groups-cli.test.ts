@@ -1,11 +1,11 @@
 // Tests the output, committed offsets and exit codes of `naru group` and `naru consume --group`.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
-const SEEN_MS_MAX = 10_000
+const WAIT_TIMEOUT_MS = 10_000
 
-const { folder, remove } = scratchFolder('group-cli')
+const { folder, remove } = createScratchFolder('group-cli')
 const children: Bun.Subprocess[] = []
 let broker: BrokerProcess
 
@@ -18,28 +18,28 @@ afterAll(async () => {
   remove()
 })
 
-interface Ended {
+interface CommandResult {
   out: string
   err: string
   code: number
 }
 
-function spawned(args: readonly string[]): Bun.Subprocess<'ignore', 'pipe', 'pipe'> {
+function spawnCli(args: readonly string[]): Bun.Subprocess<'ignore', 'pipe', 'pipe'> {
   const command = [binaryPath(), ...args, '--server', broker.url]
   const child = Bun.spawn(command, { stdin: 'ignore', stdout: 'pipe', stderr: 'pipe' })
   children.push(child)
   return child
 }
 
-async function naru(...args: string[]): Promise<Ended> {
-  const child = spawned(args)
+async function naru(...args: string[]): Promise<CommandResult> {
+  const child = spawnCli(args)
   const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
   return { out, err, code }
 }
 
 /** Starts a long-running command. `lines` returns the complete lines that it has printed so far. */
-function running(...args: string[]): { child: Bun.Subprocess; lines: () => string[] } {
-  const child = spawned(args)
+function startCommand(...args: string[]): { child: Bun.Subprocess; lines: () => string[] } {
+  const child = spawnCli(args)
   let out = ''
   const decoder = new TextDecoder()
   const read = async (): Promise<void> => {
@@ -80,21 +80,21 @@ test('consume --group commits the printed records, leaves the group and resumes 
 test('two consume --group commands share the partitions, and one takes over when the other is interrupted', async () => {
   await broker.call('PUT', '/v1/topics/shared', { partitions: 2 })
   const ask = ['consume', 'shared', '--group', 'pair', '--follow', '--format', 'value']
-  const a = running(...ask, '--member', 'a')
-  const b = running(...ask, '--member', 'b')
+  const a = startCommand(...ask, '--member', 'a')
+  const b = startCommand(...ask, '--member', 'b')
   const isShared = async (): Promise<boolean> => {
     const view = await broker.call<{ state: string; partitions: { member: string | null }[] }>('GET', '/v1/groups/pair')
     return view.state === 'stable' && new Set(view.partitions.map(({ member }) => member)).size === 2
   }
-  await until(Date.now() + SEEN_MS_MAX, isShared)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isShared)
   for (const partition of [0, 1]) await produce('shared', [`"first ${partition}"`], partition)
-  await until(Date.now() + SEEN_MS_MAX, async () => a.lines().length === 1 && b.lines().length === 1)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => a.lines().length === 1 && b.lines().length === 1)
 
   a.child.kill('SIGINT')
   expect(await a.child.exited).toBe(0)
   expect(await members('pair')).toEqual(['b'])
   for (const partition of [0, 1]) await produce('shared', [`"second ${partition}"`], partition)
-  await until(Date.now() + SEEN_MS_MAX, async () => b.lines().length === 3)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => b.lines().length === 3)
   b.child.kill('SIGINT')
   expect(await b.child.exited).toBe(0)
   expect([...a.lines(), ...b.lines()].sort()).toEqual(['"first 0"', '"first 1"', '"second 0"', '"second 1"'])
@@ -107,9 +107,9 @@ test('consume --group leaves the group when its output pipe closes, and unprinte
   const head = Bun.spawn(['bash', '-c', `${path} | head -1; echo "\${PIPESTATUS[0]}"`], { stdout: 'pipe' })
   children.push(head)
   // Wait until the group exists. Its member may already have left, because the command exits when the pipe closes.
-  await until(Date.now() + SEEN_MS_MAX, async () => (await members('piped')).length <= 1)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await members('piped')).length <= 1)
   // `head` reads part of the first response and exits, so a later write fails on the closed pipe.
-  await until(Date.now() + SEEN_MS_MAX, async () => {
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     await produce('piped', ['4'])
     return (await members('piped')).length === 0
   })
@@ -121,13 +121,13 @@ test('consume --group leaves the group when its output pipe closes, and unprinte
 
 test('consume --group --follow resumes at its position after a broker restart', async () => {
   await produce('steady', ['1'])
-  const follower = running('consume', 'steady', '--group', 'steady', '--member', 'me', '--follow')
-  await until(Date.now() + SEEN_MS_MAX, async () => follower.lines().length === 1)
+  const follower = startCommand('consume', 'steady', '--group', 'steady', '--member', 'me', '--follow')
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => follower.lines().length === 1)
   const { port } = broker
   await broker.kill()
   broker = await BrokerProcess.start({ data: folder, flags: ['--port', String(port)] })
   await produce('steady', ['2'])
-  await until(Date.now() + SEEN_MS_MAX, async () => follower.lines().length === 2)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => follower.lines().length === 2)
   follower.child.kill('SIGINT')
   expect(await follower.child.exited).toBe(0)
   expect(follower.lines()).toEqual(['1', '2'])
@@ -146,8 +146,8 @@ test('naru group lists, describes, resets and deletes consumer groups', async ()
   const described = await naru('group', 'describe', 'reader')
   expect(described.out).toMatch(/^reader +empty /)
   expect(described.out).toMatch(/^reads +0 +3 +4 +1 +-$/m)
-  const member = running('consume', 'reads', '--group', 'reader', '--member', 'me', '--follow')
-  await until(Date.now() + SEEN_MS_MAX, async () => member.lines().length === 1)
+  const member = startCommand('consume', 'reads', '--group', 'reader', '--member', 'me', '--follow')
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => member.lines().length === 1)
   expect((await naru('group', 'describe', 'reader')).out).toMatch(/^me +stable +\d+ +1 +reads$/m)
   const early = await naru('group', 'reset', 'reader', '--to', 'earliest', '--yes')
   expect(early).toMatchObject({ code: 1, out: '', err: expect.stringContaining('still has members (member count: 1)') })

@@ -4,27 +4,27 @@
 import { $ } from 'bun'
 import { afterEach, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
-const SEEN_MS_MAX = 10_000
-const ends: (() => Promise<void> | void)[] = []
+const WAIT_TIMEOUT_MS = 10_000
+const cleanups: (() => Promise<void> | void)[] = []
 
 afterEach(async () => {
-  for (const end of ends.splice(0).reverse()) await end()
+  for (const end of cleanups.splice(0).reverse()) await end()
 })
 
-async function started(prepare: (folder: string) => Promise<unknown>): Promise<BrokerProcess> {
-  const { folder, remove } = scratchFolder('latest')
-  ends.push(remove)
+async function startBroker(prepare: (folder: string) => Promise<unknown>): Promise<BrokerProcess> {
+  const { folder, remove } = createScratchFolder('latest')
+  cleanups.push(remove)
   await prepare(folder)
   const broker = await BrokerProcess.start({ data: folder })
-  ends.push(() => broker.kill())
+  cleanups.push(() => broker.kill())
   return broker
 }
 
 test('opens the folder of a broker that halted on a from=latest poll, and delivers the first record to the group', async () => {
   const archive = join(import.meta.dir, 'halted/fcada91-latest.tar.gz')
-  const broker = await started((folder) => $`tar -C ${folder} -xzf ${archive}`)
+  const broker = await startBroker((folder) => $`tar -C ${folder} -xzf ${archive}`)
   const poll = (): Promise<{ records: unknown[] }> => broker.call('POST', '/v1/groups/g/members/m/poll')
   expect((await poll()).records).toEqual([])
   await broker.call('POST', '/v1/topics/e/records', { value: 'first' })
@@ -32,23 +32,23 @@ test('opens the folder of a broker that halted on a from=latest poll, and delive
 })
 
 test('consume --from latest prints the first record of an empty topic and the records of partitions added later', async () => {
-  const broker = await started(() => Promise.resolve())
+  const broker = await startBroker(() => Promise.resolve())
   await broker.call('PUT', '/v1/topics/t', {})
   const args = ['consume', 't', '--group', 'g', '--from', 'latest', '--follow', '--server', broker.url]
   const child = Bun.spawn([binaryPath(), ...args], { stdin: 'ignore', stdout: 'pipe', stderr: 'pipe' })
-  ends.push(() => child.kill('SIGKILL'))
+  cleanups.push(() => child.kill('SIGKILL'))
   let out = ''
   void child.stdout.pipeTo(new WritableStream({ write: (chunk) => void (out += new TextDecoder().decode(chunk)) }))
-  const deadline = Date.now() + SEEN_MS_MAX
-  await until(deadline, async () => {
+  const deadline = Date.now() + WAIT_TIMEOUT_MS
+  await pollUntilTrue(deadline, async () => {
     const view = await broker.call<{ members?: unknown[] }>('GET', '/v1/groups/g').catch(() => ({ members: [] }))
     return view.members?.length === 1
   })
   await broker.call('POST', '/v1/topics/t/records', { value: 'first' })
-  await until(deadline, () => Promise.resolve(out.includes('first')))
+  await pollUntilTrue(deadline, () => Promise.resolve(out.includes('first')))
   await broker.call('POST', '/v1/topics/t/partitions', { count: 3 })
   for (const partition of [1, 2]) {
     await broker.call('POST', `/v1/topics/t/partitions/${partition}/records`, { value: `grown-${partition}` })
   }
-  await until(deadline, () => Promise.resolve(out.includes('grown-1') && out.includes('grown-2')))
+  await pollUntilTrue(deadline, () => Promise.resolve(out.includes('grown-1') && out.includes('grown-2')))
 })

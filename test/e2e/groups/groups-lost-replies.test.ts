@@ -3,20 +3,20 @@
 // skipped.
 
 import { afterAll, expect, test } from 'bun:test'
-import { scratchFolder, until } from '../../support/broker-process.ts'
-import { LossyProxy, type Mischief } from '../../support/lossy-proxy.ts'
-import { GroupMember, HandledLedger, type MemberWorld } from '../soak/group-member.ts'
+import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { LossyProxy, type ProxyFault } from '../../support/lossy-proxy.ts'
+import { GroupMember, ProcessedRecordLedger, type GroupMemberDeps } from '../soak/group-member.ts'
 import { SeededRandom } from '../soak/seeded-random.ts'
-import { Site } from '../soak/site.ts'
+import { RestartableBroker } from '../soak/site.ts'
 
 const PARTITIONS = 6
-const RECORDS_EACH = 400
+const RECORDS_PER_PARTITION = 400
 const MEMBERS = 3
-const DONE_MS_MAX = 20_000
-const MISCHIEFS: readonly Mischief[] = ['cut', 'cut', 'half', 'half', 'twice', 'late']
+const COMPLETION_TIMEOUT_MS = 20_000
+const PROXY_FAULTS: readonly ProxyFault[] = ['cut', 'cut', 'half', 'half', 'twice', 'late']
 
-const scratch = scratchFolder('lost')
-const site = new Site(scratch.folder)
+const scratch = createScratchFolder('lost')
+const site = new RestartableBroker(scratch.folder)
 const members: GroupMember[] = []
 let proxy: LossyProxy | null = null
 
@@ -27,7 +27,7 @@ afterAll(async () => {
   scratch.remove()
 })
 
-async function committed(group: string): Promise<number[]> {
+async function fetchCommittedOffsets(group: string): Promise<number[]> {
   const places = Array.from({ length: PARTITIONS }, () => 0)
   const { offsets } = await site.broker.call<{ offsets: { partition: number; nextOffset: number }[] }>(
     'GET',
@@ -41,7 +41,7 @@ test('skips no record and commits only processed records if polls are dropped, t
   const random = new SeededRandom(5)
   await site.start()
   await site.broker.call('PUT', '/v1/topics/lossy', { partitions: PARTITIONS })
-  const line = Array.from({ length: RECORDS_EACH }, (_, i) => `${i}\n`).join('')
+  const line = Array.from({ length: RECORDS_PER_PARTITION }, (_, i) => `${i}\n`).join('')
   for (let partition = 0; partition < PARTITIONS; partition++) {
     const path = `/v1/topics/lossy/partitions/${partition}/records`
     const headers = { 'content-type': 'application/x-ndjson' }
@@ -49,10 +49,10 @@ test('skips no record and commits only processed records if polls are dropped, t
   }
   proxy = await LossyProxy.start(
     () => site.urlToRead(),
-    (path) => (path.includes('/poll') && random.chance(0.4) ? random.pick(MISCHIEFS) : 'none'),
+    (path) => (path.includes('/poll') && random.chance(0.4) ? random.pick(PROXY_FAULTS) : 'none'),
   )
-  const ledger = new HandledLedger(PARTITIONS)
-  const world: MemberWorld = {
+  const ledger = new ProcessedRecordLedger(PARTITIONS)
+  const world: GroupMemberDeps = {
     group: 'lossy',
     topic: 'lossy',
     ledger,
@@ -65,25 +65,25 @@ test('skips no record and commits only processed records if polls are dropped, t
   }
   for (let i = 0; i < MEMBERS; i++) members.push(new GroupMember(`m${i}`, world))
   const handledBehindCommitted = async (): Promise<number[]> => {
-    const places = await committed('lossy')
+    const places = await fetchCommittedOffsets('lossy')
     const missed = places.flatMap((end, partition) => ledger.missedBelow(partition, end))
     expect(missed).toEqual([])
     return places
   }
   const allOf = (share: number) => async (): Promise<boolean> => {
     const places = await handledBehindCommitted()
-    return places.reduce((sum, place) => sum + place, 0) >= share * PARTITIONS * RECORDS_EACH
+    return places.reduce((sum, place) => sum + place, 0) >= share * PARTITIONS * RECORDS_PER_PARTITION
   }
-  await until(Date.now() + DONE_MS_MAX, allOf(0.3))
+  await pollUntilTrue(Date.now() + COMPLETION_TIMEOUT_MS, allOf(0.3))
   const acknowledged = [...ledger.acknowledged]
   await site.kill()
   await site.start()
-  const after = await committed('lossy')
+  const after = await fetchCommittedOffsets('lossy')
   expect(after.every((place, partition) => place >= acknowledged[partition])).toBe(true)
-  await until(Date.now() + DONE_MS_MAX, allOf(1))
+  await pollUntilTrue(Date.now() + COMPLETION_TIMEOUT_MS, allOf(1))
   await Promise.all(members.map((member) => member.leave()))
   for (let partition = 0; partition < PARTITIONS; partition++) {
-    expect(ledger.missedBelow(partition, RECORDS_EACH)).toEqual([])
+    expect(ledger.missedBelow(partition, RECORDS_PER_PARTITION)).toEqual([])
   }
   for (const kind of ['cut', 'half', 'twice', 'late'] as const) expect(proxy.done[kind]).toBeGreaterThan(3)
   expect(members.map(({ fencings }) => fencings)).toEqual(members.map(() => 0))

@@ -2,20 +2,20 @@
 // limit on labelled series.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
-const SEEN_MS_MAX = 10_000
-const TRACKED = 3
+const WAIT_TIMEOUT_MS = 10_000
+const TRACKED_GROUPS_MAX = 3
 
-let scratch: ReturnType<typeof scratchFolder>
+let scratch: ReturnType<typeof createScratchFolder>
 let broker: BrokerProcess
 
 async function start(): Promise<void> {
-  broker = await BrokerProcess.start({ data: scratch.folder, flags: ['--metrics-top', String(TRACKED)] })
+  broker = await BrokerProcess.start({ data: scratch.folder, flags: ['--metrics-top', String(TRACKED_GROUPS_MAX)] })
 }
 
 beforeEach(async () => {
-  scratch = scratchFolder('metrics-groups')
+  scratch = createScratchFolder('metrics-groups')
   await start()
 })
 
@@ -25,7 +25,7 @@ afterEach(async () => {
 })
 
 /** Returns the values of a metric family, keyed by the label text of each series. */
-async function seriesOf(family: string): Promise<Record<string, number>> {
+async function fetchSeries(family: string): Promise<Record<string, number>> {
   const text = await (await fetch(`${broker.url}/metrics`, { proxy: '' })).text()
   const lines = text.split('\n').filter((line) => line.startsWith(`${family}{`) || line.startsWith(`${family} `))
   return Object.fromEntries(
@@ -40,13 +40,13 @@ async function seriesOf(family: string): Promise<Record<string, number>> {
  * Waits until the metric family has the expected values. The metrics page is cached for a second, so a change may
  * appear late.
  */
-async function becomes(family: string, expected: Record<string, number>): Promise<void> {
-  const isSo = async (): Promise<boolean> => Bun.deepEquals(await seriesOf(family), expected)
-  await until(Date.now() + SEEN_MS_MAX, isSo, 100).catch(() => {})
-  expect(await seriesOf(family)).toEqual(expected)
+async function expectSeriesEventually(family: string, expected: Record<string, number>): Promise<void> {
+  const isSo = async (): Promise<boolean> => Bun.deepEquals(await fetchSeries(family), expected)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isSo, 100).catch(() => {})
+  expect(await fetchSeries(family)).toEqual(expected)
 }
 
-async function fill(topic: string, partition: number, count: number): Promise<void> {
+async function produceRecords(topic: string, partition: number, count: number): Promise<void> {
   const records = Array.from({ length: count }, (_, value) => ({ value }))
   await broker.call('POST', `/v1/topics/${topic}/partitions/${partition}/records`, { records })
 }
@@ -56,51 +56,51 @@ const commit = (group: string, topic: string, partition: number, nextOffset: num
 
 test('the group lag metric reflects produced, committed and trimmed records', async () => {
   await broker.call('PUT', '/v1/topics/orders', { partitions: 2 })
-  for (const partition of [0, 1]) await fill('orders', partition, 10)
+  for (const partition of [0, 1]) await produceRecords('orders', partition, 10)
   await commit('billing', 'orders', 0, 4)
   await commit('billing', 'orders', 1, 10)
-  await becomes('naru_group_lag_records', { '{group="billing",topic="orders"}': 6 })
-  await fill('orders', 1, 5)
-  await becomes('naru_group_lag_records', { '{group="billing",topic="orders"}': 11 })
+  await expectSeriesEventually('naru_group_lag_records', { '{group="billing",topic="orders"}': 6 })
+  await produceRecords('orders', 1, 5)
+  await expectSeriesEventually('naru_group_lag_records', { '{group="billing",topic="orders"}': 11 })
   await broker.call('POST', '/v1/topics/orders/trim', { partition: 0, beforeOffset: 8 })
-  await becomes('naru_group_lag_records', { '{group="billing",topic="orders"}': 7 })
+  await expectSeriesEventually('naru_group_lag_records', { '{group="billing",topic="orders"}': 7 })
   // The lag is also reported after a restart, before the group receives any request.
   await broker.kill()
   await start()
-  await becomes('naru_group_lag_records', { '{group="billing",topic="orders"}': 7 })
+  await expectSeriesEventually('naru_group_lag_records', { '{group="billing",topic="orders"}': 7 })
   await broker.call('DELETE', '/v1/topics/orders')
-  await becomes('naru_group_lag_records', {})
+  await expectSeriesEventually('naru_group_lag_records', {})
 })
 
 test('metrics count group members, rebalances, commits and fenced requests', async () => {
   await broker.call('PUT', '/v1/topics/orders', { partitions: 1 })
-  await fill('orders', 0, 3)
+  await produceRecords('orders', 0, 3)
   const member = '/v1/groups/billing/members/a'
   await broker.call('PUT', member, { topics: ['orders'] })
   const { cursor } = await broker.call<{ cursor: string }>('POST', `${member}/poll`)
   await broker.call('POST', `${member}/poll?commit=${cursor}`)
   await fetch(`${broker.url}/v1/groups/billing/members/nobody/poll`, { method: 'POST', proxy: '' })
-  await becomes('naru_groups', {
+  await expectSeriesEventually('naru_groups', {
     '{state="empty"}': 0,
     '{state="assigning"}': 0,
     '{state="reconciling"}': 0,
     '{state="stable"}': 1,
   })
-  await becomes('naru_group_members', { '{group="billing"}': 1 })
-  await becomes('naru_group_commits_total', { '': 1 })
-  await becomes('naru_group_fenced_total', { '': 1 })
+  await expectSeriesEventually('naru_group_members', { '{group="billing"}': 1 })
+  await expectSeriesEventually('naru_group_commits_total', { '': 1 })
+  await expectSeriesEventually('naru_group_fenced_total', { '': 1 })
   await broker.call('DELETE', member)
-  await becomes('naru_group_rebalances_total', { '': 2 })
-  await becomes('naru_group_members', { '{group="billing"}': 0 })
+  await expectSeriesEventually('naru_group_rebalances_total', { '': 2 })
+  await expectSeriesEventually('naru_group_members', { '{group="billing"}': 0 })
 })
 
 test('only --metrics-top groups get their own series, the rest are counted, and deleting a group frees a slot', async () => {
   await broker.call('PUT', '/v1/topics/orders', { partitions: 1 })
-  await fill('orders', 0, 10)
-  for (let i = 0; i < TRACKED + 2; i++) await commit(`g${i}`, 'orders', 0, i)
+  await produceRecords('orders', 0, 10)
+  for (let i = 0; i < TRACKED_GROUPS_MAX + 2; i++) await commit(`g${i}`, 'orders', 0, i)
   const lagOf = (group: number): [string, number] => [`{group="g${group}",topic="orders"}`, 10 - group]
-  await becomes('naru_group_lag_records', Object.fromEntries([0, 1, 2].map(lagOf)))
-  await becomes('naru_metrics_untracked', {
+  await expectSeriesEventually('naru_group_lag_records', Object.fromEntries([0, 1, 2].map(lagOf)))
+  await expectSeriesEventually('naru_metrics_untracked', {
     '{kind="groups"}': 2,
     '{kind="group_topics"}': 0,
     '{kind="group_offsets"}': 0,
@@ -109,11 +109,11 @@ test('only --metrics-top groups get their own series, the rest are counted, and 
     '{kind="topics"}': 1,
   })
   // The total lag includes the untracked groups.
-  await becomes('naru_groups_lag_records', { '': 10 + 9 + 8 + 7 + 6 })
+  await expectSeriesEventually('naru_groups_lag_records', { '': 10 + 9 + 8 + 7 + 6 })
   await broker.call('DELETE', '/v1/groups/g1')
   await commit('g4', 'orders', 0, 4)
-  await becomes('naru_group_lag_records', Object.fromEntries([0, 2, 4].map(lagOf)))
-  await becomes('naru_metrics_untracked', {
+  await expectSeriesEventually('naru_group_lag_records', Object.fromEntries([0, 2, 4].map(lagOf)))
+  await expectSeriesEventually('naru_metrics_untracked', {
     '{kind="groups"}': 1,
     '{kind="group_topics"}': 0,
     '{kind="group_offsets"}': 0,

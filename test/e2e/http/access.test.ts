@@ -3,11 +3,11 @@
 import { afterAll, expect, test } from 'bun:test'
 import { readFileSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { BrokerProcess, binaryPath, scratchFolder } from '../../support/broker-process.ts'
-import { example } from '../../support/documented.ts'
-import { sh } from '../../support/shell.ts'
+import { BrokerProcess, binaryPath, createScratchFolder } from '../../support/broker-process.ts'
+import { readDocExample } from '../../support/documented.ts'
+import { runShellScript } from '../../support/shell.ts'
 
-const scratch = scratchFolder('access')
+const scratch = createScratchFolder('access')
 const brokers: BrokerProcess[] = []
 const PATH = `${dirname(binaryPath())}:${process.env['PATH']}`
 
@@ -23,9 +23,9 @@ async function start(data: string, ...flags: string[]): Promise<BrokerProcess> {
 }
 
 test('the documented API key example creates a key that can access only its granted topics', async () => {
-  const [make, serving, ...others] = example('keys').trim().split('\n')
+  const [make, serving, ...others] = readDocExample('keys').trim().split('\n')
   expect(serving).toBe('naru serve --admin-key-file admin.key &')
-  await sh(make, scratch.folder, { PATH })
+  await runShellScript(make, scratch.folder, { PATH })
   const file = join(scratch.folder, 'admin.key')
   expect(statSync(file).mode & 0o777).toBe(0o600)
   const broker = await start('first', '--admin-key-file', file)
@@ -33,7 +33,7 @@ test('the documented API key example creates a key that can access only its gran
   const script = others
     .map((line) => line.replace('localhost:7070', `localhost:${broker.port}`))
     .map((line) => line.replace(/naru (ready|key create|key list)/, `naru $1 --server localhost:${broker.port}`))
-  const out = await sh(['set -e', ...script].join('\n'), scratch.folder, { PATH })
+  const out = await runShellScript(['set -e', ...script].join('\n'), scratch.folder, { PATH })
   expect(out).toContain('"topic":"orders"')
   expect(out).toMatch(/shop +read,write,create on orders, logs\.\*/)
   const key = readFileSync(join(scratch.folder, 'shop.key'), 'utf8').trim()
@@ -45,7 +45,7 @@ test('the documented API key example creates a key that can access only its gran
   expect(await status('/v1/topics/orders/records')).toBe(401)
   expect(await status('/healthz')).toBe(200)
   const cli = `naru consume orders --server localhost:${broker.port} --key-file shop.key`
-  expect(await sh(cli, scratch.folder, { PATH })).toContain('hello')
+  expect(await runShellScript(cli, scratch.folder, { PATH })).toContain('hello')
   expect(broker.output).not.toContain(key)
   // The cluster now requires keys, regardless of this broker's flags.
   expect(await broker.stop()).toBe(0)
@@ -58,15 +58,19 @@ test('the documented API key example creates a key that can access only its gran
 }, 60_000)
 
 test('fails to start with a world-readable, invalid or missing admin key file, or with a FIFO as the audit file', async () => {
-  await sh('echo secret > none.key; chmod 600 none.key; naru key new > all.key; chmod 644 all.key', scratch.folder, {
-    PATH,
-  })
+  await runShellScript(
+    'echo secret > none.key; chmod 600 none.key; naru key new > all.key; chmod 644 all.key',
+    scratch.folder,
+    {
+      PATH,
+    },
+  )
   await expect(start('x', '--admin-key-file', join(scratch.folder, 'none.key'))).rejects.toThrow(
     'does not contain an API key',
   )
   await expect(start('x', '--admin-key-file', join(scratch.folder, 'all.key'))).rejects.toThrow('chmod o=')
   await expect(start('x', '--access', 'required')).rejects.toThrow('needs --admin-key-file')
   // Opening a FIFO that has no reader would block forever.
-  await sh('mkfifo pipe', scratch.folder)
+  await runShellScript('mkfifo pipe', scratch.folder)
   await expect(start('x', '--audit-file', join(scratch.folder, 'pipe'))).rejects.toThrow('--audit-file')
 }, 30_000)

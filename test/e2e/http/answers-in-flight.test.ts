@@ -6,22 +6,22 @@ import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2'
 import { connect, type Socket } from 'node:net'
 import { randomBytes } from 'node:crypto'
 import { limits } from '../../../src/core/base/index.ts'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
-const READ = '/v1/topics/large/records?maxBytes=8MiB&limit=100000'
-const STORED = '/v1/topics/large/partitions/0/batches?maxBytes=8MiB'
+const RECORDS_PATH = '/v1/topics/large/records?maxBytes=8MiB&limit=100000'
+const BATCHES_PATH = '/v1/topics/large/partitions/0/batches?maxBytes=8MiB'
 const READERS = 100
 const STREAMS = 100
-const WITHIN_MS = 15_000
+const WAIT_TIMEOUT_MS = 15_000
 /**
  * Allowance above the per-connection limit. It covers responses that are sent in one piece while few are pending on any
  * connection, and one response that is admitted above the limit.
  */
-const WHOLE_BYTES_MAX = 72 << 20
+const UNSTREAMED_RESPONSE_BYTES_MAX = 72 << 20
 /** Memory allowed on top of the budget, for responses being built, decompressed records and uncollected garbage. */
 const MARGIN_BYTES = 256 << 20
 
-const { folder, remove } = scratchFolder('answers')
+const { folder, remove } = createScratchFolder('answers')
 let broker: BrokerProcess
 let sockets: Socket[] = []
 
@@ -59,10 +59,10 @@ async function metric(line: string): Promise<number> {
 const usedBytes = (): Promise<number> => metric('naru_budget_used_bytes{pool="answers"}')
 const residentBytes = (): Promise<number> => metric('process_resident_memory_bytes')
 const refusedCount = (): Promise<number> => metric('naru_http_refusals_total{code="busy"}').catch(() => 0)
-const underWay = (): Promise<number> => metric('naru_http_in_flight')
+const inFlightRequestCount = (): Promise<number> => metric('naru_http_in_flight')
 
 /** Opens a connection and sends a request, but does not read the response. */
-async function readerOf(path: string): Promise<Socket> {
+async function openStalledReader(path: string): Promise<Socket> {
   const socket = connect(broker.port, '127.0.0.1')
   socket.on('error', () => {})
   socket.pause()
@@ -70,19 +70,22 @@ async function readerOf(path: string): Promise<Socket> {
   return socket
 }
 
-async function smallReadIsServed(): Promise<void> {
+async function expectSmallReadSucceeds(): Promise<void> {
   const answer = await fetch(`${broker.url}/v1/topics/large/records?limit=1`)
   expect(answer.status).toBe(200)
   expect(((await answer.json()) as { records: unknown[] }).records).toHaveLength(1)
 }
 
-for (const path of [READ, STORED]) {
+for (const path of [RECORDS_PATH, BATCHES_PATH]) {
   test(`bounds response memory and returns 503 if many clients request ${path} and do not read`, async () => {
-    await smallReadIsServed()
+    await expectSmallReadSucceeds()
     const before = await residentBytes()
     const refusedBefore = await refusedCount()
-    for (let i = 0; i < READERS; i++) sockets.push(await readerOf(path))
-    await until(Date.now() + WITHIN_MS, async () => (await refusedCount()) > refusedBefore && (await underWay()) <= 1)
+    for (let i = 0; i < READERS; i++) sockets.push(await openStalledReader(path))
+    await pollUntilTrue(
+      Date.now() + WAIT_TIMEOUT_MS,
+      async () => (await refusedCount()) > refusedBefore && (await inFlightRequestCount()) <= 1,
+    )
     expect(await usedBytes()).toBeLessThanOrEqual(limits.ANSWER_BYTES_MAX + limits.FETCH_BYTES_MAX)
     expect((await residentBytes()) - before).toBeLessThan(limits.ANSWER_BYTES_MAX + MARGIN_BYTES)
 
@@ -92,12 +95,12 @@ for (const path of [READ, STORED]) {
     expect(await refused.json()).toMatchObject({ code: 'busy', outcome: 'none', retryable: true })
 
     // A client that starts to read receives its response.
-    const received = bytesOf(sockets[0])
+    const received = countReceivedBytes(sockets[0])
     sockets[0].resume()
     expect(await received).toBeGreaterThan(7 << 20)
     for (const socket of sockets) socket.destroy()
-    await until(Date.now() + WITHIN_MS, async () => (await usedBytes()) === 0)
-    await smallReadIsServed()
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await usedBytes()) === 0)
+    await expectSmallReadSucceeds()
     const again = await fetch(broker.url + path)
     expect(again.status).toBe(200)
     expect((await again.bytes()).length).toBeGreaterThan(7 << 20)
@@ -105,7 +108,7 @@ for (const path of [READ, STORED]) {
 }
 
 /** Resolves to the number of bytes received, once it exceeds 7 MiB or the connection ends. */
-function bytesOf(socket: Socket): Promise<number> {
+function countReceivedBytes(socket: Socket): Promise<number> {
   let count = 0
   return new Promise((resolve) => {
     socket.on('data', (bytes) => {
@@ -141,27 +144,27 @@ test('concurrent slow readers each receive their own complete response', async (
 }, 60_000)
 
 test('an HTTP/2 connection with zero flow-control windows uses no more than the per-connection response budget', async () => {
-  await smallReadIsServed()
+  await expectSmallReadSucceeds()
   const before = await residentBytes()
   const session: ClientHttp2Session = connectHttp2(broker.url, { settings: { initialWindowSize: 0 } })
   session.on('error', () => {})
   const statuses: number[] = []
   for (let i = 0; i < STREAMS; i++) {
-    const stream = session.request({ ':path': STORED })
+    const stream = session.request({ ':path': BATCHES_PATH })
     stream.on('error', () => {})
     stream.on('response', (headers) => void statuses.push(Number(headers[':status'])))
     stream.pause()
   }
-  await until(Date.now() + WITHIN_MS, async () => statuses.length === STREAMS)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => statuses.length === STREAMS)
   expect(statuses.filter((status) => status === 200).length).toBeGreaterThan(0)
   expect(statuses.filter((status) => status === 503).length).toBeGreaterThan(STREAMS / 2)
-  expect(await usedBytes()).toBeLessThanOrEqual(limits.CONNECTION_ANSWER_BYTES_MAX + WHOLE_BYTES_MAX)
+  expect(await usedBytes()).toBeLessThanOrEqual(limits.CONNECTION_ANSWER_BYTES_MAX + UNSTREAMED_RESPONSE_BYTES_MAX)
   expect((await residentBytes()) - before).toBeLessThan(limits.CONNECTION_ANSWER_BYTES_MAX + MARGIN_BYTES)
-  const other = await fetch(broker.url + STORED)
+  const other = await fetch(broker.url + BATCHES_PATH)
   expect(other.status).toBe(200)
   await other.bytes()
   session.destroy()
-  await until(Date.now() + WITHIN_MS, async () => (await usedBytes()) === 0)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await usedBytes()) === 0)
 }, 60_000)
 
 test('reports the response memory limits in /v1/limits and in the metrics', async () => {

@@ -3,16 +3,16 @@
 import { expect, test } from 'bun:test'
 import { readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { newKeyText } from '../../../src/edge/auth/index.ts'
+import { generateApiKey } from '../../../src/edge/auth/index.ts'
 import { hostRandom } from '../../../src/edge/host/index.ts'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
-const WITHIN_MS = 15_000
-const PER_S = 100_000
+const WAIT_TIMEOUT_MS = 15_000
+const QUOTA_BYTES_PER_S = 100_000
 /** A payload size that exceeds the quota's two-second burst allowance. */
-const LONG_BYTES = 4 * PER_S
+const OVER_BURST_BYTES = 4 * QUOTA_BYTES_PER_S
 
-interface Line {
+interface AuditEntry {
   principal: string
   action: string
   resource: Record<string, unknown>
@@ -21,8 +21,8 @@ interface Line {
 }
 
 test('audits changes and denied requests without logging secrets, and enforces produce and fetch quotas', async () => {
-  const { folder, remove } = scratchFolder('audit')
-  const admin = newKeyText((bytes) => hostRandom.fill(bytes))
+  const { folder, remove } = createScratchFolder('audit')
+  const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
   const adminFile = join(folder, 'admin.key')
   const auditFile = join(folder, 'audit.log')
   writeFileSync(adminFile, admin, { mode: 0o600 })
@@ -34,9 +34,9 @@ test('audits changes and denied requests without logging secrets, and enforces p
       '--audit-file',
       auditFile,
       '--quota-produce-bytes-per-s',
-      String(PER_S),
+      String(QUOTA_BYTES_PER_S),
       '--quota-fetch-bytes-per-s',
-      String(PER_S),
+      String(QUOTA_BYTES_PER_S),
     ],
   })
   const ask = async (key: string, method: string, path: string, body?: string | object): Promise<Response> =>
@@ -51,11 +51,11 @@ test('audits changes and denied requests without logging secrets, and enforces p
     const sent = { method: 'POST', headers, body: JSON.stringify({ name, grants }) }
     return (await (await fetch(`${broker.url}/v1/keys`, sent)).json()) as { id: string; key: string }
   }
-  const lines = (file = auditFile): Line[] =>
+  const lines = (file = auditFile): AuditEntry[] =>
     readFileSync(file, 'utf8')
       .trim()
       .split('\n')
-      .map((line) => JSON.parse(line) as Line)
+      .map((line) => JSON.parse(line) as AuditEntry)
   try {
     const [shop, reader, other] = [await make('shop'), await make('reader'), await make('other')]
     expect((await ask(admin, 'PUT', '/v1/topics/orders')).status).toBe(201)
@@ -79,11 +79,11 @@ test('audits changes and denied requests without logging secrets, and enforces p
     expect(statSync(auditFile).mode & 0o777).toBe(0o600)
     renameSync(auditFile, `${auditFile}.1`)
     process.kill(broker.pid, 'SIGHUP')
-    await until(Date.now() + WITHIN_MS, async () => statSync(auditFile).size === 0)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => statSync(auditFile).size === 0)
 
     // After 20 invalid keys, the broker stops checking unknown keys from this address. It still accepts a key that it
     // has already verified.
-    const guesses = Array.from({ length: 30 }, () => newKeyText((bytes) => hostRandom.fill(bytes)))
+    const guesses = Array.from({ length: 30 }, () => generateApiKey((bytes) => hostRandom.fill(bytes)))
     const statuses: number[] = []
     for (const guess of guesses) statuses.push((await ask(guess, 'GET', '/v1/topics')).status)
     expect([statuses.slice(0, 20), statuses.slice(20)]).toEqual([Array(20).fill(401), Array(10).fill(429)])
@@ -94,21 +94,26 @@ test('audits changes and denied requests without logging secrets, and enforces p
 
     // A short request over the quota is rejected. A streaming upload and a subscriber are throttled instead, and lose
     // no records.
-    const value = 'x'.repeat(LONG_BYTES)
+    const value = 'x'.repeat(OVER_BURST_BYTES)
     expect((await ask(shop.key, 'POST', '/v1/topics/orders/records', value)).status).toBe(200)
     const soon = await ask(shop.key, 'POST', '/v1/topics/orders/records', 'more')
     expect([soon.status, Number(soon.headers.get('retry-after'))]).toEqual([429, expect.any(Number)])
-    expect(await soon.json()).toMatchObject({ code: 'quota', outcome: 'none', quota: 'produceBytes', limitPerS: PER_S })
+    expect(await soon.json()).toMatchObject({
+      code: 'quota',
+      outcome: 'none',
+      quota: 'produceBytes',
+      limitPerS: QUOTA_BYTES_PER_S,
+    })
     expect((await ask(other.key, 'POST', '/v1/topics/orders/records', 'of somebody else')).status).toBe(200)
     const started = performance.now()
-    const upload = `${'y'.repeat(999)}\n`.repeat(LONG_BYTES / 1_000)
+    const upload = `${'y'.repeat(999)}\n`.repeat(OVER_BURST_BYTES / 1_000)
     const stream = new Response(upload).body!.pipeThrough(new TransformStream())
     const streamed = await fetch(`${broker.url}/v1/topics/orders/records?split=lines`, {
       method: 'POST',
       headers: { authorization: `Bearer ${reader.key}` },
       body: stream,
     })
-    expect(await streamed.json()).toMatchObject({ count: LONG_BYTES / 1_000 })
+    expect(await streamed.json()).toMatchObject({ count: OVER_BURST_BYTES / 1_000 })
     // The burst is not throttled, but the remaining bytes are.
     expect(performance.now() - started).toBeGreaterThan(1_000)
 
@@ -123,7 +128,7 @@ test('audits changes and denied requests without logging secrets, and enforces p
       const message = JSON.parse(String(data)) as { op: string; records?: unknown[] }
       if (message.op === 'records') records += message.records!.length
     }
-    await until(Date.now() + 60_000, async () => records === 3 + LONG_BYTES / 1_000)
+    await pollUntilTrue(Date.now() + 60_000, async () => records === 3 + OVER_BURST_BYTES / 1_000)
     expect(performance.now() - watched).toBeGreaterThan(1_000)
     socket.close()
 
@@ -139,8 +144,8 @@ test('audits changes and denied requests without logging secrets, and enforces p
 }, 120_000)
 
 test('a per-key quota limits that key and does not affect other keys', async () => {
-  const { folder, remove } = scratchFolder('key-quota')
-  const admin = newKeyText((bytes) => hostRandom.fill(bytes))
+  const { folder, remove } = createScratchFolder('key-quota')
+  const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
   const adminFile = join(folder, 'admin.key')
   writeFileSync(adminFile, admin, { mode: 0o600 })
   const broker = await BrokerProcess.start({
@@ -190,7 +195,7 @@ test('a per-key quota limits that key and does not affect other keys', async () 
     await refused
     const last = (): { action: string } =>
       JSON.parse(readFileSync(join(folder, 'audit.log'), 'utf8').trim().split('\n').at(-1)!)
-    await until(Date.now() + 10_000, async () => last().action === 'socket subscribe')
+    await pollUntilTrue(Date.now() + 10_000, async () => last().action === 'socket subscribe')
     expect(last()).toMatchObject({
       principal: `key:${small.id}`,
       address: '127.0.0.1',
@@ -200,7 +205,10 @@ test('a per-key quota limits that key and does not affect other keys', async () 
       code: 'not-allowed',
     })
     socket.close()
-    await until(Date.now() + WITHIN_MS, async () => (await ask(small.key, 'GET', `${path}?from=latest&wait=1ms`)).ok)
+    await pollUntilTrue(
+      Date.now() + WAIT_TIMEOUT_MS,
+      async () => (await ask(small.key, 'GET', `${path}?from=latest&wait=1ms`)).ok,
+    )
   } finally {
     await broker.kill()
     remove()

@@ -1,9 +1,9 @@
 // A certificate authority for tests. It uses openssl to issue certificates for localhost.
 
 import { join } from 'node:path'
-import { sh } from '../../support/shell.ts'
+import { runShellScript } from '../../support/shell.ts'
 
-export class Authority {
+export class TestCertificateAuthority {
   readonly #folder: string
   readonly #name: string
 
@@ -12,11 +12,11 @@ export class Authority {
     this.#name = name
   }
 
-  static async make(folder: string, name: string): Promise<Authority> {
+  static async make(folder: string, name: string): Promise<TestCertificateAuthority> {
     const key = `-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout ${name}.key`
     const as = '-addext basicConstraints=critical,CA:TRUE -addext keyUsage=critical,keyCertSign'
-    await sh(`openssl req -x509 ${key} -out ${name}.pem -days 30 -subj "/CN=${name}" ${as} 2>&1`, folder)
-    return new Authority(folder, name)
+    await runShellScript(`openssl req -x509 ${key} -out ${name}.pem -days 30 -subj "/CN=${name}" ${as} 2>&1`, folder)
+    return new TestCertificateAuthority(folder, name)
   }
 
   get path(): string {
@@ -38,7 +38,7 @@ export class Authority {
     const by = `-CA ${this.#name}.pem -CAkey ${this.#name}.key`
     const line = `openssl req -x509 ${key} ${by} -out ${file}.pem -days ${days} -subj "/CN=${commonName}" -addext ${names}`
     const variables = Object.entries(clock).map(([name, value]) => `${name}='${value}'`)
-    await sh(`${variables.join(' ')} ${line} -addext basicConstraints=CA:FALSE 2>&1`, this.#folder)
+    await runShellScript(`${variables.join(' ')} ${line} -addext basicConstraints=CA:FALSE 2>&1`, this.#folder)
     return { cert: join(this.#folder, `${file}.pem`), key: join(this.#folder, `${file}.key`) }
   }
 }

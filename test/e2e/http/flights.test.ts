@@ -3,27 +3,27 @@
 
 import { afterAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
-import { sh, ShellRun } from '../../support/shell.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { runShellScript, ShellRun } from '../../support/shell.ts'
 
 const FLIGHTS = join(import.meta.dir, '../../../node_modules/vega-datasets/data/flights-200k.json')
 const FLIGHT_COUNT = 200_000
 const PARTITIONS = 4
 /** The broker is killed once it has stored this many records, which is well into the upload and far from its end. */
-const TAKEN_BEFORE_KILL = 40_000
-const TAKEN_MS_MAX = 30_000
+const RECORDS_BEFORE_KILL = 40_000
+const UPLOAD_PROGRESS_TIMEOUT_MS = 30_000
 
-const NUMBERED = `jq -c 'to_entries[] | .value + {seq: .key}' "$FLIGHTS" > flights.ndjson`
-const UPLOAD = `curl -fsS --limit-rate 4M -H 'Content-Type: application/x-ndjson' -H 'Idempotency-Key: flights-200k' \\
+const NUMBER_FLIGHTS_COMMAND = `jq -c 'to_entries[] | .value + {seq: .key}' "$FLIGHTS" > flights.ndjson`
+const UPLOAD_COMMAND = `curl -fsS --limit-rate 4M -H 'Content-Type: application/x-ndjson' -H 'Idempotency-Key: flights-200k' \\
   -X POST -T flights.ndjson "$T/flights/records?keyPointer=/distance"`
-const READ_BACK = `: > back.ndjson; cursor=
+const READ_BACK_COMMAND = `: > back.ndjson; cursor=
 until grep -qis '^naru-caught-up: true' head.txt; do
   curl -fsS -D head.txt -H 'Accept: application/x-ndjson' \\
     "$T/flights/records?format=record&limit=100000&maxBytes=8MiB\${cursor:+&cursor=$cursor}" >> back.ndjson || exit 1
   cursor=$(tr -d '\\r' < head.txt | sed -n 's/^naru-cursor: //ip')
 done`
 
-const scratch = scratchFolder('flights')
+const scratch = createScratchFolder('flights')
 const data = join(scratch.folder, 'data')
 let broker: BrokerProcess | null = null
 
@@ -32,16 +32,16 @@ afterAll(async () => {
   scratch.remove()
 })
 
-function topics(): Record<string, string> {
+function shellEnvironment(): Record<string, string> {
   return { T: `${broker!.url}/v1/topics`, FLIGHTS }
 }
 
-async function takenSoFar(): Promise<number> {
+async function countStoredRecords(): Promise<number> {
   const topic = await broker!.call<{ partitions: { highWatermark: number }[] }>('GET', '/v1/topics/flights')
   return topic.partitions.reduce((sum, partition) => sum + partition.highWatermark, 0)
 }
 
-interface Stored {
+interface FlightRecord {
   partition: number
   offset: number
   key: string
@@ -50,29 +50,35 @@ interface Stored {
 
 test('a retried upload stores every record once and in key order after kill -9 interrupts the first attempt', async () => {
   broker = await BrokerProcess.start({ data })
-  await sh(NUMBERED, scratch.folder, topics())
+  await runShellScript(NUMBER_FLIGHTS_COMMAND, scratch.folder, shellEnvironment())
   await broker.call('PUT', '/v1/topics/flights', { partitions: PARTITIONS })
 
-  const first = new ShellRun(UPLOAD, scratch.folder, topics())
-  await until(Date.now() + TAKEN_MS_MAX, async () => (await takenSoFar()) >= TAKEN_BEFORE_KILL, 20)
+  const first = new ShellRun(UPLOAD_COMMAND, scratch.folder, shellEnvironment())
+  await pollUntilTrue(
+    Date.now() + UPLOAD_PROGRESS_TIMEOUT_MS,
+    async () => (await countStoredRecords()) >= RECORDS_BEFORE_KILL,
+    20,
+  )
   await broker.kill()
   expect((await first.result).code).not.toBe(0)
 
   broker = await BrokerProcess.start({ data })
-  const kept = await takenSoFar()
-  expect(kept).toBeGreaterThanOrEqual(TAKEN_BEFORE_KILL)
+  const kept = await countStoredRecords()
+  expect(kept).toBeGreaterThanOrEqual(RECORDS_BEFORE_KILL)
   expect(kept).toBeLessThan(FLIGHT_COUNT)
-  const answer = JSON.parse(await sh(UPLOAD, scratch.folder, topics())) as { count: number }
+  const answer = JSON.parse(await runShellScript(UPLOAD_COMMAND, scratch.folder, shellEnvironment())) as {
+    count: number
+  }
   expect(answer.count).toBe(FLIGHT_COUNT)
-  expect(await takenSoFar()).toBe(FLIGHT_COUNT)
+  expect(await countStoredRecords()).toBe(FLIGHT_COUNT)
 
-  await sh(READ_BACK, scratch.folder, topics())
+  await runShellScript(READ_BACK_COMMAND, scratch.folder, shellEnvironment())
   const lines = (await Bun.file(join(scratch.folder, 'back.ndjson')).text()).trimEnd().split('\n')
   expect(lines.length).toBe(FLIGHT_COUNT)
   const seen = new Uint8Array(FLIGHT_COUNT)
-  const lastOfKey = new Map<string, Stored>()
+  const lastOfKey = new Map<string, FlightRecord>()
   for (const line of lines) {
-    const record = JSON.parse(line) as Stored
+    const record = JSON.parse(line) as FlightRecord
     const { seq, distance } = record.value
     if (seen[seq] !== 0) throw new Error(`flight ${seq} is there twice`)
     seen[seq] = 1
@@ -86,8 +92,12 @@ test('a retried upload stores every record once and in key order after kill -9 i
   expect(seen.every((count) => count === 1)).toBe(true)
 
   // A third upload is a complete replay and appends nothing.
-  const replayed = await sh(UPLOAD.replace('curl ', 'curl -D replay.txt '), scratch.folder, topics())
+  const replayed = await runShellScript(
+    UPLOAD_COMMAND.replace('curl ', 'curl -D replay.txt '),
+    scratch.folder,
+    shellEnvironment(),
+  )
   expect((JSON.parse(replayed) as { count: number }).count).toBe(FLIGHT_COUNT)
   expect(await Bun.file(join(scratch.folder, 'replay.txt')).text()).toMatch(/^idempotency-replayed: true/im)
-  expect(await takenSoFar()).toBe(FLIGHT_COUNT)
+  expect(await countStoredRecords()).toBe(FLIGHT_COUNT)
 }, 180_000)

@@ -2,12 +2,12 @@
 // timeout must apply again and close the connection. All cases run concurrently.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
 /** Deadline for the broker to close an idle connection. Its idle timeout is 32 s. */
 const CLOSED_WITHIN_MS = 50_000
 
-const { folder, remove } = scratchFolder('idle-connections')
+const { folder, remove } = createScratchFolder('idle-connections')
 let broker: BrokerProcess
 
 beforeAll(async () => {
@@ -25,8 +25,8 @@ afterAll(async () => {
   remove()
 })
 
-const UPLOAD = '3\r\n"a"\r\n0\r\n\r\n'
-const LINES = 'accept: application/x-ndjson'
+const CHUNKED_BODY = '3\r\n"a"\r\n0\r\n\r\n'
+const ACCEPT_NDJSON_HEADER = 'accept: application/x-ndjson'
 const CHUNKED = 'transfer-encoding: chunked'
 /** Requests that wait or stream and then finish without further client action. */
 const REQUESTS: Readonly<Record<string, { head: readonly string[]; body?: string }>> = {
@@ -34,19 +34,24 @@ const REQUESTS: Readonly<Record<string, { head: readonly string[]; body?: string
   'a long poll': { head: ['GET /v1/topics/t/partitions/0/records?from=latest&wait=100ms HTTP/1.1'] },
   'a poll of a member': { head: ['POST /v1/groups/polls/members/m/poll?wait=100ms HTTP/1.1'] },
   'a heartbeat that waits': { head: ['POST /v1/groups/beats/members/m/heartbeat?wait=100ms HTTP/1.1'] },
-  'an answer that follows': { head: ['GET /v1/topics/t/records?from=-1&follow=true&limit=1 HTTP/1.1', LINES] },
+  'an answer that follows': {
+    head: ['GET /v1/topics/t/records?from=-1&follow=true&limit=1 HTTP/1.1', ACCEPT_NDJSON_HEADER],
+  },
   'a stream of events': { head: ['GET /v1/topics/gone/records/stream HTTP/1.1'] },
-  'an upload': { head: ['POST /v1/topics/t/records?split=lines HTTP/1.1', CHUNKED], body: UPLOAD },
-  'an upload told by lines': { head: ['POST /v1/topics/t/records?split=lines HTTP/1.1', CHUNKED, LINES], body: UPLOAD },
+  'an upload': { head: ['POST /v1/topics/t/records?split=lines HTTP/1.1', CHUNKED], body: CHUNKED_BODY },
+  'an upload told by lines': {
+    head: ['POST /v1/topics/t/records?split=lines HTTP/1.1', CHUNKED, ACCEPT_NDJSON_HEADER],
+    body: CHUNKED_BODY,
+  },
 }
 
-function requestOf(name: string): string {
+function buildRawRequest(name: string): string {
   const { head, body = '' } = REQUESTS[name]
   return `${[...head, `host: 127.0.0.1:${broker.port}`].join('\r\n')}\r\n\r\n${body}`
 }
 
 /** Returns true if the HTTP response is complete: it ends with the last chunk, or its body matches Content-Length. */
-function isWhole(answer: string): boolean {
+function isResponseComplete(answer: string): boolean {
   if (/\r\ntransfer-encoding: chunked\r\n/i.test(answer)) return answer.endsWith('\r\n0\r\n\r\n')
   const length = Number(/\r\ncontent-length: (\d+)\r\n/i.exec(answer)?.[1] ?? Number.NaN)
   return answer.length - answer.indexOf('\r\n\r\n') - 4 === length
@@ -65,13 +70,18 @@ test('closes an idle connection after its long poll or streaming request has fin
         error: () => {},
       },
     })
-    socket.write(requestOf(name))
+    socket.write(buildRawRequest(name))
   }
-  await until(Date.now() + 10_000, async () => answers.get('a stream of events')?.includes('event: position') === true)
+  await pollUntilTrue(
+    Date.now() + 10_000,
+    async () => answers.get('a stream of events')?.includes('event: position') === true,
+  )
   await broker.call('DELETE', '/v1/topics/gone')
   const names = Object.keys(REQUESTS)
-  await until(Date.now() + 10_000, async () => names.every((name) => isWhole(answers.get(name) ?? '')))
+  await pollUntilTrue(Date.now() + 10_000, async () =>
+    names.every((name) => isResponseComplete(answers.get(name) ?? '')),
+  )
   expect([...answers.values()].filter((answer) => !answer.startsWith('HTTP/1.1 200'))).toEqual([])
-  await until(Date.now() + CLOSED_WITHIN_MS, async () => closed.size === names.length, 100).catch(() => {})
+  await pollUntilTrue(Date.now() + CLOSED_WITHIN_MS, async () => closed.size === names.length, 100).catch(() => {})
   expect(names.filter((name) => !closed.has(name))).toEqual([])
 }, 90_000)

@@ -3,12 +3,12 @@
 import type { Server } from 'node:http'
 import { exportJWK, generateKeyPair } from 'jose'
 import Provider from 'oidc-provider'
-import { freePort } from '../../support/free-port.ts'
+import { findFreePort } from '../../support/free-port.ts'
 
 const CLIENT = { client_id: 'shop-app', client_secret: 'a secret of this test' }
-const TOKEN_S = 600
+const TOKEN_LIFETIME_S = 600
 
-export class Issuer {
+export class TestOidcIssuer {
   readonly url: string
   /** The roles to include in tokens issued from now on. */
   roles: readonly string[] = []
@@ -18,8 +18,8 @@ export class Issuer {
     this.url = `http://127.0.0.1:${port}`
   }
 
-  static async start(): Promise<Issuer> {
-    const issuer = new Issuer(freePort())
+  static async start(): Promise<TestOidcIssuer> {
+    const issuer = new TestOidcIssuer(findFreePort())
     await issuer.startAgain()
     return issuer
   }
@@ -50,7 +50,7 @@ export class Issuer {
           getResourceServerInfo: () => ({
             scope: '',
             audience: 'naru',
-            accessTokenTTL: TOKEN_S,
+            accessTokenTTL: TOKEN_LIFETIME_S,
             accessTokenFormat: 'jwt',
             jwt: { sign: { alg: 'ES256' } },
           }),

@@ -4,21 +4,21 @@
 import { expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { newKeyText } from '../../../src/edge/auth/index.ts'
+import { generateApiKey } from '../../../src/edge/auth/index.ts'
 import { hostRandom } from '../../../src/edge/host/index.ts'
-import { scratchFolder, until } from '../../support/broker-process.ts'
+import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { Issuer } from './issuer.ts'
+import { TestOidcIssuer } from './issuer.ts'
 
-const WITHIN_MS = 15_000
+const WAIT_TIMEOUT_MS = 15_000
 
 test('every broker grants a JWT the permissions of its roles until the issuer is no longer trusted', async () => {
-  const { folder, remove } = scratchFolder('jwt')
-  const admin = newKeyText((bytes) => hostRandom.fill(bytes))
+  const { folder, remove } = createScratchFolder('jwt')
+  const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
   const adminFile = join(folder, 'admin.key')
   const jwtFile = join(folder, 'issuers.json')
   writeFileSync(adminFile, admin, { mode: 0o600 })
-  const issuer = await Issuer.start()
+  const issuer = await TestOidcIssuer.start()
   const trusted = {
     corp: { issuer: issuer.url, audience: 'naru', jwks: `${issuer.url}/jwks`, roles: 'realm_access.roles' },
   }
@@ -71,7 +71,7 @@ test('every broker grants a JWT the permissions of its roles until the issuer is
     const heard: Record<string, unknown>[] = []
     socket.onmessage = ({ data }) => void heard.push(JSON.parse(String(data)) as Record<string, unknown>)
     const hears = (about: object): Promise<void> =>
-      until(Date.now() + WITHIN_MS, async () => heard.some((message) => Bun.deepMatch(about, message)))
+      pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => heard.some((message) => Bun.deepMatch(about, message)))
     await hears({ op: 'welcome' })
     socket.send(JSON.stringify({ op: 'subscribe', id: 's', topics: ['orders'], from: 'latest' }))
     await hears({ op: 'subscribed' })
@@ -96,18 +96,22 @@ test('every broker grants a JWT the permissions of its roles until the issuer is
     await issuer.startAgain()
     issuer.roles = ['shop']
     const newer = await issuer.token()
-    await until(Date.now() + 60_000, async () => (await ask(1, newer, 'GET', '/v1/whoami')).status === 200, 1_000)
+    await pollUntilTrue(
+      Date.now() + 60_000,
+      async () => (await ask(1, newer, 'GET', '/v1/whoami')).status === 200,
+      1_000,
+    )
     await issuer.stop()
     expect(await statuses(token, 'GET', '/v1/topics/orders/records')).toEqual([200, 200])
 
     writeFileSync(jwtFile, JSON.stringify({ issuers: {}, roles }))
     for (const id of [1, 2]) process.kill(cluster.broker(id).pid, 'SIGHUP')
     const isClosed = async (): Promise<boolean> => socket.readyState === WebSocket.CLOSED
-    await until(Date.now() + WITHIN_MS, isClosed)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isClosed)
     // The brokers reload the file independently, so wait for both.
     const areShut = async (): Promise<boolean> =>
       Bun.deepEquals(await statuses(token, 'GET', '/v1/topics/orders/records'), [401, 401])
-    await until(Date.now() + WITHIN_MS, areShut)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, areShut)
     const output = [1, 2].map((id) => cluster.broker(id).output).join('')
     for (const secret of [token, boss, newer, admin, String(ticket['ticket'])]) expect(output).not.toContain(secret)
   } finally {

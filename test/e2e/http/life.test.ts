@@ -2,15 +2,15 @@
 // responds to in-flight requests.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
 const SECRET = 'a-payload-nobody-logs'
 
-let scratch: ReturnType<typeof scratchFolder>
+let scratch: ReturnType<typeof createScratchFolder>
 const running: BrokerProcess[] = []
 
 beforeEach(() => {
-  scratch = scratchFolder('life')
+  scratch = createScratchFolder('life')
 })
 
 afterEach(async () => {
@@ -24,7 +24,7 @@ async function start(flags: readonly string[] = []): Promise<BrokerProcess> {
   return broker
 }
 
-async function valuesOf(broker: BrokerProcess, topic: string): Promise<unknown[]> {
+async function fetchValues(broker: BrokerProcess, topic: string): Promise<unknown[]> {
   const { records } = await broker.call<{ records: { value: unknown }[] }>(
     'GET',
     `/v1/topics/${topic}/records?limit=100000&maxBytes=8MiB`,
@@ -67,7 +67,7 @@ test('keeps serving and shuts down cleanly after the reader of its log output ex
   const line = decoder.decode((await reader.read()).value)
   const port = Number(/"port":(\d+)/.exec(line)?.[1])
   const url = `http://127.0.0.1:${port}`
-  await until(Date.now() + 20_000, async () => (await fetch(`${url}/readyz`)).ok)
+  await pollUntilTrue(Date.now() + 20_000, async () => (await fetch(`${url}/readyz`)).ok)
   expect((await fetch(`${url}/v1/topics/t/records`, { method: 'POST', body: 'kept' })).status).toBe(200)
   const holder = await Bun.file(`${scratch.folder}/lock.holder`).text()
   process.kill(Number(/\d+/.exec(holder)?.[0]), 'SIGTERM')
@@ -85,7 +85,7 @@ test('restarts on the same data folder after kill -9 and serves its records', as
   await first.call('POST', '/v1/topics/t/records', { value: 1 })
   await first.kill()
   const second = await start()
-  expect(await valuesOf(second, 't')).toEqual([1])
+  expect(await fetchValues(second, 't')).toEqual([1])
 }, 30_000)
 
 test('on SIGTERM, responds to in-flight requests, retains acknowledged records and exits with code 0', async () => {
@@ -125,7 +125,7 @@ test('on SIGTERM, responds to in-flight requests, retains acknowledged records a
   expect(await stopped).toBe(0)
 
   const again = await start()
-  expect(await valuesOf(again, 'u')).toEqual(last.done === true ? ['first', 'second'] : ['first'])
+  expect(await fetchValues(again, 'u')).toEqual(last.done === true ? ['first', 'second'] : ['first'])
 }, 60_000)
 
 test('on SIGTERM, ends idle uploads promptly and reports how many records were accepted', async () => {
@@ -138,7 +138,7 @@ test('on SIGTERM, ends idle uploads promptly and reports how many records were a
   }
   const told = await upload('told', true)
   const untold = upload('untold', false)
-  await until(Date.now() + 20_000, async () => (await valuesOf(broker, 'untold')).length === 2)
+  await pollUntilTrue(Date.now() + 20_000, async () => (await fetchValues(broker, 'untold')).length === 2)
   const stoppedAtMs = performance.now()
   const stopped = broker.stop()
   const partial = { code: 'shutting-down', outcome: 'partial', accepted: 2 }
@@ -183,7 +183,7 @@ test('retains every acknowledged record if SIGTERM arrives during concurrent pro
   expect(await broker.stop()).toBe(0)
   await Promise.all(senders)
   const again = await start()
-  const stored = new Set(await valuesOf(again, 't'))
+  const stored = new Set(await fetchValues(again, 't'))
   expect(acked.filter((value) => !stored.has(value))).toEqual([])
 }, 60_000)
 

@@ -4,7 +4,7 @@
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { connect, type Socket } from 'node:net'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
 /** Number of `BODY_BYTES` uploads that exhaust the budget for large bodies. */
 const UPLOADS = 4
@@ -13,12 +13,12 @@ const SMALL_BYTES = 100
 /** A body size above the limit for small bodies. */
 const LARGE_BYTES = 512 << 10
 
-let scratch: ReturnType<typeof scratchFolder>
+let scratch: ReturnType<typeof createScratchFolder>
 let broker: BrokerProcess
 const sockets: Socket[] = []
 
 beforeEach(async () => {
-  scratch = scratchFolder('room')
+  scratch = createScratchFolder('room')
   broker = await BrokerProcess.start({ data: scratch.folder })
   await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
 })
@@ -38,7 +38,7 @@ function post(bytes: number): Promise<Response> {
 }
 
 /** Sends all but the last byte of a large body. Resolves when the kernel has accepted the data. */
-function nearlyAll(): Promise<void> {
+function sendAllButLastByte(): Promise<void> {
   const socket = connect(broker.port, '127.0.0.1')
   sockets.push(socket)
   socket.on('error', () => {})
@@ -49,9 +49,9 @@ function nearlyAll(): Promise<void> {
 
 test('rejects large bodies but accepts small ones while the body budget is full, and recovers when an upload disconnects', async () => {
   expect((await post(LARGE_BYTES)).status).toBe(200)
-  await Promise.all(Array.from({ length: UPLOADS }, nearlyAll))
+  await Promise.all(Array.from({ length: UPLOADS }, sendAllButLastByte))
   let refusal!: Response
-  await until(Date.now() + 15_000, async () => {
+  await pollUntilTrue(Date.now() + 15_000, async () => {
     refusal = await post(LARGE_BYTES)
     return refusal.status !== 200
   })
@@ -81,7 +81,7 @@ const CLOSED = 'closed'
  * An upload that sends its body piece by piece. If the broker rejects it, the connection may close before the body is
  * complete.
  */
-class Upload {
+class PiecewiseUpload {
   readonly status: Promise<string>
   readonly #socket = connect(broker.port, '127.0.0.1')
 
@@ -106,18 +106,18 @@ class Upload {
   }
 }
 
-async function recordsOf(): Promise<number> {
+async function fetchHighWatermark(): Promise<number> {
   const { highWatermark } = await broker.call<{ highWatermark: number }>('GET', '/v1/topics/t/partitions/0')
   return highWatermark
 }
 
 test('if concurrent large bodies exceed the budget, stores those that fit and rejects the rest without storing records', async () => {
-  const before = await recordsOf()
-  const uploads = Array.from({ length: 3 * UPLOADS }, () => new Upload())
+  const before = await fetchHighWatermark()
+  const uploads = Array.from({ length: 3 * UPLOADS }, () => new PiecewiseUpload())
   for (let piece = 0; piece < PIECES; piece++) await Promise.all(uploads.map((upload) => upload.send(piece)))
   const statuses = await Promise.all(uploads.map(({ status }) => status))
   const taken = statuses.filter((status) => status === '200').length
   expect(taken).toBeGreaterThanOrEqual(UPLOADS - 1)
   expect(statuses.filter((status) => !['200', '503', CLOSED].includes(status))).toEqual([])
-  expect(await recordsOf()).toBe(before + taken * BODY_RECORDS)
+  expect(await fetchHighWatermark()).toBe(before + taken * BODY_RECORDS)
 }, 30_000)

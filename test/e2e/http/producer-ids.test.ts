@@ -3,13 +3,13 @@
 
 import { cpSync, rmSync } from 'node:fs'
 import { afterEach, beforeEach, expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 
-let scratch: ReturnType<typeof scratchFolder>
+let scratch: ReturnType<typeof createScratchFolder>
 const running: BrokerProcess[] = []
 
 beforeEach(() => {
-  scratch = scratchFolder('producer-ids')
+  scratch = createScratchFolder('producer-ids')
 })
 
 afterEach(async () => {
@@ -24,7 +24,7 @@ async function start(): Promise<BrokerProcess> {
 }
 
 /** An idempotent producer that keeps its id and sequence number across broker restarts and data loss. */
-class NumberedProducer {
+class IdempotentProducer {
   seq = 0
   readonly #identity: { producerId: number; producerEpoch: number }
 
@@ -32,8 +32,8 @@ class NumberedProducer {
     this.#identity = identity
   }
 
-  static async at(broker: BrokerProcess): Promise<NumberedProducer> {
-    return new NumberedProducer(await broker.call('POST', '/v1/producers'))
+  static async at(broker: BrokerProcess): Promise<IdempotentProducer> {
+    return new IdempotentProducer(await broker.call('POST', '/v1/producers'))
   }
 
   async send(broker: BrokerProcess, value: string): Promise<{ status: number; code: string | undefined }> {
@@ -53,7 +53,7 @@ class NumberedProducer {
   }
 }
 
-async function valuesOf(broker: BrokerProcess): Promise<unknown[]> {
+async function fetchValues(broker: BrokerProcess): Promise<unknown[]> {
   const { records } = await broker.call<{ records: { value: unknown }[] }>('GET', '/v1/topics/t/records')
   return records.map(({ value }) => value)
 }
@@ -65,46 +65,46 @@ async function createTopic(broker: BrokerProcess): Promise<void> {
 test('rejects a producer id that was issued before the data folder was wiped', async () => {
   let broker = await start()
   await createTopic(broker)
-  const old = await NumberedProducer.at(broker)
+  const old = await IdempotentProducer.at(broker)
   for (const value of ['1', '2', '3']) expect(await old.send(broker, value)).toMatchObject({ status: 200 })
   await broker.stop()
   rmSync(`${scratch.folder}/data`, { recursive: true })
   broker = await start()
   await createTopic(broker)
-  const young = await NumberedProducer.at(broker)
+  const young = await IdempotentProducer.at(broker)
   for (const value of ['a', 'b', 'c', 'd']) expect(await young.send(broker, value)).toMatchObject({ status: 200 })
   expect(await old.send(broker, '4')).toMatchObject({ status: 409, code: 'unknown-producer' })
-  expect(await valuesOf(broker)).toEqual(['a', 'b', 'c', 'd'])
+  expect(await fetchValues(broker)).toEqual(['a', 'b', 'c', 'd'])
 }, 60_000)
 
 test('after a restore from backup, does not reissue a producer id that was issued after the backup', async () => {
   let broker = await start()
   await createTopic(broker)
-  const before = await NumberedProducer.at(broker)
+  const before = await IdempotentProducer.at(broker)
   expect(await before.send(broker, 'kept')).toMatchObject({ status: 200 })
   await broker.stop()
   cpSync(`${scratch.folder}/data`, `${scratch.folder}/backup`, { recursive: true })
   broker = await start()
-  const old = await NumberedProducer.at(broker)
+  const old = await IdempotentProducer.at(broker)
   for (const value of ['1', '2', '3']) expect(await old.send(broker, value)).toMatchObject({ status: 200 })
   await broker.stop()
   rmSync(`${scratch.folder}/data`, { recursive: true })
   cpSync(`${scratch.folder}/backup`, `${scratch.folder}/data`, { recursive: true })
   broker = await start()
-  const young = await NumberedProducer.at(broker)
+  const young = await IdempotentProducer.at(broker)
   for (const value of ['a', 'b', 'c', 'd']) expect(await young.send(broker, value)).toMatchObject({ status: 200 })
   expect(await old.send(broker, '4')).toMatchObject({ status: 409, code: 'unknown-producer' })
   expect(await before.send(broker, 'still its own')).toMatchObject({ status: 200 })
-  expect(await valuesOf(broker)).toEqual(['kept', 'a', 'b', 'c', 'd', 'still its own'])
+  expect(await fetchValues(broker)).toEqual(['kept', 'a', 'b', 'c', 'd', 'still its own'])
 }, 60_000)
 
 test("rejects a producer id that has not been issued yet, and accepts the next producer's writes", async () => {
   const broker = await start()
   await createTopic(broker)
   const owner: { producerId: number; producerEpoch: number } = await broker.call('POST', '/v1/producers')
-  const guessed = new NumberedProducer({ ...owner, producerId: owner.producerId + 1 })
+  const guessed = new IdempotentProducer({ ...owner, producerId: owner.producerId + 1 })
   expect(await guessed.send(broker, 'guessed')).toMatchObject({ status: 409, code: 'unknown-producer' })
-  const next = await NumberedProducer.at(broker)
+  const next = await IdempotentProducer.at(broker)
   expect(await next.send(broker, 'its own')).toMatchObject({ status: 200 })
-  expect(await valuesOf(broker)).toEqual(['its own'])
+  expect(await fetchValues(broker)).toEqual(['its own'])
 }, 60_000)

@@ -6,13 +6,13 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:http2'
 import { join } from 'node:path'
 import { describe, expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
-import { example } from '../../support/documented.ts'
-import { freePort } from '../../support/free-port.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { readDocExample } from '../../support/documented.ts'
+import { findFreePort } from '../../support/free-port.ts'
 
-const WITHIN_MS = 15_000
+const WAIT_TIMEOUT_MS = 15_000
 
-interface Proxy {
+interface ReverseProxySpec {
   name: string
   /** The minimal configuration that points the proxy at the broker, in the same form as the documented snippet. */
   stock: string
@@ -25,7 +25,7 @@ interface Proxy {
 
 const NGINX_FOLDERS = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
 
-const PROXIES: readonly Proxy[] = [
+const PROXIES: readonly ReverseProxySpec[] = [
   {
     name: 'nginx',
     stock: 'location / { proxy_pass http://localhost:7070; }',
@@ -67,15 +67,20 @@ backend naru
   },
 ]
 
-const own = { host: 'queue.example', origin: 'http://queue.example' }
-const LINES = { accept: 'application/x-ndjson' }
+const SAME_ORIGIN_HEADERS = { host: 'queue.example', origin: 'http://queue.example' }
+const ACCEPT_NDJSON = { accept: 'application/x-ndjson' }
 
-async function behind(proxy: Proxy, program: string, lines: string, use: (url: string) => Promise<void>) {
-  const { folder, remove } = scratchFolder(proxy.name)
+async function withReverseProxy(
+  proxy: ReverseProxySpec,
+  program: string,
+  lines: string,
+  use: (url: string) => Promise<void>,
+) {
+  const { folder, remove } = createScratchFolder(proxy.name)
   const data = join(folder, 'data')
   mkdirSync(data)
   const broker = await BrokerProcess.start({ data, flags: ['--hosts', 'queue.example'] })
-  const port = freePort()
+  const port = findFreePort()
   const config = join(folder, 'config')
   const told = lines.replaceAll('localhost:7070', `127.0.0.1:${broker.port}`)
   writeFileSync(config, `${proxy.configOf(told, port, folder)}\n`)
@@ -88,7 +93,7 @@ async function behind(proxy: Proxy, program: string, lines: string, use: (url: s
   try {
     const url = `http://127.0.0.1:${port}`
     const answers = async () => child.exitCode !== null || (await fetch(`${url}/readyz`)).ok
-    await until(Date.now() + WITHIN_MS, answers)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, answers)
     if (child.exitCode !== null) throw new Error(`${program} ended: ${await said}`)
     await use(url)
   } finally {
@@ -99,7 +104,7 @@ async function behind(proxy: Proxy, program: string, lines: string, use: (url: s
   }
 }
 
-async function received(response: Response, text: string): Promise<string> {
+async function readUntilText(response: Response, text: string): Promise<string> {
   const reader = response.body!.getReader()
   let all = ''
   while (!all.includes(text)) {
@@ -111,25 +116,25 @@ async function received(response: Response, text: string): Promise<string> {
   return all
 }
 
-async function streamsArrive(url: string): Promise<void> {
+async function expectStreamsDelivered(url: string): Promise<void> {
   const records = `${url}/v1/topics/t/records`
   expect((await fetch(records, { method: 'POST', body: 'first' })).status).toBe(200)
   // The response headers must arrive before any record exists, and each record must arrive as soon as it is produced.
-  const followed = await fetch(`${records}?from=latest&follow=true`, { headers: LINES })
+  const followed = await fetch(`${records}?from=latest&follow=true`, { headers: ACCEPT_NDJSON })
   const events = await fetch(`${records}/stream?from=latest`)
   expect([followed.status, events.status]).toEqual([200, 200])
-  const told = Promise.all([received(followed, 'second'), received(events, 'second')])
+  const told = Promise.all([readUntilText(followed, 'second'), readUntilText(events, 'second')])
   await fetch(records, { method: 'POST', body: 'second' })
   for (const text of await told) expect(text).toContain('second')
 }
 
 /** Asserts that the proxy preserves the Host header, so that a page served under the proxy's host name can write. */
-async function ownPagesWrite(url: string): Promise<void> {
-  const sent = await fetch(`${url}/v1/topics/t/records`, { method: 'POST', body: 'x', headers: own })
+async function expectSameOriginWriteAllowed(url: string): Promise<void> {
+  const sent = await fetch(`${url}/v1/topics/t/records`, { method: 'POST', body: 'x', headers: SAME_ORIGIN_HEADERS })
   expect(sent.status).toBe(200)
 }
 
-async function socketsOpen(url: string): Promise<void> {
+async function expectWebSocketOpens(url: string): Promise<void> {
   const socket = new WebSocket(`${url.replace('http', 'ws')}/v1/ws`, 'naru.v1.json')
   const welcome = await new Promise((resolve, reject) => {
     socket.onmessage = ({ data }) => resolve(data)
@@ -140,7 +145,7 @@ async function socketsOpen(url: string): Promise<void> {
 }
 
 /** Asserts that records are acknowledged while the upload is still open. */
-async function uploadsAreAnsweredAsTheyCome(url: string): Promise<void> {
+async function expectStreamingAcks(url: string): Promise<void> {
   let end!: () => void
   const body = new ReadableStream({
     start(controller) {
@@ -148,9 +153,9 @@ async function uploadsAreAnsweredAsTheyCome(url: string): Promise<void> {
       end = () => controller.close()
     },
   })
-  const headers = { ...LINES, 'content-type': 'application/x-ndjson' }
+  const headers = { ...ACCEPT_NDJSON, 'content-type': 'application/x-ndjson' }
   const upload = await fetch(`${url}/v1/topics/up/records`, { method: 'POST', body, headers })
-  expect(await received(upload, '"baseOffset":0')).toContain('"baseOffset":0')
+  expect(await readUntilText(upload, '"baseOffset":0')).toContain('"baseOffset":0')
   end()
 }
 
@@ -158,9 +163,9 @@ async function uploadsAreAnsweredAsTheyCome(url: string): Promise<void> {
  * Asserts that records are acknowledged during an HTTP/2 upload. Caddy uses HTTP/2 if it has a certificate; this test
  * uses cleartext HTTP/2.
  */
-async function uploadsAreAnsweredOverHttp2(url: string): Promise<void> {
+async function expectStreamingAcksOverHttp2(url: string): Promise<void> {
   const session = connect(url)
-  const headers = { ...LINES, 'content-type': 'application/x-ndjson' }
+  const headers = { ...ACCEPT_NDJSON, 'content-type': 'application/x-ndjson' }
   const upload = session.request({ ':method': 'POST', ':path': '/v1/topics/up2/records', ...headers })
   try {
     let all = ''
@@ -188,15 +193,15 @@ for (const proxy of PROXIES) {
   const program = Bun.which(proxy.name, { PATH: `${process.env['PATH'] ?? ''}:/usr/sbin` })
   describe.skipIf(program === null)(proxy.name, () => {
     test('delivers streaming responses through the proxy with a minimal configuration', async () => {
-      await behind(proxy, program!, proxy.stock, streamsArrive)
+      await withReverseProxy(proxy, program!, proxy.stock, expectStreamsDelivered)
     }, 60_000)
 
     test('supports streams, WebSockets, streaming uploads and same-origin writes with the documented proxy configuration', async () => {
-      await behind(proxy, program!, example(proxy.name), async (url) => {
-        await streamsArrive(url)
-        await ownPagesWrite(url)
-        await socketsOpen(url)
-        await (proxy.duplexNeedsHttp2 === true ? uploadsAreAnsweredOverHttp2(url) : uploadsAreAnsweredAsTheyCome(url))
+      await withReverseProxy(proxy, program!, readDocExample(proxy.name), async (url) => {
+        await expectStreamsDelivered(url)
+        await expectSameOriginWriteAllowed(url)
+        await expectWebSocketOpens(url)
+        await (proxy.duplexNeedsHttp2 === true ? expectStreamingAcksOverHttp2(url) : expectStreamingAcks(url))
       })
     }, 60_000)
   })

@@ -2,9 +2,9 @@
 // logged.
 
 import { expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
-interface Line {
+interface AccessLogEntry {
   event: string
   requestId: string
   operation: string
@@ -13,25 +13,28 @@ interface Line {
   ms: number | null
 }
 
-async function logged(flags: readonly string[], use: (broker: BrokerProcess) => Promise<void>): Promise<Line[]> {
-  const { folder, remove } = scratchFolder('request-log')
+async function collectAccessLog(
+  flags: readonly string[],
+  use: (broker: BrokerProcess) => Promise<void>,
+): Promise<AccessLogEntry[]> {
+  const { folder, remove } = createScratchFolder('request-log')
   const broker = await BrokerProcess.start({ data: folder, flags: ['--log-format', 'json', ...flags] })
   try {
     await use(broker)
     // Log lines are written in order, so wait for the line of one final request.
     await fetch(`${broker.url}/v1/last`, { headers: { 'naru-request-id': 'last' } })
-    await until(Date.now() + 10_000, async () => broker.output.includes('"last"'))
+    await pollUntilTrue(Date.now() + 10_000, async () => broker.output.includes('"last"'))
   } finally {
     await broker.kill()
     remove()
   }
   const lines = broker.output.split('\n').filter((line) => line.startsWith('{'))
-  return lines.map((line) => JSON.parse(line) as Line).filter(({ event }) => event === 'request')
+  return lines.map((line) => JSON.parse(line) as AccessLogEntry).filter(({ event }) => event === 'request')
 }
 
 test("logs each request under the client's request id, or under a generated id if that is missing or invalid", async () => {
   const names: (string | null)[] = []
-  const lines = await logged(['--access-log', 'all'], async ({ url }) => {
+  const lines = await collectAccessLog(['--access-log', 'all'], async ({ url }) => {
     for (const [path, given] of [
       ['/v1/topics', 'mine.1'],
       ['/v1/topics', 'no "name"'],
@@ -56,7 +59,7 @@ test("logs each request under the client's request id, or under a generated id i
 }, 60_000)
 
 test('--access-log errors logs only failed requests, and successful responses have no request id', async () => {
-  const lines = await logged(['--access-log', 'errors'], async ({ url }) => {
+  const lines = await collectAccessLog(['--access-log', 'errors'], async ({ url }) => {
     expect((await fetch(`${url}/v1/topics`)).headers.get('naru-request-id')).toBeNull()
   })
   expect(lines.map(({ requestId }) => requestId)).toEqual(['last'])

@@ -4,11 +4,11 @@
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
-import { sh, ShellRun } from '../../support/shell.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { runShellScript, ShellRun } from '../../support/shell.ts'
 
-const HEAD = `N=http://localhost:7070; T=$N/v1/topics; G=$N/v1/groups; ND='accept: application/x-ndjson'`
-const FIRST_MINUTE = `curl -d hello $T/hi/records; curl $T/hi/records`
+const SHELL_PRELUDE = `N=http://localhost:7070; T=$N/v1/topics; G=$N/v1/groups; ND='accept: application/x-ndjson'`
+const QUICKSTART_SCRIPT = `curl -d hello $T/hi/records; curl $T/hi/records`
 const PIPE = `tail -f app.log | curl -X POST -T - "$T/log/records?split=lines"`
 const TAIL = `curl -N -H "$ND" "$T/log/records?from=-10&follow=true" | jq -c .`
 const RETRY_SAFE = `curl -fsS --retry 5 --retry-all-errors -H "Idempotency-Key: report-$(date -u +%F)" --json @report.json $T/reports/records`
@@ -18,10 +18,10 @@ const GROUP = `M=me; curl --json '{"topics":["orders"]}' -X PUT $G/bill/members/
 while r=$(curl -fsS -X POST "$G/bill/members/$M/poll?wait=30s&commit=$C"); do jq -c '.records[]' <<<"$r" | ./work && C=$(jq -r .cursor <<<"$r"); done`
 const OPERATE = `curl $G/bill; curl --json '{"count":8}' $T/orders/partitions`
 
-const SEEN_MS_MAX = 10_000
+const WAIT_TIMEOUT_MS = 10_000
 const LINES = Array.from({ length: 12 }, (_, i) => `12:00:${String(i).padStart(2, '0')} "line" ${i}`)
 
-const scratch = scratchFolder('scripts')
+const scratch = createScratchFolder('scripts')
 const appLog = join(scratch.folder, 'app.log')
 let broker: BrokerProcess
 let pipe: ShellRun
@@ -29,11 +29,11 @@ let tail: ShellRun
 let group: ShellRun
 
 function start(script: string): ShellRun {
-  return new ShellRun(`${HEAD.replace('7070', String(broker.port))}\n${script}`, scratch.folder)
+  return new ShellRun(`${SHELL_PRELUDE.replace('7070', String(broker.port))}\n${script}`, scratch.folder)
 }
 
 function run(script: string): Promise<string> {
-  return sh(`${HEAD.replace('7070', String(broker.port))}\n${script}`, scratch.folder)
+  return runShellScript(`${SHELL_PRELUDE.replace('7070', String(broker.port))}\n${script}`, scratch.folder)
 }
 
 beforeAll(async () => {
@@ -53,10 +53,10 @@ async function logLines(): Promise<unknown[]> {
   return records.map((record) => record.value)
 }
 
-const done = join(scratch.folder, 'done.ndjson')
+const processedFile = join(scratch.folder, 'done.ndjson')
 
-function workDone(): { partition: number }[] {
-  const lines = readFileSync(done, 'utf8').split('\n')
+function readProcessedRecords(): { partition: number }[] {
+  const lines = readFileSync(processedFile, 'utf8').split('\n')
   return lines.filter((line) => line !== '').map((line) => JSON.parse(line) as { partition: number })
 }
 
@@ -67,7 +67,7 @@ async function lagOf(name: string): Promise<number | null> {
 
 describe('introductory curl examples of the API contract', () => {
   test('example 1: produces a record with curl and fetches it', async () => {
-    const [produced, fetched] = (await run(FIRST_MINUTE)).split(/(?<=\})(?=\{)/)
+    const [produced, fetched] = (await run(QUICKSTART_SCRIPT)).split(/(?<=\})(?=\{)/)
     expect(JSON.parse(produced)).toMatchObject({ topic: 'hi', count: 1, as: 'raw', created: true })
     expect(JSON.parse(fetched)).toMatchObject({
       records: [{ partition: 0, offset: 0, value: 'hello' }],
@@ -86,7 +86,7 @@ describe('introductory curl examples of the API contract', () => {
           .map((line) => `${line}\n`)
           .join(''),
       )
-      await until(Date.now() + SEEN_MS_MAX, async () => (await logLines()).length === until_)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await logLines()).length === until_)
     }
     expect(await logLines()).toEqual(LINES)
   }, 30_000)
@@ -126,14 +126,14 @@ describe('introductory curl examples of the API contract', () => {
         mode: 0o755,
       },
     )
-    writeFileSync(done, '')
+    writeFileSync(processedFile, '')
     group = start(GROUP)
-    await until(Date.now() + SEEN_MS_MAX, async () => workDone().length === 2)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => readProcessedRecords().length === 2)
     await run(`curl -fsS --json '[{"value":{"id":3}},{"value":{"id":4}}]' $T/orders/records`)
-    await until(Date.now() + SEEN_MS_MAX, async () => workDone().length === 4)
-    expect(workDone()).toMatchObject([1, 2, 3, 4].map((id) => ({ topic: 'orders', value: { id } })))
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => readProcessedRecords().length === 4)
+    expect(readProcessedRecords()).toMatchObject([1, 2, 3, 4].map((id) => ({ topic: 'orders', value: { id } })))
     // The next poll commits the processed records.
-    await until(Date.now() + SEEN_MS_MAX, async () => (await lagOf('bill')) === 0)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await lagOf('bill')) === 0)
   }, 30_000)
 
   test('example 10: describes a group and adds partitions, which the group then consumes', async () => {
@@ -146,8 +146,8 @@ describe('introductory curl examples of the API contract', () => {
     })
     expect((JSON.parse(grown) as { partitions: unknown[] }).partitions.length).toBe(8)
     await run(`for p in 1 7; do curl -fsS --json '{"value":{"id":5}}' $T/orders/partitions/$p/records; done`)
-    await until(Date.now() + SEEN_MS_MAX, async () => workDone().length === 6)
-    const grownInto = workDone().slice(4)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => readProcessedRecords().length === 6)
+    const grownInto = readProcessedRecords().slice(4)
     expect(new Set(grownInto.map(({ partition }) => partition))).toEqual(new Set([1, 7]))
   }, 30_000)
 
@@ -156,9 +156,9 @@ describe('introductory curl examples of the API contract', () => {
     const fresh = 'written while somebody watches'
     // The fourth column of curl's progress meter is the number of bytes received.
     const isReceiving = async (): Promise<boolean> => /\r\s*\d+\s+\S+\s+\d+\s+[1-9]/.test(tail.errSoFar)
-    await until(Date.now() + SEEN_MS_MAX, isReceiving)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isReceiving)
     appendFileSync(appLog, `${fresh}\n`)
-    await until(Date.now() + SEEN_MS_MAX, async () => (await logLines()).length === LINES.length + 1)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await logLines()).length === LINES.length + 1)
     // jq flushes its buffered output only when its input ends.
     expect(await broker.stop()).toBe(0)
     const { out } = await tail.result

@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { SETTINGS } from '../../../src/edge/config.ts'
 import type { SettingsView } from '../../../src/edge/wire/index.ts'
 import { version } from '../../../package.json'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 test("GET /v1/settings returns another broker's settings with their sources and redacts secrets", async () => {
@@ -44,12 +44,12 @@ test("GET /v1/settings returns another broker's settings with their sources and 
 }, 60_000)
 
 test('redacts the password and query of the trace collector URL in the log, also when traces are lost', async () => {
-  const { folder, remove } = scratchFolder('settings')
+  const { folder, remove } = createScratchFolder('settings')
   const flags = ['--otlp-endpoint', 'http://ann:hunter2@127.0.0.1:1/in?key=hunter3', '--trace-ratio', '1']
   const broker = await BrokerProcess.start({ data: folder, flags })
   try {
     await broker.call('POST', '/v1/topics/traced/records', { value: 1 })
-    await until(Date.now() + 30_000, async () => broker.output.includes('traces-lost'))
+    await pollUntilTrue(Date.now() + 30_000, async () => broker.output.includes('traces-lost'))
     expect(broker.output).toContain('"collector":"http://***@127.0.0.1:1/in?***"')
     expect(broker.output + JSON.stringify(await broker.call('GET', '/v1/settings'))).not.toContain('hunter')
   } finally {

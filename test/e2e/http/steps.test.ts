@@ -4,29 +4,30 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
 import { BatchBuilder, RecordSpans } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { request } from '../../bench/load.ts'
-import { ParkedPolls } from '../../bench/parked-polls.ts'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { encodeHttpRequest } from '../../bench/load.ts'
+import { PendingLongPolls } from '../../bench/parked-polls.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
 const BATCHES = 40
 const RECORDS = 9_000
 /**
  * Allowed extra latency: several 10 ms event-loop steps, plus a similar margin for other processes on a shared host.
  */
-const LATE_MS_MAX = 200
-const IDLE_LOOKS = 100
+const EXTRA_LATENCY_MS_MAX = 200
+const IDLE_PROBE_COUNT = 100
 const READS = 3
 const PARTITIONS = 400
 const POLLS = 500
-const WOKEN_MS_MAX = 20_000
+const POLL_WAKE_TIMEOUT_MS = 20_000
 
-const { folder, remove } = scratchFolder('steps')
+const { folder, remove } = createScratchFolder('steps')
 let broker: BrokerProcess
 let idleMs = 0
 
 beforeAll(async () => {
   broker = await BrokerProcess.start({ data: folder })
-  for (let i = 0; i < IDLE_LOOKS; i++) idleMs = Math.max(idleMs, i < IDLE_LOOKS / 2 ? 0 : await healthMs())
+  for (let i = 0; i < IDLE_PROBE_COUNT; i++)
+    idleMs = Math.max(idleMs, i < IDLE_PROBE_COUNT / 2 ? 0 : await measureHealthLatencyMs())
 })
 
 afterAll(async () => {
@@ -34,20 +35,20 @@ afterAll(async () => {
   remove()
 })
 
-async function healthMs(): Promise<number> {
+async function measureHealthLatencyMs(): Promise<number> {
   const startMs = performance.now()
   await (await fetch(`${broker.url}/healthz`)).text()
   return performance.now() - startMs
 }
 
 /** Returns the highest latency of `/healthz` while `work` is in progress. */
-async function lateBeside(work: Promise<unknown>): Promise<number> {
+async function maxHealthLatencyDuring(work: Promise<unknown>): Promise<number> {
   let isDone = false
   void work.finally(() => {
     isDone = true
   })
   let lateMs = 0
-  do lateMs = Math.max(lateMs, await healthMs())
+  do lateMs = Math.max(lateMs, await measureHealthLatencyMs())
   while (!isDone)
   await work
   return lateMs
@@ -88,24 +89,24 @@ test('/healthz stays responsive while a tag filter scans large compressed batche
   }
   // Other processes can only add latency, so the minimum of several runs is the broker's own cost.
   let lateMs = Infinity
-  for (let i = 0; i < READS; i++) lateMs = Math.min(lateMs, await lateBeside(read()))
+  for (let i = 0; i < READS; i++) lateMs = Math.min(lateMs, await maxHealthLatencyDuring(read()))
   expect(found).toBe(BATCHES)
-  expect(lateMs).toBeLessThan(idleMs + LATE_MS_MAX)
+  expect(lateMs).toBeLessThan(idleMs + EXTRA_LATENCY_MS_MAX)
 }, 60_000)
 
 test('/healthz stays responsive while one record wakes many long polls on a topic with many partitions', async () => {
   await broker.call('PUT', '/v1/topics/w', { partitions: PARTITIONS })
   let lateMs = Infinity
   for (let i = 0; i < READS; i++) {
-    const poll = request('GET', '/v1/topics/w/records?from=latest&wait=60s')
-    const polls = await ParkedPolls.open(broker.port, () => poll, POLLS)
-    await until(Date.now() + WOKEN_MS_MAX, async () => (await waitingReads()) === POLLS)
-    const answered = polls.answered(WOKEN_MS_MAX)
+    const poll = encodeHttpRequest('GET', '/v1/topics/w/records?from=latest&wait=60s')
+    const polls = await PendingLongPolls.open(broker.port, () => poll, POLLS)
+    await pollUntilTrue(Date.now() + POLL_WAKE_TIMEOUT_MS, async () => (await waitingReads()) === POLLS)
+    const answered = polls.answered(POLL_WAKE_TIMEOUT_MS)
     await broker.call('POST', '/v1/topics/w/records', { value: i })
-    lateMs = Math.min(lateMs, await lateBeside(answered))
+    lateMs = Math.min(lateMs, await maxHealthLatencyDuring(answered))
     polls.close()
   }
-  expect(lateMs).toBeLessThan(idleMs + LATE_MS_MAX)
+  expect(lateMs).toBeLessThan(idleMs + EXTRA_LATENCY_MS_MAX)
 }, 60_000)
 
 async function waitingReads(): Promise<number> {

@@ -2,7 +2,7 @@
 // unreachable collector, which must lose only spans.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 interface Span {
@@ -17,9 +17,9 @@ interface Span {
   readonly attributes: readonly { key: string; value: { stringValue?: string; intValue?: string } }[]
 }
 
-const WITHIN_MS = 15_000
-const TRACE = '0af7651916cd43dd8448eb211c80319c'
-const PARENT = 'b7ad6b7169203331'
+const WAIT_TIMEOUT_MS = 15_000
+const TRACE_ID = '0af7651916cd43dd8448eb211c80319c'
+const PARENT_SPAN_ID = 'b7ad6b7169203331'
 
 /** An OTLP collector that stores the spans it receives. A test can replace `answer` to make it fail or hang. */
 class Collector {
@@ -49,7 +49,7 @@ class Collector {
   }
 
   async span(name: string): Promise<Span> {
-    await until(Date.now() + WITHIN_MS, async () => this.spans.some((span) => span.name === name))
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => this.spans.some((span) => span.name === name))
     return this.spans.find((span) => span.name === name)!
   }
 
@@ -62,17 +62,17 @@ function attributesOf({ attributes }: Pick<Span, 'attributes'>): Record<string, 
   return Object.fromEntries(attributes.map(({ key, value }) => [key, value.stringValue ?? value.intValue ?? '']))
 }
 
-function traced(flags: string, more: Record<string, string> = {}): Record<string, string> {
-  return { 'content-type': 'application/json', traceparent: `00-${TRACE}-${PARENT}-${flags}`, ...more }
+function traceHeaders(flags: string, more: Record<string, string> = {}): Record<string, string> {
+  return { 'content-type': 'application/json', traceparent: `00-${TRACE_ID}-${PARENT_SPAN_ID}-${flags}`, ...more }
 }
 
-async function lostBy(broker: BrokerProcess): Promise<number> {
+async function fetchLostSpanCount(broker: BrokerProcess): Promise<number> {
   const page = await (await fetch(`${broker.url}/metrics`)).text()
   return Number(/^naru_traces_lost_total (\d+)$/m.exec(page)?.[1])
 }
 
 const collector = new Collector()
-const { folder, remove } = scratchFolder('traces')
+const { folder, remove } = createScratchFolder('traces')
 let broker: BrokerProcess
 
 beforeAll(async () => {
@@ -91,16 +91,17 @@ function post(topic: string, headers: Record<string, string>): Promise<Response>
 
 test("traces a request only if its traceparent is sampled, and links the span to the caller's span", async () => {
   const beganMs = Date.now()
-  expect((await post('unsampled', traced('00'))).status).toBe(200)
+  expect((await post('unsampled', traceHeaders('00'))).status).toBe(200)
   expect((await post('untraced', { 'content-type': 'application/json' })).status).toBe(200)
-  expect((await post('malformed', { ...traced('01'), traceparent: `00-${'0'.repeat(32)}-${PARENT}-01` })).status).toBe(
-    200,
-  )
-  expect((await post('orders', traced('01', { tracestate: 'shop=1' }))).status).toBe(200)
-  const missing = await fetch(`${broker.url}/v1/topics/none/partitions/3/records`, { headers: traced('01') })
+  expect(
+    (await post('malformed', { ...traceHeaders('01'), traceparent: `00-${'0'.repeat(32)}-${PARENT_SPAN_ID}-01` }))
+      .status,
+  ).toBe(200)
+  expect((await post('orders', traceHeaders('01', { tracestate: 'shop=1' }))).status).toBe(200)
+  const missing = await fetch(`${broker.url}/v1/topics/none/partitions/3/records`, { headers: traceHeaders('01') })
   expect(missing.status).toBe(404)
   const sent = await collector.span('send orders')
-  expect(sent).toMatchObject({ traceId: TRACE, parentSpanId: PARENT, traceState: 'shop=1', kind: 4 })
+  expect(sent).toMatchObject({ traceId: TRACE_ID, parentSpanId: PARENT_SPAN_ID, traceState: 'shop=1', kind: 4 })
   expect(sent.spanId).toMatch(/^[0-9a-f]{16}$/)
   expect(attributesOf(sent)).toEqual({
     'http.request.method': 'POST',
@@ -120,26 +121,26 @@ test("traces a request only if its traceparent is sampled, and links the span to
     'messaging.destination.partition.id': '3',
   })
   expect(collector.spans).toHaveLength(2)
-  expect(await lostBy(broker)).toBe(0)
+  expect(await fetchLostSpanCount(broker)).toBe(0)
 }, 60_000)
 
 test('drops and counts spans without failing requests if the collector rejects, hangs or is unreachable', async () => {
   collector.answer = () => new Response('full', { status: 503 })
-  expect((await post('orders', traced('01'))).status).toBe(200)
-  await until(Date.now() + WITHIN_MS, async () => (await lostBy(broker)) === 1)
+  expect((await post('orders', traceHeaders('01'))).status).toBe(200)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchLostSpanCount(broker)) === 1)
   expect(broker.output).toContain('traces-lost')
   const hung = Promise.withResolvers<Response>()
   collector.answer = () => hung.promise
   const count = 3_000
   // While one export is in flight, the broker buffers only a limited number of spans.
   for (let i = 0; i < count; i += 100) {
-    const answers = await Promise.all(Array.from({ length: 100 }, () => post('orders', traced('01'))))
+    const answers = await Promise.all(Array.from({ length: 100 }, () => post('orders', traceHeaders('01'))))
     expect(answers.every(({ status }) => status === 200)).toBe(true)
   }
-  await until(Date.now() + WITHIN_MS, async () => (await lostBy(broker)) > 1)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchLostSpanCount(broker)) > 1)
   hung.resolve(Response.json({}))
   await collector.stop()
-  expect((await post('orders', traced('01'))).status).toBe(200)
+  expect((await post('orders', traceHeaders('01'))).status).toBe(200)
   const stored = await broker.call<{ records: unknown[] }>('GET', '/v1/topics/orders/records?limit=10000')
   expect(stored.records).toHaveLength(count + 3)
   expect(await broker.stop()).toBe(0)
@@ -166,7 +167,7 @@ test('a forwarded request produces one trace with a span on each broker', async 
         const passedOn = (): Span | undefined =>
           seen.spans.find((span) => span.name === name && attributesOf(span)['server.address'] !== undefined)
         const inner = (): Span | undefined => seen.spans.find(({ parentSpanId }) => parentSpanId === passedOn()?.spanId)
-        await until(Date.now() + WITHIN_MS, async () => passedOn() !== undefined && inner() !== undefined)
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => passedOn() !== undefined && inner() !== undefined)
         expect(inner()).toMatchObject({ name, traceId: passedOn()!.traceId })
         expect(seen.instances.size).toBe(2)
       },

@@ -6,15 +6,15 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import type { Browser, BrowserContext, Page } from 'playwright-core'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { newKeyText } from '../../../src/edge/auth/index.ts'
+import { generateApiKey } from '../../../src/edge/auth/index.ts'
 import { hostRandom } from '../../../src/edge/host/index.ts'
-import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 
-const WITHIN_MS = 30_000
-const TEST_MS = 60_000
-const scratch = scratchFolder('browser-access')
-const admin = newKeyText((bytes) => hostRandom.fill(bytes))
+const WAIT_TIMEOUT_MS = 30_000
+const TEST_TIMEOUT_MS = 60_000
+const scratch = createScratchFolder('browser-access')
+const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
 let broker: BrokerProcess
 let browser: Browser
 
@@ -23,24 +23,24 @@ beforeAll(async () => {
   writeFileSync(file, admin, { mode: 0o600 })
   const starting = BrokerProcess.start({ data: join(scratch.folder, 'data'), flags: ['--admin-key-file', file] })
   ;[broker, browser] = await Promise.all([starting, startChromium()])
-}, TEST_MS)
+}, TEST_TIMEOUT_MS)
 
 afterAll(async () => {
   await browser?.close()
   await broker?.kill()
   scratch.remove()
-}, TEST_MS)
+}, TEST_TIMEOUT_MS)
 
-const HOSTILE = '<img src=x onerror="document.title=1"><b>bold</b>'
+const HTML_INJECTION = '<img src=x onerror="document.title=1"><b>bold</b>'
 
 /** Creates an API key with the given grants. Returns the key and the id that revokes it. */
-async function keyFor(grants: readonly object[], name = 'page'): Promise<{ key: string; id: string }> {
-  const made = await asAdmin('POST', '/v1/keys', JSON.stringify({ name, grants }))
+async function createApiKey(grants: readonly object[], name = 'page'): Promise<{ key: string; id: string }> {
+  const made = await requestAsAdmin('POST', '/v1/keys', JSON.stringify({ name, grants }))
   return (await made.json()) as { key: string; id: string }
 }
 
 /** Opens the console at the route `place` and enters the API key. */
-async function openWith(page: Page, place: string, key: string): Promise<void> {
+async function openConsoleWithKey(page: Page, place: string, key: string): Promise<void> {
   await page.goto(`${broker.url}/#/${place}`)
   const field = page.getByRole('dialog', { name: 'API key required' }).getByLabel('Key')
   await field.fill(key)
@@ -49,11 +49,16 @@ async function openWith(page: Page, place: string, key: string): Promise<void> {
 
 async function newPage(context?: BrowserContext): Promise<Page> {
   const page = await (context ?? (await browser.newContext())).newPage()
-  page.setDefaultTimeout(WITHIN_MS)
+  page.setDefaultTimeout(WAIT_TIMEOUT_MS)
   return page
 }
 
-async function asAdmin(method: string, path: string, body?: string, type = 'application/json'): Promise<Response> {
+async function requestAsAdmin(
+  method: string,
+  path: string,
+  body?: string,
+  type = 'application/json',
+): Promise<Response> {
   const headers = { authorization: `Bearer ${admin}`, ...(body !== undefined && { 'content-type': type }) }
   return fetch(broker.url + path, { method, headers, ...(body !== undefined && { body }) })
 }
@@ -63,12 +68,12 @@ for (const over of ['WebSocket', 'EventSource']) {
     `the console uses an API key over ${over}, never persists it, and prompts again after it is revoked`,
     async () => {
       const topic = `orders-${over}`
-      await asAdmin('PUT', `/v1/topics/${topic}`)
+      await requestAsAdmin('PUT', `/v1/topics/${topic}`)
       const grants = [{ actions: ['read', 'write'], topics: [topic] }]
-      const made = await asAdmin('POST', '/v1/keys', JSON.stringify({ name: 'page', grants }))
+      const made = await requestAsAdmin('POST', '/v1/keys', JSON.stringify({ name: 'page', grants }))
       const { key, id } = (await made.json()) as { key: string; id: string }
       const context = await browser.newContext()
-      context.setDefaultTimeout(WITHIN_MS)
+      context.setDefaultTimeout(WAIT_TIMEOUT_MS)
       const page = await context.newPage()
       // Collects request URLs, referrers and browser console messages, none of which may contain the key.
       const seen: string[] = []
@@ -81,7 +86,7 @@ for (const over of ['WebSocket', 'EventSource']) {
       await dialog.getByLabel('Key').press('Enter')
       await page.locator('.state.live').waitFor()
       expect((await page.locator('.state').textContent())!.includes('EventSource')).toBe(over === 'EventSource')
-      await asAdmin('POST', `/v1/topics/${topic}/records`, 'first words', 'text/plain')
+      await requestAsAdmin('POST', `/v1/topics/${topic}/records`, 'first words', 'text/plain')
       await page.locator('td', { hasText: 'first words' }).waitFor()
       // The key allows writing, but not changing settings or deleting.
       await page.getByRole('link', { name: 'Publish' }).first().waitFor()
@@ -96,59 +101,59 @@ for (const over of ['WebSocket', 'EventSource']) {
       // Block the page's periodic requests, so that only the live connection can reveal the revocation.
       const others = /\/v1\/(?!whoami|tickets)/
       await page.route(others, () => {})
-      await asAdmin('DELETE', `/v1/keys/${id}`)
+      await requestAsAdmin('DELETE', `/v1/keys/${id}`)
       await dialog.waitFor()
       await page.unrouteAll({ behavior: 'ignoreErrors' })
       await page.reload()
       await dialog.waitFor()
       await context.close()
     },
-    TEST_MS,
+    TEST_TIMEOUT_MS,
   )
 }
 
 test(
   'the console renders HTML in key names and error messages as plain text',
   async () => {
-    await keyFor([{ actions: ['read'], topics: ['orders'] }], HOSTILE)
+    await createApiKey([{ actions: ['read'], topics: ['orders'] }], HTML_INJECTION)
     const page = await newPage()
     const complaints: string[] = []
     page.on('console', (message) => complaints.push(message.text()))
-    await openWith(page, 'access', admin)
+    await openConsoleWithKey(page, 'access', admin)
     const row = page.locator('tbody tr', { hasText: 'read on topics orders' })
-    expect(await row.locator('td').first().innerText()).toBe(HOSTILE)
+    expect(await row.locator('td').first().innerText()).toBe(HTML_INJECTION)
     await row.getByRole('button', { name: 'Revoke…' }).click()
-    await page.getByRole('heading', { name: `Revoke key ${HOSTILE}` }).waitFor()
+    await page.getByRole('heading', { name: `Revoke key ${HTML_INJECTION}` }).waitFor()
     await page.keyboard.press('Escape')
     await page.getByRole('button', { name: 'New API key' }).click()
-    await page.getByLabel('Name', { exact: true }).fill(`${HOSTILE}2`)
+    await page.getByLabel('Name', { exact: true }).fill(`${HTML_INJECTION}2`)
     await page.getByRole('button', { name: 'Create key' }).click()
-    await page.getByRole('heading', { name: `API key for ${HOSTILE}2` }).waitFor()
+    await page.getByRole('heading', { name: `API key for ${HTML_INJECTION}2` }).waitFor()
     expect(await page.locator('img, b').count()).toBe(0)
     expect(complaints.filter((text) => !text.includes('401'))).toEqual([])
 
-    const { key } = await keyFor([{ actions: ['read'], topics: ['orders'] }])
+    const { key } = await createApiKey([{ actions: ['read'], topics: ['orders'] }])
     const refused = await newPage()
-    await openWith(refused, `topics/${encodeURIComponent(HOSTILE)}`, key)
+    await openConsoleWithKey(refused, `topics/${encodeURIComponent(HTML_INJECTION)}`, key)
     await refused
       .getByText(/does not have the \w+ permission/)
       .first()
       .waitFor()
-    expect(await refused.locator('main').innerText()).toContain(HOSTILE)
+    expect(await refused.locator('main').innerText()).toContain(HTML_INJECTION)
     expect(await refused.locator('img, b').count()).toBe(0)
     await page.context().close()
     await refused.context().close()
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
   'the console renews a ticket that becomes invalid during a live view, and loses or repeats no record',
   async () => {
     const topic = 'renewed'
-    await asAdmin('PUT', `/v1/topics/${topic}`)
+    await requestAsAdmin('PUT', `/v1/topics/${topic}`)
     const grants = [{ actions: ['read'], topics: [topic] }]
-    const [own, other] = [await keyFor(grants), await keyFor(grants)]
+    const [own, other] = [await createApiKey(grants), await createApiKey(grants)]
     const page = await newPage()
     await page.routeWebSocket(/./, (socket) => void socket.close())
     // Issue the first ticket under another key, so that it can be revoked without revoking the page's key.
@@ -160,15 +165,15 @@ test(
     })
     const produce = async (from: number, until: number): Promise<void> => {
       for (let i = from; i < until; i++)
-        await asAdmin('POST', `/v1/topics/${topic}/records`, `record ${i}`, 'text/plain')
+        await requestAsAdmin('POST', `/v1/topics/${topic}/records`, `record ${i}`, 'text/plain')
     }
-    await openWith(page, `topics/${topic}?live=1`, own.key)
+    await openConsoleWithKey(page, `topics/${topic}?live=1`, own.key)
     await page.locator('.state.live').waitFor()
     await produce(0, 5)
     await page.locator('td', { hasText: /^record 4$/ }).waitFor()
     expect(tickets).toBe(1)
     const producing = produce(5, 15)
-    await asAdmin('DELETE', `/v1/keys/${other.id}`)
+    await requestAsAdmin('DELETE', `/v1/keys/${other.id}`)
     await producing
     await page.locator('td', { hasText: /^record 14$/ }).waitFor()
     const shown = await page.locator('tbody tr[data-key] td.value').allTextContents()
@@ -176,7 +181,7 @@ test(
     expect(tickets).toBe(2)
     await page.context().close()
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -185,20 +190,20 @@ test(
     const context = await browser.newContext()
     const tabs = []
     for (const topic of ['left', 'right']) {
-      await asAdmin('PUT', `/v1/topics/${topic}`)
-      const { key, id } = await keyFor([{ actions: ['read', 'write'], topics: [topic] }])
+      await requestAsAdmin('PUT', `/v1/topics/${topic}`)
+      const { key, id } = await createApiKey([{ actions: ['read', 'write'], topics: [topic] }])
       const page = await newPage(context)
       const shown = new Set<string>()
       page.on('request', (request) => {
         const { authorization } = request.headers()
         if (authorization !== undefined) shown.add(authorization)
       })
-      await openWith(page, `topics/${topic}?live=1`, key)
+      await openConsoleWithKey(page, `topics/${topic}?live=1`, key)
       tabs.push({ topic, key, id, page, shown })
     }
     for (const { topic, key, page, shown } of tabs) {
       await page.locator('.state.live').waitFor()
-      await asAdmin('POST', `/v1/topics/${topic}/records`, `only ${topic}`, 'text/plain')
+      await requestAsAdmin('POST', `/v1/topics/${topic}/records`, `only ${topic}`, 'text/plain')
       await page.locator('td', { hasText: `only ${topic}` }).waitFor()
       await page.getByRole('link', { name: 'Topics' }).first().click()
       // Record rows also have `data-key` and stay visible until the topic list replaces them.
@@ -209,19 +214,19 @@ test(
       await page.locator('.state.live').waitFor()
     }
     const [left, right] = tabs
-    await asAdmin('DELETE', `/v1/keys/${left.id}`)
+    await requestAsAdmin('DELETE', `/v1/keys/${left.id}`)
     await left.page.getByRole('dialog', { name: 'API key required' }).waitFor()
-    await asAdmin('POST', '/v1/topics/right/records', 'goes on', 'text/plain')
+    await requestAsAdmin('POST', '/v1/topics/right/records', 'goes on', 'text/plain')
     await right.page.locator('td', { hasText: 'goes on' }).waitFor()
     await context.close()
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
   'Authorize on /docs sends the API key only to this broker and forgets it on reload',
   async () => {
-    const { key, id } = await keyFor([{ actions: ['read'], topics: ['orders'] }])
+    const { key, id } = await createApiKey([{ actions: ['read'], topics: ['orders'] }])
     const page = await newPage()
     const shownTo: string[] = []
     page.on('request', (request) => {
@@ -230,12 +235,12 @@ test(
     })
     const askWho = async (): Promise<string> => {
       const who = page.locator('.opblock', { hasText: '/v1/whoami' })
-      await who.getByRole('button', { name: 'Execute' }).click({ timeout: TEST_MS })
+      await who.getByRole('button', { name: 'Execute' }).click({ timeout: TEST_TIMEOUT_MS })
       return who.locator('.live-responses-table').innerText()
     }
     // The URL fragment expands the operation.
     await page.goto(`${broker.url}/docs#/access/whoAmI`)
-    await page.getByRole('button', { name: 'Authorize' }).first().click({ timeout: TEST_MS })
+    await page.getByRole('button', { name: 'Authorize' }).first().click({ timeout: TEST_TIMEOUT_MS })
     await page.locator('.auth-container input').fill(key)
     await page.locator('.auth-btn-wrapper .authorize').click()
     await page.locator('.auth-btn-wrapper .btn-done').click()
@@ -247,5 +252,5 @@ test(
     expect(await askWho()).toContain('token-missing')
     await page.context().close()
   },
-  2 * TEST_MS,
+  2 * TEST_TIMEOUT_MS,
 )

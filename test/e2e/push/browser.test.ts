@@ -4,27 +4,27 @@
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import type { Browser, BrowserContext, Page } from 'playwright-core'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
-import { CutProxy } from '../../support/cut-proxy.ts'
-import { FOLLOW_PAGE, type Seen } from './follow-page.ts'
+import { DisconnectingProxy } from '../../support/cut-proxy.ts'
+import { SUBSCRIBER_PAGE_HTML, type BrowserReceivedRecord } from './follow-page.ts'
 
-const WITHIN_MS = 30_000
-const TEST_MS = 60_000
+const WAIT_TIMEOUT_MS = 30_000
+const TEST_TIMEOUT_MS = 60_000
 
-const data = scratchFolder('browser')
+const data = createScratchFolder('browser')
 /**
  * Serves the third-party page. Its origin is allowed if addressed as 127.0.0.1, and foreign if addressed as localhost.
  */
 const pages = Bun.serve({
   port: 0,
   hostname: '127.0.0.1',
-  fetch: () => new Response(FOLLOW_PAGE, { headers: { 'content-type': 'text/html' } }),
+  fetch: () => new Response(SUBSCRIBER_PAGE_HTML, { headers: { 'content-type': 'text/html' } }),
 })
 const allowedOrigin = `http://127.0.0.1:${pages.port}`
 const foreignOrigin = `http://localhost:${pages.port}`
 let broker: BrokerProcess
-let proxy: CutProxy
+let proxy: DisconnectingProxy
 let browser: Browser
 /** The broker's origin as browsers see it. It is the proxy's address, so it stays the same across restarts. */
 let origin: string
@@ -35,9 +35,9 @@ async function startBroker(): Promise<BrokerProcess> {
 
 beforeAll(async () => {
   ;[broker, browser] = await Promise.all([startBroker(), startChromium()])
-  proxy = await CutProxy.start(broker.port)
+  proxy = await DisconnectingProxy.start(broker.port)
   origin = `http://127.0.0.1:${proxy.port}`
-}, TEST_MS)
+}, TEST_TIMEOUT_MS)
 
 afterAll(async () => {
   await browser?.close()
@@ -45,16 +45,16 @@ afterAll(async () => {
   await broker?.stop()
   await pages.stop(true)
   data.remove()
-}, TEST_MS)
+}, TEST_TIMEOUT_MS)
 
-async function contextOf(options: Parameters<Browser['newContext']>[0] = {}): Promise<BrowserContext> {
+async function newBrowserContext(options: Parameters<Browser['newContext']>[0] = {}): Promise<BrowserContext> {
   const context = await browser.newContext(options)
-  context.setDefaultTimeout(WITHIN_MS)
+  context.setDefaultTimeout(WAIT_TIMEOUT_MS)
   return context
 }
 
 /** Collects a page's uncaught errors and console errors, which include Content Security Policy violations. */
-function complaintsOf(page: Page): string[] {
+function collectPageErrors(page: Page): string[] {
   const complaints: string[] = []
   page.on('pageerror', (error) => complaints.push(error.message))
   page.on('console', (message) => {
@@ -88,24 +88,29 @@ function followUrl(by: 'WebSocket' | 'EventSource', topic: Topic): string {
   return `${allowedOrigin}/?by=${by}&topic=${topic.name}&broker=${origin}`
 }
 
-async function openFollow(context: BrowserContext, by: 'WebSocket' | 'EventSource', topic: Topic): Promise<Page> {
+async function openSubscriberPage(
+  context: BrowserContext,
+  by: 'WebSocket' | 'EventSource',
+  topic: Topic,
+): Promise<Page> {
   const page = await context.newPage()
   await page.goto(followUrl(by, topic))
   return page
 }
 
 /** Opens the console's live view with the publish form. The viewport is tall enough to render every row. */
-async function openWatching(page: Page, topic: Topic): Promise<void> {
+async function openConsoleLiveView(page: Page, topic: Topic): Promise<void> {
   await page.setViewportSize({ width: 1280, height: 8_000 })
   await page.goto(`${origin}/#/topics/${topic.name}?live=1&publish=1`)
   await page.locator('.state.live').waitFor()
 }
 
-const seenBy = (page: Page): Promise<Seen[]> => page.evaluate<Seen[]>('seen')
+const readReceivedRecords = (page: Page): Promise<BrowserReceivedRecord[]> =>
+  page.evaluate<BrowserReceivedRecord[]>('seen')
 
 /** Returns the records that the console displays, oldest first. */
-async function shownBy(page: Page): Promise<Seen[]> {
-  const rows = await page.evaluate<Seen[]>(
+async function readDisplayedRecords(page: Page): Promise<BrowserReceivedRecord[]> {
+  const rows = await page.evaluate<BrowserReceivedRecord[]>(
     `[...document.querySelectorAll('.records tbody tr[data-key]')].map((row) => {
       const [partition, offset] = row.dataset.key.split('.').map(Number)
       return { partition, offset, value: JSON.parse(row.querySelector('td.value').textContent) }
@@ -115,11 +120,11 @@ async function shownBy(page: Page): Promise<Seen[]> {
 }
 
 /** Waits for all produced records, and asserts that each arrived once and in offset order within its partition. */
-async function expectAll(topic: Topic, seen: () => Promise<Seen[]>): Promise<void> {
-  let records: Seen[] = []
+async function expectAllRecordsInOrder(topic: Topic, seen: () => Promise<BrowserReceivedRecord[]>): Promise<void> {
+  let records: BrowserReceivedRecord[] = []
   const isThere = async (): Promise<boolean> => (records = await seen()).length >= topic.count
   // Ignore a timeout, because the assertions below show which records are missing.
-  await until(Date.now() + WITHIN_MS, isThere, 50).catch(() => {})
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isThere, 50).catch(() => {})
   const nextOffsets = new Map<number, number>()
   const outOfPlace = records.filter(({ partition, offset }) => {
     const expected = nextOffsets.get(partition) ?? 0
@@ -134,18 +139,18 @@ async function expectAll(topic: Topic, seen: () => Promise<Seen[]>): Promise<voi
 describe('browser subscriptions', () => {
   test('deliver every record once and in order across a disconnect, a crash, a restart and an offline tab', async () => {
     const topic = await Topic.create('through-it-all', 3)
-    const context = await contextOf()
+    const context = await newBrowserContext()
     const [socket, stream, own] = await Promise.all([
-      openFollow(context, 'WebSocket', topic),
-      openFollow(context, 'EventSource', topic),
+      openSubscriberPage(context, 'WebSocket', topic),
+      openSubscriberPage(context, 'EventSource', topic),
       context.newPage(),
     ])
-    await openWatching(own, topic)
+    await openConsoleLiveView(own, topic)
     const expectEverywhere = async () => {
       await Promise.all([
-        expectAll(topic, () => seenBy(socket)),
-        expectAll(topic, () => seenBy(stream)),
-        expectAll(topic, () => shownBy(own)),
+        expectAllRecordsInOrder(topic, () => readReceivedRecords(socket)),
+        expectAllRecordsInOrder(topic, () => readReceivedRecords(stream)),
+        expectAllRecordsInOrder(topic, () => readDisplayedRecords(own)),
       ])
     }
     await topic.produce(20)
@@ -186,32 +191,32 @@ describe('browser subscriptions', () => {
     'deliver every record to six concurrent tabs over %s',
     async (by) => {
       const topic = await Topic.create(`six-by-${by}`, 2)
-      const context = await contextOf()
-      const tabs = await Promise.all(Array.from({ length: 6 }, () => openFollow(context, by, topic)))
+      const context = await newBrowserContext()
+      const tabs = await Promise.all(Array.from({ length: 6 }, () => openSubscriberPage(context, by, topic)))
       await topic.produce(30)
-      await Promise.all(tabs.map((page) => expectAll(topic, () => seenBy(page))))
+      await Promise.all(tabs.map((page) => expectAllRecordsInOrder(topic, () => readReceivedRecords(page))))
       await context.close()
     },
-    TEST_MS,
+    TEST_TIMEOUT_MS,
   )
 
   test(
     'allow six concurrent console tabs to follow a topic and publish to it',
     async () => {
       const topic = await Topic.create('six-pages', 2)
-      const context = await contextOf()
+      const context = await newBrowserContext()
       const tabs = await Promise.all(Array.from({ length: 6 }, () => context.newPage()))
-      await Promise.all(tabs.map((page) => openWatching(page, topic)))
+      await Promise.all(tabs.map((page) => openConsoleLiveView(page, topic)))
       await topic.produce(30)
       for (const page of tabs) {
         await page.getByLabel('Value').fill(String(topic.count++))
         // Use the keyboard, because a click waits for animation frames and a background tab gets only one per second.
         await page.getByLabel('Value').press('Control+Enter')
       }
-      await Promise.all(tabs.map((page) => expectAll(topic, () => shownBy(page))))
+      await Promise.all(tabs.map((page) => expectAllRecordsInOrder(topic, () => readDisplayedRecords(page))))
       await context.close()
     },
-    TEST_MS,
+    TEST_TIMEOUT_MS,
   )
 })
 
@@ -220,7 +225,7 @@ test(
   async () => {
     const topic = await Topic.create('guarded', 1)
     await topic.produce(1)
-    const context = await contextOf()
+    const context = await newBrowserContext()
     const page = await context.newPage()
     await page.goto(foreignOrigin)
     const records = `${origin}/v1/topics/${topic.name}/records`
@@ -276,13 +281,13 @@ test(
     expect(await attempt(`(await fetch('${records}', { method: 'POST', body: 'x' })).status`)).toBe(200)
     await context.close()
   },
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
   'the API reference at /docs loads without external resources and executes a request',
   async () => {
-    const context = await contextOf()
+    const context = await newBrowserContext()
     const elsewhere: string[] = []
     await context.route(
       (url) => url.origin !== origin && url.protocol !== 'data:',
@@ -292,11 +297,11 @@ test(
       },
     )
     const page = await context.newPage()
-    const complaints = complaintsOf(page)
+    const complaints = collectPageErrors(page)
     const answer = await page.goto(`${origin}/docs`)
     expect(answer!.headers()['content-security-policy']).toContain("default-src 'none'")
     // Rendering every operation is slow on a busy host.
-    await page.getByText('/v1/topics/{topic}/records', { exact: true }).first().waitFor({ timeout: TEST_MS })
+    await page.getByText('/v1/topics/{topic}/records', { exact: true }).first().waitFor({ timeout: TEST_TIMEOUT_MS })
     const document = await broker.call<{ paths: Record<string, object> }>('GET', '/openapi.json')
     const operations = Object.values(document.paths).flatMap((methods) => Object.keys(methods))
     expect(await page.locator('.opblock').count()).toBe(operations.length)
@@ -310,5 +315,5 @@ test(
     expect(complaints).toEqual([])
     await context.close()
   },
-  2 * TEST_MS,
+  2 * TEST_TIMEOUT_MS,
 )

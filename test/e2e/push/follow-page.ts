@@ -1,13 +1,13 @@
 // A minimal third-party page that subscribes with the browser's own WebSocket or EventSource and reconnects after a
 // disconnect. It collects the received records in the global `seen`.
 
-export interface Seen {
+export interface BrowserReceivedRecord {
   partition: number
   offset: number
   value: unknown
 }
 
-export const FOLLOW_PAGE = `<!doctype html><title>follow</title><script>
+export const SUBSCRIBER_PAGE_HTML = `<!doctype html><title>follow</title><script>
 const asked = new URLSearchParams(location.search)
 const broker = asked.get('broker')
 const topic = asked.get('topic')

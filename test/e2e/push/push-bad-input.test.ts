@@ -2,21 +2,21 @@
 // throughout.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder } from '../../support/broker-process.ts'
-import { RawFrames } from './raw-frames.ts'
+import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
+import { RawWebSocketClient } from './raw-frames.ts'
 
 const FRAME_BYTES_MAX = 2 << 20
 
-const { folder, remove } = scratchFolder('bad-input')
+const { folder, remove } = createScratchFolder('bad-input')
 let broker: BrokerProcess
-let raw: RawFrames
-let asked = 0
+let raw: RawWebSocketClient
+let nextRequestNumber = 0
 
 beforeAll(async () => {
   broker = await BrokerProcess.start({ data: folder })
   for (const topic of ['t', 'large']) await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
-  raw = await RawFrames.open(broker.port)
-  await answerTo({ op: 'subscribe', id: 'healthy', topics: ['t'] })
+  raw = await RawWebSocketClient.open(broker.port)
+  await sendAndAwaitResponse({ op: 'subscribe', id: 'healthy', topics: ['t'] })
 })
 
 afterAll(async () => {
@@ -28,7 +28,7 @@ afterAll(async () => {
 type Message = Record<string, unknown>
 
 /** Sends a message and returns the first response with the same `id` or `sub`. */
-async function answerTo(message: Message): Promise<Message> {
+async function sendAndAwaitResponse(message: Message): Promise<Message> {
   const from = raw.messages.length
   const isIt = (answer: Message): boolean =>
     ['id', 'sub'].some((name) => name in message && answer[name] === message[name])
@@ -41,16 +41,16 @@ async function answerTo(message: Message): Promise<Message> {
  * Sends a message whose response cannot be matched by id, followed by a ping. Returns the messages received before the
  * pong.
  */
-async function saidTo(message: Message): Promise<Message[]> {
+async function sendAndCollectResponses(message: Message): Promise<Message[]> {
   const from = raw.messages.length
   raw.say(message)
-  const id = `after ${asked++}`
-  await answerTo({ op: 'ping', id })
+  const id = `after ${nextRequestNumber++}`
+  await sendAndAwaitResponse({ op: 'ping', id })
   return raw.messages.slice(from).filter((answer) => answer['id'] !== id)
 }
 
 async function expectHealthy(): Promise<void> {
-  const value = `n ${asked++}`
+  const value = `n ${nextRequestNumber++}`
   await broker.call('POST', '/v1/topics/t/records', { records: [{ value }] })
   await raw.until(() =>
     raw.messages.some(
@@ -60,23 +60,36 @@ async function expectHealthy(): Promise<void> {
 }
 
 test('rejects a WebSocket message with an unknown op, no op or no id', async () => {
-  expect(await answerTo({ op: 'shout', id: 'a' })).toMatchObject({ op: 'error', problem: { code: 'invalid' } })
-  expect(await saidTo({ id: 'b' })).toMatchObject([{ op: 'error', id: 'b', problem: { errors: [{ pointer: '/op' }] } }])
+  expect(await sendAndAwaitResponse({ op: 'shout', id: 'a' })).toMatchObject({
+    op: 'error',
+    problem: { code: 'invalid' },
+  })
+  expect(await sendAndCollectResponses({ id: 'b' })).toMatchObject([
+    { op: 'error', id: 'b', problem: { errors: [{ pointer: '/op' }] } },
+  ])
   for (const message of [
     { op: 'ping' },
     { op: 'subscribe', topics: ['t'] },
     { op: 'produce', topic: 't', records: [] },
     { op: 'unsubscribe', sub: 'healthy' },
   ]) {
-    expect(await saidTo(message)).toMatchObject([{ op: 'error', problem: { errors: [{ pointer: '/id' }] } }])
+    expect(await sendAndCollectResponses(message)).toMatchObject([
+      { op: 'error', problem: { errors: [{ pointer: '/id' }] } },
+    ])
   }
   await expectHealthy()
 })
 
 test('rejects credit that is too large, negative, fractional or for an unknown subscription', async () => {
-  await answerTo({ op: 'subscribe', id: 'credited', topics: ['t'], from: 'latest', credit: { records: 1, bytes: 1 } })
+  await sendAndAwaitResponse({
+    op: 'subscribe',
+    id: 'credited',
+    topics: ['t'],
+    from: 'latest',
+    credit: { records: 1, bytes: 1 },
+  })
   const grant = (records: number, bytes: number, sub = 'credited'): Promise<Message> =>
-    answerTo({ op: 'credit', id: `grant ${asked++}`, sub, records, bytes })
+    sendAndAwaitResponse({ op: 'credit', id: `grant ${nextRequestNumber++}`, sub, records, bytes })
   const refused = { op: 'error', problem: { code: 'invalid' } }
   for (const amount of [1_000_000_000, 1_000_000_001, 2 ** 53, -1, 0.5]) {
     expect(await grant(1, amount)).toMatchObject(refused)
@@ -86,21 +99,21 @@ test('rejects credit that is too large, negative, fractional or for an unknown s
   // The rejected grants added no credit, so exactly one `records` message arrives.
   await expectHealthy()
   await expectHealthy()
-  await answerTo({ op: 'ping', id: 'credits done' })
+  await sendAndAwaitResponse({ op: 'ping', id: 'credits done' })
   expect(raw.messages.filter(({ op, sub }) => op === 'records' && sub === 'credited')).toHaveLength(1)
 })
 
 test('accepts 100 subscriptions per socket and rejects each further one with limit-reached', async () => {
   const from = raw.messages.length
   for (let i = 0; i < 1_000; i++) raw.say({ op: 'subscribe', id: `many ${i}`, topics: ['t'], from: 'latest' })
-  await answerTo({ op: 'ping', id: 'thousand' })
+  await sendAndAwaitResponse({ op: 'ping', id: 'thousand' })
   const answers = raw.messages.slice(from).filter(({ id }) => String(id).startsWith('many '))
   expect(answers).toHaveLength(1_000)
   expect(answers.filter(({ op }) => op === 'subscribed')).toHaveLength(98)
   const refusals = answers.filter(({ op }) => op === 'error')
   for (const { problem } of refusals) expect(problem).toMatchObject({ code: 'limit-reached', subscriptionsMax: 100 })
   await expectHealthy()
-  for (let i = 0; i < 98; i++) await answerTo({ op: 'unsubscribe', id: `many ${i}`, sub: `many ${i}` })
+  for (let i = 0; i < 98; i++) await sendAndAwaitResponse({ op: 'unsubscribe', id: `many ${i}`, sub: `many ${i}` })
   await expectHealthy()
 })
 
@@ -131,10 +144,10 @@ test('delivers a record that exceeds the credit, and returns an error with a res
 })
 
 test('rejects an invalid token or ticket, and a token in an unsupported field or query parameter', async () => {
-  expect(await answerTo({ op: 'hello', id: 'hello', token: 'x' })).toMatchObject({
+  expect(await sendAndAwaitResponse({ op: 'hello', id: 'hello', token: 'x' })).toMatchObject({
     problem: { code: 'token-invalid' },
   })
-  expect(await answerTo({ op: 'ping', id: 'p', token: 'x' })).toMatchObject({
+  expect(await sendAndAwaitResponse({ op: 'ping', id: 'p', token: 'x' })).toMatchObject({
     problem: { errors: [{ pointer: '/token' }] },
   })
   const upgrade = async (query: string, protocol: string): Promise<unknown> => {

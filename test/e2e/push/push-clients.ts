@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { EventSource } from 'eventsource'
 
 /** The members that all WebSocket implementations have in common. */
-export interface AnySocket {
+export interface WebSocketLike {
   onopen: ((event: never) => void) | null
   onmessage: ((event: never) => void) | null
   onclose: ((event: never) => void) | null
@@ -16,29 +16,33 @@ export interface AnySocket {
   close(): void
 }
 
-export type OpenSocket = (url: string, protocols: string[]) => AnySocket
+export type WebSocketFactory = (url: string, protocols: string[]) => WebSocketLike
 
-export interface Pushed {
+export interface PushedRecord {
   partition: number
   offset: number
   value: unknown
 }
 
 const PACKAGES = join(import.meta.dir, '../../../node_modules')
-const RETRY_MS = 50
+const RECONNECT_DELAY_MS = 50
 
-export async function socketClients(): Promise<Record<string, OpenSocket>> {
-  const ws = (await import(join(PACKAGES, 'ws/lib/websocket.js'))) as { default: new (...of: unknown[]) => AnySocket }
-  const undici = (await import(join(PACKAGES, 'undici/index.js'))) as { WebSocket: new (...of: unknown[]) => AnySocket }
+export async function loadWebSocketClients(): Promise<Record<string, WebSocketFactory>> {
+  const ws = (await import(join(PACKAGES, 'ws/lib/websocket.js'))) as {
+    default: new (...of: unknown[]) => WebSocketLike
+  }
+  const undici = (await import(join(PACKAGES, 'undici/index.js'))) as {
+    WebSocket: new (...of: unknown[]) => WebSocketLike
+  }
   return {
-    "Bun's WebSocket": (url, protocols) => new WebSocket(url, protocols) as unknown as AnySocket,
+    "Bun's WebSocket": (url, protocols) => new WebSocket(url, protocols) as unknown as WebSocketLike,
     ws: (url, protocols) => new ws.default(url, protocols),
     undici: (url, protocols) => new undici.WebSocket(url, protocols),
   }
 }
 
-export interface Follower {
-  readonly records: Pushed[]
+export interface ResumingSubscriber {
+  readonly records: PushedRecord[]
   /** The type of each received message, other than `records` and `position`. */
   readonly told: string[]
   /** Number of connections opened so far. */
@@ -46,19 +50,19 @@ export interface Follower {
   close(): void
 }
 
-export class SocketFollower implements Follower {
-  readonly records: Pushed[] = []
+export class WebSocketSubscriber implements ResumingSubscriber {
+  readonly records: PushedRecord[] = []
   readonly told: string[] = []
   readonly closeCodes: number[] = []
   connections = 0
-  readonly #open: OpenSocket
+  readonly #open: WebSocketFactory
   readonly #url: string
   readonly #topics: string[]
   #cursor: string | null = null
-  #socket: AnySocket | null = null
+  #socket: WebSocketLike | null = null
   #isOver = false
 
-  constructor(open: OpenSocket, port: number, topics: string[]) {
+  constructor(open: WebSocketFactory, port: number, topics: string[]) {
     this.#open = open
     this.#url = `ws://127.0.0.1:${port}/v1/ws`
     this.#topics = topics
@@ -78,15 +82,15 @@ export class SocketFollower implements Follower {
       const place = this.#cursor === null ? {} : { cursor: this.#cursor }
       socket.send(JSON.stringify({ op: 'subscribe', id: 's', topics: this.#topics, ...place }))
     }
-    socket.onmessage = ((event: { data: string }) => this.#take(JSON.parse(event.data))) as AnySocket['onmessage']
+    socket.onmessage = ((event: { data: string }) => this.#take(JSON.parse(event.data))) as WebSocketLike['onmessage']
     socket.onerror = () => {}
     socket.onclose = ((event: { code: number }) => {
       this.closeCodes.push(event.code)
-      if (!this.#isOver) setTimeout(() => this.#isOver || this.#connect(), RETRY_MS)
-    }) as AnySocket['onclose']
+      if (!this.#isOver) setTimeout(() => this.#isOver || this.#connect(), RECONNECT_DELAY_MS)
+    }) as WebSocketLike['onclose']
   }
 
-  #take(message: { op: string; cursor?: string; records?: Pushed[] }): void {
+  #take(message: { op: string; cursor?: string; records?: PushedRecord[] }): void {
     if (message.cursor !== undefined) this.#cursor = message.cursor
     if (message.op === 'records') this.records.push(...message.records!)
     else if (message.op !== 'position') this.told.push(message.op)
@@ -94,8 +98,8 @@ export class SocketFollower implements Follower {
 }
 
 /** An EventSource subscriber. It has no resume logic, because the standard client reconnects with `Last-Event-ID`. */
-export class EventFollower implements Follower {
-  readonly records: Pushed[] = []
+export class EventSourceSubscriber implements ResumingSubscriber {
+  readonly records: PushedRecord[] = []
   readonly told: string[] = []
   connections = 0
   readonly #source: EventSource
@@ -104,7 +108,7 @@ export class EventFollower implements Follower {
     this.#source = new EventSource(`http://127.0.0.1:${port}/v1/records/stream?topics=${topics.join(',')}`)
     this.#source.addEventListener('open', () => this.connections++)
     this.#source.addEventListener('records', ({ data }) => {
-      this.records.push(...(JSON.parse(data as string) as { records: Pushed[] }).records)
+      this.records.push(...(JSON.parse(data as string) as { records: PushedRecord[] }).records)
     })
     for (const name of ['reset', 'problem', 'drain']) this.#source.addEventListener(name, () => this.told.push(name))
   }

@@ -2,23 +2,23 @@
 
 import { afterAll, afterEach, beforeAll, expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
-import { frame, Opcode, RawFrames } from './raw-frames.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { encodeWebSocketFrame, WebSocketOpcode, RawWebSocketClient } from './raw-frames.ts'
 
 const FRAME_BYTES_MAX = 2 << 20
 
-let scratch: ReturnType<typeof scratchFolder>
+let scratch: ReturnType<typeof createScratchFolder>
 let broker: BrokerProcess
-const open: RawFrames[] = []
+const openConnections: RawWebSocketClient[] = []
 
 beforeAll(async () => {
-  scratch = scratchFolder('frames')
+  scratch = createScratchFolder('frames')
   broker = await BrokerProcess.start({ data: scratch.folder, flags: ['--slow-ms', '1000'] })
   await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
 })
 
 afterEach(() => {
-  for (const raw of open.splice(0)) raw.end()
+  for (const raw of openConnections.splice(0)) raw.end()
 })
 
 afterAll(async () => {
@@ -26,75 +26,78 @@ afterAll(async () => {
   scratch.remove()
 })
 
-async function connected(): Promise<RawFrames> {
-  const raw = await RawFrames.open(broker.port)
-  open.push(raw)
+async function connectRawSocket(): Promise<RawWebSocketClient> {
+  const raw = await RawWebSocketClient.open(broker.port)
+  openConnections.push(raw)
   await raw.until(() => raw.frames.length > 0)
   return raw
 }
 
 /** Asserts that the broker responds to a ping on `raw`, or on a new connection if `raw` is omitted. */
-async function expectAlive(raw?: RawFrames): Promise<void> {
-  const other = raw ?? (await connected())
+async function expectAlive(raw?: RawWebSocketClient): Promise<void> {
+  const other = raw ?? (await connectRawSocket())
   const id = `alive ${other.frames.length}`
   other.say({ op: 'ping', id })
   await other.until(() => other.frames.some(({ payload }) => payload.includes(`"id":"${id}"`)))
 }
 
 test('reassembles a fragmented message that has a ping between its fragments', async () => {
-  const raw = await connected()
-  raw.send(Opcode.text, '{"op":"pi', { isFinal: false })
-  raw.send(Opcode.continuation, 'ng","id"', { isFinal: false })
-  raw.send(Opcode.ping, 'hello')
-  raw.send(Opcode.continuation, ':"fragments"}')
+  const raw = await connectRawSocket()
+  raw.send(WebSocketOpcode.text, '{"op":"pi', { isFinal: false })
+  raw.send(WebSocketOpcode.continuation, 'ng","id"', { isFinal: false })
+  raw.send(WebSocketOpcode.ping, 'hello')
+  raw.send(WebSocketOpcode.continuation, ':"fragments"}')
   await raw.until(() => raw.messages.some(({ id }) => id === 'fragments'))
-  expect(raw.frames.find(({ opcode }) => opcode === Opcode.pong)?.payload.toString()).toBe('hello')
+  expect(raw.frames.find(({ opcode }) => opcode === WebSocketOpcode.pong)?.payload.toString()).toBe('hello')
 })
 
 test('reassembles a UTF-8 character that is split across fragments', async () => {
-  const raw = await connected()
+  const raw = await connectRawSocket()
   const text = Buffer.from('{"op":"produce","id":"p","topic":"t","records":[{"value":"나루"}]}')
   const cut = text.indexOf(Buffer.from('루')) + 1
-  raw.send(Opcode.text, text.subarray(0, cut), { isFinal: false })
-  raw.send(Opcode.continuation, text.subarray(cut))
+  raw.send(WebSocketOpcode.text, text.subarray(0, cut), { isFinal: false })
+  raw.send(WebSocketOpcode.continuation, text.subarray(cut))
   await raw.until(() => raw.messages.some(({ op }) => op === 'produced'))
 })
 
 test('parses a frame that arrives byte by byte, and 500 frames that arrive in one write', async () => {
-  const raw = await connected()
-  for (const byte of frame(Opcode.text, '{"op":"ping","id":"slow"}')) raw.socket.write(Buffer.from([byte]))
+  const raw = await connectRawSocket()
+  for (const byte of encodeWebSocketFrame(WebSocketOpcode.text, '{"op":"ping","id":"slow"}'))
+    raw.socket.write(Buffer.from([byte]))
   await raw.until(() => raw.messages.some(({ id }) => id === 'slow'))
-  const many = Array.from({ length: 500 }, (_, i) => frame(Opcode.text, `{"op":"ping","id":"${i}"}`))
+  const many = Array.from({ length: 500 }, (_, i) =>
+    encodeWebSocketFrame(WebSocketOpcode.text, `{"op":"ping","id":"${i}"}`),
+  )
   raw.socket.write(Buffer.concat(many))
   await raw.until(() => raw.messages.length >= 502)
   expect(raw.messages.slice(2).map(({ id }) => id)).toEqual(many.map((_, i) => `${i}`))
 })
 
 const PING = '{"op":"ping","id":"x"}'
-const refused: readonly [what: string, code: number, send: (raw: RawFrames) => void][] = [
-  ['a frame without a mask', 1002, (raw) => raw.send(Opcode.text, PING, { isMasked: false })],
-  ['a reserved bit', 1002, (raw) => raw.send(Opcode.text, PING, { reservedBits: 0x40 })],
+const invalidFrameCases: readonly [what: string, code: number, send: (raw: RawWebSocketClient) => void][] = [
+  ['a frame without a mask', 1002, (raw) => raw.send(WebSocketOpcode.text, PING, { isMasked: false })],
+  ['a reserved bit', 1002, (raw) => raw.send(WebSocketOpcode.text, PING, { reservedBits: 0x40 })],
   ['an opcode that is not there', 1002, (raw) => raw.send(3, PING)],
-  ['a continuation of nothing', 1002, (raw) => raw.send(Opcode.continuation, PING)],
-  ['a ping in fragments', 1002, (raw) => raw.send(Opcode.ping, 'a', { isFinal: false })],
-  ['a ping of 126 bytes', 1002, (raw) => raw.send(Opcode.ping, 'a'.repeat(126))],
-  ['bytes that are no UTF-8', 1007, (raw) => raw.send(Opcode.text, Buffer.from([0x7b, 0xff, 0x7d]))],
-  ['a surrogate as UTF-8', 1007, (raw) => raw.send(Opcode.text, Buffer.from([0x22, 0xed, 0xa0, 0x80, 0x22]))],
+  ['a continuation of nothing', 1002, (raw) => raw.send(WebSocketOpcode.continuation, PING)],
+  ['a ping in fragments', 1002, (raw) => raw.send(WebSocketOpcode.ping, 'a', { isFinal: false })],
+  ['a ping of 126 bytes', 1002, (raw) => raw.send(WebSocketOpcode.ping, 'a'.repeat(126))],
+  ['bytes that are no UTF-8', 1007, (raw) => raw.send(WebSocketOpcode.text, Buffer.from([0x7b, 0xff, 0x7d]))],
+  ['a surrogate as UTF-8', 1007, (raw) => raw.send(WebSocketOpcode.text, Buffer.from([0x22, 0xed, 0xa0, 0x80, 0x22]))],
   [
     'no UTF-8 once the fragments are joined',
     1007,
     (raw) => {
-      raw.send(Opcode.text, Buffer.from([0x22, 0xe2, 0x82]), { isFinal: false })
-      raw.send(Opcode.continuation, '"')
+      raw.send(WebSocketOpcode.text, Buffer.from([0x22, 0xe2, 0x82]), { isFinal: false })
+      raw.send(WebSocketOpcode.continuation, '"')
     },
   ],
-  ['a frame too large', 1009, (raw) => raw.send(Opcode.text, 'a'.repeat(FRAME_BYTES_MAX + 1))],
+  ['a frame too large', 1009, (raw) => raw.send(WebSocketOpcode.text, 'a'.repeat(FRAME_BYTES_MAX + 1))],
   [
     'fragments that are too large together',
     1009,
     (raw) => {
-      raw.send(Opcode.text, 'a'.repeat(FRAME_BYTES_MAX), { isFinal: false })
-      raw.send(Opcode.continuation, 'ab')
+      raw.send(WebSocketOpcode.text, 'a'.repeat(FRAME_BYTES_MAX), { isFinal: false })
+      raw.send(WebSocketOpcode.continuation, 'ab')
     },
   ],
   [
@@ -102,15 +105,15 @@ const refused: readonly [what: string, code: number, send: (raw: RawFrames) => v
     1009,
     (raw) => raw.socket.write(Buffer.from([0x81, 0xff, 0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 2, 3, 4])),
   ],
-  ['a binary frame', 4400, (raw) => raw.send(Opcode.binary, PING)],
-  ['no JSON', 4400, (raw) => raw.send(Opcode.text, 'hello')],
-  ['an empty frame', 4400, (raw) => raw.send(Opcode.text, '')],
+  ['a binary frame', 4400, (raw) => raw.send(WebSocketOpcode.binary, PING)],
+  ['no JSON', 4400, (raw) => raw.send(WebSocketOpcode.text, 'hello')],
+  ['an empty frame', 4400, (raw) => raw.send(WebSocketOpcode.text, '')],
 ]
 
-for (const [what, code, send] of refused) {
+for (const [what, code, send] of invalidFrameCases) {
   test(`closes only the offending socket, with code ${code}, after receiving ${what}`, async () => {
-    const raw = await connected()
-    const bystander = await connected()
+    const raw = await connectRawSocket()
+    const bystander = await connectRawSocket()
     send(raw)
     expect(await raw.closeCode()).toBe(code)
     await expectAlive(bystander)
@@ -118,39 +121,41 @@ for (const [what, code, send] of refused) {
 }
 
 test('keeps the socket open for a frame of the maximum size, and rejects only its oversized record', async () => {
-  const raw = await connected()
+  const raw = await connectRawSocket()
   const head = '{"op":"produce","id":"big","topic":"t","records":[{"value":"'
   const tail = '"}]}'
   const value = 'a'.repeat(FRAME_BYTES_MAX - head.length - tail.length)
-  raw.send(Opcode.text, head + value + tail)
+  raw.send(WebSocketOpcode.text, head + value + tail)
   await raw.until(() => raw.messages.some(({ id }) => id === 'big'))
   expect(raw.messages.at(-1)).toMatchObject({ op: 'error', problem: { code: 'record-too-large' } })
 })
 
 test('responds to a close frame with a close frame', async () => {
-  const raw = await connected()
-  raw.send(Opcode.close, Buffer.from([0x03, 0xe8]))
+  const raw = await connectRawSocket()
+  raw.send(WebSocketOpcode.close, Buffer.from([0x03, 0xe8]))
   expect(await raw.closeCode()).toBe(1000)
 })
 
 test('responds to every ping in a flood without blocking other clients', async () => {
-  const raw = await connected()
-  const bystander = await connected()
-  const pings = Buffer.concat(Array.from({ length: 1_000 }, (_, i) => frame(Opcode.ping, `${i}`)))
+  const raw = await connectRawSocket()
+  const bystander = await connectRawSocket()
+  const pings = Buffer.concat(
+    Array.from({ length: 1_000 }, (_, i) => encodeWebSocketFrame(WebSocketOpcode.ping, `${i}`)),
+  )
   for (let i = 0; i < 20; i++) raw.socket.write(pings)
   await expectAlive(bystander)
-  await raw.until(() => raw.frames.filter(({ opcode }) => opcode === Opcode.pong).length === 20_000)
+  await raw.until(() => raw.frames.filter(({ opcode }) => opcode === WebSocketOpcode.pong).length === 20_000)
   await expectAlive(raw)
 })
 
 for (const [what, flood] of [
-  ['pings', frame(Opcode.ping, 'p'.repeat(125))],
-  ['ping operations', frame(Opcode.text, JSON.stringify({ op: 'ping', id: 'p'.repeat(64) }))],
-  ['wrong operations', frame(Opcode.text, '{"op":"x"}')],
+  ['pings', encodeWebSocketFrame(WebSocketOpcode.ping, 'p'.repeat(125))],
+  ['ping operations', encodeWebSocketFrame(WebSocketOpcode.text, JSON.stringify({ op: 'ping', id: 'p'.repeat(64) }))],
+  ['wrong operations', encodeWebSocketFrame(WebSocketOpcode.text, '{"op":"x"}')],
 ] as const) {
   test(`bounds memory and disconnects a client that sends a flood of ${what} and never reads`, async () => {
-    const raw = await connected()
-    const bystander = await connected()
+    const raw = await connectRawSocket()
+    const bystander = await connectRawSocket()
     raw.socket.pause()
     const before = residentBytes()
     const block = Buffer.concat(Array.from({ length: 2_000 }, () => flood))
@@ -166,9 +171,9 @@ for (const [what, flood] of [
     pour()
     await expectAlive(bystander)
     let peak = 0
-    await until(Date.now() + 15_000, async () => {
+    await pollUntilTrue(Date.now() + 15_000, async () => {
       peak = Math.max(peak, residentBytes())
-      return (await sockets()) === 1
+      return (await countOpenSockets()) === 1
     })
     await expectAlive(bystander)
     expect(peak - before).toBeLessThan(150 << 20)
@@ -180,7 +185,7 @@ function residentBytes(): number {
   return Number(/VmRSS:\s+(\d+) kB/.exec(status)![1]) * 1024
 }
 
-async function sockets(): Promise<number> {
+async function countOpenSockets(): Promise<number> {
   const text = await (await fetch(`${broker.url}/metrics`)).text()
   return Number(/^naru_push_sockets(?:\{[^}]*\})? (\d+)/m.exec(text)![1])
 }

@@ -3,15 +3,15 @@
 
 import { afterAll, expect, test } from 'bun:test'
 import { Broker } from '../../../src/core/broker/index.ts'
-import { type Caller, Gate } from '../../../src/edge/auth/index.ts'
+import { type Caller, RequestAuthenticator } from '../../../src/edge/auth/index.ts'
 import { hostClock, hostCodec, HostDisk, hostRandom } from '../../../src/edge/host/index.ts'
 import { MetricsRegistry } from '../../../src/edge/metrics/index.ts'
-import { Push } from '../../../src/edge/push/index.ts'
-import { scratchFolder, until } from '../../support/broker-process.ts'
-import { Opcode, RawFrames } from './raw-frames.ts'
+import { PushServer } from '../../../src/edge/push/index.ts'
+import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { WebSocketOpcode, RawWebSocketClient } from './raw-frames.ts'
 
-const scratch = scratchFolder('half-open')
-const quiet = { info: () => {}, warn: () => {}, error: () => {} }
+const scratch = createScratchFolder('half-open')
+const silentEvents = { info: () => {}, warn: () => {}, error: () => {} }
 const meter = new MetricsRegistry()
 const broker = await Broker.start({
   disk: new HostDisk(scratch.folder),
@@ -19,7 +19,7 @@ const broker = await Broker.start({
   random: hostRandom,
   codec: hostCodec,
   meter,
-  events: quiet,
+  events: silentEvents,
   settings: {
     autoCreateTopics: true,
     topicDefaults: { partitions: 1, replicationFactor: 3, config: {} },
@@ -30,14 +30,14 @@ const broker = await Broker.start({
   },
 })
 // The `idleS` value below is the shortest idle timeout that Bun supports.
-const gate = new Gate(broker, hostClock, null)
-const anybody = gate.admit(undefined) as Caller
-const push = new Push({
+const gate = new RequestAuthenticator(broker, hostClock, null)
+const anonymousCaller = gate.authenticate(undefined) as Caller
+const push = new PushServer({
   broker,
   gate,
   clock: hostClock,
   meter,
-  events: quiet,
+  events: silentEvents,
   nodeId: 1,
   connectionsMax: 10,
   slowMs: 60_000,
@@ -46,7 +46,8 @@ const push = new Push({
 })
 const server = Bun.serve({
   port: 0,
-  fetch: (request, self) => (push.upgrade(request, anybody, undefined, self) === null ? undefined : new Response('no')),
+  fetch: (request, self) =>
+    push.upgrade(request, anonymousCaller, undefined, self) === null ? undefined : new Response('no'),
   websocket: push.websocket,
 })
 
@@ -58,22 +59,25 @@ afterAll(async () => {
 
 test('pings an idle WebSocket, closes it if no pong arrives, and keeps a responsive one open', async () => {
   await broker.submit({ kind: 'create-topic', name: 't', isAuto: false })
-  const [dead, alive] = await Promise.all([RawFrames.open(server.port!), RawFrames.open(server.port!)])
+  const [dead, alive] = await Promise.all([
+    RawWebSocketClient.open(server.port!),
+    RawWebSocketClient.open(server.port!),
+  ])
   for (const raw of [dead, alive]) raw.say({ op: 'subscribe', id: 's', topics: ['t'] })
   let answered = 0
   const answering = setInterval(() => {
     for (const { opcode, payload } of alive.frames.splice(0)) {
-      if (opcode !== Opcode.ping) continue
-      alive.send(Opcode.pong, payload)
+      if (opcode !== WebSocketOpcode.ping) continue
+      alive.send(WebSocketOpcode.pong, payload)
       answered++
     }
   }, 100)
-  await until(Date.now() + 30_000, async () => dead.hasEnded, 100)
-  await until(Date.now() + 30_000, async () => answered >= 2, 100)
+  await pollUntilTrue(Date.now() + 30_000, async () => dead.hasEnded, 100)
+  await pollUntilTrue(Date.now() + 30_000, async () => answered >= 2, 100)
   clearInterval(answering)
-  expect(dead.frames.some(({ opcode }) => opcode === Opcode.ping)).toBe(true)
+  expect(dead.frames.some(({ opcode }) => opcode === WebSocketOpcode.ping)).toBe(true)
   expect(alive.hasEnded).toBe(false)
-  await until(Date.now() + 30_000, async () => broker.status.waiters === 1)
+  await pollUntilTrue(Date.now() + 30_000, async () => broker.status.waiters === 1)
   alive.end()
-  await until(Date.now() + 30_000, async () => broker.status.waiters === 0)
+  await pollUntilTrue(Date.now() + 30_000, async () => broker.status.waiters === 0)
 }, 60_000)

@@ -3,14 +3,14 @@
 
 import { connect, type Socket } from 'node:net'
 
-export const Opcode = { continuation: 0, text: 1, binary: 2, close: 8, ping: 9, pong: 10 } as const
+export const WebSocketOpcode = { continuation: 0, text: 1, binary: 2, close: 8, ping: 9, pong: 10 } as const
 
-export interface Frame {
+export interface RawWebSocketFrame {
   opcode: number
   payload: Buffer
 }
 
-export interface FrameOptions {
+export interface WebSocketFrameOptions {
   isFinal?: boolean
   isMasked?: boolean
   reservedBits?: number
@@ -18,7 +18,11 @@ export interface FrameOptions {
 
 const MASK = Buffer.from([0x5a, 0x12, 0xe3, 0x9c])
 
-export function frame(opcode: number, payload: Uint8Array | string, options: FrameOptions = {}): Buffer {
+export function encodeWebSocketFrame(
+  opcode: number,
+  payload: Uint8Array | string,
+  options: WebSocketFrameOptions = {},
+): Buffer {
   const { isFinal = true, isMasked = true, reservedBits = 0 } = options
   const bytes = Buffer.from(payload as string)
   const maskBit = isMasked ? 0x80 : 0
@@ -37,8 +41,8 @@ export function frame(opcode: number, payload: Uint8Array | string, options: Fra
   return Buffer.concat([head, MASK, bytes])
 }
 
-export class RawFrames {
-  readonly frames: Frame[] = []
+export class RawWebSocketClient {
+  readonly frames: RawWebSocketFrame[] = []
   hasEnded = false
   readonly socket: Socket
   #bytes: Buffer = Buffer.alloc(0)
@@ -53,14 +57,14 @@ export class RawFrames {
     })
   }
 
-  static async open(port: number): Promise<RawFrames> {
+  static async open(port: number): Promise<RawWebSocketClient> {
     const socket = connect(port, '127.0.0.1')
     socket.setNoDelay(true)
     socket.write(
       `GET /v1/ws HTTP/1.1\r\nHost: 127.0.0.1:${port}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n` +
         'Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n',
     )
-    const raw = new RawFrames(socket)
+    const raw = new RawWebSocketClient(socket)
     let head = Buffer.alloc(0)
     await new Promise<void>((resolve, reject) => {
       const take = (chunk: Buffer): void => {
@@ -79,17 +83,17 @@ export class RawFrames {
     return raw
   }
 
-  send(opcode: number, payload: Uint8Array | string, options?: FrameOptions): void {
-    this.socket.write(frame(opcode, payload, options))
+  send(opcode: number, payload: Uint8Array | string, options?: WebSocketFrameOptions): void {
+    this.socket.write(encodeWebSocketFrame(opcode, payload, options))
   }
 
   say(message: object): void {
-    this.send(Opcode.text, JSON.stringify(message))
+    this.send(WebSocketOpcode.text, JSON.stringify(message))
   }
 
   get messages(): Record<string, unknown>[] {
     return this.frames
-      .filter(({ opcode }) => opcode === Opcode.text)
+      .filter(({ opcode }) => opcode === WebSocketOpcode.text)
       .map(({ payload }) => JSON.parse(payload.toString()) as Record<string, unknown>)
   }
 
@@ -123,8 +127,8 @@ export class RawFrames {
     this.socket.destroy()
   }
 
-  get #closeFrame(): Frame | undefined {
-    return this.frames.find(({ opcode }) => opcode === Opcode.close)
+  get #closeFrame(): RawWebSocketFrame | undefined {
+    return this.frames.find(({ opcode }) => opcode === WebSocketOpcode.close)
   }
 
   #take(chunk: Buffer): void {

@@ -2,7 +2,7 @@
 // records that a consumer would read, and must drain completely.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
 interface Job {
   readonly partition: number
@@ -16,8 +16,8 @@ interface Page {
   readonly records: readonly Job[]
 }
 
-const WITHIN_MS = 30_000
-const scratch = scratchFolder('queue-topics')
+const WAIT_TIMEOUT_MS = 30_000
+const scratch = createScratchFolder('queue-topics')
 let broker: BrokerProcess
 
 beforeAll(async () => {
@@ -29,7 +29,7 @@ afterAll(async () => {
   scratch.remove()
 })
 
-async function made(topic: string, settings: object, queue: object = {}): Promise<void> {
+async function createTopicWithQueue(topic: string, settings: object, queue: object = {}): Promise<void> {
   await broker.call('PUT', `/v1/topics/${topic}`, settings)
   await broker.call('PUT', `/v1/topics/${topic}/queues/q`, queue)
 }
@@ -40,15 +40,15 @@ const produce = (topic: string, records: readonly object[]): Promise<unknown> =>
 const receive = async (topic: string, limit: number): Promise<readonly Job[]> =>
   (await broker.call<Page>('POST', `/v1/topics/${topic}/queues/q/receive?limit=${limit}`)).records
 
-const say = (topic: string, what: string, jobs: readonly Job[], more: object = {}): Promise<unknown> =>
+const sendReceipts = (topic: string, what: string, jobs: readonly Job[], more: object = {}): Promise<unknown> =>
   broker.call('POST', `/v1/topics/${topic}/queues/q/${what}`, { receipts: jobs.map(({ receipt }) => receipt), ...more })
 
 /** Receives and acknowledges records until the queue is empty, and returns them. */
-async function drained(topic: string): Promise<Job[]> {
+async function drainQueue(topic: string): Promise<Job[]> {
   const jobs: Job[] = []
   for (let some = await receive(topic, 7); some.length > 0; some = await receive(topic, 7)) {
     jobs.push(...some)
-    await say(topic, 'ack', some)
+    await sendReceipts(topic, 'ack', some)
   }
   const { backlog, ready, leased, waiting } = await broker.call<Record<string, number>>(
     'GET',
@@ -58,94 +58,94 @@ async function drained(topic: string): Promise<Job[]> {
   return jobs
 }
 
-const numbers = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i)
-const valuesOf = (jobs: readonly Job[]): number[] => jobs.map(({ value }) => value).sort((a, b) => a - b)
+const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i)
+const sortedValues = (jobs: readonly Job[]): number[] => jobs.map(({ value }) => value).sort((a, b) => a - b)
 
 test('a queue on a compacted topic delivers only the latest record per key, even if older ones await redelivery', async () => {
   const config = { cleanup: 'compact', segmentBytes: 65_536, segmentMs: 1_000, deleteRetentionMs: 1_000 }
-  await made('compacted', { partitions: 1, config })
+  await createTopicWithQueue('compacted', { partitions: 1, config })
   for (let n = 0; n < 50; n += 10) {
     await produce(
       'compacted',
-      numbers(n, n + 10).map((value) => ({ key: `k${value % 5}`, value })),
+      range(n, n + 10).map((value) => ({ key: `k${value % 5}`, value })),
     )
   }
-  await say('compacted', 'nack', await receive('compacted', 3), { delayMs: 0 })
+  await sendReceipts('compacted', 'nack', await receive('compacted', 3), { delayMs: 0 })
   let kept: readonly Job[] = []
-  await until(Date.now() + WITHIN_MS, async () => {
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     // The newest segment is compacted only after a later record is appended.
     await produce('compacted', [{ key: 'last', value: 0 }])
     kept = (await broker.call<Page>('GET', '/v1/topics/compacted/records')).records
     return kept[0].offset >= 45
   })
-  const jobs = await drained('compacted')
+  const jobs = await drainQueue('compacted')
   const latest = new Map(jobs.map(({ key, value }) => [key, value]))
-  expect(numbers(0, 5).map((n) => latest.get(`k${n}`))).toEqual(numbers(45, 50))
+  expect(range(0, 5).map((n) => latest.get(`k${n}`))).toEqual(range(45, 50))
   expect(jobs.filter(({ key }) => key !== 'last')).toHaveLength(5)
 })
 
 test('a queue with a tag filter delivers only records with a matching tag', async () => {
-  await made('filtered', { partitions: 2 }, { tags: ['even'] })
+  await createTopicWithQueue('filtered', { partitions: 2 }, { tags: ['even'] })
   await produce(
     'filtered',
-    numbers(0, 40).map((value) => ({ value, tags: [value % 2 === 0 ? 'even' : 'odd'] })),
+    range(0, 40).map((value) => ({ value, tags: [value % 2 === 0 ? 'even' : 'odd'] })),
   )
-  expect(valuesOf(await drained('filtered'))).toEqual(numbers(0, 20).map((n) => n * 2))
+  expect(sortedValues(await drainQueue('filtered'))).toEqual(range(0, 20).map((n) => n * 2))
 })
 
 test('a queue skips trimmed records and accepts acks for records that were leased before the trim', async () => {
-  await made('trimmed', { partitions: 1 })
+  await createTopicWithQueue('trimmed', { partitions: 1 })
   await produce(
     'trimmed',
-    numbers(0, 30).map((value) => ({ value })),
+    range(0, 30).map((value) => ({ value })),
   )
   const [first, second, ...others] = await receive('trimmed', 6)
-  await say('trimmed', 'nack', [second], { delayMs: 0 })
+  await sendReceipts('trimmed', 'nack', [second], { delayMs: 0 })
   await broker.call('POST', '/v1/topics/trimmed/trim', { partition: 0, beforeOffset: 20 })
-  await say('trimmed', 'ack', [first, ...others])
-  expect(valuesOf(await drained('trimmed'))).toEqual(numbers(20, 30))
+  await sendReceipts('trimmed', 'ack', [first, ...others])
+  expect(sortedValues(await drainQueue('trimmed'))).toEqual(range(20, 30))
 })
 
 test('a waiting receiver gets records from partitions that are added to the topic', async () => {
-  await made('growing', { partitions: 1 })
+  await createTopicWithQueue('growing', { partitions: 1 })
   const waiting = broker.call<Page>('POST', '/v1/topics/growing/queues/q/receive?wait=30s')
   await broker.call('POST', '/v1/topics/growing/partitions', { count: 4 })
   await broker.call('POST', '/v1/topics/growing/partitions/3/records', { value: 1_000 })
   const { records } = await waiting
   expect(records).toMatchObject([{ partition: 3, value: 1_000 }])
-  await say('growing', 'ack', records)
+  await sendReceipts('growing', 'ack', records)
   await produce(
     'growing',
-    numbers(0, 40).map((value) => ({ key: `${value}`, value })),
+    range(0, 40).map((value) => ({ key: `${value}`, value })),
   )
-  const jobs = await drained('growing')
-  expect(valuesOf(jobs)).toEqual(numbers(0, 40))
+  const jobs = await drainQueue('growing')
+  expect(sortedValues(jobs)).toEqual(range(0, 40))
   expect(new Set(jobs.map(({ partition }) => partition)).size).toBe(4)
 })
 
 test('a queue delivers records from a retiring partition until it is removed, then drops its remaining records', async () => {
-  await made('retiring', { partitions: 2 })
+  await createTopicWithQueue('retiring', { partitions: 2 })
   for (const partition of [0, 1]) {
-    const records = numbers(0, 5).map((n) => ({ value: partition * 100 + n }))
+    const records = range(0, 5).map((n) => ({ value: partition * 100 + n }))
     await broker.call('POST', `/v1/topics/retiring/partitions/${partition}/records`, { records })
   }
   await broker.call('POST', '/v1/topics/retiring/partitions/0/retire', { afterMs: 4_000 })
   const all = await receive('retiring', 100)
-  expect(valuesOf(all)).toEqual([...numbers(0, 5), ...numbers(100, 105)])
-  await say(
+  expect(sortedValues(all)).toEqual([...range(0, 5), ...range(100, 105)])
+  await sendReceipts(
     'retiring',
     'ack',
     all.filter(({ value }) => value % 100 < 3),
   )
-  await say(
+  await sendReceipts(
     'retiring',
     'nack',
     all.filter(({ value }) => value % 100 >= 3),
     { delayMs: 0 },
   )
-  await until(Date.now() + WITHIN_MS, async () => {
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     const { partitions } = await broker.call<{ partitions: unknown[] }>('GET', '/v1/topics/retiring')
     return partitions.length === 1
   })
-  expect(valuesOf(await drained('retiring'))).toEqual([103, 104])
+  expect(sortedValues(await drainQueue('retiring'))).toEqual([103, 104])
 })

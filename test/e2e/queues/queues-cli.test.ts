@@ -3,11 +3,11 @@
 import { chmodSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
-const SEEN_MS_MAX = 10_000
+const WAIT_TIMEOUT_MS = 10_000
 
-const { folder, remove } = scratchFolder('queue-cli')
+const { folder, remove } = createScratchFolder('queue-cli')
 const children: Bun.Subprocess[] = []
 let broker: BrokerProcess
 
@@ -20,7 +20,7 @@ afterAll(async () => {
   remove()
 })
 
-function spawned(...args: string[]): Bun.Subprocess<'ignore', 'pipe', 'pipe'> {
+function spawnNaru(...args: string[]): Bun.Subprocess<'ignore', 'pipe', 'pipe'> {
   const [command, ...rest] = args
   const child = Bun.spawn([binaryPath(), command, '--server', broker.url, ...rest], {
     stdin: 'ignore',
@@ -46,13 +46,13 @@ test('work runs a command per record, retries failures and marks them dead, and 
   expect((await naru('queue', 'create', 'mail', 'send', '--attempts-max', '2', '--backoff-ms', '1')).code).toBe(0)
   const script =
     'read line; echo "$NARU_OFFSET#$NARU_ATTEMPT $NARU_KEY $line"; [ "$line" != "no JSON" ] || { echo "not this" >&2; exit 3; }'
-  const work = spawned('work', 'mail', '--queue', 'send', '--', 'sh', '-c', script)
+  const work = spawnNaru('work', 'mail', '--queue', 'send', '--', 'sh', '-c', script)
   const isDead = async (): Promise<boolean> =>
     (await broker.call<{ dead: number }>('GET', '/v1/topics/mail/queues/send')).dead === 1
-  await until(Date.now() + SEEN_MS_MAX, isDead)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isDead)
   expect((await naru('queue', 'list', 'mail')).out).toContain('send         0      0       0        0     1')
   const series = 'naru_queue_records{topic="mail",queue="send",state="dead"} 1'
-  await until(Date.now() + SEEN_MS_MAX, async () =>
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
     (await (await fetch(`${broker.url}/metrics`)).text()).includes(series),
   )
   work.kill('SIGINT')
@@ -79,9 +79,9 @@ test('work does not wait for background processes that the command leaves runnin
   const pids = join(folder, 'background')
   // The background process keeps the command's stdout and stderr open.
   const script = `sleep 60 & echo $! >> ${pids}; [ $NARU_OFFSET != 1 ] || { echo "not this" >&2; exit 3; }`
-  const work = spawned('work', 'jobs', '--queue', 'q', '--', 'sh', '-c', script)
+  const work = spawnNaru('work', 'jobs', '--queue', 'q', '--', 'sh', '-c', script)
   try {
-    await until(Date.now() + SEEN_MS_MAX, async () => {
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
       const { backlog, dead } = await broker.call<{ backlog: number; dead: number }>('GET', '/v1/topics/jobs/queues/q')
       return backlog === 0 && dead === 1
     })

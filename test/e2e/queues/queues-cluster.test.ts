@@ -2,14 +2,14 @@
 
 import { expect, test } from 'bun:test'
 import { Producer, Worker } from '../../../src/client/index.ts'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const JOBS = 3_000
+const JOB_COUNT = 3_000
 const QUEUES = ['a', 'b', 'c', 'd']
-const WITHIN_MS = 60_000
+const WAIT_TIMEOUT_MS = 60_000
 
-interface Counts {
+interface QueueCounts {
   queue: string
   backlog: number | null
   leased: number
@@ -19,7 +19,7 @@ interface Counts {
  * Asserts that a group member can retry records of all partitions through any broker, and that each record is copied to
  * the retry topic once.
  */
-async function retriedThroughAll(cluster: ClusterProcesses): Promise<void> {
+async function expectRetryThroughEveryBroker(cluster: ClusterProcesses): Promise<void> {
   const member = '/v1/groups/g/members/m'
   const records = [0, 1, 2].map((partition) => ({ topic: 'tries', partition, offset: 0 }))
   await cluster.broker(1).call('PUT', '/v1/topics/tries', { partitions: records.length })
@@ -39,34 +39,34 @@ async function retriedThroughAll(cluster: ClusterProcesses): Promise<void> {
  * Asserts that a worker receives jobs through any broker. Only the queue coordinator accepts a WebSocket receive; other
  * brokers return the coordinator's address.
  */
-async function receivedThroughAll(cluster: ClusterProcesses): Promise<void> {
+async function expectReceiveThroughEveryBroker(cluster: ClusterProcesses): Promise<void> {
   const told: unknown[] = []
   for (const id of cluster.up) {
     const jobs: unknown[] = []
     const worker = new Worker({ brokers: cluster.urlOf(id), topic: 'jobs', queue: 'b' })
     const running = worker.run(({ value }) => void jobs.push(value))
-    await until(Date.now() + WITHIN_MS, async () => jobs.length > 0)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => jobs.length > 0)
     await worker.close()
     await running
-    told.push(await coordinatorToldBy(cluster.urlOf(id)))
+    told.push(await probeQueueCoordinator(cluster.urlOf(id)))
   }
   const { headers } = await fetch(`${cluster.urlOf(1)}/v1/topics/jobs/queues/b`)
   const coordinator = headers.get('naru-leader') ?? cluster.urlOf(1)
   expect(told).toEqual(cluster.up.map((id) => (cluster.urlOf(id) === coordinator ? 'ok' : coordinator)))
 }
 
-interface Answer {
+interface SocketResponse {
   readonly op: string
   readonly id?: string
   readonly problem?: { readonly leader?: { readonly address: string } }
 }
 
-async function coordinatorToldBy(url: string): Promise<unknown> {
+async function probeQueueCoordinator(url: string): Promise<unknown> {
   const socket = new WebSocket(`${url.replace('http', 'ws')}/v1/ws`)
   const told = new Promise((resolve, reject) => {
     socket.addEventListener('close', reject)
     socket.addEventListener('message', ({ data }) => {
-      const { op, id, problem } = JSON.parse(String(data)) as Answer
+      const { op, id, problem } = JSON.parse(String(data)) as SocketResponse
       if (id === 'r') resolve(problem === undefined ? op : problem.leader?.address)
     })
   })
@@ -87,26 +87,26 @@ test('queues are usable through any broker, and all jobs complete if the queue c
     // Several queues are created so that their coordinators are spread over the brokers.
     for (const queue of QUEUES) await cluster.broker(2).call('PUT', `/v1/topics/jobs/queues/${queue}`)
     const producer = new Producer({ brokers })
-    for (let n = 0; n < JOBS; n++) await producer.add('jobs', { value: n })
+    for (let n = 0; n < JOB_COUNT; n++) await producer.add('jobs', { value: n })
     await producer.close()
     for (const id of cluster.up) {
-      const { queues } = await cluster.broker(id).call<{ queues: Counts[] }>('GET', '/v1/topics/jobs/queues')
-      expect(queues.map(({ queue, backlog }) => [queue, backlog])).toEqual(QUEUES.map((queue) => [queue, JOBS]))
+      const { queues } = await cluster.broker(id).call<{ queues: QueueCounts[] }>('GET', '/v1/topics/jobs/queues')
+      expect(queues.map(({ queue, backlog }) => [queue, backlog])).toEqual(QUEUES.map((queue) => [queue, JOB_COUNT]))
     }
-    await retriedThroughAll(cluster)
-    await receivedThroughAll(cluster)
+    await expectRetryThroughEveryBroker(cluster)
+    await expectReceiveThroughEveryBroker(cluster)
     const done = new Set<unknown>()
     const worker = { brokers, topic: 'jobs', queue: 'a', concurrency: 50, leaseMs: 5_000 }
     const workers = [1, 2, 3].map(() => new Worker(worker))
     const running = workers.map((one) => one.run(({ value }) => void done.add(value)))
-    await until(Date.now() + WITHIN_MS, async () => done.size > JOBS / 10)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => done.size > JOB_COUNT / 10)
     const asked = await fetch(`${cluster.urlOf(2)}/v1/topics/jobs/queues/a`)
     const coordinator = cluster.up.find((id) => cluster.urlOf(id) === asked.headers.get('naru-leader')) ?? 2
     await cluster.kill(coordinator)
-    await until(Date.now() + WITHIN_MS, async () => done.size === JOBS)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => done.size === JOB_COUNT)
     await Promise.all(workers.map((one) => one.close()))
     await Promise.all(running)
-    const left = await cluster.broker(cluster.up[0]).call<Counts>('GET', '/v1/topics/jobs/queues/a')
+    const left = await cluster.broker(cluster.up[0]).call<QueueCounts>('GET', '/v1/topics/jobs/queues/a')
     expect(left).toMatchObject({ backlog: 0, leased: 0 })
   })
 }, 120_000)

@@ -6,13 +6,13 @@ import { closeSync, openSync, readdirSync, readFileSync, rmSync, writeSync } fro
 import { join } from 'node:path'
 import { BATCH_HEADER_BYTES, batchBytesOf } from '../../../src/core/record/index.ts'
 import type { HealthReportView, TopicView } from '../../../src/edge/wire/index.ts'
-import { valuesOf } from '../archive/archived-topic.ts'
-import { binaryPath, until } from '../../support/broker-process.ts'
+import { readRecordNumbers } from '../archive/archived-topic.ts'
+import { binaryPath, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const RECORDS = 300
-const ALL = Array.from({ length: RECORDS }, (_, n) => n)
-const WITHIN_MS = 30_000
+const RECORD_COUNT = 300
+const ALL_RECORD_NUMBERS = Array.from({ length: RECORD_COUNT }, (_, n) => n)
+const WAIT_TIMEOUT_MS = 30_000
 const BROKERS = [1, 2, 3]
 
 test('no record is lost if each replica has a different corrupt batch, and topic verify repairs all replicas', async () => {
@@ -21,8 +21,8 @@ test('no record is lost if each replica has a different corrupt batch, and topic
     for (const id of [3, 2, 1]) await cluster.stop(id)
     for (const id of BROKERS) flipBit(segments(id)[id - 1])
     await Promise.all(BROKERS.map((id) => cluster.startBroker(id)))
-    await inSync(cluster)
-    expect(await valuesOf(cluster.broker(1), 't')).toEqual(ALL)
+    await waitForFullIsr(cluster)
+    expect(await readRecordNumbers(cluster.broker(1), 't')).toEqual(ALL_RECORD_NUMBERS)
 
     const verified = await verify(cluster)
     expect(verified.code, verified.output).toBe(0)
@@ -31,8 +31,8 @@ test('no record is lost if each replica has a different corrupt batch, and topic
       expect(cluster.broker(id).output).toContain('log-repaired')
       expect(cluster.broker(id).output).not.toContain('replica-renewing')
     }
-    await produce(cluster, RECORDS)
-    expect((await valuesOf(cluster.broker(2), 't')).length).toBe(RECORDS + 10)
+    await produce(cluster, RECORD_COUNT)
+    expect((await readRecordNumbers(cluster.broker(2), 't')).length).toBe(RECORD_COUNT + 10)
   })
 }, 120_000)
 
@@ -44,11 +44,17 @@ test('the background scrub repairs a corrupt batch on a follower that no client 
     const intact = readFileSync(path)
     flipBit(path)
     const metrics = async (): Promise<string> => (await fetch(`${cluster.urlOf(follower)}/metrics`)).text()
-    await until(Date.now() + WITHIN_MS, async () => /^naru_log_repairs_total 1$/m.test(await metrics()), 100)
+    await pollUntilTrue(
+      Date.now() + WAIT_TIMEOUT_MS,
+      async () => /^naru_log_repairs_total 1$/m.test(await metrics()),
+      100,
+    )
     expect(readFileSync(path)).toEqual(intact)
     expect(await metrics()).toMatch(/^naru_scrub_bytes_total [1-9]/m)
-    await until(Date.now() + WITHIN_MS, async () => cluster.broker(follower).output.includes('scrub-completed'))
-    await produce(cluster, RECORDS)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
+      cluster.broker(follower).output.includes('scrub-completed'),
+    )
+    await produce(cluster, RECORD_COUNT)
   })
 }, 120_000)
 
@@ -62,18 +68,18 @@ test('health advises trimming only if no replica can have the batch, and topic v
     await cluster.stop(3)
     for (const id of [1, 2]) flipBit(segments(id)[0])
     expect(await verify(cluster)).toMatchObject({ code: 3, output: expect.stringMatching(/ 3 +unavailable/) })
-    await until(Date.now() + WITHIN_MS, async () => (await advice()) !== '', 100)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await advice()) !== '', 100)
     expect(await advice()).not.toContain('naru topic trim')
 
     await cluster.startBroker(3)
-    await until(Date.now() + WITHIN_MS, async () => (await verify(cluster)).code === 0, 200)
-    await inSync(cluster)
-    expect(await valuesOf(cluster.broker(1), 't')).toEqual(ALL)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await verify(cluster)).code === 0, 200)
+    await waitForFullIsr(cluster)
+    expect(await readRecordNumbers(cluster.broker(1), 't')).toEqual(ALL_RECORD_NUMBERS)
 
     for (const id of BROKERS) flipBit(segments(id)[1])
     expect(await verify(cluster)).toMatchObject({ code: 3, output: expect.stringContaining('3 of 3 replicas') })
-    await until(Date.now() + WITHIN_MS, async () => (await advice()).includes('naru topic trim'), 100)
-    await until(Date.now() + WITHIN_MS, async () => {
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await advice()).includes('naru topic trim'), 100)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
       const [{ leader, isr }] = (await cluster.broker(1).call<TopicView>('GET', '/v1/topics/t')).partitions
       return leader !== null && isr.length === 1
     })
@@ -87,10 +93,14 @@ test('a replica that must be rebuilt first supplies its peers with a batch of wh
     rmSync(segments(3)[0])
     for (const id of [1, 2]) flipBit(segments(id)[2])
     await cluster.startBroker(3)
-    await until(Date.now() + WITHIN_MS, async () => cluster.broker(3).output.includes('replica-renewing'), 100)
-    await inSync(cluster)
-    await until(Date.now() + WITHIN_MS, async () => (await verify(cluster)).code === 0, 200)
-    for (const id of BROKERS) expect(await valuesOf(cluster.broker(id), 't')).toEqual(ALL)
+    await pollUntilTrue(
+      Date.now() + WAIT_TIMEOUT_MS,
+      async () => cluster.broker(3).output.includes('replica-renewing'),
+      100,
+    )
+    await waitForFullIsr(cluster)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await verify(cluster)).code === 0, 200)
+    for (const id of BROKERS) expect(await readRecordNumbers(cluster.broker(id), 't')).toEqual(ALL_RECORD_NUMBERS)
   })
 }, 120_000)
 
@@ -111,7 +121,7 @@ test('a group coordinator loads its offsets although every replica of its log ha
       flipBit(segment, position + BATCH_HEADER_BYTES)
     }
     await Promise.all(BROKERS.map((id) => cluster.startBroker(id)))
-    await until(Date.now() + WITHIN_MS, async () => (await fetch(cluster.urlOf(1) + path)).ok, 100)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetch(cluster.urlOf(1) + path)).ok, 100)
     expect(await cluster.broker(1).call('GET', path)).toMatchObject({ offsets: [{ nextOffset: 4 }] })
     for (const id of BROKERS) expect(cluster.broker(id).output).not.toContain('groups-unreadable')
   })
@@ -124,8 +134,8 @@ async function withTopic(
   const run = async (cluster: ClusterProcesses): Promise<void> => {
     const settings = { partitions: 1, config: { segmentBytes: 64 * 1024 } }
     const { topicId } = await cluster.broker(1).call<TopicView>('PUT', '/v1/topics/t', settings)
-    await inSync(cluster)
-    for (let first = 0; first < RECORDS; first += 10) await produce(cluster, first)
+    await waitForFullIsr(cluster)
+    for (let first = 0; first < RECORD_COUNT; first += 10) await produce(cluster, first)
     await use(cluster, (id) => {
       const folder = join(cluster.folder, String(id), 'topics', topicId, '0')
       const names = readdirSync(folder).filter((name) => name.endsWith('.log'))
@@ -140,7 +150,7 @@ async function emptyCaches(cluster: ClusterProcesses, ids: readonly number[]): P
   for (const id of ids) {
     await cluster.stop(id)
     await cluster.startBroker(id)
-    await inSync(cluster)
+    await waitForFullIsr(cluster)
   }
 }
 
@@ -149,8 +159,8 @@ function produce(cluster: ClusterProcesses, first: number): Promise<unknown> {
   return cluster.broker(1).call('POST', '/v1/topics/t/records', { records })
 }
 
-function inSync(cluster: ClusterProcesses): Promise<void> {
-  return until(Date.now() + WITHIN_MS, async () => {
+function waitForFullIsr(cluster: ClusterProcesses): Promise<void> {
+  return pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     const [{ leader, isr }] = (await cluster.broker(1).call<TopicView>('GET', '/v1/topics/t')).partitions
     return leader !== null && isr.length === 3
   })

@@ -4,7 +4,7 @@
 import { expect, test } from 'bun:test'
 import { runChaos } from '../chaos/run.ts'
 
-const KINDS = ['kill', 'stop']
+const FAULT_KINDS = ['kill', 'stop']
 const PAUSE_MS_MAX = 200
 
 test('no acknowledged record is lost, duplicated or moved while brokers are killed and stopped', async () => {
@@ -12,7 +12,7 @@ test('no acknowledged record is lost, duplicated or moved while brokers are kill
     rounds: 1,
     seed: Math.floor(Math.random() * 2 ** 32),
     brokers: 3,
-    kinds: KINDS,
+    kinds: FAULT_KINDS,
     pauseMsMax: PAUSE_MS_MAX,
   })
   expect(acknowledged).toBeGreaterThan(0)

@@ -4,11 +4,11 @@
 import { expect, test } from 'bun:test'
 import { closeSync, existsSync, openSync, readdirSync, rmSync, statSync, writeFileSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const TEST_MS = 90_000
-const WITHIN_MS = 30_000
+const TEST_TIMEOUT_MS = 90_000
+const WAIT_TIMEOUT_MS = 30_000
 
 interface PartitionView {
   leader: number | null
@@ -45,7 +45,7 @@ test(
       const { leader: before } = await partitionOf(cluster)
       const others = [1, 2, 3].filter((id) => id !== before)
       await first.call('PUT', '/v1/topics/t/partitions/0/replicas', { replicas: others })
-      await until(Date.now() + WITHIN_MS, async () => {
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
         const { replicas, isr } = await partitionOf(cluster)
         return replicas.join() === others.join() && isr.length === 2
       })
@@ -57,16 +57,16 @@ test(
       const { leader } = await partitionOf(cluster)
       await first.call('POST', '/v1/topics/t/partitions/0/leader', { broker: others.find((id) => id !== leader) })
       expect(await produce(cluster, 'an order', keyed)).toEqual(answered)
-      await until(Date.now() + WITHIN_MS, async () => (await partitionOf(cluster)).highWatermark !== null)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await partitionOf(cluster)).highWatermark !== null)
       expect(await partitionOf(cluster)).toMatchObject({ logStartOffset: 6, highWatermark: 6 })
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 /** Makes the broker the partition leader and returns all record values that it serves. */
-async function valuesOn(cluster: ClusterProcesses, id: number): Promise<string[]> {
+async function readAsLeader(cluster: ClusterProcesses, id: number): Promise<string[]> {
   await cluster.broker(id).call('POST', '/v1/topics/t/partitions/0/leader', { broker: id })
-  await until(Date.now() + WITHIN_MS, async () => (await partitionOf(cluster)).highWatermark !== null)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await partitionOf(cluster)).highWatermark !== null)
   const url = `${cluster.urlOf(id)}/v1/topics/t/partitions/0/records?from=0&limit=1000`
   const { records = [] } = (await (await fetch(url)).json()) as { records?: { value: string }[] }
   return records.map(({ value }) => value)
@@ -76,11 +76,11 @@ async function valuesOn(cluster: ClusterProcesses, id: number): Promise<string[]
  * Makes the broker the partition leader and reads `count` values with `clamp=true`, which would skip unreadable
  * records.
  */
-async function valuesPassing(cluster: ClusterProcesses, id: number, count: number): Promise<string[]> {
+async function readAsLeaderWithClamp(cluster: ClusterProcesses, id: number, count: number): Promise<string[]> {
   await cluster.broker(id).call('POST', '/v1/topics/t/partitions/0/leader', { broker: id })
   const values: string[] = []
   let place = 'from=0'
-  await until(Date.now() + WITHIN_MS, async () => {
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     const answer = await fetch(
       `${cluster.urlOf(id)}/v1/topics/t/partitions/0/records?${place}&clamp=true&wait=1s&limit=1000`,
     )
@@ -103,7 +103,7 @@ test(
       const values = Array.from({ length: 40 }, (_, i) => `${i} ${'x'.repeat(200)}`)
       for (const value of values) await produce(cluster, value, {})
       const inSync = (): Promise<void> =>
-        until(Date.now() + WITHIN_MS, async () => (await partitionOf(cluster)).isr.length === 3)
+        pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await partitionOf(cluster)).isr.length === 3)
       await inSync()
       const foldersOf = (id: number): string => {
         const topics = join(cluster.folder, String(id), 'topics')
@@ -126,11 +126,13 @@ test(
       await cluster.startBroker(leader!)
       await inSync()
       // The batch is repaired in place from another replica, so no record is skipped and the folder is kept.
-      expect(await valuesPassing(cluster, leader!, values.length)).toEqual(values)
-      await until(Date.now() + WITHIN_MS, async () => cluster.broker(leader!).output.includes('log-repaired'))
+      expect(await readAsLeaderWithClamp(cluster, leader!, values.length)).toEqual(values)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
+        cluster.broker(leader!).output.includes('log-repaired'),
+      )
       await inSync()
       expect(readdirSync(folder)).toEqual(['0'])
-      expect(await valuesOn(cluster, leader!)).toEqual(values)
+      expect(await readAsLeader(cluster, leader!)).toEqual(values)
 
       const other = [1, 2, 3].find((id) => id !== leader)!
       const lost = join(foldersOf(other), '0')
@@ -138,7 +140,7 @@ test(
       rmSync(lost, { recursive: true })
       await cluster.startBroker(other)
       await inSync()
-      expect(await valuesOn(cluster, other)).toEqual(values)
+      expect(await readAsLeader(cluster, other)).toEqual(values)
 
       // A process kill loses no written data. A host reboot can, so the broker then logs `unclean-start`.
       await cluster.kill(other)
@@ -148,7 +150,7 @@ test(
       expect((await cluster.startBroker(other)).output).toContain('unclean-start')
       await inSync()
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -158,7 +160,7 @@ test(
       await cluster.broker(3).call('POST', '/v1/cluster/upgrade', {})
       await cluster.broker(3).call('PUT', '/v1/topics/t', { replicationFactor: 2, config: { minInSyncReplicas: 2 } })
       await cluster.broker(3).call('PUT', '/v1/topics/t/partitions/0/replicas', { replicas: [1, 2] })
-      await until(Date.now() + WITHIN_MS, async () => {
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
         const { replicas, isr } = await partitionOf(cluster)
         return replicas.join() === '1,2' && isr.length === 2
       })
@@ -176,9 +178,9 @@ test(
         .broker(3)
         .call('POST', '/v1/topics/t/partitions/0/leader', { broker: 1 })
         .catch(() => {})
-      await until(Date.now() + WITHIN_MS, async () => (await read()).length === 1)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await read()).length === 1)
       await cluster.kill(2)
-      await until(Date.now() + WITHIN_MS, async () => (await partitionOf(cluster)).isr.join() === '1')
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await partitionOf(cluster)).isr.join() === '1')
       const post = (acks: string): Promise<Response> => fetch(`${records}?acks=${acks}`, { method: 'POST', body: acks })
       expect((await post('all')).status).toBe(503)
       expect((await post('1')).status).toBe(200)
@@ -187,16 +189,16 @@ test(
 
       await cluster.kill(1)
       await cluster.startBroker(1)
-      await until(Date.now() + WITHIN_MS, async () => (await partitionOf(cluster)).leader === 1)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await partitionOf(cluster)).leader === 1)
       // The restarted leader does not yet know how much of its log is committed.
       for (const place of ['from=latest', 'from=-1', 'from=0&until=latest']) {
         expect([place, (await fetch(`${records}?${place}`)).status]).toEqual([place, 503])
       }
       expect((await fetch(`${records}?from=1`)).status).toBe(503)
       await cluster.startBroker(2)
-      await until(Date.now() + WITHIN_MS, async () => (await read()).length === 2)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await read()).length === 2)
       expect(await read()).toEqual(['committed', '1'])
       expect((await fetch(`${records}?from=latest`)).status).toBe(200)
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )

@@ -1,14 +1,14 @@
 // Tests which replica becomes leader, and how quickly, when one of three broker processes fails.
 
 import { expect, test } from 'bun:test'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const TEST_MS = 60_000
-const WITHIN_MS = 20_000
+const TEST_TIMEOUT_MS = 60_000
+const WAIT_TIMEOUT_MS = 20_000
 const SESSION_MS = 3_000
 /** Extra time allowed on a host that is running other tests. */
-const BUSY_MS = 5_000
+const SLACK_MS = 5_000
 
 interface PartitionView {
   partition: number
@@ -27,7 +27,9 @@ async function partitionsOf(cluster: ClusterProcesses, id: number): Promise<Part
  * Runs `use` against three brokers and the topic `t`. Its three partitions are replicated on every broker and have
  * different leaders.
  */
-async function replicated(use: (cluster: ClusterProcesses, controller: number) => Promise<void>): Promise<void> {
+async function withReplicatedTopic(
+  use: (cluster: ClusterProcesses, controller: number) => Promise<void>,
+): Promise<void> {
   await ClusterProcesses.run(3, async (cluster) => {
     await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 3, replicationFactor: 3 })
     const partitions = await partitionsOf(cluster, 1)
@@ -43,9 +45,9 @@ async function replicated(use: (cluster: ClusterProcesses, controller: number) =
  * Waits until every partition has a leader and broker `gone` is neither a leader nor in an ISR. Resolves to the elapsed
  * milliseconds.
  */
-async function replacedWithin(cluster: ClusterProcesses, gone: number, asked: number): Promise<number> {
+async function measureFailoverMs(cluster: ClusterProcesses, gone: number, asked: number): Promise<number> {
   const fromMs = performance.now()
-  await until(Date.now() + WITHIN_MS, async () => {
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     const partitions = await partitionsOf(cluster, asked)
     return partitions.every(({ leader, isr }) => leader !== null && leader !== gone && !isr.includes(gone))
   })
@@ -55,12 +57,12 @@ async function replacedWithin(cluster: ClusterProcesses, gone: number, asked: nu
 test(
   'a killed broker is fenced immediately and in-sync replicas take over its partitions',
   () =>
-    replicated(async (cluster, controller) => {
+    withReplicatedTopic(async (cluster, controller) => {
       const before = await partitionsOf(cluster, controller)
       const gone = [1, 2, 3].find((id) => id !== controller)!
       const other = [1, 2, 3].find((id) => id !== controller && id !== gone)!
       await cluster.kill(gone)
-      await replacedWithin(cluster, gone, other)
+      await measureFailoverMs(cluster, gone, other)
       // The controller detected the failure by probing the broker's address, not by session expiry.
       expect(cluster.broker(controller).output).toContain(`"event":"broker-dead","nodeId":${gone}`)
       for (const [i, { leaderEpoch, health }] of (await partitionsOf(cluster, other)).entries()) {
@@ -68,46 +70,46 @@ test(
         expect(leaderEpoch > before[i].leaderEpoch).toBe(before[i].leader === gone)
       }
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
   'a paused broker is fenced when its session expires and leads no partition after it resumes',
   () =>
-    replicated(async (cluster, controller) => {
+    withReplicatedTopic(async (cluster, controller) => {
       const held = [1, 2, 3].find((id) => id !== controller)!
       const { pid } = cluster.broker(held)
       process.kill(pid, 'SIGSTOP')
       try {
-        const tookMs = await replacedWithin(cluster, held, controller)
+        const tookMs = await measureFailoverMs(cluster, held, controller)
         expect(tookMs).toBeGreaterThan(1_000)
-        expect(tookMs).toBeLessThan(SESSION_MS + BUSY_MS)
+        expect(tookMs).toBeLessThan(SESSION_MS + SLACK_MS)
       } finally {
         process.kill(pid, 'SIGCONT')
       }
-      await until(Date.now() + WITHIN_MS, async () => {
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
         const views = await partitionsOf(cluster, held)
         return views.every(({ leader }) => leader !== held)
       })
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
   'a killed controller is fenced by the newly elected controller',
   () =>
-    replicated(async (cluster, controller) => {
+    withReplicatedTopic(async (cluster, controller) => {
       const other = [1, 2, 3].find((id) => id !== controller)!
       await cluster.kill(controller)
-      expect(await replacedWithin(cluster, controller, other)).toBeLessThan(SESSION_MS + BUSY_MS)
+      expect(await measureFailoverMs(cluster, controller, other)).toBeLessThan(SESSION_MS + SLACK_MS)
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
   'a deposed leader that resumes from a pause never acknowledges a write that is then lost',
   () =>
-    replicated(async (cluster, controller) => {
+    withReplicatedTopic(async (cluster, controller) => {
       const held = [1, 2, 3].find((id) => id !== controller)!
       const led = (await partitionsOf(cluster, controller)).find(({ leader }) => leader === held)!
       const path = `/v1/topics/t/partitions/${led.partition}/records`
@@ -115,7 +117,7 @@ test(
       process.kill(pid, 'SIGSTOP')
       const acknowledged: string[] = []
       try {
-        await replacedWithin(cluster, held, controller)
+        await measureFailoverMs(cluster, held, controller)
         // The kernel queues these requests for the paused process, so they are the first input that it sees when it
         // resumes.
         const asked = Array.from({ length: 20 }, async (_, i) => {
@@ -130,7 +132,7 @@ test(
       } finally {
         process.kill(pid, 'SIGCONT')
       }
-      await until(Date.now() + WITHIN_MS, async () => {
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
         const { isr } = (await partitionsOf(cluster, controller))[led.partition]
         return isr.length === 3
       })
@@ -139,5 +141,5 @@ test(
       const stored = records.map(({ value }) => value)
       for (const value of acknowledged) expect(stored).toContain(value)
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )

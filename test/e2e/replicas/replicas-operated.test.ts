@@ -2,11 +2,11 @@
 // and removing a broker. Invalid operations must be rejected with a reason.
 
 import { expect, test } from 'bun:test'
-import { binaryPath, until } from '../../support/broker-process.ts'
+import { binaryPath, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const TEST_MS = 120_000
-const WITHIN_MS = 30_000
+const TEST_TIMEOUT_MS = 120_000
+const WAIT_TIMEOUT_MS = 30_000
 
 /** Runs a CLI command of the executable under test. */
 async function naru(...words: readonly string[]): Promise<{ exitCode: number; stdout: string }> {
@@ -23,18 +23,23 @@ interface Replicas {
   isr: number[]
 }
 
-interface Refused {
+interface ProblemResponse {
   status: number
   body: { code: string; why?: string; detail: string; partitions?: { topic: string; partition: number }[] }
 }
 
-async function ask(cluster: ClusterProcesses, method: string, path: string, body?: object): Promise<Refused> {
+async function sendRequest(
+  cluster: ClusterProcesses,
+  method: string,
+  path: string,
+  body?: object,
+): Promise<ProblemResponse> {
   const init = { method, proxy: '', ...(body && { body: JSON.stringify(body) }) }
   const response = await fetch(cluster.urlOf(cluster.up[0]) + path, {
     ...init,
     headers: { 'content-type': 'application/json' },
   })
-  return { status: response.status, body: (await response.json()) as Refused['body'] }
+  return { status: response.status, body: (await response.json()) as ProblemResponse['body'] }
 }
 
 async function partition(cluster: ClusterProcesses, number = 0): Promise<Replicas> {
@@ -54,12 +59,12 @@ test(
       }
       await first.call('PUT', '/v1/topics/t', { partitions: 4, replicationFactor: 3 })
       await cluster.startBroker(4)
-      await until(Date.now() + WITHIN_MS, async () => {
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
         return (await cluster.status(1)).brokers.some(({ id, state }) => id === 4 && state === 'live')
       })
       const shared = await first.call<{ moves: object[] }>('POST', '/v1/cluster/balance', { what: 'replicas' })
       expect(shared.moves).toHaveLength(3)
-      await until(Date.now() + WITHIN_MS, async () => {
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
         const { reassignments } = await first.call<{ reassignments: object[] }>('GET', '/v1/reassignments')
         return reassignments.length === 0
       })
@@ -85,7 +90,7 @@ test(
         await operate('reassign', 't', '0', target.join(), '--wait', '1m', '--json'),
       ) as object
       expect(reassigned).toMatchObject({ replicas: target, adding: [], removing: [] })
-      await until(Date.now() + WITHIN_MS, async () => {
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
         const { replicas: now, removing, isr } = await partition(cluster)
         return now.join() === target.join() && removing.length === 0 && isr.length === 3
       })
@@ -97,7 +102,7 @@ test(
       expect((await naru('topic', 'alter', 't', ...factor)).exitCode).toBe(0)
       expect((await partition(cluster)).replicas).toEqual(target.slice(0, 2))
       await first.call('PATCH', '/v1/topics/t', { replicationFactor: 3 })
-      await until(Date.now() + WITHIN_MS, async () => (await partition(cluster)).isr.length === 3)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await partition(cluster)).isr.length === 3)
 
       await first.call('DELETE', '/v1/topics/t/partitions/0/replicas')
       const drain = '/v1/brokers/4/drain'
@@ -106,7 +111,7 @@ test(
       const drained = await operate('drain', '4', '--replicas', '--wait', '1m')
       expect(drained).toBe('broker 4 (draining: replicas) leads 0 partitions and has 0 replicas\n')
       expect(await first.call<object>('GET', '/v1/reassignments')).toEqual({ reassignments: [] })
-      expect(await ask(cluster, 'DELETE', '/v1/brokers/4')).toMatchObject({
+      expect(await sendRequest(cluster, 'DELETE', '/v1/brokers/4')).toMatchObject({
         status: 409,
         body: { why: 'broker-is-live' },
       })
@@ -115,7 +120,7 @@ test(
       await first.call('DELETE', '/v1/brokers/4')
       expect(new Set((await cluster.status(1)).brokers.map(({ id }) => id))).toEqual(new Set([1, 2, 3]))
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -146,24 +151,24 @@ test(
         ['PUT', '/v1/topics/u', { replicationFactor: 1, ...twoInSync }, 422, { code: 'invalid' }],
       ]
       for (const [method, path, body, status, told] of refused) {
-        expect([method, path, await ask(cluster, method, path, body)]).toMatchObject([
+        expect([method, path, await sendRequest(cluster, method, path, body)]).toMatchObject([
           method,
           path,
           { status, body: told },
         ])
       }
       expect(await partition(cluster)).toEqual(before)
-      expect((await ask(cluster, 'GET', '/v1/topics/u')).status).toBe(404)
-      await recovers(cluster)
+      expect((await sendRequest(cluster, 'GET', '/v1/topics/u')).status).toBe(404)
+      await expectUncleanRecovery(cluster)
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 /**
  * Kills the only broker that has all records of a partition, then recovers the partition from an out-of-sync replica
  * with `--accept-data-loss`.
  */
-async function recovers(cluster: ClusterProcesses): Promise<void> {
+async function expectUncleanRecovery(cluster: ClusterProcesses): Promise<void> {
   const first = cluster.broker(1)
   const alone = { replicationFactor: 2, config: { minInSyncReplicas: 1 } }
   await first.call('PUT', '/v1/topics/t2', alone)
@@ -173,18 +178,18 @@ async function recovers(cluster: ClusterProcesses): Promise<void> {
   await first.call('POST', `${path}/records`, { value: 'kept' })
   await cluster.kill(behind)
   const other = cluster.broker(cluster.up[0])
-  await until(Date.now() + WITHIN_MS, async () => {
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     return (await fetch(`${other.url}${path}/records`, { method: 'POST', body: 'lost' })).ok
   })
   await cluster.kill(ahead)
   await cluster.startBroker(behind)
   const url = cluster.urlOf(cluster.up[0])
-  await until(Date.now() + WITHIN_MS, async () => {
-    const { body } = await ask(cluster, 'GET', '/v1/topics/t2')
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+    const { body } = await sendRequest(cluster, 'GET', '/v1/topics/t2')
     return (body as unknown as { partitions: Replicas[] }).partitions[0].leader === null
   })
-  expect((await ask(cluster, 'PUT', '/v1/topics/alone', { replicationFactor: 1 })).status).toBe(201)
-  const toFenced = await ask(cluster, 'PUT', '/v1/topics/alone/partitions/0/replicas', { replicas: [ahead] })
+  expect((await sendRequest(cluster, 'PUT', '/v1/topics/alone', { replicationFactor: 1 })).status).toBe(201)
+  const toFenced = await sendRequest(cluster, 'PUT', '/v1/topics/alone/partitions/0/replicas', { replicas: [ahead] })
   expect(toFenced).toMatchObject({ status: 409, body: { why: 'fenced-broker' } })
   const recovered = await naru('cluster', 'recover', 't2', '0', String(behind), '--accept-data-loss', '--server', url)
   expect(recovered.stdout).toContain('from offset 1 onward are lost')

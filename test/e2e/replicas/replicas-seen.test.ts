@@ -2,11 +2,11 @@
 // recovers.
 
 import { expect, test } from 'bun:test'
-import { binaryPath, until } from '../../support/broker-process.ts'
+import { binaryPath, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const TEST_MS = 90_000
-const WITHIN_MS = 30_000
+const TEST_TIMEOUT_MS = 90_000
+const WAIT_TIMEOUT_MS = 30_000
 
 interface Partition {
   leader: number
@@ -16,14 +16,14 @@ interface Partition {
 }
 
 /** Sums the metric series that start with `series` over all running brokers. */
-async function sumOf(cluster: ClusterProcesses, series: string): Promise<number> {
+async function sumMetric(cluster: ClusterProcesses, series: string): Promise<number> {
   const pages = await Promise.all(cluster.up.map(async (id) => (await fetch(`${cluster.urlOf(id)}/metrics`)).text()))
   const lines = pages.flatMap((page) => page.split('\n').filter((line) => line.startsWith(series)))
   return lines.reduce((sum, line) => sum + Number(line.slice(line.lastIndexOf(' ') + 1)), 0)
 }
 
-const untilSum = (cluster: ClusterProcesses, series: string, isSo: (sum: number) => boolean): Promise<void> =>
-  until(Date.now() + WITHIN_MS, async () => isSo(await sumOf(cluster, series)), 100)
+const waitForMetricSum = (cluster: ClusterProcesses, series: string, isSo: (sum: number) => boolean): Promise<void> =>
+  pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => isSo(await sumMetric(cluster, series)), 100)
 
 async function naru(...words: readonly string[]): Promise<string> {
   const child = Bun.spawn([binaryPath(), ...words], { stdout: 'pipe', stderr: 'inherit', stdin: 'ignore' })
@@ -46,13 +46,13 @@ test(
           records: Array.from({ length: 60 }, (_, i) => ({ key: `k${i}`, value: 'x'.repeat(100) })),
         })
       await produce()
-      expect(await sumOf(cluster, 'naru_partitions_under_replicated')).toBe(0)
-      expect(await sumOf(cluster, 'naru_leader_elections_total')).toBe(0)
-      await untilSum(cluster, 'naru_replica_lag_bytes', (bytes) => bytes === 0)
-      const sentBytes = await sumOf(cluster, 'naru_replica_sent_bytes_total')
+      expect(await sumMetric(cluster, 'naru_partitions_under_replicated')).toBe(0)
+      expect(await sumMetric(cluster, 'naru_leader_elections_total')).toBe(0)
+      await waitForMetricSum(cluster, 'naru_replica_lag_bytes', (bytes) => bytes === 0)
+      const sentBytes = await sumMetric(cluster, 'naru_replica_sent_bytes_total')
       expect(sentBytes).toBeGreaterThan(2 * 60 * 100)
       // If a follower repeats a fetch, the data is sent twice but appended once.
-      const takenBytes = await sumOf(cluster, 'naru_replica_fetch_bytes_total')
+      const takenBytes = await sumMetric(cluster, 'naru_replica_fetch_bytes_total')
       expect(takenBytes).toBeGreaterThan(2 * 60 * 100)
       expect(takenBytes).toBeLessThanOrEqual(sentBytes)
 
@@ -61,26 +61,26 @@ test(
       const gone = [1, 2, 3].find((id) => id !== controller)!
       const [{ leader, replicas }] = await partitions()
       await first.call('POST', '/v1/topics/t/partitions/0/leader', { broker: replicas.find((id) => id !== leader)! })
-      await untilSum(cluster, 'naru_leader_elections_total{kind="moved"}', (count) => count === 1)
+      await waitForMetricSum(cluster, 'naru_leader_elections_total{kind="moved"}', (count) => count === 1)
 
       const led = (await partitions()).filter((one) => one.leader === gone).length
-      const shrinksBefore = await sumOf(cluster, 'naru_isr_shrinks_total')
+      const shrinksBefore = await sumMetric(cluster, 'naru_isr_shrinks_total')
       await cluster.kill(gone)
-      await untilSum(cluster, 'naru_partitions_under_replicated', (count) => count >= 6)
-      expect(await sumOf(cluster, 'naru_leader_elections_total{kind="clean"}')).toBeGreaterThanOrEqual(led)
-      expect(await sumOf(cluster, 'naru_leader_elections_total{kind="unclean"}')).toBe(0)
-      expect((await sumOf(cluster, 'naru_isr_shrinks_total')) - shrinksBefore).toBeGreaterThanOrEqual(6)
+      await waitForMetricSum(cluster, 'naru_partitions_under_replicated', (count) => count >= 6)
+      expect(await sumMetric(cluster, 'naru_leader_elections_total{kind="clean"}')).toBeGreaterThanOrEqual(led)
+      expect(await sumMetric(cluster, 'naru_leader_elections_total{kind="unclean"}')).toBe(0)
+      expect((await sumMetric(cluster, 'naru_isr_shrinks_total')) - shrinksBefore).toBeGreaterThanOrEqual(6)
       await produce()
-      expect(await sumOf(cluster, `naru_replica_lag_bytes{follower="${gone}"}`)).toBeGreaterThan(0)
+      expect(await sumMetric(cluster, `naru_replica_lag_bytes{follower="${gone}"}`)).toBeGreaterThan(0)
       const status = await naru('cluster', 'status', '--server', cluster.urlOf(cluster.up[0]))
       expect(status).toMatch(/^degraded: 1 finding \(naru cluster health\)\n/)
       expect(new Set((await partitions()).map(({ health }) => health))).toEqual(new Set(['under-replicated']))
 
       await cluster.startBroker(gone)
-      await untilSum(cluster, 'naru_partitions_under_replicated', (count) => count === 0)
-      await untilSum(cluster, 'naru_replica_lag_bytes', (bytes) => bytes === 0)
-      expect(await sumOf(cluster, 'naru_isr_expands_total')).toBeGreaterThanOrEqual(6)
-      expect(await sumOf(cluster, 'naru_partitions_offline')).toBe(0)
+      await waitForMetricSum(cluster, 'naru_partitions_under_replicated', (count) => count === 0)
+      await waitForMetricSum(cluster, 'naru_replica_lag_bytes', (bytes) => bytes === 0)
+      expect(await sumMetric(cluster, 'naru_isr_expands_total')).toBeGreaterThanOrEqual(6)
+      expect(await sumMetric(cluster, 'naru_partitions_offline')).toBe(0)
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )

@@ -2,12 +2,12 @@
 // records, and the restarted broker catches up.
 
 import { expect, test } from 'bun:test'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const TEST_MS = 90_000
+const TEST_TIMEOUT_MS = 90_000
 /** Timeout for waits that have no specified time limit. It is generous so that a slow host does not fail the test. */
-const WITHIN_MS = 30_000
+const WAIT_TIMEOUT_MS = 30_000
 
 interface PartitionView {
   leader: number | null
@@ -22,10 +22,10 @@ async function partitionOf(cluster: ClusterProcesses, topic: string): Promise<Pa
 }
 
 /** Waits until the partition has a leader and `count` in-sync replicas. */
-async function inSync(cluster: ClusterProcesses, topic: string, count: number): Promise<void> {
+async function waitForIsr(cluster: ClusterProcesses, topic: string, count: number): Promise<void> {
   let seen: unknown = null
   try {
-    await until(Date.now() + WITHIN_MS, async () => {
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
       const partition = await partitionOf(cluster, topic)
       seen = partition
       return partition.leader !== null && partition.isr.length === count
@@ -35,7 +35,7 @@ async function inSync(cluster: ClusterProcesses, topic: string, count: number): 
   }
 }
 
-async function valuesOf(cluster: ClusterProcesses, topic: string): Promise<string[]> {
+async function readAllValues(cluster: ClusterProcesses, topic: string): Promise<string[]> {
   const values: string[] = []
   for (let cursor = ''; ;) {
     const { leader } = await partitionOf(cluster, topic)
@@ -56,7 +56,7 @@ test(
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       await cluster.broker(1).call('PUT', '/v1/topics/t')
-      await inSync(cluster, 't', 3)
+      await waitForIsr(cluster, 't', 3)
       const acked: string[] = []
       let isOver = false
       const produce = async (name: string): Promise<void> => {
@@ -82,22 +82,22 @@ test(
         }
       }
       const producers = ['a', 'b', 'c', 'd'].map(produce)
-      await until(Date.now() + WITHIN_MS, async () => acked.length > 200)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => acked.length > 200)
       const { leader: first, leaderEpoch } = await partitionOf(cluster, 't')
       await cluster.kill(first!)
-      await until(Date.now() + WITHIN_MS, async () => {
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
         const { leader } = await partitionOf(cluster, 't')
         return leader !== null && leader !== first
       })
       const ackedBefore = acked.length
-      await until(Date.now() + WITHIN_MS, async () => acked.length > ackedBefore + 200)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => acked.length > ackedBefore + 200)
       await cluster.startBroker(first!)
-      await inSync(cluster, 't', 3)
+      await waitForIsr(cluster, 't', 3)
       isOver = true
       await Promise.all(producers)
       const after = await partitionOf(cluster, 't')
       expect(after.leaderEpoch).toBeGreaterThan(leaderEpoch)
-      const read = await valuesOf(cluster, 't')
+      const read = await readAllValues(cluster, 't')
       const there = new Set(read)
       expect(acked.filter((value) => !there.has(value))).toEqual([])
       // Kill the new leader too, and check that the remaining replicas, including the restarted one, still serve every
@@ -106,15 +106,15 @@ test(
       const leaderNow = (await partitionOf(cluster, 't')).leader!
       if (leaderNow !== first) {
         await cluster.kill(others.find((id) => id === leaderNow)!)
-        await until(Date.now() + WITHIN_MS, async () => {
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
           const { leader } = await partitionOf(cluster, 't')
           return leader !== null && leader !== leaderNow
         })
-        const again = new Set(await valuesOf(cluster, 't'))
+        const again = new Set(await readAllValues(cluster, 't'))
         expect(acked.filter((value) => !again.has(value))).toEqual([])
       }
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -132,20 +132,23 @@ test(
         for (let i = 0; i < 20; i++) expect(await produce(`before-${i}`)).toBe(200)
         expect((await partitionOf(cluster, 'old')).isr).toHaveLength(1)
         await cluster.broker(1).call('POST', '/v1/cluster/upgrade', { level: 2 })
-        await inSync(cluster, 'old', 3)
+        await waitForIsr(cluster, 'old', 3)
         const { leader } = await partitionOf(cluster, 'old')
         const gone = cluster.up.find((id) => id !== leader)!
         await cluster.kill(gone)
-        await until(Date.now() + WITHIN_MS, async () => (await partitionOf(cluster, 'old')).isr.length === 2)
+        await pollUntilTrue(
+          Date.now() + WAIT_TIMEOUT_MS,
+          async () => (await partitionOf(cluster, 'old')).isr.length === 2,
+        )
         expect(await produce('with-two')).toBe(200)
         await cluster.broker(leader!).call('PATCH', '/v1/topics/old', { config: { minInSyncReplicas: 3 } })
         expect(await produce('too-few')).toBe(503)
         await cluster.broker(leader!).call('PATCH', '/v1/topics/old', { config: { minInSyncReplicas: 2 } })
         expect(await produce('again')).toBe(200)
-        const values = await valuesOf(cluster, 'old')
+        const values = await readAllValues(cluster, 'old')
         expect(values).toEqual([...Array.from({ length: 20 }, (_, i) => `before-${i}`), 'with-two', 'again'])
       },
       ['--feature-level', 'hold'],
     ),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )

@@ -3,11 +3,11 @@
 import { expect, test } from 'bun:test'
 import { cpSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const TEST_MS = 90_000
-const WITHIN_MS = 30_000
+const TEST_TIMEOUT_MS = 90_000
+const WAIT_TIMEOUT_MS = 30_000
 
 interface PartitionView {
   leader: number | null
@@ -30,7 +30,7 @@ async function describePartition(cluster: ClusterProcesses, id = cluster.up[0]):
 }
 
 function waitForIsr(cluster: ClusterProcesses, size: number): Promise<void> {
-  return until(Date.now() + WITHIN_MS, async () => (await describePartition(cluster)).isr.length === size)
+  return pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await describePartition(cluster)).isr.length === size)
 }
 
 async function createTopic(cluster: ClusterProcesses, config: object = {}): Promise<void> {
@@ -57,7 +57,7 @@ async function read(cluster: ClusterProcesses, id: number, from = '0'): Promise<
 /** Returns the values of the first read that reports `caughtUp`. */
 async function readToEnd(cluster: ClusterProcesses, id = cluster.up[0]): Promise<string[]> {
   let page!: Page
-  await until(Date.now() + WITHIN_MS, async () => (page = await read(cluster, id)).caughtUp === true)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (page = await read(cluster, id)).caughtUp === true)
   return page.values
 }
 
@@ -94,7 +94,7 @@ test.each(['stop', 'kill'] as const)(
       const warned = [1, 2, 3].filter((id) => cluster.broker(id).output.includes('data-folder-rolled-back'))
       expect(warned).toEqual([3])
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 /** Leaves broker 3 with 5 of 10 committed records and elected, while broker 2, which has all of them, is stopped. */
@@ -111,7 +111,7 @@ async function electStaleReplica(cluster: ClusterProcesses): Promise<void> {
   await cluster.kill(3)
   for (const restore of restores) restore()
   await cluster.startBroker(3)
-  await until(Date.now() + WITHIN_MS, async () => cluster.broker(3).output.includes('leader-waits'))
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => cluster.broker(3).output.includes('leader-waits'))
   expect((await describePartition(cluster)).highWatermark).toBeNull()
 }
 
@@ -125,7 +125,7 @@ test(
       expect(await readToEnd(cluster)).toEqual(valuesBetween(0, 10))
       expect(cluster.broker(3).output).toContain('leader-lacks-records')
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -144,7 +144,7 @@ test(
       const saved = readdirSync(folder).map((name) => readFileSync(join(folder, name), 'latin1'))
       expect([...(saved.join('').match(/record \d/g) ?? [])]).toEqual(valuesBetween(5, 10))
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -166,7 +166,7 @@ test(
       expect([end.status, latest.status]).toEqual([503, 503])
       expect((await describePartition(cluster)).highWatermark).toBeNull()
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -179,12 +179,12 @@ test(
       const seen = new Set<number | null>()
       const watch = async (id: number): Promise<void> => {
         await cluster.startBroker(id)
-        const deadline = Date.now() + WITHIN_MS
+        const deadline = Date.now() + WAIT_TIMEOUT_MS
         while (!seen.has(84) && Date.now() < deadline) seen.add((await describePartition(cluster, id)).highWatermark)
       }
       await Promise.all([1, 2].map(watch))
       expect([...seen].filter((value) => value !== null)).toEqual([84])
       expect(await readToEnd(cluster)).toEqual(valuesBetween(0, 84))
     }),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )

@@ -6,12 +6,12 @@
 // This lets the test prolong the interval between the commit decision and the last marker.
 
 import { expect, test } from 'bun:test'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 const NODES = [1, 2, 3]
 const PARTITIONS = 4
-const WITHIN_MS = 30_000
+const WAIT_TIMEOUT_MS = 30_000
 
 interface Topic {
   readonly partitions: readonly { readonly partition: number; readonly leader: number | null; readonly isr: number[] }[]
@@ -22,7 +22,7 @@ test('a committed transaction completes if its coordinator or a partition leader
     const anyone = () => cluster.broker(cluster.up[0])
     const topicOf = (topic: string): Promise<Topic> => anyone().call<Topic>('GET', `/v1/topics/${topic}`)
     const inSync = (topic: string, count: number): Promise<void> =>
-      until(Date.now() + WITHIN_MS, async () => {
+      pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
         const { partitions } = await topicOf(topic)
         return partitions.every(({ isr, leader }) => isr.length === count && cluster.up.includes(leader ?? 0))
       })
@@ -33,7 +33,7 @@ test('a committed transaction completes if its coordinator or a partition leader
       return records.map(({ value }) => value).sort((a, b) => a - b)
     }
     const becomes = (topic: string, values: readonly number[]): Promise<void> =>
-      until(Date.now() + WITHIN_MS, async () => Bun.deepEquals(await valuesIn(topic), values))
+      pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => Bun.deepEquals(await valuesIn(topic), values))
 
     const body = (minInSyncReplicas: number) => ({ partitions: PARTITIONS, config: { minInSyncReplicas } })
     await anyone().call('PUT', '/v1/topics/told', body(2))

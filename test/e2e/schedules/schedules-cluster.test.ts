@@ -1,15 +1,15 @@
 // Tests schedules, delayed records and record expiry through every broker of a cluster.
 
 import { expect, test } from 'bun:test'
-import { SocketClient } from '../../conformance/socket-client.ts'
-import { until } from '../../support/broker-process.ts'
+import { ValidatingSocketClient } from '../../conformance/socket-client.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 interface Page {
   readonly records: readonly { readonly value: string }[]
 }
 
-const WITHIN_MS = 30_000
+const WAIT_TIMEOUT_MS = 30_000
 const TTL_MS = 4_000
 
 test('every broker lists schedules with their record values byte for byte as they were sent', async () => {
@@ -21,7 +21,7 @@ test('every broker lists schedules with their record values byte for byte as the
     for (const name of names) {
       const body = `{"every": "1h", "topic": "a", "record": {"value": ${value}}}`
       const put = (): Promise<Response> => fetch(`${cluster.urlOf(2)}/v1/schedules/${name}`, { method: 'PUT', body })
-      await until(Date.now() + WITHIN_MS, async () => (await put()).ok)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await put()).ok)
     }
     for (const id of cluster.up) {
       const text = await (await fetch(`${cluster.urlOf(id)}/v1/schedules`)).text()
@@ -46,12 +46,12 @@ test('every broker accepts delayed records over HTTP, WebSocket and group retry,
         port: at(id).port,
         fetch: (path: string, init?: RequestInit) => fetch(`${cluster.urlOf(id)}${path}`, init),
       }
-      const socket = await SocketClient.open(target)
+      const socket = await ValidatingSocketClient.open(target)
       for (const topic of topics) {
         const post = `/v1/topics/${topic}/records`
         await at(id).call('POST', post, { value: `${id} http`, delayMs: 500 })
         const records = [{ value: `${id} socket`, delayMs: 500 }]
-        socket.say({ op: 'produce', id: topic, topic, records })
+        socket.send({ op: 'produce', id: topic, topic, records })
         expect(await socket.next('produced')).toMatchObject({ id: topic, count: 1, scheduled: [{ topic }] })
         await at(id).call('POST', post, { value: `${id} short`, ttlMs: TTL_MS })
       }
@@ -60,7 +60,10 @@ test('every broker accepts delayed records over HTTP, WebSocket and group retry,
     const lasting = cluster.up.flatMap((id) => [`${id} http`, `${id} socket`]).sort()
     for (const id of cluster.up) {
       for (const topic of topics) {
-        await until(Date.now() + WITHIN_MS, async () => (await valuesAt(id, topic)).join() === lasting.join())
+        await pollUntilTrue(
+          Date.now() + WAIT_TIMEOUT_MS,
+          async () => (await valuesAt(id, topic)).join() === lasting.join(),
+        )
       }
     }
     const member = '/v1/groups/g/members/m'
@@ -72,7 +75,10 @@ test('every broker accepts delayed records over HTTP, WebSocket and group retry,
       given.push(retried.records.filter((one) => one !== null).length)
     }
     // Some of the retried records may have expired by now.
-    await until(Date.now() + WITHIN_MS, async () => (await valuesAt(2, 'g.retry')).length >= given.at(-1)!)
+    await pollUntilTrue(
+      Date.now() + WAIT_TIMEOUT_MS,
+      async () => (await valuesAt(2, 'g.retry')).length >= given.at(-1)!,
+    )
     expect((await valuesAt(3, 'g.retry')).length).toBeLessThanOrEqual(given[0])
   })
 }, 120_000)

@@ -1,11 +1,11 @@
 // Tests `naru schedule` and the metrics for schedules and delayed records.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
-const SEEN_MS_MAX = 10_000
+const WAIT_TIMEOUT_MS = 10_000
 
-const { folder, remove } = scratchFolder('schedules-operated')
+const { folder, remove } = createScratchFolder('schedules-operated')
 let broker: BrokerProcess
 
 beforeAll(async () => {
@@ -24,7 +24,7 @@ async function naru(...args: string[]): Promise<string> {
   return out
 }
 
-const textOf = async (path: string): Promise<string> => (await fetch(broker.url + path)).text()
+const fetchText = async (path: string): Promise<string> => (await fetch(broker.url + path)).text()
 
 test('schedule metrics count pending, delivered and dropped delayed records', async () => {
   await broker.call('POST', '/v1/topics/mail/records', { value: 1, delayMs: 600_000, scheduleId: 'reminder-17' })
@@ -34,10 +34,10 @@ test('schedule metrics count pending, delivered and dropped delayed records', as
   await broker.call('DELETE', '/v1/topics/gone')
   const series = ['pending 1', 'overdue 0', 'delivered_total 1', 'dropped_total 1', 'lateness_seconds_count 1']
   const areCounted = async (): Promise<boolean> => {
-    const lines = (await textOf('/metrics')).split('\n')
+    const lines = (await fetchText('/metrics')).split('\n')
     return series.every((one) => lines.includes(`naru_schedule_${one}`))
   }
-  await until(Date.now() + SEEN_MS_MAX, areCounted, 100)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, areCounted, 100)
 }, 30_000)
 
 test('schedule commands create, pause, run, resume and delete a schedule and preserve JSON number digits', async () => {
@@ -47,7 +47,7 @@ test('schedule commands create, pause, run, resume and delete a schedule and pre
   expect(put).toMatch(/report +0 9 1 1 \* +Asia\/Seoul +jobs +active +\d{4}-01-01T00:00:00/)
   expect(await naru('pause', 'report')).toContain('paused')
   await naru('run', 'report')
-  expect(await textOf('/v1/topics/jobs/records?wait=10s')).toContain(`"value":${value}`)
+  expect(await fetchText('/v1/topics/jobs/records?wait=10s')).toContain(`"value":${value}`)
   await fetch(`${broker.url}/v1/topics/jobs/records`, {
     method: 'POST',
     headers: { 'content-type': 'application/json' },

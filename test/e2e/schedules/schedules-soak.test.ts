@@ -1,10 +1,10 @@
 // Runs a short version of `scripts/soak --schedules N`.
 
 import { expect, test } from 'bun:test'
-import { runSchedules } from '../soak/schedule-run.ts'
+import { runScheduleSoak } from '../soak/schedule-run.ts'
 
 test('scheduled records are delivered once and never early while brokers are killed or paused', async () => {
-  const figures = await runSchedules({ records: 3_000, spanMs: 15_000, seed: 1, calmMsMax: 4_000 })
+  const figures = await runScheduleSoak({ records: 3_000, spanMs: 15_000, seed: 1, calmMsMax: 4_000 })
   expect(figures.delivered + figures.cancelled).toBe(3_000)
   expect(figures.brokersKilled + figures.brokersHeldUp).toBeGreaterThan(1)
 }, 400_000)

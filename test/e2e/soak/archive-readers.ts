@@ -6,8 +6,8 @@ import { Consumer, type ConsumerOptions } from '../../../src/client/index.ts'
 import {
   baseOffsetOf,
   batchBytesOf,
-  isBodyGood,
-  isLeaderHeaderGood,
+  isBatchBodyIntact,
+  isLeaderHeaderIntact,
   lastOffsetOf,
 } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
@@ -20,18 +20,18 @@ const TEXT = Array.from({ length: 8_192 }, (_, i) =>
     .slice(-7),
 ).join('')
 
-export interface Numbered {
+export interface NumberedRecordValue {
   readonly n: number
   readonly text: string
 }
 
-export function numbered(n: number): Numbered {
+export function buildNumberedValue(n: number): NumberedRecordValue {
   const from = Math.imul(n, 7_919) >>> 17
   return { n, text: TEXT.slice(from, from + TEXT_CHARS_MIN + (n % 1_000)) }
 }
 
 /** The topic to read and the number of records to expect. */
-export interface Whole {
+export interface TopicReadTarget {
   readonly url: string
   readonly topic: string
   readonly count: number
@@ -39,18 +39,18 @@ export interface Whole {
   readonly folder: string
 }
 
-class Sequence {
+class SequenceChecker {
   next = 0
 
   take(value: unknown): void {
-    const { n, text } = value as Numbered
+    const { n, text } = value as NumberedRecordValue
     if (n !== this.next) throw new Error(`${n} came where ${this.next} was next`)
-    if (text !== numbered(n).text) throw new Error(`${n} came back changed`)
+    if (text !== buildNumberedValue(n).text) throw new Error(`${n} came back changed`)
     this.next++
   }
 }
 
-export const READERS: Readonly<Record<string, (whole: Whole) => Promise<void>>> = {
+export const FULL_TOPIC_READERS: Readonly<Record<string, (whole: TopicReadTarget) => Promise<void>>> = {
   'curl, lines': curlLines,
   'curl, stored batches': curlBatches,
   'curl, event stream': curlEvents,
@@ -59,27 +59,27 @@ export const READERS: Readonly<Record<string, (whole: Whole) => Promise<void>>> 
   'client, in a group': (whole) => consume(whole, { group: 'all' }),
 }
 
-async function consume({ url, topic, count }: Whole, options: Partial<ConsumerOptions>): Promise<void> {
-  const sequence = new Sequence()
+async function consume({ url, topic, count }: TopicReadTarget, options: Partial<ConsumerOptions>): Promise<void> {
+  const sequence = new SequenceChecker()
   for await (const { value } of new Consumer({ brokers: url, topics: topic, from: 'earliest', ...options })) {
     sequence.take(value)
     if (sequence.next === count) return
   }
 }
 
-async function curlLines({ url, topic, count }: Whole): Promise<void> {
-  const sequence = new Sequence()
+async function curlLines({ url, topic, count }: TopicReadTarget): Promise<void> {
+  const sequence = new SequenceChecker()
   const records = `${url}/v1/topics/${topic}/records?from=earliest&follow=true`
-  for await (const line of linesOf(['-H', 'accept: application/x-ndjson', records])) {
+  for await (const line of streamCurlLines(['-H', 'accept: application/x-ndjson', records])) {
     if (line !== '') sequence.take(JSON.parse(line))
     if (sequence.next === count) return
   }
   throw new Error(`the answer ended at ${sequence.next} of ${count}`)
 }
 
-async function curlEvents({ url, topic, count }: Whole): Promise<void> {
-  const sequence = new Sequence()
-  for await (const line of linesOf([`${url}/v1/topics/${topic}/records/stream?from=earliest`])) {
+async function curlEvents({ url, topic, count }: TopicReadTarget): Promise<void> {
+  const sequence = new SequenceChecker()
+  for await (const line of streamCurlLines([`${url}/v1/topics/${topic}/records/stream?from=earliest`])) {
     if (!line.startsWith('data: {"type":"records"')) continue
     const { records } = JSON.parse(line.slice('data: '.length)) as { records: { value: unknown }[] }
     for (const { value } of records) if (sequence.next < count) sequence.take(value)
@@ -92,7 +92,7 @@ async function curlEvents({ url, topic, count }: Whole): Promise<void> {
  * Reads stored batches with curl, and verifies both checksums of each batch and that no offsets are missing between
  * batches.
  */
-async function curlBatches({ url, topic, count, folder }: Whole): Promise<void> {
+async function curlBatches({ url, topic, count, folder }: TopicReadTarget): Promise<void> {
   const head = join(folder, 'head')
   for (let next = 0; next < count;) {
     const batches = `${url}/v1/topics/${topic}/partitions/0/batches?from=${next}&maxBytes=8MiB`
@@ -100,7 +100,7 @@ async function curlBatches({ url, topic, count, folder }: Whole): Promise<void> 
     const bytes = await new Response(curl.stdout).bytes()
     const before = next
     for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
-      const isGood = isLeaderHeaderGood(bytes, at) && isBodyGood(bytes, at, hostCodec)
+      const isGood = isLeaderHeaderIntact(bytes, at) && isBatchBodyIntact(bytes, at, hostCodec)
       if (!isGood || baseOffsetOf(bytes, at) > next) throw new Error(`a batch is damaged, or missing before ${next}`)
       next = lastOffsetOf(bytes, at) + 1
     }
@@ -110,7 +110,7 @@ async function curlBatches({ url, topic, count, folder }: Whole): Promise<void> 
 }
 
 /** Runs curl and yields its output lines. Kills curl when the caller stops iterating. */
-async function* linesOf(curl: readonly string[]): AsyncIterable<string> {
+async function* streamCurlLines(curl: readonly string[]): AsyncIterable<string> {
   const child = Bun.spawn(['curl', '-sSfN', ...curl], { stdout: 'pipe', stderr: 'inherit' })
   const decoder = new TextDecoder()
   let rest = ''

@@ -4,18 +4,18 @@
 
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
-import { numbered, READERS, type Whole } from './archive-readers.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { buildNumberedValue, FULL_TOPIC_READERS, type TopicReadTarget } from './archive-readers.ts'
 import { SeededRandom } from './seeded-random.ts'
 
-export interface ArchiveRun {
+export interface ArchiveSoakOptions {
   /** Total size of the record values to produce. */
   readonly bytes: number
   readonly seed: number
   readonly report?: (line: string) => void
 }
 
-export interface ArchiveFigures {
+export interface ArchiveSoakResult {
   readonly records: number
   /** Number of records that existed only in the archive, before and after the read phase. */
   readonly archived: readonly [number, number]
@@ -36,13 +36,17 @@ const TOPIC = 'history'
 const PATH = `/v1/topics/${TOPIC}`
 const SEGMENT_BYTES = 64 << 20
 const RECORDS_PER_REQUEST = 200
-const ARCHIVED_MS_MAX = 1_200_000
-const TIMES = 50
+const ARCHIVE_TIMEOUT_MS = 1_200_000
+const TIMESTAMP_LOOKUPS = 50
 const APPEND_EVERY_MS = 100
 
 /** Runs the archive soak test. Throws at the first violation. */
-export async function runArchive({ bytes, seed, report = () => {} }: ArchiveRun): Promise<ArchiveFigures> {
-  const scratch = scratchFolder('archive-soak')
+export async function runArchiveSoak({
+  bytes,
+  seed,
+  report = () => {},
+}: ArchiveSoakOptions): Promise<ArchiveSoakResult> {
+  const scratch = createScratchFolder('archive-soak')
   const archive = join(scratch.folder, 'archive')
   mkdirSync(archive)
   const start = (): Promise<BrokerProcess> =>
@@ -53,20 +57,25 @@ export async function runArchive({ bytes, seed, report = () => {} }: ArchiveRun)
     await broker.call('PUT', PATH, { partitions: 1, config })
     const count = await fill(broker, bytes)
     report(`${count} records are appended`)
-    const before = await archivedEnd(broker, count)
+    const before = await waitUntilArchived(broker, count)
     report(`${before} of them are in the archive only`)
     const whole = { url: broker.url, topic: TOPIC, count, folder: scratch.folder }
-    await readByAll(broker, whole, report)
+    await runAllReaders(broker, whole, report)
     const { localStartOffset: after } = await partitionOf(broker)
     const random = new SeededRandom(seed)
     await lookUpTimes(broker, before, random)
     await broker.stop()
-    const object = flipped(archive, random)
+    const object = corruptRandomObject(archive, random)
     broker = await start()
-    await checkDamage(broker, object)
+    await checkCorruptionReported(broker, object)
     flipBit(object)
     await verify(broker, 0)
-    return { records: count, archived: [before, after], readers: Object.keys(READERS).length, times: TIMES }
+    return {
+      records: count,
+      archived: [before, after],
+      readers: Object.keys(FULL_TOPIC_READERS).length,
+      times: TIMESTAMP_LOOKUPS,
+    }
   } catch (error) {
     report(broker.output.slice(-2_000))
     throw error
@@ -84,7 +93,10 @@ async function fill(broker: BrokerProcess, bytesMin: number): Promise<number> {
 
 /** Appends one request of records, numbered from `from`, and returns the size of their values in bytes. */
 async function append(broker: BrokerProcess, from: number): Promise<number> {
-  const body = Array.from({ length: RECORDS_PER_REQUEST }, (_, i) => `${JSON.stringify(numbered(from + i))}\n`).join('')
+  const body = Array.from(
+    { length: RECORDS_PER_REQUEST },
+    (_, i) => `${JSON.stringify(buildNumberedValue(from + i))}\n`,
+  ).join('')
   const headers = { 'content-type': 'application/x-ndjson' }
   const answer = await fetch(`${broker.url}${PATH}/records`, { method: 'POST', body, headers })
   if (!answer.ok) throw new Error(await answer.text())
@@ -96,21 +108,25 @@ async function partitionOf(broker: BrokerProcess): Promise<Partition> {
 }
 
 /** Waits until at most the last two segments are on the broker's disk, and returns the local start offset. */
-async function archivedEnd(broker: BrokerProcess, count: number): Promise<number> {
-  const segmentRecords = SEGMENT_BYTES / JSON.stringify(numbered(0)).length
+async function waitUntilArchived(broker: BrokerProcess, count: number): Promise<number> {
+  const segmentRecords = SEGMENT_BYTES / JSON.stringify(buildNumberedValue(0)).length
   const isArchived = async (): Promise<boolean> => {
     const { logStartOffset, localStartOffset } = await partitionOf(broker)
     return logStartOffset === 0 && localStartOffset > count - 2 * segmentRecords
   }
-  await until(Date.now() + ARCHIVED_MS_MAX, isArchived, 500)
+  await pollUntilTrue(Date.now() + ARCHIVE_TIMEOUT_MS, isArchived, 500)
   return (await partitionOf(broker)).localStartOffset
 }
 
 /**
  * Runs all readers while appending records, so that the boundary between archive and local log moves during the reads.
  */
-async function readByAll(broker: BrokerProcess, whole: Whole, report: (line: string) => void): Promise<void> {
-  let reading = Object.keys(READERS).length
+async function runAllReaders(
+  broker: BrokerProcess,
+  whole: TopicReadTarget,
+  report: (line: string) => void,
+): Promise<void> {
+  let reading = Object.keys(FULL_TOPIC_READERS).length
   const startedMs = Date.now()
   const appending = async (): Promise<void> => {
     for (let next = whole.count; reading > 0; next += RECORDS_PER_REQUEST) {
@@ -118,7 +134,7 @@ async function readByAll(broker: BrokerProcess, whole: Whole, report: (line: str
       await Bun.sleep(APPEND_EVERY_MS)
     }
   }
-  const reads = Object.entries(READERS).map(async ([name, read]) => {
+  const reads = Object.entries(FULL_TOPIC_READERS).map(async ([name, read]) => {
     await read(whole).finally(() => reading--)
     report(`${name}: all ${whole.count} records in order, after ${Math.round((Date.now() - startedMs) / 1_000)} s`)
   })
@@ -129,7 +145,7 @@ async function readByAll(broker: BrokerProcess, whole: Whole, report: (line: str
 async function lookUpTimes(broker: BrokerProcess, end: number, random: SeededRandom): Promise<void> {
   const first = async (from: string | number): Promise<Page['records'][number]> =>
     (await broker.call<Page>('GET', `${PATH}/partitions/0/records?limit=1&from=${from}`)).records[0]
-  for (let i = 0; i < TIMES; i++) {
+  for (let i = 0; i < TIMESTAMP_LOOKUPS; i++) {
     const { offset, appendedAt } = await first(random.between(1, end - 1))
     const found = await first(`@${appendedAt}`)
     const isFirst = found.offset === 0 || (await first(found.offset - 1)).appendedAt < appendedAt
@@ -140,7 +156,7 @@ async function lookUpTimes(broker: BrokerProcess, end: number, random: SeededRan
 }
 
 /** Flips a bit in a random archived object and returns its path. */
-function flipped(archive: string, random: SeededRandom): string {
+function corruptRandomObject(archive: string, random: SeededRandom): string {
   const objects = readdirSync(join(archive, 'topics'), { recursive: true, withFileTypes: true })
   const files = objects.filter((entry) => entry.isFile()).map(({ parentPath, name }) => join(parentPath, name))
   const path = random.pick(files)
@@ -154,7 +170,7 @@ function flipBit(path: string): void {
   writeFileSync(path, bytes)
 }
 
-async function checkDamage(broker: BrokerProcess, object: string): Promise<void> {
+async function checkCorruptionReported(broker: BrokerProcess, object: string): Promise<void> {
   const told = await verify(broker, 1)
   if (!told.includes(object.slice(object.indexOf('topics/'))))
     throw new Error(`${object} is damaged, and told is ${told}`)

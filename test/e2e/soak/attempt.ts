@@ -1,9 +1,9 @@
 // Sends one produce request and classifies its result by the outcomes that the API defines.
 
-import type { AckedRange } from './ledger.ts'
+import type { AckedOffsetRange } from './ledger.ts'
 
-export type Attempt =
-  | { kind: 'acked'; ranges: readonly AckedRange[] }
+export type ProduceAttemptOutcome =
+  | { kind: 'acked'; ranges: readonly AckedOffsetRange[] }
   /** The broker responded with outcome `none`, so it stored nothing. */
   | { kind: 'refused' }
   /** The broker responded with outcome `partial`, so it stored exactly `accepted` records. */
@@ -11,23 +11,23 @@ export type Attempt =
   /** No response arrived, or the response left the outcome open. `isUnanswered` is set if the request timed out. */
   | { kind: 'unknown'; isUnanswered?: true }
 
-const ANSWER_MS_MAX = 20_000
+const RESPONSE_TIMEOUT_MS = 20_000
 
-export interface ProduceAnswer {
+export interface SoakProduceResponse {
   count: number
-  partitions: AckedRange[]
+  partitions: AckedOffsetRange[]
 }
 
 /**
  * Sends a produce request of `count` records and returns its outcome. Throws on an unexpected status or record count,
  * which indicates a bug in the broker or the test.
  */
-export async function attempt(
+export async function attemptProduce(
   url: string,
   init: RequestInit,
   count: number,
-  answerMsMax = ANSWER_MS_MAX,
-): Promise<Attempt> {
+  answerMsMax = RESPONSE_TIMEOUT_MS,
+): Promise<ProduceAttemptOutcome> {
   let status: number
   let text: string
   try {
@@ -38,7 +38,7 @@ export async function attempt(
     return (error as Error).name === 'TimeoutError' ? { kind: 'unknown', isUnanswered: true } : { kind: 'unknown' }
   }
   if (status === 200) {
-    const answer = JSON.parse(text) as ProduceAnswer
+    const answer = JSON.parse(text) as SoakProduceResponse
     if (answer.count !== count) throw new Error(`${count} records sent, ${answer.count} acknowledged: ${text}`)
     return { kind: 'acked', ranges: answer.partitions }
   }

@@ -1,15 +1,15 @@
 // An HTTP client for a cluster under fault injection. It retries a failed or timed-out request on any broker, until the
 // client is closed.
 
-export interface Certain {
+export interface JsonHttpResponse {
   readonly status: number
   readonly json: Record<string, unknown>
 }
 
-const ANSWER_MS_MAX = 20_000
-const REST_MS = 30
+const RESPONSE_TIMEOUT_MS = 20_000
+const RETRY_DELAY_MS = 30
 
-export class Attempts {
+export class RetryingHttpClient {
   readonly #url: () => string
   readonly #over = new AbortController()
 
@@ -32,22 +32,22 @@ export class Attempts {
     path: string,
     body: object | null,
     headers: Record<string, string> = { 'content-type': 'application/json' },
-  ): Promise<Certain> {
+  ): Promise<JsonHttpResponse> {
     for (;;) {
       this.#over.signal.throwIfAborted()
       try {
-        const signal = AbortSignal.any([this.#over.signal, AbortSignal.timeout(ANSWER_MS_MAX)])
+        const signal = AbortSignal.any([this.#over.signal, AbortSignal.timeout(RESPONSE_TIMEOUT_MS)])
         const sent = body === null ? {} : { body: JSON.stringify(body), headers }
         const response = await fetch(`${this.#url()}${path}`, { method, signal, ...sent })
-        return { status: response.status, json: (await response.json()) as Certain['json'] }
+        return { status: response.status, json: (await response.json()) as JsonHttpResponse['json'] }
       } catch {
-        await Bun.sleep(REST_MS)
+        await Bun.sleep(RETRY_DELAY_MS)
       }
     }
   }
 
   /** Retries the request until the response has the given status. */
   async until(status: number, method: string, path: string, body: object): Promise<void> {
-    while ((await this.answered(method, path, body)).status !== status) await Bun.sleep(REST_MS)
+    while ((await this.answered(method, path, body)).status !== status) await Bun.sleep(RETRY_DELAY_MS)
   }
 }

@@ -2,9 +2,9 @@
 // kills with SIGKILL. The client must recover from every broker failure automatically.
 
 import { Consumer, Producer } from '../../../src/client/index.ts'
-import type { Copy } from './copier.ts'
+import type { CopiedRecordValue } from './copier.ts'
 
-export interface ClientCopierOrders {
+export interface ClientCopyWorkerOptions {
   readonly urls: readonly string[]
   readonly group: string
   readonly input: string
@@ -13,14 +13,14 @@ export interface ClientCopierOrders {
   readonly sessionMs: number
 }
 
-export class ClientCopier {
+export class ClientCopyWorker {
   /** Always 0, because the child process does not report its transaction count. */
   readonly transactions = 0
   failure: Error | null = null
   readonly #process: Bun.Subprocess<'pipe', 'ignore', 'pipe'>
   #isOver = false
 
-  constructor(orders: ClientCopierOrders) {
+  constructor(orders: ClientCopyWorkerOptions) {
     this.#process = Bun.spawn(['bun', import.meta.path, JSON.stringify(orders)], {
       stdin: 'pipe',
       stdout: 'ignore',
@@ -41,14 +41,14 @@ export class ClientCopier {
   }
 }
 
-async function copy({ urls, group, input, output, ...options }: ClientCopierOrders): Promise<void> {
+async function copy({ urls, group, input, output, ...options }: ClientCopyWorkerOptions): Promise<void> {
   const producer = new Producer({ brokers: urls })
   const consumer = new Consumer({ brokers: urls, topics: input, group, ...options })
   await consumer.transact(producer, ({ records }, transaction) => {
     const of = crypto.randomUUID()
     for (const { key, value } of records) {
       const { n } = value as { n: number }
-      const copied: Copy = { n, key: key as string, of, count: records.length }
+      const copied: CopiedRecordValue = { n, key: key as string, of, count: records.length }
       transaction.add(output, { key: copied.key, value: copied })
     }
   })
@@ -57,5 +57,5 @@ async function copy({ urls, group, input, output, ...options }: ClientCopierOrde
 if (import.meta.main) {
   // Exit when the parent closes stdin, so that this process does not outlive a failed run.
   process.stdin.resume().on('end', () => process.exit())
-  await copy(JSON.parse(process.argv[2]) as ClientCopierOrders)
+  await copy(JSON.parse(process.argv[2]) as ClientCopyWorkerOptions)
 }

@@ -1,11 +1,11 @@
 // Two readers of a full topic through the public API. `LiveConsumer` resumes from its cursor after every crash, and
-// `readAll` reads the topic once from the start.
+// `readTopicIntoView` reads the topic once from the start.
 
 import type { LogView } from './ledger.ts'
-import { nameIn } from './record-value.ts'
-import type { Brokers } from './site.ts'
+import { parseSoakRecordId } from './record-value.ts'
+import type { BrokerUrlProvider } from './site.ts'
 
-interface FetchAnswer {
+interface FetchResponse {
   records: { partition: number; offset: number; value: unknown }[]
   cursor: string
   caughtUp: boolean
@@ -14,52 +14,54 @@ interface FetchAnswer {
   resets?: unknown[]
 }
 
-const ANSWER_MS_MAX = 20_000
+const RESPONSE_TIMEOUT_MS = 20_000
 
-async function fetchOnce(url: string, topic: string, cursor: string | null, wait: string): Promise<FetchAnswer> {
+async function fetchOnce(url: string, topic: string, cursor: string | null, wait: string): Promise<FetchResponse> {
   const place = cursor === null ? 'from=earliest' : `cursor=${cursor}`
   const query = `${place}&limit=20000&maxBytes=4MiB${wait === '' ? '' : `&wait=${wait}`}`
   const response = await fetch(`${url}/v1/topics/${topic}/records?${query}`, {
-    signal: AbortSignal.timeout(ANSWER_MS_MAX),
+    signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS),
   })
   const text = await response.text()
-  if (response.status === 503 || response.status === 504) throw new Unavailable(text)
-  if (response.status !== 200) throw new WrongAnswer(`fetch at ${place}: ${response.status} ${text}`)
-  return JSON.parse(text) as FetchAnswer
+  if (response.status === 503 || response.status === 504) throw new BrokerUnavailableError(text)
+  if (response.status !== 200) throw new UnexpectedResponseError(`fetch at ${place}: ${response.status} ${text}`)
+  return JSON.parse(text) as FetchResponse
 }
 
-class Unavailable extends Error {}
+class BrokerUnavailableError extends Error {}
 /** The broker returned an incorrect response. Unlike a connection failure, this fails the run. */
-class WrongAnswer extends Error {}
+class UnexpectedResponseError extends Error {}
 
-function take(view: LogView, answer: FetchAnswer): void {
+function addResponseToView(view: LogView, answer: FetchResponse): void {
   for (const { partition, offset, value } of answer.records) {
-    const { producer, counter } = nameIn(value)
+    const { producer, counter } = parseSoakRecordId(value)
     view.add(partition, offset, producer, counter)
   }
   for (const { problem, partition } of answer.partitions) {
-    if (problem?.retryable === false) throw new WrongAnswer(`partition ${partition}: ${JSON.stringify(problem)}`)
+    if (problem?.retryable === false)
+      throw new UnexpectedResponseError(`partition ${partition}: ${JSON.stringify(problem)}`)
   }
-  if (answer.resets !== undefined) throw new WrongAnswer(`a place was lost: ${JSON.stringify(answer.resets)}`)
+  if (answer.resets !== undefined)
+    throw new UnexpectedResponseError(`a place was lost: ${JSON.stringify(answer.resets)}`)
 }
 
 /**
  * Reads all records below the high watermark into `view`. Retries on 503 and 504, because leadership may still be
  * moving.
  */
-export async function readAll(url: string, topic: string, view: LogView): Promise<void> {
-  const deadline = Date.now() + ANSWER_MS_MAX
+export async function readTopicIntoView(url: string, topic: string, view: LogView): Promise<void> {
+  const deadline = Date.now() + RESPONSE_TIMEOUT_MS
   let cursor: string | null = null
   for (;;) {
-    let answer: FetchAnswer
+    let answer: FetchResponse
     try {
       answer = await fetchOnce(url, topic, cursor, '')
     } catch (error) {
-      if (!(error instanceof Unavailable) || Date.now() > deadline) throw error
+      if (!(error instanceof BrokerUnavailableError) || Date.now() > deadline) throw error
       await Bun.sleep(50)
       continue
     }
-    take(view, answer)
+    addResponseToView(view, answer)
     cursor = answer.cursor
     if (answer.caughtUp) return
   }
@@ -68,13 +70,13 @@ export async function readAll(url: string, topic: string, view: LogView): Promis
 export class LiveConsumer {
   /** The error that stopped the consumer, or null if it has not failed. */
   failure: Error | null = null
-  readonly #site: Brokers
+  readonly #site: BrokerUrlProvider
   readonly #topic: string
   readonly #view: LogView
   #isStopped = false
   #done: Promise<void> = Promise.resolve()
 
-  constructor(site: Brokers, topic: string, view: LogView) {
+  constructor(site: BrokerUrlProvider, topic: string, view: LogView) {
     this.#site = site
     this.#topic = topic
     this.#view = view
@@ -98,15 +100,16 @@ export class LiveConsumer {
     let before = ''
     while (!this.#isStopped) {
       const url = await this.#site.urlToRead()
-      let answer: FetchAnswer
+      let answer: FetchResponse
       try {
         answer = await fetchOnce(url, this.#topic, cursor, '200ms')
       } catch (error) {
-        if (error instanceof WrongAnswer) throw new WrongAnswer(`${url}: ${error.message}\nbefore that ${before}`)
+        if (error instanceof UnexpectedResponseError)
+          throw new UnexpectedResponseError(`${url}: ${error.message}\nbefore that ${before}`)
         await Bun.sleep(5)
         continue
       }
-      take(this.#view, answer)
+      addResponseToView(this.#view, answer)
       cursor = answer.cursor
       const records = answer.records.slice(0, 20).map(({ partition, offset }) => `${partition}/${offset}`)
       before = `${new Date().toISOString()} ${url}: ${records.join(' ')}, ${JSON.stringify(answer.partitions)}`

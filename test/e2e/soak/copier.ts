@@ -5,9 +5,9 @@
 // It follows the documented client rules: retry a request whose response was lost, and never abort after requesting a
 // commit.
 
-import { Attempts } from './attempts.ts'
+import { RetryingHttpClient } from './attempts.ts'
 
-export interface CopierOrders {
+export interface HttpCopyWorkerOptions {
   readonly member: string
   readonly group: string
   readonly input: string
@@ -19,7 +19,7 @@ export interface CopierOrders {
   readonly pollRecordsMax: number
 }
 
-export interface Copy {
+export interface CopiedRecordValue {
   readonly n: number
   readonly key: string
   /** A unique id for the transaction that wrote this copy. `count` is the number of records in that transaction. */
@@ -27,30 +27,30 @@ export interface Copy {
   readonly count: number
 }
 
-interface Polled {
+interface PollResponse {
   readonly records: readonly { partition: number; offset: number; key: string; value: { n: number } }[]
   readonly cursor: string
   readonly generation: number
 }
 
-export const SESSION_MS = 6_000
+export const COPY_WORKER_SESSION_MS = 6_000
 const JSON_TYPE = { 'content-type': 'application/json' }
 
 /** The broker rejected a request with a non-retryable error, so the transaction's records will never be visible. */
-class Refused extends Error {}
+class NonRetryableError extends Error {}
 
-export class Copier {
+export class HttpCopyWorker {
   /** Number of records whose commit the broker has acknowledged. */
   committed = 0
   transactions = 0
   failure: Error | null = null
-  readonly #orders: CopierOrders
-  readonly #attempts: Attempts
+  readonly #orders: HttpCopyWorkerOptions
+  readonly #attempts: RetryingHttpClient
   readonly #running: Promise<void>
 
-  constructor(orders: CopierOrders) {
+  constructor(orders: HttpCopyWorkerOptions) {
     this.#orders = orders
-    this.#attempts = new Attempts(orders.url)
+    this.#attempts = new RetryingHttpClient(orders.url)
     this.#running = this.#run().catch((error: unknown) => {
       if (!this.#attempts.isOver) this.failure = error instanceof Error ? error : new Error(String(error))
     })
@@ -69,7 +69,7 @@ export class Copier {
         for (;;) await (this.#orders.isOneShot ? this.#copyInOne() : this.#copyInSteps())
       } catch (error) {
         // The membership may have been lost, so join the group again.
-        if (!(error instanceof Refused)) throw error
+        if (!(error instanceof NonRetryableError)) throw error
       }
     }
   }
@@ -80,20 +80,20 @@ export class Copier {
 
   async #join(): Promise<void> {
     const { input } = this.#orders
-    await this.#attempts.until(200, 'PUT', this.#member, { topics: [input], sessionMs: SESSION_MS })
+    await this.#attempts.until(200, 'PUT', this.#member, { topics: [input], sessionMs: COPY_WORKER_SESSION_MS })
   }
 
-  async #poll(query = ''): Promise<Polled> {
+  async #poll(query = ''): Promise<PollResponse> {
     const path = `${this.#member}/poll?wait=1s&limit=${this.#orders.pollRecordsMax}${query}`
-    return (await this.#certain('POST', path, null)) as unknown as Polled
+    return (await this.#certain('POST', path, null)) as unknown as PollResponse
   }
 
-  #copiesOf({ records }: Polled): Copy[] {
+  #copiesOf({ records }: PollResponse): CopiedRecordValue[] {
     const of = `${this.#orders.member}/${crypto.randomUUID()}`
     return records.map(({ key, value: { n } }) => ({ n, key, of, count: records.length }))
   }
 
-  #copied(copies: readonly Copy[]): void {
+  #copied(copies: readonly CopiedRecordValue[]): void {
     this.committed += copies.length
     this.transactions++
   }
@@ -149,7 +149,7 @@ export class Copier {
     for (;;) {
       const { status, json } = await this.#attempts.answered(method, path, body, { ...JSON_TYPE, ...headers })
       if (status < 300) return json
-      if (json['retryable'] !== true) throw new Refused(`${path}: ${JSON.stringify(json)}`)
+      if (json['retryable'] !== true) throw new NonRetryableError(`${path}: ${JSON.stringify(json)}`)
       await Bun.sleep(20)
     }
   }

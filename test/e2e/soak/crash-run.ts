@@ -5,23 +5,23 @@
 // all records through the public API, and compares them with the producers' acknowledgements and the consumer's
 // records.
 
-import { scratchFolder, until } from '../../support/broker-process.ts'
-import { LiveConsumer, readAll } from './consumer.ts'
-import { differencesOf, LogView, ProducerLedger, violationsOf } from './ledger.ts'
+import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { LiveConsumer, readTopicIntoView } from './consumer.ts'
+import { findConsumerMismatches, LogView, ProducerLedger, findLedgerViolations } from './ledger.ts'
 import {
   JsonProducer,
-  LinesKeyedProducer,
-  LineStreamProducer,
-  type Producer,
-  type ProducerWorld,
-  RawKeyedProducer,
+  IdempotentNdjsonProducer,
+  StreamingNdjsonProducer,
+  type SoakProducer,
+  type SoakProducerDeps,
+  IdempotentRawProducer,
   RawProducer,
-  SequenceProducer,
+  SequenceNumberProducer,
 } from './producers.ts'
 import { SeededRandom } from './seeded-random.ts'
-import { Site } from './site.ts'
+import { RestartableBroker } from './site.ts'
 
-export interface CrashRun {
+export interface CrashSoakOptions {
   rounds: number
   seed: number
   /** Longest time that a broker runs before it is killed. */
@@ -29,7 +29,7 @@ export interface CrashRun {
   report: (line: string) => void
 }
 
-export interface CrashFigures {
+export interface CrashSoakResult {
   rounds: number
   kills: number
   records: number
@@ -45,33 +45,33 @@ const PARTITIONS = [1, 3, 40]
 /** Segments are small, so that some kills happen during a segment roll. */
 const SEGMENT_BYTES = [64 << 10, 256 << 10]
 const UP_MS_MIN = 50
-const KILL_IN_START_SHARE = 0.3
+const STARTUP_KILL_PROBABILITY = 0.3
 const KILL_IN_START_MS_MAX = 150
 const CATCH_UP_MS_MAX = 30_000
 
-const KINDS: readonly { name: string; make: (world: ProducerWorld) => Producer }[] = [
+const PRODUCER_KINDS: readonly { name: string; make: (world: SoakProducerDeps) => SoakProducer }[] = [
   { name: 'raw', make: (world) => new RawProducer(world) },
   { name: 'raw', make: (world) => new RawProducer(world) },
-  { name: 'raw with key', make: (world) => new RawKeyedProducer(world) },
+  { name: 'raw with key', make: (world) => new IdempotentRawProducer(world) },
   { name: 'JSON', make: (world) => new JsonProducer(world) },
   { name: 'JSON', make: (world) => new JsonProducer(world) },
-  { name: 'NDJSON with key', make: (world) => new LinesKeyedProducer(world) },
-  { name: 'NDJSON stream', make: (world) => new LineStreamProducer(world) },
-  { name: 'sequences', make: (world) => new SequenceProducer(world) },
-  { name: 'sequences', make: (world) => new SequenceProducer(world) },
+  { name: 'NDJSON with key', make: (world) => new IdempotentNdjsonProducer(world) },
+  { name: 'NDJSON stream', make: (world) => new StreamingNdjsonProducer(world) },
+  { name: 'sequences', make: (world) => new SequenceNumberProducer(world) },
+  { name: 'sequences', make: (world) => new SequenceNumberProducer(world) },
 ]
 
 /** Runs the crash soak test. Throws at the first violation and keeps the data folder for inspection. */
-export async function runCrashes({ rounds, seed, upMsMax, report }: CrashRun): Promise<CrashFigures> {
+export async function runCrashSoak({ rounds, seed, upMsMax, report }: CrashSoakOptions): Promise<CrashSoakResult> {
   const random = new SeededRandom(seed)
   const partitionCount = random.pick(PARTITIONS)
   const segmentBytes = random.pick(SEGMENT_BYTES)
-  const scratch = scratchFolder('soak')
-  const site = new Site(scratch.folder)
-  const ledgers = KINDS.map(({ name }, id) => new ProducerLedger(id, name))
+  const scratch = createScratchFolder('soak')
+  const site = new RestartableBroker(scratch.folder)
+  const ledgers = PRODUCER_KINDS.map(({ name }, id) => new ProducerLedger(id, name))
   const live = new LogView(partitionCount)
   const consumer = new LiveConsumer(site, TOPIC, live)
-  const producers = KINDS.map(({ make }, id) =>
+  const producers = PRODUCER_KINDS.map(({ make }, id) =>
     make({
       site,
       topic: TOPIC,
@@ -95,14 +95,14 @@ export async function runCrashes({ rounds, seed, upMsMax, report }: CrashRun): P
       await Bun.sleep(upMs)
       await site.kill()
       kills++
-      while (random.chance(KILL_IN_START_SHARE)) {
+      while (random.chance(STARTUP_KILL_PROBABILITY)) {
         await site.startAndKill(random.between(1, KILL_IN_START_MS_MAX))
         kills++
       }
       const startedAt = performance.now()
       await site.start()
       const startMs = performance.now() - startedAt
-      const stored = await judge(site, ledgers, live, consumer)
+      const stored = await verifyStoredRecords(site, ledgers, live, consumer)
       if (failure !== null) throw failure as Error
       report(
         `round ${round}/${rounds}: up ${upMs} ms, started in ${startMs.toFixed(0)} ms, ${stored.recordCount} records`,
@@ -111,7 +111,7 @@ export async function runCrashes({ rounds, seed, upMsMax, report }: CrashRun): P
     site.letProducersIn()
     for (const producer of producers) await producer.stop()
     if (failure !== null) throw failure as Error
-    const stored = await judge(site, ledgers, live, consumer)
+    const stored = await verifyStoredRecords(site, ledgers, live, consumer)
     await consumer.stop()
     const acked = ledgers.reduce((sum, ledger) => sum + ledger.ackedCount, 0)
     for (const { kind, sent, ackedCount } of ledgers)
@@ -131,23 +131,23 @@ export async function runCrashes({ rounds, seed, upMsMax, report }: CrashRun): P
  * Reads all records and compares them with the producers' ledgers and the live consumer. Producers are blocked or
  * stopped while this runs.
  */
-async function judge(
-  site: Site,
+async function verifyStoredRecords(
+  site: RestartableBroker,
   ledgers: readonly ProducerLedger[],
   live: LogView,
   consumer: LiveConsumer,
 ): Promise<LogView> {
   const stored = new LogView(live.partitions.length)
-  await readAll(site.broker.url, TOPIC, stored)
+  await readTopicIntoView(site.broker.url, TOPIC, stored)
   const caughtUp = async (): Promise<boolean> => consumer.failure !== null || live.recordCount >= stored.recordCount
-  await until(Date.now() + CATCH_UP_MS_MAX, caughtUp)
+  await pollUntilTrue(Date.now() + CATCH_UP_MS_MAX, caughtUp)
   if (consumer.failure !== null) throw consumer.failure
-  const wrong = [...violationsOf(ledgers, stored), ...differencesOf(live, stored)]
+  const wrong = [...findLedgerViolations(ledgers, stored), ...findConsumerMismatches(live, stored)]
   if (wrong.length > 0) throw new Error(wrong.join('\n'))
   return stored
 }
 
-function outputOf(site: Site): string {
+function outputOf(site: RestartableBroker): string {
   try {
     return site.broker.output
   } catch {

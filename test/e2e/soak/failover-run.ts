@@ -5,12 +5,12 @@
 // request through another broker is acknowledged. For graceful stops, the result is the highest produce latency during
 // the stop.
 
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { stopReleased } from '../../support/released.ts'
-import { produced, SteadyLoad } from './steady-load.ts'
+import { stopReleasedBroker } from '../../support/released.ts'
+import { tryProduceRecord, SteadyProduceLoad } from './steady-load.ts'
 
-export const FAULTS = {
+export const FAILOVER_LATENCY_TARGETS = {
   'leader killed': { medianMs: 500, p99Ms: 1_000 },
   'controller killed': { medianMs: 1_500, p99Ms: 3_000 },
   'leader held up': { longestMs: 4_000 },
@@ -18,11 +18,11 @@ export const FAULTS = {
   stopped: { longestMs: 500 },
   'rolling restart': { longestMs: 1_000 },
   'rolling upgrade': { longestMs: 1_000 },
-} as const satisfies Record<string, Partial<FailoverFigures>>
+} as const satisfies Record<string, Partial<FailoverLatencies>>
 
-export type Fault = keyof typeof FAULTS
+export type FailoverScenario = keyof typeof FAILOVER_LATENCY_TARGETS
 
-export interface FailoverFigures {
+export interface FailoverLatencies {
   medianMs: number
   p99Ms: number
   longestMs: number
@@ -30,7 +30,7 @@ export interface FailoverFigures {
 
 export interface FailoverOptions {
   rounds: number
-  faults?: readonly Fault[]
+  faults?: readonly FailoverScenario[]
   /** The executable that a rolling upgrade starts from. If it is not set, rolling upgrades are skipped. */
   older?: string | undefined
   report?: (line: string) => void
@@ -44,16 +44,16 @@ interface PartitionView {
 
 const NODES = [1, 2, 3]
 const PARTITIONS = 3
-const WITHIN_MS = 30_000
+const WAIT_TIMEOUT_MS = 30_000
 const SETTLE_MS = 300
 
-export async function runFailovers(options: FailoverOptions): Promise<Map<Fault, FailoverFigures>> {
+export async function runFailoverSoak(options: FailoverOptions): Promise<Map<FailoverScenario, FailoverLatencies>> {
   const { rounds, older, report = () => {} } = options
-  const faults = options.faults ?? (Object.keys(FAULTS) as Fault[])
-  const figures = new Map<Fault, FailoverFigures>()
+  const faults = options.faults ?? (Object.keys(FAILOVER_LATENCY_TARGETS) as FailoverScenario[])
+  const figures = new Map<FailoverScenario, FailoverLatencies>()
   await ClusterProcesses.run(NODES.length, async (cluster) => {
     await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: PARTITIONS })
-    await whole(cluster)
+    await waitUntilHealthy(cluster)
     const acknowledged: string[] = []
     for (const fault of faults) {
       if (fault === 'rolling upgrade' && older === undefined) continue
@@ -61,39 +61,41 @@ export async function runFailovers(options: FailoverOptions): Promise<Map<Fault,
       for (let round = 0; round < rounds; round++) {
         const name = `${fault} ${round}`
         tookMs.push(
-          fault === 'rolling upgrade' ? await upgrade(older!, name) : await strike(cluster, fault, name, acknowledged),
+          fault === 'rolling upgrade'
+            ? await measureRollingUpgrade(older!, name)
+            : await runFailoverRound(cluster, fault, name, acknowledged),
         )
         report(`${fault}, round ${round + 1}: ${tookMs.at(-1)!.toFixed(0)} ms`)
       }
-      figures.set(fault, figuresOf(tookMs))
+      figures.set(fault, summarizeLatencies(tookMs))
     }
-    await findAll(cluster, acknowledged)
+    await verifyAcknowledgedRecords(cluster, acknowledged)
   })
   return figures
 }
 
 /** Formats the measured latencies and their targets as a table. */
-export function failoverTable(figures: ReadonlyMap<Fault, FailoverFigures>): string {
-  const cells = (fault: Fault, { medianMs, p99Ms, longestMs }: Partial<FailoverFigures>): string =>
+export function formatFailoverTable(figures: ReadonlyMap<FailoverScenario, FailoverLatencies>): string {
+  const cells = (fault: FailoverScenario, { medianMs, p99Ms, longestMs }: Partial<FailoverLatencies>): string =>
     [fault.padEnd(20), ...[medianMs, p99Ms, longestMs].map((ms) => (ms?.toFixed(0) ?? '').padStart(9))].join('')
   const head = ['ms'.padEnd(20), ...['median', 'p99', 'longest'].map((name) => name.padStart(9))].join('')
   const rows = [...figures].flatMap(([fault, measured]) => {
-    const target: Partial<FailoverFigures> = FAULTS[fault]
+    const target: Partial<FailoverLatencies> = FAILOVER_LATENCY_TARGETS[fault]
     return [cells(fault, measured), cells(fault, target).replace(fault, '  at most'.padEnd(fault.length))]
   })
   return [head, ...rows].join('\n')
 }
 
-function figuresOf(tookMs: readonly number[]): FailoverFigures {
+function summarizeLatencies(tookMs: readonly number[]): FailoverLatencies {
   const sorted = tookMs.toSorted((a, b) => a - b)
   const at = (part: number): number => sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * part))]
   return { medianMs: at(0.5), p99Ms: at(0.99), longestMs: sorted.at(-1)! }
 }
 
 /** Runs one round: injects the fault, waits for the cluster to recover, and returns how long clients waited. */
-async function strike(
+async function runFailoverRound(
   cluster: ClusterProcesses,
-  fault: Exclude<Fault, 'rolling upgrade'>,
+  fault: Exclude<FailoverScenario, 'rolling upgrade'>,
   name: string,
   acknowledged: string[],
 ): Promise<number> {
@@ -102,14 +104,14 @@ async function strike(
   switch (fault) {
     case 'leader killed':
     case 'leader held up':
-      return lose(cluster, others[acknowledged.length % 2], fault === 'leader held up', name, acknowledged)
+      return measureLeaderLoss(cluster, others[acknowledged.length % 2], fault === 'leader held up', name, acknowledged)
     case 'controller killed':
     case 'controller held up':
-      return lose(cluster, controller, fault === 'controller held up', name, acknowledged)
+      return measureLeaderLoss(cluster, controller, fault === 'controller held up', name, acknowledged)
     case 'stopped':
-      return underLoad(cluster, acknowledged, name, () => restart(cluster, NODES[acknowledged.length % 3]))
+      return measureUnderLoad(cluster, acknowledged, name, () => restart(cluster, NODES[acknowledged.length % 3]))
     case 'rolling restart':
-      return underLoad(cluster, acknowledged, name, async () => {
+      return measureUnderLoad(cluster, acknowledged, name, async () => {
         for (const id of NODES) await restart(cluster, id)
       })
   }
@@ -119,7 +121,7 @@ async function strike(
  * Runs a rolling upgrade on a separate cluster that starts with the older executable, and returns the highest produce
  * latency. Below feature level 2 a partition has one replica, so it is unavailable while its broker is replaced.
  */
-async function upgrade(older: string, name: string): Promise<number> {
+async function measureRollingUpgrade(older: string, name: string): Promise<number> {
   const cluster = new ClusterProcesses()
   const acknowledged: string[] = []
   try {
@@ -128,15 +130,15 @@ async function upgrade(older: string, name: string): Promise<number> {
     const { featureLevel } = await cluster.broker(1).call<{ featureLevel?: number }>('GET', '/v1/cluster')
     const inSync = (featureLevel ?? 0) < 2 ? 1 : NODES.length
     await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: PARTITIONS })
-    await whole(cluster, inSync)
-    const longestMs = await underLoad(cluster, acknowledged, name, async () => {
+    await waitUntilHealthy(cluster, inSync)
+    const longestMs = await measureUnderLoad(cluster, acknowledged, name, async () => {
       for (const id of NODES) {
-        await stopReleased(cluster.broker(id))
+        await stopReleasedBroker(cluster.broker(id))
         await cluster.startBroker(id)
-        await whole(cluster, inSync)
+        await waitUntilHealthy(cluster, inSync)
       }
     })
-    await findAll(cluster, acknowledged)
+    await verifyAcknowledgedRecords(cluster, acknowledged)
     return longestMs
   } finally {
     await cluster.end()
@@ -147,7 +149,7 @@ async function upgrade(older: string, name: string): Promise<number> {
  * Makes broker `gone` the leader of partition 0, then kills or pauses it. Returns the time until a produce request
  * through another broker is acknowledged.
  */
-async function lose(
+async function measureLeaderLoss(
   cluster: ClusterProcesses,
   gone: number,
   isHeldUp: boolean,
@@ -156,29 +158,29 @@ async function lose(
 ): Promise<number> {
   await cluster.broker(gone).call('POST', '/v1/topics/t/partitions/0/leader', { broker: gone })
   const other = cluster.urlOf(NODES.find((id) => id !== gone)!)
-  await until(Date.now() + WITHIN_MS, () => produced(other, 't', 0, `before ${value}`))
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () => tryProduceRecord(other, 't', 0, `before ${value}`))
   await Bun.sleep(SETTLE_MS)
   const { pid } = cluster.broker(gone)
   const fromMs = performance.now()
   if (isHeldUp) process.kill(pid, 'SIGSTOP')
   else void cluster.kill(gone)
-  await until(Date.now() + WITHIN_MS, () => produced(other, 't', 0, value), 5)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () => tryProduceRecord(other, 't', 0, value), 5)
   const tookMs = performance.now() - fromMs
   acknowledged.push(value)
   if (isHeldUp) process.kill(pid, 'SIGCONT')
   else await cluster.startBroker(gone)
-  await whole(cluster)
+  await waitUntilHealthy(cluster)
   return tookMs
 }
 
 /** Calls `run` under a steady produce load, and returns the highest produce latency. */
-async function underLoad(
+async function measureUnderLoad(
   cluster: ClusterProcesses,
   acknowledged: string[],
   name: string,
   run: () => Promise<void>,
 ): Promise<number> {
-  const load = new SteadyLoad(cluster, 't', PARTITIONS, name)
+  const load = new SteadyProduceLoad(cluster, 't', PARTITIONS, name)
   await Bun.sleep(SETTLE_MS)
   load.takeLongestMs()
   await run()
@@ -190,13 +192,13 @@ async function underLoad(
 async function restart(cluster: ClusterProcesses, id: number): Promise<void> {
   await cluster.stop(id)
   await cluster.startBroker(id)
-  await whole(cluster)
+  await waitUntilHealthy(cluster)
 }
 
 /** Waits until every broker is a live voter and every partition has a leader and `inSync` in-sync replicas. */
-async function whole(cluster: ClusterProcesses, inSync = NODES.length): Promise<void> {
+async function waitUntilHealthy(cluster: ClusterProcesses, inSync = NODES.length): Promise<void> {
   await cluster.settled(NODES.length)
-  await until(Date.now() + WITHIN_MS, async () => {
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     const { partitions } = await cluster
       .broker(cluster.up[0])
       .call<{ partitions: PartitionView[] }>('GET', '/v1/topics/t')
@@ -204,13 +206,13 @@ async function whole(cluster: ClusterProcesses, inSync = NODES.length): Promise<
   })
 }
 
-async function findAll(cluster: ClusterProcesses, acknowledged: readonly string[]): Promise<void> {
-  const read = await valuesOf(cluster)
+async function verifyAcknowledgedRecords(cluster: ClusterProcesses, acknowledged: readonly string[]): Promise<void> {
+  const read = await fetchAllValues(cluster)
   const lost = acknowledged.filter((value) => !read.has(value))
   if (lost.length > 0) throw new Error(`${lost.length} of ${acknowledged.length} records are lost: ${lost.slice(0, 9)}`)
 }
 
-async function valuesOf(cluster: ClusterProcesses): Promise<Set<string>> {
+async function fetchAllValues(cluster: ClusterProcesses): Promise<Set<string>> {
   const values = new Set<string>()
   for (let place = 'from=earliest'; ;) {
     const path = `/v1/topics/t/records?${place}&limit=5000`

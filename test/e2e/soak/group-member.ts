@@ -10,7 +10,7 @@ export interface PolledRecord {
   readonly offset: number
 }
 
-interface Polled {
+interface PollResponse {
   readonly state: string
   readonly generation: number
   readonly records: readonly PolledRecord[]
@@ -19,7 +19,7 @@ interface Polled {
 }
 
 /** Tracks which members processed each record. */
-export class HandledLedger {
+export class ProcessedRecordLedger {
   /** The members that processed each record, in order, indexed by partition and offset. */
   readonly #handlers: string[][][]
   /** The highest committed offset that the broker has acknowledged for each partition. */
@@ -61,10 +61,10 @@ export class HandledLedger {
   }
 }
 
-export interface MemberWorld {
+export interface GroupMemberDeps {
   readonly group: string
   readonly topic: string
-  readonly ledger: HandledLedger
+  readonly ledger: ProcessedRecordLedger
   readonly join: Readonly<Record<string, unknown>>
   readonly random: SeededRandom
   /** Resolves to the broker's URL once a broker is running. */
@@ -75,7 +75,7 @@ export interface MemberWorld {
   pollRecordsMax: number
 }
 
-class RefusedMember extends Error {
+class MemberRequestError extends Error {
   constructor(
     readonly status: number,
     readonly code: string,
@@ -85,7 +85,7 @@ class RefusedMember extends Error {
   }
 }
 
-const RETRY_MS = 20
+const RETRY_DELAY_MS = 20
 
 export class GroupMember {
   readonly name: string
@@ -96,7 +96,7 @@ export class GroupMember {
   gapMsMax = 0
   /** The error or violation that stopped the member, or null. */
   failure: unknown = null
-  readonly #world: MemberWorld
+  readonly #world: GroupMemberDeps
   /** The next expected offset of each partition. */
   readonly #next = new Map<number, { offset: number; generation: number }>()
   #cursor = ''
@@ -108,7 +108,7 @@ export class GroupMember {
   readonly #gone = new AbortController()
   readonly #running: Promise<void>
 
-  constructor(name: string, world: MemberWorld) {
+  constructor(name: string, world: GroupMemberDeps) {
     this.name = name
     this.#world = world
     this.#running = this.#run()
@@ -158,13 +158,13 @@ export class GroupMember {
   }
 
   /** Sends one poll. Returns null if the member was fenced and has rejoined, or if it was stopped. */
-  async #poll(): Promise<Polled | null> {
+  async #poll(): Promise<PollResponse | null> {
     const { wait, pollRecordsMax, ledger } = this.#world
     const path = `/members/${this.name}/poll?wait=${wait}&limit=${pollRecordsMax}&commit=${this.#cursor}`
     this.#mayHaveLost = false
     const committed = [...ledger.acknowledged]
     try {
-      const polled = (await this.#say('POST', path)) as Polled | null
+      const polled = (await this.#say('POST', path)) as PollResponse | null
       if (polled === null) return null
       for (const { partition, offset } of polled.records) {
         if (offset >= committed[partition]) continue
@@ -175,7 +175,7 @@ export class GroupMember {
       if (this.#cursor !== '') for (const [partition, { offset }] of this.#next) ledger.acknowledge(partition, offset)
       return polled
     } catch (error) {
-      if (!(error instanceof RefusedMember) || error.code !== 'fenced') throw error
+      if (!(error instanceof MemberRequestError) || error.code !== 'fenced') throw error
       this.fencings++
       this.#cursor = ''
       this.#next.clear()
@@ -184,7 +184,7 @@ export class GroupMember {
     }
   }
 
-  #take(polled: Polled): void {
+  #take(polled: PollResponse): void {
     const { records, cursor, generation, partitions } = polled
     this.polls++
     for (const { partition, offset } of records) {
@@ -229,13 +229,13 @@ export class GroupMember {
         const text = await response.text()
         if (response.ok) return JSON.parse(text)
         if (response.status !== 503 && response.status !== 504) {
-          throw new RefusedMember(response.status, (JSON.parse(text) as { code: string }).code, text)
+          throw new MemberRequestError(response.status, (JSON.parse(text) as { code: string }).code, text)
         }
       } catch (error) {
-        if (error instanceof RefusedMember) throw error
+        if (error instanceof MemberRequestError) throw error
       }
       this.#mayHaveLost = this.#world.join['delivery'] === 'at-most-once'
-      if (!signal.aborted) await Bun.sleep(RETRY_MS)
+      if (!signal.aborted) await Bun.sleep(RETRY_DELAY_MS)
     }
     return null
   }

@@ -2,12 +2,12 @@
 // be killed and restarted midway. The run then checks who processed each record, that acknowledged commits survived,
 // how quickly the group stabilised, and whether unaffected members kept consuming.
 
-import { scratchFolder, until } from '../../support/broker-process.ts'
-import { GroupMember, HandledLedger, type MemberWorld } from './group-member.ts'
+import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { GroupMember, ProcessedRecordLedger, type GroupMemberDeps } from './group-member.ts'
 import { SeededRandom } from './seeded-random.ts'
-import { Site } from './site.ts'
+import { RestartableBroker } from './site.ts'
 
-export interface GroupRun {
+export interface GroupChurnOptions {
   seed: number
   members: number
   partitions: number
@@ -19,7 +19,7 @@ export interface GroupRun {
   report: (line: string) => void
 }
 
-export interface GroupFigures {
+export interface GroupChurnResult {
   records: number
   joined: number
   left: number
@@ -41,21 +41,21 @@ const GROUP = 'churn'
 /** The minimum session timeout. The broker removes a crashed member after this time. */
 const SESSION_MS = 6_000
 const CHANGE_EVERY_MS = 150
-const REST_MS_MAX = 100
+const POLL_PAUSE_MS_MAX = 100
 const POLL_RECORDS_MAX = 500
-const PRODUCED_EACH_MS = 25
+const PRODUCE_INTERVAL_MS = 25
 const DRAIN_MS_MAX = 30_000
 
-interface Described {
+interface GroupDescription {
   readonly state: string
   readonly members: readonly { member: string; assignment: readonly { partitions: readonly number[] }[] }[]
   readonly partitions: readonly { partition: number; nextOffset: number | null; highWatermark: number }[]
 }
 
 /** Runs the group churn test. Throws at the first violation. */
-export async function runGroupChurn(run: GroupRun): Promise<GroupFigures> {
-  const scratch = scratchFolder('group-churn')
-  const churn = new Churn(run, new Site(scratch.folder))
+export async function runGroupChurn(run: GroupChurnOptions): Promise<GroupChurnResult> {
+  const scratch = createScratchFolder('group-churn')
+  const churn = new GroupChurnRunner(run, new RestartableBroker(scratch.folder))
   try {
     return await churn.run()
   } finally {
@@ -64,12 +64,12 @@ export async function runGroupChurn(run: GroupRun): Promise<GroupFigures> {
   }
 }
 
-class Churn {
-  readonly #run: GroupRun
-  readonly #site: Site
+class GroupChurnRunner {
+  readonly #run: GroupChurnOptions
+  readonly #site: RestartableBroker
   readonly #random: SeededRandom
-  readonly #ledger: HandledLedger
-  readonly #world: MemberWorld
+  readonly #ledger: ProcessedRecordLedger
+  readonly #world: GroupMemberDeps
   readonly #alive: GroupMember[] = []
   /** Members that crashed and may therefore have processed records without committing them. */
   readonly #abrupt = new Set<string>()
@@ -81,11 +81,11 @@ class Churn {
   readonly #enough = new AbortController()
   #producers: Promise<unknown> = Promise.resolve()
 
-  constructor(run: GroupRun, site: Site) {
+  constructor(run: GroupChurnOptions, site: RestartableBroker) {
     this.#run = run
     this.#site = site
     this.#random = new SeededRandom(run.seed)
-    this.#ledger = new HandledLedger(run.partitions)
+    this.#ledger = new ProcessedRecordLedger(run.partitions)
     this.#world = {
       group: GROUP,
       topic: TOPIC,
@@ -93,13 +93,13 @@ class Churn {
       join: { delivery: run.delivery, sessionMs: SESSION_MS },
       random: this.#random.fork(),
       url: () => site.urlToRead(),
-      restMsMax: REST_MS_MAX,
+      restMsMax: POLL_PAUSE_MS_MAX,
       wait: '1s',
       pollRecordsMax: POLL_RECORDS_MAX,
     }
   }
 
-  async run(): Promise<GroupFigures> {
+  async run(): Promise<GroupChurnResult> {
     const { members, partitions, churnMs, kill, report } = this.#run
     await this.#site.start()
     this.#site.letProducersIn()
@@ -249,12 +249,12 @@ class Churn {
   /** Waits until `probe` returns true. Throws if a member fails first. */
   async #until(withinMs: number, probe: () => Promise<boolean>): Promise<void> {
     const failed = (): GroupMember | undefined => this.#alive.find(({ failure }) => failure !== null)
-    await until(Date.now() + withinMs, async () => failed() !== undefined || (await probe()))
+    await pollUntilTrue(Date.now() + withinMs, async () => failed() !== undefined || (await probe()))
     const { name, failure } = failed() ?? {}
     if (name !== undefined) throw new Error(`${name}: ${String(failure)}`)
   }
 
-  #described(): Promise<Described> {
+  #described(): Promise<GroupDescription> {
     return this.#site.broker.call('GET', `/v1/groups/${GROUP}`)
   }
 
@@ -268,7 +268,7 @@ class Churn {
         body: JSON.stringify(records),
       }).catch(() => null)
       await sent?.arrayBuffer().catch(() => null)
-      await Bun.sleep(PRODUCED_EACH_MS)
+      await Bun.sleep(PRODUCE_INTERVAL_MS)
     }
   }
 }

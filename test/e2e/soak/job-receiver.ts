@@ -3,7 +3,7 @@
 import type { JobLedger } from './job-ledger.ts'
 import type { SeededRandom } from './seeded-random.ts'
 
-export interface JobReceiverOptions {
+export interface UnreliableReceiverOptions {
   readonly url: () => string
   readonly path: string
   readonly ledger: JobLedger
@@ -19,16 +19,16 @@ interface Job {
 const LEASE_MS = 4_000
 const LIMIT_MAX = 50
 const WORK_MS_MAX = 2_000
-const AGAIN_MS = 50
+const RETRY_DELAY_MS = 50
 /** Every job whose number is a multiple of this value is a poison job that all receivers reject. */
-const HOPELESS_EACH = 500
+const POISON_JOB_INTERVAL = 500
 const JSON_TYPE = { 'content-type': 'application/json' }
 
-export class JobReceiver {
-  readonly #options: JobReceiverOptions
+export class UnreliableQueueReceiver {
+  readonly #options: UnreliableReceiverOptions
   readonly #life = new AbortController()
 
-  constructor(options: JobReceiverOptions) {
+  constructor(options: UnreliableReceiverOptions) {
     this.#options = options
     void this.#work()
   }
@@ -53,7 +53,7 @@ export class JobReceiver {
       if (mood < 0.03) continue
       // Hang until the lease has expired, and then settle the jobs anyway.
       if (mood < 0.05) await Bun.sleep(LEASE_MS * 1.5)
-      const refused = records.filter(({ value }) => mood < 0.08 || value % HOPELESS_EACH === 0)
+      const refused = records.filter(({ value }) => mood < 0.08 || value % POISON_JOB_INTERVAL === 0)
       if (refused.length > 0) {
         await this.#post('nack', { receipts: refused.map(({ receipt }) => receipt), reason: 'no' })
       }
@@ -86,7 +86,7 @@ export class JobReceiver {
     } catch {
       // The broker is down or this receiver was stopped.
     }
-    await Bun.sleep(AGAIN_MS)
+    await Bun.sleep(RETRY_DELAY_MS)
     return null
   }
 }

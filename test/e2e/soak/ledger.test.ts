@@ -1,7 +1,7 @@
 // Tests the soak checker itself: it must detect each kind of violation and accept every permitted outcome.
 
 import { describe, expect, test } from 'bun:test'
-import { differencesOf, LogView, ProducerLedger, violationsOf } from './ledger.ts'
+import { findConsumerMismatches, LogView, ProducerLedger, findLedgerViolations } from './ledger.ts'
 import { SeededRandom } from './seeded-random.ts'
 
 /**
@@ -16,7 +16,7 @@ function ledger(): ProducerLedger {
   return one
 }
 
-function view(...counters: number[]): LogView {
+function buildLogView(...counters: number[]): LogView {
   const seen = new LogView(1)
   for (const [offset, counter] of counters.entries()) seen.add(0, offset, 0, counter)
   return seen
@@ -35,7 +35,7 @@ describe('the soak checker compares stored records with producer acknowledgement
   ]
   for (const [name, counters, expected] of cases) {
     test(name, () => {
-      const found = violationsOf([ledger()], view(...counters))
+      const found = findLedgerViolations([ledger()], buildLogView(...counters))
       if (expected === null) expect(found).toEqual([])
       else expect(found.join('\n')).toMatch(expected)
     })
@@ -46,9 +46,9 @@ describe('the soak checker compares stored records with producer acknowledgement
   })
 
   test('reports a record that a consumer read but that is now missing or different', () => {
-    expect(differencesOf(view(0, 1), view(0, 1, 3))).toEqual([])
-    expect(differencesOf(view(0, 1), view(0)).length).toBe(1)
-    expect(differencesOf(view(0, 3), view(0, 1)).length).toBe(1)
+    expect(findConsumerMismatches(buildLogView(0, 1), buildLogView(0, 1, 3))).toEqual([])
+    expect(findConsumerMismatches(buildLogView(0, 1), buildLogView(0)).length).toBe(1)
+    expect(findConsumerMismatches(buildLogView(0, 3), buildLogView(0, 1)).length).toBe(1)
   })
 })
 
@@ -56,7 +56,7 @@ describe('the soak checker compares stored records with producer acknowledgement
  * A random history in which three producers write single records to three partitions. All records but one are
  * acknowledged.
  */
-class History {
+class RandomProduceHistory {
   readonly ledgers = [0, 1, 2].map((id) => new ProducerLedger(id, 'test'))
   readonly logs: { producer: number; counter: number }[][] = [[], [], []]
 
@@ -103,9 +103,9 @@ describe('the soak checker detects a single corruption in a long history', () =>
     test(name, () => {
       for (let seed = 0; seed < 50; seed++) {
         const random = new SeededRandom(seed)
-        const history = new History(random)
+        const history = new RandomProduceHistory(random)
         const before = history.view()
-        expect(violationsOf(history.ledgers, before)).toEqual([])
+        expect(findLedgerViolations(history.ledgers, before)).toEqual([])
         const log = random.pick(history.logs)
         // Do not choose the record with the unknown outcome, because it is allowed to be missing.
         const isAnswered = (at: number): boolean =>
@@ -114,8 +114,8 @@ describe('the soak checker detects a single corruption in a long history', () =>
         while (!isAnswered(at) || !isAnswered(log.length - 1)) at = random.between(0, log.length - 2)
         change(log, at, random)
         const after = history.view()
-        expect(violationsOf(history.ledgers, after)).not.toEqual([])
-        if (after.recordCount <= before.recordCount) expect(differencesOf(before, after)).not.toEqual([])
+        expect(findLedgerViolations(history.ledgers, after)).not.toEqual([])
+        if (after.recordCount <= before.recordCount) expect(findConsumerMismatches(before, after)).not.toEqual([])
       }
     })
   }
@@ -125,22 +125,22 @@ describe('the soak checker accepts permitted outcomes', () => {
   test('accepts the loss of an acks=1 record, but not a duplicate', () => {
     const weak = new ProducerLedger(0, 'acks=1', true)
     weak.acked(weak.take(2), 2, [{ partition: 0, baseOffset: 0, lastOffset: 1 }])
-    expect(violationsOf([weak], view(0))).toEqual([])
-    expect(violationsOf([weak], view(0, 1, 1)).join()).toMatch(/twice/)
+    expect(findLedgerViolations([weak], buildLogView(0))).toEqual([])
+    expect(findLedgerViolations([weak], buildLogView(0, 1, 1)).join()).toMatch(/twice/)
   })
 
   test('accepts an unacknowledged record that is stored after a later one', () => {
     const one = new ProducerLedger(0, 'test')
     one.take(1)
     one.acked(one.take(1), 1, [{ partition: 0, baseOffset: 0, lastOffset: 0 }])
-    expect(violationsOf([one], view(1, 0))).toEqual([])
+    expect(findLedgerViolations([one], buildLogView(1, 0))).toEqual([])
   })
 })
 
 test('the soak checker requires a partially accepted request to have exactly the reported number of stored records', () => {
   const one = new ProducerLedger(0, 'test')
   one.kept(one.take(3), 3, 2)
-  expect(violationsOf([one], view(0, 2))).toEqual([])
+  expect(findLedgerViolations([one], buildLogView(0, 2))).toEqual([])
   for (const counters of [[1], [0, 1, 2]])
-    expect(violationsOf([one], view(...counters)).join()).toMatch(/2 of 3 were said/)
+    expect(findLedgerViolations([one], buildLogView(...counters)).join()).toMatch(/2 of 3 were said/)
 })

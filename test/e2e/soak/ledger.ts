@@ -10,13 +10,13 @@
 // A producer that retries with an Idempotency-Key or sequence number ends with every record acknowledged, so its
 // records must be stored exactly once.
 
-export interface AckedRange {
+export interface AckedOffsetRange {
   partition: number
   baseOffset: number
   lastOffset: number
 }
 
-const REFUSED: readonly AckedRange[] = []
+const REFUSED: readonly AckedOffsetRange[] = []
 const COUNTERS_MAX = 2 ** 32
 const VIOLATIONS_SHOWN = 20
 
@@ -24,7 +24,7 @@ export class ProducerLedger {
   /** Number of records sent, which is also the next counter. */
   sent = 0
   readonly parts: { readonly first: number; readonly count: number; readonly accepted: number }[] = []
-  readonly #answers: (readonly AckedRange[] | undefined)[] = []
+  readonly #answers: (readonly AckedOffsetRange[] | undefined)[] = []
 
   constructor(
     readonly id: number,
@@ -40,7 +40,7 @@ export class ProducerLedger {
     return first
   }
 
-  acked(first: number, count: number, ranges: readonly AckedRange[]): void {
+  acked(first: number, count: number, ranges: readonly AckedOffsetRange[]): void {
     for (let counter = first; counter < first + count; counter++) this.#answers[counter] = ranges
   }
 
@@ -53,7 +53,7 @@ export class ProducerLedger {
     this.parts.push({ first, count, accepted })
   }
 
-  answerTo(counter: number): readonly AckedRange[] | undefined {
+  answerTo(counter: number): readonly AckedOffsetRange[] | undefined {
     return this.#answers[counter]
   }
 
@@ -105,14 +105,14 @@ export class LogView {
  * Compares the records that a consumer read during the crashes with the stored log, and returns the first mismatch in
  * each partition.
  */
-export function differencesOf(live: LogView, stored: LogView): string[] {
+export function findConsumerMismatches(live: LogView, stored: LogView): string[] {
   const differences: string[] = []
   for (const [partition, records] of live.partitions.entries()) {
     const now = stored.partitions[partition]
     const at = records.findIndex((name, offset) => now[offset] !== name)
     if (at >= 0) {
-      const was = nameOf(records[at])
-      const is = at < now.length ? nameOf(now[at]) : 'nothing'
+      const was = formatRecordId(records[at])
+      const is = at < now.length ? formatRecordId(now[at]) : 'nothing'
       differences.push(`partition ${partition} offset ${at}: a consumer had read ${was}, now there is ${is}`)
     }
   }
@@ -122,7 +122,7 @@ export function differencesOf(live: LogView, stored: LogView): string[] {
 /**
  * Checks `view` against the producers' ledgers, and returns descriptions of the first `VIOLATIONS_SHOWN` violations.
  */
-export function violationsOf(ledgers: readonly ProducerLedger[], view: LogView): string[] {
+export function findLedgerViolations(ledgers: readonly ProducerLedger[], view: LogView): string[] {
   const violations: string[] = []
   const seen = ledgers.map((ledger) => new Uint8Array(ledger.sent))
   for (const [partition, records] of view.partitions.entries()) {
@@ -131,7 +131,7 @@ export function violationsOf(ledgers: readonly ProducerLedger[], view: LogView):
       const producer = Math.floor(name / COUNTERS_MAX)
       const counter = name % COUNTERS_MAX
       const ledger = ledgers[producer]
-      const where = `partition ${partition} offset ${offset}, ${nameOf(name)} (${ledger?.kind ?? '?'})`
+      const where = `partition ${partition} offset ${offset}, ${formatRecordId(name)} (${ledger?.kind ?? '?'})`
       if (ledger === undefined || counter >= ledger.sent) {
         violations.push(`${where}: was never sent`)
         continue
@@ -169,10 +169,10 @@ export function violationsOf(ledgers: readonly ProducerLedger[], view: LogView):
     : [...violations.slice(0, VIOLATIONS_SHOWN), `… and ${violations.length - VIOLATIONS_SHOWN} more`]
 }
 
-function covers(range: AckedRange, partition: number, offset: number): boolean {
+function covers(range: AckedOffsetRange, partition: number, offset: number): boolean {
   return range.partition === partition && range.baseOffset <= offset && offset <= range.lastOffset
 }
 
-function nameOf(name: number): string {
+function formatRecordId(name: number): string {
   return `${Math.floor(name / COUNTERS_MAX)}:${name % COUNTERS_MAX}`
 }

@@ -3,14 +3,14 @@
 
 import { BatchBuilder, RecordSpans } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { attempt, type Attempt } from './attempt.ts'
-import type { AckedRange, ProducerLedger } from './ledger.ts'
-import { jsonOf, keyOf, textOf } from './record-value.ts'
+import { attemptProduce, type ProduceAttemptOutcome } from './attempt.ts'
+import type { AckedOffsetRange, ProducerLedger } from './ledger.ts'
+import { buildSoakJsonValue, soakRecordKeyOf, buildSoakTextValue } from './record-value.ts'
 import type { SeededRandom } from './seeded-random.ts'
-import type { Brokers } from './site.ts'
+import type { BrokerUrlProvider } from './site.ts'
 
-export interface ProducerWorld {
-  site: Brokers
+export interface SoakProducerDeps {
+  site: BrokerUrlProvider
   topic: string
   partitionCount: number
   random: SeededRandom
@@ -28,17 +28,17 @@ export interface ProducerWorld {
   onUnanswered?: (url: string, sinceMs: number) => void
 }
 
-const RECORDS_OF_A_REQUEST_MAX = 200
-const LINES_OF_A_STREAM_MAX = 1_500
+const RECORDS_PER_REQUEST_MAX = 200
+const LINES_PER_UPLOAD_MAX = 1_500
 const PAUSE_MS_MAX = 4
 const RAW_BURST_MAX = 50
 
-export abstract class Producer {
-  protected readonly world: ProducerWorld
+export abstract class SoakProducer {
+  protected readonly world: SoakProducerDeps
   #isStopped = false
   #done: Promise<void> = Promise.resolve()
 
-  constructor(world: ProducerWorld) {
+  constructor(world: SoakProducerDeps) {
     this.world = world
   }
 
@@ -68,9 +68,9 @@ export abstract class Producer {
     return timeoutMs === undefined ? path : `${path}${path.includes('?') ? '&' : '?'}timeout=${timeoutMs}ms`
   }
 
-  async #attempt(url: string, init: RequestInit, count: number): Promise<Attempt> {
+  async #attempt(url: string, init: RequestInit, count: number): Promise<ProduceAttemptOutcome> {
     const sinceMs = Date.now()
-    const result = await attempt(url, init, count, this.world.answerMsMax)
+    const result = await attemptProduce(url, init, count, this.world.answerMsMax)
     if (result.kind === 'unknown' && result.isUnanswered === true) this.world.onUnanswered?.(url, sinceMs)
     return result
   }
@@ -107,39 +107,39 @@ export abstract class Producer {
  * Sends one value per request without retries. It sends in bursts, so that requests are likely to be in flight when the
  * broker is killed.
  */
-export class RawProducer extends Producer {
+export class RawProducer extends SoakProducer {
   protected override async sendOne(url: string): Promise<void> {
     for (let left = this.world.random.between(1, RAW_BURST_MAX); left > 0; left--) {
       const first = this.world.ledger.take(1)
       const [name] = this.names(first, 1)
-      const key = this.world.random.chance(0.5) ? `?key=${keyOf(name)}` : ''
-      const init = { body: textOf(name), headers: { 'content-type': 'text/plain' } }
+      const key = this.world.random.chance(0.5) ? `?key=${soakRecordKeyOf(name)}` : ''
+      const init = { body: buildSoakTextValue(name), headers: { 'content-type': 'text/plain' } }
       if (!(await this.sendOnce(this.pathOf(url, `records${key}`), init, first, 1))) return
     }
   }
 }
 
 /** Sends one value per request, and retries with the same Idempotency-Key. */
-export class RawKeyedProducer extends Producer {
+export class IdempotentRawProducer extends SoakProducer {
   protected override async sendOne(): Promise<void> {
     const first = this.world.ledger.take(1)
     const headers = { 'content-type': 'text/plain', ...this.idempotencyKey(first) }
-    await this.sendUntilAcked('records', { body: textOf(this.names(first, 1)[0]), headers }, first, 1)
+    await this.sendUntilAcked('records', { body: buildSoakTextValue(this.names(first, 1)[0]), headers }, first, 1)
   }
 }
 
 /** Sends one value per request with `acks=0` or `acks=1`, without retries. */
-export class WeakProducer extends Producer {
+export class WeakAcksProducer extends SoakProducer {
   readonly #acks: 0 | 1
 
-  constructor(world: ProducerWorld, acks: 0 | 1) {
+  constructor(world: SoakProducerDeps, acks: 0 | 1) {
     super(world)
     this.#acks = acks
   }
 
   protected override async sendOne(url: string): Promise<void> {
     const first = this.world.ledger.take(1)
-    const init = { body: textOf(this.names(first, 1)[0]), headers: { 'content-type': 'text/plain' } }
+    const init = { body: buildSoakTextValue(this.names(first, 1)[0]), headers: { 'content-type': 'text/plain' } }
     await this.sendOnce(this.pathOf(url, `records?acks=${this.#acks}`), init, first, 1)
   }
 }
@@ -148,12 +148,15 @@ export class WeakProducer extends Producer {
  * Sends many JSON records per request, partitioned by record key. Half of the requests have an Idempotency-Key and are
  * retried.
  */
-export class JsonProducer extends Producer {
+export class JsonProducer extends SoakProducer {
   protected override async sendOne(url: string): Promise<void> {
     const { random, ledger } = this.world
-    const count = random.between(1, this.world.requestRecordsMax ?? RECORDS_OF_A_REQUEST_MAX)
+    const count = random.between(1, this.world.requestRecordsMax ?? RECORDS_PER_REQUEST_MAX)
     const first = ledger.take(count)
-    const records = this.names(first, count).map((name) => ({ key: keyOf(name), value: jsonOf(name) }))
+    const records = this.names(first, count).map((name) => ({
+      key: soakRecordKeyOf(name),
+      value: buildSoakJsonValue(name),
+    }))
     const body = JSON.stringify({ records })
     const headers = { 'content-type': 'application/json' }
     if (random.chance(0.5)) {
@@ -165,13 +168,13 @@ export class JsonProducer extends Producer {
 }
 
 /** Sends an NDJSON upload to all partitions under an Idempotency-Key, and retries until it is complete. */
-export class LinesKeyedProducer extends Producer {
+export class IdempotentNdjsonProducer extends SoakProducer {
   protected override async sendOne(): Promise<void> {
     const { random, ledger } = this.world
-    const count = random.between(1, this.world.requestRecordsMax ?? LINES_OF_A_STREAM_MAX)
+    const count = random.between(1, this.world.requestRecordsMax ?? LINES_PER_UPLOAD_MAX)
     const first = ledger.take(count)
     const body = this.names(first, count)
-      .map((name) => `${JSON.stringify(jsonOf(name))}\n`)
+      .map((name) => `${JSON.stringify(buildSoakJsonValue(name))}\n`)
       .join('')
     const headers = { 'content-type': 'application/x-ndjson', ...this.idempotencyKey(first) }
     await this.sendUntilAcked('records?keyPointer=/key', { body, headers }, first, count)
@@ -179,15 +182,15 @@ export class LinesKeyedProducer extends Producer {
 }
 
 /** Streams a slow upload to one partition and receives an acknowledgement for each batch. It never retries. */
-export class LineStreamProducer extends Producer {
+export class StreamingNdjsonProducer extends SoakProducer {
   protected override async sendOne(url: string): Promise<void> {
     const { random, ledger, partitionCount } = this.world
-    const count = random.between(1, this.world.requestRecordsMax ?? LINES_OF_A_STREAM_MAX)
+    const count = random.between(1, this.world.requestRecordsMax ?? LINES_PER_UPLOAD_MAX)
     const first = ledger.take(count)
     const partition = random.between(0, partitionCount - 1)
-    const lines = this.names(first, count).map((name) => `${JSON.stringify(jsonOf(name))}\n`)
+    const lines = this.names(first, count).map((name) => `${JSON.stringify(buildSoakJsonValue(name))}\n`)
     const headers = { 'content-type': 'application/x-ndjson', accept: 'application/x-ndjson' }
-    const pieces = piecesOf(lines, random)
+    const pieces = streamInRandomChunks(lines, random)
     let next = first
     try {
       const response = await fetch(this.pathOf(url, `partitions/${partition}/records`), {
@@ -195,24 +198,28 @@ export class LineStreamProducer extends Producer {
         headers,
         body: pieces,
       })
-      if (response.status !== 200) throw new UploadRefused(response.status, await response.text())
-      for await (const line of linesOf(response.body!)) {
-        const reply = JSON.parse(line) as AckedRange & { count: number; done?: boolean; problem?: { status: number } }
-        if (reply.problem !== undefined) throw new UploadRefused(reply.problem.status, line)
+      if (response.status !== 200) throw new UploadRejectedError(response.status, await response.text())
+      for await (const line of readLines(response.body!)) {
+        const reply = JSON.parse(line) as AckedOffsetRange & {
+          count: number
+          done?: boolean
+          problem?: { status: number }
+        }
+        if (reply.problem !== undefined) throw new UploadRejectedError(reply.problem.status, line)
         if (reply.done === true) break
         ledger.acked(next, reply.count, [{ ...reply, partition }])
         next += reply.count
       }
       if (next !== first + count)
-        throw new UploadRefused(200, `${next - first} of ${count} lines acknowledged at the end`)
+        throw new UploadRejectedError(200, `${next - first} of ${count} lines acknowledged at the end`)
     } catch (error) {
       // If the connection breaks, the outcome of the remaining records is unknown.
-      if (error instanceof UploadRefused && error.status !== 503 && error.status !== 504) throw error
+      if (error instanceof UploadRejectedError && error.status !== 503 && error.status !== 504) throw error
     }
   }
 }
 
-class UploadRefused extends Error {
+class UploadRejectedError extends Error {
   constructor(
     readonly status: number,
     text: string,
@@ -221,7 +228,7 @@ class UploadRefused extends Error {
   }
 }
 
-function piecesOf(lines: readonly string[], random: SeededRandom): ReadableStream<Uint8Array> {
+function streamInRandomChunks(lines: readonly string[], random: SeededRandom): ReadableStream<Uint8Array> {
   const encoder = new TextEncoder()
   let at = 0
   return new ReadableStream({
@@ -235,7 +242,7 @@ function piecesOf(lines: readonly string[], random: SeededRandom): ReadableStrea
   })
 }
 
-async function* linesOf(body: ReadableStream<Uint8Array>): AsyncGenerator<string> {
+async function* readLines(body: ReadableStream<Uint8Array>): AsyncGenerator<string> {
   const decoder = new TextDecoder()
   let rest = ''
   for await (const chunk of body) {
@@ -249,7 +256,7 @@ async function* linesOf(body: ReadableStream<Uint8Array>): AsyncGenerator<string
  * An idempotent producer with an id and sequence numbers. It sends binary batches or JSON at random, and retries until
  * acknowledged.
  */
-export class SequenceProducer extends Producer {
+export class SequenceNumberProducer extends SoakProducer {
   readonly #builder = new BatchBuilder(hostCodec)
   readonly #record = new RecordSpans()
   #identity: { producerId: number; producerEpoch: number } | null = null
@@ -260,7 +267,7 @@ export class SequenceProducer extends Producer {
     this.#identity ??= await this.#allocate()
     const partition = random.between(0, partitionCount - 1)
     const sequence = this.#sequences.get(partition) ?? 0
-    const count = random.between(1, this.world.requestRecordsMax ?? RECORDS_OF_A_REQUEST_MAX)
+    const count = random.between(1, this.world.requestRecordsMax ?? RECORDS_PER_REQUEST_MAX)
     const first = ledger.take(count)
     this.#sequences.set(partition, sequence + count)
     if (random.chance(0.5)) await this.#sendBatch(partition, sequence, first, count)
@@ -286,7 +293,7 @@ export class SequenceProducer extends Producer {
     const record = this.#record
     for (const name of this.names(first, count)) {
       record.clear()
-      record.value = Buffer.from(textOf(name))
+      record.value = Buffer.from(buildSoakTextValue(name))
       record.valueEnd = record.value.length
       if (!this.#builder.add(record, Date.now())) throw new Error('the batch of a request is full')
     }
@@ -298,7 +305,7 @@ export class SequenceProducer extends Producer {
 
   #sendJson(partition: number, sequence: number, first: number, count: number): Promise<void> {
     const { producerId, producerEpoch } = this.#identity!
-    const body = JSON.stringify(this.names(first, count).map((name) => ({ value: jsonOf(name) })))
+    const body = JSON.stringify(this.names(first, count).map((name) => ({ value: buildSoakJsonValue(name) })))
     const headers = {
       'content-type': 'application/json',
       'producer-id': String(producerId),

@@ -3,13 +3,13 @@
 // may be delivered after its acknowledgement was confirmed. The queue deletes completed records, so the run also checks
 // that it deletes none that are still needed.
 
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { JobLedger } from './job-ledger.ts'
-import { JobReceiver } from './job-receiver.ts'
+import { UnreliableQueueReceiver } from './job-receiver.ts'
 import { SeededRandom } from './seeded-random.ts'
 
-export interface QueueRun {
+export interface QueueSoakOptions {
   readonly jobs: number
   readonly seed: number
   readonly receivers?: number
@@ -18,7 +18,7 @@ export interface QueueRun {
   readonly report?: (line: string) => void
 }
 
-export interface QueueFigures {
+export interface QueueSoakResult {
   readonly deliveries: number
   readonly dead: number
   readonly brokersKilled: number
@@ -27,7 +27,7 @@ export interface QueueFigures {
   readonly seconds: number
 }
 
-interface Counts {
+interface QueueCounts {
   readonly backlog: number | null
   readonly ready: number
   readonly leased: number
@@ -43,10 +43,10 @@ const BODY_RECORDS = 1_000
 const DOWN_MS_MAX = 1_500
 const PAUSE_MS_MAX = 2_500
 const IDLE_MS_MAX = 120_000
-const END_MS_MAX = 180_000
+const COMPLETION_TIMEOUT_MS = 180_000
 
 /** Runs the queue soak test. Throws at the first violation. */
-export async function runQueues(run: QueueRun): Promise<QueueFigures> {
+export async function runQueueSoak(run: QueueSoakOptions): Promise<QueueSoakResult> {
   const { jobs, seed, receivers = 100, calmMsMax = 3_000, report = () => {} } = run
   const random = new SeededRandom(seed)
   const figures = { brokersKilled: 0, brokersHeldUp: 0, receiversDied: 0 }
@@ -62,11 +62,11 @@ export async function runQueues(run: QueueRun): Promise<QueueFigures> {
       await cluster.broker(1).call('POST', `/v1/topics/${TOPIC}/records`, { records: some })
     }
     const url = (): string => cluster.urlOf(random.pick(NODES))
-    const begin = (): JobReceiver => new JobReceiver({ url, path: QUEUE, ledger, random })
+    const begin = (): UnreliableQueueReceiver => new UnreliableQueueReceiver({ url, path: QUEUE, ledger, random })
     const all = Array.from({ length: receivers }, begin)
-    const counts = async (): Promise<Counts | null> => {
+    const counts = async (): Promise<QueueCounts | null> => {
       const answer = await fetch(url() + QUEUE).catch(() => null)
-      return answer?.status === 200 ? ((await answer.json()) as Counts) : null
+      return answer?.status === 200 ? ((await answer.json()) as QueueCounts) : null
     }
     let progressAt = Date.now()
     for (let before = 0; ledger.doneCount < jobs * 0.98;) {
@@ -98,18 +98,18 @@ export async function runQueues(run: QueueRun): Promise<QueueFigures> {
       }
       report(`${ledger.doneCount} of ${jobs}, ${JSON.stringify(figures)}`)
     }
-    await until(Date.now() + END_MS_MAX, async () => {
+    await pollUntilTrue(Date.now() + COMPLETION_TIMEOUT_MS, async () => {
       ledger.judge()
       const now = await counts()
       return now !== null && now.backlog === 0 && now.ready + now.leased + now.waiting === 0
     })
     for (const receiver of all) receiver.die()
-    const deaths = await deadOf(url, (count) => count >= ledger.unfinished().length)
+    const deaths = await waitForDeadJobs(url, (count) => count >= ledger.unfinished().length)
     dead = deaths.length
     ledger.finish(deaths)
     // Dead jobs are retained for redrive. Once they are purged, the topic must become empty.
     await cluster.broker(1).call('DELETE', `${QUEUE}/dead`)
-    await until(Date.now() + END_MS_MAX, async () => (await countIn(url(), TOPIC)) === 0)
+    await pollUntilTrue(Date.now() + COMPLETION_TIMEOUT_MS, async () => (await countIn(url(), TOPIC)) === 0)
   })
   const seconds = Math.round((performance.now() - startedAt) / 1_000)
   return { deliveries: ledger.deliveries, dead, ...figures, seconds }
@@ -121,16 +121,16 @@ interface Page {
 }
 
 /** Waits until `isAll` accepts the number of jobs in the dead-letter topic, and returns those jobs. */
-async function deadOf(url: () => string, isAll: (count: number) => boolean): Promise<number[]> {
+async function waitForDeadJobs(url: () => string, isAll: (count: number) => boolean): Promise<number[]> {
   let dead: number[] = []
-  await until(Date.now() + END_MS_MAX, async () => {
-    dead = await valuesIn(url(), `${TOPIC}.q.dead`)
+  await pollUntilTrue(Date.now() + COMPLETION_TIMEOUT_MS, async () => {
+    dead = await fetchAllValues(url(), `${TOPIC}.q.dead`)
     return isAll(dead.length)
   })
   return dead
 }
 
-async function valuesIn(url: string, topic: string): Promise<number[]> {
+async function fetchAllValues(url: string, topic: string): Promise<number[]> {
   const values: number[] = []
   for (let cursor = ''; ;) {
     const answer = await fetch(`${url}/v1/topics/${topic}/records?limit=10000${cursor}`).catch(() => null)

@@ -1,33 +1,33 @@
 // The record values that the soak test writes, as text or JSON. Each contains the record's id and padding derived from
 // that id.
 
-const FILLING_BYTES_MAX = 200
+const PADDING_BYTES_MAX = 200
 
-export interface RecordName {
+export interface SoakRecordId {
   producer: number
   counter: number
 }
 
-function fillingOf({ producer, counter }: RecordName): string {
-  return 'x'.repeat((producer * 31 + counter * 17) % FILLING_BYTES_MAX)
+function paddingOf({ producer, counter }: SoakRecordId): string {
+  return 'x'.repeat((producer * 31 + counter * 17) % PADDING_BYTES_MAX)
 }
 
-export function textOf(name: RecordName): string {
-  return `${name.producer}:${name.counter}:${fillingOf(name)}`
+export function buildSoakTextValue(name: SoakRecordId): string {
+  return `${name.producer}:${name.counter}:${paddingOf(name)}`
 }
 
-export function jsonOf(name: RecordName): { p: number; n: number; key: string; fill: string } {
-  return { p: name.producer, n: name.counter, key: keyOf(name), fill: fillingOf(name) }
+export function buildSoakJsonValue(name: SoakRecordId): { p: number; n: number; key: string; fill: string } {
+  return { p: name.producer, n: name.counter, key: soakRecordKeyOf(name), fill: paddingOf(name) }
 }
 
 /** Returns the record's key. There are only 97 keys, so that each key has many records. */
-export function keyOf({ counter }: RecordName): string {
+export function soakRecordKeyOf({ counter }: SoakRecordId): string {
   return `key-${(counter * 7919) % 97}`
 }
 
 /** Parses the record id from a text or JSON value. Throws if the padding does not match the id. */
-export function nameIn(value: unknown): RecordName {
-  let name: RecordName
+export function parseSoakRecordId(value: unknown): SoakRecordId {
+  let name: SoakRecordId
   let filling: string
   if (typeof value === 'string') {
     const [producer, counter, rest] = value.split(':')
@@ -38,6 +38,6 @@ export function nameIn(value: unknown): RecordName {
     name = { producer: p, counter: n }
     filling = fill
   }
-  if (filling !== fillingOf(name)) throw new Error(`a value came back changed: ${JSON.stringify(value)}`)
+  if (filling !== paddingOf(name)) throw new Error(`a value came back changed: ${JSON.stringify(value)}`)
   return name
 }

@@ -2,11 +2,11 @@
 // some records are cancelled. Every other record must be delivered exactly once and never early. Delivery delay is
 // reported only for records that were due while the cluster was healthy.
 
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { SeededRandom } from './seeded-random.ts'
 
-export interface ScheduleRun {
+export interface ScheduleSoakOptions {
   readonly records: number
   /** Length of the period over which the records become due. */
   readonly spanMs: number
@@ -16,7 +16,7 @@ export interface ScheduleRun {
   readonly report?: (line: string) => void
 }
 
-export interface ScheduleFigures {
+export interface ScheduleSoakResult {
   readonly delivered: number
   readonly cancelled: number
   readonly brokersKilled: number
@@ -27,7 +27,7 @@ export interface ScheduleFigures {
   readonly lateMsMax: number
 }
 
-interface Delivered {
+interface DeliveredRecord {
   readonly value: number
   readonly appendedAt: number
 }
@@ -37,35 +37,35 @@ const TOPIC = 'later'
 const PATH = `/v1/topics/${TOPIC}`
 const BODY_RECORDS = 1_000
 /** Time allowed for scheduling the records before the first one is due. */
-const AHEAD_MS = 5_000
+const SCHEDULING_LEAD_MS = 5_000
 const DOWN_MS_MAX = 1_500
 const PAUSE_MS_MAX = 2_500
 /** How long after a fault partitions may have no leader, which delays the records due in that period. */
-const SHOCK_MS = 12_000
+const FAULT_RECOVERY_MS = 12_000
 /** A record that is due this shortly before a fault may still be in flight when the fault occurs. */
-const ON_ITS_WAY_MS = 100
-const END_MS_MAX = 180_000
+const IN_FLIGHT_MARGIN_MS = 100
+const COMPLETION_TIMEOUT_MS = 180_000
 
 /** Runs the scheduled delivery soak test. Throws at the first violation. */
-export async function runSchedules(run: ScheduleRun): Promise<ScheduleFigures> {
+export async function runScheduleSoak(run: ScheduleSoakOptions): Promise<ScheduleSoakResult> {
   const { records, spanMs, seed, calmMsMax = 20_000, report = () => {} } = run
   const random = new SeededRandom(seed)
   const figures = { brokersKilled: 0, brokersHeldUp: 0 }
   const shocks: { readonly from: number; readonly to: number }[] = []
   const dueAt = new Map<number, number>()
   const cancelled = new Set<number>()
-  let delivered: readonly Delivered[] = []
+  let delivered: readonly DeliveredRecord[] = []
   await ClusterProcesses.run(NODES.length, async (cluster) => {
     const url = (): string => cluster.urlOf(random.pick(NODES))
     await cluster.broker(1).call('PUT', PATH, { partitions: 4 })
-    const startAt = Date.now() + AHEAD_MS
+    const startAt = Date.now() + SCHEDULING_LEAD_MS
     for (let from = 0; from < records; from += BODY_RECORDS) {
       const some = Array.from({ length: Math.min(BODY_RECORDS, records - from) }, (_, i) => {
         const deliverAt = startAt + random.between(0, spanMs)
         dueAt.set(from + i, deliverAt)
         return { value: from + i, key: `k${(from + i) % 100}`, deliverAt, scheduleId: `s${from + i}` }
       })
-      await keep(url, some)
+      await scheduleRecords(url, some)
     }
     report(`${records} records are scheduled, the first for ${startAt - Date.now()} ms from now`)
     while (Date.now() < startAt + spanMs) {
@@ -84,7 +84,7 @@ export async function runSchedules(run: ScheduleRun): Promise<ScheduleFigures> {
         process.kill(pid, 'SIGCONT')
         figures.brokersHeldUp++
       }
-      shocks.push({ from: from - ON_ITS_WAY_MS, to: Date.now() + SHOCK_MS })
+      shocks.push({ from: from - IN_FLIGHT_MARGIN_MS, to: Date.now() + FAULT_RECOVERY_MS })
       for (let i = 0; i < 5; i++) {
         const one = random.between(0, records - 1)
         const answer = await fetch(`${url()}${PATH}/scheduled/s${one}`, { method: 'DELETE' }).catch(() => null)
@@ -92,16 +92,16 @@ export async function runSchedules(run: ScheduleRun): Promise<ScheduleFigures> {
       }
       report(`${Math.round((Date.now() - startAt) / 1_000)} s, ${cancelled.size} cancelled, ${JSON.stringify(figures)}`)
     }
-    await until(Date.now() + END_MS_MAX, async () => {
+    await pollUntilTrue(Date.now() + COMPLETION_TIMEOUT_MS, async () => {
       const waiting = await fetch(`${url()}${PATH}/scheduled`).catch(() => null)
       return waiting?.status === 200 && ((await waiting.json()) as { scheduled: unknown[] }).scheduled.length === 0
     })
-    await until(Date.now() + END_MS_MAX, async () => {
-      delivered = await deliveredIn(url())
+    await pollUntilTrue(Date.now() + COMPLETION_TIMEOUT_MS, async () => {
+      delivered = await fetchDeliveredRecords(url())
       return delivered.length >= records - cancelled.size
     })
   })
-  const late = check(delivered, dueAt, cancelled)
+  const late = verifyDeliveries(delivered, dueAt, cancelled)
   const isCalm = (at: number): boolean => !shocks.some(({ from, to }) => at >= from && at <= to)
   const calm = late
     .filter(({ dueMs }) => isCalm(dueMs))
@@ -121,16 +121,16 @@ export async function runSchedules(run: ScheduleRun): Promise<ScheduleFigures> {
  * Schedules the records, retrying until the broker accepts them. Schedule ids identify a retry, so a 409 means that an
  * earlier attempt was stored.
  */
-async function keep(url: () => string, records: readonly object[]): Promise<void> {
+async function scheduleRecords(url: () => string, records: readonly object[]): Promise<void> {
   const init = { method: 'POST', body: JSON.stringify({ records }), headers: { 'content-type': 'application/json' } }
-  await until(Date.now() + END_MS_MAX, async () => {
+  await pollUntilTrue(Date.now() + COMPLETION_TIMEOUT_MS, async () => {
     const answer = await fetch(`${url()}${PATH}/records`, init).catch(() => null)
     return answer?.status === 202 || answer?.status === 409
   })
 }
 
-function check(
-  delivered: readonly Delivered[],
+function verifyDeliveries(
+  delivered: readonly DeliveredRecord[],
   dueAt: ReadonlyMap<number, number>,
   cancelled: ReadonlySet<number>,
 ): { readonly dueMs: number; readonly lateMs: number }[] {
@@ -149,12 +149,12 @@ function check(
   return late
 }
 
-async function deliveredIn(url: string): Promise<Delivered[]> {
-  const all: Delivered[] = []
+async function fetchDeliveredRecords(url: string): Promise<DeliveredRecord[]> {
+  const all: DeliveredRecord[] = []
   for (let cursor = ''; ;) {
     const answer = await fetch(`${url}${PATH}/records?limit=10000${cursor}`).catch(() => null)
     if (answer?.status !== 200) return all
-    const page = (await answer.json()) as { records: Delivered[]; cursor: string; caughtUp: boolean }
+    const page = (await answer.json()) as { records: DeliveredRecord[]; cursor: string; caughtUp: boolean }
     all.push(...page.records)
     if (page.caughtUp) return all
     cursor = `&cursor=${page.cursor}`

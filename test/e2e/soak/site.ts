@@ -5,17 +5,17 @@
 import { BrokerProcess } from '../../support/broker-process.ts'
 
 /** Provides broker URLs to clients. Both methods wait until a broker is available. */
-export interface Brokers {
+export interface BrokerUrlProvider {
   urlToRead(): Promise<string>
   urlToWrite(): Promise<string>
 }
 
-export class Site implements Brokers {
+export class RestartableBroker implements BrokerUrlProvider {
   readonly #data: string
   readonly #flags: readonly string[]
   #broker: BrokerProcess | null = null
-  readonly #readers = new Gate()
-  readonly #producers = new Gate()
+  readonly #readers = new UrlGate()
+  readonly #producers = new UrlGate()
 
   constructor(data: string, flags: readonly string[] = []) {
     this.#data = data
@@ -61,7 +61,7 @@ export class Site implements Brokers {
   }
 }
 
-class Gate {
+class UrlGate {
   passed!: Promise<string>
   #open!: (url: string) => void
 

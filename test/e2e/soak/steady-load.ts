@@ -4,12 +4,12 @@
 
 import type { ClusterProcesses } from '../../support/cluster.ts'
 
-const ATTEMPT_MS = 10_000
-const AGAIN_MS = 5
+const ATTEMPT_TIMEOUT_MS = 10_000
+const RETRY_DELAY_MS = 5
 /** Pause between two records. The load only needs to detect outages, and should not saturate the host. */
 const PAUSE_MS = 5
 
-export class SteadyLoad {
+export class SteadyProduceLoad {
   readonly acknowledged: string[] = []
   readonly #cluster: ClusterProcesses
   readonly #topic: string
@@ -43,10 +43,10 @@ export class SteadyLoad {
     for (let n = 0; !this.#isOver; n++) {
       const value = `${this.#name}: ${partition}-${n}`
       const fromMs = performance.now()
-      while (!(await produced(this.#cluster.urlOf((turn % 3) + 1), this.#topic, partition, value))) {
+      while (!(await tryProduceRecord(this.#cluster.urlOf((turn % 3) + 1), this.#topic, partition, value))) {
         // If the broker rejects the request or is down, try the next one.
         turn++
-        await Bun.sleep(AGAIN_MS)
+        await Bun.sleep(RETRY_DELAY_MS)
       }
       this.acknowledged.push(value)
       this.#longestMs = Math.max(this.#longestMs, performance.now() - fromMs)
@@ -58,12 +58,12 @@ export class SteadyLoad {
 /**
  * Sends one produce request and returns whether it was acknowledged. Throws on an error status other than 503 or 504.
  */
-export async function produced(url: string, topic: string, partition: number, value: string): Promise<boolean> {
+export async function tryProduceRecord(url: string, topic: string, partition: number, value: string): Promise<boolean> {
   const sent = fetch(`${url}/v1/topics/${topic}/partitions/${partition}/records`, {
     method: 'POST',
     body: value,
     headers: { 'content-type': 'text/plain', 'idempotency-key': value },
-    signal: AbortSignal.timeout(ATTEMPT_MS),
+    signal: AbortSignal.timeout(ATTEMPT_TIMEOUT_MS),
     proxy: '',
   })
   const answer = await sent.catch(() => null)

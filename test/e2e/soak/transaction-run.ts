@@ -2,13 +2,13 @@
 // and workers crash. Each input must appear in exactly one committed output, in order per key, and no transaction may
 // be partly visible.
 
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { ClientCopier } from './client-copier.ts'
-import { Copier, type Copy, SESSION_MS } from './copier.ts'
+import { ClientCopyWorker } from './client-copier.ts'
+import { HttpCopyWorker, type CopiedRecordValue, COPY_WORKER_SESSION_MS } from './copier.ts'
 import { SeededRandom } from './seeded-random.ts'
 
-export interface TransactionRun {
+export interface TransactionSoakOptions {
   readonly records: number
   readonly seed: number
   readonly workers?: number
@@ -17,7 +17,7 @@ export interface TransactionRun {
   readonly report?: (line: string) => void
 }
 
-export interface TransactionFigures {
+export interface TransactionSoakResult {
   readonly outputs: number
   readonly transactions: number
   readonly brokersKilled: number
@@ -38,32 +38,41 @@ const DOWN_MS_MAX = 1_500
 const PAUSE_MS_MAX = 2_500
 const IDLE_MS_MAX = 60_000
 
-interface Read {
-  readonly records: readonly { readonly partition: number; readonly offset: number; readonly value: Copy }[]
+interface FetchResponse {
+  readonly records: readonly {
+    readonly partition: number
+    readonly offset: number
+    readonly value: CopiedRecordValue
+  }[]
   readonly cursor: string
   readonly caughtUp: boolean
 }
 
 /** Runs the transaction soak test. Throws at the first violation. */
-export async function runTransactions(run: TransactionRun): Promise<TransactionFigures> {
+export async function runTransactionSoak(run: TransactionSoakOptions): Promise<TransactionSoakResult> {
   const { records, seed, workers = 6, calmMsMax = 1_500, report = () => {} } = run
   const random = new SeededRandom(seed)
   const figures = { brokersKilled: 0, brokersHeldUp: 0, workersDied: 0 }
   const startedAt = performance.now()
   let transactions = 0
-  const seen = new Outputs(records)
+  const seen = new OutputChecker(records)
   await ClusterProcesses.run(NODES.length, async (cluster) => {
     for (const topic of [INPUT, OUTPUT])
       await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS })
-    await fill(cluster, records)
+    await produceInputs(cluster, records)
     const url = (): string => cluster.urlOf(random.pick(NODES))
     const urls = NODES.map((id) => cluster.urlOf(id))
-    const begin = (i: number): Copier | ClientCopier => {
+    const begin = (i: number): HttpCopyWorker | ClientCopyWorker => {
       const common = { group: GROUP, input: INPUT, output: OUTPUT }
       if (i % 3 === 2)
-        return new ClientCopier({ urls, ...common, prefetchRecords: POLL_RECORDS_MAX, sessionMs: SESSION_MS })
+        return new ClientCopyWorker({
+          urls,
+          ...common,
+          prefetchRecords: POLL_RECORDS_MAX,
+          sessionMs: COPY_WORKER_SESSION_MS,
+        })
       const isOneShot = i % 2 === 0
-      return new Copier({ ...common, member: `w${i}`, url, pollRecordsMax: POLL_RECORDS_MAX, isOneShot })
+      return new HttpCopyWorker({ ...common, member: `w${i}`, url, pollRecordsMax: POLL_RECORDS_MAX, isOneShot })
     }
     const copiers = Array.from({ length: workers }, (_, i) => begin(i))
     let progressAt = Date.now()
@@ -93,7 +102,9 @@ export async function runTransactions(run: TransactionRun): Promise<TransactionF
       if (failed !== undefined) throw failed.failure!
       if (await seen.readOn(url())) progressAt = Date.now()
       if (Date.now() - progressAt > IDLE_MS_MAX) {
-        throw new Error(`no output for ${IDLE_MS_MAX} ms: ${seen.count} of ${records}\n${await standOf(url())}`)
+        throw new Error(
+          `no output for ${IDLE_MS_MAX} ms: ${seen.count} of ${records}\n${await collectDiagnostics(url())}`,
+        )
       }
       report(`${seen.count} of ${records}, ${JSON.stringify(figures)}`)
     }
@@ -102,13 +113,16 @@ export async function runTransactions(run: TransactionRun): Promise<TransactionF
       transactions += copier.transactions
     }
     // A duplicate would appear after the expected outputs, so read on until no transaction is open.
-    await until(Date.now() + IDLE_MS_MAX, async () => (await isNothingOpen(url())) && !(await seen.readOn(url())))
+    await pollUntilTrue(
+      Date.now() + IDLE_MS_MAX,
+      async () => (await hasNoOpenTransactions(url())) && !(await seen.readOn(url())),
+    )
     seen.judge()
   })
   return { outputs: seen.count, transactions, ...figures, seconds: Math.round((performance.now() - startedAt) / 1_000) }
 }
 
-async function fill(cluster: ClusterProcesses, records: number): Promise<void> {
+async function produceInputs(cluster: ClusterProcesses, records: number): Promise<void> {
   for (let from = 0; from < records; from += BODY_RECORDS) {
     const some = Array.from({ length: Math.min(BODY_RECORDS, records - from) }, (_, i) => from + i)
     const body = { records: some.map((n) => ({ key: `k${n % KEYS}`, value: { n } })) }
@@ -116,21 +130,21 @@ async function fill(cluster: ClusterProcesses, records: number): Promise<void> {
   }
 }
 
-async function isNothingOpen(url: string): Promise<boolean> {
+async function hasNoOpenTransactions(url: string): Promise<boolean> {
   const answer = await fetch(`${url}/v1/transactions`).catch(() => null)
   if (answer?.status !== 200) return false
   return ((await answer.json()) as { transactions: unknown[] }).transactions.length === 0
 }
 
 /** Returns the state of the transactions, the group and the output topic, for diagnosing a stall. */
-async function standOf(url: string): Promise<string> {
+async function collectDiagnostics(url: string): Promise<string> {
   const paths = ['/v1/transactions', `/v1/groups/${GROUP}`, `/v1/topics/${OUTPUT}`]
   const told = paths.map((path) => fetch(url + path).then((answer) => answer.text(), String))
   return (await Promise.all(told)).join('\n')
 }
 
 /** Reads the output topic as an ordinary consumer and checks its records. */
-class Outputs {
+class OutputChecker {
   count = 0
   readonly #seen: Uint8Array
   /** The most recently copied input number for each key. */
@@ -149,14 +163,14 @@ class Outputs {
       const place = this.#cursor === '' ? '' : `&cursor=${this.#cursor}`
       const answer = await fetch(`${url}/v1/topics/${OUTPUT}/records?limit=10000${place}`).catch(() => null)
       if (answer?.status !== 200) return this.count > before
-      const read = (await answer.json()) as Read
+      const read = (await answer.json()) as FetchResponse
       for (const { value } of read.records) this.#take(value)
       this.#cursor = read.cursor
       if (read.records.length === 0) return this.count > before
     }
   }
 
-  #take({ n, key, of, count }: Copy): void {
+  #take({ n, key, of, count }: CopiedRecordValue): void {
     if (this.#seen[n]++ > 0) throw new Error(`input ${n} was copied twice, the second time by ${of}`)
     if ((this.#latest.get(key) ?? -1) > n) throw new Error(`input ${n} of ${key} comes behind ${this.#latest.get(key)}`)
     this.#latest.set(key, n)

@@ -4,14 +4,14 @@
 import { expect, test } from 'bun:test'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const GROUPS = 12
+const GROUP_COUNT = 12
 
 test('transactions commit group offsets even if the internal groups topic does not exist yet', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const broker = cluster.broker(1)
     await broker.call('POST', '/v1/topics/in/records', { value: 1 })
     const offsets = [{ topic: 'in', partition: 0, nextOffset: 1 }]
-    const groups = Array.from({ length: GROUPS }, (_, i) => `g${i}`)
+    const groups = Array.from({ length: GROUP_COUNT }, (_, i) => `g${i}`)
     const begun = await Promise.all(
       groups.map(() => broker.call<{ transaction: string }>('POST', '/v1/transactions', {})),
     )

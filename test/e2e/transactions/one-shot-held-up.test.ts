@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const SHOTS = 8
+const CONCURRENT_TRANSACTIONS = 8
 
 test('single-request transactions fail promptly and expose no records while a required broker is paused', async () => {
   await ClusterProcesses.run(2, async (cluster) => {
@@ -34,7 +34,9 @@ test('single-request transactions fail promptly and expose no records while a re
       // Each record needs two replicas, and the paused broker cannot replicate.
       const ended = fetch(`${path}/abort`, { method: 'POST', proxy: '' })
       const looking = look()
-      const answers = await Promise.all(Array.from({ length: SHOTS }, (_, i) => send(i, i % 2 === 0 ? '5s' : '15m')))
+      const answers = await Promise.all(
+        Array.from({ length: CONCURRENT_TRANSACTIONS }, (_, i) => send(i, i % 2 === 0 ? '5s' : '15m')),
+      )
       expect(answers).toEqual(answers.map(() => ({ status: 503, outcome: 'none' })))
       expect(await looking).toBe(503)
       expect((await ended).status).toBeGreaterThanOrEqual(503)

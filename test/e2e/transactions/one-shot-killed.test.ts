@@ -3,18 +3,18 @@
 // when it times out.
 
 import { afterAll, expect, test } from 'bun:test'
-import { BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-interface Listed {
+interface TransactionList {
   readonly transactions: readonly { readonly endedBy: string | null }[]
 }
 
 const PARTITIONS = 8
-const UNDER_WAY = 8
+const CONCURRENT_TRANSACTIONS = 8
 /** A large value keeps each transaction in its write phase for most of its duration. */
-const VALUE = 'x'.repeat(100_000)
-const { folder, remove } = scratchFolder('one-shot-killed')
+const LARGE_VALUE = 'x'.repeat(100_000)
+const { folder, remove } = createScratchFolder('one-shot-killed')
 let broker: BrokerProcess
 
 afterAll(async () => {
@@ -22,16 +22,20 @@ afterAll(async () => {
   remove()
 })
 
-async function list(query = '', of = broker): Promise<Listed['transactions']> {
-  return (await of.call<Listed>('GET', `/v1/transactions${query}`)).transactions
+async function listTransactions(query = '', of = broker): Promise<TransactionList['transactions']> {
+  return (await of.call<TransactionList>('GET', `/v1/transactions${query}`)).transactions
 }
 
 /**
  * Kills the broker while single-request transactions are in progress. Each has a random idempotency key, which selects
  * its coordinator.
  */
-async function killAtWork(kill = () => broker.kill()): Promise<void> {
-  const records = Array.from({ length: PARTITIONS }, (_, partition) => ({ topic: 'bills', partition, value: VALUE }))
+async function killDuringTransactions(kill = () => broker.kill()): Promise<void> {
+  const records = Array.from({ length: PARTITIONS }, (_, partition) => ({
+    topic: 'bills',
+    partition,
+    value: LARGE_VALUE,
+  }))
   const body = JSON.stringify({ records })
   const send = async (): Promise<void> => {
     for (;;) {
@@ -39,8 +43,8 @@ async function killAtWork(kill = () => broker.kill()): Promise<void> {
       await (await fetch(`${broker.url}/v1/records?timeout=15m`, { method: 'POST', body, headers })).arrayBuffer()
     }
   }
-  const sent = Array.from({ length: UNDER_WAY }, () => send().catch(() => {}))
-  await until(Date.now() + 20_000, async () => (await list('?state=open')).length > 0, 1)
+  const sent = Array.from({ length: CONCURRENT_TRANSACTIONS }, () => send().catch(() => {}))
+  await pollUntilTrue(Date.now() + 20_000, async () => (await listTransactions('?state=open')).length > 0, 1)
   await kill()
   await Promise.all(sent)
 }
@@ -51,10 +55,10 @@ test('a restarted broker aborts its interrupted single-request transactions and 
   const deadline = Date.now() + 60_000
   // The open transactions may have finished just before the kill, so repeat until one is interrupted.
   for (let orphans = 0; orphans === 0;) {
-    await killAtWork()
+    await killDuringTransactions()
     broker = await BrokerProcess.start({ data: folder })
-    await until(deadline, async () => (await list()).length === 0)
-    orphans = (await list('?state=aborted')).filter(({ endedBy }) => endedBy === 'broker-gone').length
+    await pollUntilTrue(deadline, async () => (await listTransactions()).length === 0)
+    orphans = (await listTransactions('?state=aborted')).filter(({ endedBy }) => endedBy === 'broker-gone').length
   }
   for (let partition = 0; partition < PARTITIONS; partition++) {
     const at = `/v1/topics/bills/partitions/${partition}`
@@ -70,10 +74,12 @@ test('the remaining brokers abort the single-request transactions of a killed br
     const deadline = Date.now() + 60_000
     for (let orphans = 0; orphans === 0;) {
       broker = cluster.broker(3)
-      await killAtWork(() => cluster.kill(3))
+      await killDuringTransactions(() => cluster.kill(3))
       const other = cluster.broker(1)
-      await until(deadline, async () => (await list('', other)).length === 0)
-      orphans = (await list('?state=aborted', other)).filter(({ endedBy }) => endedBy === 'broker-gone').length
+      await pollUntilTrue(deadline, async () => (await listTransactions('', other)).length === 0)
+      orphans = (await listTransactions('?state=aborted', other)).filter(
+        ({ endedBy }) => endedBy === 'broker-gone',
+      ).length
       await cluster.startBroker(3)
     }
   })

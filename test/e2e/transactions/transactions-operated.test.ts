@@ -1,12 +1,12 @@
 // Tests how an operator finds and resolves a stuck transaction with the metrics and `naru transaction`.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { binaryPath, BrokerProcess, scratchFolder, until } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-const SEEN_MS_MAX = 10_000
+const WAIT_TIMEOUT_MS = 10_000
 
-const { folder, remove } = scratchFolder('transactions-operated')
+const { folder, remove } = createScratchFolder('transactions-operated')
 let broker: BrokerProcess
 
 beforeAll(async () => {
@@ -27,15 +27,19 @@ async function run(...args: string[]): Promise<{ out: string; err: string; code:
 }
 
 /** Returns the transaction metrics, keyed by series name including labels. */
-async function metrics(): Promise<Map<string, number>> {
+async function fetchTransactionMetrics(): Promise<Map<string, number>> {
   const text = await (await fetch(`${broker.url}/metrics`, { proxy: '' })).text()
   const lines = text.split('\n').filter((line) => line.startsWith('naru_transaction'))
   return new Map(lines.map((line) => [line.slice(0, line.lastIndexOf(' ')), Number(line.slice(line.lastIndexOf(' ')))]))
 }
 
 /** Polls until the series has `value`, because the metrics page is cached for one second. */
-async function becomes(series: string, value: number): Promise<void> {
-  await until(Date.now() + SEEN_MS_MAX, async () => (await metrics()).get(series) === value, 100)
+async function waitForMetric(series: string, value: number): Promise<void> {
+  await pollUntilTrue(
+    Date.now() + WAIT_TIMEOUT_MS,
+    async () => (await fetchTransactionMetrics()).get(series) === value,
+    100,
+  )
 }
 
 test('an open transaction appears in the metrics and can be listed, described and aborted with the CLI', async () => {
@@ -43,8 +47,8 @@ test('an open transaction appears in the metrics and can be listed, described an
   const begun = await broker.call<{ transaction: string }>('POST', '/v1/transactions', { name: 'hangs' })
   const records = `/v1/topics/orders/records?transaction=${begun.transaction}`
   await broker.call('POST', records, { value: 1 })
-  await becomes(open, 1)
-  expect((await metrics()).get('naru_transactions_oldest_seconds')).toBeGreaterThan(0)
+  await waitForMetric(open, 1)
+  expect((await fetchTransactionMetrics()).get('naru_transactions_oldest_seconds')).toBeGreaterThan(0)
 
   const [head, row, ...more] = (await naru('list', '--older-than', '1ms')).out.trimEnd().split('\n')
   expect([head.split(/ {2,}/), more]).toEqual([['TRANSACTION', 'NAME', 'STATE', 'AGE', 'PARTITIONS', 'GROUPS'], []])
@@ -64,9 +68,9 @@ test('an open transaction appears in the metrics and can be listed, described an
   })
   expect(await naru('abort', '0-1-1')).toMatchObject({ out: '', code: 1 })
   await broker.call('POST', '/v1/records', { records: [{ topic: 'orders', value: 2 }] })
-  await becomes('naru_transaction_ends_total{how="commit"}', 1)
-  await becomes('naru_transactions_oldest_seconds', 0)
-  const after = await metrics()
+  await waitForMetric('naru_transaction_ends_total{how="commit"}', 1)
+  await waitForMetric('naru_transactions_oldest_seconds', 0)
+  const after = await fetchTransactionMetrics()
   expect([after.get(open), after.get('naru_transaction_ends_total{how="abort"}')]).toEqual([0, 1])
 }, 30_000)
 
@@ -84,7 +88,7 @@ test('a commit blocked by a leaderless partition reports that partition and bloc
     await cluster.kill(3)
     const isLeaderless = async (): Promise<boolean> =>
       (await asked.call<Led>('GET', '/v1/topics/lone')).partitions.some(({ leader }) => leader === null)
-    await until(Date.now() + SEEN_MS_MAX, isLeaderless)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isLeaderless)
     await asked.call('POST', `/v1/transactions/${transaction}/commit?wait=0s`)
     const body = JSON.stringify({ name: 'waits' })
     const refused = (await (await fetch(`${asked.url}/v1/transactions`, { method: 'POST', body })).json()) as object

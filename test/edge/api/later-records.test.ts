@@ -4,8 +4,8 @@
 import { expect, test } from 'bun:test'
 import { RecordSpans } from '../../../src/core/record/index.ts'
 import { NewScheduled } from '../../../src/core/schedules/index.ts'
-import { keepLater } from '../../../src/edge/api/schedules/index.ts'
-import { BrokerRig, produceRequest, requestKey } from '../../support/broker-rig.ts'
+import { scheduleDelayedRecords } from '../../../src/edge/api/schedules/index.ts'
+import { BrokerRig, buildProduceRequest, buildIdempotencyKey } from '../../support/broker-rig.ts'
 
 test.each([0, 120_000])(
   'stores a delayed record once if its idempotency transaction aborts and the request is retried after %p ms',
@@ -15,9 +15,9 @@ test.each([0, 120_000])(
     const value = new TextEncoder().encode('remind me')
     const spans = Object.assign(new RecordSpans(), { value, valueEnd: value.length })
     const send = (): object => {
-      const request = produceRequest('t', { idempotency: requestKey('once') })
+      const request = buildProduceRequest('t', { idempotency: buildIdempotencyKey('once') })
       const later = { delayMs: 60_000, deliverAt: null, scheduleId: null }
-      const kept = keepLater(rig.broker, request, later, value, (sink) => {
+      const kept = scheduleDelayedRecords(rig.broker, request, later, value, (sink) => {
         sink.add(spans, value, 0, value.length)
         return 'raw'
       })
@@ -48,12 +48,12 @@ test.each([
     const { schedules } = rig.broker
     const values = Array.from({ length: 12 }, (_, i) => String(i).padEnd(10_000))
     const send = (): object => {
-      const request = produceRequest('t', { idempotency: requestKey('once') })
-      const kept = keepLater(rig.broker, request, null, new Uint8Array(1), (sink) => {
+      const request = buildProduceRequest('t', { idempotency: buildIdempotencyKey('once') })
+      const kept = scheduleDelayedRecords(rig.broker, request, null, new Uint8Array(1), (sink) => {
         for (const [i, text] of values.entries()) {
           const value = new TextEncoder().encode(text)
           const spans = Object.assign(new RecordSpans(), { value, valueEnd: value.length })
-          sink.addLater!(spans, { delayMs: i === 1 || i === 4 ? 1_000 : 60_000, deliverAt: null, scheduleId: null })
+          sink.addDelayed!(spans, { delayMs: i === 1 || i === 4 ? 1_000 : 60_000, deliverAt: null, scheduleId: null })
         }
         return 'records'
       })

@@ -1,29 +1,29 @@
 // Tests the group API while a transaction has pending offsets for the group.
 
 import { expect, test } from 'bun:test'
-import { Gate } from '../../../src/edge/auth/index.ts'
-import { createApp, Door, Hosts, RequestLog } from '../../../src/edge/server/index.ts'
-import type { Monitor } from '../../../src/edge/http/index.ts'
-import type { Push } from '../../../src/edge/push/index.ts'
+import { RequestAuthenticator } from '../../../src/edge/auth/index.ts'
+import { createHttpApp, HostOriginGuard, HostAllowlist, RequestLog } from '../../../src/edge/server/index.ts'
+import type { ProcessMonitor } from '../../../src/edge/http/index.ts'
+import type { PushServer } from '../../../src/edge/push/index.ts'
 import { GroupRig } from '../../core/groups/group-rig.ts'
 
 function rigWithApp() {
   const rig = new GroupRig()
   rig.start().create('orders', 2)
   for (const partition of [0, 1]) rig.produce('orders', ['x', 'y'], { partition })
-  const app = createApp(rig.broker, {
+  const app = createHttpApp(rig.broker, {
     clusterId: 'c',
     nodeId: 1,
     version: 'test',
-    door: new Door({ hosts: new Hosts([]), allowedOrigins: [], scheme: 'http' }),
-    gate: new Gate(rig.broker, rig.clock, null),
+    hostOriginGuard: new HostOriginGuard({ hosts: new HostAllowlist([]), allowedOrigins: [], scheme: 'http' }),
+    gate: new RequestAuthenticator(rig.broker, rig.clock, null),
     uploads: { requestBytesMax: 1 << 20, bodyMs: 1_000, bodyBytesPerS: 1_024, uploadIdleMs: 1_000 },
     lingerMs: 0,
     heartbeatMs: 15_000,
-    push: {} as Push,
-    counts: { began() {}, finished() {}, refused() {} },
+    push: {} as PushServer,
+    counts: { recordStart() {}, recordCompletion() {}, recordError() {} },
     meter: { counter: () => ({ add() {} }), gauge() {}, histogram: () => ({ observe() {} }) },
-    monitor: {} as Monitor,
+    monitor: {} as ProcessMonitor,
     log: new RequestLog(1, { info() {}, warn() {}, error() {} }, { accessLog: 'off', slowRequestMs: 1 }),
     metrics: () => Promise.resolve({ text: '', contentType: 'text/plain' }),
     onFailure: (error) => {

@@ -1,21 +1,22 @@
 import { expect, test } from 'bun:test'
 import { type AccessImage, type KeyImage, OPEN_ACCESS } from '../../../src/core/cluster/index.ts'
-import { type Caller, Gate, keyPartsOf, newKeyText } from '../../../src/edge/auth/index.ts'
+import { type Caller, RequestAuthenticator, parseApiKey, generateApiKey } from '../../../src/edge/auth/index.ts'
 import { Problem } from '../../../src/edge/wire/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { fc } from '../../fast-check.ts'
 
-let drawn = 0
-const text = (id?: string): string => newKeyText((bytes) => bytes.forEach((_, i) => (bytes[i] = drawn++ * 7 + i)), id)
+let randomByteCounter = 0
+const generateKeyText = (id?: string): string =>
+  generateApiKey((bytes) => bytes.forEach((_, i) => (bytes[i] = randomByteCounter++ * 7 + i)), id)
 
-class World {
+class GateFixture {
   now = 1_000
   access: AccessImage = { ...OPEN_ACCESS, mode: 'required' }
   readonly member = { hasLease: true, catchUp: async () => {} }
   onAccess = (): void => {}
   readonly clock = new SimClock()
-  readonly adminText = text()
-  readonly gate = new Gate(this, this.clock, keyPartsOf(this.adminText))
+  readonly adminText = generateKeyText()
+  readonly gate = new RequestAuthenticator(this, this.clock, parseApiKey(this.adminText))
 
   get image(): { access: AccessImage; featureLevel: number } {
     return { access: this.access, featureLevel: 3 }
@@ -32,22 +33,22 @@ class World {
 
   /** Returns the principal for an Authorization header, or the error code if the header is rejected. */
   who(shown: string | undefined): string {
-    const admitted: Caller | Problem = this.gate.admit(shown)
+    const admitted: Caller | Problem = this.gate.authenticate(shown)
     return admitted instanceof Problem ? admitted.code : admitted.principal
   }
 }
 
 test('an API key authenticates until it expires, is rotated out or is revoked', () => {
-  const world = new World()
-  const old = text()
-  const { id, hash } = keyPartsOf(old)!
+  const world = new GateFixture()
+  const old = generateKeyText()
+  const { id, hash } = parseApiKey(old)!
   const bearer = `Bearer ${old}`
   expect(world.who(bearer)).toBe('token-invalid')
   world.put({ id, secrets: [{ hash, until: null }], expiresAt: 5_000 })
   expect(world.who(bearer)).toBe(`key:${id}`)
-  const next = text(id)
+  const next = generateKeyText(id)
   const replaced = { hash, until: 2_000 }
-  world.put({ id, secrets: [{ hash: keyPartsOf(next)!.hash, until: null }, replaced], expiresAt: 5_000 })
+  world.put({ id, secrets: [{ hash: parseApiKey(next)!.hash, until: null }, replaced], expiresAt: 5_000 })
   expect([world.who(bearer), world.who(`Bearer ${next}`)]).toEqual([`key:${id}`, `key:${id}`])
   world.now = 2_000
   expect([world.who(bearer), world.who(`bearer  ${next}`)]).toEqual(['token-expired', `key:${id}`])
@@ -59,19 +60,19 @@ test('an API key authenticates until it expires, is rotated out or is revoked', 
 })
 
 test('the admin key from the key file authenticates without an entry in the metadata', () => {
-  const world = new World()
+  const world = new GateFixture()
   expect(world.who(`Bearer ${world.adminText}`)).toBe('key:admin-file')
   expect(world.who(undefined)).toBe('anonymous')
 })
 
 test('notifies watchers when the broker loses its cluster lease and could miss a key revocation', () => {
-  const world = new World()
-  const shown = text()
-  const { id, hash } = keyPartsOf(shown)!
+  const world = new GateFixture()
+  const shown = generateKeyText()
+  const { id, hash } = parseApiKey(shown)!
   world.put({ id, secrets: [{ hash, until: null }] })
-  const caller = world.gate.admit(`Bearer ${shown}`) as Caller
+  const caller = world.gate.authenticate(`Bearer ${shown}`) as Caller
   const told: (string | undefined)[] = []
-  const unwatch = world.gate.watch(caller, () => told.push(caller.standing.ended?.code))
+  const unwatch = world.gate.watch(caller, () => told.push(caller.permissions.ended?.code))
   world.clock.pass(5_000)
   expect(told).toEqual([])
   world.member.hasLease = false
@@ -86,13 +87,13 @@ test('notifies watchers when the broker loses its cluster lease and could miss a
 })
 
 test('replacing the admin key invalidates the old key, including for callers that are already authenticated', () => {
-  const world = new World()
-  const before = world.gate.admit(`Bearer ${world.adminText}`) as Caller
-  const next = text()
+  const world = new GateFixture()
+  const before = world.gate.authenticate(`Bearer ${world.adminText}`) as Caller
+  const next = generateKeyText()
   let judged = 0
   const unwatch = world.gate.watch(before, () => judged++)
-  world.gate.replaceAdminKey(keyPartsOf(next)!)
-  expect([before.standing.ended?.code, judged]).toEqual(['token-invalid', 1])
+  world.gate.replaceAdminKey(parseApiKey(next)!)
+  expect([before.permissions.ended?.code, judged]).toEqual(['token-invalid', 1])
   unwatch()
   expect([world.who(`Bearer ${world.adminText}`), world.who(`Bearer ${next}`)]).toEqual([
     'token-invalid',
@@ -101,7 +102,7 @@ test('replacing the admin key invalidates the old key, including for callers tha
 })
 
 test('rejects a malformed key or a scheme other than Bearer with token-invalid', () => {
-  const world = new World()
+  const world = new GateFixture()
   const good = world.adminText
   const bad = [
     '',
@@ -126,14 +127,14 @@ test('rejects a malformed key or a scheme other than Bearer with token-invalid',
 })
 
 test('rejects arbitrary bearer strings with token-invalid and never throws', () => {
-  const world = new World()
+  const world = new GateFixture()
   fc.assert(fc.property(fc.string(), (shown) => world.who(`Bearer ${shown}`) === 'token-invalid'))
 })
 
 test('a broker without a cluster lease rejects API keys with no-leader but accepts the admin key', () => {
-  const world = new World()
-  const key = text()
-  const { id, hash } = keyPartsOf(key)!
+  const world = new GateFixture()
+  const key = generateKeyText()
+  const { id, hash } = parseApiKey(key)!
   world.put({ id, secrets: [{ hash, until: null }] })
   expect(world.who(`Bearer ${key}`)).toBe(`key:${id}`)
   world.member.hasLease = false

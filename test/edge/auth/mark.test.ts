@@ -1,21 +1,23 @@
 import { expect, test } from 'bun:test'
-import { Marks } from '../../../src/edge/auth/index.ts'
+import { ForwardingSigner } from '../../../src/edge/auth/index.ts'
 
 const request = { method: 'GET', target: '/v1/topics/orders?x=%20' }
 const PRINCIPAL = 'key:abcdefghijkl'
 
 test('a forwarding signature is valid only for its principal, method, target and cluster secret', () => {
-  const marks = new Marks(() => ['cluster-secret-2026'])
-  const mark = marks.markOf(PRINCIPAL, request)
-  expect(marks.identityOf(mark, request)).toBe(PRINCIPAL)
-  expect(marks.identityOf(mark, { ...request, method: 'DELETE' })).toBeNull()
-  expect(marks.identityOf(mark, { ...request, target: '/v1/topics/orders' })).toBeNull()
+  const marks = new ForwardingSigner(() => ['cluster-secret-2026'])
+  const mark = marks.sign(PRINCIPAL, request)
+  expect(marks.verify(mark, request)).toBe(PRINCIPAL)
+  expect(marks.verify(mark, { ...request, method: 'DELETE' })).toBeNull()
+  expect(marks.verify(mark, { ...request, target: '/v1/topics/orders' })).toBeNull()
   const [version, , signature] = mark.split('.')
   const admin = Buffer.from('key:admin-file').toString('base64url')
   for (const forged of ['', 'true', 'created', `${version}.${admin}.${signature}`, `2${mark.slice(1)}`, `${mark}x`]) {
-    expect([forged, marks.identityOf(forged, request)]).toEqual([forged, null])
+    expect([forged, marks.verify(forged, request)]).toEqual([forged, null])
   }
-  expect(new Marks(() => ['another-secret-2026']).identityOf(mark, request)).toBeNull()
+  expect(new ForwardingSigner(() => ['another-secret-2026']).verify(mark, request)).toBeNull()
   // During secret rotation, both secrets are accepted.
-  expect(new Marks(() => ['another-secret-2026', 'cluster-secret-2026']).identityOf(mark, request)).toBe(PRINCIPAL)
+  expect(new ForwardingSigner(() => ['another-secret-2026', 'cluster-secret-2026']).verify(mark, request)).toBe(
+    PRINCIPAL,
+  )
 })

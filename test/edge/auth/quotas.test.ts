@@ -1,9 +1,12 @@
 import { expect, test } from 'bun:test'
-import { Quotas, Strangers } from '../../../src/edge/auth/index.ts'
+import { QuotaRegistry, AuthFailureThrottle } from '../../../src/edge/auth/index.ts'
 
 test("limits each principal to its rate and allows bursts of two seconds' worth", () => {
   let nowMs = 0
-  const quotas = new Quotas({ requestsPerS: 10, produceBytesPerS: 0, fetchBytesPerS: 100, waiting: 0 }, () => nowMs)
+  const quotas = new QuotaRegistry(
+    { requestsPerS: 10, produceBytesPerS: 0, fetchBytesPerS: 100, waiting: 0 },
+    () => nowMs,
+  )
   const ann = quotas.of('ann')
   const taken = (): number => {
     let count = 0
@@ -28,10 +31,10 @@ test("limits each principal to its rate and allows bursts of two seconds' worth"
 })
 
 test('per-key quotas override the defaults, and changes apply to requests in flight', () => {
-  const quotas = new Quotas({ requestsPerS: 0, produceBytesPerS: 0, fetchBytesPerS: 0, waiting: 3 }, () => 0)
+  const quotas = new QuotaRegistry({ requestsPerS: 0, produceBytesPerS: 0, fetchBytesPerS: 0, waiting: 3 }, () => 0)
   const own = { requestsPerS: 1, waiting: 1 }
   const ann = quotas.of('ann', own)
-  ann.waits(1)
+  ann.countLongLived(1)
   expect([ann.waitingRefusal()?.code, quotas.of('ben').waitingRefusal()]).toEqual(['quota', null])
   expect(quotas.of('ann', { waiting: 2 })).toBe(ann)
   expect(ann.waitingRefusal()).toBeNull()
@@ -41,23 +44,23 @@ test('per-key quotas override the defaults, and changes apply to requests in fli
   ann.take('requests', 1_000)
   expect(ann.refusal('requests')?.numbers['limitPerS']).toBe(1)
   // With open access, usage is tracked only for keys that have their own quotas.
-  expect([quotas.counts(undefined, true), quotas.counts(own, true), quotas.counts(undefined, false)]).toEqual([
-    false,
-    true,
-    true,
-  ])
+  expect([
+    quotas.needsTracking(undefined, true),
+    quotas.needsTracking(own, true),
+    quotas.needsTracking(undefined, false),
+  ]).toEqual([false, true, true])
 })
 
 test('throttles an address that tries many different credentials but not one that repeats the same credential', () => {
   let nowMs = 0
-  const strangers = new Strangers(() => nowMs)
-  for (let i = 0; i < 100; i++) strangers.failed('10.0.0.1', 'the same old key')
-  for (let i = 0; i < 19; i++) strangers.failed('10.0.0.2', `try ${i}`)
+  const strangers = new AuthFailureThrottle(() => nowMs)
+  for (let i = 0; i < 100; i++) strangers.recordFailure('10.0.0.1', 'the same old key')
+  for (let i = 0; i < 19; i++) strangers.recordFailure('10.0.0.2', `try ${i}`)
   expect([strangers.waitMs('10.0.0.1'), strangers.waitMs('10.0.0.2')]).toEqual([0, 0])
-  strangers.failed('10.0.0.2', 'another')
+  strangers.recordFailure('10.0.0.2', 'another')
   expect([strangers.waitMs('10.0.0.1'), strangers.waitMs('10.0.0.2')]).toEqual([0, 60_000])
   nowMs += 60_000
   expect(strangers.waitMs('10.0.0.2')).toBe(0)
-  strangers.failed('10.0.0.2', 'again')
+  strangers.recordFailure('10.0.0.2', 'again')
   expect(strangers.waitMs('10.0.0.2')).toBe(0)
 })

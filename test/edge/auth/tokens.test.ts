@@ -3,98 +3,116 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { exportJWK, exportSPKI, generateKeyPair, type JWTPayload, SignJWT } from 'jose'
-import { Tokens } from '../../../src/edge/auth/index.ts'
-import { textOfIdentity, tokenIdentityIn } from '../../../src/edge/auth/identity.ts'
+import { JwtVerifier } from '../../../src/edge/auth/index.ts'
+import { serializeTokenIdentity, parseTokenIdentity } from '../../../src/edge/auth/identity.ts'
 import { Problem } from '../../../src/edge/wire/index.ts'
 
 const NOW_MS = Date.UTC(2026, 5, 1)
 const NOW_S = NOW_MS / 1_000
 const ISSUER = 'https://id.example.org'
 const GRANT = { actions: ['read'], topics: ['orders'] }
-const GOOD = { iss: ISSUER, aud: ['other', 'naru'], sub: 'ann', exp: NOW_S + 600, roles: ['shop'] }
+const VALID_CLAIMS = { iss: ISSUER, aud: ['other', 'naru'], sub: 'ann', exp: NOW_S + 600, roles: ['shop'] }
 
 const folder = mkdtempSync(join(tmpdir(), 'naru-tokens-'))
 const path = join(folder, 'issuers.json')
-let ours: CryptoKeyPair
-let theirs: CryptoKeyPair
-let tokens: Tokens
+let trustedKeys: CryptoKeyPair
+let untrustedKeys: CryptoKeyPair
+let tokens: JwtVerifier
 
 beforeAll(async () => {
-  ours = await generateKeyPair('ES256')
-  theirs = await generateKeyPair('ES256')
-  const keys = { keys: [{ ...(await exportJWK(ours.publicKey)), kid: 'one', alg: 'ES256' }] }
+  trustedKeys = await generateKeyPair('ES256')
+  untrustedKeys = await generateKeyPair('ES256')
+  const keys = { keys: [{ ...(await exportJWK(trustedKeys.publicKey)), kid: 'one', alg: 'ES256' }] }
   writeFileSync(join(folder, 'keys.json'), JSON.stringify(keys))
-  writeFileSync(path, fileOf({ jwks: 'keys.json' }))
-  tokens = new Tokens(path)
+  writeFileSync(path, buildIssuersFile({ jwks: 'keys.json' }))
+  tokens = new JwtVerifier(path)
 })
 afterAll(() => rmSync(folder, { recursive: true }))
 
-function fileOf(issuer: object, more: object = {}): string {
+function buildIssuersFile(issuer: object, more: object = {}): string {
   const corp = { issuer: ISSUER, audience: 'naru', ...issuer }
   return JSON.stringify({ issuers: { corp }, roles: { shop: [GRANT] }, ...more })
 }
 
-function signed(
+function signToken(
   claims: JWTPayload,
-  key: CryptoKey | Uint8Array = ours.privateKey,
+  key: CryptoKey | Uint8Array = trustedKeys.privateKey,
   header: object = {},
 ): Promise<string> {
   return new SignJWT(claims).setProtectedHeader({ alg: 'ES256', kid: 'one', ...header }).sign(key)
 }
 
 /** Returns the principal of the token, or the error code if the token is rejected. */
-async function who(token: string | Promise<string>): Promise<string> {
+async function authenticate(token: string | Promise<string>): Promise<string> {
   const verified = await tokens.verify(await token, NOW_MS)
   return verified instanceof Problem ? verified.code : verified.principal
 }
 
 test('the identity of a token with a fractional expiry survives encoding for other brokers', async () => {
-  const identity = await tokens.verify(await signed({ ...GOOD, exp: NOW_S + 600.1234567 }), NOW_MS)
+  const identity = await tokens.verify(await signToken({ ...VALID_CLAIMS, exp: NOW_S + 600.1234567 }), NOW_MS)
   if (identity instanceof Problem) throw new Error(identity.detail)
-  expect(tokenIdentityIn(textOfIdentity(identity))).toEqual(identity)
+  expect(parseTokenIdentity(serializeTokenIdentity(identity))).toEqual(identity)
 })
 
 test('accepts a JWT only if it has valid claims and a trusted issuer signed it for this audience', async () => {
-  const { exp: _, ...endless } = GOOD
-  const { sub: __, ...ofNobody } = GOOD
-  const unsigned = [{ alg: 'none' }, GOOD].map((part) => Buffer.from(JSON.stringify(part)).toString('base64url'))
+  const { exp: _, ...endless } = VALID_CLAIMS
+  const { sub: __, ...ofNobody } = VALID_CLAIMS
+  const unsigned = [{ alg: 'none' }, VALID_CLAIMS].map((part) =>
+    Buffer.from(JSON.stringify(part)).toString('base64url'),
+  )
   const cases: readonly [what: string, token: string | Promise<string>, is: string][] = [
-    ['good', signed(GOOD), 'jwt:corp/ann'],
-    ['a subject that is no plain text', signed({ ...GOOD, sub: 'auth0|ann+é' }), 'jwt:corp/auth0+7cann+2b+c3a9'],
-    ['ended within the skew of clocks', signed({ ...GOOD, exp: NOW_S - 29 }), 'jwt:corp/ann'],
-    ['ended', signed({ ...GOOD, exp: NOW_S - 31 }), 'token-expired'],
-    ['of a subject that is no text', signed({ ...GOOD, sub: ['ann'] as unknown as string }), 'token-invalid'],
-    ['not yet', signed({ ...GOOD, nbf: NOW_S + 31 }), 'token-invalid'],
-    ['without an end', signed(endless), 'token-invalid'],
-    ['good for days', signed({ ...GOOD, exp: NOW_S + 100_000 }), 'token-invalid'],
-    ['of nobody', signed(ofNobody), 'token-invalid'],
-    ['for another audience', signed({ ...GOOD, aud: 'other' }), 'token-invalid'],
-    ['of another issuer', signed({ ...GOOD, iss: `${ISSUER}/` }), 'token-invalid'],
-    ['signed by somebody else', signed(GOOD, theirs.privateKey), 'token-invalid'],
-    ['by a key that is not known', signed(GOOD, ours.privateKey, { kid: 'two' }), 'token-invalid'],
+    ['good', signToken(VALID_CLAIMS), 'jwt:corp/ann'],
+    [
+      'a subject that is no plain text',
+      signToken({ ...VALID_CLAIMS, sub: 'auth0|ann+é' }),
+      'jwt:corp/auth0+7cann+2b+c3a9',
+    ],
+    ['ended within the skew of clocks', signToken({ ...VALID_CLAIMS, exp: NOW_S - 29 }), 'jwt:corp/ann'],
+    ['ended', signToken({ ...VALID_CLAIMS, exp: NOW_S - 31 }), 'token-expired'],
+    [
+      'of a subject that is no text',
+      signToken({ ...VALID_CLAIMS, sub: ['ann'] as unknown as string }),
+      'token-invalid',
+    ],
+    ['not yet', signToken({ ...VALID_CLAIMS, nbf: NOW_S + 31 }), 'token-invalid'],
+    ['without an end', signToken(endless), 'token-invalid'],
+    ['good for days', signToken({ ...VALID_CLAIMS, exp: NOW_S + 100_000 }), 'token-invalid'],
+    ['of nobody', signToken(ofNobody), 'token-invalid'],
+    ['for another audience', signToken({ ...VALID_CLAIMS, aud: 'other' }), 'token-invalid'],
+    ['of another issuer', signToken({ ...VALID_CLAIMS, iss: `${ISSUER}/` }), 'token-invalid'],
+    ['signed by somebody else', signToken(VALID_CLAIMS, untrustedKeys.privateKey), 'token-invalid'],
+    ['by a key that is not known', signToken(VALID_CLAIMS, trustedKeys.privateKey, { kid: 'two' }), 'token-invalid'],
     ['not signed', `${unsigned.join('.')}.`, 'token-invalid'],
     [
       'signed with the public key as a secret',
-      signed(GOOD, Buffer.from(await exportSPKI(ours.publicKey)), { alg: 'HS256' }),
+      signToken(VALID_CLAIMS, Buffer.from(await exportSPKI(trustedKeys.publicKey)), { alg: 'HS256' }),
       'token-invalid',
     ],
-    ['with grants that cannot be', signed({ ...GOOD, naru: [{ actions: ['read'] }] }), 'token-invalid'],
-    ['with roles that are none', signed({ ...GOOD, roles: 'shop' }), 'token-invalid'],
+    ['with grants that cannot be', signToken({ ...VALID_CLAIMS, naru: [{ actions: ['read'] }] }), 'token-invalid'],
+    ['with roles that are none', signToken({ ...VALID_CLAIMS, roles: 'shop' }), 'token-invalid'],
   ]
-  for (const [what, token, is] of cases) expect([what, await who(token)]).toEqual([what, is])
+  for (const [what, token, is] of cases) expect([what, await authenticate(token)]).toEqual([what, is])
 })
 
 test("a token's grants combine its own grants with those of its roles in the current issuers file", async () => {
   const own = { actions: ['write'], topics: ['mine'] }
-  const identity = await tokens.verify(await signed({ ...GOOD, roles: ['shop', 'unknown'], naru: [own] }), NOW_MS)
+  const identity = await tokens.verify(
+    await signToken({ ...VALID_CLAIMS, roles: ['shop', 'unknown'], naru: [own] }),
+    NOW_MS,
+  )
   if (identity instanceof Problem) throw new Error(identity.detail)
   expect(tokens.grantsOf(identity)).toEqual([own, GRANT] as never)
   expect(tokens.renew()).toBe(false)
-  writeFileSync(path, fileOf({ jwks: 'keys.json' }, { roles: {} }))
+  writeFileSync(path, buildIssuersFile({ jwks: 'keys.json' }, { roles: {} }))
   expect(tokens.renew()).toBe(true)
   expect(tokens.grantsOf(identity)).toEqual([own] as never)
   // An invalid file leaves the previous configuration in effect.
-  for (const bad of ['', '{}', fileOf({ jwks: 'http://id.example.org/keys' }), fileOf({ audience: '' })]) {
+  for (const bad of [
+    '',
+    '{}',
+    buildIssuersFile({ jwks: 'http://id.example.org/keys' }),
+    buildIssuersFile({ audience: '' }),
+  ]) {
     writeFileSync(path, bad)
     expect(() => tokens.renew()).toThrow(path)
   }
@@ -108,12 +126,12 @@ test('returns issuer-unreachable if the JWKS endpoint is down and no keys are ca
   let isUp = false
   const keys = await Bun.file(join(folder, 'keys.json')).text()
   const server = Bun.serve({ port: 0, fetch: () => new Response(isUp ? keys : 'down', { status: isUp ? 200 : 502 }) })
-  writeFileSync(path, fileOf({ jwks: `http://127.0.0.1:${server.port}/keys` }))
-  tokens = new Tokens(path)
-  expect(await who(signed(GOOD))).toBe('issuer-unreachable')
+  writeFileSync(path, buildIssuersFile({ jwks: `http://127.0.0.1:${server.port}/keys` }))
+  tokens = new JwtVerifier(path)
+  expect(await authenticate(signToken(VALID_CLAIMS))).toBe('issuer-unreachable')
   isUp = true
-  expect(await who(signed(GOOD))).toBe('jwt:corp/ann')
+  expect(await authenticate(signToken(VALID_CLAIMS))).toBe('jwt:corp/ann')
   isUp = false
-  expect(await who(signed(GOOD))).toBe('jwt:corp/ann')
+  expect(await authenticate(signToken(VALID_CLAIMS))).toBe('jwt:corp/ann')
   await server.stop(true)
 })

@@ -3,18 +3,18 @@
 
 import { expect, test } from 'bun:test'
 import type { Command } from 'commander'
-import { FINDINGS, type FindingKind, TRENDS } from '../../../src/core/health/index.ts'
-import { programOf } from '../../../src/edge/cli/program.ts'
+import { FINDING_CATALOGUE, type FindingKind, TREND_CATALOGUE } from '../../../src/core/health/index.ts'
+import { buildProgram } from '../../../src/edge/cli/program.ts'
 
-const kinds: readonly FindingKind[] = [...Object.values(FINDINGS), ...Object.values(TRENDS)]
+const kinds: readonly FindingKind[] = [...Object.values(FINDING_CATALOGUE), ...Object.values(TREND_CATALOGUE)]
 
 /** Validates a command line against the CLI definition. Returns a description of the error, or `good`. */
-function fault(line: string): string {
+function validateCommandLine(line: string): string {
   const words = line
     .replaceAll(/PARTITION|OFFSET/g, '0')
     .split(' ')
     .slice(1)
-  let command: Command = programOf('')
+  let command: Command = buildProgram('')
   for (let sub; (sub = command.commands.find((one) => one.name() === words[0])) !== undefined; words.shift()) {
     command = sub
   }
@@ -30,7 +30,7 @@ test('every command recommended by a health finding exists and has valid argumen
     [means, doNext, prevent].flatMap((text) => [...text.matchAll(/`(naru [^`]+)`/g)].map(([, line]) => line)),
   )
   expect(lines.length).toBeGreaterThan(10)
-  expect(lines.map(fault).filter((found) => found !== 'good')).toEqual([])
-  expect(fault('naru queue describe TOPIC')).toContain('other arguments')
-  expect(fault('naru cluster mend')).toContain('no such command')
+  expect(lines.map(validateCommandLine).filter((found) => found !== 'good')).toEqual([])
+  expect(validateCommandLine('naru queue describe TOPIC')).toContain('other arguments')
+  expect(validateCommandLine('naru cluster mend')).toContain('no such command')
 })

@@ -3,10 +3,10 @@
 import { expect, test } from 'bun:test'
 import { openSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { scratchFolder } from '../../support/broker-process.ts'
+import { createScratchFolder } from '../../support/broker-process.ts'
 
 test('printing empty output does not truncate a file opened for appending', async () => {
-  const scratch = scratchFolder('output')
+  const scratch = createScratchFolder('output')
   try {
     const file = join(scratch.folder, 'records')
     writeFileSync(file, 'precious\n')

@@ -30,7 +30,7 @@ test('wakeAt caps the timer at the maximum setTimeout delay if the due time is m
 test('a callback deferred to the next event-loop tick runs after synchronous code and microtasks', async () => {
   const order: string[] = []
   await new Promise<void>((resolve) => {
-    hostClock.nextTurn(() => {
+    hostClock.yieldToEventLoop(() => {
       order.push('next')
       resolve()
     })

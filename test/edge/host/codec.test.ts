@@ -2,30 +2,30 @@ import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 
-const text = (content: string) => new TextEncoder().encode(content)
+const encodeUtf8 = (content: string) => new TextEncoder().encode(content)
 
 describe('host checksums and UTF-8 validation', () => {
   test('CRC-32, xxHash64 and SHA-256 match the known values that stored data depends on', () => {
-    expect(hostCodec.crc32(text('123456789'))).toBe(0xcbf43926)
-    expect(hostCodec.xxHash64(text('naru'), 0n)).toBe(Bun.hash.xxHash64('naru', 0n))
-    expect(hostCodec.xxHash64(text(''), 0n)).toBe(0xef46db3751d8e999n)
-    expect(Buffer.from(hostCodec.sha256(text('abc'))).toString('hex')).toStartWith('ba7816bf8f01cfea')
-    expect(hostCodec.sha256(text('')).length).toBe(32)
+    expect(hostCodec.crc32(encodeUtf8('123456789'))).toBe(0xcbf43926)
+    expect(hostCodec.xxHash64(encodeUtf8('naru'), 0n)).toBe(Bun.hash.xxHash64('naru', 0n))
+    expect(hostCodec.xxHash64(encodeUtf8(''), 0n)).toBe(0xef46db3751d8e999n)
+    expect(Buffer.from(hostCodec.sha256(encodeUtf8('abc'))).toString('hex')).toStartWith('ba7816bf8f01cfea')
+    expect(hostCodec.sha256(encodeUtf8('')).length).toBe(32)
   })
 
   test('crc32 can be computed incrementally from a previous checksum', () => {
-    const bytes = text('one two three')
+    const bytes = encodeUtf8('one two three')
     expect(hostCodec.crc32(bytes.subarray(4), hostCodec.crc32(bytes.subarray(0, 4)))).toBe(hostCodec.crc32(bytes))
   })
 
   test('isUtf8 accepts valid UTF-8 and rejects an invalid sequence', () => {
-    expect(hostCodec.isUtf8(text('나루'))).toBe(true)
+    expect(hostCodec.isUtf8(encodeUtf8('나루'))).toBe(true)
     expect(hostCodec.isUtf8(new Uint8Array([0xc3, 0x28]))).toBe(false)
   })
 })
 
 describe.each(['gzip', 'zstd'] as const)('%s compression', (codec) => {
-  const repeated = text('a line of text\n'.repeat(500))
+  const repeated = encodeUtf8('a line of text\n'.repeat(500))
 
   test('round-trips any bytes when the size limit equals the uncompressed size', () => {
     fc.assert(
@@ -60,13 +60,13 @@ describe.each(['gzip', 'zstd'] as const)('%s compression', (codec) => {
   })
 
   test('asynchronous compression and decompression give the same results as the synchronous calls', async () => {
-    const packed = await hostCodec.compressLater(codec, repeated)
+    const packed = await hostCodec.compressAsync(codec, repeated)
     expect(hostCodec.inflate(codec, packed, repeated.length)).toEqual(repeated)
-    expect(await hostCodec.inflateLater(codec, packed, repeated.length)).toEqual(repeated)
-    expect(await hostCodec.inflateLater(codec, packed, repeated.length - 1)).toBeNull()
-    expect(await hostCodec.inflateLater(codec, packed.subarray(0, 20), repeated.length)).toBeNull()
+    expect(await hostCodec.inflateAsync(codec, packed, repeated.length)).toEqual(repeated)
+    expect(await hostCodec.inflateAsync(codec, packed, repeated.length - 1)).toBeNull()
+    expect(await hostCodec.inflateAsync(codec, packed.subarray(0, 20), repeated.length)).toBeNull()
     const bomb = hostCodec.compress(codec, new Uint8Array(64 * 1024 * 1024))
-    expect(await hostCodec.inflateLater(codec, bomb, 8 * 1024 * 1024)).toBeNull()
+    expect(await hostCodec.inflateAsync(codec, bomb, 8 * 1024 * 1024)).toBeNull()
   })
 
   test('inflate never throws or exceeds the size limit on corrupted input', () => {

@@ -1,11 +1,11 @@
 // Tests the due times of recurring schedules across time zones, daylight saving changes and downtime.
 
 import { expect, test } from 'bun:test'
-import { dueTimes, nextTimes } from '../../../src/core/schedules/cron-rules.ts'
+import { dueCronOccurrences, nextCronOccurrences } from '../../../src/core/schedules/cron-rules.ts'
 import type { CronRule } from '../../../src/core/schedules/index.ts'
 import { hostCronTimes } from '../../../src/edge/host/index.ts'
 
-const ruleOf = (rule: Partial<CronRule>): CronRule => ({
+const buildRule = (rule: Partial<CronRule>): CronRule => ({
   cron: null,
   everyMs: null,
   timeZone: 'UTC',
@@ -13,37 +13,39 @@ const ruleOf = (rule: Partial<CronRule>): CronRule => ({
   until: null,
   ...rule,
 })
-const at = (text: string): number => Date.parse(text)
-const timesOf = (rule: Partial<CronRule>, after: string, count: number): string[] =>
-  nextTimes(hostCronTimes, ruleOf(rule), at(after), count).map((ms) => new Date(ms).toISOString().slice(5, 16))
+const parseTime = (text: string): number => Date.parse(text)
+const formatNextTimes = (rule: Partial<CronRule>, after: string, count: number): string[] =>
+  nextCronOccurrences(hostCronTimes, buildRule(rule), parseTime(after), count).map((ms) =>
+    new Date(ms).toISOString().slice(5, 16),
+  )
 
 test('a cron time skipped by daylight saving fires right after the gap, and a repeated time fires once', () => {
   const berlin = { timeZone: 'Europe/Berlin' }
   const daily = { ...berlin, cron: '30 2 * * *' }
-  expect(timesOf(daily, '2026-03-27T12:00:00Z', 3)).toEqual(['03-28T01:30', '03-29T01:00', '03-30T00:30'])
-  expect(timesOf(daily, '2026-10-23T12:00:00Z', 3)).toEqual(['10-24T00:30', '10-25T00:30', '10-26T01:30'])
+  expect(formatNextTimes(daily, '2026-03-27T12:00:00Z', 3)).toEqual(['03-28T01:30', '03-29T01:00', '03-30T00:30'])
+  expect(formatNextTimes(daily, '2026-10-23T12:00:00Z', 3)).toEqual(['10-24T00:30', '10-25T00:30', '10-26T01:30'])
   const listed = { ...berlin, cron: '0,30 2,14 * * *' }
-  expect(timesOf(listed, '2026-03-28T14:00:00Z', 3)).toEqual(['03-29T01:00', '03-29T12:00', '03-29T12:30'])
-  expect(timesOf(listed, '2026-10-24T14:00:00Z', 3)).toEqual(['10-25T00:00', '10-25T00:30', '10-25T13:00'])
-  expect(timesOf({ ...berlin, cron: '*/30 2 * * *' }, '2026-03-28T14:00:00Z', 1)).toEqual(['03-30T00:00'])
+  expect(formatNextTimes(listed, '2026-03-28T14:00:00Z', 3)).toEqual(['03-29T01:00', '03-29T12:00', '03-29T12:30'])
+  expect(formatNextTimes(listed, '2026-10-24T14:00:00Z', 3)).toEqual(['10-25T00:00', '10-25T00:30', '10-25T13:00'])
+  expect(formatNextTimes({ ...berlin, cron: '*/30 2 * * *' }, '2026-03-28T14:00:00Z', 1)).toEqual(['03-30T00:00'])
   const hourly = { ...berlin, cron: '0 * * * *' }
-  expect(timesOf(hourly, '2026-10-24T23:30:00Z', 3)).toEqual(['10-25T00:00', '10-25T01:00', '10-25T02:00'])
-  expect(timesOf({ cron: '0 9 * * MON-FRI', timeZone: 'Asia/Seoul' }, '2026-12-25T12:00:00Z', 1)).toEqual([
+  expect(formatNextTimes(hourly, '2026-10-24T23:30:00Z', 3)).toEqual(['10-25T00:00', '10-25T01:00', '10-25T02:00'])
+  expect(formatNextTimes({ cron: '0 9 * * MON-FRI', timeZone: 'Asia/Seoul' }, '2026-12-25T12:00:00Z', 1)).toEqual([
     '12-28T00:00',
   ])
-  expect(timesOf({ cron: '0 0 30 2 *' }, '2026-01-01T00:00:00Z', 1)).toEqual([])
+  expect(formatNextTimes({ cron: '0 0 30 2 *' }, '2026-01-01T00:00:00Z', 1)).toEqual([])
 })
 
 test('interval schedules are aligned to the Unix epoch and fire only between from and until', () => {
-  const rule = { everyMs: 900_000, from: at('2026-05-01T10:00:00Z'), until: at('2026-05-01T10:30:00Z') }
-  expect(timesOf(rule, '2026-05-01T08:07:00Z', 5)).toEqual(['05-01T10:00', '05-01T10:15'])
+  const rule = { everyMs: 900_000, from: parseTime('2026-05-01T10:00:00Z'), until: parseTime('2026-05-01T10:30:00Z') }
+  expect(formatNextTimes(rule, '2026-05-01T08:07:00Z', 5)).toEqual(['05-01T10:00', '05-01T10:15'])
 })
 
 test('the skip, once and all policies fire none, the latest or up to 100 of the missed times', () => {
-  const day = at('2026-05-01T00:00:00Z')
-  for (const rule of [ruleOf({ everyMs: 60_000 }), ruleOf({ cron: '* * * * *' })]) {
+  const day = parseTime('2026-05-01T00:00:00Z')
+  for (const rule of [buildRule({ everyMs: 60_000 }), buildRule({ cron: '* * * * *' })]) {
     const due = (missed: 'skip' | 'once' | 'all', lateMs: number): unknown => {
-      const { due: times, nextAt } = dueTimes(hostCronTimes, rule, missed, day, day + lateMs)
+      const { due: times, nextAt } = dueCronOccurrences(hostCronTimes, rule, missed, day, day + lateMs)
       return [times.map((ms) => (ms - day) / 60_000), (nextAt! - day) / 60_000]
     }
     for (const missed of ['skip', 'once', 'all'] as const) expect(due(missed, 5)).toEqual([[0], 1])
@@ -53,14 +55,14 @@ test('the skip, once and all policies fire none, the latest or up to 100 of the 
     expect(due('once', 525_600 * 60_000)).toEqual([[525_600], 525_601])
     expect((due('all', 525_600 * 60_000) as number[][])[0]).toHaveLength(100)
   }
-  const daily = ruleOf({ cron: '0 0 * * *' })
-  expect(dueTimes(hostCronTimes, daily, 'skip', day, day + 120_000).due).toEqual([])
-  expect(dueTimes(hostCronTimes, daily, 'once', day, day + 120_000).due).toEqual([day])
+  const daily = buildRule({ cron: '0 0 * * *' })
+  expect(dueCronOccurrences(hostCronTimes, daily, 'skip', day, day + 120_000).due).toEqual([])
+  expect(dueCronOccurrences(hostCronTimes, daily, 'once', day, day + 120_000).due).toEqual([day])
 })
 
 test('cron validation distinguishes an invalid expression from an unknown time zone', () => {
-  expect(hostCronTimes.faultOf('0 9 * * *', 'Europe/Berlin')).toBeNull()
-  expect(hostCronTimes.faultOf('0 25 * * *', 'UTC')).toMatchObject({ of: 'cron' })
-  expect(hostCronTimes.faultOf('0 9 * *', 'UTC')).toMatchObject({ of: 'cron' })
-  expect(hostCronTimes.faultOf('0 9 * * *', 'Mars/Base')).toMatchObject({ of: 'timeZone' })
+  expect(hostCronTimes.validate('0 9 * * *', 'Europe/Berlin')).toBeNull()
+  expect(hostCronTimes.validate('0 25 * * *', 'UTC')).toMatchObject({ of: 'cron' })
+  expect(hostCronTimes.validate('0 9 * *', 'UTC')).toMatchObject({ of: 'cron' })
+  expect(hostCronTimes.validate('0 9 * * *', 'Mars/Base')).toMatchObject({ of: 'timeZone' })
 })

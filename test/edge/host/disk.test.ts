@@ -11,7 +11,7 @@ afterAll(() => fs.rmSync(root, { recursive: true }))
 
 const disk = new HostDisk(join(root, 'made', 'on', 'demand'))
 
-function codeThrown(run: () => void): string {
+function catchDiskErrorCode(run: () => void): string {
   try {
     run()
   } catch (error) {
@@ -68,18 +68,18 @@ describe('host disk files', () => {
   })
 
   test('reports not-found for a missing file and io for other failures', () => {
-    expect(codeThrown(() => disk.open('missing', 'read'))).toBe('not-found')
-    expect(codeThrown(() => disk.open('missing', 'write'))).toBe('not-found')
-    expect(codeThrown(() => disk.rename('missing', 'other'))).toBe('not-found')
+    expect(catchDiskErrorCode(() => disk.open('missing', 'read'))).toBe('not-found')
+    expect(catchDiskErrorCode(() => disk.open('missing', 'write'))).toBe('not-found')
+    expect(catchDiskErrorCode(() => disk.rename('missing', 'other'))).toBe('not-found')
     disk.createFolder('folder')
-    expect(codeThrown(() => disk.open('folder', 'write'))).toBe('io')
+    expect(catchDiskErrorCode(() => disk.open('folder', 'write'))).toBe('io')
   })
 
   // Every write to `/dev/full` fails with the same error as a write to a full volume.
   test.if(process.platform === 'linux')('a write to a full volume fails with no-space', () => {
     const file = new HostDisk('/dev').open('full', 'write')
-    expect(codeThrown(() => file.write(new Uint8Array(10), 0))).toBe('no-space')
-    expect(codeThrown(() => file.writeParts([new Uint8Array(10), new Uint8Array(10)], 0))).toBe('no-space')
+    expect(catchDiskErrorCode(() => file.write(new Uint8Array(10), 0))).toBe('no-space')
+    expect(catchDiskErrorCode(() => file.writeParts([new Uint8Array(10), new Uint8Array(10)], 0))).toBe('no-space')
     expect(file.size()).toBe(0)
     file.close()
   })

@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { FolderArchive } from '../../../src/edge/host/archive/folder-archive.ts'
 
 /** The number of concurrent reads, chosen to exceed the size of Bun's thread pool. */
-const READS = 64
+const CONCURRENT_READS = 64
 
 let folder: string
 beforeEach(async () => void (folder = await fs.mkdtemp(join(tmpdir(), 'naru-archive-'))))
@@ -18,7 +18,7 @@ test('blocked archive reads leave a pool thread free for log syncs', async () =>
   // Opening a named pipe blocks until its other end is opened.
   Bun.spawnSync(['mkfifo', object])
   const archive = new FolderArchive(folder)
-  const reads = Array.from({ length: READS }, () => archive.read('object', 0, 1))
+  const reads = Array.from({ length: CONCURRENT_READS }, () => archive.read('object', 0, 1))
   const log = openSync(join(folder, 'log'), 'w')
   const error = await new Promise((resolve) => fdatasync(log, resolve))
   closeSync(log)

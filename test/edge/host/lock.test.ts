@@ -7,7 +7,7 @@ import { lockFolder } from '../../../src/edge/host/index.ts'
 const folder = mkdtempSync(join(tmpdir(), 'naru-lock-'))
 afterEach(() => rmSync(folder, { recursive: true, force: true }))
 
-const HOLD = `import { lockFolder } from '${join(import.meta.dir, '../../../src/edge/host/lock.ts')}'
+const LOCK_HOLDER_SCRIPT = `import { lockFolder } from '${join(import.meta.dir, '../../../src/edge/host/lock.ts')}'
 globalThis.kept = lockFolder(process.argv[1])
 console.log(kept.kind)
 setInterval(() => {}, 1000)`
@@ -23,7 +23,7 @@ test('locking a locked data folder fails and names the owning process until the 
 })
 
 test('a data folder can be locked again after the owning process is killed', async () => {
-  await using owner = Bun.spawn([process.execPath, '-e', HOLD, folder], { stdout: 'pipe' })
+  await using owner = Bun.spawn([process.execPath, '-e', LOCK_HOLDER_SCRIPT, folder], { stdout: 'pipe' })
   const { value: said } = await owner.stdout.getReader().read()
   expect(Buffer.from(said!).toString()).toBe('locked\n')
   expect(lockFolder(folder)).toMatchObject({ kind: 'held', holder: expect.stringContaining(`process ${owner.pid},`) })

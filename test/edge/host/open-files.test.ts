@@ -12,8 +12,8 @@ import { SimRandom } from '../../sim/random.ts'
 const root = mkdtempSync(join(tmpdir(), 'naru-open-files-'))
 afterAll(() => rmSync(root, { recursive: true, force: true }))
 
-const FILES = 60
-const FILES_MAX = 7
+const FILE_COUNT = 60
+const DESCRIPTORS_MAX = 7
 
 function contentOf(file: DiskFile): string {
   const bytes = new Uint8Array(file.size())
@@ -22,7 +22,7 @@ function contentOf(file: DiskFile): string {
 }
 
 /** Counts this process's file descriptors that refer to files in the folder. */
-function descriptorsIn(folder: string): number {
+function countDescriptors(folder: string): number {
   return readdirSync('/proc/self/fd').filter((number) => {
     try {
       return readlinkSync(`/proc/self/fd/${number}`).startsWith(folder)
@@ -33,12 +33,12 @@ function descriptorsIn(folder: string): number {
 }
 
 test('random operations on many files preserve their content and stay within the descriptor limit', async () => {
-  const disk = new HostDisk(join(root, 'life'), FILES_MAX)
+  const disk = new HostDisk(join(root, 'life'), DESCRIPTORS_MAX)
   const random = new SimRandom(4, 'files')
-  const files = Array.from({ length: FILES }, (_, i) => disk.open(`${i}`, 'create'))
+  const files = Array.from({ length: FILE_COUNT }, (_, i) => disk.open(`${i}`, 'create'))
   const contents = files.map(() => '')
   for (let step = 0; step < 3_000; step++) {
-    const i = random.int(0, FILES - 1)
+    const i = random.int(0, FILE_COUNT - 1)
     const dice = random.int(0, 99)
     if (dice < 50) {
       files[i].write(Buffer.from(`${step},`), files[i].size())
@@ -47,15 +47,15 @@ test('random operations on many files preserve their content and stay within the
     else if (dice < 85) {
       contents[i] = contents[i].slice(0, random.int(0, contents[i].length))
       files[i].truncate(contents[i].length)
-    } else if (dice < 95) await disk.sync([files[i], files[(i + 1) % FILES]])
+    } else if (dice < 95) await disk.sync([files[i], files[(i + 1) % FILE_COUNT]])
     else {
       files[i].close()
       files[i] = disk.open(`${i}`, 'write')
       expect(files[i].size()).toBe(contents[i].length)
     }
-    expect(disk.openFiles.count).toBeLessThanOrEqual(FILES_MAX)
+    expect(disk.openFiles.count).toBeLessThanOrEqual(DESCRIPTORS_MAX)
   }
-  if (process.platform === 'linux') expect(descriptorsIn(join(root, 'life'))).toBeLessThanOrEqual(FILES_MAX)
+  if (process.platform === 'linux') expect(countDescriptors(join(root, 'life'))).toBeLessThanOrEqual(DESCRIPTORS_MAX)
   for (const [i, file] of files.entries()) expect(contentOf(file)).toBe(contents[i])
   for (const file of files) file.close()
   expect(disk.openFiles.count).toBe(0)

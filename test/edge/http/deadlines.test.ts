@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
-import { Deadline, Deadlines } from '../../../src/edge/http/body/deadlines.ts'
+import { Deadline, DeadlineList } from '../../../src/edge/http/body/deadlines.ts'
 
-class Noted extends Deadline {
+class RecordingDeadline extends Deadline {
   readonly expired: Promise<number>
   readonly #resolve: (atMs: number) => void
 
@@ -18,8 +18,8 @@ class Noted extends Deadline {
 }
 
 test('deadlines expire in time order and never early, regardless of insertion order', async () => {
-  const deadlines = new Deadlines()
-  const [late, early] = [new Noted(40), new Noted(10)]
+  const deadlines = new DeadlineList()
+  const [late, early] = [new RecordingDeadline(40), new RecordingDeadline(10)]
   deadlines.add(late)
   deadlines.add(early)
   const [lateMs, earlyMs] = await Promise.all([late.expired, early.expired])
@@ -29,8 +29,8 @@ test('deadlines expire in time order and never early, regardless of insertion or
 })
 
 test('a deleted deadline does not expire', async () => {
-  const deadlines = new Deadlines()
-  const [met, other] = [new Noted(5), new Noted(20)]
+  const deadlines = new DeadlineList()
+  const [met, other] = [new RecordingDeadline(5), new RecordingDeadline(20)]
   let hasExpired = false
   void met.expired.then(() => {
     hasExpired = true
@@ -43,8 +43,8 @@ test('a deleted deadline does not expire', async () => {
 })
 
 test('deleting deadlines at any position, even twice, does not stop the others from expiring', async () => {
-  const deadlines = new Deadlines()
-  const all = Array.from({ length: 6 }, () => new Noted(10))
+  const deadlines = new DeadlineList()
+  const all = Array.from({ length: 6 }, () => new RecordingDeadline(10))
   for (const deadline of all) deadlines.add(deadline)
   const expired: number[] = []
   all.forEach((deadline, i) => void deadline.expired.then(() => expired.push(i)))

@@ -5,44 +5,47 @@ import { expect, test } from 'bun:test'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { alertName, RULES, RULES_PATH, rulesText } from '../../../scripts/rules.ts'
-import { FINDINGS, TRENDS } from '../../../src/core/health/index.ts'
-import { CATALOGUE } from '../../../src/edge/metrics/catalogue.ts'
+import { alertName, ALERT_RULES, ALERT_RULES_PATH, renderAlertRules } from '../../../scripts/rules.ts'
+import { FINDING_CATALOGUE, TREND_CATALOGUE } from '../../../src/core/health/index.ts'
+import { METRIC_CATALOGUE } from '../../../src/edge/metrics/catalogue.ts'
 
-interface Cause {
+interface AlertScenario {
   /** The values of each series in promtool notation, one sample per minute. */
   readonly series: Readonly<Record<string, string>>
   readonly at: string
 }
 
-const one = (series: string, values: string, at = '15m'): Cause => ({ series: { [series]: values }, at })
-const buckets = (metric: string, labels: string, slowest: string): Cause => {
+const singleSeriesScenario = (series: string, values: string, at = '15m'): AlertScenario => ({
+  series: { [series]: values },
+  at,
+})
+const slowHistogramScenario = (metric: string, labels: string, slowest: string): AlertScenario => {
   const of = (le: string): string => `${metric}_bucket{job="naru", instance="a", ${labels}le="${le}"}`
   return { series: { [of(slowest)]: '0x60', [of('+Inf')]: '0+60x60' }, at: '30m' }
 }
 
 /** The input series that make each alert fire. */
-const FIRING: Readonly<Record<keyof typeof RULES, Cause>> = {
-  'broker-down': one('up{job="naru", instance="a"}', '0x60'),
-  'no-controller': one('naru_raft_has_controller{instance="a"}', '0x60'),
+const FIRING_SCENARIOS: Readonly<Record<keyof typeof ALERT_RULES, AlertScenario>> = {
+  'broker-down': singleSeriesScenario('up{job="naru", instance="a"}', '0x60'),
+  'no-controller': singleSeriesScenario('naru_raft_has_controller{instance="a"}', '0x60'),
   'two-controllers': {
     series: { 'naru_raft_is_controller{instance="a"}': '1x60', 'naru_raft_is_controller{instance="b"}': '1x60' },
     at: '15m',
   },
-  'controller-changes': one('naru_raft_term{instance="a"}', '1+1x60'),
-  'partitions-offline': one('naru_partitions_offline{instance="a"}', '2x60'),
-  'under-min-isr': one('naru_partitions_under_min_isr{instance="a"}', '1x60'),
+  'controller-changes': singleSeriesScenario('naru_raft_term{instance="a"}', '1+1x60'),
+  'partitions-offline': singleSeriesScenario('naru_partitions_offline{instance="a"}', '2x60'),
+  'under-min-isr': singleSeriesScenario('naru_partitions_under_min_isr{instance="a"}', '1x60'),
   'under-replicated': {
     series: { 'naru_partitions_under_replicated{instance="a"}': '1x60', 'naru_reassignments{instance="a"}': '0x60' },
     at: '15m',
   },
-  'unclean-election': one('naru_leader_elections_total{instance="a", kind="unclean"}', '0x5 1x60'),
+  'unclean-election': singleSeriesScenario('naru_leader_elections_total{instance="a", kind="unclean"}', '0x5 1x60'),
   'voter-count-mismatch': {
     series: { 'naru_raft_voters{instance="a"}': '2x60', 'naru_raft_voters_target{instance="a"}': '3x60' },
     at: '15m',
   },
-  'rack-loss-stops-writes': one('naru_rack_loss_risks{instance="a"}', '1x60', '30m'),
-  'peer-down': one('naru_peer_up{instance="a", peer="2"}', '0x60'),
+  'rack-loss-stops-writes': singleSeriesScenario('naru_rack_loss_risks{instance="a"}', '1x60', '30m'),
+  'peer-down': singleSeriesScenario('naru_peer_up{instance="a", peer="2"}', '0x60'),
   'mixed-versions': {
     series: {
       'naru_build_info{instance="a", version="1"}': '1x150',
@@ -50,11 +53,11 @@ const FIRING: Readonly<Record<keyof typeof RULES, Cause>> = {
     },
     at: '150m',
   },
-  'clock-off': one('naru_time_seconds{instance="a"}', '3600+60x60'),
-  damaged: one('naru_log_damaged_partitions{instance="a"}', '1x60'),
-  'disk-refusing': one('naru_disk_state{instance="a", state="refusing"}', '1x60'),
-  'disk-low': one('naru_disk_state{instance="a", state="low"}', '1x60'),
-  'archive-stuck': one('naru_archive_oldest_pending_seconds{instance="a"}', '900+60x60'),
+  'clock-off': singleSeriesScenario('naru_time_seconds{instance="a"}', '3600+60x60'),
+  damaged: singleSeriesScenario('naru_log_damaged_partitions{instance="a"}', '1x60'),
+  'disk-refusing': singleSeriesScenario('naru_disk_state{instance="a", state="refusing"}', '1x60'),
+  'disk-low': singleSeriesScenario('naru_disk_state{instance="a", state="low"}', '1x60'),
+  'archive-stuck': singleSeriesScenario('naru_archive_oldest_pending_seconds{instance="a"}', '900+60x60'),
   'disk-full-soon': {
     series: {
       'naru_disk_free_bytes{instance="a"}': '1000-1x150',
@@ -62,7 +65,7 @@ const FIRING: Readonly<Record<keyof typeof RULES, Cause>> = {
     },
     at: '150m',
   },
-  'partition-hot': one('naru_partitions_hot{instance="a"}', '1x60'),
+  'partition-hot': singleSeriesScenario('naru_partitions_hot{instance="a"}', '1x60'),
   'descriptors-low': {
     series: {
       'process_open_fds{job="naru", instance="a"}': '900x60',
@@ -77,10 +80,10 @@ const FIRING: Readonly<Record<keyof typeof RULES, Cause>> = {
     },
     at: '15m',
   },
-  'jit-off': one('naru_jit_enabled{instance="a"}', '0x60'),
-  'certificate-expires': one('naru_tls_not_after_seconds{instance="a"}', '86400x60'),
-  'certificate-expired': one('naru_tls_not_after_seconds{instance="a"}', '60x60'),
-  'sync-slow': buckets('naru_log_sync_seconds', '', '0.5'),
+  'jit-off': singleSeriesScenario('naru_jit_enabled{instance="a"}', '0x60'),
+  'certificate-expires': singleSeriesScenario('naru_tls_not_after_seconds{instance="a"}', '86400x60'),
+  'certificate-expired': singleSeriesScenario('naru_tls_not_after_seconds{instance="a"}', '60x60'),
+  'sync-slow': slowHistogramScenario('naru_log_sync_seconds', '', '0.5'),
   'produce-errors': {
     series: {
       'naru_http_requests_total{instance="a", route="produce", status="5xx"}': '0+6x60',
@@ -88,8 +91,8 @@ const FIRING: Readonly<Record<keyof typeof RULES, Cause>> = {
     },
     at: '15m',
   },
-  'produce-slow': buckets('naru_http_request_seconds', 'route="produce", ', '1'),
-  'loop-stalls': one('naru_loop_stalls_total{instance="a"}', '0+60x60'),
+  'produce-slow': slowHistogramScenario('naru_http_request_seconds', 'route="produce", ', '1'),
+  'loop-stalls': singleSeriesScenario('naru_loop_stalls_total{instance="a"}', '0+60x60'),
   'group-stuck': {
     series: {
       'naru_group_lag_seconds{instance="a", group="g"}': '600+60x60',
@@ -97,14 +100,17 @@ const FIRING: Readonly<Record<keyof typeof RULES, Cause>> = {
     },
     at: '30m',
   },
-  'queue-full': one('naru_queue_records{instance="a", topic="t", queue="q", state="leased"}', '10000x60'),
-  'queue-dead': one('naru_queue_records{instance="a", topic="t", queue="q", state="dead"}', '1x60'),
-  'transaction-hangs': one('naru_transactions_oldest_seconds{instance="a"}', '0+60x60'),
-  'schedule-late': buckets('naru_schedule_lateness_seconds', '', '60'),
+  'queue-full': singleSeriesScenario(
+    'naru_queue_records{instance="a", topic="t", queue="q", state="leased"}',
+    '10000x60',
+  ),
+  'queue-dead': singleSeriesScenario('naru_queue_records{instance="a", topic="t", queue="q", state="dead"}', '1x60'),
+  'transaction-hangs': singleSeriesScenario('naru_transactions_oldest_seconds{instance="a"}', '0+60x60'),
+  'schedule-late': slowHistogramScenario('naru_schedule_lateness_seconds', '', '60'),
 }
 
 /** The series of a healthy broker. No alert may fire on them. */
-const WELL: Readonly<Record<string, string>> = {
+const HEALTHY_SERIES: Readonly<Record<string, string>> = {
   'up{job="naru", instance="a"}': '1x150',
   'naru_raft_has_controller{instance="a"}': '1x150',
   'naru_raft_is_controller{instance="a"}': '1x150',
@@ -144,7 +150,7 @@ const WELL: Readonly<Record<string, string>> = {
   'naru_transactions_oldest_seconds{instance="a"}': '30x150',
 }
 
-const seriesIn = (series: Readonly<Record<string, string>>): object[] =>
+const toInputSeries = (series: Readonly<Record<string, string>>): object[] =>
   Object.entries(series).map(([name, values]) => ({ series: name, values }))
 
 async function promtool(...args: string[]): Promise<string> {
@@ -154,23 +160,25 @@ async function promtool(...args: string[]): Promise<string> {
 }
 
 test('every finding and trend has an alert rule that uses known metrics, and the rules file is current and valid', async () => {
-  expect(Object.keys(RULES).sort()).toEqual([...Object.keys(FINDINGS), ...Object.keys(TRENDS)].sort())
-  for (const { expr } of Object.values(RULES)) {
+  expect(Object.keys(ALERT_RULES).sort()).toEqual(
+    [...Object.keys(FINDING_CATALOGUE), ...Object.keys(TREND_CATALOGUE)].sort(),
+  )
+  for (const { expr } of Object.values(ALERT_RULES)) {
     for (const [name] of expr.matchAll(/(?:naru|process)_[a-z_]+/g)) {
-      expect(Object.keys(CATALOGUE)).toContain(name.replace(/_bucket$/, ''))
+      expect(Object.keys(METRIC_CATALOGUE)).toContain(name.replace(/_bucket$/, ''))
     }
   }
-  expect(Bun.YAML.parse(await Bun.file(RULES_PATH).text())).toEqual(Bun.YAML.parse(rulesText()))
-  expect(await promtool('check', 'rules', RULES_PATH)).toBe('good')
-  const config = join(RULES_PATH, '../prometheus.yml')
+  expect(Bun.YAML.parse(await Bun.file(ALERT_RULES_PATH).text())).toEqual(Bun.YAML.parse(renderAlertRules()))
+  expect(await promtool('check', 'rules', ALERT_RULES_PATH)).toBe('good')
+  const config = join(ALERT_RULES_PATH, '../prometheus.yml')
   expect(await promtool('check', 'config', config)).toBe('good')
 })
 
 test('each alert fires under its condition, and no alert fires for a healthy broker', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'naru-alerts-'))
-  const firing = Object.entries(FIRING).map(([code, { series, at }]) => ({
+  const firing = Object.entries(FIRING_SCENARIOS).map(([code, { series, at }]) => ({
     interval: '1m',
-    input_series: seriesIn(series),
+    input_series: toInputSeries(series),
     promql_expr_test: [
       {
         expr: `count(ALERTS{alertname="${alertName(code)}", alertstate="firing"})`,
@@ -181,7 +189,7 @@ test('each alert fires under its condition, and no alert fires for a healthy bro
   }))
   const quiet = {
     interval: '1m',
-    input_series: seriesIn(WELL),
+    input_series: toInputSeries(HEALTHY_SERIES),
     promql_expr_test: ['20m', '140m'].map((at) => ({
       expr: 'ALERTS{alertstate="firing"}',
       eval_time: at,
@@ -190,7 +198,7 @@ test('each alert fires under its condition, and no alert fires for a healthy bro
   }
   // JSON is valid YAML.
   const path = join(folder, 'alerts.yml')
-  await Bun.write(path, JSON.stringify({ rule_files: [RULES_PATH], tests: [...firing, quiet] }))
+  await Bun.write(path, JSON.stringify({ rule_files: [ALERT_RULES_PATH], tests: [...firing, quiet] }))
   expect(await promtool('test', 'rules', path)).toBe('good')
   rmSync(folder, { recursive: true })
 }, 60_000)

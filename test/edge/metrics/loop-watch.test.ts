@@ -2,36 +2,36 @@
 // later tick.
 
 import { test } from 'bun:test'
-import { LoopWatch, MetricsRegistry } from '../../../src/edge/metrics/index.ts'
+import { EventLoopMonitor, MetricsRegistry } from '../../../src/edge/metrics/index.ts'
 import { hostClock } from '../../../src/edge/host/index.ts'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 
 /** How long the test blocks the event loop. It exceeds the interval of the timer that detects stalls. */
-const HELD_MS = 200
+const BLOCK_DURATION_MS = 200
 
-function hold(): void {
-  for (const endMs = performance.now() + HELD_MS; performance.now() < endMs;);
+function blockEventLoop(): void {
+  for (const endMs = performance.now() + BLOCK_DURATION_MS; performance.now() < endMs;);
 }
 
 test('attributes an event-loop stall to the step that blocked, not to adjacent short steps', async () => {
   const registry = new MetricsRegistry()
-  const loop = new LoopWatch(registry)
-  const clock = loop.marked(hostClock)
+  const loop = new EventLoopMonitor(registry)
+  const clock = loop.instrumentClock(hostClock)
   const end = loop.start()
   try {
-    loop.begin('fetch')
+    loop.beginTask('fetch')
     const later = new Promise<void>((resolve) => {
-      clock.nextTurn(() => {
-        hold()
+      clock.yieldToEventLoop(() => {
+        blockEventLoop()
         resolve()
       })
     })
-    loop.begin('produce')
+    loop.beginTask('produce')
     await later
-    loop.begin('produce')
-    await until(Date.now() + 5_000, async () => {
+    loop.beginTask('produce')
+    await pollUntilTrue(Date.now() + 5_000, async () => {
       // The metrics page is cached for one second.
-      const { text } = await registry.page(undefined)
+      const { text } = await registry.scrape(undefined)
       return /naru_loop_step_seconds_count\{kind="fetch"\} [1-9]/.test(text)
     })
   } finally {

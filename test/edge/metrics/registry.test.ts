@@ -1,8 +1,8 @@
 import { expect, test } from 'bun:test'
-import { HttpCounts, LoopWatch, MetricsRegistry } from '../../../src/edge/metrics/index.ts'
+import { HttpRequestMetrics, EventLoopMonitor, MetricsRegistry } from '../../../src/edge/metrics/index.ts'
 
-async function pageOf(registry: MetricsRegistry, accept?: string): Promise<string> {
-  return (await registry.page(accept)).text
+async function scrape(registry: MetricsRegistry, accept?: string): Promise<string> {
+  return (await registry.scrape(accept)).text
 }
 
 test('exports counters, gauges and histograms in the Prometheus and OpenMetrics formats', async () => {
@@ -19,7 +19,7 @@ test('exports counters, gauges and histograms in the Prometheus and OpenMetrics 
   const syncs = registry.histogram('naru_log_sync_seconds')
   for (const seconds of [0.0001, 0.00015, 0.3, 7]) syncs.observe(seconds)
   open = 4
-  const text = await pageOf(registry)
+  const text = await scrape(registry)
   expect(text).toContain('# TYPE naru_log_synced_files_total counter\nnaru_log_synced_files_total 43\n')
   expect(text).toContain('naru_push_sockets 4\n')
   expect(text).toContain('naru_peer_up{peer="2"} 1\nnaru_peer_up{peer="3"} 0\n')
@@ -29,7 +29,7 @@ test('exports counters, gauges and histograms in the Prometheus and OpenMetrics 
   expect(text).toContain('naru_log_sync_seconds_count 4\n')
   const lines = text.split('\n').filter((line) => line !== '' && !line.startsWith('#'))
   expect(text).toContain(`naru_metrics_series ${lines.length}\n`)
-  const open_ = await pageOf(registry, 'application/openmetrics-text; version=1.0.0')
+  const open_ = await scrape(registry, 'application/openmetrics-text; version=1.0.0')
   expect(open_).toContain('# TYPE naru_produce_records counter\nnaru_produce_records_total 7\n')
   for (const name of ['naru_log_synced_files', 'naru_log_synced_files_total']) {
     expect(open_).toContain(`# TYPE ${name} unknown\n${name} 43\n`)
@@ -40,9 +40,9 @@ test('exports counters, gauges and histograms in the Prometheus and OpenMetrics 
 test('scrapes within one second share a cached metrics page', async () => {
   const registry = new MetricsRegistry()
   const syncs = registry.counter('naru_log_synced_files_total')
-  const pages = await Promise.all([registry.page(undefined), registry.page(undefined)])
+  const pages = await Promise.all([registry.scrape(undefined), registry.scrape(undefined)])
   syncs.add(1)
-  expect(await registry.page(undefined)).toBe(pages[0])
+  expect(await registry.scrape(undefined)).toBe(pages[0])
   expect(pages[1]).toBe(pages[0])
 })
 
@@ -51,12 +51,12 @@ test('runs each pre-scrape hook in a separate event-loop tick', async () => {
   let inThisTurn = 0
   let longest = 0
   for (let i = 0; i < 3; i++) {
-    registry.beforeEachPage(async () => {
+    registry.beforeScrape(async () => {
       longest = Math.max(longest, ++inThisTurn)
       setImmediate(() => (inThisTurn = 0))
     })
   }
-  await registry.page(undefined)
+  await registry.scrape(undefined)
   expect(longest).toBe(1)
 })
 
@@ -70,12 +70,12 @@ test('throws if a metric is not in the catalogue or has the wrong type or labels
 
 test('counts HTTP requests by route and status class, and omits long polls from the latency histogram', async () => {
   const registry = new MetricsRegistry()
-  const counts = new HttpCounts(registry, new LoopWatch(registry))
-  for (let i = 0; i < 3; i++) counts.began('produce', performance.now())
-  counts.finished('produce', 200, 0.002, 100)
-  counts.finished('fetch', 503, Number.NaN, 0)
-  counts.refused('busy')
-  const text = await pageOf(registry)
+  const counts = new HttpRequestMetrics(registry, new EventLoopMonitor(registry))
+  for (let i = 0; i < 3; i++) counts.recordStart('produce', performance.now())
+  counts.recordCompletion('produce', 200, 0.002, 100)
+  counts.recordCompletion('fetch', 503, Number.NaN, 0)
+  counts.recordError('busy')
+  const text = await scrape(registry)
   expect(text).toContain('naru_http_requests_total{route="produce",status="2xx"} 1\n')
   expect(text).toContain('naru_http_requests_total{route="fetch",status="5xx"} 1\n')
   expect(text).toContain('naru_http_request_seconds_count{route="produce",status="2xx"} 1\n')

@@ -2,11 +2,11 @@
 // buckets.
 
 import { expect, test } from 'bun:test'
-import { quantile } from '../../../src/edge/metrics/stats/broker-series.ts'
-import { Ring, Rings } from '../../../src/edge/metrics/stats/ring.ts'
+import { estimateHistogramQuantile } from '../../../src/edge/metrics/stats/broker-series.ts'
+import { TimeSeriesRing, MultiResolutionTimeSeries } from '../../../src/edge/metrics/stats/ring.ts'
 
 test('a ring buffer retains the latest samples and reports NaN for missed intervals', () => {
-  const ring = new Ring(['a', 'b'], 10, 3)
+  const ring = new TimeSeriesRing(['a', 'b'], 10, 3)
   expect(ring.since(0).series).toEqual({ a: [], b: [] })
   for (const [atMs, a] of [
     [101, 1],
@@ -23,7 +23,7 @@ test('a ring buffer retains the latest samples and reports NaN for missed interv
 })
 
 test('older samples are downsampled to the mean of the known values in each larger interval', () => {
-  const rings = new Rings(
+  const rings = new MultiResolutionTimeSeries(
     ['a'],
     [
       { stepMs: 10, steps: 4 },
@@ -38,7 +38,7 @@ test('older samples are downsampled to the mean of the known values in each larg
 test('quantile interpolates within a bucket and uses only observations since the previous snapshot', () => {
   const buckets = (...counts: number[]): Map<string, number> =>
     new Map(['0.1', '0.5', '1', '+Inf'].map((le, i) => [le, counts[i]]))
-  expect(quantile(0.5, buckets(100, 100, 100, 100), buckets(100, 110, 110, 110))).toBeCloseTo(0.3)
-  expect(quantile(0.99, new Map(), buckets(0, 0, 0, 5))).toBe(1)
-  expect(quantile(0.99, buckets(1, 1, 1, 1), buckets(1, 1, 1, 1))).toBeNaN()
+  expect(estimateHistogramQuantile(0.5, buckets(100, 100, 100, 100), buckets(100, 110, 110, 110))).toBeCloseTo(0.3)
+  expect(estimateHistogramQuantile(0.99, new Map(), buckets(0, 0, 0, 5))).toBe(1)
+  expect(estimateHistogramQuantile(0.99, buckets(1, 1, 1, 1), buckets(1, 1, 1, 1))).toBeNaN()
 })

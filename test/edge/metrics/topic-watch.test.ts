@@ -2,26 +2,30 @@
 // stable between checks.
 
 import { expect, test } from 'bun:test'
-import { Busiest } from '../../../src/edge/metrics/topic-watch.ts'
+import { BusiestTopicSelector } from '../../../src/edge/metrics/topic-watch.ts'
 
-function busiest(bytes: Readonly<Record<string, number>>, tracked: ReadonlySet<string>, max: number): string[] {
-  const found = new Busiest(tracked, max)
+function selectBusiestTopics(
+  bytes: Readonly<Record<string, number>>,
+  tracked: ReadonlySet<string>,
+  max: number,
+): string[] {
+  const found = new BusiestTopicSelector(tracked, max)
   for (const [topic, recentBytes] of Object.entries(bytes)) found.add(topic, recentBytes)
   return [...found.topics()].sort()
 }
 
 test('tracks the busiest topics and replaces one only if another is twice as busy', () => {
-  const first = new Set(busiest({ a: 5, b: 9, c: 7, silent: 0 }, new Set(), 2))
+  const first = new Set(selectBusiestTopics({ a: 5, b: 9, c: 7, silent: 0 }, new Set(), 2))
   expect([...first]).toEqual(['b', 'c'])
-  expect(busiest({ a: 13, b: 9, c: 7 }, first, 2)).toEqual(['b', 'c'])
-  expect(busiest({ a: 15, b: 9, c: 7 }, first, 2)).toEqual(['a', 'b'])
+  expect(selectBusiestTopics({ a: 13, b: 9, c: 7 }, first, 2)).toEqual(['b', 'c'])
+  expect(selectBusiestTopics({ a: 15, b: 9, c: 7 }, first, 2)).toEqual(['a', 'b'])
   // A deleted or never-used topic takes no slot. A tracked idle topic stays while a slot is free.
-  expect(busiest({ a: 1, c: 0, silent: 0 }, first, 2)).toEqual(['a', 'c'])
-  expect(busiest({ a: 1 }, first, 0)).toEqual([])
+  expect(selectBusiestTopics({ a: 1, c: 0, silent: 0 }, first, 2)).toEqual(['a', 'c'])
+  expect(selectBusiestTopics({ a: 1 }, first, 0)).toEqual([])
 })
 
 test('selects the ten busiest of 1,000 topics regardless of their order', () => {
   const bytes = Object.fromEntries(Array.from({ length: 1_000 }, (_, i) => [`t${i}`, 1 + ((i * 7_919) % 1_000)]))
   const expected = Object.keys(bytes).filter((topic) => bytes[topic] > 990)
-  expect(busiest(bytes, new Set(), 10)).toEqual(expected.sort())
+  expect(selectBusiestTopics(bytes, new Set(), 10)).toEqual(expected.sort())
 })

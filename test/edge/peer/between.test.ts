@@ -3,21 +3,21 @@
 
 import { expect, test } from 'bun:test'
 import { connect, createServer, type Socket } from 'node:net'
-import { soon, withNodes } from './peer-rig.ts'
+import { waitForCondition, withPeerNodes } from './peer-rig.ts'
 
-const WORD = 'a word that is long enough to be told from a sign of life'
+const TEST_MESSAGE = 'a word that is long enough to be told from a sign of life'
 /** The mask bit of a WebSocket frame header. Only the dialer masks its frames. */
-const MASKED = 0x80
+const MASK_BIT = 0x80
 
 /** Builds an unmasked WebSocket frame, as a server sends it. */
-function frameOf(payload: Uint8Array): Buffer {
+function buildServerFrame(payload: Uint8Array): Buffer {
   const long = payload.length > 125
   const head = long ? [0x82, 126, payload.length >> 8, payload.length & 0xff] : [0x82, payload.length]
   return Buffer.concat([Buffer.from(head), payload])
 }
 
 /** Splits one direction of a connection into the HTTP upgrade and the WebSocket frames that follow it. */
-class Frames {
+class FrameSplitter {
   #rest = Buffer.alloc(0)
   #isUpgraded = false
 
@@ -47,7 +47,7 @@ class Frames {
           : lengthBytes === 2
             ? this.#rest.readUInt16BE(2)
             : Number(this.#rest.readBigUInt64BE(2))
-      const maskBytes = (this.#rest[1] & MASKED) === 0 ? 0 : 4
+      const maskBytes = (this.#rest[1] & MASK_BIT) === 0 ? 0 : 4
       const start = 2 + lengthBytes + maskBytes
       if (this.#rest.length < start + length) return
       const whole = this.#cut(start + length)
@@ -75,14 +75,14 @@ const attacks: readonly [name: string, frames: number, attack: Attack][] = [
 test.each(attacks)(
   'an encrypted peer channel closes if a frame is %s',
   async (_, count, attack) => {
-    await withNodes(async (make) => {
+    await withPeerNodes(async (make) => {
       const sockets: Socket[] = []
       let port = 0
       let isAttacked = false
       const proxy = createServer((client) => {
         const server = connect(port, '127.0.0.1')
         sockets.push(client, server)
-        const [asked, answered] = [new Frames(), new Frames()]
+        const [asked, answered] = [new FrameSplitter(), new FrameSplitter()]
         const held: Buffer[] = []
         let back: Buffer = Buffer.alloc(40)
         client.on('data', (bytes) => {
@@ -91,14 +91,14 @@ test.each(attacks)(
         })
         server.on('data', (bytes) => {
           for (const { whole, payload } of answered.take(Buffer.from(bytes))) {
-            if (!isAttacked || payload === null || payload.length < WORD.length) {
+            if (!isAttacked || payload === null || payload.length < TEST_MESSAGE.length) {
               client.write(whole)
               continue
             }
             held.push(payload)
             if (held.length < count) continue
             isAttacked = false
-            for (const sent of attack(held, back)) client.write(frameOf(sent))
+            for (const sent of attack(held, back)) client.write(buildServerFrame(sent))
           }
         })
         for (const [from, to] of [[client, server] as const, [server, client] as const]) {
@@ -115,14 +115,16 @@ test.each(attacks)(
       try {
         one.transport.know(2, address)
         one.start()
-        await soon(() => one.news.includes('up 2') && two.news.includes('up 1'))
+        await waitForCondition(() => one.news.includes('up 2') && two.news.includes('up 1'))
         isAttacked = true
-        for (let i = 0; i < count; i++) two.text(1, 'bulk', `${WORD} ${i}`)
-        await soon(() => one.news.includes('down 2'))
-        const said = Array.from({ length: count }, (_none, i) => `2: ${WORD} ${i}`)
+        for (let i = 0; i < count; i++) two.text(1, 'bulk', `${TEST_MESSAGE} ${i}`)
+        await waitForCondition(() => one.news.includes('down 2'))
+        const said = Array.from({ length: count }, (_none, i) => `2: ${TEST_MESSAGE} ${i}`)
         // The dialer may have accepted only authentic messages that preceded the tampered frame.
         expect(said.slice(0, one.texts.length)).toEqual(one.texts)
-        await soon(() => one.news.filter((news) => news === 'up 2').length === 2 && two.transport.upCount === 1)
+        await waitForCondition(
+          () => one.news.filter((news) => news === 'up 2').length === 2 && two.transport.upCount === 1,
+        )
       } finally {
         for (const socket of sockets) socket.destroy()
         proxy.close()

@@ -5,13 +5,23 @@ import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { PEER_MESSAGE_BYTES_MAX, type PeerSubject, peerSubjects } from '../../../src/core/ports/index.ts'
 import { FORMATION_LISTEN_MS } from '../../../src/core/control/index.ts'
-import { Attempts, RETRY_INTERVAL_MS_MAX } from '../../../src/edge/peer/attempts.ts'
-import { aliveFrame, Assembly, FRAME_BYTES_MAX, framesOf } from '../../../src/edge/peer/frames.ts'
-import { Accepting, Dialing, type Handshake, type HandshakeStep } from '../../../src/edge/peer/trust/handshake.ts'
+import { PeerRetryScheduler, RETRY_INTERVAL_MS_MAX } from '../../../src/edge/peer/attempts.ts'
+import {
+  KEEPALIVE_FRAME,
+  PeerMessageAssembler,
+  PEER_FRAME_BYTES_MAX,
+  encodePeerFrames,
+} from '../../../src/edge/peer/frames.ts'
+import {
+  AcceptorHandshake,
+  DialerHandshake,
+  type PeerHandshake,
+  type HandshakeStep,
+} from '../../../src/edge/peer/trust/handshake.ts'
 import type { PeerIdentity } from '../../../src/edge/peer/trust/hello.ts'
-import { PendingSockets } from '../../../src/edge/peer/pending-sockets.ts'
-import type { Refused } from '../../../src/edge/peer/refused.ts'
-import { type Established, PeerSocket, type RawSocket } from '../../../src/edge/peer/socket.ts'
+import { PendingHandshakes } from '../../../src/edge/peer/pending-sockets.ts'
+import type { PeerCloseReason } from '../../../src/edge/peer/refused.ts'
+import { type CompletedHandshake, PeerSocket, type RawPeerSocket } from '../../../src/edge/peer/socket.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimRandom } from '../../sim/random.ts'
 
@@ -24,33 +34,33 @@ const identity = (nodeId: number): PeerIdentity => ({
 })
 const NONCES = ['a'.repeat(64), 'b'.repeat(64)] as const
 
-function accepting(secret = SECRET, nonce: string = NONCES[1], old = false): Accepting {
-  return new Accepting(
+function createAcceptor(secret = SECRET, nonce: string = NONCES[1], old = false): AcceptorHandshake {
+  return new AcceptorHandshake(
     {
       self: identity(2),
       secrets: [secret],
       isExposed: false,
-      speaksOld: () => old,
-      refusalOf: () => null,
+      acceptsLegacyHandshake: () => old,
+      validateHello: () => null,
       peers: () => [],
     },
     nonce,
   )
 }
 
-function textOf(step: HandshakeStep): string {
+function sentText(step: HandshakeStep): string {
   if (step.kind !== 'send') throw new Error(step.kind)
   return step.text
 }
 
 describe('peer handshake', () => {
   test('completes without sending the secret, and each side sends a different proof', () => {
-    const dialing = new Dialing(identity(1), [SECRET], 'bulk', NONCES[0])
-    const acceptor = accepting()
-    const challenge = textOf(acceptor.receive(dialing.hello))
-    const proof = textOf(dialing.receive(challenge))
-    const other = textOf(acceptor.receive(proof))
-    const ready = textOf(dialing.receive(other))
+    const dialing = new DialerHandshake(identity(1), [SECRET], 'bulk', NONCES[0])
+    const acceptor = createAcceptor()
+    const challenge = sentText(acceptor.receive(dialing.hello))
+    const proof = sentText(dialing.receive(challenge))
+    const other = sentText(acceptor.receive(proof))
+    const ready = sentText(dialing.receive(other))
     const done = acceptor.receive(ready)
     if (done.kind !== 'done') throw new Error(done.kind)
     expect(dialing.receive(done.text!)).toMatchObject({ kind: 'done', lane: 'bulk', peer: identity(2) })
@@ -60,59 +70,59 @@ describe('peer handshake', () => {
   })
 
   test('reveals nothing derived from the secret to a dialer with the wrong secret', () => {
-    const dialing = new Dialing(identity(1), ['another secret, a guess'], 'bulk', NONCES[0])
-    const acceptor = accepting()
-    const challenge = textOf(acceptor.receive(dialing.hello))
+    const dialing = new DialerHandshake(identity(1), ['another secret, a guess'], 'bulk', NONCES[0])
+    const acceptor = createAcceptor()
+    const challenge = sentText(acceptor.receive(dialing.hello))
     // The challenge does not depend on the secret.
-    expect(textOf(accepting('any other secret').receive(dialing.hello))).toBe(challenge)
-    expect(acceptor.receive(textOf(dialing.receive(challenge)))).toMatchObject({
+    expect(sentText(createAcceptor('any other secret').receive(dialing.hello))).toBe(challenge)
+    expect(acceptor.receive(sentText(dialing.receive(challenge)))).toMatchObject({
       kind: 'refuse',
       refused: { code: 4401 },
     })
     const old = dialing.hello.replace('"versions":[2,1]', '"versions":[1]')
-    expect(accepting().receive(old)).toMatchObject({ kind: 'refuse', refused: { code: 4426 } })
+    expect(createAcceptor().receive(old)).toMatchObject({ kind: 'refuse', refused: { code: 4426 } })
   })
 
   test('accepts protocol version 1 while the cluster may still contain older brokers', () => {
-    const old = new Dialing(identity(1), [SECRET], 'bulk', NONCES[0]).hello.replace(
+    const old = new DialerHandshake(identity(1), [SECRET], 'bulk', NONCES[0]).hello.replace(
       '"versions":[2,1]',
       '"versions":[1]',
     )
-    const [proof, plain] = textOf(accepting(SECRET, NONCES[1], true).receive(old)).split('\n')
+    const [proof, plain] = sentText(createAcceptor(SECRET, NONCES[1], true).receive(old)).split('\n')
     expect([proof.length, JSON.parse(plain)]).toMatchObject([64, { kind: 'challenge', nodeId: 2 }])
   })
 
   test('rejects a proof replayed from an earlier handshake', () => {
-    const dialing = new Dialing(identity(1), [SECRET], 'bulk', NONCES[0])
-    const proof = textOf(dialing.receive(textOf(accepting().receive(dialing.hello))))
-    const later = accepting(SECRET, 'c'.repeat(64))
+    const dialing = new DialerHandshake(identity(1), [SECRET], 'bulk', NONCES[0])
+    const proof = sentText(dialing.receive(sentText(createAcceptor().receive(dialing.hello))))
+    const later = createAcceptor(SECRET, 'c'.repeat(64))
     later.receive(dialing.hello)
     expect(later.receive(proof)).toMatchObject({ kind: 'refuse', refused: { code: 4401 } })
   })
 
   test("rejects an acceptor's proof that is reflected as the dialer's proof", () => {
-    const dialing = new Dialing(identity(1), [SECRET], 'bulk', NONCES[0])
-    const acceptor = accepting()
-    const honest = accepting()
+    const dialing = new DialerHandshake(identity(1), [SECRET], 'bulk', NONCES[0])
+    const acceptor = createAcceptor()
+    const honest = createAcceptor()
     honest.receive(dialing.hello)
-    const proof = textOf(honest.receive(textOf(dialing.receive(textOf(acceptor.receive(dialing.hello))))))
+    const proof = sentText(honest.receive(sentText(dialing.receive(sentText(acceptor.receive(dialing.hello))))))
     expect(acceptor.receive(proof)).toMatchObject({ kind: 'refuse', refused: { code: 4401 } })
   })
 
   test('fails if one character of the hello or the challenge is altered in transit', () => {
     fc.assert(
       fc.property(fc.nat(), fc.boolean(), (at, isHello) => {
-        const dialing = new Dialing(identity(1), [SECRET], 'bulk', NONCES[0])
-        const acceptor = accepting()
+        const dialing = new DialerHandshake(identity(1), [SECRET], 'bulk', NONCES[0])
+        const acceptor = createAcceptor()
         const change = (text: string): string => {
           const i = at % text.length
           return text.slice(0, i) + (text[i] === '1' ? '2' : '1') + text.slice(i + 1)
         }
         const greeted = acceptor.receive(isHello ? change(dialing.hello) : dialing.hello)
         if (greeted.kind === 'refuse') return
-        const challenged = dialing.receive(isHello ? textOf(greeted) : change(textOf(greeted)))
+        const challenged = dialing.receive(isHello ? sentText(greeted) : change(sentText(greeted)))
         if (challenged.kind === 'refuse') return
-        expect(acceptor.receive(textOf(challenged)).kind).toBe('refuse')
+        expect(acceptor.receive(sentText(challenged)).kind).toBe('refuse')
       }),
       { numRuns: 300 },
     )
@@ -121,7 +131,7 @@ describe('peer handshake', () => {
   test('never completes or throws on arbitrary text', () => {
     fc.assert(
       fc.property(fc.array(fc.oneof(fc.string(), fc.json()), { maxLength: 4 }), (texts) => {
-        const acceptor = accepting()
+        const acceptor = createAcceptor()
         for (const text of texts) expect(acceptor.receive(text).kind).not.toBe('done')
       }),
     )
@@ -129,23 +139,23 @@ describe('peer handshake', () => {
 })
 
 /** Splits a message into two halves with an empty part between them. */
-function partsOf(message: Uint8Array): Uint8Array[] {
+function splitIntoParts(message: Uint8Array): Uint8Array[] {
   const middle = message.length >> 1
   return [message.subarray(0, middle), new Uint8Array(0), message.subarray(middle)]
 }
 
 describe('peer message framing', () => {
   test('reassembles frames into the original messages', () => {
-    const size = fc.oneof(fc.nat(64), fc.integer({ min: FRAME_BYTES_MAX - 4, max: FRAME_BYTES_MAX + 4 }))
+    const size = fc.oneof(fc.nat(64), fc.integer({ min: PEER_FRAME_BYTES_MAX - 4, max: PEER_FRAME_BYTES_MAX + 4 }))
     fc.assert(
       fc.property(fc.array(fc.tuple(fc.constantFrom(...peerSubjects), size), { maxLength: 6 }), (messages) => {
-        const assembly = new Assembly()
+        const assembly = new PeerMessageAssembler()
         const got: [PeerSubject, number][] = []
         for (const [subject, bytes] of messages) {
-          for (const frame of framesOf(subject, partsOf(new Uint8Array(bytes).fill(bytes & 255)))) {
-            expect(frame.length).toBeLessThanOrEqual(FRAME_BYTES_MAX)
-            expect(assembly.take(aliveFrame)).toEqual({ kind: 'more' })
-            const taken = assembly.take(frame.slice())
+          for (const frame of encodePeerFrames(subject, splitIntoParts(new Uint8Array(bytes).fill(bytes & 255)))) {
+            expect(frame.length).toBeLessThanOrEqual(PEER_FRAME_BYTES_MAX)
+            expect(assembly.addFrame(KEEPALIVE_FRAME)).toEqual({ kind: 'more' })
+            const taken = assembly.addFrame(frame.slice())
             if (taken.kind !== 'message') continue
             expect(taken.bytes.every((byte) => byte === (bytes & 255))).toBe(true)
             got.push([taken.subject, taken.bytes.length])
@@ -160,24 +170,24 @@ describe('peer message framing', () => {
   test('classifies arbitrary bytes as a message, a partial message or garbage without throwing', () => {
     fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 8 }), { maxLength: 8 }), (frames) => {
-        const assembly = new Assembly()
-        for (const frame of frames) expect(['message', 'more', 'garbage']).toContain(assembly.take(frame).kind)
+        const assembly = new PeerMessageAssembler()
+        for (const frame of frames) expect(['message', 'more', 'garbage']).toContain(assembly.addFrame(frame).kind)
       }),
     )
   })
 
   test('rejects a message that grows beyond the maximum size', () => {
-    const assembly = new Assembly()
-    const part = new Uint8Array(FRAME_BYTES_MAX)
-    let taken = assembly.take(part)
+    const assembly = new PeerMessageAssembler()
+    const part = new Uint8Array(PEER_FRAME_BYTES_MAX)
+    let taken = assembly.addFrame(part)
     let count = 1
-    for (; taken.kind === 'more'; count++) taken = assembly.take(part)
+    for (; taken.kind === 'more'; count++) taken = assembly.addFrame(part)
     expect(taken).toMatchObject({ kind: 'garbage' })
-    expect((count - 1) * FRAME_BYTES_MAX).toBeLessThanOrEqual(PEER_MESSAGE_BYTES_MAX + FRAME_BYTES_MAX)
+    expect((count - 1) * PEER_FRAME_BYTES_MAX).toBeLessThanOrEqual(PEER_MESSAGE_BYTES_MAX + PEER_FRAME_BYTES_MAX)
   })
 })
 
-class FakeRaw implements RawSocket {
+class FakeRawSocket implements RawPeerSocket {
   buffered = 0
   takes = true
   readonly sent: (string | number)[] = []
@@ -203,24 +213,24 @@ class FakeRaw implements RawSocket {
 }
 
 /** Creates a socket whose stub handshake has already completed. */
-function socketOn(raw: FakeRaw): { socket: PeerSocket; closes: Refused[] } {
-  const closes: Refused[] = []
-  const done: Established = { kind: 'done', lane: 'bulk', peer: identity(2), peers: [], text: null, seal: null }
-  const handshake: Handshake = { isProven: true, receive: () => done }
+function createEstablishedSocket(raw: FakeRawSocket): { socket: PeerSocket; closes: PeerCloseReason[] } {
+  const closes: PeerCloseReason[] = []
+  const done: CompletedHandshake = { kind: 'done', lane: 'bulk', peer: identity(2), peers: [], text: null, seal: null }
+  const handshake: PeerHandshake = { isProven: true, receive: () => done }
   const socket = new PeerSocket(
     raw,
     handshake,
     { onEstablished() {}, onMessage() {}, onClosed: (_, refused) => void closes.push(refused) },
     0,
   )
-  socket.text('x', 0)
+  socket.onText('x', 0)
   return { socket, closes }
 }
 
 describe('peer socket', () => {
   test('rejects sends while its buffer is full and accepts them again after it drains', () => {
-    const raw = new FakeRaw()
-    const { socket, closes } = socketOn(raw)
+    const raw = new FakeRawSocket()
+    const { socket, closes } = createEstablishedSocket(raw)
     raw.buffered = 6 << 20
     expect(socket.send('replication', [new Uint8Array(10)], 0)).toBe(false)
     expect([raw.sent, closes]).toEqual([[], []])
@@ -230,8 +240,8 @@ describe('peer socket', () => {
   })
 
   test('closes with code 1013 if the underlying socket drops a frame', () => {
-    const raw = new FakeRaw()
-    const { socket, closes } = socketOn(raw)
+    const raw = new FakeRawSocket()
+    const { socket, closes } = createEstablishedSocket(raw)
     raw.takes = false
     expect(socket.send('raft', [new Uint8Array(10)], 0)).toBe(false)
     expect(raw.closedWith).toBe(1013)
@@ -240,26 +250,30 @@ describe('peer socket', () => {
   })
 
   test('sends heartbeats and closes if the peer is silent for eight seconds', () => {
-    const raw = new FakeRaw()
-    const { socket, closes } = socketOn(raw)
-    for (let now = 1_000; now < 8_000; now += 1_000) socket.look(now)
+    const raw = new FakeRawSocket()
+    const { socket, closes } = createEstablishedSocket(raw)
+    for (let now = 1_000; now < 8_000; now += 1_000) socket.checkTimeouts(now)
     expect(raw.sent).toEqual([2, 2, 2])
     expect(closes).toEqual([])
-    socket.bytes(aliveFrame, 7_900)
-    socket.look(15_800)
+    socket.onBinary(KEEPALIVE_FRAME, 7_900)
+    socket.checkTimeouts(15_800)
     expect(closes).toEqual([])
-    socket.look(15_900)
+    socket.checkTimeouts(15_900)
     expect(closes).toMatchObject([{ code: 4408 }])
   })
 
   test('closes if the handshake does not finish within two seconds', () => {
-    const raw = new FakeRaw()
-    const closes: Refused[] = []
-    const owner = { onEstablished() {}, onMessage() {}, onClosed: (_: PeerSocket, r: Refused) => void closes.push(r) }
-    const socket = new PeerSocket(raw, accepting(), owner, 0)
-    socket.look(1_999)
+    const raw = new FakeRawSocket()
+    const closes: PeerCloseReason[] = []
+    const owner = {
+      onEstablished() {},
+      onMessage() {},
+      onClosed: (_: PeerSocket, r: PeerCloseReason) => void closes.push(r),
+    }
+    const socket = new PeerSocket(raw, createAcceptor(), owner, 0)
+    socket.checkTimeouts(1_999)
     expect(closes).toEqual([])
-    socket.look(2_000)
+    socket.checkTimeouts(2_000)
     expect(closes).toMatchObject([{ code: 4408 }])
     expect(raw.sent).toEqual([])
   })
@@ -269,7 +283,7 @@ describe('limits on pending handshakes', () => {
   const nobody = (): boolean => false
 
   test('a ninth socket from one address evicts the oldest socket of that address', () => {
-    const pending = new PendingSockets<number>()
+    const pending = new PendingHandshakes<number>()
     for (let i = 0; i < 8; i++) expect(pending.put(i, 'a', nobody)).toBeNull()
     expect(pending.put(8, 'b', nobody)).toBeNull()
     expect(pending.put(9, 'a', nobody)).toBe(0)
@@ -279,7 +293,7 @@ describe('limits on pending handshakes', () => {
   })
 
   test('if all slots are taken, a socket from a known address evicts one from an unknown address', () => {
-    const pending = new PendingSockets<number>()
+    const pending = new PendingHandshakes<number>()
     const isKnown = (address: string): boolean => address === 'broker'
     expect(pending.put(-1, 'broker', isKnown)).toBeNull()
     for (let i = 0; i < 255; i++) expect(pending.put(i, `stranger-${i}`, isKnown)).toBeNull()
@@ -291,15 +305,15 @@ describe('limits on pending handshakes', () => {
 
 test('reconnect attempts back off exponentially with jitter, and the delay resets after a success', () => {
   const clock = new SimClock()
-  const attempts = new Attempts(clock, new SimRandom(1, 'attempts'))
+  const attempts = new PeerRetryScheduler(clock, new SimRandom(1, 'attempts'))
   const gaps: number[] = []
   const next = (): number => {
     const from = clock.monotonic()
     let at = -1
-    attempts.later('x', () => {
+    attempts.schedule('x', () => {
       at = clock.monotonic()
     })
-    attempts.later('x', () => {
+    attempts.schedule('x', () => {
       throw new Error('one is pending')
     })
     clock.pass(5_001)
@@ -313,6 +327,6 @@ test('reconnect attempts back off exponentially with jitter, and the delay reset
   }
   expect(new Set(gaps.slice(-5)).size).toBeGreaterThan(1)
   expect(Math.max(...gaps)).toBeLessThan(FORMATION_LISTEN_MS / 2)
-  attempts.forget('x')
+  attempts.reset('x')
   expect(next()).toBeLessThanOrEqual(100)
 })

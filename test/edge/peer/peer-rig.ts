@@ -3,24 +3,24 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { Events, Lane, Meter, Peer, PeerSubject } from '../../../src/core/ports/index.ts'
+import type { Events, PeerChannelName, Meter, Peer, PeerSubject } from '../../../src/core/ports/index.ts'
 import { hostClock, hostRandom } from '../../../src/edge/host/index.ts'
 import {
-  AddressBook,
-  nonceOf,
+  PeerAddressBook,
+  generateNonce,
   type PeerSocketData,
-  peerSockets,
+  createPeerSocketHandler,
   PeerTransport,
   type PeerTransportOptions,
-  upgradePeer,
+  upgradePeerRequest,
 } from '../../../src/edge/peer/index.ts'
-import { until } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 
-export const SECRET = 'correct horse battery staple'
-export const CLUSTER = 'cluster-a'
-const WITHIN_MS = 8_000
+export const TEST_CLUSTER_SECRET = 'correct horse battery staple'
+export const TEST_CLUSTER_ID = 'cluster-a'
+const WAIT_TIMEOUT_MS = 8_000
 
-export interface NodeOptions extends Partial<PeerTransportOptions> {
+export interface PeerNodeOptions extends Partial<PeerTransportOptions> {
   folder?: string
 }
 
@@ -46,13 +46,14 @@ export class PeerNode {
   /** The incoming WebSockets, in the order in which they opened. */
   readonly raws: Bun.ServerWebSocket<PeerSocketData>[] = []
 
-  constructor(nodeId: number, options: NodeOptions = {}) {
+  constructor(nodeId: number, options: PeerNodeOptions = {}) {
     this.folder = options.folder ?? mkdtempSync(join(tmpdir(), 'naru-peer-'))
-    let sockets: ReturnType<typeof peerSockets> | null = null
+    let sockets: ReturnType<typeof createPeerSocketHandler> | null = null
     this.#server = Bun.serve<PeerSocketData>({
       hostname: '127.0.0.1',
       port: 0,
-      fetch: (request, server) => (upgradePeer(request, server) ? undefined : new Response(null, { status: 400 })),
+      fetch: (request, server) =>
+        upgradePeerRequest(request, server) ? undefined : new Response(null, { status: 400 }),
       websocket: {
         maxPayloadLength: 2 << 20,
         backpressureLimit: 8 << 20,
@@ -69,24 +70,24 @@ export class PeerNode {
       void this.complaints.push(`${event} ${JSON.stringify(fields)}`)
     const events: Events = { info: () => {}, warn: say, error: say }
     this.transport = new PeerTransport({
-      clusterId: CLUSTER,
+      clusterId: TEST_CLUSTER_ID,
       nodeId,
       directoryId: `folder-${nodeId}`,
       address: this.address,
-      secretsNow: () => [SECRET],
+      currentSecrets: () => [TEST_CLUSTER_SECRET],
       tls: null,
       seeds: [],
       clock: hostClock,
       random: hostRandom,
       events,
-      book: new AddressBook(this.folder, events),
-      processId: nonceOf(hostRandom),
+      book: new PeerAddressBook(this.folder, events),
+      processId: generateNonce(hostRandom),
       meter: this.#meter,
       directoryOf: () => null,
-      speaksOld: () => false,
+      acceptsLegacyHandshake: () => false,
       ...options,
     })
-    sockets = peerSockets(this.transport, hostClock)
+    sockets = createPeerSocketHandler(this.transport, hostClock)
     this.transport.listen('raft', {
       onMessage: (from, bytes) => {
         this.received.push({ from, subject: 'raft', bytes })
@@ -105,7 +106,7 @@ export class PeerNode {
     return this
   }
 
-  text(to: number, lane: Lane, text: string): boolean {
+  text(to: number, lane: PeerChannelName, text: string): boolean {
     return this.transport.send(to, lane, lane === 'control' ? 'raft' : 'replication', [new TextEncoder().encode(text)])
   }
 
@@ -120,13 +121,13 @@ export class PeerNode {
   }
 }
 
-export function soon(probe: () => boolean, withinMs = WITHIN_MS): Promise<void> {
-  return until(Date.now() + withinMs, async () => probe(), 2)
+export function waitForCondition(probe: () => boolean, withinMs = WAIT_TIMEOUT_MS): Promise<void> {
+  return pollUntilTrue(Date.now() + withinMs, async () => probe(), 2)
 }
 
 /** Calls `run` with a node factory, and shuts down all created nodes afterwards, even if `run` throws. */
-export async function withNodes(
-  run: (make: (nodeId: number, options?: NodeOptions) => PeerNode) => Promise<void>,
+export async function withPeerNodes(
+  run: (make: (nodeId: number, options?: PeerNodeOptions) => PeerNode) => Promise<void>,
 ): Promise<void> {
   const nodes: PeerNode[] = []
   try {

@@ -2,24 +2,25 @@
 
 import { describe, expect, test } from 'bun:test'
 import { PEER_MESSAGE_BYTES_MAX } from '../../../src/core/ports/index.ts'
-import { PeerNode, soon, withNodes } from './peer-rig.ts'
+import { PeerNode, waitForCondition, withPeerNodes } from './peer-rig.ts'
 
-const areUp = (a: PeerNode, b: PeerNode) => soon(() => a.transport.upCount === 1 && b.transport.upCount === 1)
+const waitUntilConnected = (a: PeerNode, b: PeerNode) =>
+  waitForCondition(() => a.transport.upCount === 1 && b.transport.upCount === 1)
 
 describe('peer discovery', () => {
   test.each([
     ['the seed has the lower id', 1, 2],
     ['the seed has the higher id', 2, 1],
   ])('two brokers connect and exchange messages on both channels if %s', (_, seedId, joinerId) =>
-    withNodes(async (make) => {
+    withPeerNodes(async (make) => {
       const seed = make(seedId).start()
       const joiner = make(joinerId, { seeds: [seed.address] }).start()
-      await areUp(seed, joiner)
+      await waitUntilConnected(seed, joiner)
       for (const lane of ['control', 'bulk'] as const) {
         expect(joiner.text(seedId, lane, `${lane} in`)).toBe(true)
         expect(seed.text(joinerId, lane, `${lane} out`)).toBe(true)
       }
-      await soon(() => seed.received.length === 2 && joiner.received.length === 2)
+      await waitForCondition(() => seed.received.length === 2 && joiner.received.length === 2)
       expect(seed.texts.toSorted()).toEqual([`${joinerId}: bulk in`, `${joinerId}: control in`])
       expect(joiner.texts.toSorted()).toEqual([`${seedId}: bulk out`, `${seedId}: control out`])
       expect(seed.received[0].from).toEqual({ nodeId: joinerId, directoryId: `folder-${joinerId}` })
@@ -28,14 +29,14 @@ describe('peer discovery', () => {
   )
 
   test('five brokers form a full mesh through one shared seed', () =>
-    withNodes(async (make) => {
+    withPeerNodes(async (make) => {
       const first = make(1)
       const seeds = [first.address]
       const nodes = [first, make(2, { seeds }), make(3, { seeds }), make(4, { seeds })]
       nodes.push(new PeerNode(5, { seeds }))
       for (const node of nodes) node.start()
       try {
-        await soon(() => nodes.every(({ transport }) => transport.upCount === 4))
+        await waitForCondition(() => nodes.every(({ transport }) => transport.upCount === 4))
       } finally {
         await nodes[4].end()
       }
@@ -43,10 +44,10 @@ describe('peer discovery', () => {
     }))
 
   test('a listener that registers late is notified of peers that are already connected', () =>
-    withNodes(async (make) => {
+    withPeerNodes(async (make) => {
       const seed = make(1).start()
       const other = make(2, { seeds: [seed.address] }).start()
-      await areUp(seed, other)
+      await waitUntilConnected(seed, other)
       const told: number[] = []
       seed.transport.listen('heartbeat', { onMessage() {}, onUp: ({ nodeId }) => void told.push(nodeId) })
       expect(told).toEqual([2])
@@ -55,36 +56,36 @@ describe('peer discovery', () => {
 
 describe('peer messages', () => {
   test('delivers messages intact and in order at every size up to the limit', () =>
-    withNodes(async (make) => {
+    withPeerNodes(async (make) => {
       const seed = make(1).start()
       const other = make(2, { seeds: [seed.address] }).start()
-      await areUp(seed, other)
+      await waitUntilConnected(seed, other)
       const sizes = [0, 1, 262_141, 262_142, 262_143, 524_284, 1_000_000, PEER_MESSAGE_BYTES_MAX]
       for (const [i, size] of sizes.entries()) {
         const bytes = new Uint8Array(size).fill(i + 1)
-        await soon(() => other.transport.send(1, 'bulk', 'replication', [bytes]))
+        await waitForCondition(() => other.transport.send(1, 'bulk', 'replication', [bytes]))
       }
-      await soon(() => seed.received.length === sizes.length)
+      await waitForCondition(() => seed.received.length === sizes.length)
       expect(seed.received.map(({ bytes }) => bytes.length)).toEqual(sizes)
       for (const [i, { bytes }] of seed.received.entries()) expect(bytes.every((byte) => byte === i + 1)).toBe(true)
     }))
 
   test('send returns false if the peer has not connected yet or has disconnected', () =>
-    withNodes(async (make) => {
+    withPeerNodes(async (make) => {
       const seed = make(1).start()
       const other = make(2, { seeds: [seed.address] }).start()
       expect(seed.text(2, 'control', 'x')).toBe(false)
-      await areUp(seed, other)
+      await waitUntilConnected(seed, other)
       other.transport.close()
-      await soon(() => !seed.text(2, 'control', 'x'))
+      await waitForCondition(() => !seed.text(2, 'control', 'x'))
       expect(seed.news).toEqual(['up 2', 'down 2'])
     }))
 
   test('delivers control messages promptly while the bulk channel is saturated', () =>
-    withNodes(async (make) => {
+    withPeerNodes(async (make) => {
       const seed = make(1).start()
       const other = make(2, { seeds: [seed.address] }).start()
-      await areUp(seed, other)
+      await waitUntilConnected(seed, other)
       seed.onMessage = (from, bytes) => void seed.transport.send(from.nodeId, 'control', 'raft', [bytes])
       const block = new Uint8Array(1 << 20)
       let refused = 0
@@ -95,7 +96,7 @@ describe('peer messages', () => {
         refused++
         const sentAt = performance.now()
         expect(other.text(1, 'control', `beat ${round}`)).toBe(true)
-        await soon(() => other.received.length === round + 1)
+        await waitForCondition(() => other.received.length === round + 1)
         slowestMs = Math.max(slowestMs, performance.now() - sentAt)
       }
       expect(refused).toBe(rounds)
@@ -106,42 +107,42 @@ describe('peer messages', () => {
 
 describe('peer reconnection', () => {
   test('reconnects to a broker that restarts at a different address', () =>
-    withNodes(async (make) => {
+    withPeerNodes(async (make) => {
       const first = make(1).start()
       const second = make(2, { seeds: [first.address] }).start()
-      await areUp(first, second)
+      await waitUntilConnected(first, second)
       await second.end()
-      await soon(() => first.transport.upCount === 0)
+      await waitForCondition(() => first.transport.upCount === 0)
       const again = make(2, { seeds: [first.address] }).start()
-      await areUp(first, again)
+      await waitUntilConnected(first, again)
       expect(first.news).toEqual(['up 2', 'down 2', 'up 2'])
       expect(again.text(1, 'bulk', 'back')).toBe(true)
-      await soon(() => first.texts.includes('2: back'))
+      await waitForCondition(() => first.texts.includes('2: back'))
     }))
 
   test.each([0, 1])('reconnects both channels if one of them closes (channel %i)', (lane) =>
-    withNodes(async (make) => {
+    withPeerNodes(async (make) => {
       const two = make(2).start()
       const one = make(1, { seeds: [two.address] }).start()
-      await soon(() => one.news.length === 1 && two.news.length === 1)
+      await waitForCondition(() => one.news.length === 1 && two.news.length === 1)
       // The message in flight on the other channel is dropped too, because its sender has already treated it as lost.
       expect(one.text(2, 'control', 'late') && one.text(2, 'bulk', 'late')).toBe(true)
       two.raws.at(-1 - lane)!.close(1012, 'lost')
-      await soon(() => one.news.length === 3 && two.news.length === 3)
+      await waitForCondition(() => one.news.length === 3 && two.news.length === 3)
       expect(one.news).toEqual(['up 2', 'down 2', 'up 2'])
       expect(one.text(2, 'control', 'a') && one.text(2, 'bulk', 'b')).toBe(true)
-      await soon(() => two.texts.length === 2)
+      await waitForCondition(() => two.texts.length === 2)
       expect(two.texts.toSorted()).toEqual(['1: a', '1: b'])
     }),
   )
 
   test('a restarted broker reconnects without seeds, using the peer addresses stored in its data folder', () =>
-    withNodes(async (make) => {
+    withPeerNodes(async (make) => {
       const first = make(1).start()
       const second = make(2, { seeds: [first.address] }).start()
-      await areUp(first, second)
+      await waitUntilConnected(first, second)
       second.transport.close()
       const again = make(2, { folder: second.folder }).start()
-      await soon(() => again.transport.upCount === 1)
+      await waitForCondition(() => again.transport.upCount === 1)
     }))
 })

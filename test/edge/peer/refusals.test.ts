@@ -4,16 +4,21 @@
 import { describe, expect, test } from 'bun:test'
 import { createHmac } from 'node:crypto'
 import { hostClock, hostRandom } from '../../../src/edge/host/index.ts'
-import { Dialing } from '../../../src/edge/peer/trust/handshake.ts'
-import type { HelloLane, PeerIdentity } from '../../../src/edge/peer/trust/hello.ts'
-import { FRAME_BYTES_MAX } from '../../../src/edge/peer/frames.ts'
-import { introduce, PEER_PATH } from '../../../src/edge/peer/index.ts'
-import { CLUSTER, type PeerNode, SECRET, soon, withNodes } from './peer-rig.ts'
+import { DialerHandshake } from '../../../src/edge/peer/trust/handshake.ts'
+import type { RequestedChannel, PeerIdentity } from '../../../src/edge/peer/trust/hello.ts'
+import { PEER_FRAME_BYTES_MAX } from '../../../src/edge/peer/frames.ts'
+import { introduceToPeer, PEER_PATH } from '../../../src/edge/peer/index.ts'
+import { TEST_CLUSTER_ID, type PeerNode, TEST_CLUSTER_SECRET, waitForCondition, withPeerNodes } from './peer-rig.ts'
 
-const stranger: PeerIdentity = { clusterId: CLUSTER, nodeId: 7, directoryId: 'folder-7', address: 'http://127.0.0.1:1' }
+const UNKNOWN_PEER: PeerIdentity = {
+  clusterId: TEST_CLUSTER_ID,
+  nodeId: 7,
+  directoryId: 'folder-7',
+  address: 'http://127.0.0.1:1',
+}
 const NONCE = 'n'.repeat(64)
 
-interface Said {
+interface SocketTranscript {
   texts: string[]
   code: number
   reason: string
@@ -23,11 +28,11 @@ interface Said {
  * Opens a socket, sends `first` and replies to each message with the result of `answer`. Resolves when the socket
  * closes.
  */
-function speak(
+function runScriptedClient(
   node: PeerNode,
   first: string | Uint8Array,
   answer: (text: string) => string | Uint8Array | null,
-): Promise<Said> {
+): Promise<SocketTranscript> {
   return new Promise((resolve) => {
     const url = node.address.replace('http', 'ws') + PEER_PATH
     const socket = new WebSocket(url, ['naru.peer'])
@@ -42,29 +47,34 @@ function speak(
   })
 }
 
-function handshake(node: PeerNode, self: PeerIdentity, secret = SECRET, lane: HelloLane = 'control'): Promise<Said> {
-  const dialing = new Dialing(self, [secret], lane, NONCE)
-  return speak(node, dialing.hello, (text) => {
+function handshake(
+  node: PeerNode,
+  self: PeerIdentity,
+  secret = TEST_CLUSTER_SECRET,
+  lane: RequestedChannel = 'control',
+): Promise<SocketTranscript> {
+  const dialing = new DialerHandshake(self, [secret], lane, NONCE)
+  return runScriptedClient(node, dialing.hello, (text) => {
     const step = dialing.receive(text)
     return step.kind === 'send' ? step.text : null
   })
 }
 
 /** Completes a handshake on the control channel and then sends `frame`. */
-function lane(node: PeerNode, frame: Uint8Array | string): Promise<Said> {
-  const dialing = new Dialing(stranger, [SECRET], 'control', NONCE)
-  return speak(node, dialing.hello, (text) => {
+function sendAfterHandshake(node: PeerNode, frame: Uint8Array | string): Promise<SocketTranscript> {
+  const dialing = new DialerHandshake(UNKNOWN_PEER, [TEST_CLUSTER_SECRET], 'control', NONCE)
+  return runScriptedClient(node, dialing.hello, (text) => {
     const step = dialing.receive(text)
     return step.kind === 'send' ? step.text : frame
   })
 }
 
 const hello = (more: object) =>
-  JSON.stringify({ kind: 'hello', versions: [2, 1], lane: 'control', ...stranger, nonce: NONCE, ...more })
+  JSON.stringify({ kind: 'hello', versions: [2, 1], lane: 'control', ...UNKNOWN_PEER, nonce: NONCE, ...more })
 
 /** Computes the dialer's proof without validating the challenge. */
 function dialerProof(said: string, challenge: string): string {
-  return createHmac('sha256', SECRET).update(`naru peer dialer\n${said}\n${challenge}`).digest('hex')
+  return createHmac('sha256', TEST_CLUSTER_SECRET).update(`naru peer dialer\n${said}\n${challenge}`).digest('hex')
 }
 
 describe('accepting broker', () => {
@@ -83,8 +93,8 @@ describe('accepting broker', () => {
     ['an oversized hello', `{"kind":"hello","nonce":"${'x'.repeat(300_000)}"}`, 4400, 'handshake only'],
   ]
   test.each(first)('closes the connection if the first message is %s', (_, said, code, reason) =>
-    withNodes(async (make) => {
-      const closed = await speak(make(1).start(), said, () => null)
+    withPeerNodes(async (make) => {
+      const closed = await runScriptedClient(make(1).start(), said, () => null)
       expect(closed.code).toBe(code)
       expect(closed.reason).toContain(reason)
       expect(closed.texts).toEqual([])
@@ -92,9 +102,9 @@ describe('accepting broker', () => {
   )
 
   test('rejects a dialer with the wrong secret before it reveals a cluster id mismatch', () =>
-    withNodes(async (make) => {
+    withPeerNodes(async (make) => {
       const node = make(1).start()
-      const wrong = speak(node, hello({ clusterId: 'other' }), () => 'a'.repeat(64))
+      const wrong = runScriptedClient(node, hello({ clusterId: 'other' }), () => 'a'.repeat(64))
       expect(await wrong).toMatchObject({ code: 4401, reason: expect.stringContaining('--cluster-secret-file') })
       expect(node.transport.upCount).toBe(0)
     }))
@@ -108,10 +118,12 @@ describe('accepting broker', () => {
     ['the broker itself', { nodeId: 1, directoryId: 'folder-1' }, 4411, 'itself'],
   ]
   test.each(identities)('rejects a handshake from %s', (_, identity, code, reason) =>
-    withNodes(async (make) => {
+    withPeerNodes(async (make) => {
       const node = make(1, { directoryOf: (nodeId) => (nodeId === 5 ? 'folder-5' : null) }).start()
       const text = hello(identity)
-      const said = await speak(node, text, (heard) => (heard.startsWith('{') ? dialerProof(text, heard) : 'ready'))
+      const said = await runScriptedClient(node, text, (heard) =>
+        heard.startsWith('{') ? dialerProof(text, heard) : 'ready',
+      )
       expect(said.code).toBe(code)
       expect(said.reason).toContain(reason)
       expect(said.reason.length).toBeLessThanOrEqual(123)
@@ -119,11 +131,11 @@ describe('accepting broker', () => {
   )
 
   test('rejects a node id that is already connected with a different data folder', () =>
-    withNodes(async (make) => {
+    withPeerNodes(async (make) => {
       const node = make(1).start()
       const two = make(2, { seeds: [node.address] }).start()
-      await soon(() => node.transport.upCount === 1 && two.transport.upCount === 1)
-      const said = await handshake(node, { ...stranger, nodeId: 2 })
+      await waitForCondition(() => node.transport.upCount === 1 && two.transport.upCount === 1)
+      const said = await handshake(node, { ...UNKNOWN_PEER, nodeId: 2 })
       expect(said).toMatchObject({
         code: 4409,
         reason: expect.stringContaining('node id 2 belongs to another data folder'),
@@ -133,14 +145,14 @@ describe('accepting broker', () => {
 
   const frames: [string, Uint8Array | string, string][] = [
     ['a text frame', 'hello again', 'handshake only'],
-    ['an oversized frame', new Uint8Array(FRAME_BYTES_MAX + 1), 'a frame exceeds the limit'],
+    ['an oversized frame', new Uint8Array(PEER_FRAME_BYTES_MAX + 1), 'a frame exceeds the limit'],
     ['a truncated frame', new Uint8Array(1), 'frame header is invalid'],
     ['an unknown subject', new Uint8Array([77, 1, 0]), 'run the same version'],
     ['unknown flags', new Uint8Array([0, 2, 0]), 'frame header is invalid'],
   ]
   test.each(frames)('closes an established channel with 4400 if it receives %s', (_, frame, reason) =>
-    withNodes(async (make) => {
-      const said = await lane(make(1).start(), frame)
+    withPeerNodes(async (make) => {
+      const said = await sendAfterHandshake(make(1).start(), frame)
       expect(said.code).toBe(4400)
       expect(said.reason).toContain(reason)
     }),
@@ -148,38 +160,38 @@ describe('accepting broker', () => {
 })
 
 describe('dialing broker', () => {
-  const world = { clock: hostClock, random: hostRandom, secretsNow: () => [SECRET], tls: null }
+  const world = { clock: hostClock, random: hostRandom, currentSecrets: () => [TEST_CLUSTER_SECRET], tls: null }
   const joiner: PeerIdentity = { clusterId: null, nodeId: 7, directoryId: null, address: 'http://127.0.0.1:1' }
 
   test('fails with 4401 if the acceptor has a different secret', () =>
-    withNodes(async (make) => {
-      const node = make(1, { secretsNow: () => ['another secret than theirs'] }).start()
-      const met = await introduce(world, joiner, node.address)
+    withPeerNodes(async (make) => {
+      const node = make(1, { currentSecrets: () => ['another secret than theirs'] }).start()
+      const met = await introduceToPeer(world, joiner, node.address)
       expect(met).toMatchObject({ kind: 'refused', refused: { code: 4401 } })
     }))
 
   test("fails with 4409 if the acceptor belongs to a different cluster than the dialer's data folder", () =>
-    withNodes(async (make) => {
+    withPeerNodes(async (make) => {
       const node = make(1).start()
-      const met = await introduce(world, { ...joiner, clusterId: 'cluster-b', directoryId: 'f' }, node.address)
+      const met = await introduceToPeer(world, { ...joiner, clusterId: 'cluster-b', directoryId: 'f' }, node.address)
       expect(met).toMatchObject({ kind: 'refused', refused: { code: 4409 } })
     }))
 
   test('reports a connection failure if no broker listens at the address', async () => {
-    const met = await introduce(world, joiner, 'http://127.0.0.1:1')
+    const met = await introduceToPeer(world, joiner, 'http://127.0.0.1:1')
     expect(met).toMatchObject({ kind: 'refused', refused: { reason: expect.stringContaining('connection failed') } })
   })
 
   test('receives the cluster id and the peer list before it has joined', () =>
-    withNodes(async (make) => {
+    withPeerNodes(async (make) => {
       const node = make(1).start()
       const other = make(2, { seeds: [node.address] }).start()
-      await soon(() => node.transport.upCount === 1)
-      const met = await introduce(world, joiner, node.address)
+      await waitForCondition(() => node.transport.upCount === 1)
+      const met = await introduceToPeer(world, joiner, node.address)
       expect(met).toEqual({
         kind: 'met',
         peer: {
-          clusterId: CLUSTER,
+          clusterId: TEST_CLUSTER_ID,
           nodeId: 1,
           directoryId: 'folder-1',
           address: node.address,
@@ -191,28 +203,28 @@ describe('dialing broker', () => {
     }))
 
   test('logs peer-refused if its secret is wrong, and connects after a restart with the correct secret', () =>
-    withNodes(async (make) => {
+    withPeerNodes(async (make) => {
       const node = make(1).start()
-      const wrong = make(2, { seeds: [node.address], secretsNow: () => ['another secret than theirs'] }).start()
-      await soon(() => wrong.complaints.length > 0)
+      const wrong = make(2, { seeds: [node.address], currentSecrets: () => ['another secret than theirs'] }).start()
+      await waitForCondition(() => wrong.complaints.length > 0)
       expect(wrong.complaints[0]).toContain('peer-refused')
       expect(wrong.complaints[0]).toContain('--cluster-secret-file')
       await wrong.end()
       make(2, { seeds: [node.address] }).start()
-      await soon(() => node.transport.upCount === 1)
+      await waitForCondition(() => node.transport.upCount === 1)
     }))
 })
 
 test('idle sockets do not block other peers from connecting, and their rejections are counted and logged', () =>
-  withNodes(async (make) => {
+  withPeerNodes(async (make) => {
     const node = make(1).start()
     const url = node.address.replace('http', 'ws') + PEER_PATH
     const silent = Array.from({ length: 256 }, () => new WebSocket(url, ['naru.peer']))
     try {
-      await soon(() => silent.every(({ readyState }) => readyState > WebSocket.CONNECTING))
+      await waitForCondition(() => silent.every(({ readyState }) => readyState > WebSocket.CONNECTING))
       make(2, { seeds: [node.address] }).start()
-      await soon(() => node.transport.upCount === 1, 3_000)
-      await soon(() => silent.every(({ readyState }) => readyState === WebSocket.CLOSED))
+      await waitForCondition(() => node.transport.upCount === 1, 3_000)
+      await waitForCondition(() => silent.every(({ readyState }) => readyState === WebSocket.CLOSED))
       expect((node.refused.get('busy') ?? 0) + (node.refused.get('late') ?? 0)).toBe(256)
       expect(node.complaints.filter((line) => line.startsWith('peer-handshake-refused')).length).toBeLessThan(5)
       expect(node.complaints.join()).toContain('peer-handshake-refused')
@@ -224,22 +236,22 @@ test('idle sockets do not block other peers from connecting, and their rejection
 test(
   "a second process running on a copy of a connected broker's folder is rejected, and both sides log it",
   () =>
-    withNodes(async (make) => {
+    withPeerNodes(async (make) => {
       const node = make(1).start()
       const two = make(2, { seeds: [node.address] }).start()
-      await soon(() => node.transport.upCount === 1 && two.transport.upCount === 1)
+      await waitForCondition(() => node.transport.upCount === 1 && two.transport.upCount === 1)
       const news = [...node.news]
       const copy = make(2, { seeds: [node.address] }).start()
       // The copy is detected only if the original is still sending heartbeats several seconds after the copy first
       // connects.
-      await soon(() => copy.complaints.some((line) => line.startsWith('peer-refused')), 20_000)
+      await waitForCondition(() => copy.complaints.some((line) => line.startsWith('peer-refused')), 20_000)
       expect(copy.complaints.join()).toContain('stop the copy')
       expect(node.complaints.join()).toContain('peer-twice')
       expect(node.complaints.join()).toContain(copy.address)
       expect(node.news).toEqual(news)
       expect(copy.transport.upCount).toBe(0)
       await two.end()
-      await soon(() => copy.transport.upCount === 1, 20_000)
+      await waitForCondition(() => copy.transport.upCount === 1, 20_000)
     }),
   60_000,
 )
@@ -252,8 +264,8 @@ test('escapes terminal control characters in a close reason from an untrusted se
     websocket: { open: (socket) => socket.close(4400, '\u001b[31mred\u009b2J\u202egnp'), message: () => {} },
   })
   try {
-    const world = { clock: hostClock, random: hostRandom, secretsNow: () => [SECRET], tls: null }
-    const met = await introduce(world, stranger, `http://127.0.0.1:${server.port}`)
+    const world = { clock: hostClock, random: hostRandom, currentSecrets: () => [TEST_CLUSTER_SECRET], tls: null }
+    const met = await introduceToPeer(world, UNKNOWN_PEER, `http://127.0.0.1:${server.port}`)
     expect(met).toEqual({
       kind: 'refused',
       refused: { code: 4400, reason: String.raw`\u001b[31mred\u009b2J\u202egnp` },

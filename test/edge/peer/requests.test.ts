@@ -2,25 +2,25 @@
 // cancellation by either side.
 
 import { expect, test } from 'bun:test'
-import { RequestLane } from '../../../src/edge/peer/index.ts'
-import { type PeerNode, soon, withNodes } from './peer-rig.ts'
+import { ForwardedRequestChannel } from '../../../src/edge/peer/index.ts'
+import { type PeerNode, waitForCondition, withPeerNodes } from './peer-rig.ts'
 
 type Handler = (request: Request) => Response | Promise<Response>
 
-async function withLanes(
+async function withRequestChannels(
   handler: Handler,
   run: (ask: (path: string, init?: RequestInit) => Promise<Response>, two: PeerNode) => Promise<void>,
 ): Promise<void> {
-  await withNodes(async (make) => {
+  await withPeerNodes(async (make) => {
     const two = make(2).start()
     const one = make(1).start()
     // This address reaches the local host but is not a loopback address, so requests use the peer channel instead of
     // HTTP.
     const address = two.address.replace('127.0.0.1', '0.0.0.0')
-    const lanes = [new RequestLane(one.transport), new RequestLane(two.transport)]
+    const lanes = [new ForwardedRequestChannel(one.transport), new ForwardedRequestChannel(two.transport)]
     lanes[1].open(handler)
     one.transport.know(2, address)
-    await soon(() => one.transport.upCount === 1 && two.transport.upCount === 1)
+    await waitForCondition(() => one.transport.upCount === 1 && two.transport.upCount === 1)
     expect(lanes[0].fetch(new URL('/x', 'http://127.0.0.1:1'), {})).toBeNull()
     const ask = (path: string, init: RequestInit = {}): Promise<Response> => {
       // Register the address again, because the peer advertises the address that it listens on.
@@ -31,8 +31,8 @@ async function withLanes(
   })
 }
 
-const large = new Uint8Array(5_500_000).map((_, i) => (i * 7 + (i >> 12)) & 255)
-const streamOf = (bytes: Uint8Array): ReadableStream<Uint8Array> =>
+const LARGE_BODY = new Uint8Array(5_500_000).map((_, i) => (i * 7 + (i >> 12)) & 255)
+const toChunkedStream = (bytes: Uint8Array): ReadableStream<Uint8Array> =>
   new ReadableStream({
     start(controller) {
       for (let at = 0; at < bytes.length; at += 300_000) controller.enqueue(bytes.slice(at, at + 300_000))
@@ -46,13 +46,13 @@ test('forwards concurrent request and response bodies of any length unchanged', 
     const body = await request.bytes()
     return new Response(body.length === 0 ? null : body, { status: body.length === 0 ? 204 : 201, headers })
   }
-  await withLanes(echo, async (ask) => {
-    const lengths = [0, 1, 1_000, 1 << 20, (1 << 20) + 1, large.length]
+  await withRequestChannels(echo, async (ask) => {
+    const lengths = [0, 1, 1_000, 1 << 20, (1 << 20) + 1, LARGE_BODY.length]
     const asks = lengths.flatMap((length) => [false, true].map((isStream) => ({ length, isStream })))
     await Promise.all(
       asks.map(async ({ length, isStream }, i) => {
-        const bytes = large.slice(i, i + length)
-        const body = isStream ? streamOf(bytes) : bytes
+        const bytes = LARGE_BODY.slice(i, i + length)
+        const body = isStream ? toChunkedStream(bytes) : bytes
         const init = { method: 'POST', headers: { 'x-name': String(i) }, body, duplex: 'half' } as RequestInit
         const answer = await ask(`/echo/${i}?a=b`, init)
         expect([answer.status, answer.headers.get('x-seen')]).toEqual([
@@ -81,13 +81,13 @@ test('streams a forwarded response incrementally and cancels it at the source wh
         { highWaterMark: 0 },
       ),
     )
-  await withLanes(grows, async (ask) => {
+  await withRequestChannels(grows, async (ask) => {
     const reader = (await ask('/follow')).body!.getReader()
     let text = ''
     while (!text.includes('20\n')) text += Buffer.from((await reader.read()).value!).toString()
     expect(text.startsWith('0\n1\n2\n3\n')).toBe(true)
     await reader.cancel()
-    await soon(() => isCancelled)
+    await waitForCondition(() => isCancelled)
     // Backpressure keeps the source within a few chunks of the reader.
     expect(written).toBeLessThan(25)
   })
@@ -101,17 +101,21 @@ test('a forwarded request reports a handler failure, a cancellation and a lost c
     request.signal.addEventListener('abort', () => void (isAborted = true))
     return new Promise<Response>(() => {})
   }
-  await withLanes(handler, async (ask, two) => {
+  await withRequestChannels(handler, async (ask, two) => {
     await expect(ask('/fails')).rejects.toThrow('aborted the response')
     // The handler does not read the body, and the response must not wait for the upload.
-    const refused = await ask('/refuses', { method: 'POST', body: streamOf(large), duplex: 'half' } as RequestInit)
+    const refused = await ask('/refuses', {
+      method: 'POST',
+      body: toChunkedStream(LARGE_BODY),
+      duplex: 'half',
+    } as RequestInit)
     expect([refused.status, await refused.text()]).toEqual([403, 'not today'])
     const abort = new AbortController()
     const waiting = ask('/waits', { signal: abort.signal })
     await Bun.sleep(20)
     abort.abort()
     await expect(waiting).rejects.toThrow('was cancelled')
-    await soon(() => isAborted)
+    await waitForCondition(() => isAborted)
     const lost = ask('/waits').catch(String)
     await Bun.sleep(20)
     two.transport.close()

@@ -4,9 +4,9 @@
 import { expect, test } from 'bun:test'
 import { connect, createServer, type Socket } from 'node:net'
 import { fc } from '../../fast-check.ts'
-import { Accepting, Dialing, type HandshakeStep } from '../../../src/edge/peer/trust/handshake.ts'
-import { Exchange, type Seal } from '../../../src/edge/peer/trust/seal.ts'
-import { soon, withNodes } from './peer-rig.ts'
+import { AcceptorHandshake, DialerHandshake, type HandshakeStep } from '../../../src/edge/peer/trust/handshake.ts'
+import { EphemeralKeyExchange, type FrameCipher } from '../../../src/edge/peer/trust/seal.ts'
+import { waitForCondition, withPeerNodes } from './peer-rig.ts'
 
 const SECRET = 'correct horse battery staple'
 const identity = (nodeId: number) => ({
@@ -15,27 +15,32 @@ const identity = (nodeId: number) => ({
   directoryId: `folder-${nodeId}`,
   address: `http://broker-${nodeId}`,
 })
-const accepting = (secrets: readonly string[] = [SECRET]): Accepting =>
-  new Accepting(
+const createAcceptor = (secrets: readonly string[] = [SECRET]): AcceptorHandshake =>
+  new AcceptorHandshake(
     {
       self: identity(2),
       secrets,
       isExposed: true,
-      speaksOld: () => false,
-      refusalOf: () => null,
+      acceptsLegacyHandshake: () => false,
+      validateHello: () => null,
       peers: () => [{ nodeId: 3, address: 'http://broker-3' }],
     },
     'b'.repeat(64),
   )
-const dialing = (secret = SECRET): Dialing => new Dialing(identity(1), [secret], 'bulk', 'a'.repeat(64), new Exchange())
+const createDialer = (secret = SECRET): DialerHandshake =>
+  new DialerHandshake(identity(1), [secret], 'bulk', 'a'.repeat(64), new EphemeralKeyExchange())
 
 /**
  * Runs a handshake and returns its final step and the negotiated ciphers. `change` can tamper with each message in
  * transit.
  */
-function shake(one: Dialing, other: Accepting, change = (_step: number, text: string): string => text) {
+function runHandshake(
+  one: DialerHandshake,
+  other: AcceptorHandshake,
+  change = (_step: number, text: string): string => text,
+) {
   let step: HandshakeStep = { kind: 'send', text: one.hello }
-  const seals: (Seal | null)[] = []
+  const seals: (FrameCipher | null)[] = []
   for (let at = 0; ; at++) {
     if (step.kind === 'done') seals.push(step.seal)
     const text: string | null = step.kind === 'refuse' ? null : step.text
@@ -44,32 +49,40 @@ function shake(one: Dialing, other: Accepting, change = (_step: number, text: st
   }
 }
 
-function sealed(): [Seal, Seal] {
-  const { seals } = shake(dialing(), accepting())
+function createCipherPair(): [FrameCipher, FrameCipher] {
+  const { seals } = runHandshake(createDialer(), createAcceptor())
   return [seals[0]!, seals[1]!]
 }
 
 test('both sides of a handshake derive the same keys, which are unique to that channel', () => {
-  const { step, seals } = shake(dialing(), accepting())
+  const { step, seals } = runHandshake(createDialer(), createAcceptor())
   expect(step).toMatchObject({ kind: 'done', peers: [{ nodeId: 3 }] })
-  const [acceptor, dialer] = seals as [Seal, Seal]
+  const [acceptor, dialer] = seals as [FrameCipher, FrameCipher]
   const text = Buffer.from('a record')
-  expect(dialer.open(acceptor.close(text))).toEqual(text)
-  expect(acceptor.open(dialer.close(text))).toEqual(text)
-  expect(sealed()[1].open(acceptor.close(text))).toBeNull()
+  expect(dialer.decrypt(acceptor.encrypt(text))).toEqual(text)
+  expect(acceptor.decrypt(dialer.encrypt(text))).toEqual(text)
+  expect(createCipherPair()[1].decrypt(acceptor.encrypt(text))).toBeNull()
 })
 
 test('brokers with the old and the new secret can connect during secret rotation', () => {
   const next = 'another horse, another staple'
-  expect(shake(dialing(SECRET), accepting([next, SECRET])).step.kind).toBe('done')
-  expect(shake(dialing(next), accepting([SECRET, next])).step.kind).toBe('done')
-  expect(shake(dialing(next), accepting()).step).toMatchObject({ kind: 'refuse', refused: { code: 4401 } })
+  expect(runHandshake(createDialer(SECRET), createAcceptor([next, SECRET])).step.kind).toBe('done')
+  expect(runHandshake(createDialer(next), createAcceptor([SECRET, next])).step.kind).toBe('done')
+  expect(runHandshake(createDialer(next), createAcceptor()).step).toMatchObject({
+    kind: 'refuse',
+    refused: { code: 4401 },
+  })
 })
 
 test('a handshake fails if the key exchange is stripped or a message is altered', () => {
   const without = (_: number, text: string): string => text.replace(/,"key":"[^"]+"/, '')
-  expect(shake(dialing(), accepting(), without).step).toMatchObject({ kind: 'refuse', refused: { code: 4495 } })
-  expect(shake(new Dialing(identity(1), [SECRET], 'bulk', 'a'.repeat(64)), accepting()).step.kind).toBe('refuse')
+  expect(runHandshake(createDialer(), createAcceptor(), without).step).toMatchObject({
+    kind: 'refuse',
+    refused: { code: 4495 },
+  })
+  expect(
+    runHandshake(new DialerHandshake(identity(1), [SECRET], 'bulk', 'a'.repeat(64)), createAcceptor()).step.kind,
+  ).toBe('refuse')
   fc.assert(
     fc.property(fc.nat(4), fc.nat(), (step, at) => {
       // Skip the dialer's last message, which only signals readiness after both proofs are verified.
@@ -78,7 +91,7 @@ test('a handshake fails if the key exchange is stripped or a message is altered'
         const i = at % text.length
         return now !== step ? text : text.slice(0, i) + (text[i] === '1' ? '2' : '1') + text.slice(i + 1)
       }
-      expect(shake(dialing(), accepting(), flip).step.kind).toBe('refuse')
+      expect(runHandshake(createDialer(), createAcceptor(), flip).step.kind).toBe('refuse')
     }),
     { numRuns: 100 },
   )
@@ -97,23 +110,23 @@ test('decryption rejects frames that are altered, forged, replayed, reordered, d
     ['sent back', (_, back) => [back]],
   ]
   for (const [name, attack] of attacks) {
-    const [one, other] = sealed()
+    const [one, other] = createCipherPair()
     const sent = attack(
-      [0, 1, 2].map((i) => one.close(text(i))),
-      other.close(text(0)),
+      [0, 1, 2].map((i) => one.encrypt(text(i))),
+      other.encrypt(text(0)),
     )
-    expect([name, sent.map((frame) => other.open(frame)).includes(null)]).toEqual([name, true])
+    expect([name, sent.map((frame) => other.decrypt(frame)).includes(null)]).toEqual([name, true])
   }
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 64 }), (bytes) => {
-      expect(sealed()[0].open(bytes)).toBeNull()
+      expect(createCipherPair()[0].decrypt(bytes)).toBeNull()
     }),
     { numRuns: 100 },
   )
 })
 
 test('a man in the middle sees no plaintext, and an altered byte closes the channel without delivering the message', async () => {
-  await withNodes(async (make) => {
+  await withPeerNodes(async (make) => {
     const heard: Buffer[] = []
     let flips = 0
     const sockets: Socket[] = []
@@ -144,19 +157,21 @@ test('a man in the middle sees no plaintext, and an altered byte closes the chan
     try {
       one.transport.know(2, address)
       one.start()
-      await soon(() => one.news.includes('up 2') && two.news.includes('up 1'))
+      await waitForCondition(() => one.news.includes('up 2') && two.news.includes('up 1'))
       for (let i = 0; i < 50; i++) expect(two.text(1, 'bulk', `an open word ${i}`)).toBe(true)
-      await soon(() => one.texts.length === 50)
+      await waitForCondition(() => one.texts.length === 50)
       expect(one.texts).toEqual(Array.from({ length: 50 }, (_, i) => `2: an open word ${i}`))
       const wire = Buffer.concat(heard).toString('latin1')
       expect([wire.includes('"kind":"challenge"'), wire.includes('an open word')]).toEqual([true, false])
       flips = 1
       two.text(1, 'bulk', 'a word that is changed on its way'.repeat(3))
-      await soon(() => one.news.includes('down 2'))
-      await soon(() => one.news.filter((news) => news === 'up 2').length === 2 && two.transport.upCount === 1)
+      await waitForCondition(() => one.news.includes('down 2'))
+      await waitForCondition(
+        () => one.news.filter((news) => news === 'up 2').length === 2 && two.transport.upCount === 1,
+      )
       expect(one.texts).toHaveLength(50)
       two.text(1, 'bulk', 'again')
-      await soon(() => one.texts.at(-1) === '2: again')
+      await waitForCondition(() => one.texts.at(-1) === '2: again')
     } finally {
       for (const socket of sockets) socket.destroy()
       proxy.close()

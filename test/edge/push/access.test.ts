@@ -2,10 +2,10 @@
 
 import { expect, test } from 'bun:test'
 import type { Grant } from '../../../src/core/access/index.ts'
-import { Caller, keyPartsOf, newKeyText } from '../../../src/edge/auth/index.ts'
+import { Caller, parseApiKey, generateApiKey } from '../../../src/edge/auth/index.ts'
 import { PushRig } from './push-rig.ts'
 
-const refused = (action: string, resource: object): object => ({
+const notAllowedError = (action: string, resource: object): object => ({
   op: 'error',
   id: 'x',
   problem: { code: 'not-allowed', outcome: 'none', action, resource },
@@ -19,12 +19,18 @@ test('a socket allows only the operations that its caller is granted, and each e
   const grants = [{ actions: ['read', 'write', 'consume'], topics: ['orders'], groups: ['billing'] }] as const
   const socket = rig.connect(Caller.fixed('key:abcdefghijkl', grants, false))
   const asks: readonly [ask: object, answer: object][] = [
-    [{ op: 'subscribe', topics: ['secret'] }, refused('read', { topic: 'secret' })],
-    [{ op: 'subscribe', topics: ['orders', 'secret'] }, refused('read', { topic: 'secret' })],
-    [{ op: 'subscribe', topics: ['orders'], group: 'other', member: 'm' }, refused('consume', { group: 'other' })],
-    [{ op: 'subscribe', topics: ['secret'], group: 'billing', member: 'm' }, refused('read', { topic: 'secret' })],
-    [{ op: 'receive', topic: 'orders', queue: 'mail' }, refused('consume', { group: 'mail' })],
-    [{ op: 'produce', topic: 'secret', records: [{ value: 1 }] }, refused('write', { topic: 'secret' })],
+    [{ op: 'subscribe', topics: ['secret'] }, notAllowedError('read', { topic: 'secret' })],
+    [{ op: 'subscribe', topics: ['orders', 'secret'] }, notAllowedError('read', { topic: 'secret' })],
+    [
+      { op: 'subscribe', topics: ['orders'], group: 'other', member: 'm' },
+      notAllowedError('consume', { group: 'other' }),
+    ],
+    [
+      { op: 'subscribe', topics: ['secret'], group: 'billing', member: 'm' },
+      notAllowedError('read', { topic: 'secret' }),
+    ],
+    [{ op: 'receive', topic: 'orders', queue: 'mail' }, notAllowedError('consume', { group: 'mail' })],
+    [{ op: 'produce', topic: 'secret', records: [{ value: 1 }] }, notAllowedError('write', { topic: 'secret' })],
     [
       { op: 'produce', topic: 'orders', records: [{ value: 1 }] },
       { op: 'produced', id: 'x' },
@@ -35,13 +41,13 @@ test('a socket allows only the operations that its caller is granted, and each e
     ],
     [
       { op: 'commit', sub: 'x', offsets: [{ topic: 'secret', partition: 0, nextOffset: 0 }] },
-      refused('describe', { topic: 'secret' }),
+      notAllowedError('describe', { topic: 'secret' }),
     ],
     [
       { op: 'subscribe', id: 'member', topics: ['orders'], group: 'billing', member: 'm' },
       { op: 'subscribed', id: 'member' },
     ],
-    [{ op: 'commit', sub: 'member', cursor: `${secret}_0.0.0` }, refused('describe', { topic: secret })],
+    [{ op: 'commit', sub: 'member', cursor: `${secret}_0.0.0` }, notAllowedError('describe', { topic: secret })],
   ]
   for (const [ask, answer] of asks) {
     socket.messages.length = 0
@@ -51,35 +57,42 @@ test('a socket allows only the operations that its caller is granted, and each e
   }
 })
 
-const BY = { by: 'anonymous' } as const
-const READS: readonly Grant[] = [{ actions: ['read'], topics: ['a', 'b'] }]
+const BY_ANONYMOUS = { by: 'anonymous' } as const
+const READ_GRANTS: readonly Grant[] = [{ actions: ['read'], topics: ['a', 'b'] }]
 
 /**
  * Creates an API key and enables authentication on the rig's broker. Returns the key id and a caller authenticated with
  * it.
  */
-function keyOf(rig: PushRig, expiresAt: number | null = null): { id: string; caller: Caller } {
-  const made = [READS, [{ actions: ['access'], cluster: true }] as const].map((grants, i) => {
-    const text = newKeyText((bytes) => bytes.fill(i + 1))
+function createKeyAndCaller(rig: PushRig, expiresAt: number | null = null): { id: string; caller: Caller } {
+  const made = [READ_GRANTS, [{ actions: ['access'], cluster: true }] as const].map((grants, i) => {
+    const text = generateApiKey((bytes) => bytes.fill(i + 1))
     const end = i === 0 ? expiresAt : null
-    const create = { kind: 'create-key', ...BY, ...keyPartsOf(text)!, name: 'x', grants, expiresAt: end } as const
+    const create = {
+      kind: 'create-key',
+      ...BY_ANONYMOUS,
+      ...parseApiKey(text)!,
+      name: 'x',
+      grants,
+      expiresAt: end,
+    } as const
     expect(rig.clock.run(rig.broker.member.changeAccess(create)).kind).toBe('key')
-    return { id: keyPartsOf(text)!.id, text }
+    return { id: parseApiKey(text)!.id, text }
   })
   const close = { kind: 'set-access', by: `key:${made[1].id}`, mode: 'required' } as const
   expect(rig.clock.run(rig.broker.member.changeAccess(close)).kind).toBe('access')
-  return { id: made[0].id, caller: rig.gate.admit(`Bearer ${made[0].text}`) as Caller }
+  return { id: made[0].id, caller: rig.gate.authenticate(`Bearer ${made[0].text}`) as Caller }
 }
 
 test('narrowing a key ends the affected subscriptions immediately, and revoking it closes the socket', () => {
   const rig = new PushRig()
   for (const topic of ['a', 'b']) rig.createTopic(topic)
-  const { id, caller } = keyOf(rig)
+  const { id, caller } = createKeyAndCaller(rig)
   const socket = rig.connect(caller)
   for (const topic of ['a', 'b']) socket.say({ op: 'subscribe', id: topic, topics: [topic] })
   rig.settle()
   socket.messages.length = 0
-  const admin = { by: `key:${keyPartsOf(newKeyText((bytes) => bytes.fill(2)))!.id}` }
+  const admin = { by: `key:${parseApiKey(generateApiKey((bytes) => bytes.fill(2)))!.id}` }
   const narrowed = { kind: 'alter-key', id, ...admin, grants: [{ actions: ['read'], topics: ['a'] }] } as const
   rig.clock.run(rig.broker.member.changeAccess(narrowed))
   rig.settle()
@@ -92,7 +105,7 @@ test('narrowing a key ends the affected subscriptions immediately, and revoking 
 
 test('a broker that loses its cluster lease closes authenticated sockets with 1013', () => {
   const rig = new PushRig()
-  const { caller } = keyOf(rig)
+  const { caller } = createKeyAndCaller(rig)
   let hasLease = true
   Object.defineProperty(rig.broker.member, 'hasLease', { get: () => hasLease })
   const socket = rig.connect(caller)
@@ -105,7 +118,7 @@ test('a broker that loses its cluster lease closes authenticated sockets with 10
 
 test('a socket closes with 4401 when its key expires', () => {
   const rig = new PushRig()
-  const { caller } = keyOf(rig, rig.broker.nowMs() + 10_000)
+  const { caller } = createKeyAndCaller(rig, rig.broker.nowMs() + 10_000)
   const socket = rig.connect(caller)
   rig.pass(9_000)
   expect(socket.closed).toBeNull()

@@ -3,8 +3,8 @@
 import { expect, test } from 'bun:test'
 import type { FetchStart } from '../../../src/core/contracts/index.ts'
 import { Problem } from '../../../src/edge/wire/index.ts'
-import { EventShape } from '../../../src/edge/push/schemas/push-messages.ts'
-import { ANYBODY, PushRig, SLOW_MS } from './push-rig.ts'
+import { ServerSentEventSchema } from '../../../src/edge/push/schemas/push-messages.ts'
+import { ANONYMOUS_CALLER, PushRig, SLOW_READER_TIMEOUT_MS } from './push-rig.ts'
 
 interface StreamEvent {
   event: string
@@ -12,7 +12,7 @@ interface StreamEvent {
   data: Record<string, unknown>
 }
 
-class Reading {
+class EventStreamReader {
   readonly events: StreamEvent[] = []
   retryMs = 0
   hasEnded = false
@@ -64,14 +64,19 @@ class Reading {
         this.retryMs = Number(field('retry'))
         continue
       }
-      const data = EventShape.parse(JSON.parse(field('data')!))
+      const data = ServerSentEventSchema.parse(JSON.parse(field('data')!))
       expect(data.type).toBe(field('event') as typeof data.type)
       this.events.push({ event: field('event')!, id: field('id'), data })
     }
   }
 }
 
-function open(rig: PushRig, topics: string[], start: FetchStart = { kind: 'earliest' }, caller = ANYBODY): Reading {
+function openStream(
+  rig: PushRig,
+  topics: string[],
+  start: FetchStart = { kind: 'earliest' },
+  caller = ANONYMOUS_CALLER,
+): EventStreamReader {
   const response = rig.clock.run(
     rig.push.stream(
       { topics, partition: null, start, tags: null, isNearest: false, isUncommitted: false },
@@ -82,11 +87,11 @@ function open(rig: PushRig, topics: string[], start: FetchStart = { kind: 'earli
   if (response instanceof Problem) throw new Error(response.detail)
   expect(response.status).toBe(200)
   expect(response.headers.get('content-type')).toBe('text/event-stream')
-  return new Reading(response.body!)
+  return new EventStreamReader(response.body!)
 }
 
-function reading(rig: PushRig, topics: string[], start?: FetchStart): Reading {
-  const stream = open(rig, topics, start)
+function openAndReadStream(rig: PushRig, topics: string[], start?: FetchStart): EventStreamReader {
+  const stream = openStream(rig, topics, start)
   void stream.readOn()
   rig.settle()
   return stream
@@ -104,20 +109,20 @@ test('an event stream sends a position and then records, with a resumable cursor
   const rig = new PushRig()
   rig.createTopic('t')
   rig.produce('t', [0, 1])
-  const stream = reading(rig, ['t'])
+  const stream = openAndReadStream(rig, ['t'])
   rig.produce('t', [2])
   expect(stream.retryMs).toBeGreaterThanOrEqual(1_000)
   expect(stream.events.map(({ event }) => event)).toEqual(['position', 'records', 'records'])
   for (const { id, data } of stream.events) expect(id).toBe(data['cursor'] as string)
   expect(stream.values()).toEqual([0, 1, 2])
-  const again = reading(rig, ['t'], cursorStart(rig, 't', stream.events[1].id!))
+  const again = openAndReadStream(rig, ['t'], cursorStart(rig, 't', stream.events[1].id!))
   expect(again.values()).toEqual([2])
 })
 
 test('an idle event stream sends a position event at every heartbeat', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  const stream = reading(rig, ['t'], { kind: 'latest' })
+  const stream = openAndReadStream(rig, ['t'], { kind: 'latest' })
   rig.pass(45_000)
   expect(stream.events.map(({ event }) => event)).toEqual(['position', 'position', 'position', 'position'])
 })
@@ -125,7 +130,7 @@ test('an idle event stream sends a position event at every heartbeat', () => {
 test('event streams and sockets at the same position share one log read', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  const streams = Array.from({ length: 20 }, () => reading(rig, ['t']))
+  const streams = Array.from({ length: 20 }, () => openAndReadStream(rig, ['t']))
   const socket = rig.connect()
   socket.ask({ op: 'subscribe', id: 's', topics: ['t'] })
   expect(rig.readsDuring(() => rig.produce('t', ['나루']))).toBe(1)
@@ -138,7 +143,7 @@ test('an event stream sends a reset event and continues at the log start if its 
   rig.createTopic('t')
   rig.produce('t', [0, 1, 2, 3])
   rig.clock.run(rig.broker.trim('t', 0, 2))
-  const stream = reading(rig, ['t'], cursorStart(rig, 't', '_0.1'))
+  const stream = openAndReadStream(rig, ['t'], cursorStart(rig, 't', '_0.1'))
   expect(stream.events.map(({ event }) => event)).toEqual(['position', 'reset', 'records'])
   expect(stream.of('reset')[0].data).toMatchObject({ topic: 't', partition: 0, from: 1, to: 2 })
   expect(stream.values()).toEqual([2, 3])
@@ -148,7 +153,7 @@ test('a slow event stream reader buffers little and loses no records, and a stal
   const rig = new PushRig()
   rig.createTopic('t')
   for (let i = 0; i < 30; i++) rig.produce('t', [i, 'x'.repeat(100_000)])
-  const stream = open(rig, ['t'])
+  const stream = openStream(rig, ['t'])
   void stream.readOn(2)
   rig.pass(1_000)
   const few = stream.values().length
@@ -156,8 +161,8 @@ test('a slow event stream reader buffers little and loses no records, and a stal
   void stream.readOn()
   rig.pass(1_000)
   expect(stream.values().filter((value) => typeof value === 'number')).toEqual(Array.from({ length: 30 }, (_, i) => i))
-  const dead = open(rig, ['t'])
-  rig.pass(SLOW_MS + 2_000)
+  const dead = openStream(rig, ['t'])
+  rig.pass(SLOW_READER_TIMEOUT_MS + 2_000)
   void dead.readOn()
   rig.settle()
   expect(dead.error).not.toBe(null)
@@ -167,7 +172,7 @@ test('a slow event stream reader buffers little and loses no records, and a stal
 test('cancelling an event stream removes its waiter from the broker', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  const stream = reading(rig, ['t'])
+  const stream = openAndReadStream(rig, ['t'])
   expect(rig.broker.status.waiters).toBe(1)
   rig.clock.run(stream.cancel())
   rig.settle()
@@ -177,7 +182,7 @@ test('cancelling an event stream removes its waiter from the broker', () => {
 test('deleting a topic ends its event stream with a problem event, and reopening the stream returns 404', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  const stream = reading(rig, ['t'])
+  const stream = openAndReadStream(rig, ['t'])
   rig.clock.run(rig.broker.submit({ kind: 'delete-topic', name: 't' }))
   rig.settle()
   expect(stream.of('problem')[0].data).toMatchObject({ problem: { code: 'unknown-topic' } })
@@ -192,7 +197,7 @@ test('deleting a topic ends its event stream with a problem event, and reopening
         isNearest: false,
         isUncommitted: false,
       },
-      ANYBODY,
+      ANONYMOUS_CALLER,
       () => {},
     ),
   )
@@ -202,12 +207,12 @@ test('deleting a topic ends its event stream with a problem event, and reopening
 test('shutdown ends event streams with a drain event, and new streams receive a retryable problem', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  const stream = reading(rig, ['t'])
+  const stream = openAndReadStream(rig, ['t'])
   rig.clock.run(rig.push.drain(3_000))
   rig.settle()
   expect(stream.events.at(-1)).toEqual({ event: 'drain', id: null, data: { type: 'drain', afterMs: 3_000 } })
   expect(stream.hasEnded).toBe(true)
-  const late = reading(rig, ['t'])
+  const late = openAndReadStream(rig, ['t'])
   expect(late.events).toMatchObject([
     { event: 'problem', data: { problem: { code: 'shutting-down', retryable: true } } },
   ])
@@ -218,7 +223,7 @@ test('reports the connection limit as a problem event, because an error status w
   const rig = new PushRig(1, 1)
   rig.createTopic('t')
   rig.connect()
-  const stream = reading(rig, ['t'])
+  const stream = openAndReadStream(rig, ['t'])
   expect(stream.events).toMatchObject([{ event: 'problem', data: { problem: { code: 'busy' } } }])
   expect(stream.hasEnded).toBe(true)
 })

@@ -2,25 +2,25 @@
 
 import { expect, test } from 'bun:test'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { Feed, type FeedMember } from '../../../src/edge/push/feed/feed.ts'
-import { Feeds } from '../../../src/edge/push/feed/feeds.ts'
-import { type Opened, openPush } from '../../../src/edge/push/opening.ts'
-import { Drafts, type Step, UnitReader } from '../../../src/edge/push/feed/unit-reader.ts'
-import { Problem, RecordsWriter } from '../../../src/edge/wire/index.ts'
+import { SharedFeed, type FeedMember } from '../../../src/edge/push/feed/feed.ts'
+import { SharedFeedRegistry } from '../../../src/edge/push/feed/feeds.ts'
+import { type OpenedPushSession, openPushSession } from '../../../src/edge/push/opening.ts'
+import { ChunkDraftPool, type ChunkReaderStep, ChunkReader } from '../../../src/edge/push/feed/unit-reader.ts'
+import { Problem, RecordsJsonWriter } from '../../../src/edge/wire/index.ts'
 import { PushRig } from './push-rig.ts'
 
-class Member implements FeedMember {
+class FakeFeedMember implements FeedMember {
   taken = 0
-  readers: UnitReader[] = []
-  constructor(readonly onTake: (step: Step) => boolean = () => true) {}
+  readers: ChunkReader[] = []
+  constructor(readonly onTake: (step: ChunkReaderStep) => boolean = () => true) {}
 
-  take(step: Step): boolean {
+  offer(step: ChunkReaderStep): boolean {
     const isTaken = this.onTake(step)
     if (isTaken) this.taken++
     return isTaken
   }
 
-  goOn(reader: UnitReader): void {
+  continueWithOwnReader(reader: ChunkReader): void {
     this.readers.push(reader)
   }
 
@@ -29,7 +29,7 @@ class Member implements FeedMember {
   }
 }
 
-function readerOn(rig: PushRig): UnitReader {
+function createReader(rig: PushRig): ChunkReader {
   const asked = {
     topics: ['t'],
     partition: null,
@@ -38,27 +38,32 @@ function readerOn(rig: PushRig): UnitReader {
     isNearest: false,
     isUncommitted: false,
   }
-  const opened = rig.clock.run(openPush(rig.broker, asked))
+  const opened = rig.clock.run(openPushSession(rig.broker, asked))
   if (opened instanceof Problem) throw new Error(opened.detail)
-  return new UnitReader(new Drafts(new RecordsWriter(hostCodec), 1 << 20), (opened as Opened).session, null, {
-    key: 'k',
-    sub: 's',
-  })
+  return new ChunkReader(
+    new ChunkDraftPool(new RecordsJsonWriter(hostCodec), 1 << 20),
+    (opened as OpenedPushSession).session,
+    null,
+    {
+      key: 'k',
+      sub: 's',
+    },
+  )
 }
 
-function feedsOf(rig: PushRig): Feeds {
-  return new Feeds(() => new Promise((resolve) => rig.clock.nextTurn(resolve)))
+function createFeeds(rig: PushRig): SharedFeedRegistry {
+  return new SharedFeedRegistry(() => new Promise((resolve) => rig.clock.yieldToEventLoop(resolve)))
 }
 
 test('a feed reports no cursor while it is delivering a chunk to its members', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const cursors: (string | null)[] = []
-  const member = new Member(() => {
+  const member = new FakeFeedMember(() => {
     cursors.push(feed.cursor)
     return true
   })
-  const feed = feedsOf(rig).join(member, readerOn(rig)) as Feed
+  const feed = createFeeds(rig).join(member, createReader(rig)) as SharedFeed
   rig.settle()
   const before = feed.cursor
   rig.produce('t', [1])
@@ -69,18 +74,18 @@ test('a feed reports no cursor while it is delivering a chunk to its members', (
 test('a feed serves 1,000 members once each, spread over several event-loop ticks', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  const feeds = feedsOf(rig)
+  const feeds = createFeeds(rig)
   let turnsSeen = new Set<number>()
   const members = Array.from(
     { length: 1_000 },
     () =>
-      new Member(() => {
+      new FakeFeedMember(() => {
         turnsSeen.add(rig.clock.world.events)
         return true
       }),
   )
   for (const member of members) {
-    expect(feeds.join(member, readerOn(rig))).toBeInstanceOf(Feed)
+    expect(feeds.join(member, createReader(rig))).toBeInstanceOf(SharedFeed)
     rig.settle()
   }
   expect(rig.broker.status.waiters).toBe(1)
@@ -93,29 +98,29 @@ test('a feed serves 1,000 members once each, spread over several event-loop tick
 test('a member that cannot accept a chunk leaves the feed with its own reader at the same position', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  const feeds = feedsOf(rig)
-  const steady = new Member()
-  const stuck = new Member(() => false)
-  void feeds.join(steady, readerOn(rig))
+  const feeds = createFeeds(rig)
+  const steady = new FakeFeedMember()
+  const stuck = new FakeFeedMember(() => false)
+  void feeds.join(steady, createReader(rig))
   rig.settle()
-  void feeds.join(stuck, readerOn(rig))
+  void feeds.join(stuck, createReader(rig))
   rig.produce('t', ['a'])
   expect([steady.taken, stuck.taken, stuck.readers.length]).toEqual([1, 0, 1])
   const step = stuck.readers[0].next()
   expect(step).toMatchObject({ kind: 'unit', recordCount: 1 })
-  expect(feeds.join(stuck, stuck.readers[0])).toBeInstanceOf(Feed)
+  expect(feeds.join(stuck, stuck.readers[0])).toBeInstanceOf(SharedFeed)
 })
 
 test('a member that is ahead of the feed waits for the feed to catch up and then joins it', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  const feeds = feedsOf(rig)
-  const first = new Member()
-  void feeds.join(first, readerOn(rig))
+  const feeds = createFeeds(rig)
+  const first = new FakeFeedMember()
+  void feeds.join(first, createReader(rig))
   rig.settle()
-  const second = new Member()
-  const reader = readerOn(rig)
-  let joined: Feed | Promise<void> | null = null
+  const second = new FakeFeedMember()
+  const reader = createReader(rig)
+  let joined: SharedFeed | Promise<void> | null = null
   // Intercept the moment after the commit and before the waiters are woken.
   const { waiting } = rig.broker
   const wake = waiting.wake.bind(waiting)
@@ -128,7 +133,7 @@ test('a member that is ahead of the feed waits for the feed to catch up and then
   waiting.wake = wake
   expect(joined).toBeInstanceOf(Promise)
   expect([first.taken, second.taken]).toEqual([1, 0])
-  expect(feeds.join(second, reader)).toBeInstanceOf(Feed)
+  expect(feeds.join(second, reader)).toBeInstanceOf(SharedFeed)
   rig.produce('t', [2])
   expect([first.taken, second.taken]).toEqual([2, 1])
   expect(rig.broker.status.waiters).toBe(1)
@@ -137,14 +142,14 @@ test('a member that is ahead of the feed waits for the feed to catch up and then
 test('a feed ends when its last member leaves or the broker stops', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  const feeds = feedsOf(rig)
-  const member = new Member()
-  const feed = feeds.join(member, readerOn(rig)) as Feed
+  const feeds = createFeeds(rig)
+  const member = new FakeFeedMember()
+  const feed = feeds.join(member, createReader(rig)) as SharedFeed
   rig.settle()
   feed.leave(member)
   rig.settle()
   expect([feeds.count, rig.broker.status.waiters]).toEqual([0, 0])
-  void feeds.join(member, readerOn(rig))
+  void feeds.join(member, createReader(rig))
   rig.settle()
   rig.broker.stopTakingWork()
   rig.settle()

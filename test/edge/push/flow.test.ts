@@ -2,11 +2,11 @@
 // subscribers.
 
 import { expect, test } from 'bun:test'
-import { type FakeSocket, PushRig, SLOW_MS } from './push-rig.ts'
+import { type FakeSocket, PushRig, SLOW_READER_TIMEOUT_MS } from './push-rig.ts'
 
-const numbers = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i)
+const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i)
 
-function subscribed(rig: PushRig, more: object = {}): FakeSocket {
+function connectAndSubscribe(rig: PushRig, more: object = {}): FakeSocket {
   const socket = rig.connect()
   socket.ask({ op: 'subscribe', id: 's', topics: ['t'], ...more })
   return socket
@@ -15,21 +15,21 @@ function subscribed(rig: PushRig, more: object = {}): FakeSocket {
 test('sends a complete chunk if any credit remains, and waits until the overdraft is repaid', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  const socket = subscribed(rig, { credit: { records: 2, bytes: 100_000 } })
+  const socket = connectAndSubscribe(rig, { credit: { records: 2, bytes: 100_000 } })
   rig.produce('t', [0, 1, 2, 3, 4])
-  expect(socket.values('s')).toEqual(numbers(0, 5))
+  expect(socket.values('s')).toEqual(range(0, 5))
   rig.produce('t', [5])
-  expect(socket.values('s')).toEqual(numbers(0, 5))
+  expect(socket.values('s')).toEqual(range(0, 5))
   socket.ask({ op: 'credit', sub: 's', records: 3, bytes: 0 })
-  expect(socket.values('s')).toEqual(numbers(0, 5))
+  expect(socket.values('s')).toEqual(range(0, 5))
   socket.ask({ op: 'credit', sub: 's', records: 1, bytes: 0 })
-  expect(socket.values('s')).toEqual(numbers(0, 6))
+  expect(socket.values('s')).toEqual(range(0, 6))
 })
 
 test('charges byte credit by the encoded size of each frame', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  const socket = subscribed(rig, { credit: { records: 100, bytes: 1 } })
+  const socket = connectAndSubscribe(rig, { credit: { records: 100, bytes: 1 } })
   rig.produce('t', ['가나다'])
   const bytes = Buffer.byteLength(socket.texts.at(-1)!)
   rig.produce('t', ['라마바'])
@@ -44,7 +44,7 @@ test('a subscription with zero initial credit receives no records until credit i
   const rig = new PushRig()
   rig.createTopic('t')
   rig.produce('t', [0])
-  const socket = subscribed(rig, { credit: { records: 0, bytes: 0 } })
+  const socket = connectAndSubscribe(rig, { credit: { records: 0, bytes: 0 } })
   expect(socket.values('s')).toEqual([])
   socket.ask({ op: 'credit', sub: 's', records: 1, bytes: 1 })
   expect(socket.values('s')).toEqual([0])
@@ -53,7 +53,7 @@ test('a subscription with zero initial credit receives no records until credit i
 test('rejects an excessive or invalid credit grant and leaves the credit unchanged', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  const socket = subscribed(rig, { credit: { records: 1, bytes: 1_000 } })
+  const socket = connectAndSubscribe(rig, { credit: { records: 1, bytes: 1_000 } })
   const [error] = socket.ask({ op: 'credit', id: 'c', sub: 's', records: 1_000_000_000, bytes: 0 })
   expect(error).toMatchObject({ op: 'error', id: 'c', sub: 's', problem: { code: 'invalid' } })
   for (const records of [-1, 1.5, 1e300]) {
@@ -67,26 +67,26 @@ test('rejects an excessive or invalid credit grant and leaves the credit unchang
 test('rejects a credit grant for a subscription whose credit the broker renews automatically', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  const [error] = subscribed(rig).ask({ op: 'credit', sub: 's', records: 1, bytes: 1 })
+  const [error] = connectAndSubscribe(rig).ask({ op: 'credit', sub: 's', records: 1, bytes: 1 })
   expect(error).toMatchObject({ op: 'error', sub: 's', problem: { code: 'invalid' } })
 })
 
 test('a backpressured socket receives no records until it drains and does not delay other sockets', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  const slow = subscribed(rig)
-  const quick = subscribed(rig)
+  const slow = connectAndSubscribe(rig)
+  const quick = connectAndSubscribe(rig)
   slow.roomBytes = 100
   for (let i = 0; i < 20; i++) rig.produce('t', [i])
   expect(slow.values('s')).toEqual([0])
-  expect(quick.values('s')).toEqual(numbers(0, 20))
+  expect(quick.values('s')).toEqual(range(0, 20))
   slow.read(10_000)
   rig.settle()
-  expect(slow.values('s')).toEqual(numbers(0, 20))
+  expect(slow.values('s')).toEqual(range(0, 20))
   // The slow socket has rejoined the shared feed.
   expect(rig.broker.status.waiters).toBe(1)
   rig.produce('t', [20])
-  expect([slow.values('s'), quick.values('s')]).toEqual([numbers(0, 21), numbers(0, 21)])
+  expect([slow.values('s'), quick.values('s')]).toEqual([range(0, 21), range(0, 21)])
 })
 
 test('buffers only one chunk for a slow reader regardless of the backlog', () => {
@@ -95,7 +95,7 @@ test('buffers only one chunk for a slow reader regardless of the backlog', () =>
   for (let i = 0; i < 60; i++)
     rig.produce(
       't',
-      numbers(0, 20).map(() => 'x'.repeat(5_000)),
+      range(0, 20).map(() => 'x'.repeat(5_000)),
     )
   const socket = rig.connect()
   socket.roomBytes = 0
@@ -107,16 +107,16 @@ test('buffers only one chunk for a slow reader regardless of the backlog', () =>
 test('closes a socket with 1013 if it reads nothing for slowMs, and the client can resume from its cursor', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  const socket = subscribed(rig)
+  const socket = connectAndSubscribe(rig)
   rig.produce('t', [0])
   socket.roomBytes = 100
   rig.produce('t', [1])
   rig.produce('t', [2])
-  rig.pass(SLOW_MS - 2_000)
+  rig.pass(SLOW_READER_TIMEOUT_MS - 2_000)
   expect(socket.closed).toBe(null)
   rig.pass(4_000)
   expect(socket.closed).toMatchObject({ code: 1013 })
-  const again = subscribed(rig, { cursor: socket.of('records')[0]['cursor'] })
+  const again = connectAndSubscribe(rig, { cursor: socket.of('records')[0]['cursor'] })
   expect(again.values('s')).toEqual([1, 2])
   expect(rig.broker.status.waiters).toBe(1)
 })
@@ -124,11 +124,11 @@ test('closes a socket with 1013 if it reads nothing for slowMs, and the client c
 test('keeps a slow socket open as long as it makes some progress', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  const socket = subscribed(rig)
+  const socket = connectAndSubscribe(rig)
   socket.roomBytes = 0
   rig.produce('t', ['x'.repeat(100_000)])
   for (let i = 0; i < 10; i++) {
-    rig.pass(SLOW_MS / 2)
+    rig.pass(SLOW_READER_TIMEOUT_MS / 2)
     socket.read(1_000)
   }
   expect(socket.closed).toBe(null)
@@ -137,7 +137,7 @@ test('keeps a slow socket open as long as it makes some progress', () => {
 test('closes the socket with 1013 immediately if Bun drops a frame', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  const socket = subscribed(rig)
+  const socket = connectAndSubscribe(rig)
   socket.roomBytes = 0
   socket.bufferBytesMax = 0
   rig.produce('t', [0])
@@ -166,7 +166,7 @@ test('reports record-too-large with the offset and stops only that subscription 
   const rig = new PushRig()
   rig.createTopic('t')
   rig.createTopic('u')
-  const socket = subscribed(rig)
+  const socket = connectAndSubscribe(rig)
   socket.ask({ op: 'subscribe', id: 'u', topics: ['u'] })
   rig.produce('t', ['before'])
   // Each control character takes six bytes in JSON.
@@ -189,8 +189,8 @@ test('reports record-too-large with the offset and stops only that subscription 
 test('shutdown sends drain, responds to operations in flight and closes sockets with 1012', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  const idle = subscribed(rig)
-  const busy = subscribed(rig)
+  const idle = connectAndSubscribe(rig)
+  const busy = connectAndSubscribe(rig)
   busy.say({ op: 'produce', id: 'p', topic: 't', records: [{ value: 1 }] })
   const drained = rig.push.drain(5_000)
   busy.say({ op: 'produce', id: 'late', topic: 't', records: [{ value: 2 }] })

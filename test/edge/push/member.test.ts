@@ -7,7 +7,7 @@ interface JoinOptions {
   readonly [field: string]: unknown
 }
 
-function join(rig: PushRig, member: string, options: JoinOptions = {}): FakeSocket {
+function joinGroup(rig: PushRig, member: string, options: JoinOptions = {}): FakeSocket {
   const socket = rig.connect()
   socket.ask({ op: 'subscribe', id: 's', topics: ['t'], group: 'g', member, ...options })
   rig.settle()
@@ -15,7 +15,7 @@ function join(rig: PushRig, member: string, options: JoinOptions = {}): FakeSock
 }
 
 /** Returns the member's current partitions by replaying its `assigned` and `revoked` messages. */
-function partitions(socket: FakeSocket): number[] {
+function assignedPartitions(socket: FakeSocket): number[] {
   const held = new Set<number>()
   for (const { op, partitions: changed } of socket.messages) {
     const numbers = ((changed ?? []) as { partition: number }[]).map(({ partition }) => partition)
@@ -25,7 +25,7 @@ function partitions(socket: FakeSocket): number[] {
   return [...held].sort((a, b) => a - b)
 }
 
-function byText(a: unknown, b: unknown): number {
+function compareAsStrings(a: unknown, b: unknown): number {
   return String(a) < String(b) ? -1 : 1
 }
 
@@ -35,7 +35,7 @@ function commitAll(rig: PushRig, socket: FakeSocket): void {
   rig.settle()
 }
 
-function twoPartitions(): PushRig {
+function createTwoPartitionRig(): PushRig {
   const rig = new PushRig()
   rig.createTopic('t', 2)
   rig.produce('t', ['a', 'b'], 0)
@@ -44,8 +44,8 @@ function twoPartitions(): PushRig {
 }
 
 test('a sole group member is assigned all partitions and receives both existing and new records', () => {
-  const rig = twoPartitions()
-  const socket = join(rig, 'ann')
+  const rig = createTwoPartitionRig()
+  const socket = joinGroup(rig, 'ann')
   expect(socket.messages.map(({ op }) => op).slice(0, 3)).toEqual(['welcome', 'subscribed', 'assigned'])
   expect(socket.last('subscribed')).toEqual({ op: 'subscribed', id: 's', generation: 1 })
   expect(socket.last('assigned')).toMatchObject({
@@ -56,19 +56,19 @@ test('a sole group member is assigned all partitions and receives both existing 
     ],
   })
   rig.produce('t', ['c'], 0)
-  expect(socket.values('s').sort(byText)).toEqual(['a', 'b', 'c', 'x', 'y'])
+  expect(socket.values('s').sort(compareAsStrings)).toEqual(['a', 'b', 'c', 'x', 'y'])
 })
 
 test('a revoked partition moves to its new owner only after all delivered records are committed', () => {
-  const rig = twoPartitions()
-  const ann = join(rig, 'ann')
-  const bob = join(rig, 'bob')
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann')
+  const bob = joinGroup(rig, 'bob')
   expect(ann.last('revoked')).toMatchObject({ sub: 's', partitions: [{ topic: 't', partition: 1 }] })
   rig.produce('t', ['z'], 1)
   rig.pass(30_000)
-  expect([partitions(bob), bob.values('s')]).toEqual([[], []])
+  expect([assignedPartitions(bob), bob.values('s')]).toEqual([[], []])
   commitAll(rig, ann)
-  expect([partitions(ann), partitions(bob)]).toEqual([[0], [1]])
+  expect([assignedPartitions(ann), assignedPartitions(bob)]).toEqual([[0], [1]])
   expect(bob.values('s')).toEqual(['z'])
   rig.produce('t', ['c'], 0)
   expect(ann.values('s')).toEqual(['a', 'b', 'x', 'y', 'c'])
@@ -80,28 +80,28 @@ test.each([
 ])(
   'a partition with pending transactional offsets is assigned only after the transaction ends (committed: %p)',
   (isCommitted, values) => {
-    const rig = twoPartitions()
+    const rig = createTwoPartitionRig()
     const { groups, image } = rig.broker
-    const ann = join(rig, 'ann')
+    const ann = joinGroup(rig, 'ann')
     const offsets = [{ topicId: image.topicNamed('t')!.id, partition: 1, nextOffset: 2 }]
     const transaction = { producerId: 7, producerEpoch: 0, coordinator: 0 }
     const ask = { group: 'g', member: 'ann', generation: 1, offsets, transaction }
     expect(rig.clock.run(groups.hold(ask)).kind).toBe('held')
-    const bob = join(rig, 'bob')
+    const bob = joinGroup(rig, 'bob')
     ann.ask({ op: 'release', id: 'r', sub: 's' })
     rig.produce('t', ['z'], 1)
     rig.pass(30_000)
-    expect([partitions(bob), bob.values('s')]).toEqual([[], []])
+    expect([assignedPartitions(bob), bob.values('s')]).toEqual([[], []])
     rig.clock.run(groups.settle({ group: 'g', producerId: 7, producerEpoch: 0, isCommitted }))
     rig.settle()
-    expect([partitions(bob), bob.values('s')]).toEqual([[1], values])
+    expect([assignedPartitions(bob), bob.values('s')]).toEqual([[1], values])
   },
 )
 
 test('records of a partition that is released without a commit are redelivered to the new owner', () => {
-  const rig = twoPartitions()
-  const ann = join(rig, 'ann')
-  const bob = join(rig, 'bob')
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann')
+  const bob = joinGroup(rig, 'bob')
   expect(ann.ask({ op: 'release', id: 'r', sub: 's' })).toContainEqual({ op: 'ok', id: 'r' })
   rig.settle()
   expect(bob.values('s')).toEqual(['x', 'y'])
@@ -110,14 +110,14 @@ test('records of a partition that is released without a commit are redelivered t
 test('a partition with no uncommitted records is reassigned immediately', () => {
   const rig = new PushRig()
   rig.createTopic('t', 2)
-  const ann = join(rig, 'ann')
-  const bob = join(rig, 'bob')
-  expect([partitions(ann), partitions(bob)]).toEqual([[0], [1]])
+  const ann = joinGroup(rig, 'ann')
+  const bob = joinGroup(rig, 'bob')
+  expect([assignedPartitions(ann), assignedPartitions(bob)]).toEqual([[0], [1]])
 })
 
 test('a member can commit explicit per-partition offsets instead of a cursor', () => {
-  const rig = twoPartitions()
-  const ann = join(rig, 'ann')
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann')
   const offsets = [
     { topic: 't', partition: 0, nextOffset: 1 },
     { topic: 't', partition: 1, nextOffset: 2 },
@@ -125,30 +125,30 @@ test('a member can commit explicit per-partition offsets instead of a cursor', (
   expect(ann.ask({ op: 'commit', id: 'c', sub: 's', offsets })).toEqual([{ op: 'ok', id: 'c' }])
   ann.hangUp()
   rig.settle()
-  expect(join(rig, 'bob').values('s')).toEqual(['b'])
+  expect(joinGroup(rig, 'bob').values('s')).toEqual(['b'])
 })
 
 test('closing the socket or unsubscribing leaves the group, and uncommitted records are redelivered', () => {
-  const rig = twoPartitions()
-  const ann = join(rig, 'ann')
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann')
   ann.hangUp()
   rig.settle()
-  const bob = join(rig, 'bob')
+  const bob = joinGroup(rig, 'bob')
   expect(bob.values('s')).toEqual(['a', 'b', 'x', 'y'])
   expect(bob.ask({ op: 'unsubscribe', id: 'u', sub: 's' })).toEqual([{ op: 'ok', id: 'u' }])
-  const eve = join(rig, 'eve')
+  const eve = joinGroup(rig, 'eve')
   expect(eve.values('s')).toEqual(['a', 'b', 'x', 'y'])
   rig.produce('t', ['c'], 0)
   expect(bob.values('s').length).toBe(4)
 })
 
 test('at-most-once delivery commits sent records, so that no other member receives them', () => {
-  const rig = twoPartitions()
-  const ann = join(rig, 'ann', { delivery: 'at-most-once' })
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann', { delivery: 'at-most-once' })
   expect(ann.values('s')).toEqual(['a', 'b', 'x', 'y'])
   ann.hangUp()
   rig.settle()
-  const bob = join(rig, 'bob', { delivery: 'at-most-once' })
+  const bob = joinGroup(rig, 'bob', { delivery: 'at-most-once' })
   rig.produce('t', ['c'], 0)
   expect(bob.values('s')).toEqual(['c'])
 })
@@ -156,7 +156,7 @@ test('at-most-once delivery commits sent records, so that no other member receiv
 test('at-most-once delivery continues after offsets that were committed outside the socket, without resending records', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  const ann = join(rig, 'ann', { delivery: 'at-most-once' })
+  const ann = joinGroup(rig, 'ann', { delivery: 'at-most-once' })
   const id = rig.broker.image.topicNamed('t')!.id
   const before = rig.clock.run(
     rig.broker.groups.poll({ group: 'g', member: 'ann', generation: null, commit: [], waitMs: 0 }),
@@ -165,7 +165,7 @@ test('at-most-once delivery continues after offsets that were committed outside 
   // Advance the position as an HTTP poll by the same member would.
   if ('session' in before) for (const position of before.session.positions) position.offset = 1
   rig.pass(1_000)
-  expect('session' in before && rig.clock.run(before.sending())).toMatchObject({ kind: 'fenced' })
+  expect('session' in before && rig.clock.run(before.prepareToSend())).toMatchObject({ kind: 'fenced' })
   const offsets = [{ topicId: id, partition: 0, nextOffset: 2 }]
   expect(rig.clock.run(rig.broker.groups.commit({ group: 'g', member: 'ann', generation: null, offsets })).kind).toBe(
     'committed',
@@ -176,31 +176,31 @@ test('at-most-once delivery continues after offsets that were committed outside 
 })
 
 test('at-most-once delivery commits no unsent records if credit runs out, and reassigns partitions immediately', () => {
-  const rig = twoPartitions()
+  const rig = createTwoPartitionRig()
   const credit = { records: 1, bytes: 1 }
-  const ann = join(rig, 'ann', { delivery: 'at-most-once', credit })
+  const ann = joinGroup(rig, 'ann', { delivery: 'at-most-once', credit })
   const sent = ann.values('s')
-  const bob = join(rig, 'bob', { delivery: 'at-most-once' })
-  expect([partitions(ann), partitions(bob)]).toEqual([[0], [1]])
+  const bob = joinGroup(rig, 'bob', { delivery: 'at-most-once' })
+  expect([assignedPartitions(ann), assignedPartitions(bob)]).toEqual([[0], [1]])
   ann.hangUp()
   rig.settle()
-  expect([...sent, ...bob.values('s')].sort(byText)).toEqual(['a', 'b', 'x', 'y'])
+  expect([...sent, ...bob.values('s')].sort(compareAsStrings)).toEqual(['a', 'b', 'x', 'y'])
 })
 
 test('a socket that joins with the same member name takes over, and the old socket closes with 4409 without removing it', () => {
-  const rig = twoPartitions()
-  const ann = join(rig, 'ann')
-  const again = join(rig, 'ann')
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann')
+  const again = joinGroup(rig, 'ann')
   expect(ann.last('error')).toMatchObject({ sub: 's', problem: { code: 'fenced', replaced: true } })
   expect(ann.closed).toMatchObject({ code: 4409 })
   rig.produce('t', ['c'], 0)
-  expect(again.values('s').sort(byText)).toEqual(['a', 'b', 'c', 'x', 'y'])
-  expect(partitions(again)).toEqual([0, 1])
+  expect(again.values('s').sort(compareAsStrings)).toEqual(['a', 'b', 'c', 'x', 'y'])
+  expect(assignedPartitions(again)).toEqual([0, 1])
 })
 
 test('a member with uncommitted records is removed after pollMs of silence, but credit messages keep it alive', () => {
-  const rig = twoPartitions()
-  const ann = join(rig, 'ann', { pollMs: 60_000, credit: { records: 100, bytes: 10_000 } })
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann', { pollMs: 60_000, credit: { records: 100, bytes: 10_000 } })
   for (let i = 0; i < 20; i++) {
     rig.pass(20_000)
     expect(ann.ask({ op: 'credit', sub: 's', records: 0, bytes: 0 })).toEqual([])
@@ -212,9 +212,9 @@ test('a member with uncommitted records is removed after pollMs of silence, but 
 })
 
 test('a member with no uncommitted records stays in the group as long as its socket is open', () => {
-  const rig = twoPartitions()
-  const ann = join(rig, 'ann', { pollMs: 60_000 })
-  const bob = join(rig, 'bob', { pollMs: 60_000 })
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann', { pollMs: 60_000 })
+  const bob = joinGroup(rig, 'bob', { pollMs: 60_000 })
   commitAll(rig, ann)
   rig.pass(1_000_000)
   expect([ann.closed, bob.closed]).toEqual([null, null])
@@ -225,22 +225,22 @@ test('a member with no uncommitted records stays in the group as long as its soc
 })
 
 test('a member that does not release a revoked partition within rebalanceMs is closed with 4409', () => {
-  const rig = twoPartitions()
-  const ann = join(rig, 'ann', { rebalanceMs: 10_000 })
-  const bob = join(rig, 'bob', { rebalanceMs: 10_000 })
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann', { rebalanceMs: 10_000 })
+  const bob = joinGroup(rig, 'bob', { rebalanceMs: 10_000 })
   rig.pass(9_000)
-  expect([ann.closed, partitions(bob)]).toEqual([null, []])
+  expect([ann.closed, assignedPartitions(bob)]).toEqual([null, []])
   rig.pass(2_000)
   expect(ann.closed).toMatchObject({ code: 4409 })
-  expect(bob.values('s').sort(byText)).toEqual(['a', 'b', 'x', 'y'])
+  expect(bob.values('s').sort(compareAsStrings)).toEqual(['a', 'b', 'x', 'y'])
 })
 
 test('a join with conflicting or invalid settings is rejected without affecting existing members', () => {
-  const rig = twoPartitions()
-  const ann = join(rig, 'ann')
-  const bob = join(rig, 'bob', { delivery: 'at-most-once' })
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann')
+  const bob = joinGroup(rig, 'bob', { delivery: 'at-most-once' })
   expect(bob.last('error')).toMatchObject({ id: 's', problem: { code: 'group-differs' } })
-  const other = join(rig, 'ann', { sessionMs: 5 })
+  const other = joinGroup(rig, 'ann', { sessionMs: 5 })
   expect(other.last('error')).toMatchObject({ id: 's', problem: { code: 'invalid' } })
   rig.produce('t', ['c'], 0)
   expect([ann.closed, ann.values('s').length]).toEqual([null, 5])
@@ -253,11 +253,11 @@ test.each([
   ['for an unknown topic', { offsets: [{ topic: 'none', partition: 0, nextOffset: 1 }] }, 'invalid'],
   ['with a malformed cursor', { cursor: '?' }, 'malformed'],
 ])('a commit %s is rejected, changes no offsets and leaves the subscription open', (_, commit, code) => {
-  const rig = twoPartitions()
+  const rig = createTwoPartitionRig()
   rig.createTopic('u')
   rig.produce('u', [1])
-  const ann = join(rig, 'ann')
-  const bob = join(rig, 'bob')
+  const ann = joinGroup(rig, 'ann')
+  const bob = joinGroup(rig, 'bob')
   ann.ask({ op: 'release', id: 'r', sub: 's' })
   rig.settle()
   expect(ann.ask({ op: 'commit', id: 'c', sub: 's', ...commit })).toMatchObject([{ id: 'c', problem: { code } }])
@@ -267,12 +267,12 @@ test.each([
   ann.hangUp()
   bob.hangUp()
   rig.settle()
-  expect(join(rig, 'eve').values('s').sort(byText)).toEqual(['a', 'b', 'c', 'x', 'y'])
+  expect(joinGroup(rig, 'eve').values('s').sort(compareAsStrings)).toEqual(['a', 'b', 'c', 'x', 'y'])
 })
 
 test('committing an older cursor succeeds but does not move the offset backwards', () => {
-  const rig = twoPartitions()
-  const ann = join(rig, 'ann')
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann')
   rig.produce('t', ['c'], 0)
   const [first, second] = ann.of('records')
   for (const { cursor } of [second, first]) {
@@ -281,7 +281,7 @@ test('committing an older cursor succeeds but does not move the offset backwards
   ann.hangUp()
   rig.settle()
   rig.produce('t', ['new'], 0)
-  expect(join(rig, 'bob').values('s')).toEqual(['new'])
+  expect(joinGroup(rig, 'bob').values('s')).toEqual(['new'])
 })
 
 test("records that do not match the group's tags are skipped and do not delay a rebalance", () => {
@@ -289,9 +289,9 @@ test("records that do not match the group's tags are skipped and do not delay a 
   rig.createTopic('t', 2)
   rig.produce('t', ['untagged'], 0)
   rig.produce('t', ['untagged'], 1)
-  const ann = join(rig, 'ann', { tags: ['vip'] })
-  const bob = join(rig, 'bob', { tags: ['vip'] })
-  expect([partitions(ann), partitions(bob)]).toEqual([[0], [1]])
+  const ann = joinGroup(rig, 'ann', { tags: ['vip'] })
+  const bob = joinGroup(rig, 'bob', { tags: ['vip'] })
+  expect([assignedPartitions(ann), assignedPartitions(bob)]).toEqual([[0], [1]])
   const socket = rig.connect()
   socket.ask({ op: 'produce', id: 'p', topic: 't', partition: 1, records: [{ value: 1, tags: ['vip'] }] })
   rig.settle()
@@ -299,27 +299,27 @@ test("records that do not match the group's tags are skipped and do not delay a 
 })
 
 test("a static member's partitions are reserved until it rejoins under any name or its session expires", () => {
-  const rig = twoPartitions()
-  const ann = join(rig, 'ann', { static: 'left' })
-  const bob = join(rig, 'bob', { static: 'right' })
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann', { static: 'left' })
+  const bob = joinGroup(rig, 'bob', { static: 'right' })
   commitAll(rig, ann)
-  expect([partitions(ann), partitions(bob)]).toEqual([[0], [1]])
+  expect([assignedPartitions(ann), assignedPartitions(bob)]).toEqual([[0], [1]])
   ann.hangUp()
   rig.pass(20_000)
-  expect(partitions(bob)).toEqual([1])
-  const back = join(rig, 'ann-2', { static: 'left' })
-  expect([partitions(back), partitions(bob)]).toEqual([[0], [1]])
+  expect(assignedPartitions(bob)).toEqual([1])
+  const back = joinGroup(rig, 'ann-2', { static: 'left' })
+  expect([assignedPartitions(back), assignedPartitions(bob)]).toEqual([[0], [1]])
   expect(bob.of('revoked')).toEqual([])
   back.hangUp()
   rig.pass(60_000)
-  expect(partitions(bob)).toEqual([0, 1])
+  expect(assignedPartitions(bob)).toEqual([0, 1])
 })
 
 test('a member keeps consuming its other topic if one of two topics is deleted', () => {
-  const rig = twoPartitions()
+  const rig = createTwoPartitionRig()
   rig.createTopic('u')
   rig.produce('u', ['u0'])
-  const ann = join(rig, 'ann', { topics: ['t', 'u'] })
+  const ann = joinGroup(rig, 'ann', { topics: ['t', 'u'] })
   rig.clock.run(rig.broker.submit({ kind: 'delete-topic', name: 'u' }))
   rig.pass(1_000)
   expect(ann.last('revoked')).toMatchObject({ partitions: [{ topic: 'u', partition: 0 }] })
@@ -328,36 +328,36 @@ test('a member keeps consuming its other topic if one of two topics is deleted',
 })
 
 test('a member is assigned added partitions, loses retired ones and keeps consuming the rest', () => {
-  const rig = twoPartitions()
-  const ann = join(rig, 'ann')
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann')
   rig.clock.run(rig.broker.submit({ kind: 'add-partitions', name: 't', count: 3 }))
   rig.settle()
-  expect(partitions(ann)).toEqual([0, 1, 2])
+  expect(assignedPartitions(ann)).toEqual([0, 1, 2])
   rig.clock.run(rig.broker.submit({ kind: 'retire-partition', name: 't', partition: 1, afterMs: 60_000 }))
   rig.produce('t', ['z'], 2)
   rig.pass(70_000)
-  expect(partitions(ann)).toEqual([0, 2])
+  expect(assignedPartitions(ann)).toEqual([0, 2])
   rig.produce('t', ['c'], 0)
-  expect([ann.closed, ann.values('s').sort(byText)]).toEqual([null, ['a', 'b', 'c', 'x', 'y', 'z']])
+  expect([ann.closed, ann.values('s').sort(compareAsStrings)]).toEqual([null, ['a', 'b', 'c', 'x', 'y', 'z']])
 })
 
 test('a member is assigned the partitions of a subscribed topic that is created after it joins', () => {
   const rig = new PushRig()
-  const ann = join(rig, 'ann', { topics: ['t', 'later'] })
+  const ann = joinGroup(rig, 'ann', { topics: ['t', 'later'] })
   expect(ann.messages.map(({ op }) => op)).toEqual(['welcome', 'subscribed'])
   rig.createTopic('later', 2)
   rig.settle()
-  expect(partitions(ann)).toEqual([0, 1])
+  expect(assignedPartitions(ann)).toEqual([0, 1])
   rig.produce('later', ['here'], 1)
   expect(ann.values('s')).toEqual(['here'])
 })
 
 test('a group member stops receiving records when its credit is exhausted and resumes after a grant', () => {
-  const rig = twoPartitions()
-  const ann = join(rig, 'ann', { credit: { records: 1, bytes: 10_000 } })
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann', { credit: { records: 1, bytes: 10_000 } })
   rig.produce('t', ['c'], 0)
   rig.pass(10)
-  expect(ann.values('s').sort(byText)).toEqual(['a', 'b', 'x', 'y'])
+  expect(ann.values('s').sort(compareAsStrings)).toEqual(['a', 'b', 'x', 'y'])
   ann.ask({ op: 'credit', sub: 's', records: 10, bytes: 10_000 })
   expect(ann.values('s').at(-1)).toBe('c')
 })
@@ -365,7 +365,7 @@ test('a group member stops receiving records when its credit is exhausted and re
 test('buffers only one chunk for a slow group member and delivers all records after its socket drains', () => {
   const rig = new PushRig()
   rig.createTopic('t')
-  const ann = join(rig, 'ann')
+  const ann = joinGroup(rig, 'ann')
   ann.roomBytes = 0
   const values = Array.from({ length: 50 }, (_, n) => `${n} ${'-'.repeat(30_000)}`)
   for (const value of values) rig.produce('t', [value])
@@ -383,7 +383,7 @@ test('a member receives record-too-large for an oversized record and continues a
   // Each control character takes six bytes in JSON.
   const records = [{ valueBase64: Buffer.alloc(500_000, 1).toString('base64') }]
   rig.connect().ask({ op: 'produce', id: 'p', topic: 't', records })
-  const ann = join(rig, 'ann')
+  const ann = joinGroup(rig, 'ann')
   const { problem } = ann.last('error') as unknown as { problem: { code: string; nextCursor: string } }
   expect(problem).toMatchObject({ code: 'record-too-large', offset: 1 })
   rig.produce('t', ['behind'])
@@ -394,8 +394,8 @@ test('a member receives record-too-large for an oversized record and continues a
 })
 
 test('a graceful broker shutdown closes member sockets with 1012 but keeps their group membership', async () => {
-  const rig = twoPartitions()
-  const ann = join(rig, 'ann')
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann')
   const draining = rig.push.drain(1_000)
   rig.pass(2_000)
   await draining

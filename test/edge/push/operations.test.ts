@@ -2,30 +2,34 @@
 // subscriptions.
 
 import { expect, test } from 'bun:test'
-import { ANYBODY, PushRig } from './push-rig.ts'
+import { ANONYMOUS_CALLER, PushRig } from './push-rig.ts'
 
-const joining = { op: 'subscribe', id: 'x', topics: ['t'], group: 'g', member: 'm' }
+const JOIN_OP = { op: 'subscribe', id: 'x', topics: ['t'], group: 'g', member: 'm' }
 
-function at(pointer: string): object {
+function invalidAtPointer(pointer: string): object {
   return { id: 'x', problem: { code: 'invalid', errors: [{ pointer }] } }
 }
 
-const wrong: readonly [what: string, message: object, answer: object][] = [
+const INVALID_OPERATIONS: readonly [what: string, message: object, answer: object][] = [
   ['a missing op', { id: 'x' }, { id: 'x', problem: { code: 'invalid', errors: [{ pointer: '/op' }] } }],
   ['an unknown op', { op: 'shout', id: 'x' }, { id: 'x', problem: { code: 'invalid' } }],
   ['a misspelt op', { op: 'subscibe', id: 'x' }, { problem: { detail: '/op: unknown op: did you mean subscribe?' } }],
   ['an op without its required fields', { op: 'ack', id: 'x' }, { id: 'x', problem: { code: 'invalid' } }],
-  ['a group and no member', { op: 'subscribe', id: 'x', topics: ['t'], group: 'g' }, at('/member')],
-  ['a member and no group', { op: 'subscribe', id: 'x', topics: ['t'], member: 'm' }, at('/member')],
-  ['a static id without a group', { op: 'subscribe', id: 'x', topics: ['t'], static: 'm' }, at('/static')],
-  ['a group join with a cursor', { ...joining, cursor: '0.1' }, at('/cursor')],
-  ['a group join with a partition', { ...joining, partition: 0 }, at('/partition')],
-  ['a group join with a relative start', { ...joining, from: '-10' }, at('/from')],
-  ['an invalid group name', { ...joining, group: 'a/b' }, { id: 'x', problem: { code: 'invalid', name: 'a/b' } }],
-  ['a session that is too short', { ...joining, sessionMs: 1 }, at('/sessionMs')],
-  ['a commit outside a group', { op: 'commit', id: 'x', sub: 's', cursor: '0.1' }, at('/sub')],
-  ['a commit without offsets', { op: 'commit', id: 'x', sub: 's' }, at('/cursor')],
-  ['a release outside a group', { op: 'release', id: 'x', sub: 's' }, at('/sub')],
+  ['a group and no member', { op: 'subscribe', id: 'x', topics: ['t'], group: 'g' }, invalidAtPointer('/member')],
+  ['a member and no group', { op: 'subscribe', id: 'x', topics: ['t'], member: 'm' }, invalidAtPointer('/member')],
+  [
+    'a static id without a group',
+    { op: 'subscribe', id: 'x', topics: ['t'], static: 'm' },
+    invalidAtPointer('/static'),
+  ],
+  ['a group join with a cursor', { ...JOIN_OP, cursor: '0.1' }, invalidAtPointer('/cursor')],
+  ['a group join with a partition', { ...JOIN_OP, partition: 0 }, invalidAtPointer('/partition')],
+  ['a group join with a relative start', { ...JOIN_OP, from: '-10' }, invalidAtPointer('/from')],
+  ['an invalid group name', { ...JOIN_OP, group: 'a/b' }, { id: 'x', problem: { code: 'invalid', name: 'a/b' } }],
+  ['a session that is too short', { ...JOIN_OP, sessionMs: 1 }, invalidAtPointer('/sessionMs')],
+  ['a commit outside a group', { op: 'commit', id: 'x', sub: 's', cursor: '0.1' }, invalidAtPointer('/sub')],
+  ['a commit without offsets', { op: 'commit', id: 'x', sub: 's' }, invalidAtPointer('/cursor')],
+  ['a release outside a group', { op: 'release', id: 'x', sub: 's' }, invalidAtPointer('/sub')],
   ['an invalid token in hello', { op: 'hello', token: 'secret' }, { problem: { code: 'token-invalid' } }],
   ['a token outside hello', { op: 'ping', id: 'x', token: 'secret' }, { id: 'x', problem: { code: 'invalid' } }],
   ['a missing id', { op: 'ping' }, { problem: { code: 'invalid', errors: [{ pointer: '/id' }] } }],
@@ -114,7 +118,7 @@ const wrong: readonly [what: string, message: object, answer: object][] = [
   ],
 ]
 
-for (const [what, message, answer] of wrong) {
+for (const [what, message, answer] of INVALID_OPERATIONS) {
   test(`responds to ${what} with an error and keeps existing subscriptions running`, () => {
     const rig = new PushRig()
     rig.createTopic('t')
@@ -255,7 +259,7 @@ test('rejects a WebSocket upgrade with busy if the connection limit is reached',
   rig.connect()
   rig.connect()
   const server = { upgrade: () => true }
-  const refused = rig.push.upgrade(new Request('http://x/v1/ws'), ANYBODY, undefined, server)
+  const refused = rig.push.upgrade(new Request('http://x/v1/ws'), ANONYMOUS_CALLER, undefined, server)
   expect(refused).toMatchObject({ code: 'busy', numbers: { connectionsMax: 2 } })
 })
 
@@ -269,7 +273,7 @@ test('echoes only the naru.v1.json subprotocol and rejects an upgrade that offer
         return true
       },
     }
-    return rig.push.upgrade(new Request('http://x/v1/ws'), ANYBODY, offered, server)?.code ?? headers
+    return rig.push.upgrade(new Request('http://x/v1/ws'), ANONYMOUS_CALLER, offered, server)?.code ?? headers
   }
   expect(ask(undefined)).toBe(undefined)
   expect(ask('chat, naru.v1.json')).toEqual({ 'sec-websocket-protocol': 'naru.v1.json' })

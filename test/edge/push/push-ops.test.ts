@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { readOp } from '../../../src/edge/push/index.ts'
+import { parseClientOp } from '../../../src/edge/push/index.ts'
 
 const decoder = new TextDecoder()
 
@@ -16,7 +16,7 @@ test('readOp never throws and returns null only if the frame is not a JSON objec
   )
   fc.assert(
     fc.property(text, (frame) => {
-      const op = readOp(frame)
+      const op = parseClientOp(frame)
       let isObject = false
       try {
         const value: unknown = JSON.parse(frame)
@@ -37,7 +37,7 @@ test('readOp preserves the raw bytes of the records in a produce operation', () 
       const idempotencyKey = key === '' ? 'k' : key.slice(0, 100)
       const others = [`"op":"produce"`, `"id":"i","topic":"t"`, `"idempotencyKey":${JSON.stringify(idempotencyKey)}`]
       others.splice(at, 0, `"records"${space}:${space}${sent}`)
-      const op = readOp(`${space}{${space}${others.join(`${space},${space}`)}${space}}${space}`)
+      const op = parseClientOp(`${space}{${space}${others.join(`${space},${space}`)}${space}}${space}`)
       if (op?.op !== 'produce') throw new Error(JSON.stringify(op))
       expect(decoder.decode(op.records)).toBe(sent)
       expect([op.id, op.topic, op.acks, op.idempotencyKey]).toEqual(['i', 't', 'all', idempotencyKey])
@@ -58,11 +58,11 @@ test('readOp rejects a produce frame with malformed JSON in or around the record
     `{${head},records:[1]}`,
     `{${head},"records":[01]}`,
   ]) {
-    expect([frame, readOp(frame)]).toEqual([frame, null])
+    expect([frame, parseClientOp(frame)]).toEqual([frame, null])
   }
 })
 
 test('readOp uses the last records field if it appears twice, as JSON.parse does', () => {
-  const op = readOp('{"op":"produce","id":"i","topic":"t","records":[1],"records":[2]}')
+  const op = parseClientOp('{"op":"produce","id":"i","topic":"t","records":[1],"records":[2]}')
   expect(op?.op === 'produce' && decoder.decode(op.records)).toBe('[2]')
 })

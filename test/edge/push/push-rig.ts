@@ -6,17 +6,17 @@ import type { ServerWebSocket } from 'bun'
 import { Broker } from '../../../src/core/broker/index.ts'
 import { Log } from '../../../src/core/log/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { Caller, Gate } from '../../../src/edge/auth/index.ts'
-import { Push } from '../../../src/edge/push/index.ts'
-import { ServerMessageShape } from '../../../src/edge/push/schemas/push-messages.ts'
+import { Caller, RequestAuthenticator } from '../../../src/edge/auth/index.ts'
+import { PushServer } from '../../../src/edge/push/index.ts'
+import { ServerMessageSchema } from '../../../src/edge/push/schemas/push-messages.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
 
 const HEARTBEAT_MS = 15_000
-export const SLOW_MS = 30_000
+export const SLOW_READER_TIMEOUT_MS = 30_000
 
-export interface Message {
+export interface ReceivedPushMessage {
   readonly op: string
   readonly [member: string]: unknown
 }
@@ -27,7 +27,7 @@ export interface PushedRecord {
   readonly value: unknown
 }
 
-const noMeter = {
+const noopMeter = {
   counter: () => ({ add: () => {} }),
   gauge: () => {},
   histogram: () => ({ observe: () => {} }),
@@ -37,8 +37,8 @@ export class PushRig {
   readonly clock = new SimClock()
   readonly disk = new SimDisk(this.clock)
   readonly broker: Broker
-  readonly gate: Gate
-  readonly push: Push
+  readonly gate: RequestAuthenticator
+  readonly push: PushServer
 
   constructor(seed = 1, connectionsMax = 1_000) {
     const failed = (event: string, fields: unknown): never => {
@@ -50,7 +50,7 @@ export class PushRig {
       clock: this.clock,
       random: new SimRandom(seed, 'broker'),
       codec: hostCodec,
-      meter: noMeter,
+      meter: noopMeter,
       events,
       settings: {
         autoCreateTopics: true,
@@ -62,16 +62,16 @@ export class PushRig {
       },
     })
     this.broker = this.clock.run(starting)
-    this.gate = new Gate(this.broker, this.clock, null)
-    this.push = new Push({
+    this.gate = new RequestAuthenticator(this.broker, this.clock, null)
+    this.push = new PushServer({
       broker: this.broker,
       gate: this.gate,
       clock: this.clock,
-      meter: noMeter,
+      meter: noopMeter,
       events,
       nodeId: 7,
       connectionsMax,
-      slowMs: SLOW_MS,
+      slowMs: SLOW_READER_TIMEOUT_MS,
       heartbeatMs: HEARTBEAT_MS,
       idleS: 60,
     })
@@ -83,7 +83,7 @@ export class PushRig {
   }
 
   /** Opens a fake socket. Its send capacity is unlimited until the test sets `roomBytes`. */
-  connect(caller = ANYBODY): FakeSocket {
+  connect(caller = ANONYMOUS_CALLER): FakeSocket {
     const socket = new FakeSocket(this, caller)
     void this.push.websocket.open!(socket.raw)
     this.settle()
@@ -121,13 +121,13 @@ export class PushRig {
   }
 }
 
-type Raw = ServerWebSocket<{ caller: Caller; socket: never }>
+type RawServerSocket = ServerWebSocket<{ caller: Caller; socket: never }>
 
 /** An anonymous caller with open access, which is the rig's default. */
-export const ANYBODY = Caller.fixed('anonymous', [], true)
+export const ANONYMOUS_CALLER = Caller.fixed('anonymous', [], true)
 
 export class FakeSocket {
-  readonly messages: Message[] = []
+  readonly messages: ReceivedPushMessage[] = []
   readonly texts: string[] = []
   closed: { code: number; reason: string } | null = null
   isPaused = false
@@ -140,7 +140,7 @@ export class FakeSocket {
   bufferBytesMax = Number.POSITIVE_INFINITY
   /** The number of simulated system calls. Each cork counts as one, as does each send outside a cork. */
   sends = 0
-  readonly raw: Raw
+  readonly raw: RawServerSocket
   readonly #rig: PushRig
   #isCorked = false
 
@@ -164,7 +164,7 @@ export class FakeSocket {
         this.isPaused = false
       },
     }
-    this.raw = raw as unknown as Raw
+    this.raw = raw as unknown as RawServerSocket
   }
 
   say(message: object | string): void {
@@ -172,7 +172,7 @@ export class FakeSocket {
   }
 
   /** Sends a message, runs the pending work and returns the messages received as a result. */
-  ask(message: object | string): Message[] {
+  ask(message: object | string): ReceivedPushMessage[] {
     const from = this.messages.length
     this.say(message)
     this.#rig.settle()
@@ -196,11 +196,11 @@ export class FakeSocket {
     if (this.closed === null) this.#end(1006, '')
   }
 
-  of(op: string): Message[] {
+  of(op: string): ReceivedPushMessage[] {
     return this.messages.filter((message) => message.op === op)
   }
 
-  last(op: string): Message | undefined {
+  last(op: string): ReceivedPushMessage | undefined {
     return this.of(op).at(-1)
   }
 
@@ -221,7 +221,7 @@ export class FakeSocket {
     if (this.bufferedBytes > this.bufferBytesMax) return 0
     if (!this.#isCorked) this.sends++
     this.texts.push(text)
-    this.messages.push(ServerMessageShape.parse(JSON.parse(text)) as Message)
+    this.messages.push(ServerMessageSchema.parse(JSON.parse(text)) as ReceivedPushMessage)
     const taken = Math.min(bytes, this.roomBytes)
     this.roomBytes -= taken
     this.bufferedBytes += bytes - taken

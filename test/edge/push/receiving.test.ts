@@ -2,15 +2,15 @@
 
 import { expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
-import { type FakeSocket, type Message, PushRig } from './push-rig.ts'
+import { type FakeSocket, type ReceivedPushMessage, PushRig } from './push-rig.ts'
 
-interface Delivered {
+interface DeliveredRecord {
   readonly value: unknown
   readonly attempt: number
   readonly receipt: string
 }
 
-function started(settings: object = { backoffMs: [0], attemptsMax: 0 }): PushRig {
+function createRigWithQueue(settings: object = { backoffMs: [0], attemptsMax: 0 }): PushRig {
   const rig = new PushRig()
   rig.createTopic('jobs')
   const put = { topic: 'jobs', queue: 'q', settings, deadLetterIfNew: null, from: { kind: 'earliest' } } as const
@@ -19,15 +19,15 @@ function started(settings: object = { backoffMs: [0], attemptsMax: 0 }): PushRig
   return rig
 }
 
-const deliveredTo = (socket: FakeSocket): Delivered[] =>
-  socket.of('delivery').flatMap((message: Message) => message['records'] as Delivered[])
-const valuesOf = (socket: FakeSocket): string =>
+const deliveredTo = (socket: FakeSocket): DeliveredRecord[] =>
+  socket.of('delivery').flatMap((message: ReceivedPushMessage) => message['records'] as DeliveredRecord[])
+const formatDeliveries = (socket: FakeSocket): string =>
   deliveredTo(socket)
     .map(({ value, attempt }) => `${String(value)}#${attempt}`)
     .join(' ')
 
 test("an expired lease frees the receiver's credit for another delivery", () => {
-  const rig = started()
+  const rig = createRigWithQueue()
   rig.produce('jobs', ['a', 'b'])
   const socket = rig.connect()
   socket.ask({ op: 'receive', id: 'r', topic: 'jobs', queue: 'q', credit: 1, leaseMs: 20_000 })
@@ -36,15 +36,15 @@ test("an expired lease frees the receiver's credit for another delivery", () => 
   rig.pass(15_000)
   socket.ask({ op: 'extend', id: 'e', sub: 'r', receipts: [receipt], leaseMs: 30_000 })
   rig.pass(25_000)
-  expect(valuesOf(socket)).toBe('a#1')
+  expect(formatDeliveries(socket)).toBe('a#1')
   rig.pass(25_000)
-  expect(valuesOf(socket)).toMatch(/^a#1 (a#2|b#1)/)
+  expect(formatDeliveries(socket)).toMatch(/^a#1 (a#2|b#1)/)
   socket.hangUp()
   rig.settle()
 })
 
 test('a lost connection counts as a failed attempt towards dead-lettering, but an unsubscribe does not', () => {
-  const rig = started({ attemptsMax: 3, backoffMs: [1_000] })
+  const rig = createRigWithQueue({ attemptsMax: 3, backoffMs: [1_000] })
   rig.produce('jobs', ['a'])
   const attempts: number[] = []
   const receive = (): FakeSocket => {
@@ -70,7 +70,7 @@ test('a lost connection counts as a failed attempt towards dead-lettering, but a
 })
 
 test('a receiver is notified of partitions whose unacknowledged window is full until capacity is freed', () => {
-  const rig = started()
+  const rig = createRigWithQueue()
   rig.produce('jobs', Array<string>(limits.QUEUE_HELD_MAX + 1).fill('x'))
   const receive = (): FakeSocket => {
     const socket = rig.connect()

@@ -2,39 +2,39 @@
 // disconnected first.
 
 import { expect, test } from 'bun:test'
-import { type SlowReader, SlowReaders } from '../../../src/edge/push/slow-readers.ts'
+import { type SlowReader, SlowReaderTracker } from '../../../src/edge/push/slow-readers.ts'
 
-class Reader implements SlowReader {
+class FakeSlowReader implements SlowReader {
   isGone = false
   looks = 0
-  constructor(readonly all: SlowReaders) {}
+  constructor(readonly all: SlowReaderTracker) {}
 
-  lookAgain(): void {
+  checkTimeout(): void {
     this.looks++
   }
 
-  letGo(): void {
+  disconnect(): void {
     this.isGone = true
     this.all.delete(this)
   }
 }
 
 test('disconnects the readers that have been slow the longest when the total buffer limit is exceeded', () => {
-  const all = new SlowReaders(100)
-  const readers = Array.from({ length: 4 }, () => new Reader(all))
+  const all = new SlowReaderTracker(100)
+  const readers = Array.from({ length: 4 }, () => new FakeSlowReader(all))
   for (const reader of readers) all.add(reader, 40)
   expect(readers.map(({ isGone }) => isGone)).toEqual([true, true, false, false])
   expect([all.count, all.bytes]).toEqual([2, 80])
   all.delete(readers[2])
   all.add(readers[0], 60)
   expect([all.count, all.bytes, readers[3].isGone]).toEqual([2, 100, false])
-  all.lookAgain(0)
+  all.checkTimeouts(0)
   expect(readers.map(({ looks }) => looks)).toEqual([1, 0, 0, 1])
 })
 
 test('disconnects a reader whose own buffer exceeds the total limit', () => {
-  const all = new SlowReaders(100)
-  const reader = new Reader(all)
+  const all = new SlowReaderTracker(100)
+  const reader = new FakeSlowReader(all)
   all.add(reader, 101)
   expect([reader.isGone, all.count, all.bytes]).toEqual([true, 0, 0])
   all.delete(reader)

@@ -13,9 +13,9 @@ type Step =
   | { kind: 'pass'; ms: number }
   | { kind: 'grow' }
 
-const READERS = 3
+const READER_COUNT = 3
 
-const step: fc.Arbitrary<Step> = fc.oneof(
+const stepArbitrary: fc.Arbitrary<Step> = fc.oneof(
   {
     weight: 6,
     arbitrary: fc.record({
@@ -29,7 +29,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
     weight: 4,
     arbitrary: fc.record({
       kind: fc.constant('read' as const),
-      reader: fc.nat(READERS - 1),
+      reader: fc.nat(READER_COUNT - 1),
       bytes: fc.constantFrom(0, 500, 5_000, 500_000),
     }),
   },
@@ -37,11 +37,11 @@ const step: fc.Arbitrary<Step> = fc.oneof(
     weight: 3,
     arbitrary: fc.record({
       kind: fc.constant('credit' as const),
-      reader: fc.nat(READERS - 1),
+      reader: fc.nat(READER_COUNT - 1),
       records: fc.integer({ min: 1, max: 60 }),
     }),
   },
-  { weight: 2, arbitrary: fc.record({ kind: fc.constant('cut' as const), reader: fc.nat(READERS - 1) }) },
+  { weight: 2, arbitrary: fc.record({ kind: fc.constant('cut' as const), reader: fc.nat(READER_COUNT - 1) }) },
   {
     weight: 4,
     arbitrary: fc.record({ kind: fc.constant('pass' as const), ms: fc.constantFrom(0, 0.1, 0.3, 1, 20_000) }),
@@ -50,7 +50,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 )
 
 /** A simulated client that stores its received records and its latest cursor. */
-class Reader {
+class SimulatedSubscriber {
   readonly records: PushedRecord[] = []
   socket!: FakeSocket
   #cursor: string | null = null
@@ -96,12 +96,16 @@ class Reader {
   }
 }
 
-function live(steps: readonly Step[], seed: number): void {
+function runScenario(steps: readonly Step[], seed: number): void {
   const rig = new PushRig(seed)
   rig.createTopic('t')
   let partitions = 1
   let produced = 0
-  const readers = [new Reader(rig, false, null), new Reader(rig, true, null), new Reader(rig, false, ['even'])]
+  const readers = [
+    new SimulatedSubscriber(rig, false, null),
+    new SimulatedSubscriber(rig, true, null),
+    new SimulatedSubscriber(rig, false, ['even']),
+  ]
   const producer = rig.connect()
   for (const step of steps) {
     switch (step.kind) {
@@ -159,5 +163,7 @@ function live(steps: readonly Step[], seed: number): void {
 }
 
 test('subscribers receive every record once and in order despite random disconnects, backpressure and added partitions', () => {
-  fc.assert(fc.property(fc.array(step, { minLength: 5, maxLength: 60 }), fc.nat(), live), { numRuns: 120 })
+  fc.assert(fc.property(fc.array(stepArbitrary, { minLength: 5, maxLength: 60 }), fc.nat(), runScenario), {
+    numRuns: 120,
+  })
 }, 30_000)

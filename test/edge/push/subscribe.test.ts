@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { PushRig } from './push-rig.ts'
 
-const numbers = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i)
+const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i)
 
 test('a subscription delivers existing records and then new ones without a gap', () => {
   const rig = new PushRig()
@@ -16,8 +16,8 @@ test('a subscription delivers existing records and then new ones without a gap',
   expect(records).toMatchObject({ op: 'records', sub: 's', topic: 't', caughtUp: true })
   rig.produce('t', [3])
   rig.produce('t', [4, 5])
-  expect(socket.values('s')).toEqual(numbers(0, 6))
-  expect(socket.records('s').map(({ offset }) => offset)).toEqual(numbers(0, 6))
+  expect(socket.values('s')).toEqual(range(0, 6))
+  expect(socket.records('s').map(({ offset }) => offset)).toEqual(range(0, 6))
 })
 
 test('every returned cursor resumes directly after the records that it was sent with', () => {
@@ -35,7 +35,7 @@ test('every returned cursor resumes directly after the records that it was sent 
     socket.ask({ op: 'subscribe', id: 's', topics: ['t'], cursor })
     const before = frames.slice(0, at).flatMap((frame) => frame['records'] as { value: number }[])
     const all = [...before.map(({ value }) => value), ...(socket.values('s') as number[])]
-    expect(all.toSorted((a, b) => a - b)).toEqual(numbers(0, 18))
+    expect(all.toSorted((a, b) => a - b)).toEqual(range(0, 18))
   }
 })
 
@@ -89,7 +89,7 @@ test('subscribers that resume from the same cursor share log reads and receive t
   })
   expect(reads).toBeLessThan(10)
   for (const socket of sockets) {
-    expect((socket.values('s') as number[]).toSorted((a, b) => a - b)).toEqual(numbers(0, 11))
+    expect((socket.values('s') as number[]).toSorted((a, b) => a - b)).toEqual(range(0, 11))
     const frames = socket.of('records').filter(({ sub }) => sub === 's')
     // Only the last frame has `caughtUp` set, regardless of the number of frames.
     expect(frames.map((frame) => frame['caughtUp'])).toEqual(frames.map((_, i) => i === frames.length - 1))
@@ -146,12 +146,12 @@ test('splits a long backlog into a few frames that stay within the frame limit',
   for (let i = 0; i < 40; i++)
     rig.produce(
       't',
-      numbers(0, 50).map((n) => `${i} ${n} ${'x'.repeat(1_000)}`),
+      range(0, 50).map((n) => `${i} ${n} ${'x'.repeat(1_000)}`),
     )
   const socket = rig.connect()
   socket.ask({ op: 'subscribe', id: 's', topics: ['t'] })
   rig.pass(100)
-  expect(socket.records('s').map(({ offset }) => offset)).toEqual(numbers(0, 2_000))
+  expect(socket.records('s').map(({ offset }) => offset)).toEqual(range(0, 2_000))
   const sizes = socket.texts.map((text) => text.length)
   expect(Math.max(...sizes)).toBeLessThanOrEqual(2 << 20)
   expect(socket.of('records').length).toBeLessThan(15)
@@ -166,12 +166,12 @@ test('splits a batch whose JSON exceeds the frame limit across frames without du
   rig.createTopic('t')
   // Each control character takes six bytes in JSON.
   const producer = rig.connect()
-  const records = numbers(0, 100).map(() => ({ valueBase64: Buffer.alloc(8_000, 1).toString('base64') }))
+  const records = range(0, 100).map(() => ({ valueBase64: Buffer.alloc(8_000, 1).toString('base64') }))
   producer.ask({ op: 'produce', id: 'p', topic: 't', records })
   const socket = rig.connect()
   socket.ask({ op: 'subscribe', id: 's', topics: ['t'] })
   expect(socket.of('records').length).toBe(3)
-  expect(socket.records('s').map(({ offset }) => offset)).toEqual(numbers(0, 100))
+  expect(socket.records('s').map(({ offset }) => offset)).toEqual(range(0, 100))
   for (const text of socket.texts) expect(text.length).toBeLessThanOrEqual(2 << 20)
 })
 
@@ -233,20 +233,20 @@ test('sends a reset and continues at the nearest valid offset if the cursor is t
   const rig = new PushRig()
   rig.createTopic('t')
   rig.createTopic('other')
-  rig.produce('t', numbers(0, 10))
+  rig.produce('t', range(0, 10))
   rig.clock.run(rig.broker.trim('t', 0, 4))
   const socket = rig.connect()
   const id = rig.broker.image.topicNamed('t')!.id
   const gone = socket.ask({ op: 'subscribe', id: 'gone', topics: ['t'], cursor: `${id}_0.1` })
   expect(gone[1]).toMatchObject({ op: 'reset', sub: 'gone', topic: 't', partition: 0, from: 1, to: 4 })
   expect(gone[1]['reason']).toBe('below-log-start')
-  expect(socket.values('gone')).toEqual(numbers(4, 10))
+  expect(socket.values('gone')).toEqual(range(4, 10))
   const beyond = socket.ask({ op: 'subscribe', id: 'beyond', topics: ['t'], cursor: '0.99' })
   expect(beyond[1]).toMatchObject({ op: 'reset', sub: 'beyond', from: 99, to: 10, reason: 'beyond-end' })
   const strange = rig.broker.image.topicNamed('other')!.id
   const other = socket.ask({ op: 'subscribe', id: 'other', topics: ['t'], cursor: `${strange}_0.1` })
   expect(other[1]).toMatchObject({ op: 'reset', topic: 't', partition: null, reason: 'topic-recreated' })
-  expect(socket.values('other')).toEqual(numbers(4, 10))
+  expect(socket.values('other')).toEqual(range(4, 10))
 })
 
 test('sends a reset if the log is trimmed past the position of an open subscription', () => {
@@ -259,7 +259,7 @@ test('sends a reset if the log is trimmed past the position of an open subscript
   rig.clock.run(rig.broker.trim('t', 0, 6))
   socket.ask({ op: 'credit', sub: 's', records: 100, bytes: 100_000 })
   expect(socket.of('reset')).toMatchObject([{ sub: 's', from: 1, to: 6, reason: 'below-log-start' }])
-  expect(socket.values('s')).toEqual([0, ...numbers(6, 10)])
+  expect(socket.values('s')).toEqual([0, ...range(6, 10)])
 })
 
 test('deleting a topic ends only the subscriptions to that topic', () => {

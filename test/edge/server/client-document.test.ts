@@ -3,11 +3,13 @@
 
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { clientDocumentText } from '../../../src/edge/server/document/client-document.ts'
+import { generateClientOpenApiDocument } from '../../../src/edge/server/document/client-document.ts'
 
 type Json = Record<string, unknown>
 
-const text = clientDocumentText(await Bun.file(join(import.meta.dir, '../../../openapi/openapi.json')).text())
+const text = generateClientOpenApiDocument(
+  await Bun.file(join(import.meta.dir, '../../../openapi/openapi.json')).text(),
+)
 const document = JSON.parse(text) as {
   paths: Record<string, Json>
   security: Json[]

@@ -5,12 +5,12 @@ import { isUtf8 } from 'node:buffer'
 import { expect, test } from 'bun:test'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { readJsonBody } from '../../../src/edge/wire/bodies/records-in.ts'
-import { RecordList, type SeenRecord } from './record-list.ts'
+import { RecordList, type CapturedRecord } from './record-list.ts'
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
-interface TwinRecord {
+interface ReferenceRecord {
   key?: string
   value?: unknown
   text?: string
@@ -30,32 +30,32 @@ function isBase64(text: unknown): text is string {
 }
 
 /** Decodes base64 into the form that `RecordList` uses: UTF-8 text if valid, otherwise hex. */
-function textOf(base64: string): string {
+function decodeBase64ForDisplay(base64: string): string {
   const bytes = Uint8Array.fromBase64(base64)
   return isUtf8(bytes) ? decoder.decode(bytes) : `bytes:${bytes.toHex()}`
 }
 
 /** Validates and converts one parsed record. Returns null if the record is invalid. */
-function twinRecord(given: unknown): TwinRecord | null {
+function parseReferenceRecord(given: unknown): ReferenceRecord | null {
   if (!isObject(given)) return null
   const fields = new Set(['key', 'keyBase64', 'value', 'valueBase64', 'tombstone', 'headers', 'tags', 'timestamp'])
   for (const name of Object.keys(given)) if (!fields.has(name)) return null
   const has = (name: string) => Object.hasOwn(given, name)
   if (has('key') && has('keyBase64')) return null
   if (['value', 'valueBase64', 'tombstone'].filter(has).length !== 1) return null
-  const record: TwinRecord = {}
+  const record: ReferenceRecord = {}
   if (has('key')) {
     if (typeof given['key'] !== 'string' || !given['key'].isWellFormed()) return null
     record.key = given['key']
   }
   if (has('keyBase64')) {
     if (!isBase64(given['keyBase64'])) return null
-    record.key = textOf(given['keyBase64'])
+    record.key = decodeBase64ForDisplay(given['keyBase64'])
   }
   if (has('value')) record.value = given['value']
   if (has('valueBase64')) {
     if (!isBase64(given['valueBase64'])) return null
-    record.text = textOf(given['valueBase64'])
+    record.text = decodeBase64ForDisplay(given['valueBase64'])
   }
   if (has('tombstone')) {
     if (given['tombstone'] !== true || record.key === undefined) return null
@@ -86,7 +86,7 @@ function twinRecord(given: unknown): TwinRecord | null {
   return record
 }
 
-function twin(text: string): TwinRecord[] | null {
+function parseReferenceBody(text: string): ReferenceRecord[] | null {
   let body: unknown
   try {
     body = JSON.parse(text)
@@ -100,11 +100,11 @@ function twin(text: string): TwinRecord[] | null {
   } else if (!Array.isArray(body)) {
     body = [body]
   }
-  const records = (body as unknown[]).map(twinRecord)
-  return records.includes(null) ? null : (records as TwinRecord[])
+  const records = (body as unknown[]).map(parseReferenceRecord)
+  return records.includes(null) ? null : (records as ReferenceRecord[])
 }
 
-function asTwin(seen: SeenRecord): TwinRecord {
+function toReferenceRecord(seen: CapturedRecord): ReferenceRecord {
   const { value, isJson, ...rest } = seen
   rest.headers?.sort(byName)
   if (isJson) return { ...rest, value: JSON.parse(value!) as unknown }
@@ -153,7 +153,7 @@ test('the JSON body reader accepts the same mutated bodies as the reference pars
     const body = encoder.encode(text)
     const list = new RecordList()
     const fault = readJsonBody(body, list, hostCodec)
-    const expected = twin(decoder.decode(body))
+    const expected = parseReferenceBody(decoder.decode(body))
     // The reader rejects a duplicate `records` field, whereas `JSON.parse` uses the last one.
     if (fault?.message === 'the records field appears twice') continue
     if ((fault === null) !== (expected !== null)) {
@@ -161,7 +161,7 @@ test('the JSON body reader accepts the same mutated bodies as the reference pars
     }
     if (expected === null) continue
     taken++
-    if (!Bun.deepEquals(list.records.map(asTwin), expected)) {
+    if (!Bun.deepEquals(list.records.map(toReferenceRecord), expected)) {
       throw new Error(`round ${round}: ${JSON.stringify(list.records)} of ${JSON.stringify(text)}`)
     }
   }

@@ -1,24 +1,29 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { type TopicId, topicIdOf } from '../../../src/core/base/index.ts'
-import { type CursorPlace, Problem, readCursor, writeCursor } from '../../../src/edge/wire/index.ts'
+import { type TopicId, topicIdFromRandomBytes } from '../../../src/core/base/index.ts'
+import { type CursorPosition, Problem, readCursor, writeCursor } from '../../../src/edge/wire/index.ts'
 
-const topicId = fc.uint8Array({ minLength: 20, maxLength: 20 }).map(topicIdOf)
-const place = fc.record({
+const topicId = fc.uint8Array({ minLength: 20, maxLength: 20 }).map(topicIdFromRandomBytes)
+const positionArbitrary = fc.record({
   partition: fc.integer({ min: 0, max: 1_023 }),
   offset: fc.integer({ min: 1, max: Number.MAX_SAFE_INTEGER }),
   epoch: fc.option(fc.nat(), { nil: null }),
 })
-const topic = fc.tuple(topicId, fc.uniqueArray(place, { minLength: 1, maxLength: 6, selector: (p) => p.partition }))
+const topic = fc.tuple(
+  topicId,
+  fc.uniqueArray(positionArbitrary, { minLength: 1, maxLength: 6, selector: (p) => p.partition }),
+)
 
-function placesOf(topics: readonly (readonly [TopicId, readonly Omit<CursorPlace, 'topicId'>[]])[]): CursorPlace[] {
+function flattenPositions(
+  topics: readonly (readonly [TopicId, readonly Omit<CursorPosition, 'topicId'>[]])[],
+): CursorPosition[] {
   return topics.flatMap(([id, places]) => places.map((p) => ({ ...p, topicId: id })))
 }
 
 test('a cursor round-trips through its text form, which needs no URL escaping', () => {
   fc.assert(
     fc.property(fc.uniqueArray(topic, { minLength: 1, maxLength: 4, selector: ([id]) => id }), (topics) => {
-      const places = placesOf(topics)
+      const places = flattenPositions(topics)
       const text = writeCursor(places)
       expect(text).toMatch(/^[A-Za-z0-9._-]+$/)
       expect(readCursor(text)).toEqual(places)
@@ -27,8 +32,8 @@ test('a cursor round-trips through its text form, which needs no URL escaping', 
 })
 
 test('writeCursor omits positions at offset 0 except the first of each topic', () => {
-  const id = topicIdOf(new Uint8Array(20))
-  const at = (partition: number, offset: number): CursorPlace => ({ topicId: id, partition, offset, epoch: null })
+  const id = topicIdFromRandomBytes(new Uint8Array(20))
+  const at = (partition: number, offset: number): CursorPosition => ({ topicId: id, partition, offset, epoch: null })
   expect(writeCursor([at(0, 0), at(1, 0), at(2, 7)])).toBe(`${id}_0.0_2.7`)
   expect(writeCursor([at(0, 0), at(1, 0)])).toBe(`${id}_0.0`)
 })
@@ -36,7 +41,7 @@ test('writeCursor omits positions at offset 0 except the first of each topic', (
 test('a truncated cursor is rejected or yields only partitions from the original', () => {
   fc.assert(
     fc.property(topic, fc.nat(), ([id, places], cut) => {
-      const whole = placesOf([[id, places]])
+      const whole = flattenPositions([[id, places]])
       const text = writeCursor(whole)
       const read = readCursor(text.slice(0, cut % text.length))
       if (read instanceof Problem) return

@@ -1,10 +1,10 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { PlacedNumber, writeDecimal } from '../../../src/edge/wire/json/decimal.ts'
+import { InPlaceDecimal, writeDecimal } from '../../../src/edge/wire/json/decimal.ts'
 
 const decoder = new TextDecoder()
 
-function written(value: number): string {
+function formatWithWriteDecimal(value: number): string {
   const bytes = new Uint8Array(20).fill(0x78)
   const end = writeDecimal(bytes, 2, value)
   expect(decoder.decode(bytes.subarray(0, 2)) + decoder.decode(bytes.subarray(end))).toMatch(/^x+$/)
@@ -15,14 +15,14 @@ test('writeDecimal matches String() for safe integers of every length', () => {
   for (let power = 1; power < 2 ** 53; power *= 10) {
     for (const value of [power - 1, power, power + 1, 7 * power]) {
       if (value > Number.MAX_SAFE_INTEGER) continue
-      expect(written(value)).toBe(`${value}`)
-      if (value > 0) expect(written(-value)).toBe(`${-value}`)
+      expect(formatWithWriteDecimal(value)).toBe(`${value}`)
+      if (value > 0) expect(formatWithWriteDecimal(-value)).toBe(`${-value}`)
     }
   }
-  expect(written(Number.MAX_SAFE_INTEGER)).toBe('9007199254740991')
+  expect(formatWithWriteDecimal(Number.MAX_SAFE_INTEGER)).toBe('9007199254740991')
   fc.assert(
     fc.property(fc.maxSafeInteger(), (value) => {
-      expect(written(value)).toBe(`${value}`)
+      expect(formatWithWriteDecimal(value)).toBe(`${value}`)
     }),
   )
 })
@@ -33,8 +33,8 @@ test('overwrites a number in place only if its length stays the same', () => {
   fc.assert(
     fc.property(number, fc.array(step, { maxLength: 8 }), (first, steps) => {
       const bytes = new Uint8Array(24).fill(0x78)
-      const placed = new PlacedNumber()
-      let end = placed.place(bytes, 2, first)
+      const placed = new InPlaceDecimal()
+      let end = placed.writeAt(bytes, 2, first)
       let value = first
       for (const by of steps) {
         const next = value + by
@@ -42,7 +42,7 @@ test('overwrites a number in place only if its length stays the same', () => {
         const isSet = placed.set(bytes, next)
         // `set` may succeed only if the length is unchanged. If it fails, the caller writes the number again.
         if (isSet) expect(`${next}`.length).toBe(`${value}`.length)
-        else end = placed.place(bytes, 2, next)
+        else end = placed.writeAt(bytes, 2, next)
         value = next
         expect(decoder.decode(bytes.subarray(2, end))).toBe(`${value}`)
       }
@@ -54,8 +54,8 @@ test('overwrites a number in place only if its length stays the same', () => {
 
 test('increments a number in place until it needs another digit', () => {
   const bytes = new Uint8Array(6).fill(0x78)
-  const placed = new PlacedNumber()
-  placed.place(bytes, 1, 9_988)
+  const placed = new InPlaceDecimal()
+  placed.writeAt(bytes, 1, 9_988)
   for (let value = 9_989; value < 10_000; value++) {
     expect(placed.set(bytes, value)).toBe(true)
     expect(decoder.decode(bytes)).toBe(`x${value}x`)
@@ -66,8 +66,8 @@ test('increments a number in place until it needs another digit', () => {
 
 test('overwrites timestamps in place for typical clock steps', () => {
   const bytes = new Uint8Array(20)
-  const placed = new PlacedNumber()
-  placed.place(bytes, 0, 1_790_000_000_000)
+  const placed = new InPlaceDecimal()
+  placed.writeAt(bytes, 0, 1_790_000_000_000)
   for (const value of [1_790_000_000_001, 1_790_000_000_007, 1_790_000_000_000, 1_790_199_999_999, 1_800_000_000_000]) {
     expect(placed.set(bytes, value)).toBe(true)
     expect(decoder.decode(bytes.subarray(0, 13))).toBe(`${value}`)

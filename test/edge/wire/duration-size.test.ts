@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { durationMs, sizeBytes } from '../../../src/edge/wire/index.ts'
+import { parseDurationMs, parseSizeBytes } from '../../../src/edge/wire/index.ts'
 
 test('durationMs parses an integer with a time unit and returns null for any other text', () => {
   const cases: [string, number | null][] = [
@@ -19,7 +19,7 @@ test('durationMs parses an integer with a time unit and returns null for any oth
     [' 1s', null],
     ['999999999999999d', null],
   ]
-  for (const [text, expected] of cases) expect([text, durationMs(text)]).toEqual([text, expected])
+  for (const [text, expected] of cases) expect([text, parseDurationMs(text)]).toEqual([text, expected])
 })
 
 test('sizeBytes parses an integer with a binary unit and returns null for any other text', () => {
@@ -33,5 +33,5 @@ test('sizeBytes parses an integer with a binary unit and returns null for any ot
     ['1024', null],
     ['1mib', null],
   ]
-  for (const [text, expected] of cases) expect([text, sizeBytes(text)]).toEqual([text, expected])
+  for (const [text, expected] of cases) expect([text, parseSizeBytes(text)]).toEqual([text, expected])
 })

@@ -1,7 +1,7 @@
 // Tests that the duration pattern in the API documents matches exactly the durations within its bounds.
 
 import { expect, test } from 'bun:test'
-import { durationMs, durationText } from '../../../src/edge/wire/index.ts'
+import { parseDurationMs, durationTextSchema } from '../../../src/edge/wire/index.ts'
 
 test.each([
   [43_200_000, 1_000],
@@ -9,12 +9,12 @@ test.each([
   [60_000, 0],
   [5_000, 0],
 ])('the duration pattern accepts only durations of at most %d ms and at least %d ms', (maxMs, minMs) => {
-  const shape = durationText(maxMs, minMs)
+  const shape = durationTextSchema(maxMs, minMs)
   const wrong: string[] = []
   for (const unit of ['ms', 's', 'm', 'h', 'd']) {
     for (let n = 0; n < 1e12; n = n < 1_200 ? n + 1 : Math.ceil(n * 1.07)) {
       const text = `${n}${unit}`
-      const ms = durationMs(text) ?? Infinity
+      const ms = parseDurationMs(text) ?? Infinity
       if (shape.safeParse(text).success !== (ms >= minMs && ms <= maxMs)) wrong.push(text)
     }
   }

@@ -2,9 +2,9 @@
 
 import { z } from '@hono/zod-openapi'
 import { expect, test } from 'bun:test'
-import { readShape } from '../../../src/edge/wire/index.ts'
+import { parseJsonWithSchema } from '../../../src/edge/wire/index.ts'
 
-const shape = z.strictObject({
+const bodySchema = z.strictObject({
   topics: z.array(z.string()),
   attemptsMax: z.number().optional(),
   rules: z.array(z.strictObject({ action: z.enum(['read', 'write']) })).optional(),
@@ -18,5 +18,5 @@ test.each([
   ['{"topics":[],"rules":[{}]}', '/rules/0/action: this field is required'],
   ['{"topics":null}', '/topics: Invalid input: expected array, received null'],
 ])('rejects %s with "%s"', (body, detail) => {
-  expect(readShape(shape, new TextEncoder().encode(body))).toMatchObject({ code: 'invalid', detail })
+  expect(parseJsonWithSchema(bodySchema, new TextEncoder().encode(body))).toMatchObject({ code: 'invalid', detail })
 })

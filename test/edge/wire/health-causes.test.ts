@@ -6,13 +6,13 @@ import { findingView, healthReport, type HealthReportView } from '../../../src/e
 
 const SOURCE = { broker: 1, version: '1', now: '2026-01-01T00:00:00Z' }
 
-const ofBroker = (code: Finding['code'], broker: number): Finding => ({
+const brokerFinding = (code: Finding['code'], broker: number): Finding => ({
   code,
   subject: { broker },
   what: `${code} ${broker}`,
 })
 
-function ofTopic(code: Finding['code'], topic: string, ...waitingForBrokers: number[]): Finding {
+function topicFinding(code: Finding['code'], topic: string, ...waitingForBrokers: number[]): Finding {
   return { code, subject: { topic }, what: topic, waitingForBrokers }
 }
 
@@ -26,9 +26,9 @@ function outline({ causes }: HealthReportView): string[] {
 
 test('lists the topics of a stopped broker under it, with the highest severity, and keeps the flat list', () => {
   const found = report(
-    ofTopic('under-replicated', 'a', 2),
-    ofTopic('partitions-offline', 'b', 2),
-    ofBroker('broker-down', 2),
+    topicFinding('under-replicated', 'a', 2),
+    topicFinding('partitions-offline', 'b', 2),
+    brokerFinding('broker-down', 2),
   )
   expect(outline(found)).toEqual(['critical broker-down 2: b, a'])
   expect(found.findings.map(({ code, severity }) => `${code} ${severity}`)).toEqual([
@@ -39,16 +39,16 @@ test('lists the topics of a stopped broker under it, with the highest severity, 
 })
 
 test('lists a topic under each stopped broker that it waits for', () => {
-  const down = [ofBroker('broker-down', 2), ofBroker('broker-down', 3)]
-  const found = report(...down, ofTopic('under-replicated', 'a', 2, 3), ofTopic('under-replicated', 'b', 3))
+  const down = [brokerFinding('broker-down', 2), brokerFinding('broker-down', 3)]
+  const found = report(...down, topicFinding('under-replicated', 'a', 2, 3), topicFinding('under-replicated', 'b', 3))
   expect(outline(found)).toEqual(['warning broker-down 2: a', 'warning broker-down 3: a, b'])
 })
 
 test('reports a topic separately if a running broker is also out of sync, or if no broker can lead it', () => {
   const found = report(
-    ofBroker('broker-down', 2),
-    ofTopic('under-min-isr', 'a', 2, 3),
-    ofTopic('partitions-offline', 'b'),
+    brokerFinding('broker-down', 2),
+    topicFinding('under-min-isr', 'a', 2, 3),
+    topicFinding('partitions-offline', 'b'),
   )
   expect(outline(found)).toEqual(['warning broker-down 2: ', 'critical a: ', 'critical b: '])
 })
@@ -56,11 +56,11 @@ test('reports a topic separately if a running broker is also out of sync, or if 
 test('attributes out-of-sync replicas to a full disk, and to corruption only in the same topic', () => {
   const damaged: Finding = { code: 'damaged', subject: { broker: 3, topic: 'b' }, what: 'corrupt' }
   const lagging = [
-    ofTopic('under-replicated', 'a', 2),
-    ofTopic('under-replicated', 'b', 3),
-    ofTopic('under-replicated', 'c', 3),
+    topicFinding('under-replicated', 'a', 2),
+    topicFinding('under-replicated', 'b', 3),
+    topicFinding('under-replicated', 'c', 3),
   ]
-  expect(outline(report(ofBroker('disk-refusing', 2), damaged, ...lagging))).toEqual([
+  expect(outline(report(brokerFinding('disk-refusing', 2), damaged, ...lagging))).toEqual([
     'critical disk-refusing 2: a',
     'critical corrupt: b',
     'warning c: ',
@@ -68,13 +68,18 @@ test('attributes out-of-sync replicas to a full disk, and to corruption only in 
 })
 
 test('merges the topics that a restarted broker is catching up on', () => {
-  const found = report(ofTopic('under-replicated', 'a', 2), ofTopic('under-replicated', 'b', 2))
+  const found = report(topicFinding('under-replicated', 'a', 2), topicFinding('under-replicated', 'b', 2))
   expect(outline(found)).toEqual(['warning Several topics have out-of-sync replicas: a, b'])
 })
 
 test('lists stopped and unreachable brokers and their topics under a lost quorum', () => {
   const lost: Finding = { code: 'no-controller', subject: {}, what: 'no controller' }
-  const found = report(lost, ofBroker('broker-down', 2), ofBroker('peer-down', 3), ofTopic('under-replicated', 'a', 2))
+  const found = report(
+    lost,
+    brokerFinding('broker-down', 2),
+    brokerFinding('peer-down', 3),
+    topicFinding('under-replicated', 'a', 2),
+  )
   expect(outline(found)).toEqual(['critical no controller: broker-down 2, peer-down 3, a'])
 })
 
@@ -84,7 +89,7 @@ test('a dead record has queue scope and affects status, but not clusterStatus', 
 })
 
 test('omits hidden topics from the causes, but counts them towards the status', () => {
-  const findings = [ofBroker('broker-down', 2), ofTopic('partitions-offline', 'secret', 2)].map(findingView)
+  const findings = [brokerFinding('broker-down', 2), topicFinding('partitions-offline', 'secret', 2)].map(findingView)
   const found = healthReport(findings, SOURCE, ({ subject }) => subject.topic === undefined)
   expect([found.status, found.clusterStatus]).toEqual(['failing', 'failing'])
   expect(JSON.stringify(found)).not.toContain('secret')

@@ -7,32 +7,32 @@ import { RecordList } from './record-list.ts'
 
 const encoder = new TextEncoder()
 
-function read(body: string | Uint8Array) {
+function parseBody(body: string | Uint8Array) {
   const list = new RecordList()
   const fault = readJsonBody(typeof body === 'string' ? encoder.encode(body) : body, list, hostCodec)
   return { fault, records: list.records, sources: list.sources }
 }
 
 /** Parses a body, asserts that it is valid and returns its records. */
-function records(body: string) {
-  const { fault, records } = read(body)
+function expectRecords(body: string) {
+  const { fault, records } = parseBody(body)
   expect(fault).toBeNull()
   return records
 }
 
-function fault(body: string | Uint8Array) {
-  const { fault } = read(body)
+function formatBodyError(body: string | Uint8Array) {
+  const { fault } = parseBody(body)
   return fault === null ? null : `${fault.code} ${fault.pointer}: ${fault.message}`
 }
 
 describe('JSON body parsing', () => {
   test('accepts a single record, an array of records or an object with a records field', () => {
     const one = [{ value: '1', isJson: true }] as const
-    expect(records('{"value":1}')).toEqual([...one])
-    expect(records(' [ { "value" : 1 } ] ')).toEqual([...one])
-    expect(records(' { "records" : [ {"value":1} ] } ')).toEqual([...one])
-    expect(records('{"\\u0072ecords":[{"value":1}]}')).toEqual([...one])
-    expect(records('[{"value":1},{"value":2},{"value":3}]')).toHaveLength(3)
+    expect(expectRecords('{"value":1}')).toEqual([...one])
+    expect(expectRecords(' [ { "value" : 1 } ] ')).toEqual([...one])
+    expect(expectRecords(' { "records" : [ {"value":1} ] } ')).toEqual([...one])
+    expect(expectRecords('{"\\u0072ecords":[{"value":1}]}')).toEqual([...one])
+    expect(expectRecords('[{"value":1},{"value":2},{"value":3}]')).toHaveLength(3)
   })
 
   test('accepts whitespace between any tokens and fields in any order', () => {
@@ -42,8 +42,8 @@ describe('JSON body parsing', () => {
     for (let places = 0; places < 2 ** pieces.length; places++) {
       for (const order of [pieces, turned]) {
         const body = order.map((piece, i) => (places & (1 << i) ? ` ${piece}` : piece)).join('')
-        expect(read(body)).toMatchObject({ fault: null, records: plain })
-        expect(read(`${body.slice(0, -1)},"tags":[]}`)).toMatchObject({ fault: null, records: plain })
+        expect(parseBody(body)).toMatchObject({ fault: null, records: plain })
+        expect(parseBody(`${body.slice(0, -1)},"tags":[]}`)).toMatchObject({ fault: null, records: plain })
       }
     }
   })
@@ -51,18 +51,21 @@ describe('JSON body parsing', () => {
   test('reports unexpected end of input for a body truncated at any position', () => {
     const body = '[{"key":"k","value":{"a":"b"}},{"value":1,"key":"\\n"},{"key":"a","tombstone":true}]'
     for (let end = 1; end < body.length; end++) {
-      expect([end, fault(body.slice(0, end))]).toEqual([end, 'malformed : invalid JSON: unexpected end of input'])
+      expect([end, formatBodyError(body.slice(0, end))]).toEqual([
+        end,
+        'malformed : invalid JSON: unexpected end of input',
+      ])
     }
   })
 
   test('accepts an empty list of records', () => {
-    expect(records('[]')).toEqual([])
-    expect(records('{"records":[ ]}')).toEqual([])
+    expect(expectRecords('[]')).toEqual([])
+    expect(expectRecords('{"records":[ ]}')).toEqual([])
   })
 
   test('parses every record field', () => {
     const body = `{"key":"k","value":{"a":1},"headers":{"h":"v","é":"€"},"tags":["a","b"],"timestamp":1700000000000}`
-    expect(records(body)).toEqual([
+    expect(expectRecords(body)).toEqual([
       {
         key: 'k',
         value: '{"a":1}',
@@ -75,20 +78,20 @@ describe('JSON body parsing', () => {
         timestamp: 1700000000000,
       },
     ])
-    expect(records('{"keyBase64":"/+8=","valueBase64":"aGk"}')).toEqual([{ key: 'bytes:ffef', value: 'hi' }])
-    expect(records('{"valueBase64":"aGk=","keyBase64":""}')).toEqual([{ key: '', value: 'hi' }])
-    expect(records('{"valueBase64":"\\/+8="}')).toEqual([{ value: 'bytes:ffef' }])
-    expect(records('{"key":"k","tombstone":true}')).toEqual([{ key: 'k', tombstone: true }])
-    expect(records('{"key":"","value":null}')).toEqual([{ key: '', value: 'null', isJson: true }])
-    expect(records('{"value":0,"tags":[],"headers":{},"timestamp":0}')).toEqual([
+    expect(expectRecords('{"keyBase64":"/+8=","valueBase64":"aGk"}')).toEqual([{ key: 'bytes:ffef', value: 'hi' }])
+    expect(expectRecords('{"valueBase64":"aGk=","keyBase64":""}')).toEqual([{ key: '', value: 'hi' }])
+    expect(expectRecords('{"valueBase64":"\\/+8="}')).toEqual([{ value: 'bytes:ffef' }])
+    expect(expectRecords('{"key":"k","tombstone":true}')).toEqual([{ key: 'k', tombstone: true }])
+    expect(expectRecords('{"key":"","value":null}')).toEqual([{ key: '', value: 'null', isJson: true }])
+    expect(expectRecords('{"value":0,"tags":[],"headers":{},"timestamp":0}')).toEqual([
       { value: '0', isJson: true, timestamp: 0 },
     ])
-    expect(records('{"value":0,"timestamp":1.7e12}')).toEqual([{ value: '0', isJson: true, timestamp: 1.7e12 }])
+    expect(expectRecords('{"value":0,"timestamp":1.7e12}')).toEqual([{ value: '0', isJson: true, timestamp: 1.7e12 }])
   })
 
   test('does not carry fields over from the previous record', () => {
     const full = '{"key":"k","valueBase64":"aGk=","headers":{"h":"v"},"tags":["a"],"timestamp":1700000000000}'
-    expect(records(`[${full},{"value":1},{"key":"z","tombstone":true}]`).slice(1)).toEqual([
+    expect(expectRecords(`[${full},{"value":1},{"key":"z","tombstone":true}]`).slice(1)).toEqual([
       { value: '1', isJson: true },
       { key: 'z', tombstone: true },
     ])
@@ -103,30 +106,35 @@ describe('JSON body parsing', () => {
     '[]',
     'true',
   ])('preserves the value %s byte for byte', (value) => {
-    expect(records(`[{"value":${value}}]`)).toEqual([{ value, isJson: true }])
+    expect(expectRecords(`[{"value":${value}}]`)).toEqual([{ value, isJson: true }])
   })
 
   test('removes line breaks between the tokens of a value and keeps escaped ones in strings', () => {
     const pretty = '{\r\n  "a": [\n    1,\r2\n  ],\n  "b": "x\\ny"\n}'
-    expect(records(`{"value":\n${pretty}\n}`)).toEqual([{ value: '{  "a": [    1,2  ],  "b": "x\\ny"}', isJson: true }])
-    expect(records(`[{"value":{"a":1}},\n{"value":\n[\n]\n}]`).map((record) => record.value)).toEqual(['{"a":1}', '[]'])
+    expect(expectRecords(`{"value":\n${pretty}\n}`)).toEqual([
+      { value: '{  "a": [    1,2  ],  "b": "x\\ny"}', isJson: true },
+    ])
+    expect(expectRecords(`[{"value":{"a":1}},\n{"value":\n[\n]\n}]`).map((record) => record.value)).toEqual([
+      '{"a":1}',
+      '[]',
+    ])
   })
 
   test('decodes escape sequences in keys', () => {
-    expect(records('{"key":"a\\u00e9\\n\\ud83d\\ude00","value":1}')).toEqual([
+    expect(expectRecords('{"key":"a\\u00e9\\n\\ud83d\\ude00","value":1}')).toEqual([
       { key: 'aé\n😀', value: '1', isJson: true },
     ])
   })
 
   test('treats escaped and duplicate field names as JSON.parse does', () => {
-    expect(records('{"\\u006bey":"a","va\\u006cue":1}')).toEqual([{ key: 'a', value: '1', isJson: true }])
-    expect(records('{"key":"a","value":1,"key":"b","value":2}')).toEqual([{ key: 'b', value: '2', isJson: true }])
-    expect(records('{"key":7,"value":1,"key":"b"}')).toEqual([{ key: 'b', value: '1', isJson: true }])
-    expect(records('{"value":1,"headers":{"a":"1","b":"2","a":"3"}}')[0].headers).toEqual([
+    expect(expectRecords('{"\\u006bey":"a","va\\u006cue":1}')).toEqual([{ key: 'a', value: '1', isJson: true }])
+    expect(expectRecords('{"key":"a","value":1,"key":"b","value":2}')).toEqual([{ key: 'b', value: '2', isJson: true }])
+    expect(expectRecords('{"key":7,"value":1,"key":"b"}')).toEqual([{ key: 'b', value: '1', isJson: true }])
+    expect(expectRecords('{"value":1,"headers":{"a":"1","b":"2","a":"3"}}')[0].headers).toEqual([
       ['a', '3'],
       ['b', '2'],
     ])
-    expect(records('{"value":1,"headers":{"a\\u0062":"\\"","c":"\\\\"}}')[0].headers).toEqual([
+    expect(expectRecords('{"value":1,"headers":{"a\\u0062":"\\"","c":"\\\\"}}')[0].headers).toEqual([
       ['ab', '"'],
       ['c', '\\'],
     ])
@@ -138,29 +146,31 @@ describe('JSON body parsing', () => {
       (_, i) => [`h${i}`, 'x'.repeat(i)] as [string, string],
     )
     const body = JSON.stringify({ value: 1, headers: Object.fromEntries(headers) })
-    expect(records(body)[0].headers).toEqual(headers)
+    expect(expectRecords(body)[0].headers).toEqual(headers)
     const long: [string, string] = ['long', 'y'.repeat(300)]
-    expect(records(JSON.stringify({ value: 1, headers: Object.fromEntries([long]) }))[0].headers).toEqual([long])
+    expect(expectRecords(JSON.stringify({ value: 1, headers: Object.fromEntries([long]) }))[0].headers).toEqual([long])
   })
 
   test('parses a Buffer at any byte alignment', () => {
     const text = '[{"key":"k","value":"a rather long text to go by words"}]'
     for (let shift = 0; shift < 5; shift++) {
       const body = Buffer.concat([Buffer.alloc(shift), Buffer.from(text)]).subarray(shift)
-      expect(read(body).records).toEqual([{ key: 'k', value: '"a rather long text to go by words"', isJson: true }])
+      expect(parseBody(body).records).toEqual([
+        { key: 'k', value: '"a rather long text to go by words"', isJson: true },
+      ])
     }
   })
 
   test('reports the source text of each record', () => {
-    expect(read('{"records":[{"value":1} , {"key":"é","value":2}]}').sources).toEqual([
+    expect(parseBody('{"records":[{"value":1} , {"key":"é","value":2}]}').sources).toEqual([
       '{"value":1}',
       '{"key":"é","value":2}',
     ])
-    expect(read(' {"value":1} ').sources).toEqual(['{"value":1}'])
+    expect(parseBody(' {"value":1} ').sources).toEqual(['{"value":1}'])
   })
 
   test('emits the records that precede an invalid one', () => {
-    const { fault, records } = read('[{"value":1},{"value":2},{"valeu":3}]')
+    const { fault, records } = parseBody('[{"value":1},{"value":2},{"valeu":3}]')
     expect(records).toHaveLength(2)
     expect(fault).toMatchObject({ record: 2, pointer: '/2/valeu', line: null })
   })
@@ -331,11 +341,11 @@ describe('JSON body validation', () => {
       'invalid /timestamp: is after the year 9999; a timestamp must be in milliseconds',
     ],
   ])('rejects the body %.60s', (body, expected) => {
-    expect(fault(body)).toBe(expected)
+    expect(formatBodyError(body)).toBe(expected)
   })
 
   test('rejects a body that is not valid UTF-8', () => {
-    expect(fault(Uint8Array.from([0x22, 0xff, 0x22]))).toBe('malformed : the body is not valid UTF-8')
+    expect(formatBodyError(Uint8Array.from([0x22, 0xff, 0x22]))).toBe('malformed : the body is not valid UTF-8')
   })
 })
 
@@ -343,7 +353,7 @@ test('the JSON body reader round-trips arbitrary keys and values, with or withou
   const record = fc.record({ key: fc.string({ unit: 'grapheme' }), value: fc.jsonValue() })
   fc.assert(
     fc.property(fc.array(record, { maxLength: 5 }), fc.constantFrom(undefined, 1), (given, indent) => {
-      const seen = records(JSON.stringify({ records: given }, null, indent))
+      const seen = expectRecords(JSON.stringify({ records: given }, null, indent))
       const parsed = seen.map(({ key, value }) => ({ key, value: JSON.parse(value!) }))
       expect(JSON.stringify(parsed)).toBe(JSON.stringify(given))
       for (const { value } of seen) expect(value).not.toMatch(/[\r\n]/)

@@ -3,11 +3,11 @@ import { fc } from '../../fast-check.ts'
 import { limits } from '../../../src/core/base/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import {
-  type BodyFault,
-  type LinedBody,
-  NdjsonRecords,
-  NdjsonValues,
-  pointerSteps,
+  type BodyValidationError,
+  type LineBodyParser,
+  NdjsonRecordParser,
+  NdjsonValueParser,
+  parseJsonPointer,
   RecordParameters,
 } from '../../../src/edge/wire/bodies/records-in.ts'
 import { RecordList } from './record-list.ts'
@@ -15,8 +15,8 @@ import { RecordList } from './record-list.ts'
 const encoder = new TextEncoder()
 const noParameters = RecordParameters.of({}) as RecordParameters
 
-function path(text: string | undefined) {
-  return text === undefined ? null : { text, steps: pointerSteps(text)! }
+function parsePointer(text: string | undefined) {
+  return text === undefined ? null : { text, steps: parseJsonPointer(text)! }
 }
 
 interface Pointers {
@@ -24,31 +24,32 @@ interface Pointers {
   tag?: string
 }
 
-function valuesReader(list: RecordList, { key, tag }: Pointers = {}): LinedBody {
-  return new NdjsonValues(list, hostCodec, noParameters, { key: path(key), tag: path(tag) })
+function valuesReader(list: RecordList, { key, tag }: Pointers = {}): LineBodyParser {
+  return new NdjsonValueParser(list, hostCodec, noParameters, { key: parsePointer(key), tag: parsePointer(tag) })
 }
 
-const recordsReader = (list: RecordList): LinedBody => new NdjsonRecords(list, hostCodec)
+const recordsReader = (list: RecordList): LineBodyParser => new NdjsonRecordParser(list, hostCodec)
 
-function feed(make: (list: RecordList) => LinedBody, chunks: readonly (string | Uint8Array)[]) {
+function parseChunks(make: (list: RecordList) => LineBodyParser, chunks: readonly (string | Uint8Array)[]) {
   const list = new RecordList()
   const body = make(list)
-  let fault: BodyFault | null = null
+  let fault: BodyValidationError | null = null
   for (const chunk of chunks) fault ??= body.push(typeof chunk === 'string' ? encoder.encode(chunk) : chunk)
   fault ??= body.end()
   return { fault, records: list.records, sources: list.sources, body }
 }
 
-const values = (...chunks: (string | Uint8Array)[]) => feed((list) => valuesReader(list), chunks)
-const pointed = (pointers: Pointers, text: string) => feed((list) => valuesReader(list, pointers), [text])
+const parseValues = (...chunks: (string | Uint8Array)[]) => parseChunks((list) => valuesReader(list), chunks)
+const parseWithPointers = (pointers: Pointers, text: string) =>
+  parseChunks((list) => valuesReader(list, pointers), [text])
 
-function shownFault(fault: BodyFault | null) {
+function formatBodyError(fault: BodyValidationError | null) {
   return fault === null ? null : `${fault.code} ${fault.line}/${fault.record} ${fault.pointer}: ${fault.message}`
 }
 
 describe('NDJSON bodies of values', () => {
   test('parses one value per line and ignores blank lines and surrounding whitespace', () => {
-    const { fault, records, sources } = values('{"a": 1}\n\n \t\r\n  [1,\r2] \r\n"x"\n null')
+    const { fault, records, sources } = parseValues('{"a": 1}\n\n \t\r\n  [1,\r2] \r\n"x"\n null')
     expect(fault).toBeNull()
     expect(records.map((record) => record.value)).toEqual(['{"a": 1}', '[1,2]', '"x"', 'null'])
     expect(records.every((record) => record.isJson)).toBe(true)
@@ -56,26 +57,26 @@ describe('NDJSON bodies of values', () => {
   })
 
   test('accepts an empty body or one with only blank lines', () => {
-    expect(values().records).toEqual([])
-    expect(values('', '\n', '\n').fault).toBeNull()
+    expect(parseValues().records).toEqual([])
+    expect(parseValues('', '\n', '\n').fault).toBeNull()
   })
 
   test('returns the same records for any chunk size', () => {
     const text = '{"a":"é€😀"}\n[1,2,3]\r\n\n"a text that goes on for a while"\n12\n'
     const bytes = encoder.encode(text)
-    const whole = values(bytes)
+    const whole = parseValues(bytes)
     expect(whole.records).toHaveLength(4)
     for (let size = 1; size < 40; size++) {
       const chunks = []
       for (let at = 0; at < bytes.length; at += size) chunks.push(bytes.subarray(at, at + size))
-      expect(values(...chunks).records).toEqual(whole.records)
+      expect(parseValues(...chunks).records).toEqual(whole.records)
     }
   })
 
   test('parses very long lines and a single chunk with many lines', () => {
     const long = JSON.stringify('y'.repeat(600_000))
     const text = `1\n${long}\n2\n${'{"k":"v"}\n'.repeat(60_000)}${long}`
-    const { fault, records } = values(text)
+    const { fault, records } = parseValues(text)
     expect(fault).toBeNull()
     expect(records).toHaveLength(60_004)
     expect(records[1].value).toBe(long)
@@ -91,13 +92,13 @@ describe('NDJSON bodies of values', () => {
     ['1\n2\n[3', 'malformed 3/2 : invalid JSON: unexpected end of input'],
     ['\ufeff1\n', 'malformed 1/0 : invalid JSON: the text starts with a byte order mark, which is not allowed'],
   ])('rejects %j and reports the line number', (text, expected) => {
-    expect(shownFault(values(text).fault)).toBe(expected)
+    expect(formatBodyError(parseValues(text).fault)).toBe(expected)
   })
 
   test('rejects a line that is not valid UTF-8 and keeps the preceding records', () => {
     const chunk = Buffer.concat([Buffer.from('"é"\n\n"b"\n"'), Buffer.from([0xff]), Buffer.from('"\n"c"\n')])
-    const { fault, records } = values(chunk)
-    expect(shownFault(fault)).toBe('malformed 4/2 : the line is not valid UTF-8')
+    const { fault, records } = parseValues(chunk)
+    expect(formatBodyError(fault)).toBe('malformed 4/2 : the line is not valid UTF-8')
     expect(records.map((record) => record.value)).toEqual(['"é"', '"b"'])
   })
 
@@ -116,21 +117,21 @@ describe('NDJSON bodies of values', () => {
     const body = valuesReader(list)
     const chunk = encoder.encode('7'.repeat(65_536))
     let pushed = 0
-    let fault: BodyFault | null = body.push(encoder.encode('1\n'))
+    let fault: BodyValidationError | null = body.push(encoder.encode('1\n'))
     while (fault === null && pushed < 2 * limits.LINE_BYTES_MAX) {
       fault = body.push(chunk)
       pushed += chunk.length
     }
-    expect(shownFault(fault)).toBe('too-large 2/1 : the line exceeds the limit of 2097152 bytes')
+    expect(formatBodyError(fault)).toBe('too-large 2/1 : the line exceeds the limit of 2097152 bytes')
     expect(pushed).toBe(limits.LINE_BYTES_MAX + 65_536)
-    const whole = values(`${'7'.repeat(limits.LINE_BYTES_MAX)}\n${'7'.repeat(limits.LINE_BYTES_MAX + 1)}\n`)
-    expect(shownFault(whole.fault)).toBe('too-large 2/1 : the line exceeds the limit of 2097152 bytes')
+    const whole = parseValues(`${'7'.repeat(limits.LINE_BYTES_MAX)}\n${'7'.repeat(limits.LINE_BYTES_MAX + 1)}\n`)
+    expect(formatBodyError(whole.fault)).toBe('too-large 2/1 : the line exceeds the limit of 2097152 bytes')
   })
 
   test("applies the request's key, tags, timestamp and headers to every line", () => {
     const parameters = RecordParameters.of({ key: 'k', tags: ['t'], timestamp: 0, headers: [['h', 'v']] })
     const list = new RecordList()
-    const body = new NdjsonValues(list, hostCodec, parameters as RecordParameters, { key: null, tag: null })
+    const body = new NdjsonValueParser(list, hostCodec, parameters as RecordParameters, { key: null, tag: null })
     body.push(encoder.encode('1\n2\n'))
     const common = { key: 'k', tags: ['t'], timestamp: 0, headers: [['h', 'v']], isJson: true }
     expect(list.records as unknown[]).toEqual([
@@ -175,14 +176,14 @@ describe('extracting keys and tags by JSON pointer', () => {
     ['/0', '[]', undefined],
     ['/0/0', '[["x"]]', 'x'],
   ])('pointer %s in %s yields the key %p', (key, value, expected) => {
-    const { fault, records } = pointed({ key }, value)
+    const { fault, records } = parseWithPointers({ key }, value)
     expect(fault).toBeNull()
     expect(records[0].key as unknown).toBe(expected)
     expect(records[0].value).toBe(value)
   })
 
   test('extracts both the key and the tag from the same value', () => {
-    const { records } = pointed(
+    const { records } = parseWithPointers(
       { key: '/user/id', tag: '/type' },
       '{"type":"vip","user":{"id":7}}\n{"type":"vip"}\n{"user":{"id":"a"},"type":3}\n{"type":null}\n{"type":""}',
     )
@@ -193,11 +194,11 @@ describe('extracting keys and tags by JSON pointer', () => {
       [undefined, undefined],
       [undefined, undefined],
     ])
-    expect(pointed({ tag: '/id', key: '/id' }, '{"id":"same"}').records[0]).toMatchObject({
+    expect(parseWithPointers({ tag: '/id', key: '/id' }, '{"id":"same"}').records[0]).toMatchObject({
       key: 'same',
       tags: ['same'],
     })
-    expect(pointed({ tag: '/a/b' }, '{"a":{"b":"é\\n"}}').records[0].tags).toEqual(['é\n'])
+    expect(parseWithPointers({ tag: '/a/b' }, '{"a":{"b":"é\\n"}}').records[0].tags).toEqual(['é\n'])
   })
 
   test.each([
@@ -223,7 +224,7 @@ describe('extracting keys and tags by JSON pointer', () => {
     [{ key: '/0' }, '[', 'malformed 1/0 : invalid JSON: unexpected end of input'],
     [{ key: '/0' }, '[1}', 'malformed 1/0 : invalid JSON: unexpected character } at byte 2'],
   ] as [Pointers, string, string][])('with pointers %j, rejects the input %s', (pointers, text, expected) => {
-    expect(shownFault(pointed(pointers, text).fault)).toBe(expected)
+    expect(formatBodyError(parseWithPointers(pointers, text).fault)).toBe(expected)
   })
 
   test('enforces the same nesting limit with and without a pointer', () => {
@@ -231,9 +232,9 @@ describe('extracting keys and tags by JSON pointer', () => {
     for (const key of [undefined, '/a/a/a', '/b/0']) {
       const pointers = key === undefined ? {} : { key: '/x', tag: key }
       expect(
-        feed((list) => valuesReader(list, key === '/a/a/a' ? { key: '/a/a/b' } : pointers), [nested(256)]).fault,
+        parseChunks((list) => valuesReader(list, key === '/a/a/a' ? { key: '/a/a/b' } : pointers), [nested(256)]).fault,
       ).toBeNull()
-      expect(pointed(key === undefined ? {} : { key: '/a/a/b' }, nested(257)).fault?.message).toContain(
+      expect(parseWithPointers(key === undefined ? {} : { key: '/a/a/b' }, nested(257)).fault?.message).toContain(
         'nesting is too deep',
       )
     }
@@ -258,7 +259,7 @@ describe('extracting keys and tags by JSON pointer', () => {
           expected = isContainer ? (expected as Record<string, unknown>)[step] : undefined
         }
         const key = steps.map((step) => `/${step.replaceAll('~', '~0').replaceAll('/', '~1')}`).join('')
-        const { fault, records } = pointed({ key }, JSON.stringify(value))
+        const { fault, records } = parseWithPointers({ key }, JSON.stringify(value))
         if (typeof expected === 'object' && expected !== null) expect(fault?.pointer).toBe(key)
         else
           expect(records[0].key).toBe(expected === undefined || expected === null ? undefined : `${expected as string}`)
@@ -294,7 +295,7 @@ test('the NDJSON reader agrees with JSON.parse on whether a mutated line is malf
       isValid = false
     }
     for (const pointers of [{}, { key: '/user/0/id', tag: '/user/id' }] as Pointers[]) {
-      const { fault } = pointed(pointers, text)
+      const { fault } = parseWithPointers(pointers, text)
       if ((fault?.code === 'malformed') === isValid) throw new Error(`${fault?.message}: ${JSON.stringify(text)}`)
     }
   }
@@ -303,14 +304,14 @@ test('the NDJSON reader agrees with JSON.parse on whether a mutated line is malf
 })
 
 test('pointerSteps returns null for an invalid JSON pointer and unescapes a valid one', () => {
-  for (const text of ['id', '/a~2', '/~', '#/a', '/\ud800', '/a'.repeat(33)]) expect(pointerSteps(text)).toBeNull()
-  expect(pointerSteps('')).toEqual([])
-  expect(pointerSteps('/a//b~1~0')).toEqual(['a', '', 'b/~'])
+  for (const text of ['id', '/a~2', '/~', '#/a', '/\ud800', '/a'.repeat(33)]) expect(parseJsonPointer(text)).toBeNull()
+  expect(parseJsonPointer('')).toEqual([])
+  expect(parseJsonPointer('/a//b~1~0')).toEqual(['a', '', 'b/~'])
 })
 
 describe('NDJSON bodies of records', () => {
   test('parses one record per line across chunk boundaries', () => {
-    const { fault, records, sources } = feed(recordsReader, [
+    const { fault, records, sources } = parseChunks(recordsReader, [
       '{"key":"a","value":{"x":1}}\r\n\n  {"key":"b","tom',
       'bstone":true} \n{"value":[1,\r2],"tags":["t"]}',
     ])
@@ -330,11 +331,13 @@ describe('NDJSON bodies of records', () => {
     ['{"value":1}{"value":2}', 'malformed 1/0 : each line must contain exactly one JSON value'],
     ['{"value":\n1}', 'malformed 1/0 : invalid JSON: unexpected end of input'],
   ])('rejects %j and reports the line number', (text, expected) => {
-    expect(shownFault(feed(recordsReader, [text]).fault)).toBe(expected)
+    expect(formatBodyError(parseChunks(recordsReader, [text]).fault)).toBe(expected)
   })
 
   test('rejects a record line that is not valid UTF-8', () => {
     const chunk = Buffer.concat([Buffer.from('{"value":"a"}\n{"value":"'), Buffer.from([0xc0]), Buffer.from('"}\n')])
-    expect(shownFault(feed(recordsReader, [chunk]).fault)).toBe('malformed 2/1 : the line is not valid UTF-8')
+    expect(formatBodyError(parseChunks(recordsReader, [chunk]).fault)).toBe(
+      'malformed 2/1 : the line is not valid UTF-8',
+    )
   })
 })

@@ -1,9 +1,9 @@
 import { expect, test } from 'bun:test'
-import { Problem, readStart, readUntil } from '../../../src/edge/wire/index.ts'
+import { Problem, parseStartParameter, parseUntilPosition } from '../../../src/edge/wire/index.ts'
 
-const NOW = 1_800_000_000_000
+const NOW_MS = 1_800_000_000_000
 
-function outcome(read: { kind: string } | Problem): unknown {
+function valueOrErrorCode(read: { kind: string } | Problem): unknown {
   return read instanceof Problem ? read.code : read
 }
 
@@ -17,7 +17,7 @@ test('readStart parses named, absolute, relative and time-based start positions 
     ['-0', false, { kind: 'last', count: 0 }],
     ['007', true, 'malformed'],
     ['9007199254740993', true, 'malformed'],
-    ['@-24h', false, { kind: 'time', ms: NOW - 86_400_000 }],
+    ['@-24h', false, { kind: 'time', ms: NOW_MS - 86_400_000 }],
     ['@-99999d', false, { kind: 'time', ms: 0 }],
     ['@0', false, { kind: 'time', ms: 0 }],
     ['@1700000000000', false, { kind: 'time', ms: 1_700_000_000_000 }],
@@ -34,18 +34,19 @@ test('readStart parses named, absolute, relative and time-based start positions 
     ['', false, 'malformed'],
   ]
   for (const [text, onePartition, expected] of cases) {
-    expect([text, outcome(readStart(text, NOW, onePartition))]).toEqual([text, expected])
+    expect([text, valueOrErrorCode(parseStartParameter(text, NOW_MS, onePartition))]).toEqual([text, expected])
   }
 })
 
 test('readUntil parses latest, a time or a cursor and rejects other end positions', () => {
   const cases: [text: string, expected: unknown][] = [
     ['latest', { kind: 'latest' }],
-    ['@-1h', { kind: 'time', ms: NOW - 3_600_000 }],
+    ['@-1h', { kind: 'time', ms: NOW_MS - 3_600_000 }],
     ['0.42', { kind: 'cursor', entries: [{ topicId: null, partition: 0, offset: 42, epoch: null }] }],
     ['earliest', 'malformed'],
     ['42', 'malformed'],
     ['0.x', 'malformed'],
   ]
-  for (const [text, expected] of cases) expect([text, outcome(readUntil(text, NOW))]).toEqual([text, expected])
+  for (const [text, expected] of cases)
+    expect([text, valueOrErrorCode(parseUntilPosition(text, NOW_MS))]).toEqual([text, expected])
 })

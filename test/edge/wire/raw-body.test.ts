@@ -1,26 +1,26 @@
 import { describe, expect, test } from 'bun:test'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import {
-  type GivenParameters,
+  type RecordParameterInput,
   readFormBody,
   readRawBody,
   RecordParameters,
-  TextLines,
+  RawLineParser,
 } from '../../../src/edge/wire/bodies/records-in.ts'
 import { RecordList } from './record-list.ts'
 
 const encoder = new TextEncoder()
 
-function parameters(given: GivenParameters = {}): RecordParameters {
+function buildParameters(given: RecordParameterInput = {}): RecordParameters {
   const made = RecordParameters.of(given)
   if (made instanceof RecordParameters) return made
   throw new Error(made.message)
 }
 
 describe('raw request bodies', () => {
-  function read(body: string | Uint8Array, given?: GivenParameters) {
+  function read(body: string | Uint8Array, given?: RecordParameterInput) {
     const list = new RecordList()
-    const fault = readRawBody(typeof body === 'string' ? encoder.encode(body) : body, parameters(given), list)
+    const fault = readRawBody(typeof body === 'string' ? encoder.encode(body) : body, buildParameters(given), list)
     return { fault, records: list.records, sources: list.sources }
   }
 
@@ -51,7 +51,7 @@ describe('raw request bodies', () => {
     [{ timestamp: Number.NaN }, 'invalid /timestamp: must be a non-negative integer Unix time in milliseconds'],
     [{ headers: [['', 'v']] }, 'invalid /headers/: a header name must not be empty'],
     [{ headers: [['h', 'v'.repeat(9000)]] }, 'too-large /headers: the encoded headers exceed the limit of 8192 bytes'],
-  ] as [GivenParameters, string][])('rejects the record parameters %.50j', (given, expected) => {
+  ] as [RecordParameterInput, string][])('rejects the record parameters %.50j', (given, expected) => {
     const fault = RecordParameters.of(given)
     if (fault instanceof RecordParameters) throw new Error('was taken')
     expect(`${fault.code} ${fault.pointer}: ${fault.message}`).toBe(expected)
@@ -59,10 +59,10 @@ describe('raw request bodies', () => {
 })
 
 describe('form-encoded bodies as sent by curl -d', () => {
-  function read(body: string | Uint8Array, given?: GivenParameters) {
+  function read(body: string | Uint8Array, given?: RecordParameterInput) {
     const list = new RecordList()
     const bytes = typeof body === 'string' ? encoder.encode(body) : body
-    return { outcome: readFormBody(bytes, parameters(given), list, hostCodec), records: list.records }
+    return { outcome: readFormBody(bytes, buildParameters(given), list, hostCodec), records: list.records }
   }
 
   test.each(['hello', 'a=b&c=d', '"text"', '42', 'null', '{"a":1', '[1]]', '{a:1}', '', ' ', '{"a":"\\x"}'])(
@@ -109,9 +109,9 @@ describe('form-encoded bodies as sent by curl -d', () => {
 })
 
 describe('line-delimited text bodies', () => {
-  function read(chunks: readonly (string | Uint8Array)[], given?: GivenParameters) {
+  function read(chunks: readonly (string | Uint8Array)[], given?: RecordParameterInput) {
     const list = new RecordList()
-    const lines = new TextLines(list, parameters(given))
+    const lines = new RawLineParser(list, buildParameters(given))
     for (const chunk of chunks) {
       expect(lines.push(typeof chunk === 'string' ? encoder.encode(chunk) : chunk)).toBeNull()
     }
@@ -149,7 +149,7 @@ describe('line-delimited text bodies', () => {
 
   test('copies a partial line, so that the caller can reuse the chunk after push', () => {
     const list = new RecordList()
-    const lines = new TextLines(list, parameters())
+    const lines = new RawLineParser(list, buildParameters())
     const chunk = encoder.encode('begun')
     lines.push(chunk)
     chunk.fill(0x78)

@@ -5,7 +5,7 @@ import { readVarint, varintEnd } from '../../../src/core/base/index.ts'
 import { NO_TIMESTAMP, RecordAttribute, type RecordSpans } from '../../../src/core/record/index.ts'
 import type { RecordSink } from '../../../src/edge/wire/bodies/records-in.ts'
 
-export interface SeenRecord {
+export interface CapturedRecord {
   key?: string
   value?: string
   isJson?: true
@@ -19,7 +19,7 @@ export interface SeenRecord {
  * Decodes the bytes as UTF-8. Invalid UTF-8 is returned as hex with a `bytes:` prefix, so that tests can compare it
  * too.
  */
-function shown(bytes: Uint8Array, start: number, end: number): string {
+function formatBytes(bytes: Uint8Array, start: number, end: number): string {
   const span = bytes.slice(start, end)
   try {
     return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(span)
@@ -28,36 +28,36 @@ function shown(bytes: Uint8Array, start: number, end: number): string {
   }
 }
 
-function seenRecord(record: RecordSpans): SeenRecord {
-  const seen: SeenRecord = {}
-  if (record.keyStart >= 0) seen.key = shown(record.key, record.keyStart, record.keyEnd)
+function captureRecord(record: RecordSpans): CapturedRecord {
+  const seen: CapturedRecord = {}
+  if (record.keyStart >= 0) seen.key = formatBytes(record.key, record.keyStart, record.keyEnd)
   if (record.attributes === RecordAttribute.tombstone) seen.tombstone = true
-  else seen.value = shown(record.value, record.valueStart, record.valueEnd)
+  else seen.value = formatBytes(record.value, record.valueStart, record.valueEnd)
   if (record.attributes === RecordAttribute.json) seen.isJson = true
-  if (record.headerCount > 0) seen.headers = headersOf(record)
+  if (record.headerCount > 0) seen.headers = decodeHeaders(record)
   if (record.tags.length > 0) seen.tags = [...record.tags]
   if (record.timestamp !== NO_TIMESTAMP) seen.timestamp = record.timestamp
   return seen
 }
 
-function headersOf(record: RecordSpans): [string, string][] {
+function decodeHeaders(record: RecordSpans): [string, string][] {
   const texts: string[] = []
   let at = record.headersStart
   while (at < record.headersEnd) {
     const bytes = readVarint(record.headers, at, record.headersEnd)
     at = varintEnd + bytes
-    texts.push(shown(record.headers, varintEnd, at))
+    texts.push(formatBytes(record.headers, varintEnd, at))
   }
   if (texts.length !== record.headerCount * 2) throw new Error('the header count is another')
   return Array.from({ length: record.headerCount }, (_, i) => [texts[i * 2], texts[i * 2 + 1]])
 }
 
 export class RecordList implements RecordSink {
-  readonly records: SeenRecord[] = []
+  readonly records: CapturedRecord[] = []
   readonly sources: string[] = []
 
   add(record: RecordSpans, source: Uint8Array, start: number, end: number): void {
-    this.records.push(seenRecord(record))
-    this.sources.push(shown(source, start, end))
+    this.records.push(captureRecord(record))
+    this.sources.push(formatBytes(source, start, end))
   }
 }

@@ -12,13 +12,13 @@ import {
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { encodeHeaders } from '../../../src/edge/wire/bodies/record-headers.ts'
 import { ByteWriter } from '../../../src/edge/wire/json/byte-writer.ts'
-import { RecordsWriter, type WriteOptions } from '../../../src/edge/wire/json/records-out.ts'
+import { RecordsJsonWriter, type RecordsWriteOptions } from '../../../src/edge/wire/json/records-out.ts'
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
-const APPENDED_AT = 1_790_000_000_123
+const APPENDED_AT_MS = 1_790_000_000_123
 
-interface Given {
+interface TestRecord {
   key?: string | Uint8Array
   /** A string or byte array is stored raw, and `{ json }` is stored as JSON. If omitted, the record is a tombstone. */
   value?: string | Uint8Array | { json: string }
@@ -29,7 +29,7 @@ interface Given {
 
 const bytesOf = (value: string | Uint8Array): Uint8Array => (typeof value === 'string' ? encoder.encode(value) : value)
 
-function spansOf(given: Given): RecordSpans {
+function buildRecordSpans(given: TestRecord): RecordSpans {
   const record = new RecordSpans()
   if (given.key !== undefined) {
     record.key = bytesOf(given.key)
@@ -51,19 +51,19 @@ function spansOf(given: Given): RecordSpans {
   return record
 }
 
-function batchOf(
+function buildBatch(
   baseOffset: number,
-  records: readonly Given[],
+  records: readonly TestRecord[],
   o: { compression?: BatchCompression; attributes?: number; appendedAt?: number } = {},
 ): Uint8Array {
   const builder = new BatchBuilder(hostCodec)
-  for (const record of records) expect(builder.add(spansOf(record), 1_700_000_000_000)).toBe(true)
+  for (const record of records) expect(builder.add(buildRecordSpans(record), 1_700_000_000_000)).toBe(true)
   const batch = builder.finish({ compression: o.compression ?? 'none', attributes: o.attributes ?? 0 })
-  assignLeaderHeader(batch, 0, baseOffset, o.appendedAt ?? APPENDED_AT, 1)
+  assignLeaderHeader(batch, 0, baseOffset, o.appendedAt ?? APPENDED_AT_MS, 1)
   return batch
 }
 
-const everything: WriteOptions = {
+const DEFAULT_WRITE_OPTIONS: RecordsWriteOptions = {
   form: 'records',
   topic: null,
   partition: 3,
@@ -76,18 +76,22 @@ const everything: WriteOptions = {
   inflatedBytesMax: Infinity,
 }
 
-function write(batches: Uint8Array, options: Partial<WriteOptions> = {}, writer = new RecordsWriter(hostCodec)) {
+function writeRecords(
+  batches: Uint8Array,
+  options: Partial<RecordsWriteOptions> = {},
+  writer = new RecordsJsonWriter(hostCodec),
+) {
   const out = new ByteWriter(1)
-  const written = writer.write(out, batches, { ...everything, ...options })
+  const written = writer.write(out, batches, { ...DEFAULT_WRITE_OPTIONS, ...options })
   return { ...written, text: decoder.decode(out.view()) }
 }
 
-const recordsOf = (text: string) => JSON.parse(`[${text}]`) as Record<string, unknown>[]
-const offsetsOf = (text: string) => recordsOf(text).map((record) => record['offset'])
+const parseRecords = (text: string) => JSON.parse(`[${text}]`) as Record<string, unknown>[]
+const offsetsOf = (text: string) => parseRecords(text).map((record) => record['offset'])
 
 describe('serializing a record as JSON', () => {
   test('writes fields in a fixed order and omits absent ones', () => {
-    const full: Given = {
+    const full: TestRecord = {
       key: 'k',
       value: { json: '{"a":1.0}' },
       headers: [
@@ -97,7 +101,7 @@ describe('serializing a record as JSON', () => {
       tags: ['a', 'b"'],
       timestamp: 1_700_000_000_001,
     }
-    const { text } = write(batchOf(41, [full, { value: { json: 'null' } }]), { topic: 'orders' })
+    const { text } = writeRecords(buildBatch(41, [full, { value: { json: 'null' } }]), { topic: 'orders' })
     expect(text).toBe(
       '{"topic":"orders","partition":3,"offset":41,"timestamp":1700000000001,"appendedAt":1790000000123,"key":"k",' +
         '"value":{"a":1.0},"headers":{"h":"v","\\"é\\"":"\\n"},"tags":["a","b\\""]},' +
@@ -106,12 +110,16 @@ describe('serializing a record as JSON', () => {
   })
 
   test('writes the preceding records and reports corruption if a stored header is not valid UTF-8', () => {
-    const batch = batchOf(7, [{ value: 'good' }, { value: 'bad', headers: [['city', 'Zurich']] }, { value: 'behind' }])
+    const batch = buildBatch(7, [
+      { value: 'good' },
+      { value: 'bad', headers: [['city', 'Zurich']] },
+      { value: 'behind' },
+    ])
     batch[Buffer.from(batch).indexOf('Zurich') + 1] = 0xff
-    const written = write(batch)
-    expect(recordsOf(written.text)).toHaveLength(1)
-    expect(written).toMatchObject({ recordCount: 1, nextOffset: 8, damagedUntil: 10 })
-    expect(write(batchOf(10, [{ value: 'next' }])).damagedUntil).toBe(-1)
+    const written = writeRecords(batch)
+    expect(parseRecords(written.text)).toHaveLength(1)
+    expect(written).toMatchObject({ recordCount: 1, nextOffset: 8, corruptUntilOffset: 10 })
+    expect(writeRecords(buildBatch(10, [{ value: 'next' }])).corruptUntilOffset).toBe(-1)
   })
 
   test.each([
@@ -132,8 +140,8 @@ describe('serializing a record as JSON', () => {
     [{ key: Uint8Array.of(0xfe), value: { json: '1' } }, '"keyBase64":"/g==","value":1'],
     [{ key: Uint8Array.of(0xfe), value: Uint8Array.of(0xfe) }, '"keyBase64":"/g==","valueBase64":"/g=="'],
     [{ key: Uint8Array.of(0xfe) }, '"keyBase64":"/g==","tombstone":true'],
-  ] as [Given, string][])('serializes %j as %s', (given, expected) => {
-    const { text } = write(batchOf(0, [given]))
+  ] as [TestRecord, string][])('serializes %j as %s', (given, expected) => {
+    const { text } = writeRecords(buildBatch(0, [given]))
     expect(text).toBe(`{"partition":3,"offset":0,"timestamp":1700000000000,"appendedAt":1790000000123,${expected}}`)
   })
 
@@ -145,7 +153,7 @@ describe('serializing a record as JSON', () => {
     )
     fc.assert(
       fc.property(fc.array(fc.record({ key: value, value }), { minLength: 1, maxLength: 5 }), (given) => {
-        const seen = recordsOf(write(batchOf(0, given)).text)
+        const seen = parseRecords(writeRecords(buildBatch(0, given)).text)
         const back = (text: unknown, base64: unknown) =>
           (text === undefined ? Uint8Array.fromBase64(base64 as string) : encoder.encode(text as string)).toHex()
         expect(
@@ -160,7 +168,7 @@ describe('serializing a record as JSON', () => {
 })
 
 describe('serializing records as NDJSON', () => {
-  const batch = batchOf(7, [
+  const batch = buildBatch(7, [
     { value: { json: '{"a": 1}' } },
     { value: 'te"xt' },
     { value: Uint8Array.of(0xff) },
@@ -169,27 +177,27 @@ describe('serializing records as NDJSON', () => {
   ])
 
   test('ndjson-values writes each value as one line of JSON', () => {
-    const { text } = write(batch, { form: 'ndjson-values' })
+    const { text } = writeRecords(batch, { form: 'ndjson-values' })
     expect(text).toBe('{"a": 1}\n"te\\"xt"\n{"valueBase64":"/w=="}\nnull\n""\n')
   })
 
   test('ndjson-records writes one record per line without separating commas', () => {
-    const { text } = write(batch, { form: 'ndjson-records', recordsBefore: 5 })
+    const { text } = writeRecords(batch, { form: 'ndjson-records', recordsBefore: 5 })
     const lines = text.split('\n')
     expect(lines.pop()).toBe('')
-    expect(`${lines}`).toBe(write(batch).text)
+    expect(`${lines}`).toBe(writeRecords(batch).text)
   })
 })
 
 describe('reusing a RecordsWriter', () => {
   test('writes offsets and timestamps correctly when their number of digits changes', () => {
-    const writer = new RecordsWriter(hostCodec)
+    const writer = new RecordsJsonWriter(hostCodec)
     const random = [
       1, 0, 9, 10, -1, -5000, 999, 1000, 1_699_999_999_999, 1_700_000_000_000, 9_999_999_999_999, 10_000_000_000_000,
     ]
     for (const base of [0, 8, 97, 9_990, 99_999_998, 9_999_999_999, 2 ** 53 - 20]) {
       const given = random.map((timestamp) => ({ value: { json: '1' }, timestamp }))
-      const seen = recordsOf(write(batchOf(base, given, { appendedAt: base }), {}, writer).text)
+      const seen = parseRecords(writeRecords(buildBatch(base, given, { appendedAt: base }), {}, writer).text)
       expect(seen.map((record) => [record['offset'], record['timestamp'], record['appendedAt']])).toEqual(
         random.map((timestamp, i) => [base + i, timestamp, base]),
       )
@@ -197,7 +205,7 @@ describe('reusing a RecordsWriter', () => {
   })
 
   test('writes the correct topic and partition when they change between calls', () => {
-    const writer = new RecordsWriter(hostCodec)
+    const writer = new RecordsJsonWriter(hostCodec)
     for (const [topic, partition] of [
       ['a', 0],
       ['a', 1],
@@ -205,8 +213,8 @@ describe('reusing a RecordsWriter', () => {
       ['a'.repeat(249), 1023],
       ['a', 1],
     ] as const) {
-      const { text } = write(
-        batchOf(9, [{ key: 'k', value: { json: '1' } }, { value: 'x' }]),
+      const { text } = writeRecords(
+        buildBatch(9, [{ key: 'k', value: { json: '1' } }, { value: 'x' }]),
         { topic, partition },
         writer,
       )
@@ -214,9 +222,9 @@ describe('reusing a RecordsWriter', () => {
         ...(topic === null ? {} : { topic }),
         partition,
         timestamp: 1_700_000_000_000,
-        appendedAt: APPENDED_AT,
+        appendedAt: APPENDED_AT_MS,
       }
-      expect(recordsOf(text)).toEqual([
+      expect(parseRecords(text)).toEqual([
         { ...common, offset: 9, key: 'k', value: 1 },
         { ...common, offset: 10, value: 'x' },
       ])
@@ -224,28 +232,28 @@ describe('reusing a RecordsWriter', () => {
   })
 
   test('returns no stale data if a new batch reuses the memory of the previous one', () => {
-    const writer = new RecordsWriter(hostCodec)
+    const writer = new RecordsJsonWriter(hostCodec)
     const place = new Uint8Array(4096)
     for (const value of ['first', 'other']) {
-      const batch = batchOf(0, [{ value }])
+      const batch = buildBatch(0, [{ value }])
       place.set(batch)
-      expect(recordsOf(write(place.subarray(0, batch.length), {}, writer).text)[0]['value']).toBe(value)
+      expect(parseRecords(writeRecords(place.subarray(0, batch.length), {}, writer).text)[0]['value']).toBe(value)
     }
   })
 })
 
 describe('selecting records by offset range and limits', () => {
   const batches = concatBytes([
-    batchOf(10, [{ value: 'a' }, { value: 'b' }, { value: 'c' }]),
-    batchOf(13, [{ value: 'control' }], { attributes: BatchAttribute.control }),
-    batchOf(14, [{ value: 'd' }, { value: 'e' }], { compression: 'gzip' }),
-    batchOf(16, [{ value: 'f' }], { appendedAt: APPENDED_AT + 1 }),
+    buildBatch(10, [{ value: 'a' }, { value: 'b' }, { value: 'c' }]),
+    buildBatch(13, [{ value: 'control' }], { attributes: BatchAttribute.control }),
+    buildBatch(14, [{ value: 'd' }, { value: 'e' }], { compression: 'gzip' }),
+    buildBatch(16, [{ value: 'f' }], { appendedAt: APPENDED_AT_MS + 1 }),
   ])
 
   test('writes all data records and skips control batches', () => {
-    const { text, ...rest } = write(batches)
+    const { text, ...rest } = writeRecords(batches)
     expect(offsetsOf(text)).toEqual([10, 11, 12, 14, 15, 16])
-    expect(rest).toMatchObject({ nextOffset: 17, recordCount: 6, isFull: false, damagedUntil: -1 })
+    expect(rest).toMatchObject({ nextOffset: 17, recordCount: 6, isFull: false, corruptUntilOffset: -1 })
   })
 
   test.each([
@@ -262,60 +270,71 @@ describe('selecting records by offset range and limits', () => {
     [{ recordsMax: 3 }, [10, 11, 12], 14, true],
     [{ recordsMax: 6 }, [10, 11, 12, 14, 15, 16], 17, false],
     [{ recordsMax: 0 }, [], 10, true],
-  ] as [Partial<WriteOptions>, number[], number, boolean][])(
+  ] as [Partial<RecordsWriteOptions>, number[], number, boolean][])(
     'writes the expected offsets and next offset for the options %j',
     (options, offsets, nextOffset, isFull) => {
-      const { text, ...rest } = write(batches, options)
+      const { text, ...rest } = writeRecords(batches, options)
       expect(offsetsOf(text)).toEqual(offsets)
-      expect(rest).toMatchObject({ nextOffset, recordCount: offsets.length, isFull, damagedUntil: -1 })
+      expect(rest).toMatchObject({ nextOffset, recordCount: offsets.length, isFull, corruptUntilOffset: -1 })
     },
   )
 
   test('stops at bytesMax but always writes the first record of a response', () => {
-    const line = write(batchOf(10, [{ value: 'a' }])).text.length
-    expect(write(batches, { bytesMax: 0 })).toMatchObject({ recordCount: 1, nextOffset: 11, isFull: true })
-    expect(write(batches, { bytesMax: 0, recordsBefore: 1 })).toMatchObject({
+    const line = writeRecords(buildBatch(10, [{ value: 'a' }])).text.length
+    expect(writeRecords(batches, { bytesMax: 0 })).toMatchObject({ recordCount: 1, nextOffset: 11, isFull: true })
+    expect(writeRecords(batches, { bytesMax: 0, recordsBefore: 1 })).toMatchObject({
       recordCount: 0,
       nextOffset: 10,
       text: '',
     })
-    expect(write(batches, { bytesMax: 2 * line })).toMatchObject({ recordCount: 1, nextOffset: 11, isFull: true })
-    expect(write(batches, { bytesMax: 2 * line + 1 })).toMatchObject({ recordCount: 2, nextOffset: 12, isFull: true })
-    expect(write(batches, { bytesMax: 1e6 })).toMatchObject({ recordCount: 6, isFull: false })
+    expect(writeRecords(batches, { bytesMax: 2 * line })).toMatchObject({
+      recordCount: 1,
+      nextOffset: 11,
+      isFull: true,
+    })
+    expect(writeRecords(batches, { bytesMax: 2 * line + 1 })).toMatchObject({
+      recordCount: 2,
+      nextOffset: 12,
+      isFull: true,
+    })
+    expect(writeRecords(batches, { bytesMax: 1e6 })).toMatchObject({ recordCount: 6, isFull: false })
   })
 
   test('the output of two consecutive calls concatenates to the full response', () => {
-    const first = write(batches, { recordsMax: 2 })
-    const second = write(batches, { fromOffset: first.nextOffset, recordsBefore: first.recordCount })
-    expect(first.text + second.text).toBe(write(batches).text)
+    const first = writeRecords(batches, { recordsMax: 2 })
+    const second = writeRecords(batches, { fromOffset: first.nextOffset, recordsBefore: first.recordCount })
+    expect(first.text + second.text).toBe(writeRecords(batches).text)
   })
 
   test('advances nextOffset past offset gaps left by compaction', () => {
-    const batch = batchOf(20, [{ value: 'a' }, { value: 'b' }])
+    const batch = buildBatch(20, [{ value: 'a' }, { value: 'b' }])
     // Simulate compaction by making the batch's offset range wider than its record count.
     batch[38] = 9
-    expect(write(batch)).toMatchObject({ recordCount: 2, nextOffset: 30 })
-    expect(write(batch, { untilOffset: 25 })).toMatchObject({ recordCount: 2, nextOffset: 25 })
-    expect(write(batch, { fromOffset: 22 })).toMatchObject({ recordCount: 0, nextOffset: 30, text: '' })
+    expect(writeRecords(batch)).toMatchObject({ recordCount: 2, nextOffset: 30 })
+    expect(writeRecords(batch, { untilOffset: 25 })).toMatchObject({ recordCount: 2, nextOffset: 25 })
+    expect(writeRecords(batch, { fromOffset: 22 })).toMatchObject({ recordCount: 0, nextOffset: 30, text: '' })
   })
 
   test('stops at a corrupt batch and reports the offset at which it ends', () => {
-    const bad = batchOf(14, [{ value: 'd'.repeat(300) }], { compression: 'gzip' })
+    const bad = buildBatch(14, [{ value: 'd'.repeat(300) }], { compression: 'gzip' })
     bad.fill(0, 90)
-    const after = batchOf(15, [{ value: 'e' }])
-    const { text, ...rest } = write(concatBytes([batchOf(13, [{ value: 'c' }]), bad, after]))
+    const after = buildBatch(15, [{ value: 'e' }])
+    const { text, ...rest } = writeRecords(concatBytes([buildBatch(13, [{ value: 'c' }]), bad, after]))
     expect(offsetsOf(text)).toEqual([13])
-    expect(rest).toMatchObject({ nextOffset: 14, recordCount: 1, isFull: false, damagedUntil: 15 })
-    expect(write(concatBytes([bad, after]), { fromOffset: 15 })).toMatchObject({ recordCount: 1, damagedUntil: -1 })
+    expect(rest).toMatchObject({ nextOffset: 14, recordCount: 1, isFull: false, corruptUntilOffset: 15 })
+    expect(writeRecords(concatBytes([bad, after]), { fromOffset: 15 })).toMatchObject({
+      recordCount: 1,
+      corruptUntilOffset: -1,
+    })
   })
 })
 
 describe('filtering records by tag', () => {
   const many = Array.from({ length: 60 }, (_, i) => ({ value: `${i}`, tags: [`t${i}`, 'all'] }))
   const batches = concatBytes([
-    batchOf(0, [{ value: 'a', tags: ['x'] }, { value: 'b' }, { value: 'c', tags: ['x', 'y'] }]),
-    batchOf(3, [{ value: 'd' }, { value: 'e' }]),
-    batchOf(
+    buildBatch(0, [{ value: 'a', tags: ['x'] }, { value: 'b' }, { value: 'c', tags: ['x', 'y'] }]),
+    buildBatch(3, [{ value: 'd' }, { value: 'e' }]),
+    buildBatch(
       5,
       [
         { value: 'f', tags: ['z'] },
@@ -323,9 +342,9 @@ describe('filtering records by tag', () => {
       ],
       { compression: 'zstd' },
     ),
-    batchOf(7, many),
+    buildBatch(7, many),
   ])
-  const wanted = (...tags: string[]) => write(batches, { wantedTags: new Set(tags) })
+  const wanted = (...tags: string[]) => writeRecords(batches, { wantedTags: new Set(tags) })
 
   test.each([
     [['x'], [0, 2]],
@@ -348,35 +367,39 @@ describe('filtering records by tag', () => {
   })
 
   test('includes all tags of a matching record, not only the requested ones', () => {
-    expect(recordsOf(wanted('y').text).map((record) => record['tags'])).toEqual([['x', 'y'], ['y']])
-    const tags = recordsOf(write(batches).text).map((record) => record['tags'])
+    expect(parseRecords(wanted('y').text).map((record) => record['tags'])).toEqual([['x', 'y'], ['y']])
+    const tags = parseRecords(writeRecords(batches).text).map((record) => record['tags'])
     expect(tags.slice(0, 7)).toEqual([['x'], undefined, ['x', 'y'], undefined, undefined, ['z'], ['y']])
     for (const [i, of] of tags.slice(7).entries()) expect([...(of as string[])].sort()).toEqual(['all', `t${i}`])
   })
 
   test('a record limit stops at the next matching record, not at a skipped one', () => {
     const options = { wantedTags: new Set(['x']), recordsMax: 1 }
-    expect(write(batches, options)).toMatchObject({ nextOffset: 2, recordCount: 1, isFull: true })
-    expect(write(batches, { ...options, wantedTags: new Set(['z']) })).toMatchObject({ nextOffset: 67, isFull: false })
+    expect(writeRecords(batches, options)).toMatchObject({ nextOffset: 2, recordCount: 1, isFull: true })
+    expect(writeRecords(batches, { ...options, wantedTags: new Set(['z']) })).toMatchObject({
+      nextOffset: 67,
+      isFull: false,
+    })
   })
 
   test('starts no further batch after reaching inflatedBytesMax, and does not count skipped batches', () => {
     const value = 'v'.repeat(1_000)
-    const tagged = (offset: number, tag: string) => batchOf(offset, [{ value, tags: [tag] }], { compression: 'zstd' })
+    const tagged = (offset: number, tag: string) =>
+      buildBatch(offset, [{ value, tags: [tag] }], { compression: 'zstd' })
     const stored = concatBytes([tagged(0, 'x'), tagged(1, 'y'), tagged(2, 'x'), tagged(3, 'x'), tagged(4, 'y')])
     const options = { wantedTags: new Set(['x']), inflatedBytesMax: 1_500 }
-    const first = write(stored, options)
+    const first = writeRecords(stored, options)
     expect(first).toMatchObject({ nextOffset: 3, recordCount: 2, isFull: false })
     expect(first.inflatedBytes).toBeGreaterThan(2_000)
     expect(first.inflatedBytes).toBeLessThan(2_200)
-    const rest = write(stored, { ...options, fromOffset: first.nextOffset })
+    const rest = writeRecords(stored, { ...options, fromOffset: first.nextOffset })
     expect(rest).toMatchObject({ nextOffset: 5, recordCount: 1, isFull: false })
   })
 
   test('does not decompress batches that have none of the requested tags', () => {
-    const bad = batchOf(0, [{ value: 'd'.repeat(300), tags: ['x'] }], { compression: 'gzip' })
+    const bad = buildBatch(0, [{ value: 'd'.repeat(300), tags: ['x'] }], { compression: 'gzip' })
     bad.fill(0, bad.length - 20)
-    expect(write(bad, { wantedTags: new Set(['y']) })).toMatchObject({ nextOffset: 1, damagedUntil: -1 })
-    expect(write(bad, { wantedTags: new Set(['x']) })).toMatchObject({ nextOffset: 0, damagedUntil: 1 })
+    expect(writeRecords(bad, { wantedTags: new Set(['y']) })).toMatchObject({ nextOffset: 1, corruptUntilOffset: -1 })
+    expect(writeRecords(bad, { wantedTags: new Set(['x']) })).toMatchObject({ nextOffset: 0, corruptUntilOffset: 1 })
   })
 })

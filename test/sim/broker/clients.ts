@@ -9,15 +9,22 @@ import { FetchSession } from '../../../src/core/fetch/index.ts'
 import { type ProduceOutcome, type ProduceRequest, ProduceSession } from '../../../src/core/produce/index.ts'
 import { TopicRoute } from '../../../src/core/replicas/index.ts'
 import type { TopicImage } from '../../../src/core/cluster/index.ts'
-import { add, fetchRequest, type Given, produceRequest, recordsIn, requestKey } from '../../support/broker-rig.ts'
+import {
+  addRecordsToSession,
+  buildFetchRequest,
+  type TestRecordInput,
+  buildProduceRequest,
+  decodeBatchRecords,
+  buildIdempotencyKey,
+} from '../../support/broker-rig.ts'
 import type { SimRandom } from '../random.ts'
-import { CursorCheck } from './cursor-check.ts'
-import { type Chain, demand, type Entry, type Ledger } from './ledger.ts'
+import { CursorEpochChecker } from './cursor-check.ts'
+import { type OrderedRequestChain, assertGuarantee, type LedgerRecord, type GuaranteeLedger } from './ledger.ts'
 
 /** The environment of a client step: the current broker process, the ledger and a virtual timer. */
-export interface Site {
+export interface SimClientContext {
   readonly broker: Broker
-  readonly ledger: Ledger
+  readonly ledger: GuaranteeLedger
   /** True if the broker process has ended. Clients must then ignore its responses. */
   readonly isDead: boolean
   /**
@@ -29,16 +36,16 @@ export interface Site {
   note(line: string): void
 }
 
-export interface Client {
+export interface SimBrokerClient {
   /** Attempts one operation. */
-  step(site: Site): Promise<void>
+  step(site: SimClientContext): Promise<void>
 }
 
-const NAMES = ['t', 'u', 'v']
+const TOPIC_NAMES = ['t', 'u', 'v']
 /** Maximum size of a large value, chosen so that segments of 64 KiB roll. */
-const LARGE = 9_000
+const LARGE_VALUE_BYTES_MAX = 9_000
 
-abstract class Sender implements Client {
+abstract class Sender implements SimBrokerClient {
   readonly name: string
   protected readonly random: SimRandom
   #count = 0
@@ -48,38 +55,38 @@ abstract class Sender implements Client {
     this.random = random
   }
 
-  abstract step(site: Site): Promise<void>
+  abstract step(site: SimClientContext): Promise<void>
 
-  protected records(count: number): Given[] {
+  protected records(count: number): TestRecordInput[] {
     const { random } = this
     const isKeyed = random.chance(0.6)
     return Array.from({ length: count }, () => {
       const id = `${this.name}.${this.#count++}`
-      const value = `${id}|${'x'.repeat(random.chance(0.15) ? random.int(0, LARGE) : random.int(0, 60))}`
+      const value = `${id}|${'x'.repeat(random.chance(0.15) ? random.int(0, LARGE_VALUE_BYTES_MAX) : random.int(0, 60))}`
       return isKeyed && random.chance(0.8) ? { key: `k${random.int(0, 9)}`, value } : { value }
     })
   }
 
   /** Produces the records. Returns the outcome, or the error kind if the session could not be opened. */
   protected async send(
-    site: Site,
+    site: SimClientContext,
     topic: string,
-    records: readonly Given[],
+    records: readonly TestRecordInput[],
     fields: Partial<ProduceRequest>,
   ): Promise<ProduceOutcome | string> {
-    const request = produceRequest(topic, fields)
+    const request = buildProduceRequest(topic, fields)
     const opened = await site.broker.openProduce(request)
     if (!(opened instanceof ProduceSession)) return opened.kind
     if (request.streaming) await this.#stream(site, opened, records)
-    else add(opened, records)
+    else addRecordsToSession(opened, records)
     const outcome = await opened.finish()
     site.note(`${this.name} ${topic} ${outcome.count} ${outcome.refusal?.kind ?? 'kept'}`)
     return outcome
   }
 
-  async #stream(site: Site, session: ProduceSession, records: readonly Given[]): Promise<void> {
+  async #stream(site: SimClientContext, session: ProduceSession, records: readonly TestRecordInput[]): Promise<void> {
     for (const record of records) {
-      add(session, [record])
+      addRecordsToSession(session, [record])
       if (this.random.chance(0.3)) session.flush()
       if (this.random.chance(0.3)) await site.sleep(this.random.between(0, 2))
       if (this.random.chance(0.2)) await session.drained()
@@ -88,21 +95,21 @@ abstract class Sender implements Client {
 }
 
 /** Returns the acknowledged records: all of them on success, otherwise those before the first rejected record. */
-function keptOf<T>(outcome: ProduceOutcome, records: readonly T[]): readonly T[] {
+function acknowledgedRecords<T>(outcome: ProduceOutcome, records: readonly T[]): readonly T[] {
   return outcome.refusal === null ? records : records.slice(0, outcome.firstUnaccepted!)
 }
 
-function mayForget({ hasBeenFull, ledger }: Site, topic: TopicImage): boolean {
+function mayHaveLostProducerState({ hasBeenFull, ledger }: SimClientContext, topic: TopicImage): boolean {
   if (!hasBeenFull) return false
   const { trimAsked } = ledger.know(topic)
   return trimAsked.some((offset) => offset > 0) || topic.config.retentionBytes !== undefined
 }
 
 /** A producer that sends each request once and does not retry if the response is lost. */
-class Plain extends Sender {
-  async step(site: Site): Promise<void> {
+class PlainSender extends Sender {
+  async step(site: SimClientContext): Promise<void> {
     const { random } = this
-    const topic = random.pick(NAMES)
+    const topic = random.pick(TOPIC_NAMES)
     const records = this.records(random.int(1, 8))
     const entries = site.ledger.request(topic, records)
     const acks = random.pick(['all', 'all', 'all', '1', '0'] as const)
@@ -113,15 +120,15 @@ class Plain extends Sender {
       partition: random.chance(0.2) ? 0 : null,
     })
     if (site.isDead || typeof outcome === 'string' || !site.ledger.isPromised(acks)) return
-    site.ledger.kept(keptOf(outcome, entries), outcome.topic, outcome.partitions)
+    site.ledger.kept(acknowledgedRecords(outcome, entries), outcome.topic, outcome.partitions)
   }
 }
 
 interface KeyedRequest {
   key: string
   topic: string
-  records: Given[]
-  entries: Entry[]
+  records: TestRecordInput[]
+  entries: LedgerRecord[]
   isStreaming: boolean
   attempts: number
   first: ProduceOutcome | null
@@ -131,32 +138,35 @@ interface KeyedRequest {
  * A producer that retries a request with the same Idempotency-Key until it is acknowledged, and sometimes afterwards
  * too.
  */
-class Keyed extends Sender {
+class IdempotencyKeySender extends Sender {
   #request: KeyedRequest | null = null
   #keys = 0
 
-  async step(site: Site): Promise<void> {
+  async step(site: SimClientContext): Promise<void> {
     const { random } = this
     const request = (this.#request ??= this.#next(site))
     const { topic, records, entries, isStreaming, key, first } = request
-    const idempotency = requestKey(key)
+    const idempotency = buildIdempotencyKey(key)
     const timeoutMs = random.chance(0.2) ? random.int(0, 2) : null
     const sent = this.#isCutShort(request) ? records.slice(0, random.int(0, records.length - 1)) : records
     const outcome = await this.send(site, topic, sent, { idempotency, streaming: isStreaming, timeoutMs })
     if (site.isDead || typeof outcome === 'string') return
     const { refusal } = outcome
     const isSame = first === null || first.topic.id === outcome.topic.id
-    demand(refusal?.kind !== 'key-conflict', `${key} is refused as another body`)
+    assertGuarantee(refusal?.kind !== 'key-conflict', `${key} is refused as another body`)
     if (refusal !== null || sent !== records) return
     site.ledger.kept(entries, outcome.topic, outcome.partitions)
     request.first = outcome
     if (random.chance(0.6)) this.#request = null
-    if (mayForget(site, outcome.topic)) return
-    demand(outcome.count === records.length, `${key} counts ${outcome.count} of ${records.length}`)
+    if (mayHaveLostProducerState(site, outcome.topic)) return
+    assertGuarantee(outcome.count === records.length, `${key} counts ${outcome.count} of ${records.length}`)
     if (first !== null && isSame) {
-      demand(outcome.replayed, `${key} is kept a second time`)
+      assertGuarantee(outcome.replayed, `${key} is kept a second time`)
       const places = JSON.stringify([first.partitions, outcome.partitions])
-      demand(JSON.stringify(first.partitions) === JSON.stringify(outcome.partitions), `${key} moved: ${places}`)
+      assertGuarantee(
+        JSON.stringify(first.partitions) === JSON.stringify(outcome.partitions),
+        `${key} moved: ${places}`,
+      )
     }
   }
 
@@ -167,8 +177,8 @@ class Keyed extends Sender {
     return request.attempts++ === 0 && request.isStreaming && this.random.chance(0.5)
   }
 
-  #next({ ledger }: Site): KeyedRequest {
-    const topic = this.random.pick(NAMES)
+  #next({ ledger }: SimClientContext): KeyedRequest {
+    const topic = this.random.pick(TOPIC_NAMES)
     const records = this.records(this.random.int(1, 12))
     const entries = ledger.request(topic, records)
     const isStreaming = this.random.chance(0.5)
@@ -176,25 +186,25 @@ class Keyed extends Sender {
   }
 }
 
-interface NumberedBatch {
+interface SequencedBatch {
   sequence: number
-  records: Given[]
-  entries: Entry[]
+  records: TestRecordInput[]
+  entries: LedgerRecord[]
 }
 
 /**
  * An idempotent producer for one partition. It keeps several batches in flight and retries each until it is
  * acknowledged.
  */
-class Numbered extends Sender {
+class SequencedSender extends Sender {
   #topic = ''
   #topicId: TopicId | null = null
   #producer: { id: number; epoch: number } | null = null
-  #chain: Chain | null = null
+  #chain: OrderedRequestChain | null = null
   #sequence = 0
-  #unacked: NumberedBatch[] = []
+  #unacked: SequencedBatch[] = []
 
-  async step(site: Site): Promise<void> {
+  async step(site: SimClientContext): Promise<void> {
     const { random } = this
     if (this.#producer === null && !(await this.#register(site))) return
     while (this.#unacked.length < random.int(1, 3)) this.#unacked.push(this.#next(site))
@@ -207,11 +217,11 @@ class Numbered extends Sender {
     )
   }
 
-  async #register(site: Site): Promise<boolean> {
+  async #register(site: SimClientContext): Promise<boolean> {
     const reply = await site.broker.newProducer()
     if (site.isDead || !('producerId' in reply)) return false
     this.#producer = { id: reply.producerId, epoch: reply.producerEpoch }
-    this.#topic = this.random.pick(NAMES)
+    this.#topic = this.random.pick(TOPIC_NAMES)
     this.#topicId = null
     this.#chain = site.ledger.chain()
     this.#sequence = 0
@@ -219,7 +229,7 @@ class Numbered extends Sender {
     return true
   }
 
-  #next({ ledger }: Site): NumberedBatch {
+  #next({ ledger }: SimClientContext): SequencedBatch {
     const records = this.records(this.random.int(1, 4))
     const entries = ledger.request(this.#topic, records, this.#chain!)
     const sequence = this.#sequence
@@ -227,7 +237,7 @@ class Numbered extends Sender {
     return { sequence, records, entries }
   }
 
-  async #try(site: Site, batch: NumberedBatch): Promise<void> {
+  async #try(site: SimClientContext, batch: SequencedBatch): Promise<void> {
     const { id, epoch } = this.#producer!
     const producer = { id, epoch, sequence: batch.sequence }
     // Batches in flight may be reordered, so `producer-unknown` is a valid error until the first batch has been
@@ -248,33 +258,41 @@ class Numbered extends Sender {
     this.#judge(site, outcome, batch, keptIn)
   }
 
-  #judge(site: Site, { refusal, topic }: ProduceOutcome, { sequence }: NumberedBatch, keptIn: TopicId | null): void {
-    const isSame = !mayForget(site, topic) && (keptIn === null || keptIn === topic.id)
+  #judge(
+    site: SimClientContext,
+    { refusal, topic }: ProduceOutcome,
+    { sequence }: SequencedBatch,
+    keptIn: TopicId | null,
+  ): void {
+    const isSame = !mayHaveLostProducerState(site, topic) && (keptIn === null || keptIn === topic.id)
     const kind = refusal!.kind
-    demand(kind !== 'producer-fenced', `${this.name} is fenced`)
+    assertGuarantee(kind !== 'producer-fenced', `${this.name} is fenced`)
     if (!isSame || (kind === 'producer-unknown' && keptIn === null)) {
       if (kind === 'producer-unknown' || kind === 'sequence-gap') this.#producer = null
       return
     }
-    demand(kind !== 'producer-unknown', `${this.name} is forgotten at ${sequence}`)
+    assertGuarantee(kind !== 'producer-unknown', `${this.name} is forgotten at ${sequence}`)
     if (refusal!.kind === 'sequence-gap') {
-      demand(refusal.expectedSequence < sequence, `${this.name}: ${sequence} is refused, not known as a repeat`)
+      assertGuarantee(
+        refusal.expectedSequence < sequence,
+        `${this.name}: ${sequence} is refused, not known as a repeat`,
+      )
     }
   }
 
   /** Creates the topic explicitly, because a produce request for a specific partition does not create it. */
-  async #createTopic({ broker, ledger }: Site): Promise<void> {
+  async #createTopic({ broker, ledger }: SimClientContext): Promise<void> {
     ledger.ask(this.#topic)
     await broker.submit({ kind: 'create-topic', name: this.#topic })
   }
 }
 
 /** A producer that appends with an expected offset and adopts the broker's next offset after a mismatch. */
-class Expecting extends Sender {
+class ExpectedOffsetSender extends Sender {
   #topic = 't'
   #next = 0
 
-  async step(site: Site): Promise<void> {
+  async step(site: SimClientContext): Promise<void> {
     const records = this.records(this.random.int(1, 3))
     const expectOffset = this.#next
     const entries = site.ledger.request(this.#topic, records)
@@ -282,38 +300,38 @@ class Expecting extends Sender {
     if (site.isDead || typeof outcome === 'string') return
     const { refusal } = outcome
     if (refusal === null) {
-      demand(outcome.partitions[0].baseOffset === expectOffset, `appended elsewhere than at ${expectOffset}`)
+      assertGuarantee(outcome.partitions[0].baseOffset === expectOffset, `appended elsewhere than at ${expectOffset}`)
       site.ledger.kept(entries, outcome.topic, outcome.partitions)
       this.#next = expectOffset + records.length
     } else if (refusal.kind === 'offset-mismatch') {
-      demand(refusal.nextOffset !== expectOffset, `${expectOffset} is refused and expected`)
+      assertGuarantee(refusal.nextOffset !== expectOffset, `${expectOffset} is refused and expected`)
       this.#next = refusal.nextOffset
     }
   }
 }
 
 /** A consumer that reads the available records and then waits for new ones. */
-class Reader implements Client {
+class Reader implements SimBrokerClient {
   readonly #random: SimRandom
 
   constructor(random: SimRandom) {
     this.#random = random
   }
 
-  async step(site: Site): Promise<void> {
+  async step(site: SimClientContext): Promise<void> {
     const random = this.#random
     const start = random.pick([{ kind: 'earliest' as const }, { kind: 'last' as const, count: 3 }])
-    const session = await site.broker.openFetch(fetchRequest(random.pick(NAMES), { start, clamp: true }))
+    const session = await site.broker.openFetch(buildFetchRequest(random.pick(TOPIC_NAMES), { start, clamp: true }))
     if (!(session instanceof FetchSession)) return
-    const cursors = new CursorCheck()
+    const cursors = new CursorEpochChecker()
     for (let looks = random.int(1, 4); looks > 0; looks--) {
       for (;;) {
         const next = session.next(random.pick([1, 1_000, 100_000]))
         const slice = next instanceof Promise ? await next : next
         if (slice === null || site.isDead) break
-        const { place, topic, offset } = slice.position
+        const { reader: place, topic, offset } = slice.position
         site.ledger.know(topic)
-        site.ledger.saw(topic.id, place.partition, recordsIn(slice.bytes, offset))
+        site.ledger.saw(topic.id, place.partition, decodeBatchRecords(slice.bytes, offset))
         cursors.advance(slice)
         cursors.look(session)
       }
@@ -324,16 +342,16 @@ class Reader implements Client {
 }
 
 /** An admin client that creates, alters, trims and deletes topics and adds partitions. */
-class Operator implements Client {
+class Operator implements SimBrokerClient {
   readonly #random: SimRandom
 
   constructor(random: SimRandom) {
     this.#random = random
   }
 
-  async step(site: Site): Promise<void> {
+  async step(site: SimClientContext): Promise<void> {
     const random = this.#random
-    const name = random.pick(NAMES)
+    const name = random.pick(TOPIC_NAMES)
     const dice = random.int(0, 9)
     if (dice < 3) await this.#create(site, name)
     else if (dice < 5) await this.#alter(site, name)
@@ -342,7 +360,7 @@ class Operator implements Client {
     else if (random.chance(0.4)) await this.#delete(site, name)
   }
 
-  async #create(site: Site, name: string): Promise<void> {
+  async #create(site: SimClientContext, name: string): Promise<void> {
     const { broker, ledger } = site
     ledger.ask(name)
     const partitions = this.#random.int(1, 4)
@@ -351,7 +369,7 @@ class Operator implements Client {
     if (reply.kind === 'created') ledger.know(reply.topic)
   }
 
-  async #alter(site: Site, name: string): Promise<void> {
+  async #alter(site: SimClientContext, name: string): Promise<void> {
     const { broker, ledger } = site
     const topic = broker.image.topicNamed(name)
     if (topic === null) return
@@ -365,7 +383,7 @@ class Operator implements Client {
     if (!site.isDead && reply.kind === 'altered') ledger.altered(reply.topic, asked)
   }
 
-  async #grow(site: Site, name: string): Promise<void> {
+  async #grow(site: SimClientContext, name: string): Promise<void> {
     const { broker, ledger } = site
     const topic = broker.image.topicNamed(name)
     if (topic === null || topic.partitions.length > 5) return
@@ -377,7 +395,7 @@ class Operator implements Client {
     if (!site.isDead && reply.kind === 'grown' && reply.topic.id === topic.id) facts.partitions = count
   }
 
-  async #trim(site: Site, name: string): Promise<void> {
+  async #trim(site: SimClientContext, name: string): Promise<void> {
     const { broker, ledger } = site
     const route = broker.routeOf(name)
     if (!(route instanceof TopicRoute)) return
@@ -391,12 +409,12 @@ class Operator implements Client {
     const reply = await broker.trim(name, partition, to)
     site.note(`trim ${name} ${partition} ${to}`)
     if (!site.isDead && !('kind' in reply)) {
-      demand(reply.logStartOffset >= to, `a trim to ${to} left ${reply.logStartOffset}`)
+      assertGuarantee(reply.logStartOffset >= to, `a trim to ${to} left ${reply.logStartOffset}`)
       facts.trimmedTo[partition] = Math.max(facts.trimmedTo[partition] ?? 0, to)
     }
   }
 
-  async #delete(site: Site, name: string): Promise<void> {
+  async #delete(site: SimClientContext, name: string): Promise<void> {
     const { broker, ledger } = site
     const topic = broker.image.topicNamed(name)
     if (topic === null) return
@@ -408,8 +426,8 @@ class Operator implements Client {
 }
 
 /** Creates `count` producers, one consumer and one admin client. */
-export function clientsOf(random: SimRandom, count: number): Client[] {
-  const senders = [Plain, Keyed, Numbered, Expecting] as const
+export function createSimClients(random: SimRandom, count: number): SimBrokerClient[] {
+  const senders = [PlainSender, IdempotencyKeySender, SequencedSender, ExpectedOffsetSender] as const
   const others = Array.from({ length: count }, (_, i) => new senders[i % senders.length](`${i}`, random))
   return [...others, new Reader(random), new Operator(random)]
 }

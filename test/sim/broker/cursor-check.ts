@@ -1,12 +1,12 @@
 // Checks that a cursor contains the leader epoch of the last record read. With any other epoch, the broker would
 // conclude that the log has diverged and reject the cursor.
 
-import { epochBehind, type FetchPosition } from '../../../src/core/contracts/index.ts'
+import { lastReadEpoch, type FetchPosition } from '../../../src/core/contracts/index.ts'
 import type { FetchSession, FetchSlice } from '../../../src/core/fetch/index.ts'
 import { batchBytesOf, leaderEpochOf } from '../../../src/core/record/index.ts'
-import { demand } from './ledger.ts'
+import { assertGuarantee } from './ledger.ts'
 
-export class CursorCheck {
+export class CursorEpochChecker {
   readonly #read = new Map<FetchPosition, { readonly offset: number; readonly epoch: number }>()
 
   /** Advances the position past the slice and records the leader epoch of its last batch. */
@@ -24,11 +24,11 @@ export class CursorCheck {
   look(session: FetchSession): void {
     for (const position of session.positions) {
       const read = this.#read.get(position)
-      const { place, offset } = position
-      if (read?.offset !== offset || !place.isPlaced || offset <= place.startOffset) continue
-      const epoch = epochBehind(position)
+      const { reader: place, offset } = position
+      if (read?.offset !== offset || !place.isPositioned || offset <= place.startOffset) continue
+      const epoch = lastReadEpoch(position)
       const where = `${position.topic.name}/${place.partition}`
-      demand(
+      assertGuarantee(
         epoch === read.epoch,
         `the cursor names epoch ${epoch} for ${where} at ${offset}, and ${read.epoch} was read`,
       )

@@ -17,18 +17,18 @@ import { TopicRoute } from '../../../src/core/replicas/index.ts'
 import { StartRefused } from '../../../src/core/quorum/index.ts'
 import { DiskError } from '../../../src/core/ports/index.ts'
 import { StorageRefusal } from '../../../src/core/volume/index.ts'
-import { fetchRequest, readOn, requestKey } from '../../support/broker-rig.ts'
+import { buildFetchRequest, drainFetchSession, buildIdempotencyKey } from '../../support/broker-rig.ts'
 import { GroupRig } from '../../core/groups/group-rig.ts'
-import { allLost, randomOutcome } from '../disk.ts'
+import { loseAllUnsynced, randomPowerLossPolicy } from '../disk.ts'
 import { SimRandom } from '../random.ts'
-import { seedsOfTurn } from '../turn.ts'
+import { rotatingSeeds } from '../turn.ts'
 
-const FLIPS = Number(process.env.NARU_FLIPS ?? 3)
-const TIMEOUT_MS = 60_000 + FLIPS * 1_000
+const FLIPS_PER_FILE_KIND = Number(process.env.NARU_FLIPS ?? 3)
+const TIMEOUT_MS = 60_000 + FLIPS_PER_FILE_KIND * 1_000
 const SECTOR_BYTES = 512
 const OPTIONS = { isJournaled: true, metadataSnapshotBytes: 600 }
 
-const KINDS = [
+const FILE_KINDS = [
   'identity',
   'identity.copy',
   'partitions',
@@ -47,17 +47,17 @@ const KINDS = [
   'topics/*.producers.copy',
   'topics/*/compacted',
 ] as const
-type Kind = (typeof KINDS)[number]
+type FileKind = (typeof FILE_KINDS)[number]
 /** Derived files that are never synced, and are therefore lost in a power loss. */
-const UNSYNCED: ReadonlySet<Kind> = new Set(['metadata/*.index', 'topics/*.index', 'topics/*/compacted'])
-type Ending = 'stopped' | 'killed' | 'power-lost'
+const UNSYNCED_FILE_KINDS: ReadonlySet<FileKind> = new Set(['metadata/*.index', 'topics/*.index', 'topics/*/compacted'])
+type ShutdownKind = 'stopped' | 'killed' | 'power-lost'
 
-function isOfKind(path: string, kind: Kind): boolean {
+function isOfKind(path: string, kind: FileKind): boolean {
   const [first = '', last] = kind.split('*')
   return last === undefined ? path === kind : path.startsWith(first) && path.endsWith(last)
 }
 
-interface Repeatable {
+interface IdempotentRequest {
   topic: string
   value: string
   fields: Partial<ProduceRequest>
@@ -65,25 +65,25 @@ interface Repeatable {
 }
 
 /** The state that the broker has acknowledged to clients. */
-interface Facts {
+interface AcknowledgedState {
   /** Topic ids by topic name. */
   topics: ReadonlyMap<string, string>
   /** The offset range and the value at each offset, keyed by `topic/partition`. */
   partitions: ReadonlyMap<string, { startOffset: number; values: ReadonlyMap<number, string>; endOffset: number }>
   places: readonly string[]
-  repeatables: readonly Repeatable[]
+  repeatables: readonly IdempotentRequest[]
 }
 
-class Life {
+class BrokerHistory {
   readonly rig = new GroupRig(OPTIONS)
-  readonly #repeatables: Repeatable[] = []
+  readonly #repeatables: IdempotentRequest[] = []
   /**
    * The state when the second process started. All of it was durable in the data files, independently of the journal.
    */
-  readonly before: Facts
-  readonly after: Facts
+  readonly before: AcknowledgedState
+  readonly after: AcknowledgedState
 
-  constructor(ending: Ending) {
+  constructor(ending: ShutdownKind) {
     const { rig } = this
     const segments = { segmentMs: 1_000 }
     rig.start()
@@ -96,7 +96,7 @@ class Life {
     this.#work(1)
     this.after = this.#facts()
     if (ending === 'stopped') rig.run(rig.stopping())
-    rig.disk = ending === 'power-lost' ? rig.disk.powerLoss(allLost) : rig.disk.kill()
+    rig.disk = ending === 'power-lost' ? rig.disk.powerLoss(loseAllUnsynced) : rig.disk.kill()
   }
 
   #work(life: number): void {
@@ -106,7 +106,7 @@ class Life {
         for (let i = 0; i < 4; i++)
           rig.produce(topic, [`${topic} ${life}.${round}.${i}`, { key: `k${i}`, value: 'v'.repeat(50 * i) }])
       for (let i = 0; i < 6; i++) rig.produce('compact', [{ key: `k${i % 3}`, value: `compact ${life}.${round}.${i}` }])
-      this.#repeatable('trimmed', { partition: 0, idempotency: requestKey(`${life} ${round}`) })
+      this.#repeatable('trimmed', { partition: 0, idempotency: buildIdempotencyKey(`${life} ${round}`) })
       this.#repeatable('plain', rig.numbered()(0))
       rig.pass(50_000)
     }
@@ -114,7 +114,7 @@ class Life {
     rig.poll('g', 'm', rig.poll('g', 'm').behind)
     rig.pass(50_000)
     // After the trim, the idempotency key of this record survives only in the producer snapshot.
-    this.#repeatable('trimmed', { partition: 0, idempotency: requestKey(`${life} trimmed`) })
+    this.#repeatable('trimmed', { partition: 0, idempotency: buildIdempotencyKey(`${life} trimmed`) })
     rig.run(rig.broker.trim('trimmed', 0, replicasOf(rig, 'trimmed')[0].status.endOffset))
   }
 
@@ -124,7 +124,7 @@ class Life {
     this.#repeatables.push({ topic, value, fields, baseOffset: partitions[0].baseOffset })
   }
 
-  #facts(): Facts {
+  #facts(): AcknowledgedState {
     const { rig } = this
     const topics = new Map<string, string>()
     const partitions = new Map<string, { startOffset: number; values: Map<number, string>; endOffset: number }>()
@@ -154,10 +154,11 @@ function readPartition(rig: GroupRig, topic: string, partition: number) {
   let offset = replicasOf(rig, topic).find((replica) => replica.partition === partition)!.status.startOffset
   for (;;) {
     const start = { kind: 'offset', offset } as const
-    const session = rig.run(rig.broker.openFetch(fetchRequest(topic, { partition, start })))
+    const session = rig.run(rig.broker.openFetch(buildFetchRequest(topic, { partition, start })))
     if (!(session instanceof FetchSession)) throw new Error(`${topic}/${partition} from ${offset}: ${session.kind}`)
     try {
-      for (const { offset: at, value } of rig.run(readOn(session)).get(partition) ?? []) values.set(at, value)
+      for (const { offset: at, value } of rig.run(drainFetchSession(session)).get(partition) ?? [])
+        values.set(at, value)
       return { values, damaged }
     } catch (error) {
       const [position] = session.positions
@@ -168,9 +169,10 @@ function readPartition(rig: GroupRig, topic: string, partition: number) {
         kind: 'cursor',
         entries: [{ topicId: position.topic.id, partition, offset: problem.offset, epoch: null }],
       } as const
-      const whole = rig.run(rig.broker.openFetch(fetchRequest(topic, { partition, start, until })))
+      const whole = rig.run(rig.broker.openFetch(buildFetchRequest(topic, { partition, start, until })))
       if (whole instanceof FetchSession)
-        for (const { offset: at, value } of rig.run(readOn(whole)).get(partition) ?? []) values.set(at, value)
+        for (const { offset: at, value } of rig.run(drainFetchSession(whole)).get(partition) ?? [])
+          values.set(at, value)
       damaged.push([problem.offset, problem.nextReadableOffset])
       if (problem.nextReadableOffset <= offset) throw new Error(`no way on from ${offset}`, { cause: error })
       offset = problem.nextReadableOffset
@@ -181,7 +183,7 @@ function readPartition(rig: GroupRig, topic: string, partition: number) {
 }
 
 /** Checks that all state in `sure` is present or reported as corrupt. Any additional state must be part of `all`. */
-function check(rig: GroupRig, sure: Facts, all: Facts): void {
+function checkRecoveredState(rig: GroupRig, sure: AcknowledgedState, all: AcknowledgedState): void {
   const { image } = rig.broker
   for (const [name, id] of sure.topics)
     if (image.topicNamed(name)?.id !== id) throw new Error(`topic ${name} is not there`)
@@ -222,7 +224,7 @@ function check(rig: GroupRig, sure: Facts, all: Facts): void {
   checkGroup(rig, sure, all)
 }
 
-function checkGroup(rig: GroupRig, sure: Facts, all: Facts): void {
+function checkGroup(rig: GroupRig, sure: AcknowledgedState, all: AcknowledgedState): void {
   const committed = (places: readonly string[]): string[] => places.map((place) => place.split(' lag')[0])
   const described = rig.run(rig.broker.groups.describe('g'))
   if (!('places' in described)) {
@@ -236,34 +238,34 @@ function checkGroup(rig: GroupRig, sure: Facts, all: Facts): void {
     throw new Error(`the group stands at ${found}, not ${committed(all.places).join()}`)
 }
 
-const lives = new Map<Ending, Life>()
+const historyCache = new Map<ShutdownKind, BrokerHistory>()
 
 /** Returns the broker history for an ending. It is built once and cached, and each test works on a copy of its disk. */
-function lifeOf(ending: Ending): Life {
-  const life = lives.get(ending) ?? new Life(ending)
-  lives.set(ending, life)
+function getBrokerHistory(ending: ShutdownKind): BrokerHistory {
+  const life = historyCache.get(ending) ?? new BrokerHistory(ending)
+  historyCache.set(ending, life)
   return life
 }
 
-function writtenIn(content: Uint8Array): number[] {
+function nonZeroPositions(content: Uint8Array): number[] {
   const places: number[] = []
   for (let at = 0; at < content.length; at++) if (content[at] !== 0) places.push(at)
   return places
 }
 
 /** Matches the recovery advice that the error of a refused start must contain. */
-const ADVICE = /restore|rejoin|remove|empty data directory|newer/
+const RECOVERY_ADVICE_PATTERN = /restore|rejoin|remove|empty data directory|newer/
 
 /** Corrupts a file or the disk, and returns a description of the corruption. */
-type Harm = (rig: GroupRig, path: string, random: SimRandom) => string
+type Corruptor = (rig: GroupRig, path: string, random: SimRandom) => string
 
-/** Corrupts a file of the given kind, starts the broker and checks its state. Repeats this `FLIPS` times. */
-function harmEach(kind: Kind, ending: Ending, harm: Harm, mayRefuse: boolean): void {
-  const life = lifeOf(ending)
-  const random = new SimRandom(seedsOfTurn(1)[0], `${kind} ${ending}`)
+/** Corrupts a file of the given kind, starts the broker and checks its state. Repeats this `FLIPS_PER_FILE_KIND` times. */
+function corruptAndRestart(kind: FileKind, ending: ShutdownKind, harm: Corruptor, mayRefuse: boolean): void {
+  const life = getBrokerHistory(ending)
+  const random = new SimRandom(rotatingSeeds(1)[0], `${kind} ${ending}`)
   const paths = life.rig.disk.paths().filter((path) => isOfKind(path, kind) && life.rig.disk.contentOf(path).length > 0)
   expect(paths.length).toBeGreaterThan(0)
-  for (let flip = 0; flip < FLIPS; flip++) {
+  for (let flip = 0; flip < FLIPS_PER_FILE_KIND; flip++) {
     const path = random.pick(paths)
     const rig = new GroupRig(OPTIONS)
     rig.disk = life.rig.disk.kill()
@@ -273,7 +275,7 @@ function harmEach(kind: Kind, ending: Ending, harm: Harm, mayRefuse: boolean): v
     const isPowerLost = ending === 'power-lost' || harmed.includes('power lost')
     const sure = kind === 'journal' || (kind.endsWith('.log') && isPowerLost) ? life.before : life.after
     try {
-      if (isServed(rig, mayRefuse)) check(rig, sure, life.after)
+      if (tryStart(rig, mayRefuse)) checkRecoveredState(rig, sure, life.after)
       expect(rig.halts).toEqual([])
     } catch (error) {
       throw new Error(`${path}, ${harmed}: ${String(error)}`, { cause: error })
@@ -283,17 +285,17 @@ function harmEach(kind: Kind, ending: Ending, harm: Harm, mayRefuse: boolean): v
   }
 }
 
-const flipped: Harm = ({ disk }, path, random) => {
+const flipRandomBit: Corruptor = ({ disk }, path, random) => {
   const content = disk.contentOf(path)
-  const at = path === 'journal' ? random.pick(writtenIn(content)) : random.int(0, content.length - 1)
+  const at = path === 'journal' ? random.pick(nonZeroPositions(content)) : random.int(0, content.length - 1)
   const bit = random.int(0, 7)
   disk.flip(path, at, bit)
   return `byte ${at}, bit ${bit}`
 }
 
 /** Flips a bit, then interrupts the next start with a kill or a power loss at a random disk call. */
-const flippedAndCutOff: Harm = (rig, path, random) => {
-  const flip = flipped(rig, path, random)
+const flipBitAndCrashOnStart: Corruptor = (rig, path, random) => {
+  const flip = flipRandomBit(rig, path, random)
   const { disk } = rig
   const dieAt = random.int(1, 400)
   let calls = 0
@@ -301,18 +303,18 @@ const flippedAndCutOff: Harm = (rig, path, random) => {
   void rig.starting().catch(() => {})
   rig.pass(3_000)
   const isKilled = random.chance(0.3)
-  rig.disk = isKilled ? disk.kill() : disk.powerLoss(randomOutcome(random))
+  rig.disk = isKilled ? disk.kill() : disk.powerLoss(randomPowerLossPolicy(random))
   return `${flip}, ${isKilled ? 'killed' : 'power lost'} at call ${dieAt} of ${calls}`
 }
 
-const refused: Harm = ({ disk }, path, random) => {
+const makeSectorUnreadable: Corruptor = ({ disk }, path, random) => {
   const from = random.int(0, disk.contentOf(path).length - 1)
   const end = random.chance(0.3) ? Number.POSITIVE_INFINITY : from + SECTOR_BYTES
   disk.refuse(path, from, end)
   return `unreadable from ${from} to ${end}`
 }
 
-function isServed(rig: GroupRig, mayRefuse: boolean): boolean {
+function tryStart(rig: GroupRig, mayRefuse: boolean): boolean {
   try {
     rig.start()
     rig.pass(200)
@@ -321,31 +323,37 @@ function isServed(rig: GroupRig, mayRefuse: boolean): boolean {
     if (!mayRefuse) throw error
     if (error instanceof DiskError && error.code === 'io') return false
     if (!(error instanceof StartRefused || error instanceof StorageRefusal)) throw error
-    if (!ADVICE.test(error.message)) throw new Error(`no advice in: ${error.message}`, { cause: error })
+    if (!RECOVERY_ADVICE_PATTERN.test(error.message))
+      throw new Error(`no advice in: ${error.message}`, { cause: error })
     return false
   }
 }
 
 /** Files that have no second copy. The broker may refuse to start if one of them is unreadable. */
-const NEEDED: ReadonlySet<Kind> = new Set(['journal', 'metadata/vote', 'metadata/durable', 'metadata/*.log'])
+const REQUIRED_FILE_KINDS: ReadonlySet<FileKind> = new Set([
+  'journal',
+  'metadata/vote',
+  'metadata/durable',
+  'metadata/*.log',
+])
 
 describe.each(['stopped', 'killed', 'power-lost'] as const)(
   'broker restart with a corrupt file (previous shutdown: %s)',
   (ending) => {
-    const kinds = KINDS.filter((kind) => ending !== 'power-lost' || !UNSYNCED.has(kind))
+    const kinds = FILE_KINDS.filter((kind) => ending !== 'power-lost' || !UNSYNCED_FILE_KINDS.has(kind))
     test.each(kinds)(
       'a flipped bit in %s causes no silent data loss or wrong data',
-      (kind) => harmEach(kind, ending, flipped, true),
+      (kind) => corruptAndRestart(kind, ending, flipRandomBit, true),
       TIMEOUT_MS,
     )
     test.each(kinds)(
       'a flipped bit in %s causes no silent data loss if the broker also crashes during recovery',
-      (kind) => harmEach(kind, ending, flippedAndCutOff, true),
+      (kind) => corruptAndRestart(kind, ending, flipBitAndCrashOnStart, true),
       TIMEOUT_MS,
     )
     test.each(kinds)(
       'an unreadable sector in %s causes no silent data loss or wrong data',
-      (kind) => harmEach(kind, ending, refused, NEEDED.has(kind)),
+      (kind) => corruptAndRestart(kind, ending, makeSectorUnreadable, REQUIRED_FILE_KINDS.has(kind)),
       TIMEOUT_MS,
     )
   },

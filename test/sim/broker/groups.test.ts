@@ -4,31 +4,31 @@
 import { describe, expect, test } from 'bun:test'
 import { MemberPoll } from '../../../src/core/groups/index.ts'
 import { ProduceSession } from '../../../src/core/produce/index.ts'
-import { add, produceRequest } from '../../support/broker-rig.ts'
+import { addRecordsToSession, buildProduceRequest } from '../../support/broker-rig.ts'
 import { GroupRig } from '../../core/groups/group-rig.ts'
-import { allKept, allLost, type Outcome, randomOutcome } from '../disk.ts'
+import { keepAllUnsynced, loseAllUnsynced, type PowerLossPolicy, randomPowerLossPolicy } from '../disk.ts'
 import { SimRandom } from '../random.ts'
-import { callsOfTurn } from '../turn.ts'
+import { rotatingCrashPoints } from '../turn.ts'
 
 /** Group names that map to three different partitions of `__groups`. */
 const GROUPS = ['a', 'b', 'c']
-const STEPS = 5
-const RECORDS = 2 * STEPS
+const COMMITS_PER_RUN = 5
+const RECORD_COUNT = 2 * COMMITS_PER_RUN
 /** Corruption events that the broker must not log, because this test corrupts nothing. */
-const FALSE_ALARMS = ['log-damaged', 'journal-damaged', 'stray-topic-folder', 'groups-unreadable']
+const FORBIDDEN_EVENTS = ['log-damaged', 'journal-damaged', 'stray-topic-folder', 'groups-unreadable']
 const TIMEOUT_MS = 60_000
 
 /** The acknowledged state of one group, and the highest offset that it has tried to commit. */
-interface Promised {
+interface AcknowledgedGroupState {
   isJoined: boolean
   committed: number
   asked: number
 }
 
-class Life {
+class GroupCrashScenario {
   readonly rig: GroupRig
   readonly #lies: boolean
-  readonly promises = new Map<string, Promised>(
+  readonly promises = new Map<string, AcknowledgedGroupState>(
     GROUPS.map((group) => [group, { isJoined: false, committed: 0, asked: 0 }]),
   )
 
@@ -42,9 +42,9 @@ class Life {
     const { rig } = this
     await rig.starting()
     await rig.broker.submit({ kind: 'create-topic', name: 't', partitions: 1 })
-    const session = await rig.broker.openProduce(produceRequest('t'))
+    const session = await rig.broker.openProduce(buildProduceRequest('t'))
     if (!(session instanceof ProduceSession)) throw new Error(session.kind)
-    add(session, Array.from({ length: RECORDS }, String))
+    addRecordsToSession(session, Array.from({ length: RECORD_COUNT }, String))
     await session.finish()
     if (this.#lies) rig.disk.lies = 'sync'
     await Promise.all(GROUPS.map((group) => this.work(group)))
@@ -57,7 +57,7 @@ class Life {
     const promised = this.promises.get(group)!
     const joined = await groups.join({ group, member: 'm', topics: ['t'] })
     promised.isJoined ||= 'settings' in joined
-    const last = Math.min(promised.committed + STEPS, RECORDS)
+    const last = Math.min(promised.committed + COMMITS_PER_RUN, RECORD_COUNT)
     for (let next = promised.committed + 1; next <= last; next++) {
       promised.asked = Math.max(promised.asked, next)
       const offsets = [this.rig.at('t', 0, next)]
@@ -74,7 +74,7 @@ class Life {
   }
 
   /** Runs the workload and crashes the broker at disk call number `at`. */
-  end(at: number, outcome: Outcome | null): void {
+  end(at: number, outcome: PowerLossPolicy | null): void {
     const { rig } = this
     rig.disk.onCall = (_, number) => {
       if (number === at) rig.disk.die()
@@ -101,17 +101,19 @@ class Life {
       const place = described.places.find(({ nextOffset }) => nextOffset !== null)?.nextOffset ?? 0
       if (place < committed || place > asked) return `${group} is at ${place}, committed ${committed}, asked ${asked}`
     }
-    return rig.halts[0] ?? rig.complaints.find((event) => FALSE_ALARMS.includes(event)) ?? null
+    return rig.halts[0] ?? rig.complaints.find((event) => FORBIDDEN_EVENTS.includes(event)) ?? null
   }
 }
 
 test('the test groups are stored in different partitions of __groups and commit every step', () => {
-  const life = new Life(false)
+  const life = new GroupCrashScenario(false)
   life.rig.run(life.live())
   life.rig.crash()
   const used = life.rig.records('__groups').filter((records) => records.length > 0)
   expect(used).toHaveLength(GROUPS.length)
-  expect([...life.promises.values()]).toEqual(GROUPS.map(() => ({ isJoined: true, committed: STEPS, asked: STEPS })))
+  expect([...life.promises.values()]).toEqual(
+    GROUPS.map(() => ({ isJoined: true, committed: COMMITS_PER_RUN, asked: COMMITS_PER_RUN })),
+  )
 })
 
 describe.each([
@@ -121,13 +123,13 @@ describe.each([
   test(
     'a crash at any disk call loses no acknowledged commit or member, and the groups continue after the restart',
     () => {
-      const whole = new Life(isJournaled)
+      const whole = new GroupCrashScenario(isJournaled)
       whole.rig.run(whole.live())
       const { calls } = whole.rig.disk
       expect(calls).toBeGreaterThan(100)
-      for (const at of callsOfTurn(calls)) {
-        const life = new Life(isJournaled)
-        const outcomes = [allLost, allKept, randomOutcome(new SimRandom(at, 'power')), null]
+      for (const at of rotatingCrashPoints(calls)) {
+        const life = new GroupCrashScenario(isJournaled)
+        const outcomes = [loseAllUnsynced, keepAllUnsynced, randomPowerLossPolicy(new SimRandom(at, 'power')), null]
         life.end(at, outcomes[at % outcomes.length]!)
         const broken = life.check()
         expect(broken === null ? null : `at call ${at}: ${broken}`).toBeNull()
@@ -143,12 +145,12 @@ describe.each([
 })
 
 test('the checker detects lost commits if fsync is a no-op', () => {
-  const whole = new Life(false)
+  const whole = new GroupCrashScenario(false)
   whole.rig.run(whole.live())
   let found = 0
   for (let at = 100; at <= whole.rig.disk.calls; at += 20) {
-    const life = new Life(false, true)
-    life.end(at, allLost)
+    const life = new GroupCrashScenario(false, true)
+    life.end(at, loseAllUnsynced)
     if (life.check() !== null) found++
   }
   expect(found).toBeGreaterThan(2)

@@ -16,18 +16,23 @@ import { FetchSession } from '../../../src/core/fetch/index.ts'
 import type { PartitionResult } from '../../../src/core/contracts/index.ts'
 import type { ProduceRequest } from '../../../src/core/produce/index.ts'
 import type { TopicConfigPatch, TopicImage } from '../../../src/core/cluster/index.ts'
-import { fetchRequest, type Given, type Read, readOn } from '../../support/broker-rig.ts'
+import {
+  buildFetchRequest,
+  type TestRecordInput,
+  type DecodedTestRecord,
+  drainFetchSession,
+} from '../../support/broker-rig.ts'
 
 class PromiseBroken extends Error {
   override readonly name = 'PromiseBroken'
 }
 
-export function demand(isKept: boolean, what: string): asserts isKept {
+export function assertGuarantee(isKept: boolean, what: string): asserts isKept {
   if (!isKept) throw new PromiseBroken(what)
 }
 
 /** One record of a produce request. Retries share the same entry. */
-export interface Entry {
+export interface LedgerRecord {
   readonly id: string
   readonly topic: string
   readonly key: string | null
@@ -40,12 +45,12 @@ export interface Entry {
   places: readonly PartitionResult[]
 }
 
-export interface Chain {
+export interface OrderedRequestChain {
   readonly request: number
   count: number
 }
 
-export interface TopicFacts {
+export interface ExpectedTopicState {
   readonly name: string
   partitions: number
   partitionsAsked: number
@@ -59,11 +64,11 @@ export interface TopicFacts {
 
 const idOf = (value: string): string => value.slice(0, value.indexOf('|'))
 
-export class Ledger {
+export class GuaranteeLedger {
   /** Topics that the ledger skips because a workload-specific checker verifies them. */
   readonly checkedElsewhere = new Set<string>()
-  readonly entries = new Map<string, Entry>()
-  readonly #topics = new Map<TopicId, TopicFacts>()
+  readonly entries = new Map<string, LedgerRecord>()
+  readonly #topics = new Map<TopicId, ExpectedTopicState>()
   readonly #namesAsked = new Set<string>()
   /** Number of unacknowledged delete requests, by topic name. */
   readonly #deletesAsked = new Map<string, number>()
@@ -87,16 +92,16 @@ export class Ledger {
   // --- records ---
 
   /** Starts a sequence of requests whose records must be stored in request order. */
-  chain(): Chain {
+  chain(): OrderedRequestChain {
     return { request: this.#requests++, count: 0 }
   }
 
   /** Registers new records before they are sent for the first time. */
-  request(topic: string, records: readonly Given[], chain = this.chain()): Entry[] {
+  request(topic: string, records: readonly TestRecordInput[], chain = this.chain()): LedgerRecord[] {
     const sentAt = this.#moment++
     this.#namesAsked.add(topic)
     return records.map(({ key, value }) => {
-      const entry: Entry = {
+      const entry: LedgerRecord = {
         id: idOf(value),
         topic,
         key: key ?? null,
@@ -117,12 +122,12 @@ export class Ledger {
     return acks !== '0'
   }
 
-  kept(entries: readonly Entry[], topic: TopicImage, places: readonly PartitionResult[]): void {
+  kept(entries: readonly LedgerRecord[], topic: TopicImage, places: readonly PartitionResult[]): void {
     this.know(topic)
     const ackedAt = this.#moment++
     let count = 0
     for (const place of places) count += place.lastOffset - place.baseOffset + 1
-    demand(entries.length === 0 || count > 0, 'records are acknowledged without a place')
+    assertGuarantee(entries.length === 0 || count > 0, 'records are acknowledged without a place')
     for (const entry of entries) {
       entry.ackedAt = ackedAt
       entry.topicId = topic.id
@@ -131,11 +136,11 @@ export class Ledger {
   }
 
   /** Records that a consumer has read these committed records, and checks them against earlier reads. */
-  saw(topicId: TopicId, partition: number, records: readonly Read[]): void {
+  saw(topicId: TopicId, partition: number, records: readonly DecodedTestRecord[]): void {
     for (const { offset, value } of records) {
       const place = `${topicId}/${partition}/${offset}`
       const before = this.#seen.get(place)
-      demand(before === undefined || before === idOf(value), `${place} was ${before} and is ${idOf(value)}`)
+      assertGuarantee(before === undefined || before === idOf(value), `${place} was ${before} and is ${idOf(value)}`)
       this.#seen.set(place, idOf(value))
     }
   }
@@ -177,7 +182,7 @@ export class Ledger {
     this.#countsAsked.set(topic.name, Math.max(this.#countsAsked.get(topic.name) ?? 0, count))
   }
 
-  know(topic: TopicImage): TopicFacts {
+  know(topic: TopicImage): ExpectedTopicState {
     return this.#topics.getOrInsertComputed(topic.id, () => ({
       name: topic.name,
       partitions: topic.partitions.length,
@@ -190,9 +195,9 @@ export class Ledger {
     }))
   }
 
-  factsOf(id: TopicId): TopicFacts {
+  factsOf(id: TopicId): ExpectedTopicState {
     const facts = this.#topics.get(id)
-    demand(facts !== undefined, `topic ${id} is not known`)
+    assertGuarantee(facts !== undefined, `topic ${id} is not known`)
     return facts
   }
 
@@ -215,12 +220,12 @@ export class Ledger {
   #checkTopics(broker: Broker): void {
     for (const topic of this.#topicsOf(broker)) {
       const isKnown = this.#topics.has(topic.id)
-      demand(isKnown || this.#namesAsked.has(topic.name), `nobody asked for a topic ${topic.name}`)
+      assertGuarantee(isKnown || this.#namesAsked.has(topic.name), `nobody asked for a topic ${topic.name}`)
       const facts = this.know(topic)
-      demand(!facts.isGone, `${topic.name} was deleted and is there again`)
+      assertGuarantee(!facts.isGone, `${topic.name} was deleted and is there again`)
       const count = topic.partitions.length
       const most = Math.max(facts.partitionsAsked, this.#countsAsked.get(topic.name) ?? 0)
-      demand(
+      assertGuarantee(
         count >= facts.partitions && count <= most,
         `${topic.name} has ${count} partitions, not ${facts.partitions} to ${most}`,
       )
@@ -233,71 +238,81 @@ export class Ledger {
     for (const [id, facts] of this.#topics) {
       if (broker.image.topicById(id) !== null) continue
       const isAsked = facts.isDeleteAsked || (this.#deletesAsked.get(facts.name) ?? 0) > 0
-      demand(isAsked || facts.isGone, `topic ${facts.name} is gone`)
+      assertGuarantee(isAsked || facts.isGone, `topic ${facts.name} is gone`)
       facts.isGone = true
     }
   }
 
   /** Checks that each setting has its last acknowledged value or the value of an unacknowledged change. */
-  #checkConfig({ name, config }: TopicImage, facts: TopicFacts): void {
+  #checkConfig({ name, config }: TopicImage, facts: ExpectedTopicState): void {
     const candidates = [facts.config, ...(this.#configsAsked.get(name) ?? [])]
     for (const key of Object.keys({ ...config, ...facts.config }) as (keyof TopicConfigPatch)[]) {
       const isAsked = candidates.some((one) => one[key] === config[key])
-      demand(isAsked, `${name} has ${JSON.stringify(config)}, not ${JSON.stringify(facts.config)}`)
+      assertGuarantee(isAsked, `${name} has ${JSON.stringify(config)}, not ${JSON.stringify(facts.config)}`)
     }
   }
 
   async #checkRecords(broker: Broker, topic: TopicImage, found: Set<string>): Promise<void> {
-    const session = await broker.openFetch(fetchRequest(topic.name))
+    const session = await broker.openFetch(buildFetchRequest(topic.name))
     // On a full disk the broker may be unable to open the newest topic. That topic cannot contain records.
     if ('kind' in session && session.kind === 'loading') return
-    demand(session instanceof FetchSession, `${topic.name} cannot be read`)
+    assertGuarantee(session instanceof FetchSession, `${topic.name} cannot be read`)
     const starts = session.positions.map(({ offset }) => offset)
-    const read = await readOn(session).catch((error: unknown) => {
+    const read = await drainFetchSession(session).catch((error: unknown) => {
       // Retention continues during the check and may delete records before they are read. Retry in that case.
       const isOvertaken = session.positions.some(({ problem }) => problem?.kind === 'below-start')
       if (isOvertaken && topic.config.retentionBytes !== undefined) return null
       throw error
     })
     if (read === null) return this.#checkRecords(broker, topic, found)
-    for (const [i, { place, offset }] of session.positions.entries()) {
+    for (const [i, { reader: place, offset }] of session.positions.entries()) {
       const records = read.get(place.partition) ?? []
       const start = starts[i]
       this.#starts.set(`${topic.id}/${place.partition}`, start)
-      demand(records.length === offset - start, `${topic.name}/${place.partition} has a hole`)
-      records.forEach((record, at) => demand(record.offset === start + at, `${topic.name} has a hole`))
+      assertGuarantee(records.length === offset - start, `${topic.name}/${place.partition} has a hole`)
+      records.forEach((record, at) => assertGuarantee(record.offset === start + at, `${topic.name} has a hole`))
       this.#checkStart(topic, place.partition, start)
       this.#checkPlaces(topic, place.partition, records, found)
       this.#checkOrder(topic, records)
       this.saw(topic.id, place.partition, records)
     }
-    const ends = new Map(session.positions.map(({ place, offset }) => [place.partition, offset]))
+    const ends = new Map(session.positions.map(({ reader: place, offset }) => [place.partition, offset]))
     for (const place of this.#seen.keys()) {
       const [id, partition, offset] = place.split('/')
-      if (id === topic.id) demand(Number(offset) < ends.get(Number(partition))!, `${place} was read and is not there`)
+      if (id === topic.id)
+        assertGuarantee(Number(offset) < ends.get(Number(partition))!, `${place} was read and is not there`)
     }
   }
 
   #checkStart(topic: TopicImage, partition: number, start: number): void {
     const { trimmedTo, trimAsked, config } = this.factsOf(topic.id)
-    demand(start >= (trimmedTo[partition] ?? 0), `${topic.name}/${partition} was trimmed and begins at ${start}`)
+    assertGuarantee(
+      start >= (trimmedTo[partition] ?? 0),
+      `${topic.name}/${partition} was trimmed and begins at ${start}`,
+    )
     if (config.retentionBytes !== undefined) return
-    demand(start <= (trimAsked[partition] ?? 0), `${topic.name}/${partition} begins at ${start}, and nobody asked`)
+    assertGuarantee(
+      start <= (trimAsked[partition] ?? 0),
+      `${topic.name}/${partition} begins at ${start}, and nobody asked`,
+    )
   }
 
-  #checkPlaces(topic: TopicImage, partition: number, records: readonly Read[], found: Set<string>): void {
+  #checkPlaces(topic: TopicImage, partition: number, records: readonly DecodedTestRecord[], found: Set<string>): void {
     for (const { offset, key, value } of records) {
       const id = idOf(value)
       const entry = this.entries.get(id)
       const place = `${topic.name}/${partition}@${offset}`
-      demand(entry !== undefined && entry.topic === topic.name && entry.key === key, `nobody sent ${id}, at ${place}`)
-      demand(!found.has(id), `${id} is there twice, also at ${place}`)
+      assertGuarantee(
+        entry !== undefined && entry.topic === topic.name && entry.key === key,
+        `nobody sent ${id}, at ${place}`,
+      )
+      assertGuarantee(!found.has(id), `${id} is there twice, also at ${place}`)
       found.add(id)
       if (entry.topicId !== topic.id) continue
       const isThere = entry.places.some(
         (result) => result.partition === partition && offset >= result.baseOffset && offset <= result.lastOffset,
       )
-      demand(isThere, `${id} is at ${place}, acknowledged at ${JSON.stringify(entry.places)}`)
+      assertGuarantee(isThere, `${id} is at ${place}, acknowledged at ${JSON.stringify(entry.places)}`)
     }
   }
 
@@ -305,27 +320,30 @@ export class Ledger {
    * Checks that no record precedes one that was acknowledged before it was first sent, and that the records of a
    * request keep their order.
    */
-  #checkOrder(topic: TopicImage, records: readonly Read[]): void {
-    let latest: Entry | null = null
+  #checkOrder(topic: TopicImage, records: readonly DecodedTestRecord[]): void {
+    let latest: LedgerRecord | null = null
     const lastIndex = new Map<number, number>()
     for (const { value } of records) {
       const entry = this.entries.get(idOf(value))!
       // Ignore an acknowledgement from an earlier topic with the same name.
       const ackedAt = entry.topicId === topic.id ? entry.ackedAt : Infinity
       const isLater = latest !== null && latest.sentAt > ackedAt && latest.request !== entry.request
-      demand(!isLater, `${latest?.id} stands before ${entry.id} in ${topic.name}`)
-      demand((lastIndex.get(entry.request) ?? -1) < entry.index, `${entry.id} is out of its order in ${topic.name}`)
+      assertGuarantee(!isLater, `${latest?.id} stands before ${entry.id} in ${topic.name}`)
+      assertGuarantee(
+        (lastIndex.get(entry.request) ?? -1) < entry.index,
+        `${entry.id} is out of its order in ${topic.name}`,
+      )
       lastIndex.set(entry.request, entry.index)
       if (latest === null || entry.sentAt > latest.sentAt) latest = entry
     }
   }
 
-  #mayBeGone({ id, topicId, places }: Entry): void {
+  #mayBeGone({ id, topicId, places }: LedgerRecord): void {
     const facts = this.factsOf(topicId!)
     if (facts.isGone) return
     const isTrimmed = places.some(
       ({ partition, baseOffset }) => baseOffset < (this.#starts.get(`${topicId}/${partition}`) ?? 0),
     )
-    demand(isTrimmed, `${id} was acknowledged at ${JSON.stringify(places)} of ${facts.name} and is lost`)
+    assertGuarantee(isTrimmed, `${id} was acknowledged at ${JSON.stringify(places)} of ${facts.name} and is lost`)
   }
 }

@@ -4,16 +4,17 @@
 //   NARU_BROKER_LIVES=17 …                                 runs one seed and prints its trace
 
 import { describe, expect, test } from 'bun:test'
-import { allKept, allLost, randomOutcome } from '../disk.ts'
+import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy } from '../disk.ts'
 import { SimRandom } from '../random.ts'
-import { callsOfTurn, seedsOfTurn } from '../turn.ts'
-import { runLives } from './lives.ts'
+import { rotatingCrashPoints, rotatingSeeds } from '../turn.ts'
+import { runCrashRecoverySim } from './lives.ts'
 
-const SEEDS = process.env.NARU_BROKER_LIVES === undefined ? seedsOfTurn(40) : seedsOf(process.env.NARU_BROKER_LIVES)
+const SEEDS =
+  process.env.NARU_BROKER_LIVES === undefined ? rotatingSeeds(40) : parseSeedRange(process.env.NARU_BROKER_LIVES)
 const TIMEOUT_MS = 60_000 + SEEDS.length * 500
-const SHORT = { lives: 3, steps: 8 }
+const SHORT_RUN_OPTIONS = { lives: 3, steps: 8 }
 
-function seedsOf(text: string): number[] {
+function parseSeedRange(text: string): number[] {
   const match = /^(\d+)(?:\.\.(\d+))?$/.exec(text)
   if (match === null) throw new Error('NARU_BROKER_LIVES is a seed, or a range like 1..500')
   const first = Number(match[1])
@@ -27,7 +28,7 @@ test(
     const failures: string[] = []
     let acknowledged = 0
     for (const seed of SEEDS) {
-      const report = runLives(seed, { ...SHORT, ...print })
+      const report = runCrashRecoverySim(seed, { ...SHORT_RUN_OPTIONS, ...print })
       if (report.failure !== null) failures.push(`${seed}: ${report.failure}`)
       acknowledged += report.acknowledged
     }
@@ -44,20 +45,21 @@ describe.each([
   /** With this seed every client runs, and topics are created, altered, expanded, trimmed and deleted. */
   const seed = 31
   const short = { lives: 1, senders: 4, steps: 5, isJournaled }
-  const { calls } = runLives(seed, { ...short, dieAt: Infinity })
+  const { calls } = runCrashRecoverySim(seed, { ...short, dieAt: Infinity })
 
   test.each([
-    ['what was not synced is lost', () => allLost],
+    ['what was not synced is lost', () => loseAllUnsynced],
     [
       'it is kept, torn, or all there since only the process ended',
-      (dieAt: number) => [allKept, randomOutcome(new SimRandom(dieAt, 'power')), 'killed' as const][dieAt % 3],
+      (dieAt: number) =>
+        [keepAllUnsynced, randomPowerLossPolicy(new SimRandom(dieAt, 'power')), 'killed' as const][dieAt % 3],
     ],
   ])(
     'recovers all acknowledged state for the crash outcome: %s',
     (_name, ending) => {
       expect(calls).toBeGreaterThan(200)
-      for (const dieAt of callsOfTurn(calls)) {
-        const { failure } = runLives(seed, { ...short, dieAt, ending: ending(dieAt) })
+      for (const dieAt of rotatingCrashPoints(calls)) {
+        const { failure } = runCrashRecoverySim(seed, { ...short, dieAt, ending: ending(dieAt) })
         expect(failure === null ? null : `at call ${dieAt}: ${failure}`).toBeNull()
       }
     },
@@ -75,7 +77,9 @@ describe('crash-recovery checker with an injected disk bug', () => {
     'detects lost acknowledged data if %s is a no-op (journal enabled: %p)',
     (lies, isJournaled) => {
       const seeds = [1, 2, 3, 4, 5, 6, 7, 8]
-      const found = seeds.filter((seed) => runLives(seed, { ...SHORT, lies, isJournaled }).failure !== null)
+      const found = seeds.filter(
+        (seed) => runCrashRecoverySim(seed, { ...SHORT_RUN_OPTIONS, lies, isJournaled }).failure !== null,
+      )
       expect(found.length).toBeGreaterThanOrEqual(4)
     },
     TIMEOUT_MS,
@@ -84,7 +88,7 @@ describe('crash-recovery checker with an injected disk bug', () => {
 
 test('the broker simulation produces the same trace for the same seed and different traces for different seeds', () => {
   const seeds = [1, 2, 3, 4]
-  const prints = seeds.map((seed) => runLives(seed, SHORT).fingerprint)
-  expect(seeds.map((seed) => runLives(seed, SHORT).fingerprint)).toEqual(prints)
+  const prints = seeds.map((seed) => runCrashRecoverySim(seed, SHORT_RUN_OPTIONS).fingerprint)
+  expect(seeds.map((seed) => runCrashRecoverySim(seed, SHORT_RUN_OPTIONS).fingerprint)).toEqual(prints)
   expect(new Set(prints).size).toBe(4)
 })

@@ -5,20 +5,20 @@
 import { DiskError } from '../../../src/core/ports/index.ts'
 import { StartRefused } from '../../../src/core/quorum/index.ts'
 import { BrokerRig } from '../../support/broker-rig.ts'
-import { Stuck } from '../clock.ts'
-import { allKept, allLost, type Outcome, randomOutcome } from '../disk.ts'
+import { SimDeadlockError } from '../clock.ts'
+import { keepAllUnsynced, loseAllUnsynced, type PowerLossPolicy, randomPowerLossPolicy } from '../disk.ts'
 import { SimRandom } from '../random.ts'
-import { type Client, clientsOf, type Site } from './clients.ts'
-import { demand, Ledger } from './ledger.ts'
+import { type SimBrokerClient, createSimClients, type SimClientContext } from './clients.ts'
+import { assertGuarantee, GuaranteeLedger } from './ledger.ts'
 
-export interface LivesOptions {
+export interface CrashRecoveryOptions {
   lives?: number
   /**
    * The disk call at which the first process crashes. `ending` selects the data that survives. Later crashes depend on
    * the seed.
    */
   dieAt?: number
-  ending?: Outcome | 'killed'
+  ending?: PowerLossPolicy | 'killed'
   senders?: number
   steps?: number
   isJournaled?: boolean
@@ -27,7 +27,7 @@ export interface LivesOptions {
   print?: (line: string) => void
 }
 
-export interface Report {
+export interface CrashRecoveryReport {
   readonly seed: number
   /** The failure message, or null if the run passed. */
   readonly failure: string | null
@@ -40,24 +40,24 @@ export interface Report {
 }
 
 /** Events that the broker must not log, because this simulation corrupts no data and adds no foreign folders. */
-const FALSE_ALARMS = ['log-damaged', 'journal-damaged', 'snapshot-damaged', 'stray-topic-folder']
-const CALLS_OF_A_LIFE = 600
+const FORBIDDEN_EVENTS = ['log-damaged', 'journal-damaged', 'snapshot-damaged', 'stray-topic-folder']
+const CRASH_DISK_CALL_MAX = 600
 
-class Lives {
+class CrashRecoverySim {
   readonly #seed: number
-  readonly #options: LivesOptions
+  readonly #options: CrashRecoveryOptions
   readonly #random: SimRandom
   readonly #faults: SimRandom
   readonly rig: BrokerRig
-  readonly ledger = new Ledger()
-  readonly clients: Client[]
+  readonly ledger = new GuaranteeLedger()
+  readonly clients: SimBrokerClient[]
   readonly endings: string[] = []
   callsOfFirst = 0
   fingerprint = 0
   #isFailingSync = false
   #hasBeenFull = false
 
-  constructor(seed: number, options: LivesOptions) {
+  constructor(seed: number, options: CrashRecoveryOptions) {
     this.#seed = seed
     this.#options = options
     this.#random = new SimRandom(seed, 'work')
@@ -70,7 +70,7 @@ class Lives {
       syncMs: () => (times.chance(0.1) ? times.between(1, 6) : 0.2),
     })
     this.rig.onHalt = () => this.rig.disk.die()
-    this.clients = clientsOf(this.#random, options.senders ?? this.#random.int(2, 6))
+    this.clients = createSimClients(this.#random, options.senders ?? this.#random.int(2, 6))
   }
 
   run(): void {
@@ -83,11 +83,11 @@ class Lives {
       this.#end(isFirst)
     }
     this.#live(Infinity, 3)
-    demand(!this.rig.disk.isDead, `the broker halted: ${this.rig.halts.join()}`)
+    assertGuarantee(!this.rig.disk.isDead, `the broker halted: ${this.rig.halts.join()}`)
   }
 
   #dieAt(): number {
-    return this.#faults.chance(0.15) ? Infinity : this.#faults.int(1, CALLS_OF_A_LIFE)
+    return this.#faults.chance(0.15) ? Infinity : this.#faults.int(1, CRASH_DISK_CALL_MAX)
   }
 
   #live(dieAt: number, steps = this.#options.steps ?? 12): void {
@@ -107,9 +107,9 @@ class Lives {
       await Promise.all(this.clients.map((client) => this.#work(client, steps)))
       if (this.#faults.chance(0.5) || dieAt === Infinity) await this.#stop()
     })
-    const alarm = rig.complaints.find((event) => FALSE_ALARMS.includes(event))
-    demand(alarm === undefined, `${alarm} was told`)
-    demand(rig.halts.length === 0 || this.#isFailingSync, `the broker halted: ${rig.halts.join()}`)
+    const alarm = rig.complaints.find((event) => FORBIDDEN_EVENTS.includes(event))
+    assertGuarantee(alarm === undefined, `${alarm} was told`)
+    assertGuarantee(rig.halts.length === 0 || this.#isFailingSync, `the broker halted: ${rig.halts.join()}`)
   }
 
   async #stop(): Promise<void> {
@@ -152,10 +152,10 @@ class Lives {
     }
   }
 
-  async #work(client: Client, steps: number): Promise<void> {
+  async #work(client: SimBrokerClient, steps: number): Promise<void> {
     const { rig } = this
     const hasBeenFull = () => this.#hasBeenFull
-    const site: Site = {
+    const site: SimClientContext = {
       get hasBeenFull() {
         return hasBeenFull()
       },
@@ -183,7 +183,7 @@ class Lives {
     } catch (error) {
       if (!rig.disk.isDead) throw error
       const isHalted = this.#isFailingSync && rig.halts.length > 0
-      if (!(error instanceof Stuck) && !isHalted) throw error
+      if (!(error instanceof SimDeadlockError) && !isHalted) throw error
     }
   }
 
@@ -198,13 +198,13 @@ class Lives {
     if (faults.chance(0.5)) rig.disk.totalBytes = Infinity
   }
 
-  #draw(): [string, Outcome | 'killed'] {
-    return this.#faults.pick<[string, Outcome | 'killed']>([
+  #draw(): [string, PowerLossPolicy | 'killed'] {
+    return this.#faults.pick<[string, PowerLossPolicy | 'killed']>([
       ['killed', 'killed'],
-      ['lost', allLost],
-      ['kept', allKept],
-      ['random', randomOutcome(this.#faults)],
-      ['random', randomOutcome(this.#faults)],
+      ['lost', loseAllUnsynced],
+      ['kept', keepAllUnsynced],
+      ['random', randomPowerLossPolicy(this.#faults)],
+      ['random', randomPowerLossPolicy(this.#faults)],
     ])
   }
 
@@ -222,8 +222,8 @@ class Lives {
   }
 }
 
-export function runLives(seed: number, options: LivesOptions = {}): Report {
-  const lives = new Lives(seed, options)
+export function runCrashRecoverySim(seed: number, options: CrashRecoveryOptions = {}): CrashRecoveryReport {
+  const lives = new CrashRecoverySim(seed, options)
   let failure: string | null = null
   try {
     lives.run()

@@ -8,20 +8,26 @@ import type { FetchSession } from '../../../src/core/fetch/index.ts'
 import { ProduceSession } from '../../../src/core/produce/index.ts'
 import type { TopicCommand } from '../../../src/core/cluster/index.ts'
 import { ArchiveRig } from '../../core/archive/archive-rig.ts'
-import { add, fetchRequest, produceRequest, readOn, requestKey } from '../../support/broker-rig.ts'
+import {
+  addRecordsToSession,
+  buildFetchRequest,
+  buildProduceRequest,
+  drainFetchSession,
+  buildIdempotencyKey,
+} from '../../support/broker-rig.ts'
 import { type ArchiveCall, SimArchive } from '../archive.ts'
-import { Cluster } from './cluster.ts'
-import { drawSwarm } from './swarm.ts'
+import { ClusterSimulation } from './cluster.ts'
+import { generateClusterSwarmConfig } from './swarm.ts'
 
 const DAY_MS = 25 * 60 * 60_000
-const COPY = { archive: 'copy', segmentBytes: 64 * 1024, retentionBytes: 0 } as const
+const ARCHIVED_TOPIC_CONFIG = { archive: 'copy', segmentBytes: 64 * 1024, retentionBytes: 0 } as const
 /** Number of test records that fill one segment. */
-const PER_SEGMENT = 8
-const TRIMMED = PER_SEGMENT + 3
+const RECORDS_PER_SEGMENT = 8
+const TRIM_OFFSET = RECORDS_PER_SEGMENT + 3
 
 class ArchivedCluster {
   readonly objects: Map<string, Uint8Array>
-  readonly cluster: Cluster
+  readonly cluster: ClusterSimulation
   calls = 0
   /** Number of the archive call at which the calling broker crashes, before it receives the response. */
   dieAt = Infinity
@@ -29,9 +35,9 @@ class ArchivedCluster {
 
   constructor(objects = new Map<string, Uint8Array>()) {
     this.objects = objects
-    const drawn = drawSwarm(1)
+    const drawn = generateClusterSwarmConfig(1)
     const shape = { ...drawn.shape, isJournaled: false, isLazy: false }
-    this.cluster = new Cluster(
+    this.cluster = new ClusterSimulation(
       { ...drawn, brokers: 3, shape, faults: new Map() },
       {
         archive: (nodeId, clock) => {
@@ -75,14 +81,17 @@ class ArchivedCluster {
   }
 
   fill(topic: string, segments: number): string[] {
-    const values = Array.from({ length: segments * PER_SEGMENT }, (_, i) => `${topic} ${i} ${'x'.repeat(8_000)}`)
+    const values = Array.from(
+      { length: segments * RECORDS_PER_SEGMENT },
+      (_, i) => `${topic} ${i} ${'x'.repeat(8_000)}`,
+    )
     for (const value of values) {
-      const request = produceRequest(topic, { idempotency: requestKey(value), timeoutMs: 5_000 })
+      const request = buildProduceRequest(topic, { idempotency: buildIdempotencyKey(value), timeoutMs: 5_000 })
       this.#insist(
         async (broker) => {
           const session = await broker.openProduce(request)
           if (!(session instanceof ProduceSession)) return false
-          add(session, [value])
+          addRecordsToSession(session, [value])
           return (await session.finish()).refusal === null
         },
         (isKept) => isKept,
@@ -107,7 +116,9 @@ class ArchivedCluster {
   }
 
   read(topic: string): string[] {
-    const read = this.#ask(async (broker) => readOn((await broker.openFetch(fetchRequest(topic))) as FetchSession))
+    const read = this.#ask(async (broker) =>
+      drainFetchSession((await broker.openFetch(buildFetchRequest(topic))) as FetchSession),
+    )
     return (read.get(0) ?? []).map(({ value }) => value)
   }
 }
@@ -116,17 +127,17 @@ class ArchivedCluster {
  * Archives one topic, trims one and deletes one, with a crash at archive call `dieAt`. Returns the number of archive
  * calls.
  */
-function oneLife(dieAt: number): number {
+function runArchiveScenario(dieAt: number): number {
   const world = new ArchivedCluster()
   const { cluster, objects } = world
   for (const name of ['kept', 'trimmed', 'gone'])
-    world.submit({ kind: 'create-topic', name, partitions: 1, config: { ...COPY } })
+    world.submit({ kind: 'create-topic', name, partitions: 1, config: { ...ARCHIVED_TOPIC_CONFIG } })
   world.dieAt = dieAt
   const kept = world.fill('kept', 2)
   const trimmed = world.fill('trimmed', 3)
   world.fill('gone', 2)
   cluster.pass(4_000)
-  world.trim('trimmed', TRIMMED)
+  world.trim('trimmed', TRIM_OFFSET)
   world.submit({ kind: 'delete-topic', name: 'gone' })
   cluster.pass(15_000)
   const { calls, died } = world
@@ -140,7 +151,7 @@ function oneLife(dieAt: number): number {
   cluster.pass(25_000)
   const why = `${JSON.stringify(died)} at call ${dieAt}`
   expect(world.read('kept'), why).toEqual(kept)
-  expect(world.read('trimmed'), why).toEqual(trimmed.slice(TRIMMED))
+  expect(world.read('trimmed'), why).toEqual(trimmed.slice(TRIM_OFFSET))
   const names = [...objects.keys()].filter((name) => name.startsWith('topics/'))
   const topics = new Set(names.map((name) => name.split('/')[1]))
   expect(topics, why).toEqual(new Set(['kept', 'trimmed'].map((name) => cluster.image!.topicNamed(name)!.id)))
@@ -152,7 +163,7 @@ function oneLife(dieAt: number): number {
 /**
  * Restores the archive of another cluster, with a crash at archive call `dieAt`. Returns the number of archive calls.
  */
-function restoredLife(lost: ReadonlyMap<string, Uint8Array>, values: readonly string[], dieAt: number): number {
+function runRestoreScenario(lost: ReadonlyMap<string, Uint8Array>, values: readonly string[], dieAt: number): number {
   const world = new ArchivedCluster(new Map(lost))
   const { cluster } = world
   const before = world.calls
@@ -170,21 +181,23 @@ function restoredLife(lost: ReadonlyMap<string, Uint8Array>, values: readonly st
 }
 
 /** Distance between the archive calls at which a crash is tested. */
-const STRIDE = Number(process.env['NARU_CALL_STRIDE'] ?? 5)
+const CRASH_CALL_STRIDE = Number(process.env['NARU_CALL_STRIDE'] ?? 5)
 
 test('if a broker crashes at an archive call, another broker continues without losing records or leaving orphaned objects', () => {
-  const calls = oneLife(Infinity)
+  const calls = runArchiveScenario(Infinity)
   expect(calls).toBeGreaterThan(12)
-  for (let dieAt = 1 + (calls % STRIDE); dieAt <= calls; dieAt += STRIDE) oneLife(dieAt)
+  for (let dieAt = 1 + (calls % CRASH_CALL_STRIDE); dieAt <= calls; dieAt += CRASH_CALL_STRIDE)
+    runArchiveScenario(dieAt)
 }, 600_000)
 
 test('if a broker crashes during an archive restore, another broker completes the restore with every archived record', () => {
-  const lost = new ArchiveRig().start().create('t', 1, COPY)
+  const lost = new ArchiveRig().start().create('t', 1, ARCHIVED_TOPIC_CONFIG)
   const values = lost.fillSegments('t', 4)
   lost.pass(3 * 60_000)
   const archived = values.slice(0, lost.localStart('t'))
   const { objects } = lost.archive
-  const calls = restoredLife(objects, archived, Infinity)
+  const calls = runRestoreScenario(objects, archived, Infinity)
   expect(calls).toBeGreaterThan(5)
-  for (let dieAt = 1 + (calls % STRIDE); dieAt <= calls; dieAt += STRIDE) restoredLife(objects, archived, dieAt)
+  for (let dieAt = 1 + (calls % CRASH_CALL_STRIDE); dieAt <= calls; dieAt += CRASH_CALL_STRIDE)
+    runRestoreScenario(objects, archived, dieAt)
 }, 600_000)

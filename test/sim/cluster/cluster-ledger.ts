@@ -2,16 +2,16 @@
 
 import type { TopicId } from '../../../src/core/base/index.ts'
 import type { ProduceRequest } from '../../../src/core/produce/index.ts'
-import type { Read } from '../../support/broker-rig.ts'
-import { Ledger } from '../broker/ledger.ts'
-import type { Watch } from './watch.ts'
+import type { DecodedTestRecord } from '../../support/broker-rig.ts'
+import { GuaranteeLedger } from '../broker/ledger.ts'
+import type { ReplicationInvariantChecker } from './watch.ts'
 
-export class ClusterLedger extends Ledger {
+export class ClusterLedger extends GuaranteeLedger {
   /** By "<topic id>/<partition>": the offset after the last acknowledged record. */
   readonly acknowledgedEnds = new Map<string, number>()
-  readonly #watch: Watch
+  readonly #watch: ReplicationInvariantChecker
 
-  constructor(watch: Watch) {
+  constructor(watch: ReplicationInvariantChecker) {
     super()
     this.#watch = watch
   }
@@ -21,7 +21,7 @@ export class ClusterLedger extends Ledger {
     return acks === 'all'
   }
 
-  override kept(...[entries, topic, places]: Parameters<Ledger['kept']>): void {
+  override kept(...[entries, topic, places]: Parameters<GuaranteeLedger['kept']>): void {
     super.kept(entries, topic, places)
     for (const { partition, lastOffset } of places) {
       const key = `${topic.id}/${partition}`
@@ -29,7 +29,7 @@ export class ClusterLedger extends Ledger {
     }
   }
 
-  override saw(topicId: TopicId, partition: number, records: readonly Read[]): void {
+  override saw(topicId: TopicId, partition: number, records: readonly DecodedTestRecord[]): void {
     super.saw(topicId, partition, records)
     const last = records.at(-1)
     if (last !== undefined) this.#watch.read(topicId, partition, last.offset + 1)

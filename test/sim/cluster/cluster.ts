@@ -3,106 +3,111 @@
 // guarantee to clients must hold.
 
 import { drainMicrotasks } from 'bun:jsc'
-import { type Plant, plant } from '../../../src/core/base/index.ts'
+import { type InjectedBug, injectBug } from '../../../src/core/base/index.ts'
 import { type ClusterImage, NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
-import { clientsOf, type Client, type Site } from '../broker/clients.ts'
+import { createSimClients, type SimBrokerClient, type SimClientContext } from '../broker/clients.ts'
 import { SimRandom } from '../random.ts'
-import { World } from '../world.ts'
+import { SimWorld } from '../world.ts'
 import { ClusterLedger } from './cluster-ledger.ts'
-import { KeyHolders } from './key-holders.ts'
-import { Links } from './links.ts'
-import { membersOf } from './members.ts'
-import { Nemesis } from './nemesis.ts'
-import { Expirers } from './expirers.ts'
+import { ApiKeyClients } from './key-holders.ts'
+import { SimPeerNetwork } from './links.ts'
+import { createGroupClients } from './members.ts'
+import { ClusterNemesis } from './nemesis.ts'
+import { QueueExpiryClients } from './expirers.ts'
 import { QueueClients } from './receivers.ts'
-import { Rest } from './rest.ts'
+import { ConvergenceChecker } from './rest.ts'
 import { ScheduleClients } from './schedulers.ts'
-import { type BrokerWorld, type Life, SimBroker } from './sim-broker.ts'
-import { type ClusterSwarm, drawSwarm, type Fault, type SwarmNeeds } from './swarm.ts'
+import { type SimBrokerEnvironment, type SimBrokerProcess, SimBroker } from './sim-broker.ts'
+import {
+  type ClusterSwarmConfig,
+  generateClusterSwarmConfig,
+  type ClusterFaultKind,
+  type RequiredWorkloads,
+} from './swarm.ts'
 import { TransactionClients } from './transactors.ts'
-import { Wanderer } from './wanderers.ts'
-import { Broken, Watch } from './watch.ts'
+import { RoamingCursorReader } from './wanderers.ts'
+import { ClusterInvariantError, ReplicationInvariantChecker } from './watch.ts'
 
-export interface Outcome {
+export interface ClusterSimResult {
   readonly seed: number
   /** The failure message, or null if the run passed. */
   readonly failure: string | null
   readonly events: number
-  readonly faults: ReadonlyMap<Fault, number>
+  readonly faults: ReadonlyMap<ClusterFaultKind, number>
   readonly elections: number
   readonly records: number
   readonly acknowledged: number
 }
 
-export interface ClusterOptions extends SwarmNeeds {
+export interface ClusterSimOptions extends RequiredWorkloads {
   /** A bug to inject into every broker. */
-  readonly mistake?: Plant
-  readonly archive?: BrokerWorld['archive']
+  readonly mistake?: InjectedBug
+  readonly archive?: SimBrokerEnvironment['archive']
   readonly print?: (line: string) => void
 }
 
 /** Interval at which every API key is tested against every broker. */
-const KEYS_SHOWN_MS = 100
-const FORMING_MS = 20_000
-const PATIENCE_MS = 90_000
+const KEY_CHECK_INTERVAL_MS = 100
+const FORMATION_TIMEOUT_MS = 20_000
+const CONVERGENCE_TIMEOUT_MS = 90_000
 /** Events that fail the run, because each indicates a lost record or corrupt data. */
-const ALARMS = [
+const FORBIDDEN_EVENTS = [
   'leader-lacks-committed-records',
   'replica-answer-refused',
   'stray-topic-folder',
   'partition-stale-epoch',
 ]
 
-export function runCluster(seed: number, options: ClusterOptions = {}): Outcome {
-  const cluster = new Cluster(drawSwarm(seed, options), options)
-  plant(options.mistake ?? null)
+export function runClusterSim(seed: number, options: ClusterSimOptions = {}): ClusterSimResult {
+  const cluster = new ClusterSimulation(generateClusterSwarmConfig(seed, options), options)
+  injectBug(options.mistake ?? null)
   try {
     cluster.run()
   } catch (error) {
     const { message, stack = '', name } = error as Error
-    cluster.fail(error instanceof Broken || name === 'PromiseBroken' ? message : `${message}\n${stack}`)
+    cluster.fail(error instanceof ClusterInvariantError || name === 'PromiseBroken' ? message : `${message}\n${stack}`)
   } finally {
-    plant(null)
+    injectBug(null)
   }
   return cluster.outcome()
 }
 
-export class Cluster {
-  readonly swarm: ClusterSwarm
-  readonly world = new World()
-  readonly links: Links
+export class ClusterSimulation {
+  readonly swarm: ClusterSwarmConfig
+  readonly world = new SimWorld()
+  readonly links: SimPeerNetwork
   readonly brokers: SimBroker[] = []
   readonly ledger: ClusterLedger
-  readonly watch: Watch
+  readonly watch: ReplicationInvariantChecker
   readonly random: SimRandom
-  readonly #options: ClusterOptions
-  readonly #clients: Client[]
+  readonly #options: ClusterSimOptions
+  readonly #clients: SimBrokerClient[]
   readonly #queue: QueueClients | null
-  readonly #expirers: Expirers | null
+  readonly #expirers: QueueExpiryClients | null
   readonly #transactions: TransactionClients | null
   readonly #schedules: ScheduleClients | null
-  readonly #keys: KeyHolders | null
+  readonly #keys: ApiKeyClients | null
   #nodes = 0
   #clusterId: string | null = null
-  #nemesis: Nemesis | null = null
+  #nemesis: ClusterNemesis | null = null
   /** True once fault injection has ended. */
   isCalm = false
   #working = 0
   #failure: string | null = null
 
-  constructor(swarm: ClusterSwarm, options: ClusterOptions) {
+  constructor(swarm: ClusterSwarmConfig, options: ClusterSimOptions) {
     this.swarm = swarm
     this.#options = options
     this.random = new SimRandom(swarm.seed, 'work')
-    this.links = new Links(this.world, new SimRandom(swarm.seed, 'links'), swarm.times)
-    this.watch = new Watch(this)
+    this.links = new SimPeerNetwork(this.world, new SimRandom(swarm.seed, 'links'), swarm.times)
+    this.watch = new ReplicationInvariantChecker(this)
     this.ledger = new ClusterLedger(this.watch)
-    this.#clients = clientsOf(this.random, swarm.senders)
-    this.#clients.push(new Wanderer(new SimRandom(swarm.seed, 'wanderer'), this.ledger.acknowledgedEnds))
-    if (swarm.hasGroups) this.#clients.push(...membersOf(this.random))
+    this.#clients = createSimClients(this.random, swarm.senders)
+    this.#clients.push(new RoamingCursorReader(new SimRandom(swarm.seed, 'wanderer'), this.ledger.acknowledgedEnds))
+    if (swarm.hasGroups) this.#clients.push(...createGroupClients(this.random))
     this.#queue = swarm.hasQueues ? new QueueClients(this.random, swarm.isQueueOrdered, () => this.world.now) : null
     this.#clients.push(...(this.#queue?.clients ?? []))
-    this.#expirers = swarm.hasExpired ? new Expirers(new SimRandom(swarm.seed, 'expirers')) : null
+    this.#expirers = swarm.hasExpired ? new QueueExpiryClients(new SimRandom(swarm.seed, 'expirers')) : null
     this.#clients.push(...(this.#expirers?.clients ?? []))
     this.#transactions = swarm.hasTransactions ? new TransactionClients(new SimRandom(swarm.seed, 'transactors')) : null
     this.#clients.push(...(this.#transactions?.clients ?? []))
@@ -114,7 +119,9 @@ export class Cluster {
         )
       : null
     this.#clients.push(...(this.#schedules?.clients ?? []))
-    this.#keys = swarm.hasKeys ? new KeyHolders(new SimRandom(swarm.seed, 'key holders'), () => this.world.now) : null
+    this.#keys = swarm.hasKeys
+      ? new ApiKeyClients(new SimRandom(swarm.seed, 'key holders'), () => this.world.now)
+      : null
     this.#clients.push(...(this.#keys?.clients ?? []))
     for (let i = 0; i < swarm.brokers; i++) this.add(i > 0)
   }
@@ -155,7 +162,7 @@ export class Cluster {
   form(): void {
     const { brokers } = this
     for (const broker of brokers) broker.start()
-    this.until('the cluster forms', FORMING_MS, () => brokers.every(({ isReady }) => isReady))
+    this.until('the cluster forms', FORMATION_TIMEOUT_MS, () => brokers.every(({ isReady }) => isReady))
     this.#raiseLevel()
     while (this.#keys !== null && !this.finish(this.#keys.close(brokers[0].life!.broker!))) this.pass(500)
     brokers[0].joins = true
@@ -166,16 +173,16 @@ export class Cluster {
     this.form()
     for (const client of this.#clients) void this.#work(client)
     if (this.#keys !== null) void this.#showKeys(this.#keys)
-    this.#nemesis = new Nemesis(this)
+    this.#nemesis = new ClusterNemesis(this)
     this.pass(this.swarm.troubleMs)
     this.say('all is healed')
     this.isCalm = true
     this.#nemesis.heal()
-    const rest = new Rest(this)
+    const rest = new ConvergenceChecker(this)
     do {
       this.until(
         'everything comes together',
-        PATIENCE_MS,
+        CONVERGENCE_TIMEOUT_MS,
         () => this.#working === 0 && rest.isReached,
         () => rest.why,
       )
@@ -192,7 +199,7 @@ export class Cluster {
     }
   }
 
-  #checkTransactions(transactions: TransactionClients, rest: Rest): void {
+  #checkTransactions(transactions: TransactionClients, rest: ConvergenceChecker): void {
     for (const { topic, partition, content } of rest.logsOf(transactions.topics)) {
       transactions.history.store(topic.id, partition, content)
     }
@@ -207,8 +214,8 @@ export class Cluster {
     const schedules = this.#schedules
     if (schedules === null) return false
     if (!this.brokers.some(({ life }) => this.finish(schedules.areDueSoon(life!.broker!)))) return false
-    if (this.world.now > this.swarm.troubleMs + FORMING_MS + PATIENCE_MS)
-      throw new Broken('S2: what is due is not delivered')
+    if (this.world.now > this.swarm.troubleMs + FORMATION_TIMEOUT_MS + CONVERGENCE_TIMEOUT_MS)
+      throw new ClusterInvariantError('S2: what is due is not delivered')
     this.pass(1_000)
     return true
   }
@@ -222,7 +229,7 @@ export class Cluster {
     while (!this.brokers.some(({ life }) => this.finish(queue.finish(life!.broker!)))) this.pass(500)
   }
 
-  outcome(): Outcome {
+  outcome(): ClusterSimResult {
     return {
       seed: this.swarm.seed,
       failure: this.#failure,
@@ -253,7 +260,7 @@ export class Cluster {
     return latest
   }
 
-  hasSeen(fault: Fault): boolean {
+  hasSeen(fault: ClusterFaultKind): boolean {
     return this.#nemesis?.counts.has(fault) ?? false
   }
 
@@ -265,7 +272,7 @@ export class Cluster {
   #note(nodeId: number, event: string, fields: unknown): void {
     this.say(`${nodeId} ${event}${fields === undefined ? '' : ` ${JSON.stringify(fields)}`}`)
     if (event === 'replica-answer-refused' && this.hasSeen('flip-on-the-way')) return
-    if (ALARMS.includes(event)) this.fail(`broker ${nodeId}: ${event} ${JSON.stringify(fields)}`)
+    if (FORBIDDEN_EVENTS.includes(event)) this.fail(`broker ${nodeId}: ${event} ${JSON.stringify(fields)}`)
   }
 
   // --- virtual time ---
@@ -274,7 +281,7 @@ export class Cluster {
     const hasStepped = this.world.runUntil(endMs, () => true)
     drainMicrotasks()
     this.watch.look()
-    if (this.#failure !== null) throw new Broken(this.#failure)
+    if (this.#failure !== null) throw new ClusterInvariantError(this.#failure)
     return hasStepped
   }
 
@@ -287,7 +294,7 @@ export class Cluster {
   until(what: string, ms: number, isThere: () => boolean, why: () => string = () => ''): void {
     const endMs = this.world.now + ms
     drainMicrotasks()
-    while (!isThere()) if (!this.#step(endMs)) throw new Broken(`${what}: not within ${ms} ms ${why()}`)
+    while (!isThere()) if (!this.#step(endMs)) throw new ClusterInvariantError(`${what}: not within ${ms} ms ${why()}`)
   }
 
   finish<T>(promise: Promise<T>): T {
@@ -296,7 +303,7 @@ export class Cluster {
       (value) => (end.settled = { value }),
       (error: unknown) => (end.settled = { error }),
     )
-    this.until('a broker answers', PATIENCE_MS, () => end.settled !== undefined)
+    this.until('a broker answers', CONVERGENCE_TIMEOUT_MS, () => end.settled !== undefined)
     const settled = end.settled!
     if ('error' in settled) throw settled.error
     return settled.value
@@ -316,7 +323,7 @@ export class Cluster {
   // --- clients ---
 
   /** Runs the steps of a client sequentially, each on a random ready broker, until fault injection ends. */
-  async #work(client: Client): Promise<void> {
+  async #work(client: SimBrokerClient): Promise<void> {
     this.#working++
     while (!this.isCalm) {
       await this.sleep(this.random.exponential(this.swarm.thinkMsMean))
@@ -328,9 +335,9 @@ export class Cluster {
     this.#working--
   }
 
-  async #showKeys(keys: KeyHolders): Promise<void> {
+  async #showKeys(keys: ApiKeyClients): Promise<void> {
     while (!this.isCalm) {
-      await this.sleep(KEYS_SHOWN_MS)
+      await this.sleep(KEY_CHECK_INTERVAL_MS)
       try {
         for (const { life } of this.ready()) keys.visit(life!.broker!)
       } catch (error) {
@@ -340,8 +347,8 @@ export class Cluster {
   }
 
   /** Runs one client step on a broker. Resolves when the step finishes or the broker process ends. */
-  #stepAt(life: Life, client: Client): Promise<void> {
-    const site: Site = {
+  #stepAt(life: SimBrokerProcess, client: SimBrokerClient): Promise<void> {
+    const site: SimClientContext = {
       broker: life.broker!,
       ledger: this.ledger,
       get isDead() {

@@ -6,26 +6,31 @@
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
 import { ProduceSession } from '../../../src/core/produce/index.ts'
-import { add, fetchRequest, produceRequest, readOn } from '../../support/broker-rig.ts'
-import { receivedIn } from '../../core/queues/queue-rig.ts'
-import type { Client, Site } from '../broker/clients.ts'
-import { demand } from '../broker/ledger.ts'
+import {
+  addRecordsToSession,
+  buildFetchRequest,
+  buildProduceRequest,
+  drainFetchSession,
+} from '../../support/broker-rig.ts'
+import { decodeDelivery } from '../../core/queues/queue-rig.ts'
+import type { SimBrokerClient, SimClientContext } from '../broker/clients.ts'
+import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'
 
 const TOPIC = 'stale'
-const DEAD = 'stale.dead'
+const DEAD_LETTER_TOPIC = 'stale.dead'
 const QUEUE = { topic: TOPIC, queue: 'q' }
-const SETTINGS = { deadLetterExpired: true, deadLetter: DEAD, attemptsMax: 0, backoffMs: [0] }
+const SETTINGS = { deadLetterExpired: true, deadLetter: DEAD_LETTER_TOPIC, attemptsMax: 0, backoffMs: [0] }
 const TTL_MS = 1
 /**
  * Maximum number of 100 ms polls without progress. Dead letters are copied in transactions, and an interrupted
  * transaction blocks progress for its full timeout, possibly twice.
  */
-const LOOKS = 600
-const NOBODY_GOES = (): void => {}
+const IDLE_POLLS_MAX = 600
+const IGNORE_PARK = (): void => {}
 
-export class Expirers {
-  readonly clients: readonly Client[]
+export class QueueExpiryClients {
+  readonly clients: readonly SimBrokerClient[]
   readonly #random: SimRandom
   /** Values of the acknowledged records. */
   readonly #kept = new Set<string>()
@@ -40,9 +45,9 @@ export class Expirers {
     this.clients = [{ step: (site) => this.#give(site) }, { step: (site) => this.#receive(site) }]
   }
 
-  async #give(site: Site): Promise<void> {
+  async #give(site: SimClientContext): Promise<void> {
     const { broker, ledger } = site
-    for (const topic of [TOPIC, DEAD]) ledger.checkedElsewhere.add(topic)
+    for (const topic of [TOPIC, DEAD_LETTER_TOPIC]) ledger.checkedElsewhere.add(topic)
     if (broker.image.topicNamed(TOPIC) === null) {
       return void (await broker.submit({ kind: 'create-topic', name: TOPIC, partitions: 1 }))
     }
@@ -52,14 +57,14 @@ export class Expirers {
       this.#isMade = !site.isDead && !('kind' in put)
       return
     }
-    const session = await broker.openProduce(produceRequest(TOPIC, { ttlMs: TTL_MS }))
+    const session = await broker.openProduce(buildProduceRequest(TOPIC, { ttlMs: TTL_MS }))
     if (!(session instanceof ProduceSession)) return
     const values = Array.from({ length: this.#random.int(1, 100) }, () => `stale.${this.#count++}|`)
-    add(session, values)
+    addRecordsToSession(session, values)
     if ((await session.finish()).refusal === null) for (const value of values) this.#kept.add(value)
   }
 
-  async #receive(site: Site): Promise<void> {
+  async #receive(site: SimClientContext): Promise<void> {
     this.#unheard++
     const isHeard = await this.#take(site.broker)
     if (isHeard && !site.isDead) this.#unheard--
@@ -68,10 +73,10 @@ export class Expirers {
   /** Receives at most one record and acknowledges it on delivery. Returns false if the request fails. */
   async #take(broker: Broker): Promise<boolean> {
     const deadlineMs = broker.monotonicMs() + 100
-    const ask = { recordsMax: 1, bytesMax: 10_000, isDone: true, deadlineMs, onPark: NOBODY_GOES }
+    const ask = { recordsMax: 1, bytesMax: 10_000, isDone: true, deadlineMs, onPark: IGNORE_PARK }
     const delivery = await broker.queues.receive(QUEUE, ask)
     if (delivery.kind !== 'delivery') return false
-    for (const { value } of receivedIn(delivery)) this.#received.add(value)
+    for (const { value } of decodeDelivery(delivery)) this.#received.add(value)
     return true
   }
 
@@ -79,29 +84,29 @@ export class Expirers {
   async finish(broker: Broker): Promise<boolean> {
     if (this.#kept.size === 0) return true
     let least = Infinity
-    for (let looks = LOOKS; ; looks--) {
+    for (let looks = IDLE_POLLS_MAX; ; looks--) {
       const described = await broker.queues.describe(QUEUE)
       if (!('places' in described)) return false
       await this.#take(broker)
       const dead = await this.#dead(broker)
       const there = new Set(dead)
       const twice = dead.find((value, at) => dead.indexOf(value) < at)
-      demand(twice === undefined, `E2: ${twice} was copied twice`)
-      demand(this.#received.isDisjointFrom(there), 'E2: a record that somebody got is dead')
+      assertGuarantee(twice === undefined, `E2: ${twice} was copied twice`)
+      assertGuarantee(this.#received.isDisjointFrom(there), 'E2: a record that somebody got is dead')
       const missing = [...this.#kept].filter((value) => !there.has(value) && !this.#received.has(value))
       if (missing.length <= this.#unheard) return true
       // If a clock was ahead, many records may not have expired yet and are delivered one by one. Progress resets the
       // poll limit.
-      if (missing.length < least) looks = LOOKS
+      if (missing.length < least) looks = IDLE_POLLS_MAX
       least = Math.min(least, missing.length)
-      demand(looks > 0, `E1: ${missing.length} are neither dead nor received, ${missing[0]} is the first`)
+      assertGuarantee(looks > 0, `E1: ${missing.length} are neither dead nor received, ${missing[0]} is the first`)
     }
   }
 
   async #dead(broker: Broker): Promise<string[]> {
-    const session = await broker.openFetch(fetchRequest(DEAD))
+    const session = await broker.openFetch(buildFetchRequest(DEAD_LETTER_TOPIC))
     if (!(session instanceof FetchSession)) return []
-    const read = await readOn(session)
+    const read = await drainFetchSession(session)
     session.close()
     return [...read.values()].flatMap((records) => records.map(({ value }) => value))
   }

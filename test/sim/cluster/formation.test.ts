@@ -3,20 +3,20 @@
 
 import { expect, test } from 'bun:test'
 import { FORMATION_LISTEN_MS } from '../../../src/core/control/index.ts'
-import { randomOutcome } from '../disk.ts'
+import { randomPowerLossPolicy } from '../disk.ts'
 import { SimRandom } from '../random.ts'
-import { Cluster } from './cluster.ts'
-import { drawSwarm } from './swarm.ts'
+import { ClusterSimulation } from './cluster.ts'
+import { generateClusterSwarmConfig } from './swarm.ts'
 
 const SEEDS = 30
 
-function emptyCluster(seed: number): Cluster {
-  const cluster = new Cluster(drawSwarm(seed), {})
+function emptyCluster(seed: number): ClusterSimulation {
+  const cluster = new ClusterSimulation(generateClusterSwarmConfig(seed), {})
   for (const broker of cluster.brokers) broker.seeds = cluster.brokers.map(({ nodeId }) => nodeId)
   return cluster
 }
 
-function isComplete({ brokers }: Cluster): boolean {
+function isComplete({ brokers }: ClusterSimulation): boolean {
   return brokers.every(({ life }) => [...(life?.broker?.image.liveBrokers() ?? [])].length === brokers.length)
 }
 
@@ -34,7 +34,7 @@ test('brokers with the same seed list form exactly one cluster despite crashes a
       const victim = crashes === 0 ? brokers[0] : random.pick(brokers)
       if (random.chance(0.8)) cluster.until('a decision', 30_000, () => victim.disk.exists('identity'))
       cluster.pass(random.exponential(3 * cluster.swarm.shape.syncMsMean))
-      victim.end(random.chance(0.5) ? null : randomOutcome(random))
+      victim.end(random.chance(0.5) ? null : randomPowerLossPolicy(random))
       cluster.pass(random.pick([0, 300]))
       victim.start()
     }

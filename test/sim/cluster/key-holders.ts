@@ -2,22 +2,27 @@
 // broker. After a revocation is acknowledged, no broker may accept the key for longer than one lease. At least one key
 // must always be able to change access, whichever keys the operators revoke.
 
-import { type Grant, mayOnCluster } from '../../../src/core/access/index.ts'
+import { type Grant, isClusterActionAllowed } from '../../../src/core/access/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
-import { type AccessCommand, type AccessImage, ANONYMOUS, SESSION_MS } from '../../../src/core/cluster/index.ts'
+import {
+  type AccessCommand,
+  type AccessImage,
+  ANONYMOUS_PRINCIPAL,
+  BROKER_SESSION_TIMEOUT_MS,
+} from '../../../src/core/cluster/index.ts'
 import type { Clock } from '../../../src/core/ports/index.ts'
-import { Gate } from '../../../src/edge/auth/index.ts'
-import type { Client, Site } from '../broker/clients.ts'
-import { demand } from '../broker/ledger.ts'
+import { RequestAuthenticator } from '../../../src/edge/auth/index.ts'
+import type { SimBrokerClient, SimClientContext } from '../broker/clients.ts'
+import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'
 
-const READS: readonly Grant[] = [{ actions: ['read'], topics: ['t'] }]
-const ADMINISTERS: readonly Grant[] = [{ actions: ['access'], cluster: true }]
+const READ_GRANTS: readonly Grant[] = [{ actions: ['read'], topics: ['t'] }]
+const ADMIN_GRANTS: readonly Grant[] = [{ actions: ['access'], cluster: true }]
 /** Maximum lease duration. A lease ends one second before the broker session, plus a 5% allowance for clock drift. */
-const LEASE_MS_MAX = (SESSION_MS - 1_000) * 1.05
-const OPERATORS = 2
+const LEASE_MS_MAX = (BROKER_SESSION_TIMEOUT_MS - 1_000) * 1.05
+const OPERATOR_COUNT = 2
 
-interface Holder {
+interface TrackedKey {
   readonly id: string
   /** Time at which the revocation was acknowledged, or Infinity if it has not been. */
   deniedAtMs: number
@@ -25,22 +30,24 @@ interface Holder {
   isDoubtful: boolean
 }
 
-export class KeyHolders {
-  readonly clients: readonly Client[]
+export class ApiKeyClients {
+  readonly clients: readonly SimBrokerClient[]
   readonly #random: SimRandom
   readonly #nowMs: () => number
-  readonly #holders: Holder[] = []
-  readonly #gates = new WeakMap<Broker, Gate>()
+  readonly #holders: TrackedKey[] = []
+  readonly #gates = new WeakMap<Broker, RequestAuthenticator>()
 
   constructor(random: SimRandom, nowMs: () => number) {
     this.#random = random
     this.#nowMs = nowMs
-    this.clients = Array.from({ length: OPERATORS }, () => ({ step: (site: Site) => this.#operate(site) }))
+    this.clients = Array.from({ length: OPERATOR_COUNT }, () => ({
+      step: (site: SimClientContext) => this.#operate(site),
+    }))
   }
 
   /** Creates an admin key and enables authentication. Resolves to false if either step fails. */
   async close({ member }: Broker): Promise<boolean> {
-    const made = await member.changeAccess(this.#newKey(ANONYMOUS, ADMINISTERS))
+    const made = await member.changeAccess(this.#newKey(ANONYMOUS_PRINCIPAL, ADMIN_GRANTS))
     if (made.kind !== 'key') return false
     const closed = await member.changeAccess({ kind: 'set-access', by: `key:${made.key.id}`, mode: 'required' })
     return closed.kind === 'access' && closed.mode === 'required'
@@ -52,14 +59,14 @@ export class KeyHolders {
     this.#checkOpenable(access)
     for (const { id, deniedAtMs, isDoubtful } of this.#holders) {
       const mayRead = this.#mayRead(broker, id)
-      demand(deniedAtMs === Infinity || !mayRead, `key ${id} reads on after its right was taken`)
-      demand(isDoubtful || mayRead, `key ${id} was made, and is good for nothing`)
+      assertGuarantee(deniedAtMs === Infinity || !mayRead, `key ${id} reads on after its right was taken`)
+      assertGuarantee(isDoubtful || mayRead, `key ${id} was made, and is good for nothing`)
     }
   }
 
-  async #operate(site: Site): Promise<void> {
+  async #operate(site: SimClientContext): Promise<void> {
     const { member, image } = site.broker
-    const admins = [...image.access.keys.values()].filter(({ grants }) => mayOnCluster(grants, 'access'))
+    const admins = [...image.access.keys.values()].filter(({ grants }) => isClusterActionAllowed(grants, 'access'))
     if (admins.length === 0) return
     const random = this.#random
     const by = `key:${random.pick(admins).id}`
@@ -67,7 +74,7 @@ export class KeyHolders {
     const holder = mayRead.length === 0 ? null : random.pick(mayRead)
     switch (random.int(0, 5)) {
       case 0:
-        await member.changeAccess(this.#newKey(by, ADMINISTERS))
+        await member.changeAccess(this.#newKey(by, ADMIN_GRANTS))
         return
       // Two operators may try to remove the last two admin keys concurrently.
       case 1:
@@ -88,13 +95,13 @@ export class KeyHolders {
         if (holder !== null) await this.#deny(site, holder, { kind: 'alter-key', by, id: holder.id, grants: [] })
         return
       default: {
-        const made = await member.changeAccess(this.#newKey(by, READS))
+        const made = await member.changeAccess(this.#newKey(by, READ_GRANTS))
         if (made.kind === 'key') this.#holders.push({ id: made.key.id, deniedAtMs: Infinity, isDoubtful: false })
       }
     }
   }
 
-  async #deny(site: Site, holder: Holder, command: AccessCommand): Promise<void> {
+  async #deny(site: SimClientContext, holder: TrackedKey, command: AccessCommand): Promise<void> {
     holder.isDoubtful = true
     const reply = await site.broker.member.changeAccess(command)
     const isDone = reply.kind === 'key-gone' || reply.kind === 'key'
@@ -108,25 +115,26 @@ export class KeyHolders {
     this.#checkOpenable(broker.image.access)
     for (const { id, deniedAtMs } of this.#holders) {
       const lateMs = this.#nowMs() - deniedAtMs - LEASE_MS_MAX
-      if (lateMs > 0) demand(!this.#mayRead(broker, id), `key ${id} reads on ${lateMs.toFixed()} ms after any lease`)
+      if (lateMs > 0)
+        assertGuarantee(!this.#mayRead(broker, id), `key ${id} reads on ${lateMs.toFixed()} ms after any lease`)
     }
   }
 
   #checkOpenable({ mode, keys }: AccessImage): void {
     const isOpenable = [...keys.values()].some(
-      ({ grants, expiresAt }) => expiresAt === null && mayOnCluster(grants, 'access'),
+      ({ grants, expiresAt }) => expiresAt === null && isClusterActionAllowed(grants, 'access'),
     )
-    demand(mode !== 'required' || isOpenable, 'nobody can change access any more')
+    assertGuarantee(mode !== 'required' || isOpenable, 'nobody can change access any more')
   }
 
   #mayRead(broker: Broker, id: string): boolean {
     let gate = this.#gates.get(broker)
     if (gate === undefined) {
       // A stub clock is enough, because the gate needs timers only to watch long-lived requests.
-      gate = new Gate(broker, { monotonic: () => broker.monotonicMs() } as Clock, null)
+      gate = new RequestAuthenticator(broker, { monotonic: () => broker.monotonicMs() } as Clock, null)
       this.#gates.set(broker, gate)
     }
-    return gate.named(`key:${id}`).mayOnTopic('read', 't')
+    return gate.callerForIdentity(`key:${id}`).mayOnTopic('read', 't')
   }
 
   #newKey(by: string, grants: readonly Grant[]): AccessCommand {

@@ -2,22 +2,22 @@
 // left the ISR and lacks committed records. The controller must not add that follower back.
 
 import { afterEach, expect, test } from 'bun:test'
-import { plant } from '../../../src/core/base/index.ts'
+import { injectBug } from '../../../src/core/base/index.ts'
 import type { ProduceSession } from '../../../src/core/produce/index.ts'
-import { add, produceRequest } from '../../support/broker-rig.ts'
-import { Cluster } from './cluster.ts'
-import { lateProposals } from './late-proposals.ts'
-import { drawSwarm } from './swarm.ts'
+import { addRecordsToSession, buildProduceRequest } from '../../support/broker-rig.ts'
+import { ClusterSimulation } from './cluster.ts'
+import { generateStaleIsrProposals } from './late-proposals.ts'
+import { generateClusterSwarmConfig } from './swarm.ts'
 
 const TIMEOUT_MS = 60_000
 
-afterEach(() => plant(null))
+afterEach(() => injectBug(null))
 
 /** Submits the stale ISR proposals and returns the kind of each controller response. */
-function askLate(): string[] {
-  const drawn = drawSwarm(1)
+function submitStaleProposals(): string[] {
+  const drawn = generateClusterSwarmConfig(1)
   const shape = { ...drawn.shape, isLazy: false, lagMsMax: 1_000 }
-  const cluster = new Cluster({ ...drawn, brokers: 3, shape, clockRates: [], faults: new Map() }, {})
+  const cluster = new ClusterSimulation({ ...drawn, brokers: 3, shape, clockRates: [], faults: new Map() }, {})
   cluster.form()
   const { broker, parts } = cluster.brokers[0].life!
   const created = cluster.finish(broker!.submit({ kind: 'create-topic', name: 't', partitions: 3 }))
@@ -33,14 +33,14 @@ function askLate(): string[] {
   const produce = (): void => {
     const at = cluster.brokerOf(leader!)!.life!.broker!
     const session = cluster.finish(
-      Promise.resolve(at.openProduce(produceRequest('t', { partition }))),
+      Promise.resolve(at.openProduce(buildProduceRequest('t', { partition }))),
     ) as ProduceSession
-    add(session, ['committed'])
+    addRecordsToSession(session, ['committed'])
     expect(cluster.finish(session.finish()).refusal).toBe(null)
   }
   produce()
   expect(cluster.image!.topicNamed('t')!.partitions[partition].isr).not.toContain(other)
-  const late = [...lateProposals(then, cluster.image!)]
+  const late = [...generateStaleIsrProposals(then, cluster.image!)]
   expect(late.length).toBeGreaterThan(0)
   return late.map((proposal) => {
     const { member } = cluster.brokerOf(proposal.nodeId)!.life!.broker!
@@ -52,15 +52,15 @@ function askLate(): string[] {
 
 test(
   'the controller rejects an ISR proposal with a stale partition epoch',
-  () => expect(new Set(askLate())).toEqual(new Set(['stale-partition'])),
+  () => expect(new Set(submitStaleProposals())).toEqual(new Set(['stale-partition'])),
   TIMEOUT_MS,
 )
 
 test(
   'the checker reports P3 if the controller accepts an ISR proposal with a stale partition epoch',
   () => {
-    plant('accept-old-partition-epoch')
-    expect(askLate).toThrow('P3')
+    injectBug('accept-old-partition-epoch')
+    expect(submitStaleProposals).toThrow('P3')
   },
   TIMEOUT_MS,
 )

@@ -6,7 +6,10 @@ import type { AlterPartition, ClusterImage } from '../../../src/core/cluster/ind
 /**
  * Yields a proposal for each ISR in `then` that would re-add a broker that has since left the ISR without restarting.
  */
-export function* lateProposals(then: ClusterImage, now: ClusterImage): Generator<AlterPartition, undefined> {
+export function* generateStaleIsrProposals(
+  then: ClusterImage,
+  now: ClusterImage,
+): Generator<AlterPartition, undefined> {
   for (const { id: topicId, partitions } of then.topics()) {
     for (const { partition, leader: nodeId, leaderEpoch, partitionEpoch, isr } of partitions) {
       const known = now.topicById(topicId)?.partitions.find((one) => one.partition === partition)

@@ -8,7 +8,7 @@
 import { concatBytes } from '../../../src/core/base/index.ts'
 import { decodeReplicaMessage, encodeReplicaMessage } from '../../../src/core/replication/fetch-codec.ts'
 import {
-  type Lane,
+  type PeerChannelName,
   type Peer,
   type PeerListener,
   type Peers,
@@ -17,17 +17,17 @@ import {
 } from '../../../src/core/ports/index.ts'
 import type { SimClock } from '../clock.ts'
 import type { SimRandom } from '../random.ts'
-import type { World } from '../world.ts'
+import type { SimWorld } from '../world.ts'
 
 /** The parts of a broker process that the network uses. Each restart creates a new object. */
-export interface Process {
+export interface NetworkedProcess {
   readonly peer: Peer
   readonly clock: SimClock
   readonly peers: SimPeers
   fail(error: unknown): void
 }
 
-export interface LinkTimes {
+export interface LinkLatencies {
   /** Minimum one-way delay. An exponentially distributed delay with mean `delayMsMean` is added to it. */
   readonly delayMsMin: number
   readonly delayMsMean: number
@@ -40,45 +40,45 @@ interface Message {
 }
 
 /** The idle timeout and the probe timeout match those in `edge/peer`. */
-const SILENT_MS = 8_000
-const PROBE_MS = 500
+const IDLE_TIMEOUT_MS = 8_000
+const PROBE_TIMEOUT_MS = 500
 
 /** One end of a connection. */
-class End {
+class ConnectionEndpoint {
   isUp = true
   /** Arrival time of the last message on each channel, which keeps delivery in order. */
   readonly lastAt = { control: 0, bulk: 0 }
-  readonly held: { lane: Lane; message: Message }[] = []
-  readonly process: Process
-  other!: End
+  readonly held: { lane: PeerChannelName; message: Message }[] = []
+  readonly process: NetworkedProcess
+  other!: ConnectionEndpoint
 
-  constructor(process: Process) {
+  constructor(process: NetworkedProcess) {
     this.process = process
   }
 }
 
-export class Links {
-  times: LinkTimes
+export class SimPeerNetwork {
+  times: LinkLatencies
   /** Number of upcoming replication responses in which one bit of a batch is flipped in transit, undetected by TCP. */
   flips = 0
-  readonly #world: World
+  readonly #world: SimWorld
   readonly #random: SimRandom
-  readonly #running = new Map<number, Process>()
+  readonly #running = new Map<number, NetworkedProcess>()
   /** Node ids of hosts without power, which neither accept nor refuse connections. */
   readonly #dark = new Set<number>()
   /** The connection endpoints of each process, keyed by the remote node id. */
-  readonly #ends = new Map<Process, Map<number, End>>()
+  readonly #ends = new Map<NetworkedProcess, Map<number, ConnectionEndpoint>>()
   /** Number of active partitions of each link, keyed by `from to`. */
   readonly #cuts = new Map<string, number>()
 
-  constructor(world: World, random: SimRandom, times: LinkTimes) {
+  constructor(world: SimWorld, random: SimRandom, times: LinkLatencies) {
     this.#world = world
     this.#random = random
     this.times = times
   }
 
   /** Adds a process to the network and connects it to all other processes. */
-  attach(process: Process): void {
+  attach(process: NetworkedProcess): void {
     const { nodeId } = process.peer
     this.#dark.delete(nodeId)
     this.#running.set(nodeId, process)
@@ -87,7 +87,7 @@ export class Links {
   }
 
   /** Removes a process that has ended. If `isDark` is true, peers notice only after the idle timeout. */
-  detach(process: Process, isDark: boolean): void {
+  detach(process: NetworkedProcess, isDark: boolean): void {
     const { nodeId } = process.peer
     if (this.#running.get(nodeId) !== process) return
     this.#running.delete(nodeId)
@@ -97,7 +97,7 @@ export class Links {
     for (const end of ends.values()) {
       end.isUp = false
       const isHeard = !isDark && !this.isCut(nodeId, end.other.process.peer.nodeId)
-      this.#world.after(isHeard ? this.#delay() : SILENT_MS, () => this.#lower(end.other))
+      this.#world.after(isHeard ? this.#delay() : IDLE_TIMEOUT_MS, () => this.#lower(end.other))
     }
   }
 
@@ -116,7 +116,7 @@ export class Links {
     this.#cuts.set(way, (this.#cuts.get(way) ?? 0) + 1)
     const end = this.#endOf(from, to)
     if (end === null) return
-    this.#world.after(SILENT_MS, () => {
+    this.#world.after(IDLE_TIMEOUT_MS, () => {
       if (end.isUp && this.isCut(from, to)) this.#breakBoth(end)
     })
   }
@@ -129,7 +129,7 @@ export class Links {
     for (const { lane, message } of end?.held.splice(0) ?? []) this.#carry(end!, lane, message)
   }
 
-  send(from: Process, to: number, lane: Lane, message: Message): boolean {
+  send(from: NetworkedProcess, to: number, lane: PeerChannelName, message: Message): boolean {
     const end = this.#ends.get(from)?.get(to)
     if (end === undefined || !end.isUp) return false
     if (this.isCut(from.peer.nodeId, to)) end.held.push({ lane, message })
@@ -137,22 +137,22 @@ export class Links {
     return true
   }
 
-  upOf(process: Process): Peer[] {
+  upOf(process: NetworkedProcess): Peer[] {
     return [...(this.#ends.get(process)?.values() ?? [])]
       .filter(({ isUp }) => isUp)
       .map(({ other }) => other.process.peer)
   }
 
   /** Probes node `to`. Resolves to true if its host is reachable and refuses the connection. */
-  isRefused(from: Process, to: number): Promise<boolean> {
+  isRefused(from: NetworkedProcess, to: number): Promise<boolean> {
     const isWayOpen = (): boolean => !this.isCut(from.peer.nodeId, to) && !this.isCut(to, from.peer.nodeId)
     return new Promise((resolve) => {
-      const delayMs = this.#dark.has(to) || !isWayOpen() ? PROBE_MS : 2 * this.#delay()
+      const delayMs = this.#dark.has(to) || !isWayOpen() ? PROBE_TIMEOUT_MS : 2 * this.#delay()
       from.clock.after(delayMs, () => resolve(!this.#running.has(to) && !this.#dark.has(to) && isWayOpen()))
     })
   }
 
-  #endOf(from: number, to: number): End | null {
+  #endOf(from: number, to: number): ConnectionEndpoint | null {
     const process = this.#running.get(from)
     return (process && this.#ends.get(process)?.get(to)) ?? null
   }
@@ -161,7 +161,7 @@ export class Links {
     return this.times.delayMsMin + this.#random.exponential(this.times.delayMsMean)
   }
 
-  #carry(end: End, lane: Lane, { subject, bytes }: Message): void {
+  #carry(end: ConnectionEndpoint, lane: PeerChannelName, { subject, bytes }: Message): void {
     const arriving = this.flips > 0 && subject === 'replication' ? this.#flipped(bytes) : bytes
     const at = Math.max(this.#world.now + this.#delay(), end.lastAt[lane])
     end.lastAt[lane] = at
@@ -186,7 +186,7 @@ export class Links {
     return bytes
   }
 
-  #connectLater(a: Process, b: Process): void {
+  #connectLater(a: NetworkedProcess, b: NetworkedProcess): void {
     this.#world.after(this.#random.exponential(this.times.connectMsMean), () => {
       const [from, to] = [a.peer.nodeId, b.peer.nodeId]
       if (this.#running.get(from) !== a || this.#running.get(to) !== b || this.#ends.get(a)!.get(to)?.isUp === true)
@@ -195,7 +195,7 @@ export class Links {
         this.#connectLater(a, b)
         return
       }
-      const [end, other] = [new End(a), new End(b)]
+      const [end, other] = [new ConnectionEndpoint(a), new ConnectionEndpoint(b)]
       end.other = other
       other.other = end
       for (const one of [end, other]) {
@@ -209,13 +209,13 @@ export class Links {
     })
   }
 
-  #breakBoth(end: End): void {
+  #breakBoth(end: ConnectionEndpoint): void {
     this.#lower(end)
     this.#lower(end.other)
     this.#connectLater(end.process, end.other.process)
   }
 
-  #lower(end: End): void {
+  #lower(end: ConnectionEndpoint): void {
     if (!end.isUp) return
     end.isUp = false
     const { process, other } = end
@@ -224,16 +224,16 @@ export class Links {
 }
 
 export class SimPeers implements Peers {
-  readonly #links: Links
-  readonly #process: () => Process
+  readonly #links: SimPeerNetwork
+  readonly #process: () => NetworkedProcess
   readonly #listeners = new Map<PeerSubject, PeerListener>()
 
-  constructor(links: Links, process: () => Process) {
+  constructor(links: SimPeerNetwork, process: () => NetworkedProcess) {
     this.#links = links
     this.#process = process
   }
 
-  send(to: number, lane: Lane, subject: PeerSubject, parts: readonly Uint8Array[]): boolean {
+  send(to: number, lane: PeerChannelName, subject: PeerSubject, parts: readonly Uint8Array[]): boolean {
     return this.#links.send(this.#process(), to, lane, { subject, bytes: concatBytes(parts) })
   }
 
@@ -242,7 +242,7 @@ export class SimPeers implements Peers {
     for (const peer of this.#links.upOf(this.#process())) listener.onUp?.(peer)
   }
 
-  isRefused(nodeId: number): Promise<boolean> {
+  refusesConnections(nodeId: number): Promise<boolean> {
     return this.#links.isRefused(this.#process(), nodeId)
   }
 

@@ -8,34 +8,34 @@
 
 import type { TopicId } from '../../../src/core/base/index.ts'
 import { MemberPoll, type Membership, type MemberView } from '../../../src/core/groups/index.ts'
-import type { Client, Site } from '../broker/clients.ts'
-import { demand } from '../broker/ledger.ts'
+import type { SimBrokerClient, SimClientContext } from '../broker/clients.ts'
+import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'
 
 /** A topic that is never deleted, so that its committed offsets persist. */
 const TOPIC = 'kept'
 
 /** A commit that is pending in a transaction. */
-interface Held {
+interface PendingCommit {
   readonly number: number
   /** True if the group coordinator has acknowledged the pending commit. */
   readonly isKnown: boolean
 }
 
 /** Commits offset 0 for a group without members, with an increasing sequence number as commit metadata. */
-class Committer implements Client {
+class Committer implements SimBrokerClient {
   readonly #group: string
   #asked = 0
   #acknowledged = 0
   /** The pending transactional commit, or null if no transaction is open. */
-  #held: Held | null = null
+  #held: PendingCommit | null = null
   readonly #aborted = new Set<number>()
 
   constructor(group: string) {
     this.#group = group
   }
 
-  async step(site: Site): Promise<void> {
+  async step(site: SimClientContext): Promise<void> {
     const { broker, ledger } = site
     const topic = broker.image.topicNamed(TOPIC)
     if (topic === null) {
@@ -46,7 +46,7 @@ class Committer implements Client {
   }
 
   /** Commits the next number. Every third number is committed in a transaction. */
-  async #commit(site: Site, topicId: TopicId): Promise<void> {
+  async #commit(site: SimClientContext, topicId: TopicId): Promise<void> {
     const { groups } = site.broker
     const number = ++this.#asked
     const offsets = [{ topicId, partition: 0, nextOffset: 0, metadata: String(number) }]
@@ -66,7 +66,7 @@ class Committer implements Client {
   }
 
   /** Ends the open transaction. Transactions with an odd number are aborted. */
-  async #settle(site: Site, { number, isKnown }: Held): Promise<void> {
+  async #settle(site: SimClientContext, { number, isKnown }: PendingCommit): Promise<void> {
     const isCommitted = number % 2 === 0
     if (!isCommitted) this.#aborted.add(number)
     const reply = await site.broker.groups.settle({
@@ -82,36 +82,36 @@ class Committer implements Client {
   }
 
   /** Checks G3 through any broker, including one that has not yet learned of a coordinator change. */
-  async look(site: Site): Promise<void> {
+  async look(site: SimClientContext): Promise<void> {
     const least = this.#acknowledged
     const described = await site.broker.groups.describe(this.#group)
     if (site.isDead || (!('places' in described) && described.kind !== 'unknown-group')) return
     const found = 'places' in described ? Number(described.places[0]?.metadata ?? 0) : 0
     const isKept = found >= least && found <= this.#asked && !this.#aborted.has(found)
-    demand(isKept, `G3: ${this.#group} is at ${found}, committed ${least}, asked ${this.#asked}`)
+    assertGuarantee(isKept, `G3: ${this.#group} is at ${found}, committed ${least}, asked ${this.#asked}`)
   }
 }
 
 /** Checks the committed offset concurrently with the committing client. */
-class Onlooker implements Client {
+class CommitObserver implements SimBrokerClient {
   readonly #committer: Committer
 
   constructor(committer: Committer) {
     this.#committer = committer
   }
 
-  step(site: Site): Promise<void> {
+  step(site: SimClientContext): Promise<void> {
     return this.#committer.look(site)
   }
 }
 
 /** Returns the partitions that a member owns, including those that are being revoked. */
-function placesOf({ assignment, revoke }: MemberView): string[] {
+function ownedPartitions({ assignment, revoke }: MemberView): string[] {
   return [...assignment, ...revoke].flatMap(({ topicId, partitions }) => partitions.map((one) => `${topicId}/${one}`))
 }
 
 /** The assignments that the members of one group have received. */
-class Told {
+class AssignmentHistory {
   /** The member name and its partitions, by generation. */
   readonly assigned = new Map<number, string>()
   /** The most recent owner of each partition. */
@@ -119,31 +119,31 @@ class Told {
 
   note({ member }: Membership): void {
     const { generation } = member
-    const held = `${member.member} ${placesOf(member).sort().join(' ')}`
+    const held = `${member.member} ${ownedPartitions(member).sort().join(' ')}`
     const before = this.assigned.get(generation) ?? held
-    demand(before === held, `G1: generation ${generation} is ${before} and ${held}`)
+    assertGuarantee(before === held, `G1: generation ${generation} is ${before} and ${held}`)
     this.assigned.set(generation, held)
-    for (const place of placesOf(member)) {
+    for (const place of ownedPartitions(member)) {
       if ((this.holders.get(place)?.generation ?? 0) < generation) this.holders.set(place, member)
     }
   }
 }
 
-class Member implements Client {
+class Member implements SimBrokerClient {
   readonly #name: string
-  readonly #told: Told
+  readonly #told: AssignmentHistory
   readonly #random: SimRandom
   #generation = 0
   /** Every partition that was ever assigned to this member, with the generation of the assignment. */
   readonly #held: { readonly place: string; readonly generation: number }[] = []
 
-  constructor(name: string, told: Told, random: SimRandom) {
+  constructor(name: string, told: AssignmentHistory, random: SimRandom) {
     this.#name = name
     this.#told = told
     this.#random = random
   }
 
-  async step(site: Site): Promise<void> {
+  async step(site: SimClientContext): Promise<void> {
     const { groups } = site.broker
     const [group, member] = ['shared', this.#name]
     if (this.#random.chance(0.2)) await this.#lookAtAll(site)
@@ -161,20 +161,23 @@ class Member implements Client {
     if ('settings' in joined) this.#note(site, joined)
   }
 
-  #note(site: Site, told: Membership): void {
+  #note(site: SimClientContext, told: Membership): void {
     if (site.isDead) return
     const { generation } = told.member
-    demand(generation >= this.#generation, `G4: ${this.#name} was at ${this.#generation} and is at ${generation}`)
+    assertGuarantee(
+      generation >= this.#generation,
+      `G4: ${this.#name} was at ${this.#generation} and is at ${generation}`,
+    )
     if (generation > this.#generation) {
       site.note(`${this.#name} is at ${generation}`)
-      this.#held.push(...placesOf(told.member).map((place) => ({ place, generation })))
+      this.#held.push(...ownedPartitions(told.member).map((place) => ({ place, generation })))
     }
     this.#generation = generation
     this.#told.note(told)
   }
 
   /** Commits under a random current or past assignment, to simulate delayed commits, and checks G2. */
-  async #commit(site: Site): Promise<void> {
+  async #commit(site: SimClientContext): Promise<void> {
     const member = this.#name
     const { place, generation } = this.#random.pick(this.#held)
     const holder = this.#told.holders.get(place)
@@ -183,28 +186,28 @@ class Member implements Client {
     const reply = await site.broker.groups.commit({ group: 'shared', member, generation, offsets })
     if (site.isDead || reply.kind !== 'committed' || holder === undefined) return
     const isHeld = holder.member === member || holder.generation < generation
-    demand(
+    assertGuarantee(
       isHeld,
       `G2: ${member} committed ${place} under ${generation}, ${holder.member} has it since ${holder.generation}`,
     )
   }
 
-  async #lookAtAll(site: Site): Promise<void> {
+  async #lookAtAll(site: SimClientContext): Promise<void> {
     const described = await site.broker.groups.describe('shared')
     if (site.isDead || !('places' in described)) return
     const held = new Map<string, string>()
     for (const one of described.group.members.values()) {
-      for (const place of placesOf(one)) {
-        demand(!held.has(place), `G1: ${place} is held by ${held.get(place)} and ${one.member}`)
+      for (const place of ownedPartitions(one)) {
+        assertGuarantee(!held.has(place), `G1: ${place} is held by ${held.get(place)} and ${one.member}`)
         held.set(place, one.member)
       }
     }
   }
 }
 
-export function membersOf(random: SimRandom): Client[] {
-  const told = new Told()
+export function createGroupClients(random: SimRandom): SimBrokerClient[] {
+  const told = new AssignmentHistory()
   const members = ['m1', 'm2', 'm3'].map((name) => new Member(name, told, random))
   const committers = ['g1', 'g2'].map((group) => new Committer(group))
-  return [...committers, ...committers.map((one) => new Onlooker(one)), ...members]
+  return [...committers, ...committers.map((one) => new CommitObserver(one)), ...members]
 }

@@ -1,9 +1,9 @@
 // The injected bugs that the cluster simulation must detect. `scripts/sim --world cluster --seeds 1..1000 --search`
 // reports how many seeds it takes to detect each one.
 
-import type { Plant } from '../../../src/core/base/index.ts'
+import type { InjectedBug } from '../../../src/core/base/index.ts'
 
-const MADE: Readonly<Record<Plant, true>> = {
+const CLUSTER_BUG_SET: Readonly<Record<InjectedBug, true>> = {
   'count-unsynced': true,
   'truncate-to-watermark': true,
   'skip-epoch-check': true,
@@ -43,8 +43,8 @@ const MADE: Readonly<Record<Plant, true>> = {
   'report-unknown-end': true,
 }
 
-export const MISTAKES = Object.keys(MADE) as Plant[]
+export const CLUSTER_INJECTED_BUGS = Object.keys(CLUSTER_BUG_SET) as InjectedBug[]
 
-export function isMistake(name: string): name is Plant {
-  return name in MADE
+export function isClusterInjectedBug(name: string): name is InjectedBug {
+  return name in CLUSTER_BUG_SET
 }

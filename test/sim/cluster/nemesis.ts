@@ -3,27 +3,27 @@
 import type { TopicId } from '../../../src/core/base/index.ts'
 import type { ClusterImage, OperatorCommand } from '../../../src/core/cluster/index.ts'
 import { replaceBroker } from '../../../src/core/control/index.ts'
-import { allLost, type Outcome, randomOutcome } from '../disk.ts'
+import { loseAllUnsynced, type PowerLossPolicy, randomPowerLossPolicy } from '../disk.ts'
 import { SimRandom } from '../random.ts'
-import type { Cluster } from './cluster.ts'
-import { lateProposals } from './late-proposals.ts'
-import { Rollbacks } from './rollbacks.ts'
+import type { ClusterSimulation } from './cluster.ts'
+import { generateStaleIsrProposals } from './late-proposals.ts'
+import { RollbackInjector } from './rollbacks.ts'
 import { corruptEveryReplica } from './scattered-corruption.ts'
 import type { SimBroker } from './sim-broker.ts'
-import type { Fault } from './swarm.ts'
+import type { ClusterFaultKind } from './swarm.ts'
 
 /** Matches no node id. */
 const EVERY_BROKER = -1
-const LATE_LOOK_MS = 50
+const STALE_PROPOSAL_POLL_MS = 50
 /** Capacity of a disk after a disk-full fault. It is finite because errors send disk sizes to other brokers. */
-const LARGE_BYTES = 2 ** 50
-const LATE_CUT_MS_MEAN = 3_000
+const HEALED_DISK_BYTES = 2 ** 50
+const STALE_PROPOSAL_PARTITION_MS_MEAN = 3_000
 
-export class Nemesis {
-  readonly counts = new Map<Fault, number>()
-  readonly #cluster: Cluster
+export class ClusterNemesis {
+  readonly counts = new Map<ClusterFaultKind, number>()
+  readonly #cluster: ClusterSimulation
   readonly #random: SimRandom
-  readonly #rollbacks: Rollbacks
+  readonly #rollbacks: RollbackInjector
   /** Callbacks that heal the active faults. */
   readonly #mends = new Set<() => void>()
   /** The broker whose metadata has a flipped bit. Once it is set, no other broker may lose its disk. */
@@ -31,10 +31,10 @@ export class Nemesis {
   /** The only broker on which each partition has been corrupted, keyed by partition folder. */
   readonly #harmed = new Map<string, number>()
 
-  constructor(cluster: Cluster) {
+  constructor(cluster: ClusterSimulation) {
     this.#cluster = cluster
     this.#random = new SimRandom(cluster.swarm.seed, 'nemesis')
-    this.#rollbacks = new Rollbacks(cluster, (broker) => this.#startLater(broker))
+    this.#rollbacks = new RollbackInjector(cluster, (broker) => this.#startLater(broker))
     this.#next()
   }
 
@@ -63,7 +63,7 @@ export class Nemesis {
     })
   }
 
-  #draw(faults: ReadonlyMap<Fault, number>): Fault {
+  #draw(faults: ReadonlyMap<ClusterFaultKind, number>): ClusterFaultKind {
     let total = 0
     for (const weight of faults.values()) total += weight
     let at = this.#random.between(0, total)
@@ -72,7 +72,7 @@ export class Nemesis {
   }
 
   /** Injects a fault into a random broker. Returns false if the fault was not injected. */
-  #commit(fault: Fault): boolean {
+  #commit(fault: ClusterFaultKind): boolean {
     const { brokers, world, links, swarm } = this.#cluster
     const random = this.#random
     const running = brokers.filter(({ life }) => life !== null)
@@ -126,7 +126,7 @@ export class Nemesis {
         victim.excuses++
         victim.disk.totalBytes = victim.disk.usedBytes + random.int(0, 4_000)
         return this.#later(() => {
-          victim.disk.totalBytes = LARGE_BYTES
+          victim.disk.totalBytes = HEALED_DISK_BYTES
           this.#reviveFrom(victim)
         })
       case 'sync-failure':
@@ -160,7 +160,7 @@ export class Nemesis {
       case 'drain':
         return this.#operate(fault, world.now)
       case 'late-proposal':
-        this.#cut(bothWays(victim, random.pick(others)), LATE_CUT_MS_MEAN)
+        this.#cut(bothWays(victim, random.pick(others)), STALE_PROPOSAL_PARTITION_MS_MEAN)
         return this.#cluster.image !== null && this.#proposeLate(this.#cluster.image)
     }
   }
@@ -171,20 +171,20 @@ export class Nemesis {
    */
   #proposeLate(then: ClusterImage): true {
     const { image, isCalm, world } = this.#cluster
-    const late = image === null ? [] : [...lateProposals(then, image)]
+    const late = image === null ? [] : [...generateStaleIsrProposals(then, image)]
     for (const proposal of late) {
       const leader = this.#cluster.ready().find(({ nodeId }) => nodeId === proposal.nodeId)
       leader?.life!.clock.turn(() => void leader.life!.broker!.member.forwarding.submit(proposal))
     }
-    if (late.length === 0 && !isCalm) world.after(LATE_LOOK_MS, () => this.#proposeLate(then))
+    if (late.length === 0 && !isCalm) world.after(STALE_PROPOSAL_POLL_MS, () => this.#proposeLate(then))
     return true
   }
 
-  #outcome(): Outcome {
-    return this.#random.chance(0.5) ? allLost : randomOutcome(this.#random)
+  #outcome(): PowerLossPolicy {
+    return this.#random.chance(0.5) ? loseAllUnsynced : randomPowerLossPolicy(this.#random)
   }
 
-  #end(broker: SimBroker, outcome: Outcome | null): boolean {
+  #end(broker: SimBroker, outcome: PowerLossPolicy | null): boolean {
     broker.end(outcome)
     return this.#startLater(broker)
   }

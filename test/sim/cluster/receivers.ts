@@ -11,35 +11,42 @@
 
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { QUEUES_TOPIC } from '../../../src/core/cluster/index.ts'
-import type { Settlement } from '../../../src/core/queues/index.ts'
+import type { QueueSettlement } from '../../../src/core/queues/index.ts'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
 import { ProduceSession } from '../../../src/core/produce/index.ts'
-import { add, fetchRequest, produceRequest, type Read, readOn, recordsIn } from '../../support/broker-rig.ts'
-import { receivedIn, type Received } from '../../core/queues/queue-rig.ts'
-import type { Client, Site } from '../broker/clients.ts'
-import { demand } from '../broker/ledger.ts'
+import {
+  addRecordsToSession,
+  buildFetchRequest,
+  buildProduceRequest,
+  type DecodedTestRecord,
+  drainFetchSession,
+  decodeBatchRecords,
+} from '../../support/broker-rig.ts'
+import { decodeDelivery, type ReceivedQueueRecord } from '../../core/queues/queue-rig.ts'
+import type { SimBrokerClient, SimClientContext } from '../broker/clients.ts'
+import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'
 
 const TOPIC = 'jobs'
-const DEAD = 'dead'
-const JOBS = { topic: TOPIC, queue: 'q' }
+const DEAD_LETTER_TOPIC = 'dead'
+const JOB_QUEUE = { topic: TOPIC, queue: 'q' }
 const PARTITIONS = 2
 const ATTEMPTS_MAX = 4
 const LEASE_MS = 3_000
 /** Maximum fraction by which a broker clock runs fast. */
-const CLOCK_FAULT = 0.03
-const NOBODY_GOES = (): void => {}
-const KEYS = 3
+const CLOCK_DRIFT_MAX = 0.03
+const IGNORE_PARK = (): void => {}
+const KEY_COUNT = 3
 /** Maximum time that an unreplicated coordinator needs to persist a lease, even on a slow disk. */
-const WRITTEN_MS = 1_000
+const LEASE_PERSIST_MS_MAX = 1_000
 
 /** Derives the key of a job from its value. Jobs share a small number of keys. */
 function keyOf(value: string): string {
-  return `k${Number.parseInt(value.slice('job.'.length), 10) % KEYS}`
+  return `k${Number.parseInt(value.slice('job.'.length), 10) % KEY_COUNT}`
 }
 
 /** The delivery state of one record, as observed by the receivers. */
-interface Told {
+interface ObservedDeliveryState {
   attempt: number
   /** The record must not be redelivered before this time. */
   leasedUntil: number
@@ -57,12 +64,12 @@ interface Told {
 }
 
 /** Tracks the deliveries to all receivers and checks them against the invariants. */
-class Deliveries {
+class DeliveryChecker {
   readonly nowMs: () => number
   readonly isOrdered: boolean
   /** Number of receive calls with an unknown outcome. Each may have leased records. */
   unheard = 0
-  readonly #told = new Map<string, Told>()
+  readonly #told = new Map<string, ObservedDeliveryState>()
 
   constructor(isOrdered: boolean, nowMs: () => number) {
     this.isOrdered = isOrdered
@@ -77,30 +84,33 @@ class Deliveries {
    * Allows the delivery to be lost until `written` resolves, which happens only if the coordinator survives long
    * enough.
    */
-  mayBeForgotten({ partition, offset }: Received, written: Promise<void>): void {
+  mayBeForgotten({ partition, offset }: ReceivedQueueRecord, written: Promise<void>): void {
     const told = this.#told.get(`${partition}/${offset}`)!
     told.isForgettable = true
     void written.then(() => (told.isForgettable = false))
   }
 
-  #isFinished({ mayBeDone, count }: Told): boolean {
+  #isFinished({ mayBeDone, count }: ObservedDeliveryState): boolean {
     return mayBeDone || count + this.unheard >= ATTEMPTS_MAX
   }
 
-  #checkOrder(received: Received, key: string, now: number): void {
+  #checkOrder(received: ReceivedQueueRecord, key: string, now: number): void {
     for (const [place, told] of this.#told) {
       if (told.key !== key) continue
       const [partition, offset] = place.split('/').map(Number)
       const isOther = partition !== received.partition || offset !== received.offset
       const where = `${received.partition}/${received.offset} came at ${now}`
       if (isOther && !told.isForgettable)
-        demand(told.leasedUntil <= now, `Q7: ${where}, and ${place} of its key is leased until ${told.leasedUntil}`)
+        assertGuarantee(
+          told.leasedUntil <= now,
+          `Q7: ${where}, and ${place} of its key is leased until ${told.leasedUntil}`,
+        )
       const isBefore = partition === received.partition && offset < received.offset
-      if (isBefore) demand(this.#isFinished(told), `Q7: ${where} before ${place} of its key was done`)
+      if (isBefore) assertGuarantee(this.#isFinished(told), `Q7: ${where} before ${place} of its key was done`)
     }
   }
 
-  note(received: Received, askedAt: number): void {
+  note(received: ReceivedQueueRecord, askedAt: number): void {
     const { partition, offset, attempt, value } = received
     const place = `${partition}/${offset}`
     const key = this.isOrdered ? keyOf(value) : null
@@ -117,15 +127,18 @@ class Deliveries {
     const now = this.nowMs()
     if (key !== null) this.#checkOrder(received, key, now)
     const count = told.count + 1
-    demand(attempt <= count + this.unheard, `Q3: ${place} came as attempt ${attempt}, after ${told.count} deliveries`)
-    demand(told.ackedAt >= askedAt, `Q2: ${place} was acknowledged at ${told.ackedAt} and came at ${now}`)
-    demand(
+    assertGuarantee(
+      attempt <= count + this.unheard,
+      `Q3: ${place} came as attempt ${attempt}, after ${told.count} deliveries`,
+    )
+    assertGuarantee(told.ackedAt >= askedAt, `Q2: ${place} was acknowledged at ${told.ackedAt} and came at ${now}`)
+    assertGuarantee(
       told.isForgettable || told.leasedUntil <= now,
       `Q1: ${place} came at ${now}, and is leased until ${told.leasedUntil}`,
     )
     const isNext = told.isReleased || told.isForgettable ? attempt >= told.attempt : attempt > told.attempt
-    demand(isNext && attempt <= ATTEMPTS_MAX, `Q3: ${place} came as attempt ${attempt} after ${told.attempt}`)
-    const leasedUntil = askedAt + LEASE_MS * (1 - CLOCK_FAULT)
+    assertGuarantee(isNext && attempt <= ATTEMPTS_MAX, `Q3: ${place} came as attempt ${attempt} after ${told.attempt}`)
+    const leasedUntil = askedAt + LEASE_MS * (1 - CLOCK_DRIFT_MAX)
     this.#told.set(place, { ...told, attempt, leasedUntil, isForgettable: false, isReleased: false, count })
   }
 
@@ -133,13 +146,13 @@ class Deliveries {
    * Returns true if the record has been redelivered, so that this receipt must be rejected. Records that may already be
    * finished are exempt, because acknowledging them again is harmless.
    */
-  isLapsed({ partition, offset, attempt }: Received): boolean {
+  isLapsed({ partition, offset, attempt }: ReceivedQueueRecord): boolean {
     const told = this.#told.get(`${partition}/${offset}`)!
     return told.attempt > attempt && !told.mayBeDone
   }
 
   /** Registers a settle request before it is sent, because it may take effect even if the response is lost. */
-  settling({ partition, offset }: Received, settlement: Settlement): void {
+  settling({ partition, offset }: ReceivedQueueRecord, settlement: QueueSettlement): void {
     const { kind } = settlement
     const told = this.#told.get(`${partition}/${offset}`)!
     if (kind === 'extend') return
@@ -148,15 +161,15 @@ class Deliveries {
     told.isReleased ||= kind === 'release'
   }
 
-  settled({ partition, offset }: Received, { kind }: Settlement, askedAt: number): void {
+  settled({ partition, offset }: ReceivedQueueRecord, { kind }: QueueSettlement, askedAt: number): void {
     const told = this.#told.get(`${partition}/${offset}`)!
     if (kind === 'ack') told.ackedAt = Math.min(told.ackedAt, this.nowMs())
-    if (kind === 'extend') told.leasedUntil = Math.max(told.leasedUntil, askedAt + LEASE_MS * (1 - CLOCK_FAULT))
+    if (kind === 'extend') told.leasedUntil = Math.max(told.leasedUntil, askedAt + LEASE_MS * (1 - CLOCK_DRIFT_MAX))
   }
 }
 
 /** Creates the topic and the queue, and then produces jobs. */
-class Giver implements Client {
+class JobProducer implements SimBrokerClient {
   readonly #random: SimRandom
   readonly #isOrdered: boolean
   #count = 0
@@ -167,9 +180,9 @@ class Giver implements Client {
     this.#isOrdered = isOrdered
   }
 
-  async step(site: Site): Promise<void> {
+  async step(site: SimClientContext): Promise<void> {
     const { broker, ledger } = site
-    ledger.checkedElsewhere.add(DEAD)
+    ledger.checkedElsewhere.add(DEAD_LETTER_TOPIC)
     if (broker.image.topicNamed(TOPIC) === null) {
       ledger.ask(TOPIC)
       await broker.submit({ kind: 'create-topic', name: TOPIC, partitions: PARTITIONS })
@@ -178,7 +191,12 @@ class Giver implements Client {
     const order = this.#isOrdered ? 'key' : 'none'
     const settings = { attemptsMax: ATTEMPTS_MAX, leaseMs: LEASE_MS, backoffMs: [0, 500], order } as const
     if (!this.#isMade || this.#random.chance(0.1)) {
-      const put = await broker.queues.put({ ...JOBS, settings, deadLetterIfNew: DEAD, from: { kind: 'earliest' } })
+      const put = await broker.queues.put({
+        ...JOB_QUEUE,
+        settings,
+        deadLetterIfNew: DEAD_LETTER_TOPIC,
+        from: { kind: 'earliest' },
+      })
       this.#isMade ||= !site.isDead && !('kind' in put)
       site.note(`queue put: ${'kind' in put ? put.kind : 'done'}`)
     }
@@ -187,25 +205,25 @@ class Giver implements Client {
       return this.#isOrdered ? { value, key: keyOf(value) } : { value }
     })
     const entries = ledger.request(TOPIC, records)
-    const session = await broker.openProduce(produceRequest(TOPIC, { partition: null }))
+    const session = await broker.openProduce(buildProduceRequest(TOPIC, { partition: null }))
     if (!(session instanceof ProduceSession)) return
-    add(session, records)
+    addRecordsToSession(session, records)
     const outcome = await session.finish()
     if (outcome.refusal === null) ledger.kept(entries, outcome.topic, outcome.partitions)
   }
 }
 
-class Receiver implements Client {
+class Receiver implements SimBrokerClient {
   readonly #random: SimRandom
-  readonly #deliveries: Deliveries
-  #inHand: Received[] = []
+  readonly #deliveries: DeliveryChecker
+  #inHand: ReceivedQueueRecord[] = []
 
-  constructor(random: SimRandom, deliveries: Deliveries) {
+  constructor(random: SimRandom, deliveries: DeliveryChecker) {
     this.#random = random
     this.#deliveries = deliveries
   }
 
-  async step(site: Site): Promise<void> {
+  async step(site: SimClientContext): Promise<void> {
     // Some receivers exceed their lease and still try to settle.
     if (this.#inHand.length > 0 && this.#random.chance(0.1)) await site.sleep(LEASE_MS * 1.5)
     for (let acts = 4; acts > 0 && !site.isDead; acts--) {
@@ -214,28 +232,28 @@ class Receiver implements Client {
     }
   }
 
-  async #receive(site: Site): Promise<void> {
+  async #receive(site: SimClientContext): Promise<void> {
     const { broker } = site
     const askedAt = this.#deliveries.nowMs()
     const deadlineMs = broker.monotonicMs() + this.#random.pick([0, 20, 200])
-    const ask = { recordsMax: this.#random.int(1, 6), bytesMax: 10_000, isDone: false, deadlineMs, onPark: NOBODY_GOES }
+    const ask = { recordsMax: this.#random.int(1, 6), bytesMax: 10_000, isDone: false, deadlineMs, onPark: IGNORE_PARK }
     this.#deliveries.unheard++
-    const delivery = await broker.queues.receive(JOBS, ask)
+    const delivery = await broker.queues.receive(JOB_QUEUE, ask)
     if (site.isDead) return
     // A request that was rejected immediately cannot have leased any record.
     if (delivery.kind === 'delivery' || this.#deliveries.nowMs() === askedAt) this.#deliveries.unheard--
     if (delivery.kind !== 'delivery') return site.note(`receives nothing: ${delivery.kind}`)
     const isAlone = broker.image.topicNamed(QUEUES_TOPIC)?.partitions.some(({ replicas }) => replicas.length === 1)
-    for (const received of receivedIn(delivery)) {
+    for (const received of decodeDelivery(delivery)) {
       site.note(`has ${received.partition}/${received.offset}, attempt ${received.attempt}`)
       this.#deliveries.note(received, askedAt)
-      if (isAlone) this.#deliveries.mayBeForgotten(received, written(site))
+      if (isAlone) this.#deliveries.mayBeForgotten(received, waitForLeasePersisted(site))
       this.#inHand.push(received)
     }
   }
 
-  async #settle(site: Site): Promise<void> {
-    const settlement = this.#random.pick<Settlement>([
+  async #settle(site: SimClientContext): Promise<void> {
+    const settlement = this.#random.pick<QueueSettlement>([
       { kind: 'ack' },
       { kind: 'ack' },
       { kind: 'nack', delayMs: null, isDead: false, reason: 'no' },
@@ -248,13 +266,13 @@ class Receiver implements Client {
     const askedAt = this.#deliveries.nowMs()
     const lapsed = receipts.map((receipt) => this.#deliveries.isLapsed(receipt))
     for (const receipt of receipts) this.#deliveries.settling(receipt, settlement)
-    const done = await site.broker.queues.settle({ ...JOBS, receipts, settlement })
+    const done = await site.broker.queues.settle({ ...JOB_QUEUE, receipts, settlement })
     site.note(`${settlement.kind} of ${receipts.length}: ${'kind' in done ? done.kind : `${done.lost.length} lost`}`)
     if (site.isDead || 'kind' in done) return
     for (const [i, receipt] of receipts.entries()) {
       const { partition, offset, attempt } = receipt
       const isLost = done.lost.includes(i)
-      demand(
+      assertGuarantee(
         isLost || !lapsed[i],
         `Q6: ${settlement.kind} of ${partition}/${offset} was taken by attempt ${attempt}, which had failed`,
       )
@@ -265,26 +283,26 @@ class Receiver implements Client {
 }
 
 /** Resolves when an unreplicated coordinator has persisted a lease granted now. Never resolves if its disk is full. */
-async function written(site: Site): Promise<void> {
+async function waitForLeasePersisted(site: SimClientContext): Promise<void> {
   const wasFull = site.broker.status.disk.isLow
-  await site.sleep(WRITTEN_MS)
+  await site.sleep(LEASE_PERSIST_MS_MAX)
   if (wasFull || site.broker.status.disk.isLow) await new Promise(() => {})
 }
 
 export class QueueClients {
-  readonly clients: readonly Client[]
-  readonly #deliveries: Deliveries
+  readonly clients: readonly SimBrokerClient[]
+  readonly #deliveries: DeliveryChecker
 
   constructor(random: SimRandom, isOrdered: boolean, nowMs: () => number) {
-    this.#deliveries = new Deliveries(isOrdered, nowMs)
+    this.#deliveries = new DeliveryChecker(isOrdered, nowMs)
     const receivers = [1, 2, 3, 4].map(() => new Receiver(random, this.#deliveries))
-    this.clients = [new Giver(random, isOrdered), ...receivers]
+    this.clients = [new JobProducer(random, isOrdered), ...receivers]
   }
 
   /** Drains the queue and checks the final state. Resolves to false if the broker does not coordinate the queue. */
   async finish(broker: Broker): Promise<boolean> {
     for (;;) {
-      const described = await broker.queues.describe(JOBS)
+      const described = await broker.queues.describe(JOB_QUEUE)
       if (!('places' in described)) return described.kind === 'unknown-queue' || described.kind === 'unreadable'
       const left = described.places.reduce((sum, { held: { ready, leased, waiting }, backlog }) => {
         return sum + ready + leased + waiting + (backlog ?? 1)
@@ -292,34 +310,34 @@ export class QueueClients {
       if (left === 0) break
       const askedAt = this.#deliveries.nowMs()
       const deadlineMs = broker.monotonicMs() + 1_000
-      const ask = { recordsMax: 1_000, bytesMax: 1 << 20, isDone: false, deadlineMs, onPark: NOBODY_GOES }
-      const delivery = await broker.queues.receive(JOBS, ask)
-      const receipts = delivery.kind === 'delivery' ? receivedIn(delivery) : []
+      const ask = { recordsMax: 1_000, bytesMax: 1 << 20, isDone: false, deadlineMs, onPark: IGNORE_PARK }
+      const delivery = await broker.queues.receive(JOB_QUEUE, ask)
+      const receipts = delivery.kind === 'delivery' ? decodeDelivery(delivery) : []
       for (const received of receipts) {
         this.#deliveries.note(received, askedAt)
         this.#deliveries.settling(received, { kind: 'ack' })
       }
-      await broker.queues.settle({ ...JOBS, receipts, settlement: { kind: 'ack' } })
+      await broker.queues.settle({ ...JOB_QUEUE, receipts, settlement: { kind: 'ack' } })
     }
     await this.#check(broker)
     return true
   }
 
   async #check(broker: Broker): Promise<void> {
-    const seen = await broker.queues.look({ ...JOBS, state: 'dead', recordsMax: 1_000, bytesMax: 1 << 20 })
-    demand('parts' in seen, 'the dead cannot be seen')
+    const seen = await broker.queues.peek({ ...JOB_QUEUE, state: 'dead', recordsMax: 1_000, bytesMax: 1 << 20 })
+    assertGuarantee('parts' in seen, 'the dead cannot be seen')
     const dead = new Set(
       seen.parts.flatMap(({ partition, held }) => [...held.keys()].map((at) => `${partition}/${at}`)),
     )
     const letters = seen.parts.flatMap(({ held, batches }) =>
-      batches.flatMap((batch) => recordsIn(batch).filter(({ offset }) => held.has(offset))),
+      batches.flatMap((batch) => decodeBatchRecords(batch).filter(({ offset }) => held.has(offset))),
     )
     await this.#checkLetters(broker, letters.map(({ value }) => value).toSorted())
-    const described = await broker.queues.describe(JOBS)
+    const described = await broker.queues.describe(JOB_QUEUE)
     for (const { partition, nextOffset } of 'places' in described ? described.places : []) {
       for (let offset = 0; offset < nextOffset; offset++) {
         const isOver = this.#deliveries.mayBeDone(partition, offset) || dead.has(`${partition}/${offset}`)
-        demand(isOver, `Q4: nobody has done ${partition}/${offset}, and it is gone`)
+        assertGuarantee(isOver, `Q4: nobody has done ${partition}/${offset}, and it is gone`)
       }
     }
   }
@@ -327,14 +345,21 @@ export class QueueClients {
   /** Checks Q5. Polls the dead-letter topic, because copies may still be in flight. */
   async #checkLetters(broker: Broker, expected: readonly string[]): Promise<void> {
     for (let looks = 30; expected.length > 0; looks--) {
-      const session = await broker.openFetch(fetchRequest(DEAD))
-      const read = session instanceof FetchSession ? await readOn(session) : new Map<number, Read[]>()
+      const session = await broker.openFetch(buildFetchRequest(DEAD_LETTER_TOPIC))
+      const read =
+        session instanceof FetchSession ? await drainFetchSession(session) : new Map<number, DecodedTestRecord[]>()
       const found = [...read.values()].flatMap((records) => records.map(({ value }) => value)).toSorted()
-      demand(new Set(found).size === found.length, `Q5: copied twice: ${found.join(' ')}`)
+      assertGuarantee(new Set(found).size === found.length, `Q5: copied twice: ${found.join(' ')}`)
       if (found.join(' ') === expected.join(' ')) return
-      demand(looks > 0, `Q5: there are copies of ${found.join(' ')}, and dead are ${expected.join(' ')}`)
+      assertGuarantee(looks > 0, `Q5: there are copies of ${found.join(' ')}, and dead are ${expected.join(' ')}`)
       const deadlineMs = broker.monotonicMs() + 1_000
-      await broker.queues.receive(JOBS, { recordsMax: 1, bytesMax: 1, isDone: false, deadlineMs, onPark: NOBODY_GOES })
+      await broker.queues.receive(JOB_QUEUE, {
+        recordsMax: 1,
+        bytesMax: 1,
+        isDone: false,
+        deadlineMs,
+        onPark: IGNORE_PARK,
+      })
     }
   }
 }

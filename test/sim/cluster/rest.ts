@@ -3,14 +3,14 @@
 
 import type { PartitionImage, TopicImage } from '../../../src/core/cluster/index.ts'
 import type { Partition } from '../../../src/core/partition/index.ts'
-import { recordsIn } from '../../support/broker-rig.ts'
-import type { Cluster } from './cluster.ts'
-import { Broken, told } from './watch.ts'
+import { decodeBatchRecords } from '../../support/broker-rig.ts'
+import type { ClusterSimulation } from './cluster.ts'
+import { ClusterInvariantError, formatPartitionImage } from './watch.ts'
 
-export class Rest {
-  readonly #cluster: Cluster
+export class ConvergenceChecker {
+  readonly #cluster: ClusterSimulation
 
-  constructor(cluster: Cluster) {
+  constructor(cluster: ClusterSimulation) {
     this.#cluster = cluster
   }
 
@@ -75,7 +75,7 @@ export class Rest {
   #livesOf({ id }: TopicImage, { replicas, partition }: PartitionImage): (Partition | undefined)[] {
     return replicas.map((nodeId) => {
       const parts = this.#cluster.brokerOf(nodeId)?.life?.parts
-      return parts?.replicas.heldOf(id, partition)?.live
+      return parts?.replicas.localPartition(id, partition)?.live
     })
   }
 
@@ -92,7 +92,7 @@ export class Rest {
               ? 'not open'
               : `${live.startOffset}…${live.lastStableOffset}…${live.highWatermark}…${live.endOffset}@${live.leaderEpoch} ${live.following?.stopped ?? ''}`,
           )
-          return `${topic.name}/${told(one)} (${ends.join(', ')})`
+          return `${topic.name}/${formatPartitionImage(one)} (${ends.join(', ')})`
         }),
     )
     const mute = brokers.filter(({ life }) => life?.broker?.member.hasLease === false)
@@ -122,7 +122,7 @@ export class Rest {
       if (!names.includes(topic.name)) continue
       for (const one of topic.partitions) {
         const [live] = this.#livesOf(topic, one) as Partition[]
-        yield { topic, partition: one.partition, content: contentOf(this.#cluster, live, live.startOffset) }
+        yield { topic, partition: one.partition, content: readReplicaBatches(this.#cluster, live, live.startOffset) }
       }
     }
   }
@@ -137,13 +137,13 @@ export class Rest {
         // snapshot, and after the loss of unsynced data it may be ahead of the log.
         const mayForget = start > 0 && (this.#cluster.swarm.shape.isLazy || this.#cluster.hasSeen('disk-full'))
         // Replicas compact independently, so compare only the latest record of each key.
-        const told = topic.config.cleanup === 'compact' ? latestIn : hexOf
-        const contents = lives.map((live) => told(contentOf(this.#cluster, live, start)))
+        const told = topic.config.cleanup === 'compact' ? formatLatestByKey : hexOf
+        const contents = lives.map((live) => told(readReplicaBatches(this.#cluster, live, start)))
         for (const [i, live] of lives.entries()) {
           const place = `${topic.name}/${one.partition}: replicas ${one.replicas[0]} and ${one.replicas[i]}`
-          if (contents[i] !== contents[0]) throw new Broken(`P3: ${place} differ`)
-          if (!mayForget && live.stateSum() !== lives[0].stateSum())
-            throw new Broken(`T4: ${place} know producers differently`)
+          if (contents[i] !== contents[0]) throw new ClusterInvariantError(`P3: ${place} differ`)
+          if (!mayForget && live.stateChecksum() !== lives[0].stateChecksum())
+            throw new ClusterInvariantError(`T4: ${place} know producers differently`)
         }
       }
     }
@@ -154,9 +154,9 @@ function hexOf(content: readonly Uint8Array[]): string {
   return content.map((bytes) => Buffer.from(bytes).toString('hex')).join('')
 }
 
-function latestIn(content: readonly Uint8Array[]): string {
+function formatLatestByKey(content: readonly Uint8Array[]): string {
   const latest = new Map<string | null, string>()
-  for (const { key, offset, value } of content.flatMap((bytes) => recordsIn(bytes))) {
+  for (const { key, offset, value } of content.flatMap((bytes) => decodeBatchRecords(bytes))) {
     if (value === '') latest.delete(key)
     else latest.set(key, `${offset} ${value}`)
   }
@@ -167,12 +167,12 @@ function latestIn(content: readonly Uint8Array[]): string {
 }
 
 /** Reads the batches of a replica from `start` to the log end or the first corrupt batch. */
-function contentOf(cluster: Cluster, live: Partition, start: number): Uint8Array[] {
+function readReplicaBatches(cluster: ClusterSimulation, live: Partition, start: number): Uint8Array[] {
   const content: Uint8Array[] = []
   for (let offset = start; offset < live.endOffset;) {
     const read = cluster.finish(Promise.resolve(live.readForFollower(offset, 1 << 20)))
     if (read.kind === 'damaged') return content
-    if (read.kind !== 'batches') throw new Broken(`a replica cannot be read at ${offset}: ${read.kind}`)
+    if (read.kind !== 'batches') throw new ClusterInvariantError(`a replica cannot be read at ${offset}: ${read.kind}`)
     content.push(read.bytes)
     offset = read.nextOffset
   }

@@ -4,18 +4,18 @@
 
 import type { SimDisk } from '../disk.ts'
 import { SimRandom } from '../random.ts'
-import type { Cluster } from './cluster.ts'
+import type { ClusterSimulation } from './cluster.ts'
 import type { SimBroker } from './sim-broker.ts'
 
 /** Starts a broker after a random delay, or when the faults are healed. */
 type StartLater = (broker: SimBroker) => void
 
-const FULL_OUTAGE_SHARE = 0.6
+const FULL_OUTAGE_PROBABILITY = 0.6
 const STOP_GAP_MS_MAX = 300
 const VOTERS_POLL_INTERVAL_MS = 20
 
-export class Rollbacks {
-  readonly #cluster: Cluster
+export class RollbackInjector {
+  readonly #cluster: ClusterSimulation
   readonly #random: SimRandom
   readonly #startLater: StartLater
   readonly #victim: SimBroker
@@ -24,7 +24,7 @@ export class Rollbacks {
   /** True once a voter set with at least three members has been committed. */
   #hasThreeVoters = false
 
-  constructor(cluster: Cluster, startLater: StartLater) {
+  constructor(cluster: ClusterSimulation, startLater: StartLater) {
     this.#cluster = cluster
     this.#random = new SimRandom(cluster.swarm.seed, 'rollbacks')
     this.#startLater = startLater
@@ -57,7 +57,7 @@ export class Rollbacks {
     // The same copy may be restored again.
     if (random.chance(0.7)) this.#copy = null
     victim.beforeStart = () => this.#restore(copy)
-    this.#takeDown(random.chance(FULL_OUTAGE_SHARE) ? random.shuffled(this.#cluster.brokers) : [victim])
+    this.#takeDown(random.chance(FULL_OUTAGE_PROBABILITY) ? random.shuffled(this.#cluster.brokers) : [victim])
     return true
   }
 

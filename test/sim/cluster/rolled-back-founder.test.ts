@@ -2,15 +2,15 @@
 // preserves file ids, so the broker detects the rollback only when another voter contacts it.
 
 import { expect, test } from 'bun:test'
-import { Cluster } from './cluster.ts'
-import { drawSwarm } from './swarm.ts'
+import { ClusterSimulation } from './cluster.ts'
+import { generateClusterSwarmConfig } from './swarm.ts'
 
 /** Slow enough for the other voters to connect before the founder has committed its first entry. */
 const SLOW_SYNC_MS = 1_000
 
 test('a restored founding broker becomes ready if it detects the rollback before it commits its first entry as leader', () => {
-  const swarm = drawSwarm(1)
-  const cluster = new Cluster({ ...swarm, brokers: 3, racks: [] }, {})
+  const swarm = generateClusterSwarmConfig(1)
+  const cluster = new ClusterSimulation({ ...swarm, brokers: 3, racks: [] }, {})
   const { brokers } = cluster
   const [founder] = brokers
   cluster.form()

@@ -6,7 +6,7 @@ import { isSegmentPath } from '../../../src/core/log/index.ts'
 import { BATCH_HEADER_BYTES, baseOffsetOf, batchBytesOf, lastOffsetOf } from '../../../src/core/record/index.ts'
 import type { SimDisk } from '../disk.ts'
 import type { SimRandom } from '../random.ts'
-import type { Cluster } from './cluster.ts'
+import type { ClusterSimulation } from './cluster.ts'
 
 interface StoredBatch {
   readonly path: string
@@ -19,7 +19,7 @@ interface StoredBatch {
  * batches.
  */
 export function corruptEveryReplica(
-  cluster: Cluster,
+  cluster: ClusterSimulation,
   random: SimRandom,
   topic: TopicImage,
   { partition, replicas, isr, adding, removing }: PartitionImage,
@@ -28,13 +28,13 @@ export function corruptEveryReplica(
   const copies: { nodeId: number; disk: SimDisk; folder: string; batches: Map<number, StoredBatch> }[] = []
   for (const nodeId of replicas) {
     const broker = cluster.brokerOf(nodeId)
-    const live = broker?.life?.parts?.replicas.heldOf(topic.id, partition)?.live
+    const live = broker?.life?.parts?.replicas.localPartition(topic.id, partition)?.live
     if (broker === undefined || broker === null || live === undefined) return false
     // Replicas compact independently, and a batch cannot be repaired from a differently compacted one.
     if (topic.config.cleanup === 'compact' && !topic.name.startsWith('__')) return false
     const { disk } = broker
     const { folder, startOffset, highWatermark } = live
-    copies.push({ nodeId, disk, folder, batches: batchesIn(disk, folder, startOffset, highWatermark) })
+    copies.push({ nodeId, disk, folder, batches: locateBatches(disk, folder, startOffset, highWatermark) })
   }
   const shared = [...copies[0].batches.keys()].filter((offset) => copies.every(({ batches }) => batches.has(offset)))
   if (shared.length < copies.length) return false
@@ -52,7 +52,7 @@ export function corruptEveryReplica(
 }
 
 /** Returns the locations of the batches in the offset range [`from`, `upTo`), keyed by base offset. */
-function batchesIn(disk: SimDisk, folder: string, from: number, upTo: number): Map<number, StoredBatch> {
+function locateBatches(disk: SimDisk, folder: string, from: number, upTo: number): Map<number, StoredBatch> {
   const batches = new Map<number, StoredBatch>()
   for (const path of disk.paths().filter((one) => one.startsWith(`${folder}/`) && isSegmentPath(one))) {
     const content = disk.contentOf(path)

@@ -10,56 +10,61 @@ import type { Broker } from '../../../src/core/broker/index.ts'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
 import { ScheduleSession } from '../../../src/core/schedules/index.ts'
 import { RecordSpans } from '../../../src/core/record/index.ts'
-import { fetchRequest, produceRequest, readOn, recordsIn } from '../../support/broker-rig.ts'
-import type { Client, Site } from '../broker/clients.ts'
-import { demand } from '../broker/ledger.ts'
+import {
+  buildFetchRequest,
+  buildProduceRequest,
+  drainFetchSession,
+  decodeBatchRecords,
+} from '../../support/broker-rig.ts'
+import type { SimBrokerClient, SimClientContext } from '../broker/clients.ts'
+import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'
 
 const TOPIC = 'later'
 const PARTITIONS = 2
 /** Number of unique tags on every third record. Two such records exceed the tag limit of one batch. */
-const TAGS = 40
+const TAGS_PER_RECORD = 40
 const DELAY_MS_MAX = 6_000
 /** Minimum delay of records that are not due during the run and must still be scheduled at its end. */
-const FAR_MS_MIN = 3_600_000
-const FAR_MS_MAX = 300 * 24 * 3_600_000
+const LONG_DELAY_MS_MIN = 3_600_000
+const LONG_DELAY_MS_MAX = 300 * 24 * 3_600_000
 /** A record that is due within this time postpones the replica comparison, which takes less time than this. */
-const SOON_MS = 10_000
+const DUE_SOON_MS = 10_000
 /** Maximum fraction by which a broker clock runs fast. */
-const CLOCK_FAULT = 0.03
+const CLOCK_DRIFT_MAX = 0.03
 /** Error kinds that leave the outcome of a request unknown. */
-const OPEN = ['unknown-outcome', 'leader-lost', 'commit-unknown', 'ack-timeout']
+const UNKNOWN_OUTCOME_KINDS = ['unknown-outcome', 'leader-lost', 'commit-unknown', 'ack-timeout']
 
 /** The expected delivery of a record. It is `maybe` if the outcome of a request is unknown. */
-type Fate = 'once' | 'maybe' | 'never'
+type ExpectedDelivery = 'once' | 'maybe' | 'never'
 
-interface Wanted {
+interface TrackedDelayedRecord {
   readonly value: string
   readonly id: string | null
   readonly topicId: TopicId
   readonly dueMs: number
-  fate: Fate
+  fate: ExpectedDelivery
 }
 
 const encoder = new TextEncoder()
 
-class Scheduler implements Client {
+class Scheduler implements SimBrokerClient {
   readonly #name: string
   readonly #random: SimRandom
-  readonly #all: Map<string, Wanted>
+  readonly #all: Map<string, TrackedDelayedRecord>
   readonly #nowMs: () => number
   /** The latest record that may still be scheduled under each id. */
-  readonly #named = new Map<string, Wanted>()
+  readonly #named = new Map<string, TrackedDelayedRecord>()
   #count = 0
 
-  constructor(name: string, random: SimRandom, all: Map<string, Wanted>, nowMs: () => number) {
+  constructor(name: string, random: SimRandom, all: Map<string, TrackedDelayedRecord>, nowMs: () => number) {
     this.#name = name
     this.#random = random
     this.#all = all
     this.#nowMs = nowMs
   }
 
-  async step(site: Site): Promise<void> {
+  async step(site: SimClientContext): Promise<void> {
     const { broker, ledger } = site
     ledger.checkedElsewhere.add(TOPIC)
     if (broker.image.topicNamed(TOPIC) === null) {
@@ -71,21 +76,22 @@ class Scheduler implements Client {
     }
   }
 
-  async #schedule(site: Site): Promise<void> {
-    const session = await site.broker.schedules.open(produceRequest(TOPIC))
+  async #schedule(site: SimClientContext): Promise<void> {
+    const session = await site.broker.schedules.open(buildProduceRequest(TOPIC))
     if (!(session instanceof ScheduleSession)) return site.note(`schedules nothing: ${session.kind}`)
-    const wanted: Wanted[] = []
-    const earlier: Wanted[] = []
+    const wanted: TrackedDelayedRecord[] = []
+    const earlier: TrackedDelayedRecord[] = []
     for (let left = this.#random.int(1, 6); left > 0; left--) {
       const number = this.#count++
       const [soonMs, laterMs] = [this.#random.int(0, 300), this.#random.int(0, DELAY_MS_MAX)]
-      const delayMs = this.#random.pick([0, soonMs, laterMs, this.#random.int(FAR_MS_MIN, FAR_MS_MAX)])
+      const delayMs = this.#random.pick([0, soonMs, laterMs, this.#random.int(LONG_DELAY_MS_MIN, LONG_DELAY_MS_MAX)])
       const id = this.#random.chance(0.4) ? `${this.#name}.${this.#random.int(0, 5)}` : null
       const value = `${this.#name}.${number}|`
       const record = new RecordSpans()
       record.value = encoder.encode(value)
       record.valueEnd = record.value.length
-      if (number % 3 === 0) record.tags = Array.from({ length: TAGS }, (_, i) => `${this.#name}${number}.${i}`)
+      if (number % 3 === 0)
+        record.tags = Array.from({ length: TAGS_PER_RECORD }, (_, i) => `${this.#name}${number}.${i}`)
       session.add(record, id, session.nowMs + delayMs, delayMs)
       const known = id === null ? undefined : (wanted.findLast((one) => one.id === id) ?? this.#named.get(id))
       if (known !== undefined) earlier.push(known)
@@ -97,7 +103,7 @@ class Scheduler implements Client {
     for (const one of earlier) if (one.fate === 'once') one.fate = 'maybe'
     const reply = await session.finish()
     site.note(`schedules ${wanted.map(({ value, id }) => `${value}${id ?? ''}`).join(' ')}: ${reply.kind}`)
-    if (site.isDead || OPEN.includes(reply.kind)) return
+    if (site.isDead || UNKNOWN_OUTCOME_KINDS.includes(reply.kind)) return
     if (reply.kind !== 'kept-scheduled') {
       for (const one of wanted) one.fate = 'never'
       for (const [i, one] of earlier.entries()) if (!wanted.includes(one)) one.fate = fates[i]
@@ -108,12 +114,12 @@ class Scheduler implements Client {
     for (const one of wanted) if (one.id !== null) this.#named.set(one.id, one)
   }
 
-  async #cancel(site: Site, wanted: Wanted): Promise<void> {
+  async #cancel(site: SimClientContext, wanted: TrackedDelayedRecord): Promise<void> {
     const { fate } = wanted
     if (fate === 'once') wanted.fate = 'maybe'
     const reply = await site.broker.schedules.cancel(wanted.topicId, { id: wanted.id! })
     site.note(`cancels ${wanted.value}${wanted.id!}: ${reply.kind}`)
-    if (site.isDead || OPEN.includes(reply.kind)) return
+    if (site.isDead || UNKNOWN_OUTCOME_KINDS.includes(reply.kind)) return
     if (reply.kind === 'cancelled') wanted.fate = 'never'
     else wanted.fate = fate
     if (reply.kind === 'cancelled' || reply.kind === 'scheduled-ended') this.#named.delete(wanted.id!)
@@ -121,8 +127,8 @@ class Scheduler implements Client {
 }
 
 export class ScheduleClients {
-  readonly clients: readonly Client[]
-  readonly #all = new Map<string, Wanted>()
+  readonly clients: readonly SimBrokerClient[]
+  readonly #all = new Map<string, TrackedDelayedRecord>()
   readonly #nowMs: () => number
   readonly #hasJumped: () => boolean
 
@@ -133,7 +139,7 @@ export class ScheduleClients {
     this.clients = [...schedulers, { step: (site) => this.#look(site) }]
   }
 
-  async #look(site: Site): Promise<void> {
+  async #look(site: SimClientContext): Promise<void> {
     const values = await this.#values(site.broker)
     if (values !== null && !site.isDead) this.#check(values)
   }
@@ -143,7 +149,7 @@ export class ScheduleClients {
    * hours.
    */
   async areDueSoon(broker: Broker): Promise<boolean> {
-    const waiting = await this.#waiting(broker, broker.nowMs() + SOON_MS)
+    const waiting = await this.#waiting(broker, broker.nowMs() + DUE_SOON_MS)
     return waiting === null || waiting.length > 0 || broker.schedules.dueCount > 0
   }
 
@@ -153,7 +159,7 @@ export class ScheduleClients {
     if (topic === null) return []
     const waiting = await schedules.list(topic.id, untilMs, 10_000)
     if ('kind' in waiting) return waiting.kind === 'not-coordinator' ? [] : null
-    return waiting.scheduled.flatMap(({ batch }) => recordsIn(batch).map(({ value }) => value))
+    return waiting.scheduled.flatMap(({ batch }) => decodeBatchRecords(batch).map(({ value }) => value))
   }
 
   /** Checks the invariants at the end of the run. Resolves to false if the topic or the schedule cannot be read yet. */
@@ -166,12 +172,12 @@ export class ScheduleClients {
       const waiting = await this.#waiting(broker, Infinity)
       if (waiting === null) return false
       for (const value of waiting) {
-        demand(!there.has(value), `S4: ${value} was delivered, and waits`)
+        assertGuarantee(!there.has(value), `S4: ${value} was delivered, and waits`)
         there.add(value)
       }
     }
     for (const { value, fate } of this.#all.values()) {
-      demand(fate !== 'once' || there.has(value), `S2: ${value} was never delivered`)
+      assertGuarantee(fate !== 'once' || there.has(value), `S2: ${value} was never delivered`)
     }
     return true
   }
@@ -181,19 +187,19 @@ export class ScheduleClients {
     const seen = new Set<string>()
     for (const value of values) {
       const wanted = this.#all.get(value)
-      demand(!seen.has(value), `S4: ${value} was delivered twice`)
+      assertGuarantee(!seen.has(value), `S4: ${value} was delivered twice`)
       seen.add(value)
-      demand(wanted !== undefined && wanted.fate !== 'never', `S3: ${value} was to be never delivered`)
-      const isEarly = nowMs < wanted!.dueMs - 1 - nowMs * CLOCK_FAULT
-      demand(!isEarly || this.#hasJumped(), `S1: ${value} came at ${nowMs}, and was due at ${wanted!.dueMs}`)
+      assertGuarantee(wanted !== undefined && wanted.fate !== 'never', `S3: ${value} was to be never delivered`)
+      const isEarly = nowMs < wanted!.dueMs - 1 - nowMs * CLOCK_DRIFT_MAX
+      assertGuarantee(!isEarly || this.#hasJumped(), `S1: ${value} came at ${nowMs}, and was due at ${wanted!.dueMs}`)
     }
   }
 
   async #values(broker: Broker): Promise<string[] | null> {
-    const session = await broker.openFetch(fetchRequest(TOPIC))
+    const session = await broker.openFetch(buildFetchRequest(TOPIC))
     if (!(session instanceof FetchSession)) return null
     try {
-      return [...(await readOn(session)).values()].flatMap((records) => records.map(({ value }) => value))
+      return [...(await drainFetchSession(session)).values()].flatMap((records) => records.map(({ value }) => value))
     } catch {
       // A partition currently has no leader.
       return null

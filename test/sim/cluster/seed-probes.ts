@@ -1,20 +1,20 @@
 // Simulates the probes that a broker with an empty disk sends to its seeds. They replace the introduction messages of
 // `edge/peer`. The real `findCluster` decides whether to join or form a cluster.
 
-import { isVacant } from '../../../src/core/cluster/index.ts'
+import { isBrokerVacant } from '../../../src/core/cluster/index.ts'
 import { findCluster, type Formation, type SeedStatus } from '../../../src/core/control/index.ts'
 import type { SimRandom } from '../random.ts'
-import type { BrokerWorld, Life, SimBroker } from './sim-broker.ts'
+import type { SimBrokerEnvironment, SimBrokerProcess, SimBroker } from './sim-broker.ts'
 
 const PROBE_TIMEOUT_MS = 5_000
 const UNAVAILABLE: SeedStatus = { kind: 'unavailable' }
 
 /** Runs cluster discovery for `broker`. Until it has decided, the broker responds to probes as an empty broker. */
-export async function searchSeeds(
+export async function discoverClusterFromSeeds(
   broker: SimBroker,
-  life: Life,
+  life: SimBrokerProcess,
   random: SimRandom,
-  around: BrokerWorld,
+  around: SimBrokerEnvironment,
 ): Promise<Formation> {
   const { world, links } = around
   const delayMs = (): number => links.times.delayMsMin + random.exponential(links.times.connectMsMean)
@@ -49,7 +49,7 @@ export async function searchSeeds(
  * Returns the response of `target` to a probe. A ready broker rejects a node id that is registered with another folder.
  * A broker that is still starting cannot check that.
  */
-function statusOf(target: Life, nodeId: number): SeedStatus {
+function statusOf(target: SimBrokerProcess, nodeId: number): SeedStatus {
   const registered = target.broker?.image.broker(nodeId) ?? null
-  return registered === null || isVacant(registered) ? target.seedStatus : UNAVAILABLE
+  return registered === null || isBrokerVacant(registered) ? target.seedStatus : UNAVAILABLE
 }

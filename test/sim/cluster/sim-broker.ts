@@ -3,21 +3,21 @@
 // links are simulated.
 
 import { Broker } from '../../../src/core/broker/index.ts'
-import { type BrokerOptions, type BrokerParts, startParts } from '../../../src/core/broker/start.ts'
+import { type BrokerOptions, type BrokerComponents, startBrokerComponents } from '../../../src/core/broker/start.ts'
 import type { SeedStatus } from '../../../src/core/control/index.ts'
 import { isSegmentPath } from '../../../src/core/log/index.ts'
 import type { Archive, Disk, Events, Meter, Peer } from '../../../src/core/ports/index.ts'
 import { DataFolder, JournaledDisk } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../clock.ts'
-import { type Outcome, SimDisk } from '../disk.ts'
+import { type PowerLossPolicy, SimDisk } from '../disk.ts'
 import { SimRandom } from '../random.ts'
-import type { World } from '../world.ts'
-import { type Links, type Process, SimPeers } from './links.ts'
-import { searchSeeds } from './seed-probes.ts'
+import type { SimWorld } from '../world.ts'
+import { type SimPeerNetwork, type NetworkedProcess, SimPeers } from './links.ts'
+import { discoverClusterFromSeeds } from './seed-probes.ts'
 
 /** The settings that all brokers of one seed share. */
-export interface BrokerShape {
+export interface SimBrokerSettings {
   readonly seed: number
   readonly isJournaled: boolean
   readonly syncMsMean: number
@@ -30,10 +30,10 @@ export interface BrokerShape {
   readonly lagMsMax: number
 }
 
-export interface BrokerWorld {
-  readonly world: World
-  readonly shape: BrokerShape
-  readonly links: Links
+export interface SimBrokerEnvironment {
+  readonly world: SimWorld
+  readonly shape: SimBrokerSettings
+  readonly links: SimPeerNetwork
   /** Creates the archive client of one process. If omitted, the cluster has no archive. */
   readonly archive?: ((nodeId: number, clock: SimClock) => Archive) | undefined
   brokerOf(nodeId: number): SimBroker | null
@@ -57,14 +57,14 @@ const meter: Meter = {
 }
 
 /** One process of a broker, from its start to its end. */
-export class Life implements Process {
+export class SimBrokerProcess implements NetworkedProcess {
   peer!: Peer
   readonly clock: SimClock
   readonly peers: SimPeers
   /** The broker, or null while it is starting. */
   broker: Broker | null = null
   /** The internal components of the broker, exposed for the invariant checkers. */
-  parts: BrokerParts | null = null
+  parts: BrokerComponents | null = null
   journaled: JournaledDisk | null = null
   /** The response to a probe from an empty broker. */
   seedStatus: SeedStatus = { kind: 'unavailable' }
@@ -73,7 +73,7 @@ export class Life implements Process {
   readonly fail: (error: unknown) => void
   readonly #ending = new Set<() => void>()
 
-  constructor(clock: SimClock, links: Links, fail: (error: unknown) => void) {
+  constructor(clock: SimClock, links: SimPeerNetwork, fail: (error: unknown) => void) {
     this.clock = clock
     this.peers = new SimPeers(links, () => this)
     this.fail = fail
@@ -96,7 +96,7 @@ export class SimBroker {
   readonly nodeId: number
   disk: SimDisk
   /** The running process, or null if the broker is down. */
-  life: Life | null = null
+  life: SimBrokerProcess | null = null
   /**
    * Number of active disk faults (failing syncs or a full disk). While it is positive, the process is allowed to halt.
    */
@@ -111,14 +111,14 @@ export class SimBroker {
   beforeStart: (() => void) | null = null
   /** True if the data folder has been replaced by an older copy. */
   wasRolledBack = false
-  readonly #around: BrokerWorld
+  readonly #around: SimBrokerEnvironment
   readonly #diskRandom: SimRandom
   #lives = 0
   #boots = 0
   /** The process that was starting when a disk fault was healed. It may still fail because of an earlier disk error. */
-  #excusedStart: Life | null = null
+  #excusedStart: SimBrokerProcess | null = null
 
-  constructor(nodeId: number, joins: boolean, around: BrokerWorld) {
+  constructor(nodeId: number, joins: boolean, around: SimBrokerEnvironment) {
     this.nodeId = nodeId
     this.joins = joins
     this.#around = around
@@ -156,14 +156,14 @@ export class SimBroker {
     this.beforeStart = null
     beforeStart?.()
     const { links } = this.#around
-    const life = new Life(this.disk.clock, links, (error) => this.#broke(life, told(error)))
+    const life = new SimBrokerProcess(this.disk.clock, links, (error) => this.#broke(life, formatErrorWithStack(error)))
     this.life = life
     this.#lives++
     this.#around.note(this, 'starts')
-    this.#run(life).catch((error: unknown) => this.#broke(life, `it does not start: ${told(error)}`))
+    this.#run(life).catch((error: unknown) => this.#broke(life, `it does not start: ${formatErrorWithStack(error)}`))
   }
 
-  async #run(life: Life): Promise<void> {
+  async #run(life: SimBrokerProcess): Promise<void> {
     const { shape, links, archive } = this.#around
     const random = new SimRandom(shape.seed, `broker ${this.nodeId} ${this.#lives}`)
     const note = (event: string, fields?: unknown): void => this.#around.note(this, event, fields)
@@ -203,23 +203,27 @@ export class SimBroker {
       },
       metadataSnapshotBytes: shape.metadataSnapshotBytes,
       scheduleSnapshotBytes: shape.metadataSnapshotBytes,
-      halt: (why, error) => this.#broke(life, `it halts: ${why}: ${told(error)}`),
+      halt: (why, error) => this.#broke(life, `it halts: ${why}: ${formatErrorWithStack(error)}`),
     }
-    life.parts = await startParts(options)
+    life.parts = await startBrokerComponents(options)
     // Call the constructor directly, because `Broker.start` does not expose the parts.
     life.broker = Reflect.construct(Broker, [options, life.parts]) as Broker
     note('ready')
   }
 
   /** Determines the cluster of the data folder, as `linkToCluster` does. */
-  async #origin(life: Life, disk: Disk, random: SimRandom): Promise<{ clusterId?: string; isFounder?: boolean }> {
+  async #origin(
+    life: SimBrokerProcess,
+    disk: Disk,
+    random: SimRandom,
+  ): Promise<{ clusterId?: string; isFounder?: boolean }> {
     if (this.seeds.length === 0) return { clusterId: CLUSTER_ID }
     if (disk.exists('identity') || disk.exists('identity.copy')) return {}
-    const formation = await searchSeeds(this, life, random, this.#around)
+    const formation = await discoverClusterFromSeeds(this, life, random, this.#around)
     return formation.kind === 'join' ? { clusterId: formation.clusterId } : { isFounder: true }
   }
 
-  async #diskFor(life: Life, random: SimRandom, events: Events): Promise<Disk> {
+  async #diskFor(life: SimBrokerProcess, random: SimRandom, events: Events): Promise<Disk> {
     const { disk } = this
     if (!this.#around.shape.isJournaled) return disk
     const around = { codec: hostCodec, random, events }
@@ -243,7 +247,7 @@ export class SimBroker {
         this.end(null)
         closed()
       },
-      (error: unknown) => this.#broke(life!, `it does not close: ${told(error)}`),
+      (error: unknown) => this.#broke(life!, `it does not close: ${formatErrorWithStack(error)}`),
     )
   }
 
@@ -251,7 +255,7 @@ export class SimBroker {
    * Kills the process. If `outcome` is not null, the host also loses power, and `outcome` selects the writes that
    * survive.
    */
-  end(outcome: Outcome | null): void {
+  end(outcome: PowerLossPolicy | null): void {
     const { life, disk } = this
     this.#around.onEnding(this)
     this.#around.note(this, outcome === null ? 'is dead' : 'has no power')
@@ -263,7 +267,7 @@ export class SimBroker {
     this.disk = outcome === null ? disk.kill() : disk.powerLoss(outcome)
   }
 
-  #broke(life: Life, why: string): void {
+  #broke(life: SimBrokerProcess, why: string): void {
     if (this.life !== life) return
     this.#around.note(this, why)
     const isExcused =
@@ -277,6 +281,6 @@ export class SimBroker {
   }
 }
 
-function told(error: unknown): string {
+function formatErrorWithStack(error: unknown): string {
   return error instanceof Error ? `${error.message}\n${error.stack ?? ''}` : String(error)
 }

@@ -2,10 +2,10 @@
 // network latencies, the enabled faults and their frequencies.
 
 import { SimRandom } from '../random.ts'
-import type { LinkTimes } from './links.ts'
-import type { BrokerShape } from './sim-broker.ts'
+import type { LinkLatencies } from './links.ts'
+import type { SimBrokerSettings } from './sim-broker.ts'
 
-const FAULTS = [
+const BASE_FAULT_KINDS = [
   'kill',
   'stop',
   'power-loss',
@@ -29,16 +29,16 @@ const FAULTS = [
   'lost-disk',
 ] as const
 
-export type Fault =
-  (typeof FAULTS)[number] | 'late-proposal' | 'flip-everywhere' | 'founder-wiped' | 'rack-lost' | 'rollback'
+export type ClusterFaultKind =
+  (typeof BASE_FAULT_KINDS)[number] | 'late-proposal' | 'flip-everywhere' | 'founder-wiped' | 'rack-lost' | 'rollback'
 
-export interface ClusterSwarm {
+export interface ClusterSwarmConfig {
   readonly seed: number
   readonly brokers: number
   /** The rack of each broker, by node id. Empty if the brokers have no racks. */
   readonly racks: readonly string[]
-  readonly shape: BrokerShape
-  readonly times: LinkTimes
+  readonly shape: SimBrokerSettings
+  readonly times: LinkLatencies
   /** The clock speed of each broker, relative to simulated time. */
   readonly clockRates: readonly number[]
   readonly senders: number
@@ -50,21 +50,21 @@ export interface ClusterSwarm {
   readonly hasSchedules: boolean
   readonly hasKeys: boolean
   readonly thinkMsMean: number
-  readonly faults: ReadonlyMap<Fault, number>
+  readonly faults: ReadonlyMap<ClusterFaultKind, number>
   readonly faultMsMean: number
   readonly healMsMean: number
   readonly troubleMs: number
 }
 
 /** Workloads that are enabled regardless of the seed. */
-export interface SwarmNeeds {
+export interface RequiredWorkloads {
   readonly transactions?: boolean
   readonly schedules?: boolean
   readonly queues?: boolean
   readonly keys?: boolean
 }
 
-export function drawSwarm(seed: number, needs: SwarmNeeds = {}): ClusterSwarm {
+export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkloads = {}): ClusterSwarmConfig {
   const random = new SimRandom(seed, 'swarm')
   const brokers = random.pick([2, 3, 3, 3, 4])
   // With `flush: os`, records are acknowledged before they are synced, so only one host at a time may lose power.
@@ -73,7 +73,7 @@ export function drawSwarm(seed: number, needs: SwarmNeeds = {}): ClusterSwarm {
   // Bit flips require the journal and synced writes. Otherwise recovery cannot distinguish a corrupt log tail from
   // unsynced data.
   const harm = random.pick([isJournaled && !isLazy ? 'flip' : 'neither', 'lost-disk', 'neither'] as const)
-  const faults = FAULTS.filter((fault) => {
+  const faults = BASE_FAULT_KINDS.filter((fault) => {
     if (fault === 'power-loss-all' && isLazy) return false
     // Each of these faults destroys a replica. They are not combined, so that one intact replica always remains.
     if (fault === 'flip-metadata') return harm === 'lost-disk'
@@ -112,7 +112,7 @@ export function drawSwarm(seed: number, needs: SwarmNeeds = {}): ClusterSwarm {
     hasSchedules: needs.schedules === true || new SimRandom(seed, 'schedules').chance(0.3),
     hasKeys: needs.keys === true || new SimRandom(seed, 'keys').chance(0.3),
     thinkMsMean: random.pick([30, 100, 300]),
-    faults: new Map<Fault, number>([
+    faults: new Map<ClusterFaultKind, number>([
       ...faults.map((fault) => [fault, random.between(0.2, 1)] as const),
       ...(flipsEverywhere ? [['flip-everywhere', 1] as const] : []),
       ...(new SimRandom(seed, 'late proposals').chance(0.5) ? [['late-proposal', 0.6] as const] : []),

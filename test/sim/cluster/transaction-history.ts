@@ -13,16 +13,16 @@ import {
   baseOffsetOf,
   batchBytesOf,
   isCommitMarker,
-  isMarker,
+  isTransactionMarker,
   isTransactional,
   producerEpochOf,
   producerIdOf,
 } from '../../../src/core/record/index.ts'
-import { type Read, recordsIn } from '../../support/broker-rig.ts'
-import { demand } from '../broker/ledger.ts'
+import { type DecodedTestRecord, decodeBatchRecords } from '../../support/broker-rig.ts'
+import { assertGuarantee } from '../broker/ledger.ts'
 
 /** One attempt to perform a job in a transaction. */
-export interface Attempt {
+export interface TransactionAttempt {
   readonly name: string
   /** The job id. At most one attempt of a job may commit. */
   readonly job: string
@@ -33,14 +33,14 @@ export interface Attempt {
   isCommitted: boolean | null
 }
 
-interface Stretch {
+interface ObservedRange {
   readonly place: string
   readonly from: number
   readonly upTo: number
   readonly seen: string
 }
 
-interface Stored {
+interface StoredRecord {
   readonly offset: number
   readonly id: string
   readonly transaction: string
@@ -51,34 +51,34 @@ const idOf = (value: string): string => value.slice(0, value.indexOf('|'))
 const attemptOf = (id: string): string => id.slice(0, id.lastIndexOf('.'))
 
 export class TransactionHistory {
-  readonly #attempts = new Map<string, Attempt>()
-  readonly #stretches: Stretch[] = []
+  readonly #attempts = new Map<string, TransactionAttempt>()
+  readonly #stretches: ObservedRange[] = []
   /** The transactional records in each partition. */
-  readonly #stored = new Map<string, readonly Stored[]>()
+  readonly #stored = new Map<string, readonly StoredRecord[]>()
   /** The outcome in the markers of each transaction (true for a commit), keyed by producer id and epoch. */
   readonly #outcomes = new Map<string, boolean>()
 
-  attempt(job: string): Attempt {
+  attempt(job: string): TransactionAttempt {
     const name = `${job}.${this.#attempts.size}`
-    const attempt: Attempt = { name, job, kept: [], isCommitAsked: false, isCommitted: null }
+    const attempt: TransactionAttempt = { name, job, kept: [], isCommitAsked: false, isCommitted: null }
     this.#attempts.set(name, attempt)
     return attempt
   }
 
-  told(attempt: Attempt, isCommitted: boolean): void {
+  told(attempt: TransactionAttempt, isCommitted: boolean): void {
     const { name, isCommitAsked, isCommitted: before } = attempt
-    demand(!isCommitted || isCommitAsked, `T6: ${name} is committed, and nobody asked`)
-    demand((before ?? isCommitted) === isCommitted, `T3: ${name} is told to be committed, and aborted`)
+    assertGuarantee(!isCommitted || isCommitAsked, `T6: ${name} is committed, and nobody asked`)
+    assertGuarantee((before ?? isCommitted) === isCommitted, `T3: ${name} is told to be committed, and aborted`)
     attempt.isCommitted = isCommitted
   }
 
   /** Records that a read-committed consumer read `records` from the offset range [`from`, `upTo`). */
-  saw(topicId: TopicId, partition: number, from: number, upTo: number, records: readonly Read[]): void {
+  saw(topicId: TopicId, partition: number, from: number, upTo: number, records: readonly DecodedTestRecord[]): void {
     const place = `${topicId}/${partition}`
     const ids = records.map(({ value }) => idOf(value))
     for (const id of ids) {
       const isAsked = this.#attempts.get(attemptOf(id))?.isCommitAsked === true
-      demand(isAsked, `G1a: ${id} is read in ${place}, and nobody has asked for its commit`)
+      assertGuarantee(isAsked, `G1a: ${id} is read in ${place}, and nobody has asked for its commit`)
     }
     this.#stretches.push({ place, from, upTo, seen: ids.join(' ') })
   }
@@ -88,7 +88,7 @@ export class TransactionHistory {
   /** Loads the complete log of one partition and checks its transaction markers. */
   store(topicId: TopicId, partition: number, content: readonly Uint8Array[]): void {
     const place = `${topicId}/${partition}`
-    const stored: Stored[] = []
+    const stored: StoredRecord[] = []
     const ended = new Set<string>()
     const open = new Set<string>()
     for (const bytes of content) {
@@ -96,23 +96,26 @@ export class TransactionHistory {
         if (!isTransactional(bytes, at)) continue
         const transaction = `${producerIdOf(bytes, at)}@${producerEpochOf(bytes, at)}`
         const where = `${transaction} in ${place} at ${baseOffsetOf(bytes, at)}`
-        demand(!ended.has(transaction), `T3: there is something behind the marker of ${where}`)
-        if (isMarker(bytes, at)) {
+        assertGuarantee(!ended.has(transaction), `T3: there is something behind the marker of ${where}`)
+        if (isTransactionMarker(bytes, at)) {
           const isCommitted = isCommitMarker(bytes, at)
           const before = this.#outcomes.get(transaction) ?? isCommitted
-          demand(before === isCommitted, `T3: markers differ: ${where} is ${isCommitted ? 'committed' : 'aborted'}`)
+          assertGuarantee(
+            before === isCommitted,
+            `T3: markers differ: ${where} is ${isCommitted ? 'committed' : 'aborted'}`,
+          )
           this.#outcomes.set(transaction, isCommitted)
           ended.add(transaction)
           open.delete(transaction)
           continue
         }
         open.add(transaction)
-        for (const { offset, value } of recordsIn(bytes.subarray(at, at + batchBytesOf(bytes, at)))) {
+        for (const { offset, value } of decodeBatchRecords(bytes.subarray(at, at + batchBytesOf(bytes, at)))) {
           stored.push({ offset, id: idOf(value), transaction })
         }
       }
     }
-    demand(open.size === 0, `T3: ${place} has no marker of ${[...open].join(' ')}`)
+    assertGuarantee(open.size === 0, `T3: ${place} has no marker of ${[...open].join(' ')}`)
     this.#stored.set(place, stored)
   }
 
@@ -123,7 +126,7 @@ export class TransactionHistory {
       for (const { id, offset, transaction } of stored) {
         if (this.#outcomes.get(transaction) !== true) continue
         const where = `at ${offset} of ${place} by ${transaction}`
-        demand(!found.has(id), `T2: ${id} is committed ${found.get(id)}, and ${where}`)
+        assertGuarantee(!found.has(id), `T2: ${id} is committed ${found.get(id)}, and ${where}`)
         found.set(id, where)
       }
     }
@@ -131,12 +134,15 @@ export class TransactionHistory {
     return this.#checkAttempts(found)
   }
 
-  #checkStretch({ place, from, upTo, seen }: Stretch): void {
+  #checkStretch({ place, from, upTo, seen }: ObservedRange): void {
     const expected = (this.#stored.get(place) ?? [])
       .filter(({ offset, transaction }) => offset >= from && offset < upTo && this.#outcomes.get(transaction) === true)
       .map(({ id }) => id)
       .join(' ')
-    demand(seen === expected, `T7: ${place} from ${from} to ${upTo} was read as "${seen}", and is "${expected}"`)
+    assertGuarantee(
+      seen === expected,
+      `T7: ${place} from ${from} to ${upTo} was read as "${seen}", and is "${expected}"`,
+    )
   }
 
   #checkAttempts(found: ReadonlyMap<string, string>): Set<string> {
@@ -144,12 +150,12 @@ export class TransactionHistory {
     const done = new Set<string>()
     for (const { name, job, kept, isCommitAsked, isCommitted } of this.#attempts.values()) {
       if (!committed.has(name)) {
-        demand(isCommitted !== true, `T6: ${name} was told to be committed, and is not`)
+        assertGuarantee(isCommitted !== true, `T6: ${name} was told to be committed, and is not`)
         continue
       }
-      demand(isCommitAsked && isCommitted !== false, `T6: ${name} is committed, and was not to be`)
-      for (const id of kept) demand(found.has(id), `T6: ${name} is committed without ${id}`)
-      demand(!done.has(job), `exactly once: ${job} was done twice, the second time as ${name}`)
+      assertGuarantee(isCommitAsked && isCommitted !== false, `T6: ${name} is committed, and was not to be`)
+      for (const id of kept) assertGuarantee(found.has(id), `T6: ${name} is committed without ${id}`)
+      assertGuarantee(!done.has(job), `exactly once: ${job} was done twice, the second time as ${name}`)
       done.add(job)
     }
     return done

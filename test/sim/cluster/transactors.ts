@@ -1,37 +1,43 @@
 // Transaction workload that sends requests through any broker: workers that process a sequence of jobs exactly once,
 // single-request transactions, and read-committed consumers. `transaction-history.ts` lists the invariants.
 
-import { isPlanted } from '../../../src/core/base/index.ts'
+import { isBugInjected } from '../../../src/core/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
 import { LateTransaction, runOneShot } from '../../../src/core/transactions/index.ts'
 import { ProduceSession } from '../../../src/core/produce/index.ts'
 import type { TransactionHandle } from '../../../src/core/contracts/index.ts'
-import { add, fetchRequest, produceRequest, recordsIn, requestKey } from '../../support/broker-rig.ts'
-import type { Client, Site } from '../broker/clients.ts'
-import { CursorCheck } from '../broker/cursor-check.ts'
-import { demand } from '../broker/ledger.ts'
+import {
+  addRecordsToSession,
+  buildFetchRequest,
+  buildProduceRequest,
+  decodeBatchRecords,
+  buildIdempotencyKey,
+} from '../../support/broker-rig.ts'
+import type { SimBrokerClient, SimClientContext } from '../broker/clients.ts'
+import { CursorEpochChecker } from '../broker/cursor-check.ts'
+import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'
-import { type Attempt, TransactionHistory } from './transaction-history.ts'
+import { type TransactionAttempt, TransactionHistory } from './transaction-history.ts'
 
 /** Partition count by topic name. These topics are never trimmed or deleted. */
 const TOPICS: ReadonlyMap<string, number> = new Map([
   ['tx', 2],
   ['ty', 1],
 ])
-const PLACES = Array.from(TOPICS, ([topic, count]) =>
+const TOPIC_PARTITIONS = Array.from(TOPICS, ([topic, count]) =>
   Array.from({ length: count }, (_, i) => [topic, i] as const),
 ).flat()
-type Place = (typeof PLACES)[number]
+type TopicPartitionPair = (typeof TOPIC_PARTITIONS)[number]
 
 /** The records of one produce request. They go to one partition and have their own idempotency key. */
-interface Part {
-  readonly place: Place
+interface PartitionWrite {
+  readonly place: TopicPartitionPair
   readonly ids: readonly string[]
 }
 
 /** Returns true if all topics exist. Otherwise requests the creation of the first missing topic and returns false. */
-async function haveTopics({ broker, ledger }: Site): Promise<boolean> {
+async function ensureTopics({ broker, ledger }: SimClientContext): Promise<boolean> {
   for (const [name, partitions] of TOPICS) {
     ledger.checkedElsewhere.add(name)
     if (broker.image.topicNamed(name) !== null) continue
@@ -41,7 +47,7 @@ async function haveTopics({ broker, ledger }: Site): Promise<boolean> {
   return true
 }
 
-abstract class Transactor implements Client {
+abstract class TransactionClient implements SimBrokerClient {
   protected readonly random: SimRandom
   protected readonly history: TransactionHistory
 
@@ -50,34 +56,34 @@ abstract class Transactor implements Client {
     this.history = history
   }
 
-  abstract act(site: Site): Promise<void>
+  abstract act(site: SimClientContext): Promise<void>
 
-  async step(site: Site): Promise<void> {
-    if (await haveTopics(site)) await this.act(site)
+  async step(site: SimClientContext): Promise<void> {
+    if (await ensureTopics(site)) await this.act(site)
   }
 
   /** Waits for a response, but sometimes times out early and resolves to undefined, so that the client must retry. */
-  protected patience<T>(site: Site, answer: Promise<T>): Promise<T | void> {
+  protected patience<T>(site: SimClientContext, answer: Promise<T>): Promise<T | void> {
     return this.random.chance(0.25) ? Promise.race([answer, site.sleep(this.random.between(0, 20))]) : answer
   }
 
   /** Creates new records for a random subset of the partitions. */
-  protected parts(attempt: Attempt, from: number): Part[] {
+  protected parts(attempt: TransactionAttempt, from: number): PartitionWrite[] {
     const { random } = this
     let next = from
     return random
-      .shuffled(PLACES)
-      .slice(0, random.int(1, PLACES.length))
+      .shuffled(TOPIC_PARTITIONS)
+      .slice(0, random.int(1, TOPIC_PARTITIONS.length))
       .map((place) => ({ place, ids: Array.from({ length: random.int(1, 3) }, () => `${attempt.name}.${next++}`) }))
   }
 }
 
 /** The state of a worker's transaction. */
-interface Work {
-  readonly attempt: Attempt
+interface WorkerTransaction {
+  readonly attempt: TransactionAttempt
   readonly handle: TransactionHandle
   /** Requests that were rejected or have an unknown outcome. They are retried with the same idempotency keys. */
-  readonly unsure: Set<Part>
+  readonly unsure: Set<PartitionWrite>
   records: number
   /** True once a commit or abort has been requested. */
   isEnding: boolean
@@ -88,7 +94,7 @@ interface Work {
  * the outcome. A named worker resumes from the committed offset of its group, as it would after a crash. It shares its
  * name and group with a second worker that may take over at any time.
  */
-class Worker extends Transactor {
+class Worker extends TransactionClient {
   readonly #name: string
   readonly #isNamed: boolean
   #job = 1
@@ -96,9 +102,9 @@ class Worker extends Transactor {
   #isFenced = false
   /** A transaction that has begun but whose job has not been determined yet. */
   #begun: TransactionHandle | null = null
-  #work: Work | null = null
+  #work: WorkerTransaction | null = null
   /** A finished transaction whose end request is sent again, to simulate a long-delayed request. */
-  #earlier: Work | null = null
+  #earlier: WorkerTransaction | null = null
 
   constructor(name: string, isNamed: boolean, random: SimRandom, history: TransactionHistory) {
     super(random, history)
@@ -106,11 +112,11 @@ class Worker extends Transactor {
     this.#isNamed = isNamed
   }
 
-  async act(site: Site): Promise<void> {
+  async act(site: SimClientContext): Promise<void> {
     for (let acts = this.random.int(1, 4); acts > 0 && !site.isDead; acts--) await this.#actOnce(site)
   }
 
-  async #actOnce(site: Site): Promise<void> {
+  async #actOnce(site: SimClientContext): Promise<void> {
     const { random } = this
     if (this.#earlier !== null && random.chance(0.1)) return this.#askEnd(site, this.#earlier, 0)
     if (this.#begun !== null) return this.#learn(site, this.#begun)
@@ -129,7 +135,7 @@ class Worker extends Transactor {
     return this.#send(site, work, parts)
   }
 
-  async #begin(site: Site): Promise<void> {
+  async #begin(site: SimClientContext): Promise<void> {
     if (this.#isFenced && this.random.chance(0.95)) return
     const timeoutMs = this.random.pick([1_000, 3_000, 8_000])
     const name = this.#isNamed ? this.#name : null
@@ -140,8 +146,8 @@ class Worker extends Transactor {
   }
 
   /** Determines the next job. The previous owner of the name is fenced and can no longer change the result. */
-  async #learn(site: Site, handle: TransactionHandle): Promise<void> {
-    const position = this.#isNamed ? await positionOf(site.broker, this.#name) : this.#job - 1
+  async #learn(site: SimClientContext, handle: TransactionHandle): Promise<void> {
+    const position = this.#isNamed ? await fetchLastCommittedJob(site.broker, this.#name) : this.#job - 1
     if (site.isDead || position === null) return
     this.#begun = null
     this.#isFenced = false
@@ -151,15 +157,15 @@ class Worker extends Transactor {
     this.#work = { attempt, handle, unsure: new Set(), records: 0, isEnding: false }
   }
 
-  async #send(site: Site, work: Work, parts: readonly Part[]): Promise<void> {
+  async #send(site: SimClientContext, work: WorkerTransaction, parts: readonly PartitionWrite[]): Promise<void> {
     for (const part of parts) work.unsure.add(part)
     await Promise.all(
       parts.map(async (part) => {
         const [topic, partition] = part.place
-        const fields = { partition, transaction: work.handle, idempotency: requestKey(part.ids[0]) }
-        const session = await site.broker.openProduce(produceRequest(topic, fields))
+        const fields = { partition, transaction: work.handle, idempotency: buildIdempotencyKey(part.ids[0]) }
+        const session = await site.broker.openProduce(buildProduceRequest(topic, fields))
         if (!(session instanceof ProduceSession)) return
-        add(
+        addRecordsToSession(
           session,
           part.ids.map((id) => `${id}|`),
         )
@@ -176,7 +182,7 @@ class Worker extends Transactor {
   }
 
   /** Ends the transaction. Always aborts if a produce request is still unacknowledged. */
-  async #finish(site: Site, work: Work): Promise<void> {
+  async #finish(site: SimClientContext, work: WorkerTransaction): Promise<void> {
     const isGood = work.unsure.size === 0 && this.random.chance(0.8)
     if (isGood && this.#isNamed && !(await this.#hold(site, work))) return
     if (site.isDead) return
@@ -188,7 +194,7 @@ class Worker extends Transactor {
    * Adds the job number to the transaction as an offset commit, so that the job is done exactly if the transaction
    * commits.
    */
-  async #hold(site: Site, { handle, attempt }: Work): Promise<boolean> {
+  async #hold(site: SimClientContext, { handle, attempt }: WorkerTransaction): Promise<boolean> {
     const topicId = site.broker.image.topicNamed('tx')!.id
     const offsets = [{ topicId, partition: 0, nextOffset: 0, metadata: String(this.#job) }]
     const ask = { group: this.#name, member: null, generation: null, offsets }
@@ -199,10 +205,10 @@ class Worker extends Transactor {
     return held.kind === 'held'
   }
 
-  async #end(site: Site, work: Work): Promise<void> {
+  async #end(site: SimClientContext, work: WorkerTransaction): Promise<void> {
     const { attempt } = work
-    if (work.isEnding && attempt.isCommitAsked && isPlanted('abort-unknown-commit')) {
-      await endOf(site, work.handle, false, 0)
+    if (work.isEnding && attempt.isCommitAsked && isBugInjected('abort-unknown-commit')) {
+      await endTransaction(site, work.handle, false, 0)
       this.#work = null
       return
     }
@@ -216,14 +222,14 @@ class Worker extends Transactor {
   }
 
   /** Sends the end request. Retries always repeat the original decision to commit or abort. */
-  async #askEnd(site: Site, { attempt, handle }: Work, waitMs: number): Promise<void> {
+  async #askEnd(site: SimClientContext, { attempt, handle }: WorkerTransaction, waitMs: number): Promise<void> {
     const isCommitted = attempt.isCommitAsked
-    const ended = await this.patience(site, endOf(site, handle, isCommitted, waitMs))
+    const ended = await this.patience(site, endTransaction(site, handle, isCommitted, waitMs))
     if (ended === undefined) return site.note(`${attempt.name} has no answer`)
     site.note(`${attempt.name} ${isCommitted ? 'commits' : 'aborts'}: ${JSON.stringify(ended)}`)
     if (site.isDead) return
     const { kind } = ended
-    demand(kind !== 'unknown-transaction', `${attempt.name} is not known`)
+    assertGuarantee(kind !== 'unknown-transaction', `${attempt.name} is not known`)
     if (kind === 'ended' || kind === 'transaction-ended') this.history.told(attempt, ended.isCommitted)
     if (kind !== 'transaction-fenced') return
     this.#isFenced = true
@@ -231,8 +237,8 @@ class Worker extends Transactor {
   }
 }
 
-function endOf(
-  { broker }: Site,
+function endTransaction(
+  { broker }: SimClientContext,
   { coordinator, ...id }: TransactionHandle,
   isCommitted: boolean,
   waitMs: number,
@@ -244,15 +250,15 @@ function endOf(
  * Resolves to the number of the last job that the group has committed, or null if this broker cannot describe the
  * group.
  */
-async function positionOf(broker: Broker, group: string): Promise<number | null> {
+async function fetchLastCommittedJob(broker: Broker, group: string): Promise<number | null> {
   const described = await broker.groups.describe(group)
   if ('places' in described) return Number(described.places[0]?.metadata ?? 0)
   return described.kind === 'unknown-group' ? 0 : null
 }
 
-interface Shot {
-  readonly attempt: Attempt
-  readonly parts: readonly Part[]
+interface OneShotAttempt {
+  readonly attempt: TransactionAttempt
+  readonly parts: readonly PartitionWrite[]
   /** The result in the first successful response, or null until then. */
   result: string | null
 }
@@ -260,9 +266,9 @@ interface Shot {
 /**
  * Sends single-request transactions. Each is retried with the same key until it commits, and sometimes afterwards too.
  */
-class OneShots extends Transactor {
+class OneShotClient extends TransactionClient {
   readonly #name: string
-  #request: Shot | null = null
+  #request: OneShotAttempt | null = null
   #count = 0
 
   constructor(name: string, random: SimRandom, history: TransactionHistory) {
@@ -270,25 +276,25 @@ class OneShots extends Transactor {
     this.#name = name
   }
 
-  async act(site: Site): Promise<void> {
+  async act(site: SimClientContext): Promise<void> {
     const request = (this.#request ??= this.#next())
     const { attempt, parts } = request
     const transaction = new LateTransaction()
     const sessions: ProduceSession[] = []
     for (const { place, ids } of parts) {
       const [topic, partition] = place
-      const session = await site.broker.openProduce(produceRequest(topic, { partition, transaction }))
+      const session = await site.broker.openProduce(buildProduceRequest(topic, { partition, transaction }))
       if (!(session instanceof ProduceSession)) {
         for (const one of sessions) one.abandon()
         return
       }
-      add(
+      addRecordsToSession(
         session,
         ids.map((id) => `${id}|`),
       )
       sessions.push(session)
     }
-    const key = { keyHash: requestKey(attempt.name).keyHash.toHex(), digest: attempt.name }
+    const key = { keyHash: buildIdempotencyKey(attempt.name).keyHash.toHex(), digest: attempt.name }
     const answer = runOneShot(site.broker.transactions, {
       sessions,
       transaction,
@@ -303,14 +309,17 @@ class OneShots extends Transactor {
     site.note(`${attempt.name} ${outcome.kind} ${told}`)
     if (site.isDead || outcome.kind !== 'committed') return
     const { result } = outcome
-    demand((request.result ?? result) === result, `${attempt.name} is answered ${request.result}, then ${result}`)
+    assertGuarantee(
+      (request.result ?? result) === result,
+      `${attempt.name} is answered ${request.result}, then ${result}`,
+    )
     if (request.result === null) attempt.kept.push(...parts.flatMap(({ ids }) => ids))
     request.result = result
     this.history.told(attempt, true)
     if (this.random.chance(0.6)) this.#request = null
   }
 
-  #next(): Shot {
+  #next(): OneShotAttempt {
     const attempt = this.history.attempt(`${this.#name}.${this.#count++}`)
     attempt.isCommitAsked = true
     return { attempt, parts: this.parts(attempt, 0), result: null }
@@ -318,15 +327,15 @@ class OneShots extends Transactor {
 }
 
 /** A consumer that reads the committed records and then waits for new ones. */
-class CommittedReader extends Transactor {
-  async act(site: Site): Promise<void> {
+class CommittedReader extends TransactionClient {
+  async act(site: SimClientContext): Promise<void> {
     const { random } = this
     const start = random.pick([{ kind: 'earliest' as const }, { kind: 'last' as const, count: 3 }])
     const topics = random.pick([['tx'], ['ty'], ['tx', 'ty']])
-    const request = fetchRequest('', { topics, start, clamp: true, isNearest: random.chance(0.3) })
+    const request = buildFetchRequest('', { topics, start, clamp: true, isNearest: random.chance(0.3) })
     const session = await site.broker.openFetch(request)
     if (!(session instanceof FetchSession)) return
-    const cursors = new CursorCheck()
+    const cursors = new CursorEpochChecker()
     for (let looks = random.int(1, 4); looks > 0 && !site.isDead; looks--) {
       await readCommitted(session, site, this.history, cursors, random.pick([1, 1_000, 100_000]))
       if ((await session.wait(site.broker.monotonicMs() + random.int(1, 200))) === 'closing') return
@@ -337,17 +346,17 @@ class CommittedReader extends Transactor {
 
 async function readCommitted(
   session: FetchSession,
-  site: Site,
+  site: SimClientContext,
   history: TransactionHistory,
-  cursors: CursorCheck,
+  cursors: CursorEpochChecker,
   bytesMax: number,
 ): Promise<void> {
   for (;;) {
     const next = session.next(bytesMax)
     const slice = next instanceof Promise ? await next : next
     if (slice === null || site.isDead) return
-    const { place, topic, offset } = slice.position
-    const records = recordsIn(slice.bytes, offset)
+    const { reader: place, topic, offset } = slice.position
+    const records = decodeBatchRecords(slice.bytes, offset)
     site.ledger.saw(topic.id, place.partition, records)
     history.saw(topic.id, place.partition, offset, slice.nextOffset, records)
     cursors.advance(slice)
@@ -356,7 +365,7 @@ async function readCommitted(
 }
 
 export class TransactionClients {
-  readonly clients: readonly Client[]
+  readonly clients: readonly SimBrokerClient[]
   readonly topics = [...TOPICS.keys()]
   readonly history = new TransactionHistory()
   readonly #names = ['w1', 'w2']
@@ -366,7 +375,7 @@ export class TransactionClients {
     const named = this.#names.flatMap((name) => [1, 2].map(() => new Worker(name, true, random, history)))
     const others = ['w3', 'w4'].map((name) => new Worker(name, false, random, history))
     const reader = new CommittedReader(random, history)
-    this.clients = [...named, ...others, new OneShots('s1', random, history), reader]
+    this.clients = [...named, ...others, new OneShotClient('s1', random, history), reader]
   }
 
   /**
@@ -376,12 +385,15 @@ export class TransactionClients {
   async check(brokers: readonly Broker[]): Promise<boolean> {
     const done = this.history.check()
     for (const name of this.#names) {
-      const told = await Promise.all(brokers.map((broker) => positionOf(broker, name)))
+      const told = await Promise.all(brokers.map((broker) => fetchLastCommittedJob(broker, name)))
       const position = told.find((one) => one !== null)
       if (position === undefined) return false
       const count = [...done].filter((job) => job.startsWith(`${name}.`)).length
       const isWhole = Array.from({ length: count }, (_, i) => `${name}.${i + 1}`).every((job) => done.has(job))
-      demand(isWhole && position === count, `exactly once: ${name} has done ${count} jobs, and stands at ${position}`)
+      assertGuarantee(
+        isWhole && position === count,
+        `exactly once: ${name} has done ${count} jobs, and stands at ${position}`,
+      )
     }
     return true
   }

@@ -11,21 +11,21 @@
 //   P12  A read never reports "caught up" below an offset acknowledged before it began (see `checkCaughtUp`).
 
 import type { TopicId } from '../../../src/core/base/index.ts'
-import type { HeldPartition } from '../../../src/core/replicas/held-partition.ts'
+import type { LocalPartition } from '../../../src/core/replicas/held-partition.ts'
 import {
   type ClusterImage,
-  isCountedOn,
+  isEligibleReplica,
   type PartitionImage,
   type TopicImage,
 } from '../../../src/core/cluster/index.ts'
-import type { Cluster } from './cluster.ts'
-import type { Life, SimBroker } from './sim-broker.ts'
+import type { ClusterSimulation } from './cluster.ts'
+import type { SimBrokerProcess, SimBroker } from './sim-broker.ts'
 
 /** Thrown if the cluster violates an invariant or fails to make progress in time. */
-export class Broken extends Error {}
+export class ClusterInvariantError extends Error {}
 
 /** The last observed state of an open replica. */
-interface Seen {
+interface ObservedReplicaState {
   /** The key `topic id/partition`, used in messages and maps. */
   readonly place: string
   highWatermark: number
@@ -44,14 +44,14 @@ interface Seen {
 const LEASE_MS_MAX = 3_500
 const LEASE_LEFT_MS_MAX = 200
 
-export class Watch {
-  readonly #cluster: Cluster
+export class ReplicationInvariantChecker {
+  readonly #cluster: ClusterSimulation
   /** The last observed metadata image of each broker, including brokers that are down. */
   readonly #images = new Map<number, ClusterImage>()
   /** The newest metadata image ever observed, even if all brokers that have it are down. */
   #newest: ClusterImage | null = null
   /** The callback count of each process at its last check. A process that has not run since is skipped. */
-  readonly #turns = new WeakMap<Life, number>()
+  readonly #turns = new WeakMap<SimBrokerProcess, number>()
   /** The leader's node id, keyed by partition and leader epoch. */
   readonly #leaders = new Map<string, number>()
   /**
@@ -62,9 +62,9 @@ export class Watch {
   readonly #committed = new Map<string, number>()
   /** The synced end offsets by broker, keyed by partition. */
   readonly #synced = new Map<string, Map<number, number>>()
-  #seen = new WeakMap<HeldPartition, Seen>()
+  #seen = new WeakMap<LocalPartition, ObservedReplicaState>()
 
-  constructor(cluster: Cluster) {
+  constructor(cluster: ClusterSimulation) {
     this.#cluster = cluster
   }
 
@@ -81,8 +81,8 @@ export class Watch {
       const { image } = parts.metadata
       this.#lookAtImage(broker.nodeId, image)
       const { hasLease } = parts.member
-      for (const held of parts.replicas.held()) {
-        if (hasLease && held.live.isLeading && !held.isAsking) this.#lookAtLead(broker, held)
+      for (const held of parts.replicas.localPartitions()) {
+        if (hasLease && held.live.isLeading && !held.isComparingLogs) this.#lookAtLead(broker, held)
         this.#lookAt(broker, held)
       }
     }
@@ -95,7 +95,7 @@ export class Watch {
   lookLast({ nodeId, life }: SimBroker): void {
     if (life === null || life.parts === null) return
     this.#lookAtImage(nodeId, life.parts.metadata.image)
-    for (const held of life.parts.replicas.held()) this.#noteSynced(nodeId, held, this.#seenOf(held).synced)
+    for (const held of life.parts.replicas.localPartitions()) this.#noteSynced(nodeId, held, this.#seenOf(held).synced)
   }
 
   /** Checks P11 for a client that has read the partition up to `endOffset`. */
@@ -105,7 +105,7 @@ export class Watch {
     if (endOffset <= committed) return
     // A leader may commit records, serve them and lose leadership within one event, before the checker observes the
     // commit.
-    const ends = this.#cluster.brokers.map(({ life }) => life?.parts?.replicas.heldOf(topicId, partition)?.live)
+    const ends = this.#cluster.brokers.map(({ life }) => life?.parts?.replicas.localPartition(topicId, partition)?.live)
     if (ends.some((live) => live !== undefined && live.highWatermark >= endOffset))
       this.#committed.set(place, endOffset)
     else this.#cluster.fail(`P11: ${place} was read up to ${endOffset}, committed is ${committed}`)
@@ -127,9 +127,9 @@ export class Watch {
   #lookAtPartition(nodeId: number, { id, name }: TopicImage, one: PartitionImage): void {
     const { partition, replicas, isr, leader, leaderEpoch } = one
     const place = `${name}/${partition}`
-    this.#cluster.say(`${nodeId} knows ${name}/${told(one)}`)
+    this.#cluster.say(`${nodeId} knows ${name}/${formatPartitionImage(one)}`)
     if (isr.some((member) => !replicas.includes(member)) || (leader !== null && !isr.includes(leader)))
-      this.#cluster.fail(`P10: ${place} ${told(one)}`)
+      this.#cluster.fail(`P10: ${place} ${formatPartitionImage(one)}`)
     if (leader === null) return
     const term = `${id}/${partition}@${leaderEpoch}`
     const known = this.#leaders.get(term)
@@ -139,7 +139,7 @@ export class Watch {
   }
 
   /** Checks that a deposed leader stops acting as the leader when its lease expires. */
-  #lookAtLead({ nodeId }: SimBroker, { topicId, partition, live: { leaderEpoch } }: HeldPartition): void {
+  #lookAtLead({ nodeId }: SimBroker, { topicId, partition, live: { leaderEpoch } }: LocalPartition): void {
     const place = `${topicId}/${partition}`
     const { now } = this.#cluster.world
     const newest = this.#newestLeads.get(place)
@@ -151,13 +151,13 @@ export class Watch {
       this.#cluster.fail(`P1: ${nodeId} answers for ${place}@${leaderEpoch}, long after @${newest.leaderEpoch} began`)
   }
 
-  #lookAt({ nodeId }: SimBroker, held: HeldPartition): void {
+  #lookAt({ nodeId }: SimBroker, held: LocalPartition): void {
     const { live } = held
     const { highWatermark, isLeading, leaderEpoch } = live
     const seen = this.#seenOf(held)
     const { place, synced } = seen
     // A leader that lost power first compares its log with the other replicas, and accepts no writes until then.
-    const leadsUnder = isLeading && !held.isAsking ? leaderEpoch : -1
+    const leadsUnder = isLeading && !held.isComparingLogs ? leaderEpoch : -1
     this.#noteSynced(nodeId, held, synced)
     if (live.syncedEnd < seen.syncedEnd || held.image !== seen.image) this.#lookAtPlace(nodeId, held, place)
     seen.syncedEnd = live.syncedEnd
@@ -195,9 +195,9 @@ export class Watch {
    * that it has reported to the leader: in a power loss with `flush: os`, during a rebuild after corruption, or in a
    * folder rollback.
    */
-  #noteSynced(nodeId: number, held: HeldPartition, synced: Seen['synced']): void {
+  #noteSynced(nodeId: number, held: LocalPartition, synced: ObservedReplicaState['synced']): void {
     const mayGo =
-      this.#cluster.swarm.shape.isLazy || held.isHollow || this.#cluster.brokerOf(nodeId)?.wasRolledBack === true
+      this.#cluster.swarm.shape.isLazy || held.isRebuilding || this.#cluster.brokerOf(nodeId)?.wasRolledBack === true
     const hadSynced = mayGo ? (synced.get(nodeId) ?? 0) : 0
     synced.set(nodeId, Math.max(hadSynced, held.live.syncedEnd))
   }
@@ -206,25 +206,25 @@ export class Watch {
    * Returns true if a follower has discarded its log because the log ended within a range that the leader compacted. P3
    * checks that the replica was not in the ISR or ELR.
    */
-  #beginsAnew({ topicId, live }: HeldPartition): boolean {
+  #beginsAnew({ topicId, live }: LocalPartition): boolean {
     const isCompacted = this.#newest?.topicById(topicId)?.config.cleanup === 'compact'
     return isCompacted && !live.isLeading && live.startOffset === live.endOffset
   }
 
   /** Checks P3 after a replica was truncated or received new partition metadata. */
-  #lookAtPlace(nodeId: number, held: HeldPartition, place: string): void {
+  #lookAtPlace(nodeId: number, held: LocalPartition, place: string): void {
     const { live, image } = held
     const committed = this.#committed.get(place) ?? 0
-    if (live.syncedEnd >= committed || image === null || !isCountedOn(image, nodeId)) return
-    if (live.damage !== null || held.isHollow || live.isCutShort || held.isUnverified) return
+    if (live.syncedEnd >= committed || image === null || !isEligibleReplica(image, nodeId)) return
+    if (live.damage !== null || held.isRebuilding || live.isCutShort || held.isUnverified) return
     const newest = partitionIn(this.#newest, held)
-    if (newest !== undefined && isCountedOn(newest, nodeId))
+    if (newest !== undefined && isEligibleReplica(newest, nodeId))
       this.#cluster.fail(
         `P3: ${nodeId} has ${live.syncedEnd} of ${committed} committed records of ${place}, and is counted on`,
       )
   }
 
-  #seenOf(held: HeldPartition): Seen {
+  #seenOf(held: LocalPartition): ObservedReplicaState {
     let seen = this.#seen.get(held)
     if (seen === undefined) {
       const place = `${held.topicId}/${held.partition}`
@@ -239,11 +239,19 @@ export class Watch {
 /** Returns the metadata of the replica's partition, or undefined if the image does not contain it. */
 function partitionIn(
   image: ClusterImage | null | undefined,
-  { topicId, partition }: HeldPartition,
+  { topicId, partition }: LocalPartition,
 ): PartitionImage | undefined {
   return image?.topicById(topicId)?.partitions.find((one) => one.partition === partition)
 }
 
-export function told({ partition, leader, leaderEpoch, replicas, adding, isr, elr }: PartitionImage): string {
+export function formatPartitionImage({
+  partition,
+  leader,
+  leaderEpoch,
+  replicas,
+  adding,
+  isr,
+  elr,
+}: PartitionImage): string {
   return `${partition}: replicas ${replicas.join()} adding ${adding.join()} leader ${leader}@${leaderEpoch} isr ${isr.join()} elr ${elr.join()}`
 }

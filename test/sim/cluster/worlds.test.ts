@@ -2,20 +2,20 @@
 // 1..1000`. To trace one seed, pass `--seed 17`.
 
 import { expect, test } from 'bun:test'
-import type { Plant } from '../../../src/core/base/index.ts'
-import { runCluster } from './cluster.ts'
-import { drawSwarm } from './swarm.ts'
+import type { InjectedBug } from '../../../src/core/base/index.ts'
+import { runClusterSim } from './cluster.ts'
+import { generateClusterSwarmConfig } from './swarm.ts'
 
 /** Number of seeds in the regular test run. `scripts/nightly` runs more. */
 const SEEDS = 5
 const SEARCH_SEEDS = 40
 /** A seed whose workload includes groups, queues and transactions. */
-const ONE_OF_ALL = 2
+const ALL_WORKLOADS_SEED = 2
 /**
  * Injected bugs that nearly every seed detects. The others need rarer histories, which `scripts/sim --world cluster
  * --search` finds.
  */
-const PLAIN: readonly Plant[] = [
+const EASILY_DETECTED_BUGS: readonly InjectedBug[] = [
   ...(['count-unsynced', 'commit-alone', 'commit-below-minimum', 'forget-producers'] as const),
   ...(['answer-before-watermark', 'serve-above-watermark', 'append-unchecked', 'serve-first-open'] as const),
 ]
@@ -27,7 +27,7 @@ test(
     const failures: string[] = []
     let acknowledged = 0
     for (let seed = 1; seed <= SEEDS; seed++) {
-      const outcome = runCluster(seed)
+      const outcome = runClusterSim(seed)
       if (outcome.failure !== null) failures.push(`${seed}: ${outcome.failure}`)
       acknowledged += outcome.acknowledged
     }
@@ -41,7 +41,7 @@ test(
   'the cluster simulation produces the same trace and result for the same seed',
   () => {
     const lines: string[][] = [[], []]
-    const [first, second] = lines.map((into) => runCluster(ONE_OF_ALL, { print: (line) => into.push(line) }))
+    const [first, second] = lines.map((into) => runClusterSim(ALL_WORKLOADS_SEED, { print: (line) => into.push(line) }))
     expect(second).toEqual(first)
     expect(lines[1]).toEqual(lines[0])
   },
@@ -53,15 +53,15 @@ test.each([
   [33_002_702, 'a follower is damaged and loses power while its word that it has synced is on the way'],
 ])(
   'regression seed %d violates no invariant: %s',
-  (seed) => expect(runCluster(seed, { transactions: true, schedules: true, queues: true }).failure).toBeNull(),
+  (seed) => expect(runClusterSim(seed, { transactions: true, schedules: true, queues: true }).failure).toBeNull(),
   TIMEOUT_MS,
 )
 
-test.each(PLAIN)(
+test.each(EASILY_DETECTED_BUGS)(
   'the cluster simulation detects the injected bug %s',
   (mistake) => {
     const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => i + 1)
-    expect(seeds.some((one) => runCluster(one, { mistake }).failure !== null)).toBe(true)
+    expect(seeds.some((one) => runClusterSim(one, { mistake }).failure !== null)).toBe(true)
   },
   TIMEOUT_MS,
 )
@@ -71,10 +71,10 @@ test(
   () => {
     const seeds = Array.from({ length: 2 * SEARCH_SEEDS }, (_, i) => i + 1)
     const seed = seeds
-      .filter((one) => drawSwarm(one).faults.has('rollback'))
-      .find((one) => runCluster(one, { mistake: 'trust-restored-folder' }).failure !== null)
+      .filter((one) => generateClusterSwarmConfig(one).faults.has('rollback'))
+      .find((one) => runClusterSim(one, { mistake: 'trust-restored-folder' }).failure !== null)
     expect(seed).toBeDefined()
-    const { failure, faults } = runCluster(seed!)
+    const { failure, faults } = runClusterSim(seed!)
     expect([failure, faults.has('rollback')]).toEqual([null, true])
   },
   TIMEOUT_MS,
@@ -85,7 +85,7 @@ test(
   () => {
     // Start at a seed that is known to detect the bug.
     const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => i + 8)
-    expect(seeds.some((seed) => runCluster(seed, { mistake: 'report-unknown-end' }).failure?.includes('P12'))).toBe(
+    expect(seeds.some((seed) => runClusterSim(seed, { mistake: 'report-unknown-end' }).failure?.includes('P12'))).toBe(
       true,
     )
   },

@@ -13,16 +13,16 @@
 import type { GroupCommand, GroupRecord, GroupReply, GroupsView, GroupView } from '../../../src/core/groups/index.ts'
 import type { Decision } from '../../../src/core/machine/index.ts'
 
-export class InvariantBroken extends Error {}
+export class GroupInvariantError extends Error {}
 
-export function demand(condition: boolean, what: () => string): asserts condition {
-  if (!condition) throw new InvariantBroken(what())
+export function assertGroupInvariant(condition: boolean, what: () => string): asserts condition {
+  if (!condition) throw new GroupInvariantError(what())
 }
 
 type MemberRecord = Extract<GroupRecord, { kind: 'member' }>
 
 /** A consumer's own view of its membership and assignment. */
-export interface Believer {
+export interface ConsumerSelfView {
   readonly group: string
   readonly member: string
   readonly generation: number
@@ -31,26 +31,26 @@ export interface Believer {
 }
 
 /** An offset commit and its position in the state log. */
-export interface Logged {
+export interface LoggedCommit {
   readonly place: string
   readonly at: number
 }
 
-interface Picture {
+interface GroupModel {
   readonly members: Map<string, MemberRecord>
   readonly offsets: Map<string, number>
 }
 
-const SILENCE_SLACK_MS = 2_500
+const SESSION_EXPIRY_SLACK_MS = 2_500
 
-export class Checker {
+export class GroupInvariantChecker {
   /** How many times each offset was processed, keyed by group and partition. */
   readonly handled = new Map<string, Uint16Array>()
   readonly deliveries = new Map<string, 'at-least-once' | 'at-most-once' | 'exactly-once'>()
-  believers: () => Iterable<Believer> = () => []
+  believers: () => Iterable<ConsumerSelfView> = () => []
   commits = 0
   refusals = 0
-  #picture: Picture = { members: new Map(), offsets: new Map() }
+  #picture: GroupModel = { members: new Map(), offsets: new Map() }
   #isLoaded = false
   #isDirty = false
   /** The session deadline of each member. */
@@ -62,7 +62,7 @@ export class Checker {
   readonly #loggedAt = new Map<string, number>()
   readonly #published = new Map<string, GroupView>()
   readonly #gone = new Set<string>()
-  #latest: Logged[] = []
+  #latest: LoggedCommit[] = []
   #failure: { error: unknown } | null = null
   readonly #now: () => number
 
@@ -92,7 +92,7 @@ export class Checker {
     for (const [key, member] of this.#picture.members) this.#patience.set(key, this.#now() + member.sessionMs)
     for (const [place, at] of this.#acknowledged) {
       const found = this.#loggedAt.get(place) ?? -1
-      demand(
+      assertGroupInvariant(
         found >= at || this.#gone.has(place),
         () => `G3: the commit of ${place} at ${at} was acknowledged, and the log has ${found}`,
       )
@@ -138,12 +138,12 @@ export class Checker {
   }
 
   /** The commits in the latest decision, to be passed to `acknowledged`. */
-  get latest(): readonly Logged[] {
+  get latest(): readonly LoggedCommit[] {
     return this.#latest
   }
 
   /** Records that these commits were acknowledged to a client. */
-  acknowledged(commits: readonly Logged[]): void {
+  acknowledged(commits: readonly LoggedCommit[]): void {
     this.commits += commits.length
     for (const { place, at } of commits) {
       this.#acknowledged.set(place, Math.max(at, this.#acknowledged.get(place) ?? 0))
@@ -163,8 +163,11 @@ export class Checker {
           .join()
         const before = this.#generations.get(key)
         if (before !== undefined) {
-          demand(generation >= before.generation, () => `G4: ${key} fell from ${before.generation} to ${generation}`)
-          demand(
+          assertGroupInvariant(
+            generation >= before.generation,
+            () => `G4: ${key} fell from ${before.generation} to ${generation}`,
+          )
+          assertGroupInvariant(
             generation > before.generation || held === before.held,
             () => `G4: ${key} at ${generation} held ${before.held}, and now ${held}`,
           )
@@ -186,7 +189,7 @@ export class Checker {
       this.handled.set(key, (counts = more))
     }
     counts[offset]++
-    demand(
+    assertGroupInvariant(
       this.deliveries.get(group) === 'at-least-once' || counts[offset] === 1,
       () => `C: ${key} at ${offset} was handled twice under ${this.deliveries.get(group)}`,
     )
@@ -205,7 +208,7 @@ export class Checker {
         for (const partition of partitions) {
           const place = `${group}/${topicId}/${partition}`
           const other = holders.get(place)
-          demand(other === undefined, () => `G1: ${place} is in the hands of ${other} and ${key}`)
+          assertGroupInvariant(other === undefined, () => `G1: ${place} is in the hands of ${other} and ${key}`)
           holders.set(place, key)
         }
       }
@@ -216,7 +219,7 @@ export class Checker {
       if (record === undefined || record.isAway || record.joinedGeneration > believer.generation) continue
       for (const owned of believer.owned) {
         const holder = holders.get(`${believer.group}/${owned}`)
-        demand(
+        assertGroupInvariant(
           holder === undefined || holder === key,
           () => `G1: ${key} works on ${owned}, which is in the hands of ${holder}`,
         )
@@ -230,8 +233,8 @@ export class Checker {
     this.#isDirty = true
     for (const key of this.#picture.members.keys()) {
       const until = this.#patience.get(key) ?? Infinity
-      demand(
-        this.#now() <= until + SILENCE_SLACK_MS,
+      assertGroupInvariant(
+        this.#now() <= until + SESSION_EXPIRY_SLACK_MS,
         () => `S: ${key} should have given a sign of life by ${until.toFixed(0)}, and is still a member`,
       )
     }
@@ -278,7 +281,7 @@ export class Checker {
     place: string,
     record: Extract<GroupRecord, { kind: 'offset' | 'pending' }>,
   ): void {
-    demand(
+    assertGroupInvariant(
       ['commit', 'poll', 'claim-offsets', 'settle'].includes(command.kind),
       () => `G2: ${command.kind} committed ${place}`,
     )
@@ -288,9 +291,9 @@ export class Checker {
       const held = [...(holder?.holding ?? []), ...(holder?.revoking ?? [])].find(
         ({ topicId, partitions }) => topicId === record.topicId && partitions.includes(record.partition),
       )
-      demand(held !== undefined, () => `G2: ${key} committed ${place}, which it does not hold`)
+      assertGroupInvariant(held !== undefined, () => `G2: ${key} committed ${place}, which it does not hold`)
       const { generation } = command
-      demand(
+      assertGroupInvariant(
         generation === null || (generation >= held.since && generation <= holder!.generation),
         () => `G2: ${key} committed ${place} with generation ${generation}, held since ${held.since}`,
       )
@@ -299,7 +302,7 @@ export class Checker {
     const from = this.#picture.offsets.get(place) ?? 0
     const counts = this.handled.get(place)
     for (let offset = from; offset < record.nextOffset; offset++) {
-      demand(
+      assertGroupInvariant(
         (counts?.[offset] ?? 0) > 0,
         () => `C: ${place} is committed to ${record.nextOffset}, ${offset} was not handled`,
       )

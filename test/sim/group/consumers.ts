@@ -10,21 +10,21 @@ import type {
   Assignment,
   GroupCommand,
   GroupReply,
-  Join,
+  JoinCommand,
   Membership,
   OffsetCommit,
 } from '../../../src/core/groups/index.ts'
 import type { SimClock } from '../clock.ts'
 import type { SimRandom } from '../random.ts'
-import { type Believer, type Checker, demand } from './checker.ts'
-import type { Answer, Batch, SimCoordinator } from './sim-coordinator.ts'
-import type { SimTransaction, SimTransactions } from './transactions.ts'
+import { type ConsumerSelfView, type GroupInvariantChecker, assertGroupInvariant } from './checker.ts'
+import type { CoordinatorResponse, PolledRange, SimGroupCoordinator } from './sim-coordinator.ts'
+import type { SimTransaction, SimTransactionCoordinator } from './transactions.ts'
 
-export interface ConsumerOptions {
+export interface SimGroupConsumerOptions {
   group: string
   member: string
   style: 'poller' | 'smart' | 'transactor'
-  join: Pick<Join, 'topics' | 'sessionMs' | 'pollMs' | 'rebalanceMs' | 'static' | 'assignor' | 'delivery'>
+  join: Pick<JoinCommand, 'topics' | 'sessionMs' | 'pollMs' | 'rebalanceMs' | 'static' | 'assignor' | 'delivery'>
   /** Mean processing time of one record. */
   workMs: number
   waitMs: number
@@ -37,7 +37,7 @@ export interface ConsumerOptions {
 }
 
 /** Progress in an owned partition. `next` is null until the committed offset has been fetched. */
-interface Work {
+interface PartitionProgress {
   readonly topicId: TopicId
   readonly partition: number
   next: number | null
@@ -45,28 +45,28 @@ interface Work {
 }
 
 /** Thrown to unwind a consumer that has been killed. */
-const GONE = Symbol('gone')
+const CONSUMER_KILLED = Symbol('gone')
 
-export class Consumer implements Believer {
-  readonly options: ConsumerOptions
-  readonly #coordinator: SimCoordinator
-  readonly #transactions: SimTransactions
-  readonly #checker: Checker
+export class SimGroupConsumer implements ConsumerSelfView {
+  readonly options: SimGroupConsumerOptions
+  readonly #coordinator: SimGroupCoordinator
+  readonly #transactions: SimTransactionCoordinator
+  readonly #checker: GroupInvariantChecker
   readonly #clock: SimClock
   readonly #random: SimRandom
   /** The consumer's most recent transaction. */
   #transaction: SimTransaction | null = null
-  readonly #owned = new Map<string, Work>()
+  readonly #owned = new Map<string, PartitionProgress>()
   generation = 0
   isGone = false
   #isLeaving = false
   #awake: Promise<void> = Promise.resolve()
 
   constructor(
-    options: ConsumerOptions,
-    coordinator: SimCoordinator,
-    transactions: SimTransactions,
-    checker: Checker,
+    options: SimGroupConsumerOptions,
+    coordinator: SimGroupCoordinator,
+    transactions: SimTransactionCoordinator,
+    checker: GroupInvariantChecker,
     clock: SimClock,
     random: SimRandom,
   ) {
@@ -92,7 +92,7 @@ export class Consumer implements Believer {
 
   start(): void {
     const life = this.#run().catch((error: unknown) => {
-      if (error !== GONE) throw error
+      if (error !== CONSUMER_KILLED) throw error
     })
     this.#checker.guard(life)
   }
@@ -127,7 +127,7 @@ export class Consumer implements Believer {
         group,
         member,
         generation,
-        offsets: transaction.written.map(endOf),
+        offsets: transaction.written.map(toOffsetCommit),
         transaction: transaction.name,
       }
     }
@@ -192,22 +192,22 @@ export class Consumer implements Believer {
         this.#checkSkip(batch, reached)
         await this.#work(batch)
       }
-      commit = this.options.join.delivery === 'at-most-once' ? [] : batches.map(endOf)
+      commit = this.options.join.delivery === 'at-most-once' ? [] : batches.map(toOffsetCommit)
       if (batches.length === 0) await this.#sleep(this.#random.between(50, 300))
     }
   }
 
   /** Checks that, with at-least-once delivery, a poll starts at or before the end of the previous poll. */
-  #checkSkip({ topicId, partition, from, upTo }: Batch, reached: Map<string, number>): void {
+  #checkSkip({ topicId, partition, from, upTo }: PolledRange, reached: Map<string, number>): void {
     // A delayed commit from an earlier consumer with the same name may advance the position.
     if (this.options.isHeir || this.options.join.delivery === 'at-most-once') return
     const place = `${topicId}/${partition}`
     const end = reached.get(place) ?? from
-    demand(from <= end, () => `C: ${this.member} was brought ${place} to ${end}, and then from ${from}`)
+    assertGroupInvariant(from <= end, () => `C: ${this.member} was brought ${place} to ${end}, and then from ${from}`)
     reached.set(place, upTo)
   }
 
-  async #work({ topicId, partition, from, upTo }: Batch): Promise<void> {
+  async #work({ topicId, partition, from, upTo }: PolledRange): Promise<void> {
     const isBefore = this.options.join.delivery === 'at-most-once'
     for (let offset = from; offset < upTo; offset++) {
       if (isBefore) this.#checker.handle(this.group, `${topicId}/${partition}`, offset)
@@ -258,7 +258,7 @@ export class Consumer implements Believer {
       await this.#sleep((batch.upTo - batch.from) * this.#random.exponential(workMs))
       transaction.written.push(batch)
     }
-    return batches.length === 0 || this.#hold(transaction, batches.map(endOf))
+    return batches.length === 0 || this.#hold(transaction, batches.map(toOffsetCommit))
   }
 
   async #hold({ name: transaction }: SimTransaction, offsets: readonly OffsetCommit[]): Promise<boolean> {
@@ -303,7 +303,7 @@ export class Consumer implements Believer {
     if (reply.member.generation < this.generation) return false
     this.generation = reply.member.generation
     await this.#plan(reply)
-    const revoked = reply.member.revoke.flatMap(placesOf).filter((place) => this.#owned.has(place))
+    const revoked = reply.member.revoke.flatMap(toPartitionKeys).filter((place) => this.#owned.has(place))
     if (revoked.length > 0) {
       await this.#commit(revoked)
       for (const place of revoked) this.#owned.delete(place)
@@ -338,7 +338,7 @@ export class Consumer implements Believer {
   }
 
   async #workSome(): Promise<void> {
-    const ready = [...this.#owned.values()].filter((at): at is Work & { next: number } => {
+    const ready = [...this.#owned.values()].filter((at): at is PartitionProgress & { next: number } => {
       return at.next !== null && at.next < (this.#coordinator.topics.endOffset(at.topicId, at.partition) ?? 0)
     })
     if (ready.length === 0) return this.#sleep(this.#random.between(50, 300))
@@ -356,7 +356,7 @@ export class Consumer implements Believer {
    * Claims one record for at-most-once processing. If the claim is not confirmed, refetches the position and resolves
    * to false.
    */
-  async #claim(at: Work, next: number): Promise<boolean> {
+  async #claim(at: PartitionProgress, next: number): Promise<boolean> {
     const { group, member, generation } = this
     const { topicId, partition } = at
     const claims = [{ topicId, partition, from: next, nextOffset: next + 1 }]
@@ -370,7 +370,7 @@ export class Consumer implements Believer {
 
   async #commit(places: readonly string[]): Promise<void> {
     if (this.options.join.delivery === 'at-most-once') return
-    const ahead: { at: Work; nextOffset: number }[] = []
+    const ahead: { at: PartitionProgress; nextOffset: number }[] = []
     for (const place of places) {
       const at = this.#owned.get(place)
       if (at !== undefined && at.next !== null && at.next > (at.committed ?? 0)) ahead.push({ at, nextOffset: at.next })
@@ -412,7 +412,7 @@ export class Consumer implements Believer {
     return answer?.kind === 'reply' ? answer.reply : null
   }
 
-  async #ask(command: GroupCommand): Promise<Answer | null> {
+  async #ask(command: GroupCommand): Promise<CoordinatorResponse | null> {
     await this.#alive()
     const waitMs = 'waitMs' in command ? command.waitMs : 0
     const answer = await this.#coordinator.call(command, waitMs + this.options.timeoutMs)
@@ -427,15 +427,15 @@ export class Consumer implements Believer {
 
   async #alive(): Promise<void> {
     await this.#awake
-    if (this.isGone) throw GONE
+    if (this.isGone) throw CONSUMER_KILLED
   }
 }
 
-function endOf({ topicId, partition, upTo }: Batch): OffsetCommit {
+function toOffsetCommit({ topicId, partition, upTo }: PolledRange): OffsetCommit {
   return { topicId, partition, nextOffset: upTo }
 }
 
-function placesOf({ topicId, partitions }: Assignment[number]): string[] {
+function toPartitionKeys({ topicId, partitions }: Assignment[number]): string[] {
   return partitions.map((partition) => `${topicId}/${partition}`)
 }
 

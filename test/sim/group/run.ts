@@ -3,16 +3,16 @@
 
 import { drainMicrotasks } from 'bun:jsc'
 import { BrokenInvariant } from '../../../src/core/base/index.ts'
-import type { PlantedFault } from '../../../src/core/groups/index.ts'
+import type { InjectedGroupBug } from '../../../src/core/groups/index.ts'
 import { SimClock } from '../clock.ts'
 import { SimRandom } from '../random.ts'
-import { World } from '../world.ts'
-import { Checker, InvariantBroken } from './checker.ts'
-import { Consumer, type ConsumerOptions } from './consumers.ts'
-import { SimCoordinator } from './sim-coordinator.ts'
-import { SimTransactions } from './transactions.ts'
+import { SimWorld } from '../world.ts'
+import { GroupInvariantChecker, GroupInvariantError } from './checker.ts'
+import { SimGroupConsumer, type SimGroupConsumerOptions } from './consumers.ts'
+import { SimGroupCoordinator } from './sim-coordinator.ts'
+import { SimTransactionCoordinator } from './transactions.ts'
 
-export interface Outcome {
+export interface GroupSimResult {
   readonly seed: number
   /** The failure message, or null if the run passed. */
   readonly failure: string | null
@@ -25,38 +25,38 @@ export interface Outcome {
   readonly refusals: number
 }
 
-const FAULTS: Readonly<Record<PlantedFault, true>> = {
+const GROUP_BUG_SET: Readonly<Record<InjectedGroupBug, true>> = {
   'commit-without-fencing': true,
   'assign-before-revoked': true,
   'session-reset-by-stale-commit': true,
   'offsets-applied-on-abort': true,
   'older-position-while-pending': true,
 }
-export const MISTAKES = Object.keys(FAULTS)
+export const GROUP_INJECTED_BUGS = Object.keys(GROUP_BUG_SET)
 
-export function isMistake(name: string): name is PlantedFault {
-  return Object.hasOwn(FAULTS, name)
+export function isGroupInjectedBug(name: string): name is InjectedGroupBug {
+  return Object.hasOwn(GROUP_BUG_SET, name)
 }
 
-export interface RunOptions {
-  mistake?: PlantedFault
+export interface GroupSimOptions {
+  mistake?: InjectedGroupBug
   print?: (line: string) => void
 }
 
-const SAFETY_MS = 60_000
-const HEALED_MS = 120_000
+const FAULT_PHASE_MS = 60_000
+const LIVENESS_TIMEOUT_MS = 120_000
 const TICK_MS = 500
-const GHOST_MS = 25_000
+const ZOMBIE_LIFETIME_MS = 25_000
 
-class NotLive extends Error {}
+class LivenessError extends Error {}
 
 class GroupWorld {
-  readonly world = new World()
+  readonly world = new SimWorld()
   readonly clock = new SimClock(this.world)
-  readonly checker = new Checker(() => this.world.now)
-  readonly coordinator: SimCoordinator
-  readonly transactions: SimTransactions
-  readonly consumers: Consumer[] = []
+  readonly checker = new GroupInvariantChecker(() => this.world.now)
+  readonly coordinator: SimGroupCoordinator
+  readonly transactions: SimTransactionCoordinator
+  readonly consumers: SimGroupConsumer[] = []
   readonly faults = new Map<string, number>()
   records = 0
   fingerprint = 0x811c9dc5
@@ -65,13 +65,17 @@ class GroupWorld {
   readonly #swarm: SimRandom
   readonly #nemesis: SimRandom
   readonly #producer: SimRandom
-  readonly #groups: { group: string; join: ConsumerOptions['join']; style: ConsumerOptions['style'] | 'both' }[] = []
+  readonly #groups: {
+    group: string
+    join: SimGroupConsumerOptions['join']
+    style: SimGroupConsumerOptions['style'] | 'both'
+  }[] = []
   /** Mean interval between faults, by kind. Infinity disables a kind. */
   readonly #faultMs: Readonly<Record<string, number>>
   #isHealed = false
   #born = 0
 
-  constructor(seed: number, { mistake, print }: RunOptions) {
+  constructor(seed: number, { mistake, print }: GroupSimOptions) {
     this.#seed = seed
     this.#print = print ?? null
     this.#swarm = new SimRandom(seed, 'swarm')
@@ -80,7 +84,7 @@ class GroupWorld {
     const swarm = this.#swarm
     const draw = (chance: number, low: number, high: number): number =>
       swarm.chance(chance) ? swarm.between(low, high) : 0
-    this.coordinator = new SimCoordinator(
+    this.coordinator = new SimGroupCoordinator(
       this.clock,
       this.checker,
       new SimRandom(seed, 'journal'),
@@ -101,7 +105,7 @@ class GroupWorld {
       },
       (line) => this.note(line),
     )
-    this.transactions = new SimTransactions(
+    this.transactions = new SimTransactionCoordinator(
       this.coordinator,
       this.checker,
       this.clock,
@@ -131,9 +135,10 @@ class GroupWorld {
     this.#every(200, () => this.#produce())
     this.#every(TICK_MS, () => this.#tick())
     for (const [fault, ms] of Object.entries(this.#faultMs)) this.#plague(fault, ms)
-    this.#until(SAFETY_MS, () => false)
+    this.#until(FAULT_PHASE_MS, () => false)
     this.#heal()
-    if (!this.#until(SAFETY_MS + HEALED_MS, () => this.#isSettled())) throw new NotLive(this.#unsettled())
+    if (!this.#until(FAULT_PHASE_MS + LIVENESS_TIMEOUT_MS, () => this.#isSettled()))
+      throw new LivenessError(this.#unsettled())
   }
 
   note(line: string): void {
@@ -176,13 +181,13 @@ class GroupWorld {
     for (let i = swarm.int(1, 5); i > 0; i--) this.#bear(this.#groups.length - 1)
   }
 
-  #bear(index: number, heir?: Consumer): void {
+  #bear(index: number, heir?: SimGroupConsumer): void {
     const { group, join, style } = this.#groups[index]
     const swarm = this.#swarm
     const number = ++this.#born
     const member = heir !== undefined && swarm.chance(0.8) ? heir.member : `m${number}`
     const place = heir === undefined ? (swarm.chance(0.2) ? `s${number}` : undefined) : heir.options.join.static
-    const options: ConsumerOptions =
+    const options: SimGroupConsumerOptions =
       heir !== undefined && heir.member === member
         ? { ...heir.options, isHeir: true }
         : {
@@ -198,7 +203,14 @@ class GroupWorld {
             isSloppy: !this.#isHealed,
           }
     const random = new SimRandom(this.#seed, `consumer ${number}`)
-    const consumer = new Consumer(options, this.coordinator, this.transactions, this.checker, this.clock, random)
+    const consumer = new SimGroupConsumer(
+      options,
+      this.coordinator,
+      this.transactions,
+      this.checker,
+      this.clock,
+      random,
+    )
     this.consumers.push(consumer)
     this.note(`${member} of ${group} comes, a ${options.style}`)
     consumer.start()
@@ -277,7 +289,7 @@ class GroupWorld {
     else this.#kill(victim)
   }
 
-  #kill(victim: Consumer): void {
+  #kill(victim: SimGroupConsumer): void {
     const nemesis = this.#nemesis
     const words = victim.lastWords()
     victim.die()
@@ -285,7 +297,7 @@ class GroupWorld {
     if (nemesis.chance(0.7)) this.clock.after(nemesis.between(100, 20_000), () => this.#bear(index, victim))
     if (!nemesis.chance(0.5)) return
     // Simulate a zombie that keeps committing under a name that another consumer may have taken over.
-    const until = this.world.now + GHOST_MS
+    const until = this.world.now + ZOMBIE_LIFETIME_MS
     const haunt = (): void => {
       if (this.world.now > until) return
       void this.coordinator.call(words, 1_000)
@@ -331,13 +343,14 @@ class GroupWorld {
   }
 }
 
-export function runSeed(seed: number, options: RunOptions = {}): Outcome {
+export function runGroupSim(seed: number, options: GroupSimOptions = {}): GroupSimResult {
   const world = new GroupWorld(seed, options)
   let failure: string | null = null
   try {
     world.run()
   } catch (error) {
-    const expected = error instanceof InvariantBroken || error instanceof BrokenInvariant || error instanceof NotLive
+    const expected =
+      error instanceof GroupInvariantError || error instanceof BrokenInvariant || error instanceof LivenessError
     failure = expected ? error.message : `crash: ${error instanceof Error ? error.stack : String(error)}`
     world.note(`FAILED: ${failure}`)
   }

@@ -7,22 +7,22 @@ import {
   GroupMachine,
   type GroupMachineOptions,
   type GroupRecord,
-  groupRecords,
+  groupRecordCodec,
   type GroupReply,
   type GroupsView,
-  type GroupTopics,
+  type GroupTopicLookup,
   type GroupTransaction,
-  type HeldPosition,
+  type AssignedPosition,
   type Membership,
-  type Poll,
+  type PollCommand,
 } from '../../../src/core/groups/index.ts'
-import { type Machine, Runtime, type Submitted } from '../../../src/core/machine/index.ts'
+import { type StateMachine, StateMachineRuntime, type SubmitResult } from '../../../src/core/machine/index.ts'
 import type { SimClock } from '../clock.ts'
 import type { SimRandom } from '../random.ts'
-import type { Checker } from './checker.ts'
-import { SimJournal, SimLog } from './sim-journal.ts'
+import type { GroupInvariantChecker } from './checker.ts'
+import { SimStateLog, SimStateLogStorage } from './sim-journal.ts'
 
-class SimTopics implements GroupTopics {
+class SimTopics implements GroupTopicLookup {
   readonly named = new Map<string, { id: TopicId; partitions: number[] }>()
   /** End offsets, keyed by `<topic id>/<partition>`. */
   readonly ends = new Map<string, number>()
@@ -77,20 +77,20 @@ class SimTopics implements GroupTopics {
 }
 
 /** The offset range that a poll returns for one partition. */
-export interface Batch {
+export interface PolledRange {
   readonly topicId: TopicId
   readonly partition: number
   readonly from: number
   readonly upTo: number
 }
 
-export type Answer =
-  | { kind: 'reply'; reply: GroupReply; batches: readonly Batch[] }
+export type CoordinatorResponse =
+  | { kind: 'reply'; reply: GroupReply; batches: readonly PolledRange[] }
   /** The coordinator was unavailable, and the request had no effect. */
   | { kind: 'unavailable' }
   | { kind: 'unknown' }
 
-export interface NetworkRates {
+export interface CoordinatorNetworkRates {
   delayMs: number
   loss: number
   repeat: number
@@ -98,39 +98,39 @@ export interface NetworkRates {
   repeatMs: number
 }
 
-export interface CoordinatorOptions {
+export interface SimCoordinatorOptions {
   commitMs: number
   planted: NonNullable<GroupMachineOptions['planted']>
   recordsPerPoll: number
-  network: NetworkRates
+  network: CoordinatorNetworkRates
 }
 
-type GroupsRuntime = Runtime<GroupCommand, GroupRecord, GroupReply, GroupsView>
+type GroupsRuntime = StateMachineRuntime<GroupCommand, GroupRecord, GroupReply, GroupsView>
 
-export class SimCoordinator {
+export class SimGroupCoordinator {
   readonly topics = new SimTopics()
-  readonly log = new SimLog()
+  readonly log = new SimStateLogStorage()
   readonly counts = new Map<string, number>()
-  readonly options: CoordinatorOptions
+  readonly options: SimCoordinatorOptions
   /** Called if a member is blocked by an open transaction of the partition's previous owner. */
   onHeldUp: (transaction: GroupTransaction) => void = () => {}
-  readonly #checker: Checker
+  readonly #checker: GroupInvariantChecker
   readonly #random: SimRandom
   readonly #network: SimRandom
   /** The clock of the network, which keeps running when the coordinator process crashes. */
   readonly #outside: SimClock
   #clock: SimClock
-  #journal: SimJournal | null = null
+  #journal: SimStateLog | null = null
   #runtime: GroupsRuntime | null = null
   #views: (() => void)[] = []
   #note: (line: string) => void
 
   constructor(
     clock: SimClock,
-    checker: Checker,
+    checker: GroupInvariantChecker,
     random: SimRandom,
     network: SimRandom,
-    options: CoordinatorOptions,
+    options: SimCoordinatorOptions,
     note: (line: string) => void,
   ) {
     this.#outside = clock
@@ -158,11 +158,11 @@ export class SimCoordinator {
   start(): void {
     if (this.#journal !== null) return
     this.#clock = this.#outside.successor()
-    const journal = new SimJournal(this.log, this.#clock, this.#random, this.options)
+    const journal = new SimStateLog(this.log, this.#clock, this.#random, this.options)
     this.#journal = journal
-    const opening = Runtime.open<GroupCommand, GroupRecord, GroupReply, GroupsView>({
+    const opening = StateMachineRuntime.open<GroupCommand, GroupRecord, GroupReply, GroupsView>({
       create: () => this.#watched(),
-      records: groupRecords,
+      records: groupRecordCodec,
       journal,
       clock: this.#clock,
       snapshotBytes: Infinity,
@@ -221,10 +221,10 @@ export class SimCoordinator {
   }
 
   /** Sends a request over the simulated network. Resolves to the response, or to null on timeout. */
-  call(command: GroupCommand, timeoutMs: number): Promise<Answer | null> {
+  call(command: GroupCommand, timeoutMs: number): Promise<CoordinatorResponse | null> {
     return new Promise((resolve) => {
       let isOver = false
-      const settle = (answer: Answer | null): void => {
+      const settle = (answer: CoordinatorResponse | null): void => {
         if (isOver) return
         isOver = true
         resolve(answer)
@@ -255,7 +255,7 @@ export class SimCoordinator {
   // --- coordinator process ---
 
   /** Handles a request. Resolves to null if the process crashes before it responds. */
-  async #handle(command: GroupCommand): Promise<Answer | null> {
+  async #handle(command: GroupCommand): Promise<CoordinatorResponse | null> {
     const runtime = this.#runtime
     if (runtime === null) return { kind: 'unavailable' }
     const first = await this.#submit(command)
@@ -269,10 +269,10 @@ export class SimCoordinator {
   }
 
   async #read(
-    command: Poll,
+    command: PollCommand,
     reply: Extract<GroupReply, { kind: 'polled' }>,
     runtime: GroupsRuntime,
-  ): Promise<Answer | null> {
+  ): Promise<CoordinatorResponse | null> {
     for (const { transaction, isOwn } of reply.undecided) if (!isOwn) this.onHeldUp(transaction)
     let batches = this.#batches(reply.positions)
     let told: Membership = reply
@@ -294,8 +294,8 @@ export class SimCoordinator {
     return committed.kind === 'committed' && committed.reply.kind === 'claimed' ? answer : { ...answer, batches: [] }
   }
 
-  #batches(positions: readonly HeldPosition[]): Batch[] {
-    const batches: Batch[] = []
+  #batches(positions: readonly AssignedPosition[]): PolledRange[] {
+    const batches: PolledRange[] = []
     let left = this.options.recordsPerPoll
     for (const { topicId, partition, nextOffset } of positions) {
       const from = nextOffset ?? 0
@@ -308,7 +308,7 @@ export class SimCoordinator {
   }
 
   /** Waits until the member's state changes, records become available or the poll times out. */
-  async #parked(command: Poll, reply: Extract<GroupReply, { kind: 'polled' }>): Promise<Membership> {
+  async #parked(command: PollCommand, reply: Extract<GroupReply, { kind: 'polled' }>): Promise<Membership> {
     const deadline = this.#outside.monotonic() + command.waitMs
     const standing = (): Membership['member'] | null =>
       this.view?.groups.get(command.group)?.members.get(command.member) ?? null
@@ -325,7 +325,7 @@ export class SimCoordinator {
     }
   }
 
-  async #submit(command: GroupCommand): Promise<Submitted<GroupReply>> {
+  async #submit(command: GroupCommand): Promise<SubmitResult<GroupReply>> {
     const runtime = this.#runtime
     if (runtime === null) return { kind: 'refused', reason: 'loading' }
     const isActive = runtime.phase === 'active'
@@ -342,7 +342,7 @@ export class SimCoordinator {
     this.refresh()
   }
 
-  #watched(): Machine<GroupCommand, GroupRecord, GroupReply, GroupsView> {
+  #watched(): StateMachine<GroupCommand, GroupRecord, GroupReply, GroupsView> {
     const machine: GroupMachine = new GroupMachine({
       topics: this.topics,
       groupCount: () => machine.count,

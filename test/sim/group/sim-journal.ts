@@ -2,10 +2,10 @@
 // process crashes, and compaction keeps the latest record of each key.
 
 import type {
-  Journal,
-  JournalAppended,
-  JournalListener,
-  JournalRefusal,
+  StateLog,
+  StateLogAppended,
+  StateLogListener,
+  StateLogRefusal,
   StoredRecord,
 } from '../../../src/core/machine/index.ts'
 import type { SimClock } from '../clock.ts'
@@ -19,7 +19,7 @@ interface Entry {
 }
 
 /** The stored log contents, shared by successive processes. */
-export class SimLog {
+export class SimStateLogStorage {
   entries: Entry[] = []
   endOffset = 0
   committedEnd = 0
@@ -43,19 +43,19 @@ export class SimLog {
   }
 }
 
-export class SimJournal implements Journal {
+export class SimStateLog implements StateLog {
   readonly isLeading = true
-  readonly isSole = false
+  readonly isOnlyReplica = false
   isFull = false
-  readonly #log: SimLog
+  readonly #log: SimStateLogStorage
   readonly #clock: SimClock
   readonly #random: SimRandom
   readonly #times: { readonly commitMs: number }
-  #listener!: JournalListener
+  #listener!: StateLogListener
   /** Incremented when appends are lost, which cancels the commits in flight. */
   #round = 0
 
-  constructor(log: SimLog, clock: SimClock, random: SimRandom, times: { readonly commitMs: number }) {
+  constructor(log: SimStateLogStorage, clock: SimClock, random: SimRandom, times: { readonly commitMs: number }) {
     this.#log = log
     this.#clock = clock
     this.#random = random
@@ -72,7 +72,7 @@ export class SimJournal implements Journal {
     return this.#log.committedEnd
   }
 
-  listen(listener: JournalListener): void {
+  listen(listener: StateLogListener): void {
     this.#listener = listener
   }
 
@@ -80,7 +80,7 @@ export class SimJournal implements Journal {
     return null
   }
 
-  append(records: readonly StoredRecord[]): JournalAppended | JournalRefusal {
+  append(records: readonly StoredRecord[]): StateLogAppended | StateLogRefusal {
     if (this.isFull) return { kind: 'disk-full' }
     const baseOffset = this.#log.endOffset
     const batchEnd = baseOffset + records.length

@@ -5,15 +5,15 @@
 import type { GroupTransaction } from '../../../src/core/groups/index.ts'
 import type { SimClock } from '../clock.ts'
 import type { SimRandom } from '../random.ts'
-import type { Checker } from './checker.ts'
-import type { Batch, SimCoordinator } from './sim-coordinator.ts'
+import type { GroupInvariantChecker } from './checker.ts'
+import type { PolledRange, SimGroupCoordinator } from './sim-coordinator.ts'
 
-const TIMEOUT_MS = 10_000
+const TRANSACTION_TIMEOUT_MS = 10_000
 
 /** A transaction and the offset ranges that were processed in it. */
 export class SimTransaction implements GroupTransaction {
   readonly coordinator = 0
-  readonly written: Batch[] = []
+  readonly written: PolledRange[] = []
   outcome: 'open' | 'committed' | 'aborted' = 'open'
   settled: Promise<void> = Promise.resolve()
 
@@ -30,16 +30,16 @@ export class SimTransaction implements GroupTransaction {
   }
 }
 
-export class SimTransactions {
+export class SimTransactionCoordinator {
   readonly #latest = new Map<string, SimTransaction>()
   readonly #byId = new Map<string, SimTransaction>()
   #producers = 0
-  readonly #coordinator: SimCoordinator
-  readonly #checker: Checker
+  readonly #coordinator: SimGroupCoordinator
+  readonly #checker: GroupInvariantChecker
   readonly #clock: SimClock
   readonly #random: SimRandom
 
-  constructor(coordinator: SimCoordinator, checker: Checker, clock: SimClock, random: SimRandom) {
+  constructor(coordinator: SimGroupCoordinator, checker: GroupInvariantChecker, clock: SimClock, random: SimRandom) {
     this.#coordinator = coordinator
     this.#checker = checker
     this.#clock = clock
@@ -68,7 +68,7 @@ export class SimTransactions {
     const transaction = new SimTransaction(group, producerId, producerEpoch + 1)
     this.#latest.set(key, transaction)
     this.#byId.set(`${producerId}/${producerEpoch + 1}`, transaction)
-    this.#clock.after(TIMEOUT_MS, () => this.end(transaction, false))
+    this.#clock.after(TRANSACTION_TIMEOUT_MS, () => this.end(transaction, false))
     return transaction
   }
 

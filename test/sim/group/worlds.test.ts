@@ -3,15 +3,15 @@
 // group --seed N`.
 
 import { describe, expect, test } from 'bun:test'
-import type { PlantedFault } from '../../../src/core/groups/index.ts'
-import { seedsOfTurn } from '../turn.ts'
-import { runSeed } from './run.ts'
+import type { InjectedGroupBug } from '../../../src/core/groups/index.ts'
+import { rotatingSeeds } from '../turn.ts'
+import { runGroupSim } from './run.ts'
 
 const SEEDS = Number(process.env['NARU_SIM_SEEDS'] ?? 80)
-const PATIENCE_MS = 240_000
+const TEST_TIMEOUT_MS = 240_000
 
 /** The first seed that detects each injected bug. */
-const FOUND_AT: Record<PlantedFault, number> = {
+const DETECTING_SEEDS: Record<InjectedGroupBug, number> = {
   'assign-before-revoked': 2,
   'commit-without-fencing': 36,
   'offsets-applied-on-abort': 2,
@@ -19,11 +19,17 @@ const FOUND_AT: Record<PlantedFault, number> = {
   'session-reset-by-stale-commit': 3,
 }
 
-const FAULTS = ['crash', 'lost append', 'disk full', 'pause', 'die', 'leave', 'come', 'grow', 'recreate'].concat([
-  'lost request',
-  'lost answer',
-  'repeated request',
-])
+const EXPECTED_FAULT_KINDS = [
+  'crash',
+  'lost append',
+  'disk full',
+  'pause',
+  'die',
+  'leave',
+  'come',
+  'grow',
+  'recreate',
+].concat(['lost request', 'lost answer', 'repeated request'])
 
 describe('consumer group simulation', () => {
   test('produces the same trace for the same seed, with or without printing, and a different trace for another seed', () => {
@@ -31,14 +37,14 @@ describe('consumer group simulation', () => {
     for (const seed of [8, 17]) {
       const traces = [1, 2].map(() => {
         const lines: string[] = []
-        const outcome = runSeed(seed, { print: (line) => lines.push(line) })
+        const outcome = runGroupSim(seed, { print: (line) => lines.push(line) })
         return { text: lines.join('\n'), outcome }
       })
       expect(traces[0].text.length).toBeGreaterThan(1000)
       expect(traces[1].text === traces[0].text).toBe(true)
-      expect(runSeed(seed)).toEqual(traces[0].outcome)
+      expect(runGroupSim(seed)).toEqual(traces[0].outcome)
     }
-    expect(runSeed(8).fingerprint).not.toBe(runSeed(17).fingerprint)
+    expect(runGroupSim(8).fingerprint).not.toBe(runGroupSim(17).fingerprint)
   })
 
   test(
@@ -47,23 +53,23 @@ describe('consumer group simulation', () => {
       const failures: string[] = []
       const faults = new Set<string>()
       let commits = 0
-      for (const seed of seedsOfTurn(SEEDS)) {
-        const outcome = runSeed(seed)
+      for (const seed of rotatingSeeds(SEEDS)) {
+        const outcome = runGroupSim(seed)
         if (outcome.failure !== null) failures.push(`seed ${seed}: ${outcome.failure}`)
         for (const fault of outcome.faults.keys()) faults.add(fault)
         commits += outcome.commits
       }
       expect(failures).toEqual([])
       expect(commits).toBeGreaterThan(SEEDS * 50)
-      expect(FAULTS.filter((fault) => !faults.has(fault))).toEqual([])
+      expect(EXPECTED_FAULT_KINDS.filter((fault) => !faults.has(fault))).toEqual([])
     },
-    PATIENCE_MS,
+    TEST_TIMEOUT_MS,
   )
 
-  test.each(Object.entries(FOUND_AT) as [PlantedFault, number][])(
+  test.each(Object.entries(DETECTING_SEEDS) as [InjectedGroupBug, number][])(
     'reports an invariant violation for the injected bug %s',
     (mistake, seed) => {
-      expect(runSeed(seed, { mistake }).failure).toMatch(/^(G1|G2|S|C):/)
+      expect(runGroupSim(seed, { mistake }).failure).toMatch(/^(G1|G2|S|C):/)
     },
   )
 })

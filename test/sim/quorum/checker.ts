@@ -7,21 +7,21 @@
 // In addition, brokers that have applied the log up to the same offset must have identical metadata images.
 
 import type { ClusterImage } from '../../../src/core/cluster/index.ts'
-import type { Message, ReplicaId } from '../../../src/core/raft/index.ts'
-import type { SimNode } from './sim-node.ts'
+import type { RaftMessage, ReplicaId } from '../../../src/core/raft/index.ts'
+import type { SimQuorumNode } from './sim-node.ts'
 
-interface Seen {
+interface ObservedRaftState {
   term: number
   life: number
   commit: number
 }
 
-export class Checker {
+export class QuorumInvariantChecker {
   elections = 0
   committed = 0
   readonly #fail: (why: string) => void
   readonly #leaders = new Map<number, ReplicaId>()
-  readonly #seen = new Map<ReplicaId, Seen>()
+  readonly #seen = new Map<ReplicaId, ObservedRaftState>()
   readonly #terms = new Map<number, number>()
   readonly #votes = new Map<string, ReplicaId>()
 
@@ -29,7 +29,7 @@ export class Checker {
     this.#fail = fail
   }
 
-  look(node: SimNode): void {
+  look(node: SimQuorumNode): void {
     const raft = node.metadata?.quorum.raft ?? null
     if (raft === null) return
     const { replica, life } = node
@@ -54,7 +54,7 @@ export class Checker {
   }
 
   /** Checks R2 for an outgoing message. A term or vote that may not have been persisted counts only once it is sent. */
-  onSend(message: Message): void {
+  onSend(message: RaftMessage): void {
     const { from, to, term, kind } = message
     if (kind === 'pre-vote' || kind === 'pre-vote-reply') return
     const seen = this.#seen.get(from)
@@ -79,6 +79,6 @@ export class Checker {
 }
 
 /** Serializes a metadata image, so that images can be compared. */
-export function pictureOf(image: ClusterImage): string {
+export function serializeClusterImage(image: ClusterImage): string {
   return JSON.stringify([[...image.producerIdEnds], image.nextEpoch, [...image.brokers()], [...image.topics()]])
 }

@@ -6,17 +6,17 @@
 // - Heartbeat (writes nothing): it must be rejected if a newer epoch was granted before the request began.
 
 import type { BrokerCommand, TopicCommand } from '../../../src/core/cluster/index.ts'
-import type { Decided } from '../../../src/core/control/metadata.ts'
+import type { ControllerDecision } from '../../../src/core/control/metadata.ts'
 import { SimRandom } from '../random.ts'
-import type { World } from '../world.ts'
-import type { SimNode } from './sim-node.ts'
-import type { QuorumSwarm } from './swarm.ts'
+import type { SimWorld } from '../world.ts'
+import type { SimQuorumNode } from './sim-node.ts'
+import type { QuorumSwarmConfig } from './swarm.ts'
 
-const BROKERS = 3
-const FIRST_BROKER = 900
-const PATIENCE_MS = 3_000
+const BROKER_COUNT = 3
+const FIRST_BROKER_ID = 900
+const REQUEST_TIMEOUT_MS = 3_000
 
-interface Known {
+interface BrokerEpochHistory {
   /** The highest epoch granted to the broker. `given` lists all granted epochs. */
   epoch: number
   readonly given: number[]
@@ -24,28 +24,28 @@ interface Known {
   unsettled: number
 }
 
-export interface HistoryWorld {
-  readonly world: World
-  readonly swarm: QuorumSwarm
+export interface QuorumHistoryDeps {
+  readonly world: SimWorld
+  readonly swarm: QuorumSwarmConfig
   readonly isWary: boolean
-  readonly nodes: () => readonly SimNode[]
+  readonly nodes: () => readonly SimQuorumNode[]
   readonly isCut: (nodeId: number) => boolean
   readonly fail: (why: string) => void
 }
 
-export class History {
+export class QuorumClientHistory {
   acknowledged = 0
   unknown = 0
   unwritten = 0
   /** All producer ids that have been allocated. */
   readonly idsGiven = new Set<number>()
-  readonly #world: HistoryWorld
+  readonly #world: QuorumHistoryDeps
   readonly #random: SimRandom
-  readonly #brokers = new Map<number, Known>()
+  readonly #brokers = new Map<number, BrokerEpochHistory>()
   #incarnations = 0
   #isActive = true
 
-  constructor(world: HistoryWorld) {
+  constructor(world: QuorumHistoryDeps) {
     this.#world = world
     this.#random = new SimRandom(world.swarm.seed, 'clients')
     for (let client = 0; client < world.swarm.clients; client++) this.#next(client)
@@ -75,7 +75,7 @@ export class History {
     if (running.length === 0) return next()
     const leading = running.filter(({ metadata }) => metadata!.isController)
     const node = this.#random.pick(leading.length > 0 && this.#random.chance(0.9) ? leading : running)
-    const nodeId = FIRST_BROKER + this.#random.int(0, BROKERS - 1)
+    const nodeId = FIRST_BROKER_ID + this.#random.int(0, BROKER_COUNT - 1)
     const reads = this.#random.chance(client === 0 ? 0.3 : isWary ? 1 : 0.95) && this.#known(nodeId).epoch > 0
     if (reads) this.#heartbeat(node, nodeId, next)
     else if (this.#random.chance(0.5)) this.#register(node, nodeId, next)
@@ -84,13 +84,13 @@ export class History {
 
   /** Submits a command and passes the response to `done`, or null if the request times out with an unknown outcome. */
   #ask(
-    node: SimNode,
+    node: SimQuorumNode,
     command: TopicCommand | BrokerCommand,
-    done: (decided: Decided | null) => void,
+    done: (decided: ControllerDecision | null) => void,
     next: () => void,
   ): void {
     let isDone = false
-    const finish = (decided: Decided | null): void => {
+    const finish = (decided: ControllerDecision | null): void => {
       if (isDone) return
       isDone = true
       if (decided?.kind === 'decided') this.acknowledged++
@@ -98,15 +98,15 @@ export class History {
       done(decided)
       next()
     }
-    this.#world.world.after(PATIENCE_MS, () => finish(null))
+    this.#world.world.after(REQUEST_TIMEOUT_MS, () => finish(null))
     const { life } = node
     void node.metadata!.decide(command).then((decided) => {
       if (life === node.life) finish(decided)
     })
   }
 
-  #allocate(node: SimNode, next: () => void): void {
-    const done = (decided: Decided | null): void => {
+  #allocate(node: SimQuorumNode, next: () => void): void {
+    const done = (decided: ControllerDecision | null): void => {
       if (decided?.kind !== 'decided' || decided.reply.kind !== 'producer-ids') return
       const { firstId, count } = decided.reply
       for (let id = firstId; id < firstId + count; id++) {
@@ -117,7 +117,7 @@ export class History {
     this.#ask(node, { kind: 'allocate-producer-ids', count: 1 }, done, next)
   }
 
-  #register(node: SimNode, nodeId: number, next: () => void): void {
+  #register(node: SimQuorumNode, nodeId: number, next: () => void): void {
     const known = this.#known(nodeId)
     const { epoch } = known
     known.unsettled++
@@ -149,7 +149,7 @@ export class History {
     )
   }
 
-  #heartbeat(node: SimNode, nodeId: number, next: () => void): void {
+  #heartbeat(node: SimQuorumNode, nodeId: number, next: () => void): void {
     const known = this.#known(nodeId)
     const { epoch, unsettled } = known
     const brokerEpoch = this.#random.chance(0.4) ? epoch : this.#random.pick(known.given.slice(-4))
@@ -170,7 +170,7 @@ export class History {
     )
   }
 
-  #known(nodeId: number): Known {
+  #known(nodeId: number): BrokerEpochHistory {
     let known = this.#brokers.get(nodeId)
     if (known === undefined) this.#brokers.set(nodeId, (known = { epoch: 0, given: [], unsettled: 0 }))
     return known

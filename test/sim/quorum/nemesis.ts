@@ -2,19 +2,19 @@
 // A majority of the voters always keeps its data.
 
 import { majorityOf, nodeIdOf } from '../../../src/core/raft/index.ts'
-import { allLost, randomOutcome } from '../disk.ts'
+import { loseAllUnsynced, randomPowerLossPolicy } from '../disk.ts'
 import { SimRandom } from '../random.ts'
-import type { Quorum } from './quorum.ts'
-import type { SimNode } from './sim-node.ts'
-import type { Fault } from './swarm.ts'
+import type { QuorumSimulation } from './quorum.ts'
+import type { SimQuorumNode } from './sim-node.ts'
+import type { QuorumFaultKind } from './swarm.ts'
 
-export class Nemesis {
-  readonly counts = new Map<Fault, number>()
-  readonly #quorum: Quorum
+export class QuorumNemesis {
+  readonly counts = new Map<QuorumFaultKind, number>()
+  readonly #quorum: QuorumSimulation
   readonly #random: SimRandom
   #isActive = true
 
-  constructor(quorum: Quorum) {
+  constructor(quorum: QuorumSimulation) {
     this.#quorum = quorum
     this.#random = new SimRandom(quorum.swarm.seed, 'nemesis')
     this.#next()
@@ -35,7 +35,7 @@ export class Nemesis {
     })
   }
 
-  #draw(faults: ReadonlyMap<Fault, number>): Fault {
+  #draw(faults: ReadonlyMap<QuorumFaultKind, number>): QuorumFaultKind {
     let total = 0
     for (const weight of faults.values()) total += weight
     let at = this.#random.between(0, total)
@@ -44,7 +44,7 @@ export class Nemesis {
   }
 
   /** Injects a fault into a random node. Returns false if the fault was not injected. */
-  #commit(fault: Fault): boolean {
+  #commit(fault: QuorumFaultKind): boolean {
     const quorum = this.#quorum
     const random = this.#random
     const running = quorum.nodes.filter(({ isRunning }) => isRunning)
@@ -110,12 +110,12 @@ export class Nemesis {
     }
   }
 
-  #outcome(): Parameters<SimNode['end']>[0] {
-    return this.#random.chance(0.5) ? allLost : randomOutcome(this.#random)
+  #outcome(): Parameters<SimQuorumNode['end']>[0] {
+    return this.#random.chance(0.5) ? loseAllUnsynced : randomPowerLossPolicy(this.#random)
   }
 
   /** Wipes a node's disk, but only if every voter set that may be in effect keeps a majority without it. */
-  #wipe(victim: SimNode): boolean {
+  #wipe(victim: SimQuorumNode): boolean {
     const quorum = this.#quorum
     const sets = quorum.voterSets()
     const keeps = sets.every((voters) => {
@@ -128,7 +128,7 @@ export class Nemesis {
     return this.#startLater(victim)
   }
 
-  #cut(links: readonly (readonly [SimNode, SimNode])[]): boolean {
+  #cut(links: readonly (readonly [SimQuorumNode, SimQuorumNode])[]): boolean {
     const { wires } = this.#quorum
     if (links.length === 0) return false
     for (const [a, b] of links) wires.cut(a.nodeId, b.nodeId)
@@ -139,7 +139,7 @@ export class Nemesis {
     return true
   }
 
-  #startLater(node: SimNode): true {
+  #startLater(node: SimQuorumNode): true {
     this.#later(() => {
       if (!node.isRunning) this.#quorum.start(node)
     })

@@ -2,9 +2,9 @@
 // quorum --seeds 1..5000`. To trace one seed, pass `--seed 17`.
 
 import { expect, test } from 'bun:test'
-import { seedsOfTurn } from '../turn.ts'
-import { type Mistake, runQuorum } from './quorum.ts'
-import { FAULTS } from './swarm.ts'
+import { rotatingSeeds } from '../turn.ts'
+import { type QuorumInjectedBug, runQuorumSim } from './quorum.ts'
+import { QUORUM_FAULT_KINDS } from './swarm.ts'
 
 /** Number of seeds in the regular test run. `scripts/nightly` runs more. */
 const SEEDS = 60
@@ -17,15 +17,15 @@ test(
     const faults = new Set<string>()
     let acknowledged = 0
     let elections = 0
-    for (const seed of seedsOfTurn(SEEDS)) {
-      const outcome = runQuorum(seed)
+    for (const seed of rotatingSeeds(SEEDS)) {
+      const outcome = runQuorumSim(seed)
       if (outcome.failure !== null) failures.push(`${seed}: ${outcome.failure}`)
       for (const fault of outcome.faults.keys()) faults.add(fault)
       acknowledged += outcome.acknowledged
       elections += outcome.elections
     }
     expect(failures).toEqual([])
-    expect(FAULTS.filter((fault) => !faults.has(fault))).toEqual([])
+    expect(QUORUM_FAULT_KINDS.filter((fault) => !faults.has(fault))).toEqual([])
     expect(acknowledged).toBeGreaterThan(20 * SEEDS)
     expect(elections).toBeGreaterThan(SEEDS)
   },
@@ -33,14 +33,14 @@ test(
 )
 
 test('loading the metadata state waits for a log truncation that a full disk has caused (regression seed)', () => {
-  expect(runQuorum(31_382).failure).toBeNull()
+  expect(runQuorumSim(31_382).failure).toBeNull()
 })
 
 test('the quorum simulation produces the same trace and result for the same seed', () => {
   let told = 0
   for (const seed of [3, 5, 9, 12]) {
     const lines: string[][] = [[], []]
-    const [first, second] = lines.map((into) => runQuorum(seed, { print: (line) => into.push(line) }))
+    const [first, second] = lines.map((into) => runQuorumSim(seed, { print: (line) => into.push(line) }))
     expect(second).toEqual(first)
     expect(lines[1]).toEqual(lines[0])
     told += lines[0].length
@@ -49,13 +49,13 @@ test('the quorum simulation produces the same trace and result for the same seed
 })
 
 /** The first seed that detects each injected bug. `test/sim/raft` covers the other bugs of the Raft state machine. */
-const FOUND_AT: Partial<Record<Mistake, number>> = {
+const DETECTING_SEEDS: Partial<Record<QuorumInjectedBug, number>> = {
   'lying-disk': 2,
   'apply-before-commit': 10,
   'vote-twice': 23,
   unconfirmed: 61,
 }
 
-test.each(Object.entries(FOUND_AT))('the quorum simulation detects the injected bug %s', (mistake, seed) => {
-  expect(runQuorum(seed, { mistake: mistake as Mistake }).failure).not.toBeNull()
+test.each(Object.entries(DETECTING_SEEDS))('the quorum simulation detects the injected bug %s', (mistake, seed) => {
+  expect(runQuorumSim(seed, { mistake: mistake as QuorumInjectedBug }).failure).not.toBeNull()
 })

@@ -5,23 +5,29 @@
 import { drainMicrotasks } from 'bun:jsc'
 import { BrokenInvariant } from '../../../src/core/base/index.ts'
 import type { ReplicaId } from '../../../src/core/raft/index.ts'
-import { World } from '../world.ts'
-import { Checker, pictureOf } from './checker.ts'
-import { History } from './history.ts'
-import { Nemesis } from './nemesis.ts'
-import { SimNode } from './sim-node.ts'
-import { Wires } from './sim-peers.ts'
-import { drawSwarm, type QuorumSwarm } from './swarm.ts'
+import { SimWorld } from '../world.ts'
+import { QuorumInvariantChecker, serializeClusterImage } from './checker.ts'
+import { QuorumClientHistory } from './history.ts'
+import { QuorumNemesis } from './nemesis.ts'
+import { SimQuorumNode } from './sim-node.ts'
+import { QuorumPeerNetwork } from './sim-peers.ts'
+import { generateQuorumSwarmConfig, type QuorumSwarmConfig } from './swarm.ts'
 
 /** Bugs that tests inject into Raft, the layer above it or the disk, to verify that the simulation detects them. */
-export const MISTAKES = ['apply-before-commit', 'vote-twice', 'two-changes', 'unconfirmed', 'lying-disk'] as const
-export type Mistake = (typeof MISTAKES)[number]
+export const QUORUM_INJECTED_BUGS = [
+  'apply-before-commit',
+  'vote-twice',
+  'two-changes',
+  'unconfirmed',
+  'lying-disk',
+] as const
+export type QuorumInjectedBug = (typeof QUORUM_INJECTED_BUGS)[number]
 
-export function isMistake(name: string): name is Mistake {
-  return MISTAKES.some((mistake) => mistake === name)
+export function isQuorumInjectedBug(name: string): name is QuorumInjectedBug {
+  return QUORUM_INJECTED_BUGS.some((mistake) => mistake === name)
 }
 
-export interface Outcome {
+export interface QuorumSimResult {
   readonly seed: number
   /** The failure message, or null if the run passed. */
   readonly failure: string | null
@@ -35,44 +41,48 @@ export interface Outcome {
   readonly committed: number
 }
 
-class Broken extends Error {}
+class QuorumInvariantError extends Error {}
 
-const OPERATOR_MS = 150
+const MEMBERSHIP_CHANGE_INTERVAL_MS = 150
 const EVENTS_MAX = 400_000
-const PATIENCE_MS = 20_000
+const LIVENESS_TIMEOUT_MS = 20_000
 
-export class Quorum {
-  readonly world = new World()
-  readonly swarm: QuorumSwarm
-  readonly wires: Wires
-  readonly nodes: readonly SimNode[]
+export class QuorumSimulation {
+  readonly world = new SimWorld()
+  readonly swarm: QuorumSwarmConfig
+  readonly wires: QuorumPeerNetwork
+  readonly nodes: readonly SimQuorumNode[]
   /** Nodes that have lost their data folder. They always join on restart, even if they formed the cluster. */
   readonly wiped = new Set<number>()
-  readonly checker = new Checker((why) => this.fail(why))
-  readonly history: History
+  readonly checker = new QuorumInvariantChecker((why) => this.fail(why))
+  readonly history: QuorumClientHistory
   fingerprint = 0
   readonly #print: ((line: string) => void) | null
-  readonly #mistake: Mistake | undefined
+  readonly #mistake: QuorumInjectedBug | undefined
   readonly #votersSeen = new Map<ReplicaId, readonly ReplicaId[]>()
   #failure: string | null = null
 
-  constructor(swarm: QuorumSwarm, mistake: Mistake | undefined, print: ((line: string) => void) | null) {
+  constructor(
+    swarm: QuorumSwarmConfig,
+    mistake: QuorumInjectedBug | undefined,
+    print: ((line: string) => void) | null,
+  ) {
     this.swarm = swarm
     this.#mistake = mistake
     this.#print = print
-    this.wires = new Wires(this.world, swarm, (message) => this.checker.onSend(message))
+    this.wires = new QuorumPeerNetwork(this.world, swarm, (message) => this.checker.onSend(message))
     const around = {
       world: this.world,
       swarm,
       wires: this.wires,
       planted: mistake === 'lying-disk' || mistake === 'unconfirmed' ? undefined : mistake,
       isUnconfirmed: mistake === 'unconfirmed',
-      note: (node: SimNode, event: string) => this.note(node, event),
+      note: (node: SimQuorumNode, event: string) => this.note(node, event),
       fail: (why: string) => this.fail(why),
     }
-    this.nodes = Array.from({ length: swarm.nodes }, (_, i) => new SimNode(i + 1, around))
+    this.nodes = Array.from({ length: swarm.nodes }, (_, i) => new SimQuorumNode(i + 1, around))
     for (const node of this.nodes) this.start(node)
-    this.history = new History({
+    this.history = new QuorumClientHistory({
       world: this.world,
       swarm,
       isWary: swarm.seed % 2 === 1,
@@ -84,7 +94,7 @@ export class Quorum {
   }
 
   /** Starts a node. Only node 1 forms a cluster, and only with its original data folder. */
-  start(node: SimNode): void {
+  start(node: SimQuorumNode): void {
     node.start(node.nodeId !== 1 || this.wiped.has(1))
     if (this.#mistake === 'lying-disk') node.disk.lies = 'sync'
   }
@@ -107,7 +117,7 @@ export class Quorum {
     this.#trace(`${this.world.now.toFixed(3).padStart(11)}              ${event}`)
   }
 
-  note(node: SimNode, event: string): void {
+  note(node: SimQuorumNode, event: string): void {
     const raft = node.metadata?.quorum.raft
     const place = raft ? `${raft.role} T${raft.term} ${raft.commitIndex}/${raft.lastIndex}` : '-'
     this.#trace(`${this.world.now.toFixed(3).padStart(11)} ${node.replica.padEnd(12)} ${place.padEnd(24)} ${event}`)
@@ -124,8 +134,8 @@ export class Quorum {
         const voters = node.metadata?.quorum.raft?.voters
         if (voters !== undefined) this.#votersSeen.set(node.replica, voters)
       }
-      if (this.#failure !== null) throw new Broken(this.#failure)
-      if (world.events > EVENTS_MAX) throw new Broken('more events than there should ever be')
+      if (this.#failure !== null) throw new QuorumInvariantError(this.#failure)
+      if (world.events > EVENTS_MAX) throw new QuorumInvariantError('more events than there should ever be')
       if (done()) return true
     }
     return false
@@ -133,7 +143,7 @@ export class Quorum {
 
   /** Periodically asks the leader for one membership change, which adds a running node or removes a wiped voter. */
   #operateLater(): void {
-    this.world.after(OPERATOR_MS, () => {
+    this.world.after(MEMBERSHIP_CHANGE_INTERVAL_MS, () => {
       this.#operate()
       this.#operateLater()
     })
@@ -154,7 +164,7 @@ export class Quorum {
     if (gone !== undefined) this.#change(leader, 'remove', gone)
   }
 
-  #change(leader: SimNode, kind: 'add' | 'remove', replica: ReplicaId): void {
+  #change(leader: SimQuorumNode, kind: 'add' | 'remove', replica: ReplicaId): void {
     const changed = leader.metadata!.quorum.changeMembership({ kind, replica })
     if (changed.kind === 'proposed') this.note(leader, `${kind} ${replica}`)
   }
@@ -166,21 +176,21 @@ export class Quorum {
   }
 }
 
-export function runQuorum(
+export function runQuorumSim(
   seed: number,
-  { mistake, print }: { mistake?: Mistake; print?: (line: string) => void } = {},
-): Outcome {
-  const quorum = new Quorum(drawSwarm(seed), mistake, print ?? null)
+  { mistake, print }: { mistake?: QuorumInjectedBug; print?: (line: string) => void } = {},
+): QuorumSimResult {
+  const quorum = new QuorumSimulation(generateQuorumSwarmConfig(seed), mistake, print ?? null)
   const { world, swarm, history, checker } = quorum
-  const nemesis = new Nemesis(quorum)
+  const nemesis = new QuorumNemesis(quorum)
   let failure: string | null = null
   try {
     quorum.runUntil(swarm.safetyMs)
     history.stop()
     nemesis.stop()
-    demandLife(quorum)
+    assertLiveness(quorum)
   } catch (error) {
-    if (!(error instanceof Broken || error instanceof BrokenInvariant)) throw error
+    if (!(error instanceof QuorumInvariantError || error instanceof BrokenInvariant)) throw error
     failure = error.message
   }
   const { acknowledged, unwritten, unknown } = history
@@ -192,7 +202,7 @@ export function runQuorum(
   return { seed, failure, events, fingerprint, faults, acknowledged, unwritten, unknown, elections, committed }
 }
 
-function demandLife(quorum: Quorum): void {
+function assertLiveness(quorum: QuorumSimulation): void {
   const { world, nodes, wires, history } = quorum
   quorum.say('all is healed')
   wires.calm()
@@ -202,20 +212,20 @@ function demandLife(quorum: Quorum): void {
     node.disk.syncsUntilFailure = 0
     if (!node.isRunning) quorum.start(node)
   }
-  if (!quorum.runUntil(world.now + PATIENCE_MS, () => isAgreed(quorum))) {
+  if (!quorum.runUntil(world.now + LIVENESS_TIMEOUT_MS, () => hasConverged(quorum))) {
     const where = nodes.map(({ replica, metadata }) => {
       const raft = metadata?.quorum.raft
       return `${replica}: ${raft ? `${raft.role} T${raft.term} ${raft.commitIndex}/${raft.lastIndex} of ${raft.voters.join()}` : 'down'}`
     })
-    throw new Broken(`not live: ${where.join('; ')}`)
+    throw new QuorumInvariantError(`not live: ${where.join('; ')}`)
   }
   const { image } = nodes[0].metadata!
   for (const id of history.idsGiven)
-    if (!image.isProducerId(id)) throw new Broken(`the id ${id} was given and is not known`)
+    if (!image.isProducerId(id)) throw new QuorumInvariantError(`the id ${id} was given and is not known`)
 }
 
 /** Returns true if there is a controller with the desired voters and all nodes have the same metadata image. */
-function isAgreed({ nodes, swarm }: Quorum): boolean {
+function hasConverged({ nodes, swarm }: QuorumSimulation): boolean {
   const leader = nodes.find(({ metadata }) => metadata?.isController === true)?.metadata ?? null
   if (leader === null || !leader.quorum.raft!.established) return false
   const { voters, lastIndex } = leader.quorum.raft!
@@ -223,6 +233,6 @@ function isAgreed({ nodes, swarm }: Quorum): boolean {
   if (!voters.every((voter) => nodes.some(({ replica }) => replica === voter))) return false
   const { committedEnd } = leader.quorum
   if (nodes.some(({ metadata }) => metadata?.quorum.committedEnd !== committedEnd)) return false
-  const picture = pictureOf(leader.image)
-  return nodes.every(({ metadata }) => pictureOf(metadata!.image) === picture)
+  const picture = serializeClusterImage(leader.image)
+  return nodes.every(({ metadata }) => serializeClusterImage(metadata!.image) === picture)
 }

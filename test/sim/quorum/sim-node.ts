@@ -1,17 +1,17 @@
 // The production metadata stack of one broker (log, vote, snapshots, driver, runtime and cluster state machine) on a
 // simulated disk, clock and network. The node can be killed, lose power or its data folder, and restart.
 
-import { Metadata } from '../../../src/core/control/metadata.ts'
+import { MetadataService } from '../../../src/core/control/metadata.ts'
 import type { Meter, Peer } from '../../../src/core/ports/index.ts'
-import { type PlantedFault, type ReplicaId, replicaIdOf } from '../../../src/core/raft/index.ts'
+import { type InjectedRaftBug, type ReplicaId, replicaIdOf } from '../../../src/core/raft/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../clock.ts'
-import { type Outcome, SimDisk } from '../disk.ts'
+import { type PowerLossPolicy, SimDisk } from '../disk.ts'
 import { SimRandom } from '../random.ts'
-import type { World } from '../world.ts'
-import { SimPeers, type Wires } from './sim-peers.ts'
-import type { QuorumSwarm } from './swarm.ts'
+import type { SimWorld } from '../world.ts'
+import { QuorumSimPeers, type QuorumPeerNetwork } from './sim-peers.ts'
+import type { QuorumSwarmConfig } from './swarm.ts'
 
 const meter: Meter = {
   counter: () => ({ add: () => {} }),
@@ -21,34 +21,34 @@ const meter: Meter = {
 
 const CLOSE_MS_MAX = 12_000
 
-export interface NodeWorld {
-  readonly world: World
-  readonly swarm: QuorumSwarm
-  readonly wires: Wires
-  readonly planted: PlantedFault | undefined
+export interface QuorumNodeEnvironment {
+  readonly world: SimWorld
+  readonly swarm: QuorumSwarmConfig
+  readonly wires: QuorumPeerNetwork
+  readonly planted: InjectedRaftBug | undefined
   /** Injected bug: the node responds to read-only requests without confirming its leadership. */
   readonly isUnconfirmed: boolean
-  readonly note: (node: SimNode, event: string) => void
+  readonly note: (node: SimQuorumNode, event: string) => void
   readonly fail: (why: string) => void
 }
 
-export class SimNode {
+export class SimQuorumNode {
   readonly nodeId: number
   /** Number of the current data folder. It is incremented by each wipe. */
   folder = 1
   disk: SimDisk
-  metadata: Metadata | null = null
-  peers: SimPeers | null = null
+  metadata: MetadataService | null = null
+  peers: QuorumSimPeers | null = null
   /** Incremented on each start and stop, so that callbacks of an earlier process can be ignored. */
   life = 0
   isRunning = false
   /** True if a sync failure has been injected, so that the node is allowed to halt. */
   mayHalt = false
   slowness = 1
-  readonly #around: NodeWorld
+  readonly #around: QuorumNodeEnvironment
   readonly #diskRandom: SimRandom
 
-  constructor(nodeId: number, around: NodeWorld) {
+  constructor(nodeId: number, around: QuorumNodeEnvironment) {
     this.nodeId = nodeId
     this.#around = around
     this.#diskRandom = new SimRandom(around.swarm.seed, `disk ${nodeId}`)
@@ -70,13 +70,13 @@ export class SimNode {
     const { disk } = this
     const { clock } = disk
     this.isRunning = true
-    this.peers = new SimPeers(this.nodeId, wires)
+    this.peers = new QuorumSimPeers(this.nodeId, wires)
     wires.attach(this)
     const halt = (why: string, error: unknown): void => this.#onHalt(life, `${why}: ${String(error)}`)
     const say = (event: string): void => note(this, event)
     const events = { info: () => {}, warn: say, error: say }
     note(this, 'start')
-    Metadata.open({
+    MetadataService.open({
       world: { disk, codec: hostCodec, clock, events, commits: new GroupCommit(disk, clock, meter, halt) },
       random: new SimRandom(swarm.seed, `node ${this.nodeId} ${life}`),
       nodeId: this.nodeId,
@@ -121,7 +121,7 @@ export class SimNode {
   }
 
   /** Kills the process. The page cache survives unless `outcome` specifies a power loss. */
-  end(outcome: Outcome | null): void {
+  end(outcome: PowerLossPolicy | null): void {
     this.#around.note(this, outcome === null ? 'killed' : 'power lost')
     if (this.isRunning) this.#stop()
     this.disk = outcome === null ? this.disk.kill() : this.disk.powerLoss(outcome)

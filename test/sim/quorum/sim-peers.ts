@@ -2,14 +2,14 @@
 // stops. Channels deliver in order, but drop messages at the configured loss rate and during partitions.
 
 import { concatBytes } from '../../../src/core/base/index.ts'
-import type { Lane, PeerListener, Peers, PeerSubject } from '../../../src/core/ports/index.ts'
-import { decodeMessage, type Message } from '../../../src/core/raft/index.ts'
+import type { PeerChannelName, PeerListener, Peers, PeerSubject } from '../../../src/core/ports/index.ts'
+import { decodeRaftMessage, type RaftMessage } from '../../../src/core/raft/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { Network } from '../network.ts'
+import { SimPacketNetwork } from '../network.ts'
 import { SimRandom } from '../random.ts'
-import type { World } from '../world.ts'
-import type { SimNode } from './sim-node.ts'
-import type { QuorumSwarm } from './swarm.ts'
+import type { SimWorld } from '../world.ts'
+import type { SimQuorumNode } from './sim-node.ts'
+import type { QuorumSwarmConfig } from './swarm.ts'
 
 interface Packet {
   readonly link: number
@@ -17,42 +17,42 @@ interface Packet {
   readonly bytes: Uint8Array
 }
 
-const LINK_MS = 40
+const CONNECT_MS_MEAN = 40
 
-export class Wires {
-  readonly lanes: Readonly<Record<Lane, Network<Packet>>>
-  readonly #world: World
+export class QuorumPeerNetwork {
+  readonly lanes: Readonly<Record<PeerChannelName, SimPacketNetwork<Packet>>>
+  readonly #world: SimWorld
   readonly #random: SimRandom
-  readonly #onRaft: (message: Message) => void
-  readonly #running = new Map<number, SimNode>()
+  readonly #onRaft: (message: RaftMessage) => void
+  readonly #running = new Map<number, SimQuorumNode>()
   /** The id of the current connection between each pair of nodes. */
   readonly #links = new Map<string, number>()
   #linksMade = 0
   #cuts: { readonly from: number; readonly to: number }[] = []
 
-  constructor(world: World, swarm: QuorumSwarm, onRaft: (message: Message) => void) {
+  constructor(world: SimWorld, swarm: QuorumSwarmConfig, onRaft: (message: RaftMessage) => void) {
     this.#world = world
     this.#onRaft = onRaft
     this.#random = new SimRandom(swarm.seed, 'links')
-    const lane = (name: Lane) =>
-      new Network<Packet>(world, new SimRandom(swarm.seed, name), { ...swarm.network }, (from, to, packet) =>
+    const lane = (name: PeerChannelName) =>
+      new SimPacketNetwork<Packet>(world, new SimRandom(swarm.seed, name), { ...swarm.network }, (from, to, packet) =>
         this.#deliver(from, to, packet),
       )
     this.lanes = { control: lane('control'), bulk: lane('bulk') }
   }
 
-  attach(node: SimNode): void {
+  attach(node: SimQuorumNode): void {
     this.#running.set(node.nodeId, node)
     for (const other of this.#running.values()) if (other !== node) this.#connectLater(node, other)
   }
 
-  detach(node: SimNode): void {
+  detach(node: SimQuorumNode): void {
     this.#running.delete(node.nodeId)
     for (const other of this.#running.values()) this.#disconnect(node, other)
   }
 
   /** Breaks all connections of a node and schedules reconnects. */
-  breakLinks(node: SimNode): void {
+  breakLinks(node: SimQuorumNode): void {
     for (const other of this.#running.values()) {
       if (other === node || !this.isUp(node.nodeId, other.nodeId)) continue
       this.#disconnect(node, other)
@@ -61,17 +61,17 @@ export class Wires {
   }
 
   isUp(a: number, b: number): boolean {
-    return this.#links.has(keyOf(a, b))
+    return this.#links.has(nodePairKey(a, b))
   }
 
-  upOf(nodeId: number): SimNode[] {
+  upOf(nodeId: number): SimQuorumNode[] {
     return [...this.#running.values()].filter((other) => this.isUp(nodeId, other.nodeId))
   }
 
-  send(from: number, to: number, lane: Lane, subject: PeerSubject, bytes: Uint8Array): boolean {
-    const link = this.#links.get(keyOf(from, to))
+  send(from: number, to: number, lane: PeerChannelName, subject: PeerSubject, bytes: Uint8Array): boolean {
+    const link = this.#links.get(nodePairKey(from, to))
     if (link === undefined) return false
-    if (subject === 'raft') this.#onRaft(decodeMessage(bytes, hostCodec)!)
+    if (subject === 'raft') this.#onRaft(decodeRaftMessage(bytes, hostCodec)!)
     this.lanes[lane].send(from, to, { link, subject, bytes })
     return true
   }
@@ -100,18 +100,18 @@ export class Wires {
     }
   }
 
-  #connectLater(a: SimNode, b: SimNode): void {
+  #connectLater(a: SimQuorumNode, b: SimQuorumNode): void {
     const lives = [a.life, b.life]
-    this.#world.after(this.#random.exponential(LINK_MS), () => {
+    this.#world.after(this.#random.exponential(CONNECT_MS_MEAN), () => {
       if (lives[0] !== a.life || lives[1] !== b.life || this.isUp(a.nodeId, b.nodeId)) return
-      this.#links.set(keyOf(a.nodeId, b.nodeId), ++this.#linksMade)
+      this.#links.set(nodePairKey(a.nodeId, b.nodeId), ++this.#linksMade)
       a.peers!.told('onUp', b)
       b.peers!.told('onUp', a)
     })
   }
 
-  #disconnect(a: SimNode, b: SimNode): void {
-    if (!this.#links.delete(keyOf(a.nodeId, b.nodeId))) return
+  #disconnect(a: SimQuorumNode, b: SimQuorumNode): void {
+    if (!this.#links.delete(nodePairKey(a.nodeId, b.nodeId))) return
     for (const [node, other] of [[a, b] as const, [b, a] as const]) {
       const { life } = node
       this.#world.after(0, () => {
@@ -122,22 +122,22 @@ export class Wires {
 
   #deliver(from: number, to: number, { link, subject, bytes }: Packet): void {
     const sender = this.#running.get(from)
-    if (sender === undefined || this.#links.get(keyOf(from, to)) !== link) return
+    if (sender === undefined || this.#links.get(nodePairKey(from, to)) !== link) return
     this.#running.get(to)?.peers!.receive(sender, subject, bytes)
   }
 }
 
-export class SimPeers implements Peers {
+export class QuorumSimPeers implements Peers {
   readonly #nodeId: number
-  readonly #wires: Wires
+  readonly #wires: QuorumPeerNetwork
   readonly #listeners = new Map<PeerSubject, PeerListener>()
 
-  constructor(nodeId: number, wires: Wires) {
+  constructor(nodeId: number, wires: QuorumPeerNetwork) {
     this.#nodeId = nodeId
     this.#wires = wires
   }
 
-  send(to: number, lane: Lane, subject: PeerSubject, parts: readonly Uint8Array[]): boolean {
+  send(to: number, lane: PeerChannelName, subject: PeerSubject, parts: readonly Uint8Array[]): boolean {
     return this.#wires.send(this.#nodeId, to, lane, subject, concatBytes(parts))
   }
 
@@ -146,19 +146,19 @@ export class SimPeers implements Peers {
     for (const other of this.#wires.upOf(this.#nodeId)) listener.onUp?.(other.peer)
   }
 
-  async isRefused(): Promise<boolean> {
+  async refusesConnections(): Promise<boolean> {
     return false
   }
 
-  receive(from: SimNode, subject: PeerSubject, bytes: Uint8Array): void {
+  receive(from: SimQuorumNode, subject: PeerSubject, bytes: Uint8Array): void {
     void this.#listeners.get(subject)?.onMessage(from.peer, bytes)
   }
 
-  told(what: 'onUp' | 'onDown', other: SimNode): void {
+  told(what: 'onUp' | 'onDown', other: SimQuorumNode): void {
     for (const listener of this.#listeners.values()) listener[what]?.(other.peer)
   }
 }
 
-function keyOf(a: number, b: number): string {
+function nodePairKey(a: number, b: number): string {
   return `${Math.min(a, b)} ${Math.max(a, b)}`
 }

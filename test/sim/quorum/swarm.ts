@@ -2,10 +2,10 @@
 // network latencies, the enabled faults and their frequencies.
 
 import { defaultRaftOptions, type RaftOptions } from '../../../src/core/raft/index.ts'
-import type { NetworkRates } from '../network.ts'
+import type { PacketNetworkRates } from '../network.ts'
 import { SimRandom } from '../random.ts'
 
-export const FAULTS = [
+export const QUORUM_FAULT_KINDS = [
   'kill',
   'stop',
   'power-loss',
@@ -21,30 +21,30 @@ export const FAULTS = [
   'transfer',
 ] as const
 
-export type Fault = (typeof FAULTS)[number]
+export type QuorumFaultKind = (typeof QUORUM_FAULT_KINDS)[number]
 
-export interface QuorumSwarm {
+export interface QuorumSwarmConfig {
   readonly seed: number
   readonly nodes: number
   readonly votersWanted: number
   readonly options: RaftOptions
-  readonly network: NetworkRates
+  readonly network: PacketNetworkRates
   readonly syncMsMean: number
   readonly snapshotBytes: number
   readonly clients: number
   readonly thinkMsMean: number
-  readonly faults: ReadonlyMap<Fault, number>
+  readonly faults: ReadonlyMap<QuorumFaultKind, number>
   readonly faultMsMean: number
   readonly healMsMean: number
   readonly safetyMs: number
 }
 
-export function drawSwarm(seed: number): QuorumSwarm {
+export function generateQuorumSwarmConfig(seed: number): QuorumSwarmConfig {
   const random = new SimRandom(seed, 'swarm')
   // One seed in five isolates deposed leaders for a long time before they notice.
   const isSplit = random.chance(0.2)
   const nodes = isSplit ? 3 : random.pick([1, 3, 3, 3, 4, 5])
-  const faults: readonly Fault[] = isSplit ? ['isolate'] : FAULTS.filter(() => random.chance(0.4))
+  const faults: readonly QuorumFaultKind[] = isSplit ? ['isolate'] : QUORUM_FAULT_KINDS.filter(() => random.chance(0.4))
   return {
     seed,
     nodes,

@@ -13,23 +13,23 @@
 //   R10  A read sees every write that was acknowledged before the read began.
 
 import {
-  distance,
-  type Entry,
+  voterSetDistance,
+  type RaftEntry,
   lastIndexOf,
   majorityOf,
-  type Message,
+  type RaftMessage,
   type ReplicaId,
 } from '../../../src/core/raft/index.ts'
-import type { LogImage } from './log-image.ts'
-import type { SimReplica } from './sim-replica.ts'
+import type { SimRaftLog } from './log-image.ts'
+import type { SimRaftReplica } from './sim-replica.ts'
 
-export class InvariantBroken extends Error {}
+export class RaftInvariantError extends Error {}
 
-function broken(rule: string, what: string): never {
-  throw new InvariantBroken(`${rule}: ${what}`)
+function throwViolation(rule: string, what: string): never {
+  throw new RaftInvariantError(`${rule}: ${what}`)
 }
 
-export class Checker {
+export class RaftInvariantChecker {
   /** The highest index that any replica has committed. `#chains` has the chain hash at each index up to it. */
   committed = 0
   ackedIndex = 0
@@ -42,21 +42,21 @@ export class Checker {
   /**
    * Copies of durable logs that were later wiped, corrupted or rolled back. Their acknowledgements still count for R6.
    */
-  readonly #ghosts = new Map<ReplicaId, LogImage[]>()
+  readonly #ghosts = new Map<ReplicaId, SimRaftLog[]>()
   /** The highest term that each replica has sent in a message. */
   readonly #shown = new Map<ReplicaId, number>()
   /** The voters as of the newest committed entry. */
   committedVoters: readonly ReplicaId[]
   /** Every voter set that was ever appended to a log, keyed by term and index. */
   readonly #sets = new Map<number, readonly ReplicaId[]>()
-  readonly #replicaOf: (id: ReplicaId) => SimReplica | undefined
+  readonly #replicaOf: (id: ReplicaId) => SimRaftReplica | undefined
 
-  constructor(voters: readonly ReplicaId[], replicaOf: (id: ReplicaId) => SimReplica | undefined) {
+  constructor(voters: readonly ReplicaId[], replicaOf: (id: ReplicaId) => SimRaftReplica | undefined) {
     this.committedVoters = voters
     this.#replicaOf = replicaOf
   }
 
-  ghost(id: ReplicaId, durable: LogImage): void {
+  ghost(id: ReplicaId, durable: SimRaftLog): void {
     this.#ghosts.set(id, [...(this.#ghosts.get(id) ?? []), durable])
   }
 
@@ -64,29 +64,29 @@ export class Checker {
    * Call before the folder of `id` is rolled back. Its term may then decrease, but it must still never vote twice in a
    * term.
    */
-  onRollback(id: ReplicaId, durable: LogImage): void {
+  onRollback(id: ReplicaId, durable: SimRaftLog): void {
     this.ghost(id, durable)
     this.#shown.delete(id)
   }
 
   /** Checks R5 before `entries` are written to the log of `replica`. */
-  onAppend(replica: SimReplica, entries: readonly Entry[]): void {
+  onAppend(replica: SimRaftReplica, entries: readonly RaftEntry[]): void {
     const log = replica.disk.written
     const from = entries[0].index
     for (let index = from; index <= Math.min(log.lastIndex, this.committed); index++)
       if (log.chain(index) === this.#chains[index] && this.#chains[index] !== undefined)
-        broken('R5', `${replica.id} cuts off the committed entry at ${index}`)
+        throwViolation('R5', `${replica.id} cuts off the committed entry at ${index}`)
   }
 
   /** Checks R3 and R8 after `entries` have been written to the log of `replica`. */
-  onAppended(replica: SimReplica, entries: readonly Entry[]): void {
+  onAppended(replica: SimRaftReplica, entries: readonly RaftEntry[]): void {
     const log = replica.disk.written
     for (const entry of entries) {
-      const key = keyOf(entry.term, entry.index)
+      const key = termIndexKey(entry.term, entry.index)
       const chain = log.chain(entry.index)!
       const known = this.#chainOf.get(key)
       if (known === undefined) this.#chainOf.set(key, chain)
-      else if (known !== chain) broken('R3', `two logs differ up to ${entry.index} of term ${entry.term}`)
+      else if (known !== chain) throwViolation('R3', `two logs differ up to ${entry.index} of term ${entry.term}`)
       if (entry.body.kind === 'voters') {
         this.#sets.set(key, entry.body.voters)
         this.#checkSets(replica, log, lastIndexOf(entry))
@@ -94,10 +94,11 @@ export class Checker {
     }
   }
 
-  onSend(replica: SimReplica, message: Message): void {
+  onSend(replica: SimRaftReplica, message: RaftMessage): void {
     const { term, from } = message
     if (message.kind === 'pre-vote' || message.kind === 'pre-vote-reply') return
-    if (term < (this.#shown.get(from) ?? 0)) broken('R2', `${from} shows term ${term} after ${this.#shown.get(from)}`)
+    if (term < (this.#shown.get(from) ?? 0))
+      throwViolation('R2', `${from} shows term ${term} after ${this.#shown.get(from)}`)
     this.#shown.set(from, Math.max(term, this.#shown.get(from) ?? 0))
     switch (message.kind) {
       case 'vote-reply':
@@ -107,72 +108,82 @@ export class Checker {
         return this.#noteVote(term, from, from)
       case 'append-reply':
         if (replica.disk.durable.lastIndex < message.matchIndex)
-          broken('R6', `${from} acknowledges ${message.matchIndex}, durable is ${replica.disk.durable.lastIndex}`)
+          throwViolation(
+            'R6',
+            `${from} acknowledges ${message.matchIndex}, durable is ${replica.disk.durable.lastIndex}`,
+          )
         return
       default:
     }
   }
 
   /** Checks the state of a replica after each event that affected it. */
-  after(replica: SimReplica): void {
+  after(replica: SimRaftReplica): void {
     const { raft } = replica
     if (raft === null) return
-    if (raft.term < (this.#shown.get(replica.id) ?? 0)) broken('R2', `${replica.id} fell back to term ${raft.term}`)
+    if (raft.term < (this.#shown.get(replica.id) ?? 0))
+      throwViolation('R2', `${replica.id} fell back to term ${raft.term}`)
     this.noteCommit(replica)
     if (raft.role === 'leader') this.#noteLeader(replica, raft.term)
   }
 
-  noteCommit(replica: SimReplica): void {
+  noteCommit(replica: SimRaftReplica): void {
     const raft = replica.raft!
     const { commitIndex } = raft
     if (commitIndex === replica.commitSeen) return
-    if (commitIndex < replica.commitSeen) broken('R2', `the commit index of ${replica.id} falls to ${commitIndex}`)
+    if (commitIndex < replica.commitSeen)
+      throwViolation('R2', `the commit index of ${replica.id} falls to ${commitIndex}`)
     const log = replica.disk.written
     // The entries are accepted, but their write waits for a vote to be persisted. Check again after the write.
     if (log.lastIndex < commitIndex || log.term(commitIndex) !== raft.termOf(commitIndex)) return
     const chain = log.chain(commitIndex)
-    if (chain === null) broken('R9', `${replica.id} has committed ${commitIndex} and neither entry nor snapshot of it`)
+    if (chain === null)
+      throwViolation('R9', `${replica.id} has committed ${commitIndex} and neither entry nor snapshot of it`)
     replica.commitSeen = commitIndex
     if (commitIndex <= this.committed) {
       if (chain !== this.#chains[commitIndex])
-        broken('R7', `${replica.id} has committed something else at ${commitIndex}`)
+        throwViolation('R7', `${replica.id} has committed something else at ${commitIndex}`)
       return
     }
     if (raft.role === 'leader' && log.term(commitIndex) !== raft.term)
-      broken('R4', `${replica.id} commits ${commitIndex}, an entry of an earlier term, by counting`)
+      throwViolation('R4', `${replica.id} commits ${commitIndex}, an entry of an earlier term, by counting`)
     this.#checkMajority(raft.voters, commitIndex, chain)
     for (let index = this.committed + 1; index <= commitIndex; index++) {
       this.#chains.push(log.chain(index)!)
-      const set = this.#sets.get(keyOf(log.term(index)!, index))
+      const set = this.#sets.get(termIndexKey(log.term(index)!, index))
       if (set !== undefined) this.committedVoters = set
     }
     this.#commits.push({ term: raft.term, index: commitIndex })
     this.committed = commitIndex
   }
 
-  onApply(replica: SimReplica, index: number, chain: number): void {
+  onApply(replica: SimRaftReplica, index: number, chain: number): void {
     this.noteCommit(replica)
-    if (index > this.committed) broken('R7', `${replica.id} applies ${index}, which is not committed`)
-    if (this.#chains[index] !== chain) broken('R7', `${replica.id} has applied something else up to ${index}`)
+    if (index > this.committed) throwViolation('R7', `${replica.id} applies ${index}, which is not committed`)
+    if (this.#chains[index] !== chain) throwViolation('R7', `${replica.id} has applied something else up to ${index}`)
   }
 
-  onSnapshot(replica: SimReplica): void {
+  onSnapshot(replica: SimRaftReplica): void {
     const { snapshot, firstIndex } = replica.disk.written
     if (snapshot === null) return
     const { index } = snapshot.head
-    if (index > this.committed) broken('R9', `${replica.id} has a snapshot at ${index} of what is not committed`)
-    if (firstIndex > index + 1) broken('R9', `the log of ${replica.id} begins behind its snapshot`)
+    if (index > this.committed)
+      throwViolation('R9', `${replica.id} has a snapshot at ${index} of what is not committed`)
+    if (firstIndex > index + 1) throwViolation('R9', `the log of ${replica.id} begins behind its snapshot`)
     if (snapshot.chain !== this.#chains[index])
-      broken('R9', `${replica.id} has a snapshot of something else at ${index}`)
+      throwViolation('R9', `${replica.id} has a snapshot of something else at ${index}`)
   }
 
-  onRead(replica: SimReplica, mustSee: number): void {
+  onRead(replica: SimRaftReplica, mustSee: number): void {
     if (replica.appliedIndex < mustSee)
-      broken('R10', `${replica.id} answers a read at ${replica.appliedIndex}; ${mustSee} was acknowledged before it`)
+      throwViolation(
+        'R10',
+        `${replica.id} answers a read at ${replica.appliedIndex}; ${mustSee} was acknowledged before it`,
+      )
   }
 
   onAcknowledged(index: number): void {
-    if (index > this.committed) broken('R7', `${index} is acknowledged and not committed`)
+    if (index > this.committed) throwViolation('R7', `${index} is acknowledged and not committed`)
     this.ackedIndex = Math.max(this.ackedIndex, index)
   }
 
@@ -180,49 +191,50 @@ export class Checker {
     return this.#leaders.size
   }
 
-  #noteLeader(replica: SimReplica, term: number): void {
+  #noteLeader(replica: SimRaftReplica, term: number): void {
     const known = this.#leaders.get(term)
     if (known === replica.id) return
-    if (known !== undefined) broken('R1', `${known} and ${replica.id} both lead term ${term}`)
+    if (known !== undefined) throwViolation('R1', `${known} and ${replica.id} both lead term ${term}`)
     this.#leaders.set(term, replica.id)
     let before = 0
     for (const commit of this.#commits) if (commit.term < term) before = Math.max(before, commit.index)
     if (replica.disk.written.chain(before) !== this.#chains[before])
-      broken('R4', `${replica.id} leads term ${term} without the committed entry at ${before}`)
+      throwViolation('R4', `${replica.id} leads term ${term} without the committed entry at ${before}`)
   }
 
   #noteVote(term: number, voter: ReplicaId, candidate: ReplicaId): void {
     const key = `${term} ${voter}`
     const known = this.#votes.get(key)
     if (known !== undefined && known !== candidate)
-      broken('R2', `${voter} votes in term ${term} for ${known} and for ${candidate}`)
+      throwViolation('R2', `${voter} votes in term ${term} for ${known} and for ${candidate}`)
     this.#votes.set(key, candidate)
   }
 
   #checkMajority(voters: readonly ReplicaId[], index: number, chain: number): void {
-    const holds = (log: LogImage | undefined) => log?.chain(index) === chain
+    const holds = (log: SimRaftLog | undefined) => log?.chain(index) === chain
     const holders = voters.filter(
       (voter) => holds(this.#replicaOf(voter)?.disk.durable) || this.#ghosts.get(voter)?.some(holds),
     )
     if (holders.length < majorityOf(voters.length))
-      broken('R6', `${index} is committed and durable only at ${holders.join(' ')} of ${voters.join(' ')}`)
+      throwViolation('R6', `${index} is committed and durable only at ${holders.join(' ')} of ${voters.join(' ')}`)
   }
 
   /** Checks R8 for the membership entries of one log. */
-  #checkSets(replica: SimReplica, log: LogImage, last: number): void {
+  #checkSets(replica: SimRaftReplica, log: SimRaftLog, last: number): void {
     let before = log.snapshot?.head.voters ?? null
     let uncommitted = 0
     for (let index = Math.max(log.firstIndex, (log.snapshot?.head.index ?? 0) + 1); index <= last; index++) {
-      const set = this.#sets.get(keyOf(log.term(index)!, index))
+      const set = this.#sets.get(termIndexKey(log.term(index)!, index))
       if (set === undefined) continue
-      if (before !== null && distance(before, set) > 1) broken('R8', `${replica.id} changes two voters at once`)
+      if (before !== null && voterSetDistance(before, set) > 1)
+        throwViolation('R8', `${replica.id} changes two voters at once`)
       before = set
       if (log.chain(index) !== this.#chains[index]) uncommitted++
     }
-    if (uncommitted > 1) broken('R8', `${replica.id} has ${uncommitted} uncommitted memberships in its log`)
+    if (uncommitted > 1) throwViolation('R8', `${replica.id} has ${uncommitted} uncommitted memberships in its log`)
   }
 }
 
-function keyOf(term: number, index: number): number {
+function termIndexKey(term: number, index: number): number {
   return term * 0x100_0000 + index
 }

@@ -4,20 +4,20 @@
 
 import { writeU32 } from '../../../src/core/base/index.ts'
 import { SimRandom } from '../random.ts'
-import type { SimCluster } from './sim-cluster.ts'
+import type { SimRaftCluster } from './sim-cluster.ts'
 
-export class Clients {
+export class RaftSimClients {
   written = 0
   unknown = 0
   refused = 0
   readCount = 0
   readsDropped = 0
-  readonly #cluster: SimCluster
+  readonly #cluster: SimRaftCluster
   readonly #random: SimRandom
   #active = true
   #operation = 0
 
-  constructor(cluster: SimCluster) {
+  constructor(cluster: SimRaftCluster) {
     this.#cluster = cluster
     this.#random = new SimRandom(cluster.swarm.seed, 'clients')
     for (let client = 0; client < cluster.swarm.clients; client++) this.#next()

@@ -1,8 +1,8 @@
 // Formats a Raft message as one line of a trace or transcript. Entries are written as index/term.
 
-import { type Entry, lastIndexOf, type Message } from '../../../src/core/raft/index.ts'
+import { type RaftEntry, lastIndexOf, type RaftMessage } from '../../../src/core/raft/index.ts'
 
-export function describeMessage(message: Message): string {
+export function formatRaftMessage(message: RaftMessage): string {
   const head = `${message.to} ${message.kind} T${message.term}`
   switch (message.kind) {
     case 'pre-vote':
@@ -13,7 +13,7 @@ export function describeMessage(message: Message): string {
       return `${head} ${message.granted ? 'granted' : 'refused'}`
     case 'append': {
       const { entries, prevIndex, prevTerm, commit } = message
-      const carried = entries.map(describeEntry).join(' ')
+      const carried = entries.map(formatRaftEntry).join(' ')
       return `${head} prev ${prevIndex}/T${prevTerm} [${carried}] commit ${commit}`
     }
     case 'append-reply':
@@ -38,7 +38,7 @@ export function describeMessage(message: Message): string {
   }
 }
 
-export function describeEntry(entry: Entry): string {
+export function formatRaftEntry(entry: RaftEntry): string {
   const last = lastIndexOf(entry)
   const place = `${entry.index}${last === entry.index ? '' : `-${last}`}/T${entry.term}`
   switch (entry.body.kind) {

@@ -4,26 +4,26 @@
 
 import { assert } from '../../../src/core/base/index.ts'
 import {
-  type Entry,
+  type RaftEntry,
   entryBytes,
   lastIndexOf,
-  type Membership,
+  type RaftMembership,
   type SnapshotHead,
-  type Write,
+  type RaftWrite,
 } from '../../../src/core/raft/index.ts'
 
-export interface Snapshot {
+export interface SimRaftSnapshot {
   readonly head: SnapshotHead
   readonly chain: number
 }
 
 interface Slot {
-  readonly entry: Entry
+  readonly entry: RaftEntry
   readonly chain: number
 }
 
-export class LogImage {
-  snapshot: Snapshot | null = null
+export class SimRaftLog {
+  snapshot: SimRaftSnapshot | null = null
   firstIndex = 1
   /** One slot per index. An entry that spans several indexes uses the same slot object for all of them. */
   #slots: Slot[] = []
@@ -52,8 +52,8 @@ export class LogImage {
     return this.#slot(index)!.entry.index
   }
 
-  entries(from: number, upTo: number, bytesMax: number): Entry[] {
-    const found: Entry[] = []
+  entries(from: number, upTo: number, bytesMax: number): RaftEntry[] {
+    const found: RaftEntry[] = []
     let bytes = 0
     for (let index = from; index <= upTo;) {
       const { entry } = this.#slot(index)!
@@ -67,8 +67,8 @@ export class LogImage {
   }
 
   /** Returns the voter sets in the entries after the snapshot. */
-  memberships(): Membership[] {
-    const sets: Membership[] = []
+  memberships(): RaftMembership[] {
+    const sets: RaftMembership[] = []
     for (const { entry } of this.#slots) {
       if (entry.body.kind === 'voters' && entry.index > (this.snapshot?.head.index ?? 0))
         sets.push({ index: entry.index, voters: entry.body.voters })
@@ -76,24 +76,24 @@ export class LogImage {
     return sets
   }
 
-  append(entries: readonly Entry[]): void {
+  append(entries: readonly RaftEntry[]): void {
     const from = entries[0].index
     assert(from <= this.lastIndex + 1 && from >= this.firstIndex, 'a gap in the log')
     this.#slots.length = from - this.firstIndex
     for (const entry of entries) {
-      const slot = { entry, chain: chained(this.chain(entry.index - 1) ?? 0, entry) }
+      const slot = { entry, chain: extendChainHash(this.chain(entry.index - 1) ?? 0, entry) }
       for (let i = 0; i < entry.count; i++) this.#slots.push(slot)
     }
   }
 
-  install(snapshot: Snapshot): void {
+  install(snapshot: SimRaftSnapshot): void {
     this.snapshot = snapshot
     this.firstIndex = snapshot.head.index + 1
     this.#slots = []
   }
 
   /** Stores a locally created snapshot and discards the entries before `firstIndex`. */
-  compact(snapshot: Snapshot, firstIndex: number): void {
+  compact(snapshot: SimRaftSnapshot, firstIndex: number): void {
     this.snapshot = snapshot
     if (firstIndex <= this.firstIndex) return
     this.#slots.splice(0, firstIndex - this.firstIndex)
@@ -106,13 +106,13 @@ export class LogImage {
     if (slot !== undefined) this.#slots.length = slot.entry.index - this.firstIndex
   }
 
-  apply(write: Write, payload: (head: SnapshotHead) => Snapshot): void {
+  apply(write: RaftWrite, payload: (head: SnapshotHead) => SimRaftSnapshot): void {
     if (write.kind === 'append') this.append(write.entries)
     else this.install(payload(write.head))
   }
 
-  copy(): LogImage {
-    const copy = new LogImage()
+  copy(): SimRaftLog {
+    const copy = new SimRaftLog()
     copy.snapshot = this.snapshot
     copy.firstIndex = this.firstIndex
     copy.#slots = this.#slots.slice()
@@ -124,23 +124,23 @@ export class LogImage {
   }
 }
 
-export function chained(before: number, entry: Entry): number {
-  let hash = mix(mix(before, entry.index), entry.term)
-  hash = mix(hash, entry.count)
+export function extendChainHash(before: number, entry: RaftEntry): number {
+  let hash = mixHash(mixHash(before, entry.index), entry.term)
+  hash = mixHash(hash, entry.count)
   const { body } = entry
   switch (body.kind) {
     case 'noop':
-      return mix(hash, 1)
+      return mixHash(hash, 1)
     case 'voters':
-      for (const voter of body.voters) for (let i = 0; i < voter.length; i++) hash = mix(hash, voter.charCodeAt(i))
-      return mix(hash, 2)
+      for (const voter of body.voters) for (let i = 0; i < voter.length; i++) hash = mixHash(hash, voter.charCodeAt(i))
+      return mixHash(hash, 2)
     case 'records':
-      for (const byte of body.bytes) hash = mix(hash, byte)
-      return mix(hash, 3)
+      for (const byte of body.bytes) hash = mixHash(hash, byte)
+      return mixHash(hash, 3)
   }
 }
 
-function mix(hash: number, value: number): number {
+function mixHash(hash: number, value: number): number {
   hash = Math.imul(hash ^ value, 0x9e3779b1)
   return (hash ^ (hash >>> 15)) >>> 0
 }

@@ -3,20 +3,20 @@
 
 import { majorityOf } from '../../../src/core/raft/index.ts'
 import { SimRandom } from '../random.ts'
-import type { SimCluster } from './sim-cluster.ts'
-import type { SimReplica } from './sim-replica.ts'
-import type { Fault } from './swarm.ts'
+import type { SimRaftCluster } from './sim-cluster.ts'
+import type { SimRaftReplica } from './sim-replica.ts'
+import type { RaftFaultKind } from './swarm.ts'
 
-export class Nemesis {
-  readonly counts = new Map<Fault, number>()
-  readonly #cluster: SimCluster
+export class RaftNemesis {
+  readonly counts = new Map<RaftFaultKind, number>()
+  readonly #cluster: SimRaftCluster
   readonly #random: SimRandom
-  readonly #backups = new Map<SimReplica, { readonly restore: () => void; readonly voters: string }>()
+  readonly #backups = new Map<SimRaftReplica, { readonly restore: () => void; readonly voters: string }>()
   /** Replicas that stay down while their folder is restored. */
-  readonly #restoring = new Set<SimReplica>()
+  readonly #restoring = new Set<SimRaftReplica>()
   #active = true
 
-  constructor(cluster: SimCluster) {
+  constructor(cluster: SimRaftCluster) {
     this.#cluster = cluster
     this.#random = new SimRandom(cluster.swarm.seed, 'nemesis')
     this.#next()
@@ -38,7 +38,7 @@ export class Nemesis {
     })
   }
 
-  #draw(faults: ReadonlyMap<Fault, number>): Fault {
+  #draw(faults: ReadonlyMap<RaftFaultKind, number>): RaftFaultKind {
     let total = 0
     for (const weight of faults.values()) total += weight
     let at = this.#random.between(0, total)
@@ -47,7 +47,7 @@ export class Nemesis {
   }
 
   /** Injects a fault into a random replica. Returns false if the fault was not injected. */
-  #commit(fault: Fault): boolean {
+  #commit(fault: RaftFaultKind): boolean {
     const cluster = this.#cluster
     const random = this.#random
     const running = cluster.running
@@ -108,7 +108,7 @@ export class Nemesis {
       case 'unreachable':
         for (const replica of cluster.replicas.values()) victim.raft!.unreachable(replica.id)
         // Report the leader as dead, whether or not it is.
-        if (victim.raft!.leader !== null) victim.raft!.gone(victim.raft!.leader)
+        if (victim.raft!.leader !== null) victim.raft!.reportProcessExit(victim.raft!.leader)
         return true
       case 'campaign':
         victim.raft!.campaign()
@@ -149,7 +149,7 @@ export class Nemesis {
     return kind === 'started' || kind === 'proposed'
   }
 
-  #damage(victim: SimReplica): boolean {
+  #damage(victim: SimRaftReplica): boolean {
     const { disk } = victim
     const { lastIndex, snapshot } = disk.durable
     if (lastIndex <= (snapshot?.head.index ?? 0) + 1 || !this.#cluster.keepsMajority((id) => id !== victim.id))
@@ -165,7 +165,7 @@ export class Nemesis {
   }
 
   /** Backs up the victim's folder on the first call, and restores that backup on later calls. */
-  #rollBack(victim: SimReplica): boolean {
+  #rollBack(victim: SimRaftReplica): boolean {
     const cluster = this.#cluster
     const backup = this.#backups.get(victim)
     const isOnly = (voters: string): boolean => cluster.voterSets().every((set) => set.join() === voters)
@@ -203,7 +203,7 @@ export class Nemesis {
     return true
   }
 
-  #startLater(replica: SimReplica): true {
+  #startLater(replica: SimRaftReplica): true {
     this.#later(() => {
       if (!replica.up && !this.#restoring.has(replica) && this.#cluster.byId(replica.id) === replica) replica.start()
     })

@@ -4,33 +4,33 @@
 
 import { assert } from '../../../src/core/base/index.ts'
 import {
-  COPY_BYTES,
-  COPY_POSITIONS,
+  STATE_COPY_BYTES,
+  STATE_COPY_POSITIONS,
   decodeStateFile,
-  encodeState,
-  type Position,
+  encodeVoteState,
+  type RaftLogPosition,
   type RaftStorage,
   type ReplicaId,
   STATE_FILE_BYTES,
-  type Vote,
+  type VoteState,
 } from '../../../src/core/raft/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import type { SimRandom } from '../random.ts'
-import { LogImage, type Snapshot } from './log-image.ts'
+import { SimRaftLog, type SimRaftSnapshot } from './log-image.ts'
 
-type Operation = (image: LogImage) => void
+type LogOperation = (image: SimRaftLog) => void
 
-export class RaftDisk {
+export class SimRaftDisk {
   readonly replica: ReplicaId
   /** The log including unsynced writes, as a running process reads it. */
-  written = new LogImage()
-  durable = new LogImage()
+  written = new SimRaftLog()
+  durable = new SimRaftLog()
   /** The end of the log at the time when entries were lost. It stays set until the replica has recovered them. */
-  abstainUntil: Position | null = null
+  abstainUntil: RaftLogPosition | null = null
   /** Set by a rollback until the replica has caught up. */
   isRolledBack = false
-  vote: Vote = { term: 0, votedFor: null }
-  #unsynced: Operation[] = []
+  vote: VoteState = { term: 0, votedFor: null }
+  #unsynced: LogOperation[] = []
   #stateFile = new Uint8Array(STATE_FILE_BYTES)
   #sequence = 0
   /** A copy of the state file that has been written but not yet synced. */
@@ -45,7 +45,7 @@ export class RaftDisk {
     return this.#unsynced.length
   }
 
-  write(operation: Operation): void {
+  write(operation: LogOperation): void {
     operation(this.written)
     this.#unsynced.push(operation)
   }
@@ -56,11 +56,11 @@ export class RaftDisk {
   }
 
   /** Writes a snapshot atomically, as a write and rename would, and in order with later writes. */
-  compact(snapshot: Snapshot, firstIndex: number): void {
+  compact(snapshot: SimRaftSnapshot, firstIndex: number): void {
     this.write((image) => image.compact(snapshot, firstIndex))
   }
 
-  beginCopy(which: 0 | 1, vote: Vote): void {
+  beginCopy(which: 0 | 1, vote: VoteState): void {
     if (which === 0) this.#sequence++
     this.#copyUnderWay = { which, bytes: this.#encode(vote) }
   }
@@ -81,8 +81,8 @@ export class RaftDisk {
     this.#copyUnderWay = null
     if (copy === null) return
     // The copy ends up old, new, or torn at a random byte.
-    const kept = random.pick([0, COPY_BYTES, random.int(1, COPY_BYTES - 1)])
-    this.#stateFile.set(copy.bytes.subarray(0, kept), COPY_POSITIONS[copy.which])
+    const kept = random.pick([0, STATE_COPY_BYTES, random.int(1, STATE_COPY_BYTES - 1)])
+    this.#stateFile.set(copy.bytes.subarray(0, kept), STATE_COPY_POSITIONS[copy.which])
   }
 
   /** Performs startup recovery: syncs the page cache and repairs the state file. */
@@ -93,14 +93,15 @@ export class RaftDisk {
     assert(found.kind === 'found', 'the state file cannot be read')
     this.#sequence = found.state.sequence
     this.vote = found.state.vote
-    for (const which of found.mend) this.#writeCopy(which, this.#encode(this.vote))
+    for (const which of found.staleCopies) this.#writeCopy(which, this.#encode(this.vote))
   }
 
   /** Flips a bit in one copy of the state file. Does nothing and returns false unless both copies are intact. */
   rotStateFile(random: SimRandom): boolean {
     const found = decodeStateFile(this.#stateFile, hostCodec)
-    if (this.#copyUnderWay !== null || found.kind !== 'found' || found.mend.length > 0) return false
-    this.#stateFile[COPY_POSITIONS[random.int(0, 1)] + random.int(0, COPY_BYTES - 1)] ^= 1 << random.int(0, 7)
+    if (this.#copyUnderWay !== null || found.kind !== 'found' || found.staleCopies.length > 0) return false
+    this.#stateFile[STATE_COPY_POSITIONS[random.int(0, 1)] + random.int(0, STATE_COPY_BYTES - 1)] ^=
+      1 << random.int(0, 7)
     return true
   }
 
@@ -141,11 +142,11 @@ export class RaftDisk {
     }
   }
 
-  #encode(vote: Vote): Uint8Array {
-    return encodeState({ replica: this.replica, sequence: this.#sequence, vote }, hostCodec)
+  #encode(vote: VoteState): Uint8Array {
+    return encodeVoteState({ replica: this.replica, sequence: this.#sequence, vote }, hostCodec)
   }
 
   #writeCopy(which: 0 | 1, bytes: Uint8Array): void {
-    this.#stateFile.set(bytes, COPY_POSITIONS[which])
+    this.#stateFile.set(bytes, STATE_COPY_POSITIONS[which])
   }
 }

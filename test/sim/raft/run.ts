@@ -4,14 +4,14 @@
 
 import { BrokenInvariant } from '../../../src/core/base/index.ts'
 import { SimRandom } from '../random.ts'
-import { InvariantBroken } from './checker.ts'
-import { Clients } from './clients.ts'
-import { Nemesis } from './nemesis.ts'
-import { SimCluster } from './sim-cluster.ts'
-import type { SimReplica } from './sim-replica.ts'
-import { drawSwarm, type Mistake } from './swarm.ts'
+import { RaftInvariantError } from './checker.ts'
+import { RaftSimClients } from './clients.ts'
+import { RaftNemesis } from './nemesis.ts'
+import { SimRaftCluster } from './sim-cluster.ts'
+import type { SimRaftReplica } from './sim-replica.ts'
+import { generateRaftSwarmConfig, type RaftSimInjectedBug } from './swarm.ts'
 
-export interface Outcome {
+export interface RaftSimResult {
   readonly seed: number
   /** The failure message, or null if the run passed. */
   readonly failure: string | null
@@ -26,25 +26,26 @@ export interface Outcome {
   readonly elections: number
 }
 
-class NotLive extends Error {}
+class LivenessError extends Error {}
 
 const EVENTS_MAX = 400_000
 
-export function runSeed(
+export function runRaftSim(
   seed: number,
-  o: { mistake?: Mistake; print?: (line: string) => void; safetyMs?: number } = {},
-): Outcome {
-  const cluster = new SimCluster(drawSwarm(seed, o.mistake), o.print ?? null)
-  const clients = new Clients(cluster)
-  const nemesis = new Nemesis(cluster)
+  o: { mistake?: RaftSimInjectedBug; print?: (line: string) => void; safetyMs?: number } = {},
+): RaftSimResult {
+  const cluster = new SimRaftCluster(generateRaftSwarmConfig(seed, o.mistake), o.print ?? null)
+  const clients = new RaftSimClients(cluster)
+  const nemesis = new RaftNemesis(cluster)
   let failure: string | null = null
   try {
     cluster.world.runUntil(o.safetyMs ?? cluster.swarm.safetyMs, () => cluster.world.events > EVENTS_MAX)
     clients.stop()
     nemesis.stop()
-    demandLife(cluster)
+    assertRaftLiveness(cluster)
   } catch (error) {
-    const expected = error instanceof InvariantBroken || error instanceof BrokenInvariant || error instanceof NotLive
+    const expected =
+      error instanceof RaftInvariantError || error instanceof BrokenInvariant || error instanceof LivenessError
     failure = expected ? error.message : `crash: ${String(error)}`
     cluster.note(`FAILED: ${failure}`)
   }
@@ -65,19 +66,19 @@ export function runSeed(
 }
 
 /** Checks liveness, first with only a core majority and then with all replicas. Throws if they do not converge. */
-export function demandLife(cluster: SimCluster): void {
+export function assertRaftLiveness(cluster: SimRaftCluster): void {
   const core = chooseCore(cluster)
   cluster.note(`the core is ${core.map(({ id }) => id).join(' ')}`)
   for (const replica of cluster.replicas.values()) if (!core.includes(replica) && replica.up) replica.kill()
   heal(cluster)
-  for (const replica of core) revive(replica)
-  within(cluster, 'the healed core', () => agree(cluster, core))
-  for (const replica of cluster.replicas.values()) revive(replica)
-  within(cluster, 'all replicas', () => agree(cluster, [...cluster.replicas.values()]))
+  for (const replica of core) resumeOrStart(replica)
+  runUntilSettled(cluster, 'the healed core', () => hasConverged(cluster, core))
+  for (const replica of cluster.replicas.values()) resumeOrStart(replica)
+  runUntilSettled(cluster, 'all replicas', () => hasConverged(cluster, [...cluster.replicas.values()]))
 }
 
 /** Picks a random minimal set of replicas that contains a majority of every voter set. */
-function chooseCore(cluster: SimCluster): SimReplica[] {
+function chooseCore(cluster: SimRaftCluster): SimRaftReplica[] {
   const random = new SimRandom(cluster.swarm.seed, 'core')
   for (const replica of cluster.replicas.values()) if (!replica.up) replica.start() // Starting a replica loads its voter set.
   let core = [...cluster.replicas.values()].filter(({ id }) => cluster.isIntact(id))
@@ -92,7 +93,7 @@ function chooseCore(cluster: SimCluster): SimReplica[] {
  * Removes message loss and slowness. Raft guarantees liveness only if an election takes much less than the election
  * timeout.
  */
-function heal(cluster: SimCluster): void {
+function heal(cluster: SimRaftCluster): void {
   const { network, replicas, swarm } = cluster
   const swiftMs = 0.02 * swarm.options.electionTicks * swarm.tickMs
   network.healAll()
@@ -103,12 +104,12 @@ function heal(cluster: SimCluster): void {
   for (const replica of replicas.values()) replica.slowness = Math.min(1, swiftMs / swarm.syncMsMean)
 }
 
-function revive(replica: SimReplica): void {
+function resumeOrStart(replica: SimRaftReplica): void {
   replica.resume()
   if (!replica.up) replica.start()
 }
 
-function within(cluster: SimCluster, who: string, settled: () => boolean): void {
+function runUntilSettled(cluster: SimRaftCluster, who: string, settled: () => boolean): void {
   const { world, swarm } = cluster
   const patienceMs = 40 * swarm.options.electionTicks * swarm.tickMs + 5_000
   let end = world.now + patienceMs
@@ -120,13 +121,13 @@ function within(cluster: SimCluster, who: string, settled: () => boolean): void 
     if (durable !== reached) end = world.now + patienceMs
     reached = durable
   }
-  throw new NotLive(`not live: ${who} did not come to agree, and nothing moved for ${patienceMs} ms`)
+  throw new LivenessError(`not live: ${who} did not come to agree, and nothing moved for ${patienceMs} ms`)
 }
 
 /**
  * Returns true if the members have an established leader and identical applied state, and a new write and read succeed.
  */
-function agree(cluster: SimCluster, members: readonly SimReplica[]): boolean {
+function hasConverged(cluster: SimRaftCluster, members: readonly SimRaftReplica[]): boolean {
   const leader = members.find(({ raft }) => raft?.established)
   if (leader === undefined) return false
   const { appliedIndex, appliedChain } = leader

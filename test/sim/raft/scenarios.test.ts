@@ -2,16 +2,16 @@
 // timing, size and limits, under the same invariant checker as the random simulation.
 
 import { describe, expect, test } from 'bun:test'
-import { demandLife } from './run.ts'
-import { SimCluster } from './sim-cluster.ts'
-import type { SimReplica } from './sim-replica.ts'
-import { drawSwarm, type Swarm } from './swarm.ts'
+import { assertRaftLiveness } from './run.ts'
+import { SimRaftCluster } from './sim-cluster.ts'
+import type { SimRaftReplica } from './sim-replica.ts'
+import { generateRaftSwarmConfig, type RaftSwarmConfig } from './swarm.ts'
 
-const WORLDS = 40
+const SEEDS_PER_SCENARIO = 40
 
 /** Returns the seed's configuration with all random faults and message loss disabled. */
-function calm(seed: number, voters: number): Swarm {
-  const drawn = drawSwarm(seed)
+function faultFreeConfig(seed: number, voters: number): RaftSwarmConfig {
+  const drawn = generateRaftSwarmConfig(seed)
   const election = drawn.options.electionTicks * drawn.tickMs
   return {
     ...drawn,
@@ -24,23 +24,23 @@ function calm(seed: number, voters: number): Swarm {
   }
 }
 
-class Course {
-  readonly cluster: SimCluster
+class RaftScenario {
+  readonly cluster: SimRaftCluster
   readonly #election: number
 
   constructor(seed: number, voters: number) {
-    const swarm = calm(seed, voters)
+    const swarm = faultFreeConfig(seed, voters)
     this.#election = swarm.options.electionTicks * swarm.tickMs
-    this.cluster = new SimCluster(swarm, null)
+    this.cluster = new SimRaftCluster(swarm, null)
   }
 
-  get leader(): SimReplica {
+  get leader(): SimRaftReplica {
     const leader = this.cluster.leaders.find(({ raft }) => raft!.established)
     if (leader === undefined) throw new Error('nobody leads')
     return leader
   }
 
-  get followers(): SimReplica[] {
+  get followers(): SimRaftReplica[] {
     const leader = this.leader
     return [...this.cluster.replicas.values()].filter((it) => it !== leader && leader.raft!.voters.includes(it.id))
   }
@@ -78,14 +78,14 @@ class Course {
 
   everybodyAgrees(): void {
     this.cluster.network.healAll()
-    demandLife(this.cluster)
+    assertRaftLiveness(this.cluster)
   }
 }
 
-function inWorlds(voters: number, act: (course: Course) => void): () => void {
+function forEachSeed(voters: number, act: (course: RaftScenario) => void): () => void {
   return () => {
-    for (let seed = 1; seed <= WORLDS; seed++) {
-      const course = new Course(seed, voters)
+    for (let seed = 1; seed <= SEEDS_PER_SCENARIO; seed++) {
+      const course = new RaftScenario(seed, voters)
       act(course)
       course.everybodyAgrees()
     }
@@ -96,12 +96,12 @@ describe('scripted Raft scenarios', () => {
   for (const voters of [1, 2, 3, 5])
     test(
       `a cluster of ${voters} voters elects its first leader and commits a write`,
-      inWorlds(voters, (course) => void course.elected().write()),
+      forEachSeed(voters, (course) => void course.elected().write()),
     )
 
   test(
     'after the leader is killed, a new leader has all committed entries and accepts writes',
-    inWorlds(3, (course) => {
+    forEachSeed(3, (course) => {
       const old = course.elected().leader
       const index = course.write()
       old.kill()
@@ -114,7 +114,7 @@ describe('scripted Raft scenarios', () => {
 
   test(
     'after all replicas lose power and restart, the new leader has all committed entries',
-    inWorlds(5, (course) => {
+    forEachSeed(5, (course) => {
       const index = course.elected().write()
       for (const replica of course.cluster.replicas.values()) replica.losePower()
       for (const replica of course.cluster.replicas.values()) replica.start()
@@ -125,7 +125,7 @@ describe('scripted Raft scenarios', () => {
 
   test(
     'a partitioned leader steps down without acknowledging its pending write, and the majority elects a new leader',
-    inWorlds(3, (course) => {
+    forEachSeed(3, (course) => {
       const old = course.elected().leader
       course.write()
       course.cutOff(old.node)
@@ -140,7 +140,7 @@ describe('scripted Raft scenarios', () => {
 
   test(
     'partitioning and reconnecting a minority changes neither the leader nor the term',
-    inWorlds(5, (course) => {
+    forEachSeed(5, (course) => {
       const { leader, followers } = course.elected()
       const { term } = leader.raft!
       course.cutOff(followers[0].node, followers[1].node)
@@ -155,7 +155,7 @@ describe('scripted Raft scenarios', () => {
 
   test(
     'the cluster keeps committing if a second leader fails before the first has restarted',
-    inWorlds(5, (course) => {
+    forEachSeed(5, (course) => {
       const first = course.elected().leader
       course.write()
       first.kill()
@@ -171,7 +171,7 @@ describe('scripted Raft scenarios', () => {
 
   test(
     'a voter that loses its disk catches up under a new replica id and replaces its old id in the voter set',
-    inWorlds(3, (course) => {
+    forEachSeed(3, (course) => {
       const { cluster } = course
       const lost = course.elected().leader
       const index = course.write()
@@ -194,7 +194,7 @@ describe('scripted Raft scenarios', () => {
 
   test(
     'the cluster commits writes after growing from one voter to five and after shrinking back to one',
-    inWorlds(1, (course) => {
+    forEachSeed(1, (course) => {
       const { cluster } = course
       course.elected()
       for (const kind of ['add', 'remove'] as const) {

@@ -2,38 +2,41 @@
 // and the liveness check use.
 
 import { majorityOf, nodeIdOf, type ReplicaId, replicaIdOf } from '../../../src/core/raft/index.ts'
-import { Network } from '../network.ts'
+import { SimPacketNetwork } from '../network.ts'
 import { SimRandom } from '../random.ts'
-import { World } from '../world.ts'
-import { Checker } from './checker.ts'
-import { describeMessage } from './describe.ts'
-import { type Packet, SimReplica, type Surroundings } from './sim-replica.ts'
-import type { Swarm } from './swarm.ts'
+import { SimWorld } from '../world.ts'
+import { RaftInvariantChecker } from './checker.ts'
+import { formatRaftMessage } from './describe.ts'
+import { type RaftPacket, SimRaftReplica, type RaftReplicaEnvironment } from './sim-replica.ts'
+import type { RaftSwarmConfig } from './swarm.ts'
 
-export class SimCluster {
-  readonly world = new World()
-  readonly swarm: Swarm
-  readonly checker: Checker
-  readonly network: Network<Packet>
+export class SimRaftCluster {
+  readonly world = new SimWorld()
+  readonly swarm: RaftSwarmConfig
+  readonly checker: RaftInvariantChecker
+  readonly network: SimPacketNetwork<RaftPacket>
   /** The current replica of each node. A wipe replaces it. */
-  readonly replicas = new Map<number, SimReplica>()
+  readonly replicas = new Map<number, SimRaftReplica>()
   /** A hash of all events so far. Identical histories have identical fingerprints. */
   fingerprint = 0
   /**
    * Prints a trace line with fixed columns: time, replica, role, term, commit index, applied index, last index, event.
    */
   readonly #print: ((line: string) => void) | null
-  readonly #around: Surroundings
+  readonly #around: RaftReplicaEnvironment
   readonly #wipes = new Map<number, number>()
 
-  constructor(swarm: Swarm, print: ((line: string) => void) | null) {
+  constructor(swarm: RaftSwarmConfig, print: ((line: string) => void) | null) {
     this.swarm = swarm
     this.#print = print
     const { seed, voters, nodes } = swarm
     const genesis = Array.from({ length: voters }, (_, i) => replicaIdOf(i + 1, 'a'))
-    this.checker = new Checker(genesis, (id) => this.byId(id))
-    this.network = new Network(this.world, new SimRandom(seed, 'network'), { ...swarm.network }, (_, to, packet) =>
-      this.replicas.get(to)?.deliver(packet),
+    this.checker = new RaftInvariantChecker(genesis, (id) => this.byId(id))
+    this.network = new SimPacketNetwork(
+      this.world,
+      new SimRandom(seed, 'network'),
+      { ...swarm.network },
+      (_, to, packet) => this.replicas.get(to)?.deliver(packet),
     )
     this.#around = {
       world: this.world,
@@ -44,32 +47,32 @@ export class SimCluster {
       contacts: () => [...this.replicas.values()].map(({ id }) => id),
       trace: (replica, event) => this.#trace(replica, event),
     }
-    for (let node = 1; node <= nodes; node++) this.replicas.set(node, new SimReplica(node, 'a', this.#around))
+    for (let node = 1; node <= nodes; node++) this.replicas.set(node, new SimRaftReplica(node, 'a', this.#around))
     for (let node = 1; node <= voters; node++) this.replicas.get(node)!.format(genesis)
     for (const replica of this.replicas.values()) replica.start()
   }
 
-  byId(id: ReplicaId): SimReplica | undefined {
+  byId(id: ReplicaId): SimRaftReplica | undefined {
     const replica = this.replicas.get(nodeIdOf(id))
     return replica?.id === id ? replica : undefined
   }
 
-  get running(): SimReplica[] {
+  get running(): SimRaftReplica[] {
     return [...this.replicas.values()].filter((replica) => replica.up && !replica.paused)
   }
 
-  get leaders(): SimReplica[] {
+  get leaders(): SimRaftReplica[] {
     return this.running.filter(({ raft }) => raft!.role === 'leader')
   }
 
   /** Kills the replica and restarts its node with an empty folder, under a new replica id. */
-  wipe(replica: SimReplica): void {
+  wipe(replica: SimRaftReplica): void {
     const { node } = replica
     this.checker.ghost(replica.id, replica.disk.durable)
     if (replica.up) replica.kill()
     const times = (this.#wipes.get(node) ?? 0) + 1
     this.#wipes.set(node, times)
-    const fresh = new SimReplica(node, `a${times}`, this.#around)
+    const fresh = new SimRaftReplica(node, `a${times}`, this.#around)
     this.replicas.set(node, fresh)
     fresh.start()
     for (const other of this.running) if (other !== fresh) other.raft!.contact([fresh.id])
@@ -98,17 +101,17 @@ export class SimCluster {
 
   note(event: string): void {
     this.#mix(event.length)
-    this.#print?.(`${clock(this.world.now)} ${'·'.padEnd(5)} ${''.padEnd(39)} ${event}`)
+    this.#print?.(`${formatTime(this.world.now)} ${'·'.padEnd(5)} ${''.padEnd(39)} ${event}`)
   }
 
-  #send(from: ReplicaId, packet: Packet): void {
+  #send(from: ReplicaId, packet: RaftPacket): void {
     const { message } = packet
     this.network.send(nodeIdOf(from), nodeIdOf(message.to), packet)
     this.#mix(message.kind.length * 64 + nodeIdOf(message.to))
-    this.#print?.(`${clock(this.world.now)} ${from.padEnd(5)} ${''.padEnd(39)} → ${describeMessage(message)}`)
+    this.#print?.(`${formatTime(this.world.now)} ${from.padEnd(5)} ${''.padEnd(39)} → ${formatRaftMessage(message)}`)
   }
 
-  #trace(replica: SimReplica, event: string): void {
+  #trace(replica: SimRaftReplica, event: string): void {
     const { raft } = replica
     this.#mix(replica.node)
     this.#mix(this.world.now * 1000)
@@ -123,7 +126,7 @@ export class SimCluster {
       raft === null
         ? ''.padEnd(39)
         : `${raft.role.padEnd(13)} T${pad(raft.term)} c${pad(raft.commitIndex)} a${pad(raft.appliedIndex)} l${pad(raft.lastIndex)}`
-    this.#print(`${clock(this.world.now)} ${replica.id.padEnd(5)} ${state.padEnd(39)} ${event}`)
+    this.#print(`${formatTime(this.world.now)} ${replica.id.padEnd(5)} ${state.padEnd(39)} ${event}`)
   }
 
   #mix(value: number): void {
@@ -132,7 +135,7 @@ export class SimCluster {
   }
 }
 
-function clock(ms: number): string {
+function formatTime(ms: number): string {
   return ms.toFixed(3).padStart(12)
 }
 

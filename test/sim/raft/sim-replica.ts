@@ -4,51 +4,51 @@
 
 import { assert } from '../../../src/core/base/index.ts'
 import {
-  type Entry,
+  type RaftEntry,
   lastIndexOf,
-  type Message,
+  type RaftMessage,
   nodeIdOf,
   Raft,
   type Ready,
   type ReplicaId,
   replicaIdOf,
   type SnapshotHead,
-  type Vote,
-  type Write,
+  type VoteState,
+  type RaftWrite,
 } from '../../../src/core/raft/index.ts'
 import { SimRandom } from '../random.ts'
-import type { World } from '../world.ts'
-import type { Checker } from './checker.ts'
-import { chained, type Snapshot } from './log-image.ts'
-import { RaftDisk } from './raft-disk.ts'
-import type { Swarm } from './swarm.ts'
+import type { SimWorld } from '../world.ts'
+import type { RaftInvariantChecker } from './checker.ts'
+import { extendChainHash, type SimRaftSnapshot } from './log-image.ts'
+import { SimRaftDisk } from './raft-disk.ts'
+import type { RaftSwarmConfig } from './swarm.ts'
 
-export interface Packet {
-  readonly message: Message
+export interface RaftPacket {
+  readonly message: RaftMessage
   /** The snapshot contents of an `install` message, otherwise null. */
-  readonly snapshot: Snapshot | null
+  readonly snapshot: SimRaftSnapshot | null
 }
 
 /** The parts of the simulation that a replica depends on. */
-export interface Surroundings {
-  readonly world: World
-  readonly swarm: Swarm
-  readonly checker: Checker
+export interface RaftReplicaEnvironment {
+  readonly world: SimWorld
+  readonly swarm: RaftSwarmConfig
+  readonly checker: RaftInvariantChecker
   /** Random stream for sync latencies and power-loss outcomes. */
   readonly diskRandom: SimRandom
-  send(from: ReplicaId, packet: Packet): void
+  send(from: ReplicaId, packet: RaftPacket): void
   /** Returns the replicas that a starting replica may contact to fetch the log. */
   contacts(): readonly ReplicaId[]
-  trace(replica: SimReplica, event: string): void
+  trace(replica: SimRaftReplica, event: string): void
 }
 
 const SYNC_MS_MAX = 1500
 
-export type WriteOutcome = 'committed' | 'unknown'
+export type ProposalOutcome = 'committed' | 'unknown'
 
-export class SimReplica {
+export class SimRaftReplica {
   readonly id: ReplicaId
-  readonly disk: RaftDisk
+  readonly disk: SimRaftDisk
   raft: Raft | null = null
   paused = false
   /** Multiplier for the sync latency, used to simulate a slow disk. */
@@ -60,21 +60,21 @@ export class SimReplica {
   commitSeen = 0
   /** The latest voter set in the replica's log. It remains available while the replica is down. */
   votersSeen: readonly ReplicaId[] = []
-  readonly #around: Surroundings
-  #inbox: Packet[] = []
+  readonly #around: RaftReplicaEnvironment
+  #inbox: RaftPacket[] = []
   #life = 0
   #syncing = false
   #appliedTerm = 0
-  #votesToSave: Vote[] = []
+  #votesToSave: VoteState[] = []
   #writesToSync = 0
   #stored = 0
-  #payloads = new Map<SnapshotHead, Snapshot>()
-  #proposals = new Map<number, { term: number; done: (outcome: WriteOutcome) => void }>()
+  #payloads = new Map<SnapshotHead, SimRaftSnapshot>()
+  #proposals = new Map<number, { term: number; done: (outcome: ProposalOutcome) => void }>()
   #reads = new Map<number, { mustSee: number; done: (answered: boolean) => void }>()
 
-  constructor(node: number, directory: string, around: Surroundings) {
+  constructor(node: number, directory: string, around: RaftReplicaEnvironment) {
     this.id = replicaIdOf(node, directory)
-    this.disk = new RaftDisk(this.id)
+    this.disk = new SimRaftDisk(this.id)
     this.#around = around
   }
 
@@ -88,7 +88,7 @@ export class SimReplica {
 
   /** Writes the first entry of a new cluster. Call it on each initial voter. */
   format(voters: readonly ReplicaId[]): void {
-    const genesis: Entry = { index: 1, count: 1, term: 1, body: { kind: 'voters', voters } }
+    const genesis: RaftEntry = { index: 1, count: 1, term: 1, body: { kind: 'voters', voters } }
     this.disk.write((image) => image.append([genesis]))
     this.disk.beginCopy(0, { term: 1, votedFor: null })
     this.disk.copySynced()
@@ -152,7 +152,7 @@ export class SimReplica {
     for (const packet of this.#inbox.splice(0)) if (this.up) this.deliver(packet)
   }
 
-  deliver(packet: Packet): void {
+  deliver(packet: RaftPacket): void {
     if (this.raft === null || packet.message.to !== this.id) return
     if (this.paused) {
       this.#inbox.push(packet)
@@ -165,7 +165,7 @@ export class SimReplica {
     this.pump()
   }
 
-  propose(bytes: Uint8Array, count: number, done: (outcome: WriteOutcome) => void): string {
+  propose(bytes: Uint8Array, count: number, done: (outcome: ProposalOutcome) => void): string {
     const proposed = this.raft!.propose(bytes, count)
     if (proposed.kind === 'proposed') {
       const index = proposed.index + count - 1
@@ -197,9 +197,9 @@ export class SimReplica {
 
   #process(ready: Ready): void {
     const raft = this.raft!
-    if (ready.standing !== null) {
-      this.#around.trace(this, `is ${ready.standing.role}`)
-      if (ready.standing.role !== 'leader') this.#loseProposals()
+    if (ready.softState !== null) {
+      this.#around.trace(this, `is ${ready.softState.role}`)
+      if (ready.softState.role !== 'leader') this.#loseProposals()
     }
     if (ready.vote !== null) this.#saveVote(ready.vote)
     for (const write of ready.writes) this.#write(write)
@@ -220,7 +220,7 @@ export class SimReplica {
 
   // Storage
 
-  #saveVote(vote: Vote): void {
+  #saveVote(vote: VoteState): void {
     this.#votesToSave.push(vote)
     if (this.#votesToSave.length === 1) this.#saveNextVote()
     if (this.#around.swarm.driverMistake === 'skip-vote-sync') this.raft!.voteSaved()
@@ -244,7 +244,7 @@ export class SimReplica {
     })
   }
 
-  #write(write: Write): void {
+  #write(write: RaftWrite): void {
     const { checker } = this.#around
     if (write.kind === 'append') checker.onAppend(this, write.entries)
     const payload = write.kind === 'install' ? this.#payloads.get(write.head)! : null
@@ -295,11 +295,11 @@ export class SimReplica {
     this.raft!.applied(head.index)
   }
 
-  #apply(entries: readonly Entry[]): void {
+  #apply(entries: readonly RaftEntry[]): void {
     for (const entry of entries) {
       assert(entry.index === this.appliedIndex + 1, 'entries are applied without gaps')
       this.appliedIndex = lastIndexOf(entry)
-      this.appliedChain = chained(this.appliedChain, entry)
+      this.appliedChain = extendChainHash(this.appliedChain, entry)
       this.#appliedTerm = entry.term
       this.#around.checker.onApply(this, this.appliedIndex, this.appliedChain)
       const proposal = this.#proposals.get(this.appliedIndex)

@@ -2,11 +2,11 @@
 // frequencies, the number of replicas, the tick rate and the limits. Each seed enables only some faults, because
 // enabling all of them would hide bugs that need a quiet cluster.
 
-import { defaultRaftOptions, type PlantedFault, type RaftOptions } from '../../../src/core/raft/index.ts'
-import type { NetworkRates } from '../network.ts'
+import { defaultRaftOptions, type InjectedRaftBug, type RaftOptions } from '../../../src/core/raft/index.ts'
+import type { PacketNetworkRates } from '../network.ts'
 import { SimRandom } from '../random.ts'
 
-export const FAULTS = [
+export const RAFT_FAULT_KINDS = [
   'kill',
   'power-loss',
   'power-loss-all',
@@ -27,9 +27,9 @@ export const FAULTS = [
   'roll-back',
 ] as const
 
-export type Fault = (typeof FAULTS)[number]
+export type RaftFaultKind = (typeof RAFT_FAULT_KINDS)[number]
 
-const CORE_MISTAKES: readonly PlantedFault[] = [
+const CORE_INJECTED_BUGS: readonly InjectedRaftBug[] = [
   'count-old-terms',
   'reuse-read-round',
   'apply-before-commit',
@@ -41,17 +41,21 @@ const CORE_MISTAKES: readonly PlantedFault[] = [
 ]
 
 /** Bugs that can be injected into the driver instead of the Raft state machine. */
-export type DriverMistake = 'ack-before-sync' | 'skip-vote-sync' | 'reply-before-commit'
-const DRIVER_MISTAKES: readonly DriverMistake[] = ['ack-before-sync', 'skip-vote-sync', 'reply-before-commit']
+export type RaftDriverInjectedBug = 'ack-before-sync' | 'skip-vote-sync' | 'reply-before-commit'
+const DRIVER_INJECTED_BUGS: readonly RaftDriverInjectedBug[] = [
+  'ack-before-sync',
+  'skip-vote-sync',
+  'reply-before-commit',
+]
 
-export type Mistake = PlantedFault | DriverMistake
-export const MISTAKES: readonly Mistake[] = [...CORE_MISTAKES, ...DRIVER_MISTAKES]
+export type RaftSimInjectedBug = InjectedRaftBug | RaftDriverInjectedBug
+export const RAFT_INJECTED_BUGS: readonly RaftSimInjectedBug[] = [...CORE_INJECTED_BUGS, ...DRIVER_INJECTED_BUGS]
 
-export function isMistake(name: string): name is Mistake {
-  return MISTAKES.some((mistake) => mistake === name)
+export function isRaftInjectedBug(name: string): name is RaftSimInjectedBug {
+  return RAFT_INJECTED_BUGS.some((mistake) => mistake === name)
 }
 
-export interface Swarm {
+export interface RaftSwarmConfig {
   readonly seed: number
   readonly voters: number
   readonly observers: number
@@ -60,7 +64,7 @@ export interface Swarm {
   /** Maximum fraction by which a node's clock runs fast or slow. */
   readonly drift: number
   readonly options: RaftOptions
-  readonly network: NetworkRates
+  readonly network: PacketNetworkRates
   readonly syncMsMean: number
   readonly clients: number
   readonly thinkMsMean: number
@@ -68,28 +72,28 @@ export interface Swarm {
   readonly snapshotEvery: number
   readonly entriesKept: number
   /** The enabled faults and their weights. */
-  readonly faults: ReadonlyMap<Fault, number>
+  readonly faults: ReadonlyMap<RaftFaultKind, number>
   readonly faultMsMean: number
   /** Mean time until a fault is healed. */
   readonly healMsMean: number
   readonly safetyMs: number
-  readonly driverMistake: DriverMistake | null
+  readonly driverMistake: RaftDriverInjectedBug | null
 }
 
-export function drawSwarm(seed: number, mistake: Mistake | null = null): Swarm {
+export function generateRaftSwarmConfig(seed: number, mistake: RaftSimInjectedBug | null = null): RaftSwarmConfig {
   const random = new SimRandom(seed, 'swarm')
   const electionTicks = random.int(3, 15)
   const voters = random.pick([1, 2, 3, 3, 3, 3, 4, 5, 5])
   const observers = random.int(0, 2)
-  const driverMistake = DRIVER_MISTAKES.find((known) => known === mistake) ?? null
+  const driverMistake = DRIVER_INJECTED_BUGS.find((known) => known === mistake) ?? null
   // One seed in five changes leaders so often that they lose leadership before their first entry is replicated.
   const churn = random.chance(0.2)
-  const faults: readonly Fault[] = churn
+  const faults: readonly RaftFaultKind[] = churn
     ? ['kill', 'power-loss', 'isolate', 'one-way', 'campaign', 'transfer']
-    : FAULTS.filter((fault) => fault !== 'roll-back')
+    : RAFT_FAULT_KINDS.filter((fault) => fault !== 'roll-back')
   // Use a separate random stream, so that the histories of seeds without rollbacks do not change.
-  const rollbacks: [Fault, number][] = new SimRandom(seed, 'rollback').chance(0.3) ? [['roll-back', 1]] : []
-  const planted = CORE_MISTAKES.find((known) => known === mistake)
+  const rollbacks: [RaftFaultKind, number][] = new SimRandom(seed, 'rollback').chance(0.3) ? [['roll-back', 1]] : []
+  const planted = CORE_INJECTED_BUGS.find((known) => known === mistake)
   const tickMs = random.pick([20, 50, 100])
   const election = electionTicks * tickMs
   const drawn = new Map(faults.filter(() => random.chance(churn ? 0.8 : 0.4)).map((it) => [it, random.between(0.2, 1)]))
@@ -133,7 +137,7 @@ export function drawSwarm(seed: number, mistake: Mistake | null = null): Swarm {
     faults: new Map([
       ...faults
         .filter(() => random.chance(churn ? 0.8 : 0.4))
-        .map((fault): [Fault, number] => [fault, random.between(0.2, 1)]),
+        .map((fault): [RaftFaultKind, number] => [fault, random.between(0.2, 1)]),
       ...rollbacks,
     ]),
     faultMsMean: random.pick(churn ? [0.2, 0.4] : [0.3, 0.8, 2]) * election,

@@ -3,12 +3,12 @@
 // `REGRESSIONS`.
 
 import { describe, expect, test } from 'bun:test'
-import { runSeed } from './run.ts'
-import { seedsOfTurn } from '../turn.ts'
-import { FAULTS, type Mistake, MISTAKES } from './swarm.ts'
+import { runRaftSim } from './run.ts'
+import { rotatingSeeds } from '../turn.ts'
+import { RAFT_FAULT_KINDS, type RaftSimInjectedBug, RAFT_INJECTED_BUGS } from './swarm.ts'
 
 const SEEDS = Number(process.env['NARU_SIM_SEEDS'] ?? 120)
-const PATIENCE_MS = 240_000
+const TEST_TIMEOUT_MS = 240_000
 
 /** Regression seeds, each with the problem that it exposed. */
 const REGRESSIONS: readonly (readonly [number, string])[] = [
@@ -17,7 +17,7 @@ const REGRESSIONS: readonly (readonly [number, string])[] = [
 ]
 
 /** A seed that detects each injected bug. */
-const FOUND_AT: Record<Mistake, number> = {
+const DETECTING_SEEDS: Record<RaftSimInjectedBug, number> = {
   'ack-before-sync': 1,
   'apply-before-commit': 1,
   'reply-before-commit': 1,
@@ -36,17 +36,17 @@ describe('Raft cluster simulation', () => {
     for (const seed of [1, 2, 3, 17, 99, 1234]) {
       const traces = [1, 2].map(() => {
         const lines: string[] = []
-        const outcome = runSeed(seed, { print: (line) => lines.push(line) })
+        const outcome = runRaftSim(seed, { print: (line) => lines.push(line) })
         return { text: lines.join('\n'), outcome }
       })
       expect(traces[0].text.length).toBeGreaterThan(1000)
       expect(traces[1].text === traces[0].text).toBe(true)
-      expect(runSeed(seed)).toEqual(traces[0].outcome)
+      expect(runRaftSim(seed)).toEqual(traces[0].outcome)
     }
   })
 
   test('produces a different history for each of 50 seeds', () => {
-    const prints = new Set(Array.from({ length: 50 }, (_, i) => runSeed(i + 1).fingerprint))
+    const prints = new Set(Array.from({ length: 50 }, (_, i) => runRaftSim(i + 1).fingerprint))
     expect(prints.size).toBe(50)
   })
 
@@ -57,30 +57,30 @@ describe('Raft cluster simulation', () => {
       const faults = new Set<string>()
       let elections = 0
       let acknowledged = 0
-      for (const seed of seedsOfTurn(SEEDS)) {
-        const outcome = runSeed(seed)
+      for (const seed of rotatingSeeds(SEEDS)) {
+        const outcome = runRaftSim(seed)
         if (outcome.failure !== null) failures.push(`seed ${seed}: ${outcome.failure}`)
         for (const [fault, count] of outcome.faults) if (count > 0) faults.add(fault)
         elections += outcome.elections
         acknowledged += outcome.written
       }
       expect(failures).toEqual([])
-      expect([...faults].sort()).toEqual([...FAULTS, 'lost', 'repeated'].sort())
+      expect([...faults].sort()).toEqual([...RAFT_FAULT_KINDS, 'lost', 'repeated'].sort())
       expect(elections).toBeGreaterThan(2 * SEEDS)
       expect(acknowledged).toBeGreaterThan(10 * SEEDS)
     },
-    PATIENCE_MS,
+    TEST_TIMEOUT_MS,
   )
 
   test.each(REGRESSIONS)(
     'regression seed %i violates no invariant: %s',
-    (seed) => expect(runSeed(seed).failure).toBeNull(),
-    PATIENCE_MS,
+    (seed) => expect(runRaftSim(seed).failure).toBeNull(),
+    TEST_TIMEOUT_MS,
   )
 })
 
 describe('Raft invariant checker with injected bugs', () => {
-  test.each(MISTAKES)('fails the simulation if the bug %s is injected', (mistake) => {
-    expect(runSeed(FOUND_AT[mistake], { mistake }).failure).not.toBeNull()
+  test.each(RAFT_INJECTED_BUGS)('fails the simulation if the bug %s is injected', (mistake) => {
+    expect(runRaftSim(DETECTING_SEEDS[mistake], { mistake }).failure).not.toBeNull()
   })
 })

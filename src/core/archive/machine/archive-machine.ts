@@ -10,13 +10,13 @@
 // none is deleted while readers can still be directed to it. The parts of a partition are contiguous.
 
 import { type TopicId, unreachable } from '../../base/index.ts'
-import { type Decision, type Machine, NO_TIMERS } from '../../machine/index.ts'
+import { type Decision, type StateMachine, NO_TIMERS } from '../../machine/index.ts'
 import type { ArchiveCommand, ArchiveReply } from './commands.ts'
-import { archivedKey, type ArchivedName, objectName } from './names.ts'
-import type { ArchivedPart, ArchiveRecord, LogChanged, Upload } from './records.ts'
+import { archivedPartitionKey, type ArchivedPartitionId, formatArchivedObjectName } from './names.ts'
+import type { ArchivedPart, ArchiveRecord, ArchivedLogRecord, ArchiveUpload } from './records.ts'
 
 /** The local broker's view of topics. The state machine consults it only while it decides a command. */
-export interface ArchivedTopics {
+export interface ArchiveTopicLookup {
   /**
    * Whether the deletion of the topic is committed. A topic that is not yet in this broker's metadata does not count as
    * deleted.
@@ -27,35 +27,35 @@ export interface ArchivedTopics {
 }
 
 /** Maximum number of parts per reply, which amounts to tens of KiB. */
-const PARTS_READ = 100
+const PARTS_PER_REPLY_MAX = 100
 /** Maximum number of parts that one decision removes. */
-const PARTS_AT_ONCE = 1_000
-const DEAD_AT_ONCE = 100
+const PARTS_PER_DECISION_MAX = 1_000
+const DEAD_OBJECTS_PER_REPLY_MAX = 100
 /** Upper bound on the duration of an upload. An abandoned upload may still complete within this time. */
 const UPLOAD_MS_MAX = 24 * 60 * 60_000
 
 type ArchiveDecision = Decision<ArchiveRecord, ArchiveReply, ArchiveCommand>
 
-export interface ArchivedStart extends ArchivedName {
+export interface ArchivedStartOffset extends ArchivedPartitionId {
   readonly startOffset: number
 }
 
 /** The archive state of one partition. */
 interface ArchivedLog {
-  readonly name: ArchivedName
+  readonly name: ArchivedPartitionId
   /** Null if the log record has not been written yet or has been removed. */
-  record: LogChanged | null
+  record: ArchivedLogRecord | null
   /** The archived parts in offset order. */
   readonly parts: ArchivedPart[]
 }
 
-export class ArchiveMachine implements Machine<ArchiveCommand, ArchiveRecord, ArchiveReply, null> {
-  readonly #topics: ArchivedTopics
+export class ArchiveMachine implements StateMachine<ArchiveCommand, ArchiveRecord, ArchiveReply, null> {
+  readonly #topics: ArchiveTopicLookup
   readonly #logs = new Map<string, ArchivedLog>()
   /** Maps each object awaiting deletion to the time until which an abandoned upload may recreate it. */
   readonly #dead = new Map<string, number>()
 
-  constructor(topics: ArchivedTopics) {
+  constructor(topics: ArchiveTopicLookup) {
     this.#topics = topics
   }
 
@@ -67,7 +67,7 @@ export class ArchiveMachine implements Machine<ArchiveCommand, ArchiveRecord, Ar
   decide(command: ArchiveCommand, now: number): ArchiveDecision {
     switch (command.kind) {
       case 'read-archive':
-        return decideRead(this.#logs.get(archivedKey(command)), command.from)
+        return decideRead(this.#logs.get(archivedPartitionKey(command)), command.from)
       case 'begin-upload':
         return this.#decideUpload(command, now)
       case 'add-part':
@@ -82,7 +82,7 @@ export class ArchiveMachine implements Machine<ArchiveCommand, ArchiveRecord, Ar
         // Objects that can no longer be recreated sort first.
         const objects = Array.from(this.#dead, ([object, until]) => ({ object, until }))
         objects.sort((a, b) => a.until - b.until)
-        return replied({ kind: 'dead-read', objects: objects.slice(0, DEAD_AT_ONCE) })
+        return replyOnly({ kind: 'dead-read', objects: objects.slice(0, DEAD_OBJECTS_PER_REPLY_MAX) })
       }
       case 'forget-dead': {
         const known = command.objects.filter((object) => this.#dead.has(object))
@@ -97,17 +97,17 @@ export class ArchiveMachine implements Machine<ArchiveCommand, ArchiveRecord, Ar
   #decideUpload(command: Extract<ArchiveCommand, { kind: 'begin-upload' }>, now: number): ArchiveDecision {
     const { topicId, partition, leaderEpoch, baseOffset, attempt } = command
     const { record, parts } = this.#logOf(command)
-    const stale = staleFor(record, leaderEpoch)
+    const stale = rejectIfStaleLeader(record, leaderEpoch)
     if (stale !== null) return stale
-    if (record?.upload?.attempt === attempt) return replied({ kind: 'upload-begun' })
+    if (record?.upload?.attempt === attempt) return replyOnly({ kind: 'upload-begun' })
     const nextOffset = parts.at(-1)?.nextOffset ?? baseOffset
-    if (nextOffset !== baseOffset) return replied({ kind: 'not-next', nextOffset })
+    if (nextOffset !== baseOffset) return replyOnly({ kind: 'not-next', nextOffset })
     const upload = { baseOffset, attempt, startedAt: now }
     const startOffset = parts.length === 0 ? baseOffset : record!.startOffset
     return {
       records: [
         { kind: 'log', topicId, partition, startOffset, leaderEpoch, upload },
-        ...givenUp(command, record?.upload ?? null, now),
+        ...abandonedUploadRecords(command, record?.upload ?? null, now),
       ],
       reply: { kind: 'upload-begun' },
     }
@@ -117,12 +117,12 @@ export class ArchiveMachine implements Machine<ArchiveCommand, ArchiveRecord, Ar
     const { topicId, partition, leaderEpoch, part } = command
     const { record, parts } = this.#logOf(command)
     // This may be a retry after a lost reply.
-    if (parts.at(-1)?.attempt === part.attempt) return replied({ kind: 'part-added' })
-    const stale = staleFor(record, leaderEpoch)
+    if (parts.at(-1)?.attempt === part.attempt) return replyOnly({ kind: 'part-added' })
+    const stale = rejectIfStaleLeader(record, leaderEpoch)
     if (stale !== null) return stale
     const { upload = null } = record ?? {}
     if (record === null || upload?.attempt !== part.attempt || upload.baseOffset !== part.baseOffset) {
-      return replied({ kind: 'not-begun' })
+      return replyOnly({ kind: 'not-begun' })
     }
     return {
       records: [
@@ -137,25 +137,25 @@ export class ArchiveMachine implements Machine<ArchiveCommand, ArchiveRecord, Ar
     const { leaderEpoch, startOffset } = command
     const log = this.#logOf(command)
     const { record, parts } = log
-    const stale = staleFor(record, leaderEpoch)
+    const stale = rejectIfStaleLeader(record, leaderEpoch)
     if (stale !== null) return stale
-    if (record === null) return replied({ kind: 'archive-raised', isMore: false })
+    if (record === null) return replyOnly({ kind: 'archive-raised', isMore: false })
     const gone = parts.filter(({ nextOffset }) => nextOffset <= startOffset)
-    const records = gone.slice(0, PARTS_AT_ONCE).flatMap((part) => partGone(command, part))
+    const records = gone.slice(0, PARTS_PER_DECISION_MAX).flatMap((part) => partRemovalRecords(command, part))
     if (startOffset > record.startOffset) records.push({ ...record, startOffset, leaderEpoch })
-    return { records, reply: { kind: 'archive-raised', isMore: gone.length > PARTS_AT_ONCE } }
+    return { records, reply: { kind: 'archive-raised', isMore: gone.length > PARTS_PER_DECISION_MAX } }
   }
 
   #decideAdoption(command: Extract<ArchiveCommand, { kind: 'adopt-parts' }>, now: number): ArchiveDecision {
     const { topicId, partition } = command
     const { record, parts } = this.#logOf(command)
-    const stale = staleFor(record, 0)
+    const stale = rejectIfStaleLeader(record, 0)
     if (stale !== null) return stale
     let nextOffset = parts.at(-1)?.nextOffset ?? command.parts[0]?.baseOffset
     const more = command.parts.filter(({ baseOffset }) => baseOffset >= nextOffset)
     const records: ArchiveRecord[] = []
     for (const part of more) {
-      if (part.baseOffset !== nextOffset) return replied({ kind: 'not-next', nextOffset })
+      if (part.baseOffset !== nextOffset) return replyOnly({ kind: 'not-next', nextOffset })
       records.push({ kind: 'part', topicId, partition, ...part })
       nextOffset = part.nextOffset
     }
@@ -172,18 +172,18 @@ export class ArchiveMachine implements Machine<ArchiveCommand, ArchiveRecord, Ar
   #decideRefresh(now: number): ArchiveDecision {
     const records: ArchiveRecord[] = []
     for (const { name, record, parts } of this.#logs.values()) {
-      if (records.length >= PARTS_AT_ONCE) return { records, reply: { kind: 'refreshed', isMore: true } }
+      if (records.length >= PARTS_PER_DECISION_MAX) return { records, reply: { kind: 'refreshed', isMore: true } }
       const upload = record?.upload ?? null
       const isGone =
         this.#topics.isDeleted(name.topicId) || this.#topics.isRemoved(name.topicId, name.partition) || record === null
       if (!isGone) {
         if (upload === null || now - upload.startedAt < UPLOAD_MS_MAX) continue
-        records.push({ ...record, upload: null }, ...givenUp(name, upload, now))
+        records.push({ ...record, upload: null }, ...abandonedUploadRecords(name, upload, now))
         continue
       }
-      records.push(...parts.slice(0, PARTS_AT_ONCE).flatMap((part) => partGone(name, part)))
-      if (parts.length > PARTS_AT_ONCE) continue
-      if (record !== null) records.push({ kind: 'log-removed', ...name }, ...givenUp(name, upload, now))
+      records.push(...parts.slice(0, PARTS_PER_DECISION_MAX).flatMap((part) => partRemovalRecords(name, part)))
+      if (parts.length > PARTS_PER_DECISION_MAX) continue
+      if (record !== null) records.push({ kind: 'log-removed', ...name }, ...abandonedUploadRecords(name, upload, now))
     }
     return { records, reply: { kind: 'refreshed', isMore: records.length > 0 } }
   }
@@ -206,27 +206,27 @@ export class ArchiveMachine implements Machine<ArchiveCommand, ArchiveRecord, Ar
         break
       case 'part': {
         const { kind: _, topicId: _topic, partition: _partition, ...part } = record
-        const at = placeOf(log.parts, part.baseOffset)
+        const at = findPartIndex(log.parts, part.baseOffset)
         log.parts.splice(at, log.parts[at]?.baseOffset === part.baseOffset ? 1 : 0, part)
         break
       }
       case 'part-removed': {
-        const at = placeOf(log.parts, record.baseOffset)
+        const at = findPartIndex(log.parts, record.baseOffset)
         if (log.parts[at]?.baseOffset === record.baseOffset) log.parts.splice(at, 1)
         break
       }
     }
-    if (log.record === null && log.parts.length === 0) this.#logs.delete(archivedKey(record))
-    else this.#logs.set(archivedKey(record), log)
+    if (log.record === null && log.parts.length === 0) this.#logs.delete(archivedPartitionKey(record))
+    else this.#logs.set(archivedPartitionKey(record), log)
   }
 
-  #logOf({ topicId, partition }: ArchivedName): ArchivedLog {
+  #logOf({ topicId, partition }: ArchivedPartitionId): ArchivedLog {
     const name = { topicId, partition }
-    return this.#logs.get(archivedKey(name)) ?? { name, record: null, parts: [] }
+    return this.#logs.get(archivedPartitionKey(name)) ?? { name, record: null, parts: [] }
   }
 
   /** Yields the start offsets that fall in the middle of an object, for example after a trim. */
-  *starts(): Iterable<ArchivedStart> {
+  *starts(): Iterable<ArchivedStartOffset> {
     for (const { name, record, parts } of this.#logs.values()) {
       if (record !== null && parts.length > 0 && record.startOffset > parts[0].baseOffset) {
         yield { ...name, startOffset: record.startOffset }
@@ -252,39 +252,45 @@ export class ArchiveMachine implements Machine<ArchiveCommand, ArchiveRecord, Ar
 function decideRead(log: ArchivedLog | undefined, from: number): ArchiveDecision {
   const { record = null, parts = [] } = log ?? {}
   const first = parts.findIndex(({ nextOffset }) => nextOffset > from)
-  const wanted = first < 0 ? [] : parts.slice(first, first + PARTS_READ)
-  const isMore = first >= 0 && first + PARTS_READ < parts.length
-  return replied({ kind: 'archive-read', startOffset: record?.startOffset ?? 0, parts: wanted, isMore })
+  const wanted = first < 0 ? [] : parts.slice(first, first + PARTS_PER_REPLY_MAX)
+  const isMore = first >= 0 && first + PARTS_PER_REPLY_MAX < parts.length
+  return replyOnly({ kind: 'archive-read', startOffset: record?.startOffset ?? 0, parts: wanted, isMore })
 }
 
 /**
  * Returns the index of the part that begins at `baseOffset`, or its insertion point. Searches backwards, because the
  * result is nearly always at the end.
  */
-function placeOf(parts: readonly ArchivedPart[], baseOffset: number): number {
+function findPartIndex(parts: readonly ArchivedPart[], baseOffset: number): number {
   let at = parts.length
   while (at > 0 && parts[at - 1].baseOffset >= baseOffset) at--
   return at
 }
 
-function staleFor(record: LogChanged | null, leaderEpoch: number): ArchiveDecision | null {
+function rejectIfStaleLeader(record: ArchivedLogRecord | null, leaderEpoch: number): ArchiveDecision | null {
   const known = record?.leaderEpoch ?? 0
-  return leaderEpoch < known ? replied({ kind: 'stale-leader', leaderEpoch: known }) : null
+  return leaderEpoch < known ? replyOnly({ kind: 'stale-leader', leaderEpoch: known }) : null
 }
 
-function partGone(name: ArchivedName, { baseOffset, attempt }: ArchivedPart): ArchiveRecord[] {
+function partRemovalRecords(name: ArchivedPartitionId, { baseOffset, attempt }: ArchivedPart): ArchiveRecord[] {
   const { topicId, partition } = name
   return [
     { kind: 'part-removed', topicId, partition, baseOffset },
-    { kind: 'dead', object: objectName(name, baseOffset, attempt), until: 0 },
+    { kind: 'dead', object: formatArchivedObjectName(name, baseOffset, attempt), until: 0 },
   ]
 }
 
-function givenUp(name: ArchivedName, upload: Upload | null, now: number): ArchiveRecord[] {
+function abandonedUploadRecords(name: ArchivedPartitionId, upload: ArchiveUpload | null, now: number): ArchiveRecord[] {
   if (upload === null) return []
-  return [{ kind: 'dead', object: objectName(name, upload.baseOffset, upload.attempt), until: now + UPLOAD_MS_MAX }]
+  return [
+    {
+      kind: 'dead',
+      object: formatArchivedObjectName(name, upload.baseOffset, upload.attempt),
+      until: now + UPLOAD_MS_MAX,
+    },
+  ]
 }
 
-function replied(reply: ArchiveReply): ArchiveDecision {
+function replyOnly(reply: ArchiveReply): ArchiveDecision {
   return { records: [], reply }
 }

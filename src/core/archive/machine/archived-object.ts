@@ -39,7 +39,7 @@ const BLOCK_BYTES = 1024 * 1024
 const OBJECT_BYTES_MAX = 32 * 1024 * 1024
 
 /** Builds an archived object from consecutive batches. */
-export class ObjectBuilder {
+export class ArchivedObjectBuilder {
   readonly #codec: Codec
   readonly #baseOffset: number
   #bytes: Uint8Array
@@ -67,7 +67,7 @@ export class ObjectBuilder {
   }
 
   /** Remaining capacity in bytes. The last batch may exceed it. */
-  get roomBytes(): number {
+  get remainingBytes(): number {
     return Math.max(0, OBJECT_BYTES_MAX - this.#length)
   }
 
@@ -141,7 +141,7 @@ export class ObjectBuilder {
 }
 
 /** Maps offsets and append times to byte positions in an archived object. */
-export class ObjectIndex {
+export class ArchivedObjectIndex {
   /**
    * The start position of each read block, followed by the end of the last one. Blocks are aligned to batch boundaries,
    * so batches can be served from a block without copying.
@@ -166,34 +166,34 @@ export class ObjectIndex {
    * Parses the index and trailer that follow the batches of `part`. Returns null if they are corrupt or do not match
    * `part`.
    */
-  static read(bytes: Uint8Array, part: ArchivedPart, codec: Codec): ObjectIndex | null {
+  static read(bytes: Uint8Array, part: ArchivedPart, codec: Codec): ArchivedObjectIndex | null {
     const trailer = bytes.length - TRAILER_BYTES
     if (bytes.length !== part.bytes - part.batchesBytes || trailer < ROW_BYTES || trailer % ROW_BYTES !== 0) return null
-    const told = readTrailer(bytes, codec, part.attempt)
-    if (told === null || told.baseOffset !== part.baseOffset || told.nextOffset !== part.nextOffset) return null
+    const parsed = readTrailer(bytes, codec, part.attempt)
+    if (parsed === null || parsed.baseOffset !== part.baseOffset || parsed.nextOffset !== part.nextOffset) return null
     const rows = new Float64Array((trailer / ROW_BYTES) * 3)
     for (let at = 0, row = 0; at < trailer; at += ROW_BYTES, row += 3) {
       rows[row] = readU64(bytes, at)
       rows[row + 1] = readU32(bytes, at + 8)
       rows[row + 2] = readI64(bytes, at + 12)
     }
-    return new ObjectIndex(rows, part.batchesBytes, readU32(bytes, trailer + 52))
+    return new ArchivedObjectIndex(rows, part.batchesBytes, readU32(bytes, trailer + 52))
   }
 
   /** Returns the last row whose batch begins at or below `offset`, or the first row if there is none. */
-  placeOf(offset: number): { position: number; offset: number } {
+  findByOffset(offset: number): { position: number; offset: number } {
     const row = this.#floor(0, offset) * 3
     return { position: this.#rows[row + 1], offset: this.#rows[row] }
   }
 
   /** Returns the last row whose batch was appended before `ms`, or the first row if there is none. */
-  placeBefore(ms: number): { position: number; offset: number } {
+  findBeforeTime(ms: number): { position: number; offset: number } {
     const row = this.#floor(2, ms - 1) * 3
     return { position: this.#rows[row + 1], offset: this.#rows[row] }
   }
 
   /** Returns the offset of the first row after `offset`, or null if there is none. */
-  nextBehind(offset: number): number | null {
+  nextOffsetAfter(offset: number): number | null {
     for (let row = 0; row < this.#rows.length; row += 3) if (this.#rows[row] > offset) return this.#rows[row]
     return null
   }
@@ -211,13 +211,18 @@ export class ObjectIndex {
 }
 
 /** Number of bytes at the end of an object that always include its complete index and trailer. */
-export const TAIL_BYTES = 16 * 1024
+export const OBJECT_TAIL_BYTES = 16 * 1024
 
 /**
  * Parses an object's metadata from its last `OBJECT_TAIL_BYTES` bytes, or from the entire object if it is shorter.
  * Returns null if the object is corrupt or has another format.
  */
-export function readEnd(tail: Uint8Array, objectBytes: number, attempt: string, codec: Codec): ArchivedPart | null {
+export function parseObjectTail(
+  tail: Uint8Array,
+  objectBytes: number,
+  attempt: string,
+  codec: Codec,
+): ArchivedPart | null {
   const trailer = tail.length - TRAILER_BYTES
   if (trailer < 0) return null
   const indexBytes = objectBytes - readU32(tail, trailer + 48)

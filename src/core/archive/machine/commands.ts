@@ -1,34 +1,34 @@
 // Commands and replies of the archive state machine. A change carries the sender's leader epoch and is rejected if a
 // later leader has already written.
 
-import type { ArchivedName } from './names.ts'
-import type { ArchivedPart, ObjectDead } from './records.ts'
+import type { ArchivedPartitionId } from './names.ts'
+import type { ArchivedPart, DeadObjectRecord } from './records.ts'
 
-interface ByLeader extends ArchivedName {
+interface LeaderCommandFields extends ArchivedPartitionId {
   readonly leaderEpoch: number
 }
 
 /** A command about one partition, sent by its leader to a local or remote coordinator. */
 export type ArchivedLogCommand =
   /** Lists the archived parts, starting with the part that contains `from`. */
-  | (ArchivedName & { readonly kind: 'read-archive'; readonly from: number })
+  | (ArchivedPartitionId & { readonly kind: 'read-archive'; readonly from: number })
   /**
    * Registers an object before it is written, so that it is tracked even if the upload fails. Abandons the partition's
    * previous upload, if any.
    */
-  | (ByLeader & { readonly kind: 'begin-upload'; readonly baseOffset: number; readonly attempt: string })
+  | (LeaderCommandFields & { readonly kind: 'begin-upload'; readonly baseOffset: number; readonly attempt: string })
   /** Publishes an object that has been written and verified. */
-  | (ByLeader & { readonly kind: 'add-part'; readonly part: ArchivedPart })
+  | (LeaderCommandFields & { readonly kind: 'add-part'; readonly part: ArchivedPart })
   /**
    * Raises the start offset. Parts that end at or below it are removed, a limited number per command, and their objects
    * are deleted later.
    */
-  | (ByLeader & { readonly kind: 'raise-archive'; readonly startOffset: number })
+  | (LeaderCommandFields & { readonly kind: 'raise-archive'; readonly startOffset: number })
   /**
    * Imports the objects of a lost cluster before the partition has a leader. `parts` continue the known parts, and
    * `dead` lists unreferenced objects. The command is idempotent.
    */
-  | (ArchivedName & {
+  | (ArchivedPartitionId & {
       readonly kind: 'adopt-parts'
       readonly parts: readonly ArchivedPart[]
       readonly dead: readonly string[]
@@ -52,7 +52,7 @@ export type ArchiveRefusal =
   | { readonly kind: 'not-begun' }
 
 /** One page of a partition's archived parts. */
-export interface ReadArchive {
+export interface ReadArchiveReply {
   readonly kind: 'archive-read'
   readonly startOffset: number
   readonly parts: readonly ArchivedPart[]
@@ -60,7 +60,7 @@ export interface ReadArchive {
 }
 
 export type ArchivedLogReply =
-  | ReadArchive
+  | ReadArchiveReply
   | { readonly kind: 'upload-begun' }
   | { readonly kind: 'part-added' }
   | { readonly kind: 'archive-raised'; readonly isMore: boolean }
@@ -69,5 +69,5 @@ export type ArchivedLogReply =
 export type ArchiveReply =
   | ArchivedLogReply
   | { readonly kind: 'refreshed'; readonly isMore: boolean }
-  | { readonly kind: 'dead-read'; readonly objects: readonly Omit<ObjectDead, 'kind'>[] }
+  | { readonly kind: 'dead-read'; readonly objects: readonly Omit<DeadObjectRecord, 'kind'>[] }
   | { readonly kind: 'dead-forgotten' }

@@ -9,39 +9,41 @@
 
 import { isTopicId, type TopicId } from '../../base/index.ts'
 
-export const OWNER_OBJECT = 'owner'
+export const OWNER_OBJECT_NAME = 'owner'
 /** Name prefix of the objects that contain records. */
-export const RECORDS_PREFIX = 'topics/'
+export const RECORD_OBJECT_PREFIX = 'topics/'
 
 /** Identifies a partition in the archive. */
-export interface ArchivedName {
+export interface ArchivedPartitionId {
   readonly topicId: TopicId
   readonly partition: number
 }
 
 const OFFSET_DIGITS = 20
-const OBJECT = /^topics\/([a-z2-7]{20})\/(\d{1,5})\/(\d{20})\.(\d{1,15}-[a-z2-7]{8})$/
-const ATTEMPT = /^\d{1,15}-[a-z2-7]{8}$/
+const OBJECT_NAME_PATTERN = /^topics\/([a-z2-7]{20})\/(\d{1,5})\/(\d{20})\.(\d{1,15}-[a-z2-7]{8})$/
+const ATTEMPT_PATTERN = /^\d{1,15}-[a-z2-7]{8}$/
 
 /** Returns the partition's string key, which is also hashed to select its archive coordinator. */
-export function archivedKey({ topicId, partition }: ArchivedName): string {
+export function archivedPartitionKey({ topicId, partition }: ArchivedPartitionId): string {
   return `${topicId}/${partition}`
 }
 
-export function objectName(name: ArchivedName, baseOffset: number, attempt: string): string {
-  return `${RECORDS_PREFIX}${archivedKey(name)}/${String(baseOffset).padStart(OFFSET_DIGITS, '0')}.${attempt}`
+export function formatArchivedObjectName(name: ArchivedPartitionId, baseOffset: number, attempt: string): string {
+  return `${RECORD_OBJECT_PREFIX}${archivedPartitionKey(name)}/${String(baseOffset).padStart(OFFSET_DIGITS, '0')}.${attempt}`
 }
 
-export function isAttempt(text: unknown): boolean {
-  return typeof text === 'string' && ATTEMPT.test(text)
+export function isUploadAttemptId(text: unknown): boolean {
+  return typeof text === 'string' && ATTEMPT_PATTERN.test(text)
 }
 
-export function isObjectName(text: unknown): boolean {
-  return typeof text === 'string' && readObjectName(text) !== null
+export function isArchivedObjectName(text: unknown): boolean {
+  return typeof text === 'string' && parseArchivedObjectName(text) !== null
 }
 
 /** Parses the name of an object that contains records. Returns null for any other name. */
-export function readObjectName(name: string): (ArchivedName & { baseOffset: number; attempt: string }) | null {
-  const [, topicId = '', partition, baseOffset, attempt = ''] = OBJECT.exec(name) ?? []
+export function parseArchivedObjectName(
+  name: string,
+): (ArchivedPartitionId & { baseOffset: number; attempt: string }) | null {
+  const [, topicId = '', partition, baseOffset, attempt = ''] = OBJECT_NAME_PATTERN.exec(name) ?? []
   return isTopicId(topicId) ? { topicId, partition: Number(partition), baseOffset: Number(baseOffset), attempt } : null
 }

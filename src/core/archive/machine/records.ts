@@ -9,8 +9,14 @@
 // unreadable.
 
 import { isTopicId } from '../../base/index.ts'
-import { type Checks, type StoredRecord, storedChecks, storedValue, UnreadableRecord } from '../../machine/index.ts'
-import { archivedKey, type ArchivedName, isAttempt, readObjectName } from './names.ts'
+import {
+  type StoredFieldValidators,
+  type StoredRecord,
+  storedFieldValidators,
+  parseStoredJson,
+  UnreadableRecordError,
+} from '../../machine/index.ts'
+import { archivedPartitionKey, type ArchivedPartitionId, isUploadAttemptId, parseArchivedObjectName } from './names.ts'
 
 /** The metadata that a reader needs to open one archived object. */
 export interface ArchivedPart {
@@ -33,81 +39,81 @@ export interface ArchivedPart {
 }
 
 /** An upload that a partition leader has started but not completed. */
-export interface Upload {
+export interface ArchiveUpload {
   readonly baseOffset: number
   readonly attempt: string
   readonly startedAt: number
 }
 
-export interface LogChanged extends ArchivedName {
+export interface ArchivedLogRecord extends ArchivedPartitionId {
   readonly kind: 'log'
   /** Records below this offset are deleted, even if the first part still contains them. */
   readonly startOffset: number
   /** The highest leader epoch that has written to this archive. Commands with a lower epoch are rejected. */
   readonly leaderEpoch: number
-  readonly upload: Upload | null
+  readonly upload: ArchiveUpload | null
 }
 
 /**
  * Marks an object for deletion. It is deleted immediately and again after `until`, because an abandoned upload may
  * complete until then.
  */
-export interface ObjectDead {
+export interface DeadObjectRecord {
   readonly kind: 'dead'
   readonly object: string
   readonly until: number
 }
 
 export type ArchiveRecord =
-  | LogChanged
-  | (ArchivedName & { readonly kind: 'log-removed' })
-  | (ArchivedName & ArchivedPart & { readonly kind: 'part' })
-  | (ArchivedName & { readonly kind: 'part-removed'; readonly baseOffset: number })
-  | ObjectDead
+  | ArchivedLogRecord
+  | (ArchivedPartitionId & { readonly kind: 'log-removed' })
+  | (ArchivedPartitionId & ArchivedPart & { readonly kind: 'part' })
+  | (ArchivedPartitionId & { readonly kind: 'part-removed'; readonly baseOffset: number })
+  | DeadObjectRecord
   | { readonly kind: 'dead-removed'; readonly object: string }
 
-const { isWhole, orNull, objectOf } = storedChecks
+const { isWhole, orNull, objectOf } = storedFieldValidators
 const isEpoch = (value: unknown): boolean => isWhole(value) || value === -1
 const isTime = (value: unknown): boolean => Number.isSafeInteger(value)
 
 /** Validators for all fields of a part except its base offset. */
-const PART = {
+const PART_CHECKS = {
   nextOffset: isWhole,
-  attempt: isAttempt,
+  attempt: isUploadAttemptId,
   bytes: isWhole,
   batchesBytes: isWhole,
   records: isWhole,
   firstAppendedAt: isTime,
   lastAppendedAt: isTime,
   epoch: isEpoch,
-} satisfies Checks
+} satisfies StoredFieldValidators
 
-export const isPart = objectOf({ baseOffset: isWhole, ...PART })
+export const isArchivedPart = objectOf({ baseOffset: isWhole, ...PART_CHECKS })
 
-const VALUES = {
+const VALUE_CHECKS = {
   log: {
     startOffset: isWhole,
     leaderEpoch: isWhole,
-    upload: orNull(objectOf({ baseOffset: isWhole, attempt: isAttempt, startedAt: isWhole })),
+    upload: orNull(objectOf({ baseOffset: isWhole, attempt: isUploadAttemptId, startedAt: isWhole })),
   },
-  part: PART,
+  part: PART_CHECKS,
   dead: { until: isWhole },
-} satisfies Record<string, Checks>
+} satisfies Record<string, StoredFieldValidators>
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
 const NUMBER = /^\d{1,16}$/
 
-export const archiveRecords = {
+export const archiveRecordCodec = {
   encode(record: ArchiveRecord): StoredRecord {
     const value = valueOf(record)
     return { key: encoder.encode(keyOf(record)), value: value === null ? null : encoder.encode(JSON.stringify(value)) }
   },
 
-  /** Decodes a stored record. Throws `UnreadableRecord` if its key or value is invalid. */
+  /** Decodes a stored record. Throws `UnreadableRecordError` if its key or value is invalid. */
   decode({ key, value }: StoredRecord): ArchiveRecord {
     const text = key === null ? '' : decoder.decode(key)
-    if (text.startsWith('dead/')) return deadOf(text.slice('dead/'.length), value)
+    if (text.startsWith('dead/')) return decodeDeadObject(text.slice('dead/'.length), value)
     const [kind, topicId = '', ...numbers] = text.split('/')
     const [partition, baseOffset] = numbers.map(Number)
     const isNamed = isTopicId(topicId) && numbers.every((number) => NUMBER.test(number))
@@ -117,32 +123,39 @@ export const archiveRecords = {
         kind,
         topicId,
         partition,
-        ...(storedValue(kind, value, VALUES.log) as Omit<LogChanged, 'kind' | keyof ArchivedName>),
+        ...(parseStoredJson(kind, value, VALUE_CHECKS.log) as Omit<
+          ArchivedLogRecord,
+          'kind' | keyof ArchivedPartitionId
+        >),
       }
     }
     if (isNamed && kind === 'part' && numbers.length === 2) {
       if (value === null) return { kind: 'part-removed', topicId, partition, baseOffset }
-      const part = storedValue(kind, value, VALUES.part) as Omit<ArchivedPart, 'baseOffset'>
+      const part = parseStoredJson(kind, value, VALUE_CHECKS.part) as Omit<ArchivedPart, 'baseOffset'>
       return { kind, topicId, partition, baseOffset, ...part }
     }
-    throw new UnreadableRecord(`key ${JSON.stringify(text)} is not known to this version`)
+    throw new UnreadableRecordError(`key ${JSON.stringify(text)} is not known to this version`)
   },
 }
 
-function deadOf(object: string, value: Uint8Array | null): ArchiveRecord {
-  if (readObjectName(object) === null) throw new UnreadableRecord('its key names no object')
+function decodeDeadObject(object: string, value: Uint8Array | null): ArchiveRecord {
+  if (parseArchivedObjectName(object) === null) throw new UnreadableRecordError('its key names no object')
   if (value === null) return { kind: 'dead-removed', object }
-  return { kind: 'dead', object, ...(storedValue('dead', value, VALUES.dead) as Pick<ObjectDead, 'until'>) }
+  return {
+    kind: 'dead',
+    object,
+    ...(parseStoredJson('dead', value, VALUE_CHECKS.dead) as Pick<DeadObjectRecord, 'until'>),
+  }
 }
 
 function keyOf(record: ArchiveRecord): string {
   switch (record.kind) {
     case 'log':
     case 'log-removed':
-      return `log/${archivedKey(record)}`
+      return `log/${archivedPartitionKey(record)}`
     case 'part':
     case 'part-removed':
-      return `part/${archivedKey(record)}/${record.baseOffset}`
+      return `part/${archivedPartitionKey(record)}/${record.baseOffset}`
     case 'dead':
     case 'dead-removed':
       return `dead/${record.object}`

@@ -6,25 +6,25 @@
 // After one batch is rejected, all later batches of the pipe are rejected too, so a request never leaves a gap.
 
 import { Budget, limits } from '../../base/index.ts'
-import type { CommitFate, CommitWaiter } from '../../partition/index.ts'
+import type { CommitOutcome, CommitWaiter } from '../../partition/index.ts'
 import type { TimerHandle, Timers } from '../../timers/index.ts'
-import { PeerMessageRefused } from '../../ports/index.ts'
+import { InvalidPeerMessageError } from '../../ports/index.ts'
 import {
   batchBytesOf,
-  frameFault,
-  isBodyGood,
-  isControl,
-  isMarker,
+  validateBatchFrame,
+  isBatchBodyIntact,
+  isControlBatch,
+  isTransactionMarker,
   lastOffsetDeltaOf,
   recordCountOf,
 } from '../../record/index.ts'
-import type { Offered, ProduceRefusal } from '../../contracts/index.ts'
-import { appendPatiently, refusalOfOffer, type ProduceHost } from '../../produce/index.ts'
+import type { PartitionAppendResult, ProduceRefusal } from '../../contracts/index.ts'
+import { appendInSequence, appendResultToRefusal, type ProduceHost } from '../../produce/index.ts'
 import type { Replica, TopicRoute, TopicRoutes } from '../../replicas/index.ts'
-import type { AnswerItem, AppendItem, PlacePeers } from '../../remote/index.ts'
+import type { PeerResponseItem, AppendItem, PeerDataTransport } from '../../remote/index.ts'
 
-export interface ServedAppendsContext {
-  readonly peers: PlacePeers
+export interface RemoteAppendHandlerContext {
+  readonly peers: PeerDataTransport
   readonly routes: TopicRoutes
   readonly host: ProduceHost
   readonly timers: Timers
@@ -42,15 +42,15 @@ interface Pipe {
   tail: Promise<void> | null
 }
 
-const NOT_LED: ProduceRefusal = { kind: 'not-leader', topic: '', leader: null }
+const NOT_LEADER: ProduceRefusal = { kind: 'not-leader', topic: '', leader: null }
 
-export class ServedAppends {
-  readonly #context: ServedAppendsContext
+export class RemoteAppendHandler {
+  readonly #context: RemoteAppendHandlerContext
   readonly #budget = new Budget('batches forwarded here', limits.PLACE_SERVED_BYTES_MAX)
   /** The open pipes, keyed by broker id and then by pipe id. */
   readonly #pipes = new Map<number, Map<number, Pipe>>()
 
-  constructor(context: ServedAppendsContext) {
+  constructor(context: RemoteAppendHandlerContext) {
     this.#context = context
   }
 
@@ -58,23 +58,23 @@ export class ServedAppends {
     return this.#budget.used
   }
 
-  take(from: number, item: AppendItem, bytes: Uint8Array): void {
+  handleAppend(from: number, item: AppendItem, bytes: Uint8Array): void {
     const { routes, host } = this.#context
-    if (!isSealed(bytes, host)) throw new PeerMessageRefused('a forwarded batch is incomplete or corrupt')
+    if (!isValidBatch(bytes, host)) throw new InvalidPeerMessageError('a forwarded batch is incomplete or corrupt')
     const route = this.#context.isReady() ? routes.route(item.topicId) : null
     const replica = route?.replica(item.partition) ?? null
-    if (route === null || replica === null) return this.#refuse(from, item, NOT_LED)
+    if (route === null || replica === null) return this.#refuse(from, item, NOT_LEADER)
     // Ignore a duplicate: the first copy of the batch gets the response.
-    if (this.#hasTaken(from, item)) return
+    if (this.#isDuplicate(from, item)) return
     const pipe = this.#pipeOf(from, item, replica)
-    if (pipe === null) return this.#refuse(from, item, NOT_LED)
+    if (pipe === null) return this.#refuse(from, item, NOT_LEADER)
     pipe.nextNumber++
     if (!this.#budget.tryTake(bytes.length)) {
       pipe.isBroken = true
       return this.#refuse(from, item, { kind: 'busy', topic: route.topic.name })
     }
-    const onAnswered = (): void => this.#budget.release(bytes.length)
-    const append = new ServedAppend(this.#context, { from, item, bytes, route, replica, pipe }, onAnswered)
+    const onResponded = (): void => this.#budget.release(bytes.length)
+    const append = new ForwardedAppend(this.#context, { from, item, bytes, route, replica, pipe }, onResponded)
     const running = pipe.tail === null ? append.start() : pipe.tail.then(() => append.start())
     if (running !== null) pipe.tail = this.#tailOf(pipe, running)
   }
@@ -83,7 +83,7 @@ export class ServedAppends {
     this.#pipes.get(from)?.delete(id)
   }
 
-  lost(from: number): void {
+  onPeerLost(from: number): void {
     this.#pipes.delete(from)
   }
 
@@ -94,7 +94,7 @@ export class ServedAppends {
     return tail
   }
 
-  #hasTaken(from: number, { pipe: place }: AppendItem): boolean {
+  #isDuplicate(from: number, { pipe: place }: AppendItem): boolean {
     const pipe = place === null ? undefined : this.#pipes.get(from)?.get(place.id)
     return pipe !== undefined && place!.number < pipe.nextNumber
   }
@@ -119,7 +119,7 @@ export class ServedAppends {
   }
 }
 
-interface Asked {
+interface ForwardedAppendRequest {
   readonly from: number
   readonly item: AppendItem
   readonly bytes: Uint8Array
@@ -129,20 +129,20 @@ interface Asked {
 }
 
 /** Tracks one forwarded batch from its arrival, through its commit, to the response. */
-class ServedAppend implements CommitWaiter {
+class ForwardedAppend implements CommitWaiter {
   lastOffset = -1
-  readonly #context: ServedAppendsContext
-  readonly #asked: Asked
-  readonly #onAnswered: () => void
+  readonly #context: RemoteAppendHandlerContext
+  readonly #request: ForwardedAppendRequest
+  readonly #onResponded: () => void
   #timer: TimerHandle | null = null
   /** The success response. Set once the batch is appended. */
-  #kept: AnswerItem | null = null
-  #isAnswered = false
+  #successResponse: PeerResponseItem | null = null
+  #hasResponded = false
 
-  constructor(context: ServedAppendsContext, asked: Asked, onAnswered: () => void) {
+  constructor(context: RemoteAppendHandlerContext, request: ForwardedAppendRequest, onResponded: () => void) {
     this.#context = context
-    this.#asked = asked
-    this.#onAnswered = onAnswered
+    this.#request = request
+    this.#onResponded = onResponded
   }
 
   /**
@@ -160,7 +160,7 @@ class ServedAppend implements CommitWaiter {
 
   /** Handles an unexpected exception: reports an unknown outcome for this batch and fails the rest of the pipe. */
   #failed(error: unknown): void {
-    const { route, replica, pipe } = this.#asked
+    const { route, replica, pipe } = this.#request
     pipe.isBroken = true
     this.#context.onFailure(error)
     this.#refuse({ kind: 'leader-lost', topic: route.topic.name, partition: replica.partition })
@@ -168,10 +168,11 @@ class ServedAppend implements CommitWaiter {
 
   #start(): Promise<void> | null {
     const { host } = this.#context
-    const { item, bytes, route, replica, pipe } = this.#asked
+    const { item, bytes, route, replica, pipe } = this.#request
     const refusal = pipe.isBroken
-      ? NOT_LED
-      : (route.acksRefusal(item.acks, item.partition) ?? (isControl(bytes, 0) ? null : host.appendRefusal(replica)))
+      ? NOT_LEADER
+      : (route.acksRefusal(item.acks, item.partition) ??
+        (isControlBatch(bytes, 0) ? null : host.appendRefusal(replica)))
     if (refusal !== null) {
       pipe.isBroken = true
       this.#refuse(refusal)
@@ -182,29 +183,29 @@ class ServedAppend implements CommitWaiter {
       this.#appended(appended)
       return null
     }
-    return appendPatiently(host, replica, bytes, item.expectOffset).then((late) => this.#appended(late))
+    return appendInSequence(host, replica, bytes, item.expectOffset).then((late) => this.#appended(late))
   }
 
-  settle(fate: CommitFate): void {
-    if (fate === 'committed') return this.#answerKept()
-    this.#refuse(this.#asked.replica.refusalOf(fate))
+  settle(fate: CommitOutcome): void {
+    if (fate === 'committed') return this.#respondSuccess()
+    this.#refuse(this.#request.replica.refusalOf(fate))
   }
 
-  #appended(appended: Offered): void {
+  #appended(appended: PartitionAppendResult): void {
     const { timers } = this.#context
-    const { item, route, replica, pipe } = this.#asked
+    const { item, route, replica, pipe } = this.#request
     if (appended.kind !== 'appended' && appended.kind !== 'duplicate') {
       pipe.isBroken = true
-      const refusal = refusalOfOffer(appended, route.topic, replica.partition)
+      const refusal = appendResultToRefusal(appended, route.topic, replica.partition)
       // The error reveals log state, which must be durable before the error is sent.
       replica.settled().then(() => this.#refuse(refusal), this.#context.onFailure)
       return
     }
     const { baseOffset, lastOffset, count, appendedAt } = appended
     this.lastOffset = lastOffset
-    this.#kept = { kind: 'kept', id: item.id, baseOffset, lastOffset, count, appendedAt }
-    if (item.acks === '0' || replica.isAcknowledged(lastOffset, item.acks)) return this.#answerKept()
-    replica.tellAcknowledged(this, item.acks)
+    this.#successResponse = { kind: 'kept', id: item.id, baseOffset, lastOffset, count, appendedAt }
+    if (item.acks === '0' || replica.isAcknowledged(lastOffset, item.acks)) return this.#respondSuccess()
+    replica.notifyWhenAcknowledged(this, item.acks)
     this.#timer = timers.at(timers.nowMs() + item.timeoutMs, {
       expire: () => {
         this.#timer = null
@@ -214,32 +215,32 @@ class ServedAppend implements CommitWaiter {
     })
   }
 
-  #answerKept(): void {
-    if (this.#mayAnswer()) this.#context.peers.send(this.#asked.from, this.#kept!)
+  #respondSuccess(): void {
+    if (this.#tryFinish()) this.#context.peers.send(this.#request.from, this.#successResponse!)
   }
 
   #refuse(refusal: ProduceRefusal): void {
-    if (!this.#mayAnswer()) return
-    const { from, item } = this.#asked
+    if (!this.#tryFinish()) return
+    const { from, item } = this.#request
     this.#context.peers.send(from, { kind: 'refused', id: item.id, refusal })
   }
 
-  #mayAnswer(): boolean {
-    if (this.#isAnswered) return false
-    this.#isAnswered = true
+  #tryFinish(): boolean {
+    if (this.#hasResponded) return false
+    this.#hasResponded = true
     if (this.#timer !== null) this.#context.timers.cancel(this.#timer)
-    this.#onAnswered()
+    this.#onResponded()
     return true
   }
 }
 
-function isSealed(bytes: Uint8Array, { codec }: ProduceHost): boolean {
+function isValidBatch(bytes: Uint8Array, { codec }: ProduceHost): boolean {
   return (
-    frameFault(bytes, 0, bytes.length) === null &&
+    validateBatchFrame(bytes, 0, bytes.length) === null &&
     batchBytesOf(bytes, 0) === bytes.length &&
-    isBodyGood(bytes, 0, codec) &&
+    isBatchBodyIntact(bytes, 0, codec) &&
     // The only control batches accepted are transaction markers, which the transaction coordinator sends.
-    (!isControl(bytes, 0) || isMarker(bytes, 0)) &&
+    (!isControlBatch(bytes, 0) || isTransactionMarker(bytes, 0)) &&
     recordCountOf(bytes, 0) > 0 &&
     lastOffsetDeltaOf(bytes, 0) === recordCountOf(bytes, 0) - 1
   )

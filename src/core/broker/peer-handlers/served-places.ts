@@ -2,34 +2,35 @@
 // partitions, and commands for local coordinators.
 
 import { isInternalName, limits } from '../../base/index.ts'
-import { ServedCommands, type ServedCommandsContext } from '../../coordinator/index.ts'
+import { RemoteCommandHandler, type RemoteCommandHandlerContext } from '../../coordinator/index.ts'
 import type { FetchPath } from '../../fetch/index.ts'
-import type { Waiting, FetchRefusal } from '../../contracts/index.ts'
-import type { ReadReplica } from '../../replicas/index.ts'
-import type { AskItem, OpenItem, TrimItem, PlaceServer } from '../../remote/index.ts'
-import { ServedAppends, type ServedAppendsContext } from './served-appends.ts'
-import { ServedKeys, type ServedKeysContext } from './served-keys.ts'
-import { ServedRead } from './served-read.ts'
+import type { WaitManager, FetchRefusal } from '../../contracts/index.ts'
+import type { ReadableReplica } from '../../replicas/index.ts'
+import type { PeerRequestItem, OpenFetchItem, TrimItem, PeerRequestServer } from '../../remote/index.ts'
+import { RemoteAppendHandler, type RemoteAppendHandlerContext } from './served-appends.ts'
+import { RemoteKeyHandler, type RemoteKeyHandlerContext } from './served-keys.ts'
+import { RemoteFetchHandler } from './served-read.ts'
 
-export interface ServedPlacesContext extends ServedAppendsContext, ServedKeysContext, ServedCommandsContext {
-  readonly waiting: Waiting
-  readonly fetchPath: Pick<FetchPath, 'trimHere'>
-  readonly nextTurn: (run: () => void) => void
+export interface PeerRequestHandlerContext
+  extends RemoteAppendHandlerContext, RemoteKeyHandlerContext, RemoteCommandHandlerContext {
+  readonly waiting: WaitManager
+  readonly fetchPath: Pick<FetchPath, 'trimLocal'>
+  readonly yieldToEventLoop: (run: () => void) => void
 }
 
-export class ServedPlaces implements PlaceServer {
-  readonly #context: ServedPlacesContext
-  readonly #appends: ServedAppends
-  readonly #keys: ServedKeys
-  readonly #commands: ServedCommands
+export class PeerRequestHandler implements PeerRequestServer {
+  readonly #context: PeerRequestHandlerContext
+  readonly #appends: RemoteAppendHandler
+  readonly #keys: RemoteKeyHandler
+  readonly #commands: RemoteCommandHandler
   /** The open streaming fetches, keyed by broker id and then by request id. */
-  readonly #reads = new Map<number, Map<number, ServedRead>>()
+  readonly #reads = new Map<number, Map<number, RemoteFetchHandler>>()
 
-  constructor(context: ServedPlacesContext) {
+  constructor(context: PeerRequestHandlerContext) {
     this.#context = context
-    this.#appends = new ServedAppends(context)
-    this.#keys = new ServedKeys(context)
-    this.#commands = new ServedCommands(context)
+    this.#appends = new RemoteAppendHandler(context)
+    this.#keys = new RemoteKeyHandler(context)
+    this.#commands = new RemoteCommandHandler(context)
   }
 
   get readCount(): number {
@@ -43,10 +44,10 @@ export class ServedPlaces implements PlaceServer {
     return this.#appends.usedBytes
   }
 
-  take(from: number, item: AskItem, bytes: Uint8Array): void {
+  handleRequest(from: number, item: PeerRequestItem, bytes: Uint8Array): void {
     switch (item.kind) {
       case 'append':
-        return this.#appends.take(from, item, bytes)
+        return this.#appends.handleAppend(from, item, bytes)
       case 'end-pipe':
         return this.#appends.endPipe(from, item.pipe)
       case 'open':
@@ -60,30 +61,30 @@ export class ServedPlaces implements PlaceServer {
       case 'trim':
         return void this.#trim(from, item).catch(this.#context.onFailure)
       case 'hold-key':
-        return this.#keys.hold(from, item)
+        return this.#keys.lock(from, item)
       case 'free-key':
-        return this.#keys.free(from, item.id)
+        return this.#keys.unlock(from, item.id)
       case 'ask-key':
-        return this.#keys.tell(from, item)
+        return this.#keys.handleLookup(from, item)
       case 'ask-status': {
         const replicas = this.#context.routes.route(item.topicId)?.replicas ?? []
         const partitions = replicas.map(({ partition, status }) => ({ partition, ...status }))
         return this.#context.peers.send(from, { kind: 'status-told', id: item.id, partitions })
       }
       case 'command':
-        return this.#commands.take(from, item, bytes)
+        return this.#commands.handleCommand(from, item, bytes)
     }
   }
 
-  lost(from: number): void {
-    this.#appends.lost(from)
-    this.#keys.lost(from)
+  onPeerLost(from: number): void {
+    this.#appends.onPeerLost(from)
+    this.#keys.onPeerLost(from)
     for (const read of [...(this.#reads.get(from)?.values() ?? [])]) read.end()
   }
 
-  #open(from: number, item: OpenItem): void {
-    const { peers, waiting, routes, nextTurn, onFailure } = this.#context
-    const reads = this.#reads.get(from) ?? new Map<number, ServedRead>()
+  #open(from: number, item: OpenFetchItem): void {
+    const { peers, waiting, routes, yieldToEventLoop, onFailure } = this.#context
+    const reads = this.#reads.get(from) ?? new Map<number, RemoteFetchHandler>()
     const topic = this.#context.isReady() ? routes.image.topicById(item.topicId) : null
     const replica = topic === null ? null : this.#replicaFor(item)
     if (topic === null || replica === null || reads.size >= limits.PLACE_READS_MAX) {
@@ -93,19 +94,25 @@ export class ServedPlaces implements PlaceServer {
           : { kind: 'busy', topic: topic.name }
       return peers.send(from, { kind: 'stopped', id: item.id, turn: 0, offset: null, refusal })
     }
-    const onEnd = (read: ServedRead): void => {
+    const onEnd = (read: RemoteFetchHandler): void => {
       reads.delete(read.id)
       if (reads.size === 0) this.#reads.delete(from)
     }
-    const read = new ServedRead({ peers, waiting, nextTurn, onEnd, onFailure }, from, topic, replica, item)
+    const read = new RemoteFetchHandler(
+      { peers, waiting, yieldToEventLoop, onEnd, onFailure },
+      from,
+      topic,
+      replica,
+      item,
+    )
     reads.set(item.id, read)
     this.#reads.set(from, reads)
     read.start()
   }
 
-  #replicaFor({ topicId, partition, isNearest }: OpenItem): ReadReplica | null {
+  #replicaFor({ topicId, partition, isNearest }: OpenFetchItem): ReadableReplica | null {
     const { routes } = this.#context
-    return routes.route(topicId)?.replica(partition) ?? (isNearest ? routes.followed(topicId, partition) : null)
+    return routes.route(topicId)?.replica(partition) ?? (isNearest ? routes.followerReplica(topicId, partition) : null)
   }
 
   async #trim(from: number, { id, topicId, partition, beforeOffset }: TrimItem): Promise<void> {
@@ -114,7 +121,7 @@ export class ServedPlaces implements PlaceServer {
     const trimmed: FetchRefusal | { logStartOffset: number } =
       route === null || isInternalName(route.topic.name)
         ? { kind: 'not-leader', topic: '', leader: null }
-        : await fetchPath.trimHere(route, partition, beforeOffset)
+        : await fetchPath.trimLocal(route, partition, beforeOffset)
     if ('kind' in trimmed) return peers.send(from, { kind: 'stopped', id, turn: 0, offset: null, refusal: trimmed })
     peers.send(from, { kind: 'trimmed', id, logStartOffset: trimmed.logStartOffset })
   }

@@ -4,47 +4,53 @@
 
 import type { Lent } from '../../base/index.ts'
 import type { TopicImage } from '../../cluster/index.ts'
-import { positionOf, boundBy, refusalOfRead } from '../../fetch/index.ts'
-import { epochBehind, type FetchPosition, type Waiting, type FetchRefusal } from '../../contracts/index.ts'
-import type { ReadReplica } from '../../replicas/index.ts'
-import type { AskItem, Ends, OpenItem, PlacePeers } from '../../remote/index.ts'
+import { resolveReplicaPosition, applyTimeBound, toFetchRefusal } from '../../fetch/index.ts'
+import { lastReadEpoch, type FetchPosition, type WaitManager, type FetchRefusal } from '../../contracts/index.ts'
+import type { ReadableReplica } from '../../replicas/index.ts'
+import type { PeerRequestItem, ReportedOffsets, OpenFetchItem, PeerDataTransport } from '../../remote/index.ts'
 
 /** Maximum size of one read. A single larger batch is still read in full. */
-const READ_BYTES = 256 * 1024
+const READ_CHUNK_BYTES = 256 * 1024
 /** Number of bytes to send before yielding to the event loop. */
-const TURN_BYTES = 1024 * 1024
+const YIELD_AFTER_BYTES = 1024 * 1024
 
-export interface ServedReadContext {
-  readonly peers: PlacePeers
-  readonly waiting: Waiting
-  readonly nextTurn: (run: () => void) => void
+export interface RemoteFetchHandlerContext {
+  readonly peers: PeerDataTransport
+  readonly waiting: WaitManager
+  readonly yieldToEventLoop: (run: () => void) => void
   /** Called when the fetch ends. */
-  readonly onEnd: (read: ServedRead) => void
+  readonly onEnd: (read: RemoteFetchHandler) => void
   readonly onFailure: (error: unknown) => void
 }
 
-type SeekItem = Extract<AskItem, { kind: 'seek' }>
+type SeekItem = Extract<PeerRequestItem, { kind: 'seek' }>
 
-export class ServedRead {
+export class RemoteFetchHandler {
   readonly from: number
   readonly id: number
-  readonly #context: ServedReadContext
+  readonly #context: RemoteFetchHandlerContext
   readonly #topic: TopicImage
-  readonly #replica: ReadReplica
-  readonly #open: OpenItem
+  readonly #replica: ReadableReplica
+  readonly #open: OpenFetchItem
   #position: FetchPosition | null = null
   #creditBytes: number
-  #turn = 0
-  #told: Ends = { startOffset: -1, highWatermark: -1 }
+  #seekGeneration = 0
+  #reportedOffsets: ReportedOffsets = { startOffset: -1, highWatermark: -1 }
   #isPumping = false
   /** Counts the calls of `#pump`, so that a running loop can detect a new call. */
-  #goCount = 0
+  #pumpRequestCount = 0
   /** Set after a read error. The fetch resumes only after a seek. */
   #isStopped = false
   #isEnded = false
   #cancelWait: (() => void) | null = null
 
-  constructor(context: ServedReadContext, from: number, topic: TopicImage, replica: ReadReplica, open: OpenItem) {
+  constructor(
+    context: RemoteFetchHandlerContext,
+    from: number,
+    topic: TopicImage,
+    replica: ReadableReplica,
+    open: OpenFetchItem,
+  ) {
     this.#context = context
     this.from = from
     this.id = open.id
@@ -59,17 +65,17 @@ export class ServedRead {
   }
 
   start(): void {
-    void this.#guarded(this.#place())
+    void this.#guarded(this.#resolvePosition())
   }
 
-  async #place(): Promise<void> {
+  async #resolvePosition(): Promise<void> {
     const { partition, start, until, clamp } = this.#open
     const replica = this.#replica
-    const asked = { topics: [], partition, start, until, clamp, isUncommitted: this.#isUncommitted }
-    const position = await positionOf(this.#topic, replica, asked)
+    const request = { topics: [], partition, start, until, clamp, isUncommitted: this.#isUncommitted }
+    const position = await resolveReplicaPosition(this.#topic, replica, request)
     if (this.#isEnded) return
     if ('kind' in position) {
-      this.#say(null, position)
+      this.#sendStopped(null, position)
       return this.end()
     }
     this.#position = position
@@ -78,9 +84,9 @@ export class ServedRead {
       kind: 'placed',
       id: this.id,
       offset,
-      untilOffset: finite(untilOffset),
-      ...this.#ends(),
-      epoch: epochBehind(position),
+      untilOffset: finiteOrNull(untilOffset),
+      ...this.#snapshotOffsets(),
+      epoch: lastReadEpoch(position),
       jump: jump === null || jump.from === null ? null : { from: jump.from, refusal: jump.refusal },
     })
     await this.#pump()
@@ -88,7 +94,7 @@ export class ServedRead {
 
   grant(bytes: number): void {
     this.#creditBytes += bytes
-    this.#go()
+    this.#resume()
   }
 
   seek({ offset, creditBytes, turn }: SeekItem): void {
@@ -96,9 +102,9 @@ export class ServedRead {
     if (position === null) return
     position.offset = offset
     this.#creditBytes = creditBytes
-    this.#turn = turn
+    this.#seekGeneration = turn
     this.#isStopped = false
-    this.#go()
+    this.#resume()
   }
 
   end(): void {
@@ -108,7 +114,7 @@ export class ServedRead {
     this.#context.onEnd(this)
   }
 
-  #go(): void {
+  #resume(): void {
     void this.#guarded(this.#pump())
   }
 
@@ -117,24 +123,24 @@ export class ServedRead {
    * changes in its next iteration.
    */
   async #pump(): Promise<void> {
-    this.#goCount++
+    this.#pumpRequestCount++
     if (this.#isPumping) return
     this.#isPumping = true
     this.#unpark()
     try {
       let turnBytes = 0
-      const { room } = this.#replica
+      const { waitList: room } = this.#replica
       for (let isMore = true; isMore;) {
         const before = this.#creditBytes
         // A wake-up between the read and the wait would be lost, so compare the counters and read again if they
         // changed.
         const wakesSeen = room.wakeCount
-        const goesSeen = this.#goCount
-        isMore = (await this.#sendSome()) || room.wakeCount !== wakesSeen || this.#goCount !== goesSeen
+        const goesSeen = this.#pumpRequestCount
+        isMore = (await this.#sendSome()) || room.wakeCount !== wakesSeen || this.#pumpRequestCount !== goesSeen
         turnBytes += Math.max(0, before - this.#creditBytes)
-        if (turnBytes < TURN_BYTES) continue
+        if (turnBytes < YIELD_AFTER_BYTES) continue
         turnBytes = 0
-        await new Promise<void>((resolve) => this.#context.nextTurn(resolve))
+        await new Promise<void>((resolve) => this.#context.yieldToEventLoop(resolve))
       }
     } finally {
       this.#isPumping = false
@@ -146,62 +152,74 @@ export class ServedRead {
   async #sendSome(): Promise<boolean> {
     const position = this.#position
     if (position === null || this.#isEnded || this.#isStopped) return false
-    if (this.#noteRemoved(position)) return false
+    if (this.#endIfRemoved(position)) return false
     if (this.#creditBytes <= 0 || position.offset >= this.#endOffset(position)) return false
-    const turn = this.#turn
+    const turn = this.#seekGeneration
     const { offset } = position
-    const bytesMax = Math.min(this.#creditBytes, READ_BYTES)
+    const bytesMax = Math.min(this.#creditBytes, READ_CHUNK_BYTES)
     const use = (bytes: Lent<Uint8Array>, nextOffset: number): undefined =>
       this.#send(position, bytes, turn, nextOffset)
     const lending = this.#replica.lend(offset, bytesMax, use, this.#isUncommitted)
     try {
       const lent = lending instanceof Promise ? await lending : lending
-      if (turn !== this.#turn) return true
+      if (turn !== this.#seekGeneration) return true
       if (lent.kind === 'lent') return position.offset > offset
       if (lent.kind === 'nothing') return false
       this.#isStopped = true
-      this.#say(offset, refusalOfRead(position, lent))
+      this.#sendStopped(offset, toFetchRefusal(position, lent))
     } catch (error) {
       // The segment files may be missing if the topic was deleted during the read.
-      if (!this.#noteRemoved(position)) throw error
+      if (!this.#endIfRemoved(position)) throw error
     }
     return false
   }
 
-  #noteRemoved(position: FetchPosition): boolean {
+  #endIfRemoved(position: FetchPosition): boolean {
     const removal = this.#replica.removal(this.#topic)
     if (removal === null) return false
-    if (!this.#isEnded) this.#say(position.offset, removal)
+    if (!this.#isEnded) this.#sendStopped(position.offset, removal)
     this.end()
     return true
   }
 
   #send(position: FetchPosition, bytes: Lent<Uint8Array>, turn: number, nextOffset: number): undefined {
     // Discard the bytes if a seek or the end of the fetch arrived during the disk read.
-    if (this.#isEnded || turn !== this.#turn || bytes.length === 0) return
+    if (this.#isEnded || turn !== this.#seekGeneration || bytes.length === 0) return
     const fromOffset = position.offset
     const boundBefore = position.untilOffset
-    if (position.untilMs !== Infinity) boundBy(position, bytes)
-    const untilOffset = position.untilOffset === boundBefore ? null : finite(position.untilOffset)
-    const item = { kind: 'batches', id: this.id, turn, fromOffset, nextOffset, untilOffset, ...this.#ends() } as const
+    if (position.untilMs !== Infinity) applyTimeBound(position, bytes)
+    const untilOffset = position.untilOffset === boundBefore ? null : finiteOrNull(position.untilOffset)
+    const item = {
+      kind: 'batches',
+      id: this.id,
+      turn,
+      fromOffset,
+      nextOffset,
+      untilOffset,
+      ...this.#snapshotOffsets(),
+    } as const
     this.#context.peers.send(this.from, item, bytes.slice())
     position.offset = nextOffset
     this.#creditBytes -= bytes.length
   }
 
   #park(): void {
-    const { highWatermark, readableEnd, visibleEnd } = this.#told
-    const now = this.#ends()
-    const isTold = now.highWatermark === highWatermark && now.readableEnd === readableEnd
-    if (!isTold || now.visibleEnd !== visibleEnd) {
+    const { highWatermark, readableEnd, visibleEnd } = this.#reportedOffsets
+    const now = this.#snapshotOffsets()
+    const isReported = now.highWatermark === highWatermark && now.readableEnd === readableEnd
+    if (!isReported || now.visibleEnd !== visibleEnd) {
       this.#context.peers.send(this.from, { kind: 'ends', id: this.id, ...now })
     }
-    const waiting = this.#context.waiting.wait([this.#replica.room], Infinity, (cancel) => (this.#cancelWait = cancel))
+    const waiting = this.#context.waiting.wait(
+      [this.#replica.waitList],
+      Infinity,
+      (cancel) => (this.#cancelWait = cancel),
+    )
     void waiting.then((wake) => {
       if (wake === 'cancelled') return
       this.#cancelWait = null
-      if (wake !== 'closing') return this.#go()
-      this.#say(this.#position?.offset ?? null, { kind: 'closing' })
+      if (wake !== 'closing') return this.#resume()
+      this.#sendStopped(this.#position?.offset ?? null, { kind: 'closing' })
       this.end()
     })
   }
@@ -220,19 +238,20 @@ export class ServedRead {
       const offset = this.#position?.offset ?? 0
       const { name: topic } = this.#topic
       const { partition } = this.#replica
-      if (!this.#isEnded) this.#say(offset, { kind: 'damaged', topic, partition, offset, nextReadableOffset: offset })
+      if (!this.#isEnded)
+        this.#sendStopped(offset, { kind: 'damaged', topic, partition, offset, nextReadableOffset: offset })
       this.end()
     }
   }
 
-  #say(offset: number | null, refusal: FetchRefusal): void {
-    this.#context.peers.send(this.from, { kind: 'stopped', id: this.id, turn: this.#turn, offset, refusal })
+  #sendStopped(offset: number | null, refusal: FetchRefusal): void {
+    this.#context.peers.send(this.from, { kind: 'stopped', id: this.id, turn: this.#seekGeneration, offset, refusal })
   }
 
-  #ends(): Ends {
+  #snapshotOffsets(): ReportedOffsets {
     const { startOffset, highWatermark, visibleEnd, sealedEnd, isEndUnknown } = this.#replica
     const readableEnd = this.#replica.readableEnd(this.#isUncommitted)
-    this.#told = {
+    this.#reportedOffsets = {
       startOffset,
       highWatermark,
       ...(readableEnd === highWatermark ? null : { readableEnd }),
@@ -240,7 +259,7 @@ export class ServedRead {
       ...(sealedEnd === 0 ? null : { sealedEnd }),
       ...(isEndUnknown ? { isEndUnknown } : null),
     }
-    return this.#told
+    return this.#reportedOffsets
   }
 
   #endOffset({ untilOffset }: FetchPosition): number {
@@ -248,6 +267,6 @@ export class ServedRead {
   }
 }
 
-function finite(offset: number): number | null {
+function finiteOrNull(offset: number): number | null {
   return Number.isFinite(offset) ? offset : null
 }

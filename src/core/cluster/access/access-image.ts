@@ -2,9 +2,9 @@
 
 import { ALL_GRANTS, type Grant } from '../../access/index.ts'
 import { PersistentMap } from '../../base/index.ts'
-import type { AccessMode, AccessRecord, KeyPut } from './access-records.ts'
+import type { AccessMode, AccessRecord, KeyPutRecord } from './access-records.ts'
 
-export type KeyImage = Readonly<Omit<KeyPut, 'kind'>>
+export type KeyImage = Readonly<Omit<KeyPutRecord, 'kind'>>
 
 export interface AccessImage {
   /** Null if no mode has been set, in which case access is open. */
@@ -21,14 +21,14 @@ export const OPEN_ACCESS: AccessImage = { mode: null, anonymous: [], keys: Persi
  * operator can always regain access with it.
  */
 export const ADMIN_PRINCIPAL = 'key:admin-file'
-export const ANONYMOUS = 'anonymous'
+export const ANONYMOUS_PRINCIPAL = 'anonymous'
 /**
  * Prefix of principals that the receiving broker authenticated with a token. The metadata stores nothing about them.
  */
-export const TOKEN_PRINCIPAL = 'jwt:'
+export const TOKEN_PRINCIPAL_PREFIX = 'jwt:'
 
 /** Returns the image with `record` applied. Applying a record is idempotent. */
-export function accessAfter(access: AccessImage, record: AccessRecord): AccessImage {
+export function applyAccessRecord(access: AccessImage, record: AccessRecord): AccessImage {
   switch (record.kind) {
     case 'key-put': {
       const { kind: _, ...key } = record
@@ -42,13 +42,13 @@ export function accessAfter(access: AccessImage, record: AccessRecord): AccessIm
 }
 
 /** Yields the records that rebuild the image when applied to `OPEN_ACCESS`. */
-export function* accessRecordsOf({ mode, anonymous, keys }: AccessImage): Iterable<AccessRecord> {
+export function* accessSnapshotRecords({ mode, anonymous, keys }: AccessImage): Iterable<AccessRecord> {
   if (mode !== null) yield { kind: 'access-set', mode, anonymous }
   for (const key of keys.values()) yield { kind: 'key-put', ...key }
 }
 
 /** Returns the API key of a principal, or null if there is no such key or it has expired. */
-function keyOf({ keys }: AccessImage, principal: string, now: number): KeyImage | null {
+function findActiveKey({ keys }: AccessImage, principal: string, now: number): KeyImage | null {
   const key = principal.startsWith('key:') ? keys.get(principal.slice('key:'.length)) : undefined
   return key === undefined || (key.expiresAt !== null && key.expiresAt <= now) ? null : key
 }
@@ -59,5 +59,5 @@ function keyOf({ keys }: AccessImage, principal: string, now: number): KeyImage 
  */
 export function grantsOf(access: AccessImage, principal: string, now: number): readonly Grant[] | null {
   if (principal === ADMIN_PRINCIPAL) return ALL_GRANTS
-  return principal === ANONYMOUS ? access.anonymous : (keyOf(access, principal, now)?.grants ?? null)
+  return principal === ANONYMOUS_PRINCIPAL ? access.anonymous : (findActiveKey(access, principal, now)?.grants ?? null)
 }

@@ -1,7 +1,7 @@
 // Access control records of the metadata log (feature level 3). Each record replaces the entire state of its key or of
 // the access mode.
 
-import { type Grant, isGrants, isQuota, type Quota } from '../../access/index.ts'
+import { type Grant, isGrantList, isQuota, type Quota } from '../../access/index.ts'
 
 /** The feature level that allows API keys and the access mode in the metadata. Older versions would ignore them. */
 export const ACCESS_LEVEL = 3
@@ -26,7 +26,7 @@ export interface KeySecret {
   readonly until: number | null
 }
 
-export interface KeyPut {
+export interface KeyPutRecord {
   kind: 'key-put'
   id: string
   name: string
@@ -39,22 +39,22 @@ export interface KeyPut {
   quota?: Quota
 }
 
-export interface KeyRemoved {
+export interface KeyRemovedRecord {
   kind: 'key-removed'
   id: string
 }
 
-export interface AccessSet {
+export interface AccessSetRecord {
   kind: 'access-set'
   mode: AccessMode
   /** The grants of unauthenticated requests if the mode is `required`. */
   anonymous: readonly Grant[]
 }
 
-export type AccessRecord = KeyPut | KeyRemoved | AccessSet
+export type AccessRecord = KeyPutRecord | KeyRemovedRecord | AccessSetRecord
 
 type Check = (value: unknown) => boolean
-type MembersOf<Rec> = { readonly [Member in Exclude<keyof Rec, 'kind'>]: Check }
+type FieldValidators<Rec> = { readonly [Member in Exclude<keyof Rec, 'kind'>]: Check }
 
 /** Syntax of a principal, such as `key:<id>`, which identifies the caller in records, responses and logs. */
 const PRINCIPAL = /^[A-Za-z0-9._:/@+-]{1,256}$/
@@ -82,20 +82,20 @@ export const isKeyName: Check = (value) => typeof value === 'string' && value.le
 export const isKeyHash = matching(HASH)
 export const isAccessMode: Check = (value) => value === 'open' || value === 'required'
 
-export const ACCESS_MEMBERS: {
-  readonly [Kind in AccessRecord['kind']]: MembersOf<Extract<AccessRecord, { kind: Kind }>>
+export const ACCESS_RECORD_VALIDATORS: {
+  readonly [Kind in AccessRecord['kind']]: FieldValidators<Extract<AccessRecord, { kind: Kind }>>
 } = {
   'key-put': {
     id: isKeyId,
     name: isKeyName,
     secrets: (value) =>
       Array.isArray(value) && value.length > 0 && value.length <= SECRETS_MAX && value.every(isSecret),
-    grants: isGrants,
+    grants: isGrantList,
     expiresAt: isTimeOrNull,
     createdAt: isTime,
     createdBy: isPrincipal,
     quota: (value) => value === undefined || isQuota(value),
   },
   'key-removed': { id: isKeyId },
-  'access-set': { mode: isAccessMode, anonymous: isGrants },
+  'access-set': { mode: isAccessMode, anonymous: isGrantList },
 }

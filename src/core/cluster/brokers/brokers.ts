@@ -9,23 +9,23 @@
 import type { Decision, TimerChange } from '../../machine/index.ts'
 import type { BrokerHeartbeat, BrokerReply, ClusterCommand, FenceBroker, RegisterBroker } from '../commands.ts'
 import type { BrokerImage, ClusterImage } from '../image.ts'
-import { isCountedOn, isLastCountedOn, REPLICAS_LEVEL } from '../placement/in-sync.ts'
+import { isEligibleReplica, isLastEligibleReplica, REPLICATION_FEATURE_LEVEL } from '../placement/in-sync.ts'
 import { type ClusterRecord, type PartitionName, RECOVERY_LEVEL } from '../records.ts'
 
 /** Session timeout below feature level 2, where heartbeats are 2 s apart. */
-const SESSION_ALONE_MS = 9_000
+const LEGACY_SESSION_TIMEOUT_MS = 9_000
 /**
  * Session timeout, and therefore the failover time for an unresponsive broker. It is longer than a garbage collection
  * pause or a slow disk write, and shorter than a client's timeout.
  */
-export const SESSION_MS = 3_000
+export const BROKER_SESSION_TIMEOUT_MS = 3_000
 /** The highest epoch. Batches store the leader epoch in 32 bits. */
 const EPOCH_MAX = 0xffff_ffff
 /**
  * Maximum amount by which one registration may advance the epoch counter. It exceeds any realistic number of missed
  * elections.
  */
-const EPOCH_LEAP_MAX = 1_000_000
+const EPOCH_JUMP_MAX = 1_000_000
 
 type BrokerDecision = Decision<ClusterRecord, BrokerReply, ClusterCommand>
 
@@ -33,14 +33,14 @@ type BrokerDecision = Decision<ClusterRecord, BrokerReply, ClusterCommand>
 export const VACANT_DIRECTORY_ID = ''
 
 /** Whether any data folder may register under this broker's node id. */
-export function isVacant({ directoryId }: BrokerImage): boolean {
+export function isBrokerVacant({ directoryId }: BrokerImage): boolean {
   return directoryId === VACANT_DIRECTORY_ID
 }
 
-export function decideRegister(image: ClusterImage, command: RegisterBroker): BrokerDecision {
+export function decideRegisterBroker(image: ClusterImage, command: RegisterBroker): BrokerDecision {
   const { nodeId, incarnationId, directoryId, rack, address, isCaughtUp, featureLevel: knows = 0 } = command
   const known = image.broker(nodeId)
-  if (known !== null && !isVacant(known) && known.directoryId !== directoryId) {
+  if (known !== null && !isBrokerVacant(known) && known.directoryId !== directoryId) {
     return { records: [], reply: { kind: 'foreign-directory', nodeId, address: known.address } }
   }
   const level = image.featureLevel
@@ -48,7 +48,7 @@ export function decideRegister(image: ClusterImage, command: RegisterBroker): Br
   if (known !== null && known.incarnationId === incarnationId) {
     return { records: [], reply: { kind: 'registered', brokerEpoch: known.brokerEpoch } }
   }
-  const epochMax = Math.min(image.nextEpoch + EPOCH_LEAP_MAX, EPOCH_MAX)
+  const epochMax = Math.min(image.nextEpoch + EPOCH_JUMP_MAX, EPOCH_MAX)
   if (command.epochAtLeast > epochMax || image.nextEpoch > EPOCH_MAX) {
     return { records: [], reply: { kind: 'epoch-out-of-bounds', epochAtLeast: command.epochAtLeast, epochMax } }
   }
@@ -80,10 +80,10 @@ export function decideHeartbeat(image: ClusterImage, command: BrokerHeartbeat): 
   const { nodeId, brokerEpoch, isCaughtUp, isStopping } = command
   const broker = image.broker(nodeId)
   if (broker === null || broker.brokerEpoch !== brokerEpoch) return { records: [], reply: { kind: 'stale-broker' } }
-  const timers = [sessionOf(broker, image.featureLevel)]
+  const timers = [brokerSessionTimer(broker, image.featureLevel)]
   const lost = lostReplicas(image, command)
   if (isStopping) {
-    const records = broker.isFenced ? lost : [...lost, fenced(image, nodeId)]
+    const records = broker.isFenced ? lost : [...lost, brokerFencedRecord(image, nodeId)]
     return { records, reply: { kind: 'heard', isFenced: true } }
   }
   if (!broker.isFenced) return { records: lost, reply: { kind: 'heard', isFenced: false }, timers }
@@ -100,12 +100,13 @@ export function decideHeartbeat(image: ClusterImage, command: BrokerHeartbeat): 
  * lack acknowledged records. A partition with no other replica continues with the data that remains.
  */
 function unsyncedReplicas(image: ClusterImage, { nodeId, uncleanFlush }: RegisterBroker): readonly ClusterRecord[] {
-  if (uncleanFlush === undefined || image.featureLevel < REPLICAS_LEVEL) return []
+  if (uncleanFlush === undefined || image.featureLevel < REPLICATION_FEATURE_LEVEL) return []
   const partitions: PartitionName[] = []
   for (const { id: topicId, config, partitions: all } of image.topics()) {
     if ((config.flush ?? uncleanFlush) !== 'os') continue
     for (const one of all) {
-      if (one.replicas.length > 1 && isCountedOn(one, nodeId)) partitions.push({ topicId, partition: one.partition })
+      if (one.replicas.length > 1 && isEligibleReplica(one, nodeId))
+        partitions.push({ topicId, partition: one.partition })
     }
   }
   return partitions.length === 0 ? [] : [{ kind: 'replicas-lost', nodeId, epoch: image.nextEpoch, partitions }]
@@ -113,12 +114,12 @@ function unsyncedReplicas(image: ClusterImage, { nodeId, uncleanFlush }: Registe
 
 /** Returns one record that marks as lost all of the broker's corrupt replicas that are still in sync or eligible. */
 function lostReplicas(image: ClusterImage, { nodeId, damaged = [] }: BrokerHeartbeat): readonly ClusterRecord[] {
-  if (image.featureLevel < REPLICAS_LEVEL) return []
+  if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return []
   const partitions = damaged.flatMap(({ topicId, partition, keepIfLast }) => {
     const known = image.topicById(topicId)?.partitions.find((one) => one.partition === partition)
-    if (known === undefined || !isCountedOn(known, nodeId)) return []
+    if (known === undefined || !isEligibleReplica(known, nodeId)) return []
     // Several replicas may report corruption at the same time, each assuming that the others remain.
-    return keepIfLast === true && isLastCountedOn(known, nodeId) ? [] : [{ topicId, partition }]
+    return keepIfLast === true && isLastEligibleReplica(known, nodeId) ? [] : [{ topicId, partition }]
   })
   if (partitions.length === 0) return []
   return [{ kind: 'replicas-lost', nodeId, epoch: image.nextEpoch, partitions }]
@@ -128,26 +129,26 @@ function lostReplicas(image: ClusterImage, { nodeId, damaged = [] }: BrokerHeart
  * Fences a broker whose session has expired. If that broker is the controller (`ownNodeId`), renews the session
  * instead.
  */
-export function decideFence(image: ClusterImage, command: FenceBroker, ownNodeId: number): BrokerDecision {
+export function decideFenceBroker(image: ClusterImage, command: FenceBroker, ownNodeId: number): BrokerDecision {
   const { nodeId, brokerEpoch } = command
   const broker = image.broker(nodeId)
   const reply = { kind: 'done' } as const
   if (broker === null || broker.brokerEpoch !== brokerEpoch || broker.isFenced) return { records: [], reply }
-  if (nodeId === ownNodeId) return { records: [], reply, timers: [sessionOf(broker, image.featureLevel)] }
-  return { records: [fenced(image, nodeId)], reply }
+  if (nodeId === ownNodeId) return { records: [], reply, timers: [brokerSessionTimer(broker, image.featureLevel)] }
+  return { records: [brokerFencedRecord(image, nodeId)], reply }
 }
 
-function fenced(image: ClusterImage, nodeId: number): ClusterRecord {
+function brokerFencedRecord(image: ClusterImage, nodeId: number): ClusterRecord {
   return { kind: 'broker-fenced', nodeId, epoch: image.nextEpoch }
 }
 
 /** Returns the timer change that restarts a broker's session, or cancels it if the broker is fenced. */
-export function sessionOf(
+export function brokerSessionTimer(
   { nodeId, brokerEpoch, isFenced }: BrokerImage,
   featureLevel: number,
 ): TimerChange<ClusterCommand> {
   const timer = `broker/${nodeId}`
   if (isFenced) return { timer, afterMs: null }
-  const afterMs = featureLevel < REPLICAS_LEVEL ? SESSION_ALONE_MS : SESSION_MS
+  const afterMs = featureLevel < REPLICATION_FEATURE_LEVEL ? LEGACY_SESSION_TIMEOUT_MS : BROKER_SESSION_TIMEOUT_MS
   return { timer, afterMs, command: { kind: 'fence-broker', nodeId, brokerEpoch } }
 }

@@ -9,49 +9,55 @@ import type { TimerChange, Decision } from '../../machine/index.ts'
 import type { BrokerReply, ClusterCommand } from '../commands.ts'
 import type { BrokerImage, ClusterImage, PartitionImage, TopicImage } from '../image.ts'
 import type { DrainBroker, DrainStep, ForgetBroker, NamedPartition } from '../operations.ts'
-import { replicasChanged } from '../placement/alter-partition.ts'
+import { replicasChangedRecord } from '../placement/alter-partition.ts'
 import {
-  elected,
-  isCountedOn,
+  electLeader,
+  isEligibleReplica,
   minInSyncReplicas,
-  REPLICAS_LEVEL,
-  withMinimum,
-  withoutReplicaData,
+  REPLICATION_FEATURE_LEVEL,
+  clearElrIfMinIsrMet,
+  markReplicaLost,
 } from '../placement/in-sync.ts'
-import { acceptsReplicas, placeReplicas, ringOf } from '../placement/placement.ts'
-import { electorateOf, movedTo, type OperatorDecision, refused } from '../placement/reassignment.ts'
+import { acceptsReplicas, placeReplicas, interleaveByRack } from '../placement/placement.ts'
+import {
+  buildElectionContext,
+  startReassignment,
+  type OperatorDecision,
+  refuseOperation,
+} from '../placement/reassignment.ts'
 import { type ClusterRecord, RECOVERY_LEVEL } from '../records.ts'
 import { VACANT_DIRECTORY_ID } from './brokers.ts'
 
-const DRAIN_EVERY_MS = 1_000
+const DRAIN_STEP_INTERVAL_MS = 1_000
 /** Maximum number of concurrent reassignments per drained broker, because copying competes with regular traffic. */
-const MOVES_AT_ONCE = 16
+const CONCURRENT_MOVES_MAX = 16
 /** Maximum number of partitions listed in a refusal. */
-const NAMED_MAX = 100
+const LISTED_PARTITIONS_MAX = 100
 /** Maximum number of partitions changed by one decision, which must fit in one batch. */
 const PARTITIONS_PER_STEP = 1_000
 
-export function decideDrain(image: ClusterImage, { nodeId, drains }: DrainBroker): OperatorDecision {
-  if (image.featureLevel < REPLICAS_LEVEL) return refused('level-too-low')
+export function decideDrainBroker(image: ClusterImage, { nodeId, drains }: DrainBroker): OperatorDecision {
+  if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return refuseOperation('level-too-low')
   const broker = image.broker(nodeId)
-  if (broker === null) return refused('unknown-broker', { nodeIds: [nodeId] })
+  if (broker === null) return refuseOperation('unknown-broker', { nodeIds: [nodeId] })
   const reply = { kind: 'draining', nodeId, drains } as const
   if ((broker.drains ?? 'none') === drains) return { records: [], reply }
-  const isLast = drains !== 'none' && ![...takersIn(image, nodeId)].some((other) => other.drains === undefined)
-  if (isLast) return refused('no-room', { nodeIds: [nodeId] })
+  const isLast = drains !== 'none' && ![...candidateBrokers(image, nodeId)].some((other) => other.drains === undefined)
+  if (isLast) return refuseOperation('no-room', { nodeIds: [nodeId] })
   if (drains === 'replicas') {
     const stuck: NamedPartition[] = []
-    for (const [topic, known] of heldBy(image, nodeId)) {
-      if (withoutBroker(image, known, nodeId) === null) stuck.push({ topic: topic.name, partition: known.partition })
-      if (stuck.length === NAMED_MAX) break
+    for (const [topic, known] of partitionsOnBroker(image, nodeId)) {
+      if (assignmentWithoutBroker(image, known, nodeId) === null)
+        stuck.push({ topic: topic.name, partition: known.partition })
+      if (stuck.length === LISTED_PARTITIONS_MAX) break
     }
-    if (stuck.length > 0) return refused('no-room', { nodeIds: [nodeId], partitions: stuck })
+    if (stuck.length > 0) return refuseOperation('no-room', { nodeIds: [nodeId], partitions: stuck })
   }
   return { records: [{ kind: 'broker-draining', nodeId, drains, epoch: image.nextEpoch }], reply }
 }
 
-export function drainsOn(nodeId: number): TimerChange<ClusterCommand> {
-  return { timer: `drain/${nodeId}`, afterMs: DRAIN_EVERY_MS, command: { kind: 'drain-step', nodeId } }
+export function drainStepTimer(nodeId: number): TimerChange<ClusterCommand> {
+  return { timer: `drain/${nodeId}`, afterMs: DRAIN_STEP_INTERVAL_MS, command: { kind: 'drain-step', nodeId } }
 }
 
 /** Runs on the drain timer and starts more reassignments as earlier ones finish. */
@@ -62,53 +68,54 @@ export function decideDrainStep(
   const reply = { kind: 'done' } as const
   if (image.broker(nodeId)?.drains !== 'replicas') return { records: [], reply }
   const records: ClusterRecord[] = []
-  let underWay = 0
-  for (const [, known] of heldBy(image, nodeId)) if (known.removing.includes(nodeId)) underWay++
-  for (const [topic, known] of heldBy(image, nodeId)) {
-    if (underWay === MOVES_AT_ONCE) break
+  let movesInProgress = 0
+  for (const [, known] of partitionsOnBroker(image, nodeId)) if (known.removing.includes(nodeId)) movesInProgress++
+  for (const [topic, known] of partitionsOnBroker(image, nodeId)) {
+    if (movesInProgress === CONCURRENT_MOVES_MAX) break
     if (known.removing.includes(nodeId)) continue
-    const target = withoutBroker(image, known, nodeId)
+    const target = assignmentWithoutBroker(image, known, nodeId)
     if (target === null) continue
-    underWay++
-    records.push(replicasChanged(topic.id, movedTo(image, topic, known, target)))
+    movesInProgress++
+    records.push(replicasChangedRecord(topic.id, startReassignment(image, topic, known, target)))
   }
-  return { records, reply, timers: [drainsOn(nodeId)] }
+  return { records, reply, timers: [drainStepTimer(nodeId)] }
 }
 
 /**
  * Returns a replica assignment for the partition that excludes this broker, or null if too few other brokers are
  * available.
  */
-function withoutBroker(image: ClusterImage, known: PartitionImage, nodeId: number): readonly number[] | null {
+function assignmentWithoutBroker(image: ClusterImage, known: PartitionImage, nodeId: number): readonly number[] | null {
   const wanted = known.replicas.filter((id) => !known.removing.includes(id))
   const kept = wanted.filter((id) => id !== nodeId)
-  const placed = placeReplicas(ringOf(takersIn(image, nodeId)), wanted.length, known.partition, kept)
+  const placed = placeReplicas(interleaveByRack(candidateBrokers(image, nodeId)), wanted.length, known.partition, kept)
   return placed.length === wanted.length ? placed : null
 }
 
 /** The live brokers that accept new replicas, except this one. */
-function* takersIn(image: ClusterImage, except: number): Iterable<BrokerImage> {
+function* candidateBrokers(image: ClusterImage, except: number): Iterable<BrokerImage> {
   for (const broker of image.liveBrokers()) {
     if (broker.nodeId !== except && acceptsReplicas(broker)) yield broker
   }
 }
 
-export function decideForget(image: ClusterImage, command: ForgetBroker): OperatorDecision {
+export function decideForgetBroker(image: ClusterImage, command: ForgetBroker): OperatorDecision {
   const { nodeId, isLost, acceptDataLoss } = command
-  if (image.featureLevel < REPLICAS_LEVEL) return refused('level-too-low')
+  if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return refuseOperation('level-too-low')
   const broker = image.broker(nodeId)
-  if (broker === null) return refused('unknown-broker', { nodeIds: [nodeId] })
-  if (!broker.isFenced) return refused('broker-is-live', { nodeIds: [nodeId] })
-  const held = [...heldBy(image, nodeId)]
-  if (held.length > 0 && !isLost) return refused('holds-replicas', { nodeIds: [nodeId], partitions: namesOf(held) })
-  const last = held.filter(([, known]) => !isCountedOnBeside(known, nodeId))
+  if (broker === null) return refuseOperation('unknown-broker', { nodeIds: [nodeId] })
+  if (!broker.isFenced) return refuseOperation('broker-is-live', { nodeIds: [nodeId] })
+  const held = [...partitionsOnBroker(image, nodeId)]
+  if (held.length > 0 && !isLost)
+    return refuseOperation('holds-replicas', { nodeIds: [nodeId], partitions: namesOf(held) })
+  const last = held.filter(([, known]) => !hasOtherEligibleReplica(known, nodeId))
   if (last.length > 0 && !acceptDataLoss)
-    return refused('last-replica', { nodeIds: [nodeId], partitions: namesOf(last) })
+    return refuseOperation('last-replica', { nodeIds: [nodeId], partitions: namesOf(last) })
   if (command.isReplaced === true && image.featureLevel >= RECOVERY_LEVEL) return decideVacate(image, broker)
   const step = held.slice(0, PARTITIONS_PER_STEP)
   const left = held.length - step.length
   const records: ClusterRecord[] = step.map(([topic, known]) =>
-    replicasChanged(topic.id, withoutLost(image, topic, known, nodeId)),
+    replicasChangedRecord(topic.id, withoutLostReplica(image, topic, known, nodeId)),
   )
   if (left === 0) records.push({ kind: 'broker-forgotten', nodeId })
   return { records, reply: { kind: 'forgotten', nodeId, left } }
@@ -122,14 +129,14 @@ export function decideForget(image: ClusterImage, command: ForgetBroker): Operat
 function decideVacate(image: ClusterImage, { nodeId, rack, address }: BrokerImage): OperatorDecision {
   const records: ClusterRecord[] = []
   let left = 0
-  for (const [topic, known] of heldBy(image, nodeId)) {
-    const keepsAssignment = isCountedOnBeside(known, nodeId) && !known.removing.includes(nodeId)
+  for (const [topic, known] of partitionsOnBroker(image, nodeId)) {
+    const keepsAssignment = hasOtherEligibleReplica(known, nodeId) && !known.removing.includes(nodeId)
     const next = keepsAssignment
-      ? withoutReplicaData(known, nodeId, electorateOf(image, topic, known))
-      : withoutLost(image, topic, known, nodeId)
+      ? markReplicaLost(known, nodeId, buildElectionContext(image, topic, known))
+      : withoutLostReplica(image, topic, known, nodeId)
     if (next === known) continue
     if (records.length === PARTITIONS_PER_STEP) left++
-    else records.push(replicasChanged(topic.id, next))
+    else records.push(replicasChangedRecord(topic.id, next))
   }
   if (left === 0) {
     records.push({
@@ -147,15 +154,20 @@ function decideVacate(image: ClusterImage, { nodeId, rack, address }: BrokerImag
 }
 
 /** Whether another broker has a replica with all committed records. */
-function isCountedOnBeside(known: PartitionImage, nodeId: number): boolean {
-  return known.replicas.some((id) => id !== nodeId && isCountedOn(known, id))
+function hasOtherEligibleReplica(known: PartitionImage, nodeId: number): boolean {
+  return known.replicas.some((id) => id !== nodeId && isEligibleReplica(known, id))
 }
 
 /**
  * Returns the partition without the lost replica. If it was the only replica, assigns an empty one to a live broker.
  */
-function withoutLost(image: ClusterImage, topic: TopicImage, known: PartitionImage, nodeId: number): PartitionImage {
-  const without = withoutReplicaData(known, nodeId, electorateOf(image, topic, known))
+function withoutLostReplica(
+  image: ClusterImage,
+  topic: TopicImage,
+  known: PartitionImage,
+  nodeId: number,
+): PartitionImage {
+  const without = markReplicaLost(known, nodeId, buildElectionContext(image, topic, known))
   const left = (ids: readonly number[]): readonly number[] => ids.filter((id) => id !== nodeId)
   const epochs = { leaderEpoch: image.nextEpoch, partitionEpoch: image.nextEpoch }
   const replicas = left(without.replicas)
@@ -170,21 +182,24 @@ function withoutLost(image: ClusterImage, topic: TopicImage, known: PartitionIma
     ...epochs,
   }
   if (replicas.length > 0) {
-    return elected(withMinimum(rest, minInSyncReplicas(topic, rest)), electorateOf(image, topic, rest))
+    return electLeader(
+      clearElrIfMinIsrMet(rest, minInSyncReplicas(topic, rest)),
+      buildElectionContext(image, topic, rest),
+    )
   }
-  const takers = ringOf(takersIn(image, nodeId))
+  const takers = interleaveByRack(candidateBrokers(image, nodeId))
   // If all other brokers are drained, use one of them anyway. A partition without replicas could never have a leader.
-  const fresh = placeReplicas(takers.length > 0 ? takers : ringOf(image.liveBrokers()), 1, known.partition)
+  const fresh = placeReplicas(takers.length > 0 ? takers : interleaveByRack(image.liveBrokers()), 1, known.partition)
   return { ...rest, replicas: fresh, isr: fresh, elr: [], leader: fresh[0] ?? null, ...epochs }
 }
 
 /** Yields the partitions that have a replica on the broker. */
-function* heldBy(image: ClusterImage, nodeId: number): Iterable<readonly [TopicImage, PartitionImage]> {
+function* partitionsOnBroker(image: ClusterImage, nodeId: number): Iterable<readonly [TopicImage, PartitionImage]> {
   for (const topic of image.topics()) {
     for (const known of topic.partitions) if (known.replicas.includes(nodeId)) yield [topic, known]
   }
 }
 
 function namesOf(held: readonly (readonly [TopicImage, PartitionImage])[]): readonly NamedPartition[] {
-  return held.slice(0, NAMED_MAX).map(([topic, { partition }]) => ({ topic: topic.name, partition }))
+  return held.slice(0, LISTED_PARTITIONS_MAX).map(([topic, { partition }]) => ({ topic: topic.name, partition }))
 }

@@ -10,22 +10,26 @@ import type { BrokerReply, ClusterCommand } from '../commands.ts'
 import type { ClusterImage } from '../image.ts'
 import { restoreLeadersTimer } from '../placement/leader-restore.ts'
 import { PreferredLeaders } from '../placement/preferred-leaders.ts'
-import { acceptsReplicas, placeReplicas, ringOf } from '../placement/placement.ts'
-import { replicasChanged } from '../placement/alter-partition.ts'
-import { REPLICAS_LEVEL } from '../placement/in-sync.ts'
-import { movedTo } from '../placement/reassignment.ts'
+import { acceptsReplicas, placeReplicas, interleaveByRack } from '../placement/placement.ts'
+import { replicasChangedRecord } from '../placement/alter-partition.ts'
+import { REPLICATION_FEATURE_LEVEL } from '../placement/in-sync.ts'
+import { startReassignment } from '../placement/reassignment.ts'
 import type { ClusterRecord } from '../records.ts'
 
 /** Delay before replicas are added, so that brokers that join together are considered together. */
-const SETTLE_MS = 1_000
+const GROWTH_DELAY_MS = 1_000
 /** Maximum number of partitions changed by one decision, which must fit in one batch. */
 const PARTITIONS_PER_STEP = 1_000
 
-export const growsSoon = { timer: 'grow-replicas', afterMs: SETTLE_MS, command: { kind: 'grow-replicas' } } as const
-const growsOn = { ...growsSoon, afterMs: 0 }
+export const growReplicasTimer = {
+  timer: 'grow-replicas',
+  afterMs: GROWTH_DELAY_MS,
+  command: { kind: 'grow-replicas' },
+} as const
+const continueGrowthTimer = { ...growReplicasTimer, afterMs: 0 }
 
 export function decideGrowReplicas(image: ClusterImage): Decision<ClusterRecord, BrokerReply, ClusterCommand> {
-  const ring = ringOf([...image.liveBrokers()].filter(acceptsReplicas))
+  const ring = interleaveByRack([...image.liveBrokers()].filter(acceptsReplicas))
   const preferred = new PreferredLeaders(image)
   const promoted = new Set<number>()
   const restoreTimers = (): TimerChange<ClusterCommand>[] => [...promoted].map((nodeId) => restoreLeadersTimer(nodeId))
@@ -42,12 +46,13 @@ export function decideGrowReplicas(image: ClusterImage): Decision<ClusterRecord,
         preferred.keep(partition.replicas)
         continue
       }
-      if (records.length === PARTITIONS_PER_STEP) return { records, reply, timers: [growsOn, ...restoreTimers()] }
+      if (records.length === PARTITIONS_PER_STEP)
+        return { records, reply, timers: [continueGrowthTimer, ...restoreTimers()] }
       const replicas = placeReplicas(ring, factor, turn, kept)
-      if (image.featureLevel >= REPLICAS_LEVEL) {
+      if (image.featureLevel >= REPLICATION_FEATURE_LEVEL) {
         const ordered = preferred.order(replicas, replicas.slice(kept.length))
         if (ordered[0] !== replicas[0]) promoted.add(ordered[0])
-        records.push(replicasChanged(topic.id, movedTo(image, topic, partition, ordered)))
+        records.push(replicasChangedRecord(topic.id, startReassignment(image, topic, partition, ordered)))
         continue
       }
       const adding = [...partition.adding, ...replicas.slice(kept.length)]

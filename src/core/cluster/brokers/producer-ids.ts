@@ -12,7 +12,12 @@ import type { Decision } from '../../machine/index.ts'
 import type { AllocateProducerIds, ClusterReply } from '../commands.ts'
 import type { ClusterImage } from '../image.ts'
 import type { ClusterRecord } from '../records.ts'
-import { endOfPrefix, firstIdOf, PREFIX_MIN, PREFIXES } from '../producer-id-prefix.ts'
+import {
+  producerIdEndOfPrefix,
+  firstProducerIdOfPrefix,
+  PRODUCER_ID_PREFIX_MIN,
+  PRODUCER_ID_PREFIX_COUNT,
+} from '../producer-id-prefix.ts'
 
 /** Maximum size of a block. Larger requests are capped. */
 const BLOCK_IDS_MAX = 2 ** 16
@@ -33,22 +38,22 @@ export class ProducerIdPrefix {
    * Returns the current prefix if it has `count` ids left. Otherwise picks a new prefix that the metadata has never
    * used.
    */
-  withRoom(image: ClusterImage, count: number): number {
-    while (this.#current === null || nextIdOf(image, this.#current) + count > endOfPrefix(this.#current)) {
-      const drawn = PREFIX_MIN + (this.#random32() % (PREFIXES - PREFIX_MIN))
+  ensureCapacity(image: ClusterImage, count: number): number {
+    while (this.#current === null || nextIdOf(image, this.#current) + count > producerIdEndOfPrefix(this.#current)) {
+      const drawn = PRODUCER_ID_PREFIX_MIN + (this.#random32() % (PRODUCER_ID_PREFIX_COUNT - PRODUCER_ID_PREFIX_MIN))
       if (!image.producerIdEnds.has(drawn)) this.#current = drawn
     }
     return this.#current
   }
 }
 
-export function decideProducerIds(
+export function decideAllocateProducerIds(
   image: ClusterImage,
   command: AllocateProducerIds,
   prefix: ProducerIdPrefix,
 ): Decision<ClusterRecord, ClusterReply> {
   const count = Math.min(Math.max(Math.trunc(command.count) || 1, 1), BLOCK_IDS_MAX)
-  const firstId = nextIdOf(image, prefix.withRoom(image, count))
+  const firstId = nextIdOf(image, prefix.ensureCapacity(image, count))
   assert(Number.isSafeInteger(firstId + count), 'producer ids stay below 2^53')
   return {
     records: [{ kind: 'producer-ids-allocated', nextProducerId: firstId + count }],
@@ -57,5 +62,5 @@ export function decideProducerIds(
 }
 
 function nextIdOf(image: ClusterImage, prefix: number): number {
-  return image.producerIdEnds.get(prefix) ?? firstIdOf(prefix)
+  return image.producerIdEnds.get(prefix) ?? firstProducerIdOfPrefix(prefix)
 }

@@ -2,8 +2,8 @@
 // partition.
 
 import type { ClusterImage, PartitionImage } from '../image.ts'
-import { replicasChanged } from '../placement/alter-partition.ts'
-import { isCountedOn } from '../placement/in-sync.ts'
+import { replicasChangedRecord } from '../placement/alter-partition.ts'
+import { isEligibleReplica } from '../placement/in-sync.ts'
 import type { ClusterRecord } from '../records.ts'
 
 /**
@@ -28,8 +28,8 @@ export function describeSurvival(image: ClusterImage, survivor: number): TopicSu
       partitions.filter(matches).map(({ partition }) => partition)
     return {
       topic: name,
-      inSync: numbers((one) => isCountedOn(one, survivor)),
-      outOfSync: numbers((one) => one.replicas.includes(survivor) && !isCountedOn(one, survivor)),
+      inSync: numbers((one) => isEligibleReplica(one, survivor)),
+      outOfSync: numbers((one) => one.replicas.includes(survivor) && !isEligibleReplica(one, survivor)),
       lost: numbers((one) => !one.replicas.includes(survivor)),
     }
   })
@@ -45,7 +45,7 @@ export function* soleSurvivorRecords(image: ClusterImage, survivor: number): Ite
   yield { kind: 'epochs-drawn', nextEpoch: epoch + 1 }
   for (const topic of image.topics()) {
     for (const partition of topic.partitions) {
-      yield replicasChanged(topic.id, {
+      yield replicasChangedRecord(topic.id, {
         ...partition,
         replicas: [survivor],
         adding: [],

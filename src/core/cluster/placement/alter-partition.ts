@@ -2,12 +2,12 @@
 // request if the leader has been replaced or its partition epoch is stale. Until the reply arrives, the leader uses the
 // larger of the old and the proposed ISR.
 
-import { isPlanted } from '../../base/index.ts'
+import { isBugInjected } from '../../base/index.ts'
 import type { Decision } from '../../machine/index.ts'
 import type { AlterPartition, BrokerReply, ClusterCommand } from '../commands.ts'
 import type { ClusterImage, PartitionImage } from '../image.ts'
 import type { ClusterRecord, ReplicasChanged } from '../records.ts'
-import { changedIsr, minInSyncReplicas, REPLICAS_LEVEL, withoutRemoving } from './in-sync.ts'
+import { withIsr, minInSyncReplicas, REPLICATION_FEATURE_LEVEL, completeReassignment } from './in-sync.ts'
 
 type AlterDecision = Decision<ClusterRecord, BrokerReply, ClusterCommand>
 
@@ -19,12 +19,12 @@ export function decideAlterPartition(image: ClusterImage, command: AlterPartitio
   const partition = topic?.partitions.find((one) => one.partition === command.partition)
   if (topic === null || partition === undefined) return refused({ kind: 'unknown-partition' })
   const isOld = command.partitionEpoch !== partition.partitionEpoch
-  const acceptsOld = NARU_PLANTS && isPlanted('accept-old-partition-epoch')
+  const acceptsOld = NARU_PLANTS && isBugInjected('accept-old-partition-epoch')
   if (partition.leader !== nodeId || partition.leaderEpoch !== command.leaderEpoch || (isOld && !acceptsOld)) {
     return refused({ kind: 'stale-partition' })
   }
-  const wrong = ineligible(image, partition, command)
-  if (image.featureLevel < REPLICAS_LEVEL || wrong.length > 0 || !isr.includes(nodeId)) {
+  const wrong = findIneligibleReplicas(image, partition, command)
+  if (image.featureLevel < REPLICATION_FEATURE_LEVEL || wrong.length > 0 || !isr.includes(nodeId)) {
     return refused({ kind: 'not-eligible', nodeIds: wrong })
   }
   const inOrder = partition.replicas.filter((replica) => isr.includes(replica))
@@ -32,10 +32,15 @@ export function decideAlterPartition(image: ClusterImage, command: AlterPartitio
   const epoch = image.nextEpoch
   const isLive = (id: number): boolean => image.broker(id)?.isFenced === false
   const isDraining = (id: number): boolean => image.broker(id)?.drains !== undefined
-  const altered = changedIsr(partition, inOrder, { epoch, minInSync: minInSyncAfter(topic, partition, inOrder) })
-  const next = withoutRemoving(altered, { epoch, isLive, isDraining, minInSync: minInSyncReplicas(topic, altered) })
+  const altered = withIsr(partition, inOrder, { epoch, minInSync: minInSyncAfter(topic, partition, inOrder) })
+  const next = completeReassignment(altered, {
+    epoch,
+    isLive,
+    isDraining,
+    minInSync: minInSyncReplicas(topic, altered),
+  })
   return {
-    records: [replicasChanged(topicId, next)],
+    records: [replicasChangedRecord(topicId, next)],
     reply: { kind: 'partition-altered', partition: next },
   }
 }
@@ -54,7 +59,7 @@ function minInSyncAfter(
  * Returns the members of the proposed ISR that have no replica, are fenced, or have a different broker epoch than the
  * leader reported.
  */
-function ineligible(
+function findIneligibleReplicas(
   image: ClusterImage,
   { replicas }: PartitionImage,
   { isr, brokerEpochs }: AlterPartition,
@@ -67,7 +72,7 @@ function ineligible(
 }
 
 /** Builds the record that sets the complete replica state of a partition. */
-export function replicasChanged(id: ReplicasChanged['id'], partition: PartitionImage): ReplicasChanged {
+export function replicasChangedRecord(id: ReplicasChanged['id'], partition: PartitionImage): ReplicasChanged {
   const { replicas, adding, removing, isr, elr, leader, lastKnownLeader, leaderEpoch, partitionEpoch } = partition
   const { replicasWanted, lossAcceptedEpoch } = partition
   return {

@@ -5,15 +5,15 @@
 // so they still have every committed record and may be elected if `isr` is empty. Only an operator can elect any other
 // replica (KIP-966). Every function here is pure and idempotent, as records are.
 
-import { isPlanted } from '../../base/index.ts'
+import { isBugInjected } from '../../base/index.ts'
 import type { PartitionImage, TopicImage } from '../image.ts'
 import { TOPIC_SETTINGS } from '../topic-config.ts'
 
 /** The feature level from which all assigned replicas replicate data and can be elected leader. */
-export const REPLICAS_LEVEL = 2
+export const REPLICATION_FEATURE_LEVEL = 2
 
 /** The inputs of a leader election, other than the partition. */
-export interface Electorate {
+export interface ElectionContext {
   /** The new leader epoch if the leader changes, and the new partition epoch if anything changes. */
   readonly epoch: number
   /** The result of `minInSyncReplicas`. The high watermark does not advance while the ISR is smaller. */
@@ -40,7 +40,7 @@ export type PartitionHealth = 'ok' | 'under-replicated' | 'under-min-isr' | 'off
  * Classifies the replication health of a partition. Replicas that are still being added do not make it
  * under-replicated.
  */
-export function healthOf(topic: Pick<TopicImage, 'config'>, partition: PartitionImage): PartitionHealth {
+export function partitionHealth(topic: Pick<TopicImage, 'config'>, partition: PartitionImage): PartitionHealth {
   const { leader, isr, replicas, adding } = partition
   if (leader === null) return 'offline'
   if (isr.length < minInSyncReplicas(topic, partition)) return 'under-min-isr'
@@ -48,19 +48,19 @@ export function healthOf(topic: Pick<TopicImage, 'config'>, partition: Partition
 }
 
 /** Removes a fenced or restarted broker from the ISR, and elects a new leader if that broker was the leader. */
-export function withoutInSync(partition: PartitionImage, nodeId: number, electorate: Electorate): PartitionImage {
+export function removeFromIsr(partition: PartitionImage, nodeId: number, electorate: ElectionContext): PartitionImage {
   if (!partition.isr.includes(nodeId) && partition.leader !== nodeId) return partition
   const isr = partition.isr.filter((member) => member !== nodeId)
-  return elected(changedIsr(partition, isr, electorate), electorate)
+  return electLeader(withIsr(partition, isr, electorate), electorate)
 }
 
 /** Whether the broker leads the partition, is in sync, or may be elected. */
-export function isCountedOn({ leader, isr, elr }: PartitionImage, nodeId: number): boolean {
+export function isEligibleReplica({ leader, isr, elr }: PartitionImage, nodeId: number): boolean {
   return leader === nodeId || isr.includes(nodeId) || elr.includes(nodeId)
 }
 
 /** Whether the ISR and the ELR contain no broker other than `nodeId`. */
-export function isLastCountedOn({ isr, elr }: PartitionImage, nodeId: number): boolean {
+export function isLastEligibleReplica({ isr, elr }: PartitionImage, nodeId: number): boolean {
   return isr.every((other) => other === nodeId) && elr.every((other) => other === nodeId)
 }
 
@@ -68,21 +68,25 @@ export function isLastCountedOn({ isr, elr }: PartitionImage, nodeId: number): b
  * Removes a replica that may lack records from both the ISR and the ELR, and elects another leader if necessary and
  * possible.
  */
-export function withoutReplicaData(partition: PartitionImage, nodeId: number, electorate: Electorate): PartitionImage {
-  if (!isCountedOn(partition, nodeId)) return partition
+export function markReplicaLost(
+  partition: PartitionImage,
+  nodeId: number,
+  electorate: ElectionContext,
+): PartitionImage {
+  if (!isEligibleReplica(partition, nodeId)) return partition
   const isr = partition.isr.filter((member) => member !== nodeId)
-  const changed = changedIsr(partition, isr, electorate)
-  return elected({ ...changed, elr: changed.elr.filter((member) => member !== nodeId) }, electorate)
+  const changed = withIsr(partition, isr, electorate)
+  return electLeader({ ...changed, elr: changed.elr.filter((member) => member !== nodeId) }, electorate)
 }
 
 /**
  * Returns the partition with a new ISR. Its members leave `adding`. If it is below the minimum, former members move to
  * the ELR. The leader is unchanged; see `electLeader`.
  */
-export function changedIsr(
+export function withIsr(
   partition: PartitionImage,
   isr: readonly number[],
-  { epoch, minInSync }: Pick<Electorate, 'epoch' | 'minInSync'>,
+  { epoch, minInSync }: Pick<ElectionContext, 'epoch' | 'minInSync'>,
 ): PartitionImage {
   const eligible = new Set([...partition.elr, ...partition.isr])
   return {
@@ -99,14 +103,14 @@ export function changedIsr(
  * empty, the first live ELR member, which becomes the only ISR member. Without a candidate, the partition goes offline
  * and records its last leader.
  */
-export function elected(partition: PartitionImage, electorate: Electorate): PartitionImage {
+export function electLeader(partition: PartitionImage, electorate: ElectionContext): PartitionImage {
   const { epoch, minInSync, isLive } = electorate
   const { leader, replicas, isr, elr } = partition
   if (leader !== null && isr.includes(leader) && isLive(leader)) return partition
   const mayLead = replicas.filter((nodeId) => isr.includes(nodeId) && isLive(nodeId))
   const fromIsr = mayLead.find((nodeId) => !electorate.isDraining(nodeId)) ?? mayLead[0]
   const fromElr = isr.length > 0 ? undefined : replicas.find((nodeId) => elr.includes(nodeId) && isLive(nodeId))
-  const anybody = NARU_PLANTS && isPlanted('elect-out-of-sync') ? replicas.find(isLive) : undefined
+  const anybody = NARU_PLANTS && isBugInjected('elect-out-of-sync') ? replicas.find(isLive) : undefined
   const next = fromIsr ?? fromElr ?? anybody
   if (next === undefined) {
     if (leader === null) return partition
@@ -126,7 +130,11 @@ export function elected(partition: PartitionImage, electorate: Electorate): Part
 }
 
 /** Transfers leadership from the broker to another live, undrained ISR member, if there is one. */
-export function withoutLead(partition: PartitionImage, nodeId: number, electorate: Electorate): PartitionImage {
+export function transferLeadershipFrom(
+  partition: PartitionImage,
+  nodeId: number,
+  electorate: ElectionContext,
+): PartitionImage {
   const { leader, replicas, isr } = partition
   if (leader !== nodeId) return partition
   const mayLead = (id: number): boolean => isr.includes(id) && electorate.isLive(id) && !electorate.isDraining(id)
@@ -136,7 +144,7 @@ export function withoutLead(partition: PartitionImage, nodeId: number, electorat
 }
 
 /** Clears the ELR if the ISR meets `minInSync`, because the high watermark can then advance without the ELR members. */
-export function withMinimum(partition: PartitionImage, minInSync: number): PartitionImage {
+export function clearElrIfMinIsrMet(partition: PartitionImage, minInSync: number): PartitionImage {
   if (partition.elr.length === 0 || partition.isr.length < minInSync) return partition
   return { ...partition, elr: [] }
 }
@@ -145,12 +153,12 @@ export function withMinimum(partition: PartitionImage, minInSync: number): Parti
  * Completes a reassignment if all target replicas are in sync. Drops the `removing` replicas, starts a new leader
  * epoch, and elects a new leader if the current one was dropped.
  */
-export function withoutRemoving(partition: PartitionImage, electorate: Electorate): PartitionImage {
+export function completeReassignment(partition: PartitionImage, electorate: ElectionContext): PartitionImage {
   const { replicas, removing, isr } = partition
   const kept = replicas.filter((nodeId) => !removing.includes(nodeId))
-  const areInSync = kept.every((nodeId) => isr.includes(nodeId)) || (NARU_PLANTS && isPlanted('drop-last-copy'))
+  const areInSync = kept.every((nodeId) => isr.includes(nodeId)) || (NARU_PLANTS && isBugInjected('drop-last-copy'))
   if (removing.length === 0 || !areInSync) return partition
   const { epoch } = electorate
   const left = { ...partition, replicas: kept, removing: [], isr: kept, elr: [], leaderEpoch: epoch }
-  return elected({ ...left, partitionEpoch: epoch }, electorate)
+  return electLeader({ ...left, partitionEpoch: epoch }, electorate)
 }

@@ -8,8 +8,8 @@ import type { Decision, TimerChange } from '../../machine/index.ts'
 import type { BrokerReply, ClusterCommand, RestoreLeaders } from '../commands.ts'
 import type { ClusterImage } from '../image.ts'
 import type { ClusterRecord } from '../records.ts'
-import { replicasChanged } from './alter-partition.ts'
-import { REPLICAS_LEVEL } from './in-sync.ts'
+import { replicasChangedRecord } from './alter-partition.ts'
+import { REPLICATION_FEATURE_LEVEL } from './in-sync.ts'
 
 /** A broker must stay up this long before it takes leadership back, so that a crash loop does not move leaders. */
 const RESTORE_DELAY_MS = 10_000
@@ -32,7 +32,7 @@ export function decideRestoreLeaders(
   const records: ClusterRecord[] = []
   const broker = image.broker(nodeId)
   const mayLead = broker !== null && !broker.isFenced && broker.drains === undefined
-  if (image.featureLevel < REPLICAS_LEVEL || !mayLead) return { records, reply }
+  if (image.featureLevel < REPLICATION_FEATURE_LEVEL || !mayLead) return { records, reply }
   const epoch = image.nextEpoch
   let isCatchingUp = false
   for (const topic of image.topics()) {
@@ -46,7 +46,7 @@ export function decideRestoreLeaders(
         return { records, reply, timers: [restoreLeadersTimer(nodeId, STEP_INTERVAL_MS)] }
       }
       const moved = { ...partition, leader: nodeId, leaderEpoch: epoch, partitionEpoch: epoch }
-      records.push(replicasChanged(topic.id, moved))
+      records.push(replicasChangedRecord(topic.id, moved))
     }
   }
   return { records, reply, timers: isCatchingUp ? [restoreLeadersTimer(nodeId, CATCH_UP_CHECK_INTERVAL_MS)] : [] }

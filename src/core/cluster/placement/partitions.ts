@@ -65,7 +65,7 @@ export function assignedPartition(
 }
 
 /** Takes the partition offline if the fenced broker `nodeId` was its leader. */
-export function withoutLeader(partition: PartitionImage, nodeId: number, epoch: number): PartitionImage {
+export function clearFencedLeader(partition: PartitionImage, nodeId: number, epoch: number): PartitionImage {
   if (partition.leader !== nodeId) return partition
   return { ...partition, leader: null, leaderEpoch: epoch, partitionEpoch: epoch }
 }
@@ -74,7 +74,7 @@ export function withoutLeader(partition: PartitionImage, nodeId: number, epoch: 
  * Elects the broker if it is the only ISR member of an offline partition, or starts a new leader epoch if it is the
  * leader and has restarted.
  */
-export function withLeader(partition: PartitionImage, nodeId: number, epoch: number): PartitionImage {
+export function reinstateLeader(partition: PartitionImage, nodeId: number, epoch: number): PartitionImage {
   const waitsForIt = partition.leader === null && partition.isr.length === 1 && partition.isr[0] === nodeId
   if (!waitsForIt && partition.leader !== nodeId) return partition
   if (partition.leader === nodeId && partition.leaderEpoch >= epoch) return partition

@@ -3,7 +3,7 @@
 
 import type { BrokerImage } from '../image.ts'
 
-export interface Site {
+export interface BrokerLocation {
   readonly nodeId: number
   readonly rack: string | null
 }
@@ -17,14 +17,14 @@ export function acceptsReplicas({ drains }: BrokerImage): boolean {
 }
 
 /** Orders the brokers so that adjacent ones are in different racks, as far as the rack sizes allow. */
-export function ringOf(sites: Iterable<Site>): readonly Site[] {
-  const racks = new Map<string | null, Site[]>()
+export function interleaveByRack(sites: Iterable<BrokerLocation>): readonly BrokerLocation[] {
+  const racks = new Map<string | null, BrokerLocation[]>()
   for (const site of [...sites].sort((a, b) => a.nodeId - b.nodeId)) {
     const rack = racks.get(site.rack)
     if (rack === undefined) racks.set(site.rack, [site])
     else rack.push(site)
   }
-  const ring: Site[] = []
+  const ring: BrokerLocation[] = []
   const deepest = Math.max(0, ...[...racks.values()].map((rack) => rack.length))
   for (let depth = 0; depth < deepest; depth++) {
     for (const rack of racks.values()) if (depth < rack.length) ring.push(rack[depth])
@@ -38,7 +38,7 @@ export function ringOf(sites: Iterable<Site>): readonly Site[] {
  * full cycle also shifts the followers.
  */
 export function placeReplicas(
-  ring: readonly Site[],
+  ring: readonly BrokerLocation[],
   factor: number,
   turn: number,
   kept: readonly number[] = [],
@@ -60,8 +60,12 @@ export function placeReplicas(
  * Returns the first unused broker in a least-used rack, searching the ring from index `first`. Returns null if all
  * brokers are used.
  */
-function leastUsedRack(ring: readonly Site[], first: number, taken: readonly number[]): Site | null {
-  let best: Site | null = null
+function leastUsedRack(
+  ring: readonly BrokerLocation[],
+  first: number,
+  taken: readonly number[],
+): BrokerLocation | null {
+  let best: BrokerLocation | null = null
   let bestUses = Infinity
   for (let step = 0; step < ring.length; step++) {
     const site = ring[(first + step) % ring.length]

@@ -10,38 +10,38 @@ import type { BrokerReply, ClusterCommand } from '../commands.ts'
 import type { ClusterImage, PartitionImage, TopicImage } from '../image.ts'
 import type {
   BalanceLeaders,
-  LeaveLeads,
+  ResignLeaderships,
   LeaderMove,
   MoveLeader,
   NamedPartition,
-  OperationWhy,
+  OperationRefusalReason,
   OperatorReply,
   ReassignPartition,
   RecoverPartition,
 } from '../operations.ts'
 import { type ClusterRecord, RECOVERY_LEVEL } from '../records.ts'
-import { replicasChanged } from './alter-partition.ts'
+import { replicasChangedRecord } from './alter-partition.ts'
 import {
-  changedIsr,
-  type Electorate,
+  withIsr,
+  type ElectionContext,
   minInSyncReplicas,
-  REPLICAS_LEVEL,
-  withoutLead,
-  withoutRemoving,
+  REPLICATION_FEATURE_LEVEL,
+  transferLeadershipFrom,
+  completeReassignment,
 } from './in-sync.ts'
 
 const REPLICAS_MAX = 7
 /** Maximum number of partitions changed by one decision, which must fit in one batch. */
 const MOVES_PER_STEP = 1_000
-const BALANCE_EVERY_MS = 5 * 60_000
+const BALANCE_INTERVAL_MS = 5 * 60_000
 /** Automatic balancing runs only if more than this fraction of partitions can return to their preferred leader. */
 const IMBALANCE_MIN = 0.1
 
 export type OperatorDecision = Decision<ClusterRecord, OperatorReply, ClusterCommand>
 
-export const balancesSoon = {
+export const autoBalanceTimer = {
   timer: 'balance-leaders',
-  afterMs: BALANCE_EVERY_MS,
+  afterMs: BALANCE_INTERVAL_MS,
   command: { kind: 'balance-by-itself' },
 } as const
 
@@ -52,22 +52,22 @@ export function decideReassign(
   const found = partitionOf(image, name, partition)
   if ('records' in found) return found
   const { topic, known } = found
-  const target = replicas ?? targetOf(known)
+  const target = replicas ?? originalReplicas(known)
   const faulty = target.length < 1 || target.length > REPLICAS_MAX || new Set(target).size !== target.length
-  if (faulty) return refused('bad-replicas', { nodeIds: target })
+  if (faulty) return refuseOperation('bad-replicas', { nodeIds: target })
   const unknown = target.filter((nodeId) => image.broker(nodeId) === null)
-  if (unknown.length > 0) return refused('unknown-broker', { nodeIds: unknown })
+  if (unknown.length > 0) return refuseOperation('unknown-broker', { nodeIds: unknown })
   const fenced = target.filter((nodeId) => !known.replicas.includes(nodeId) && image.broker(nodeId)?.isFenced !== false)
-  if (fenced.length > 0) return refused('fenced-broker', { nodeIds: fenced })
+  if (fenced.length > 0) return refuseOperation('fenced-broker', { nodeIds: fenced })
   // Record the lower replica count, or replica growth would restore the topic's replication factor when the next broker
   // returns.
   const isFewer = known.replicasWanted !== undefined || target.length < topic.replicationFactor
   const wanted = { ...known, ...(isFewer && { replicasWanted: target.length }) }
-  return changed(topic, known, movedTo(image, topic, wanted, target))
+  return partitionChangeDecision(topic, known, startReassignment(image, topic, wanted, target))
 }
 
 /** Returns the replicas to keep if a reassignment is cancelled: those that are not being added. */
-function targetOf({ replicas, adding }: PartitionImage): readonly number[] {
+function originalReplicas({ replicas, adding }: PartitionImage): readonly number[] {
   const kept = replicas.filter((nodeId) => !adding.includes(nodeId))
   return kept.length > 0 ? kept : replicas
 }
@@ -75,7 +75,7 @@ function targetOf({ replicas, adding }: PartitionImage): readonly number[] {
 /**
  * Starts a reassignment to `target`. Replicas that have not caught up and are not in `target` are dropped immediately.
  */
-export function movedTo(
+export function startReassignment(
   image: ClusterImage,
   topic: TopicImage,
   known: PartitionImage,
@@ -92,25 +92,28 @@ export function movedTo(
   }
   const inOrder = moved.replicas.filter((nodeId) => known.isr.includes(nodeId))
   const isr = { ...moved, isr: inOrder, elr: known.elr.filter((nodeId) => moved.replicas.includes(nodeId)) }
-  return withoutRemoving(isr, electorateOf(image, topic, isr))
+  return completeReassignment(isr, buildElectionContext(image, topic, isr))
 }
 
 export function decideMoveLeader(image: ClusterImage, { name, partition, nodeId }: MoveLeader): OperatorDecision {
   const found = partitionOf(image, name, partition)
   if ('records' in found) return found
   const { topic, known } = found
-  if (image.broker(nodeId) === null) return refused('unknown-broker', { nodeIds: [nodeId] })
-  if (!known.isr.includes(nodeId)) return refused('not-in-sync', { nodeIds: [nodeId] })
-  return changed(topic, known, ledBy(image, known, nodeId))
+  if (image.broker(nodeId) === null) return refuseOperation('unknown-broker', { nodeIds: [nodeId] })
+  if (!known.isr.includes(nodeId)) return refuseOperation('not-in-sync', { nodeIds: [nodeId] })
+  return partitionChangeDecision(topic, known, withNewLeader(image, known, nodeId))
 }
 
 /** Sets the leader. A change of leader starts a new leader epoch. */
-function ledBy(image: ClusterImage, known: PartitionImage, nodeId: number | null): PartitionImage {
+function withNewLeader(image: ClusterImage, known: PartitionImage, nodeId: number | null): PartitionImage {
   if (known.leader === nodeId) return known
   return { ...known, leader: nodeId, leaderEpoch: image.nextEpoch, partitionEpoch: image.nextEpoch }
 }
 
-export function decideRecover(image: ClusterImage, { name, partition, nodeId }: RecoverPartition): OperatorDecision {
+export function decideRecoverPartition(
+  image: ClusterImage,
+  { name, partition, nodeId }: RecoverPartition,
+): OperatorDecision {
   const found = partitionOf(image, name, partition)
   if ('records' in found) return found
   const { topic, known } = found
@@ -118,35 +121,48 @@ export function decideRecover(image: ClusterImage, { name, partition, nodeId }: 
   const accepted = image.featureLevel >= RECOVERY_LEVEL ? { lossAcceptedEpoch: epoch } : null
   // The leader may be waiting for an absent replica, or a replica may refuse to follow it because it lacks records.
   if (accepted !== null && known.leader === nodeId && known.isr.length < known.replicas.length) {
-    return changed(topic, known, { ...known, ...accepted, elr: [], leaderEpoch: epoch, partitionEpoch: epoch })
+    return partitionChangeDecision(topic, known, {
+      ...known,
+      ...accepted,
+      elr: [],
+      leaderEpoch: epoch,
+      partitionEpoch: epoch,
+    })
   }
-  if (known.leader !== null) return refused('has-leader', { nodeIds: [known.leader] })
-  if (!known.replicas.includes(nodeId)) return refused('unknown-broker', { nodeIds: [nodeId] })
-  if (image.broker(nodeId)?.isFenced !== false) return refused('fenced-broker', { nodeIds: [nodeId] })
-  const electorate = electorateOf(image, topic, known)
+  if (known.leader !== null) return refuseOperation('has-leader', { nodeIds: [known.leader] })
+  if (!known.replicas.includes(nodeId)) return refuseOperation('unknown-broker', { nodeIds: [nodeId] })
+  if (image.broker(nodeId)?.isFenced !== false) return refuseOperation('fenced-broker', { nodeIds: [nodeId] })
+  const electorate = buildElectionContext(image, topic, known)
   // Records that only other replicas have are discarded, so those replicas are no longer eligible.
-  const alone = { ...changedIsr(known, [nodeId], electorate), elr: [], lastKnownLeader: null, ...accepted }
-  return changed(topic, known, ledBy(image, alone, nodeId))
+  const alone = { ...withIsr(known, [nodeId], electorate), elr: [], lastKnownLeader: null, ...accepted }
+  return partitionChangeDecision(topic, known, withNewLeader(image, alone, nodeId))
 }
 
-export function decideBalance(image: ClusterImage, { isDryRun }: Pick<BalanceLeaders, 'isDryRun'>): OperatorDecision {
-  const decision = decideLeads(image, (_, known) => ledBy(image, known, preferredOf(image, known) ?? known.leader))
+export function decideBalanceLeaders(
+  image: ClusterImage,
+  { isDryRun }: Pick<BalanceLeaders, 'isDryRun'>,
+): OperatorDecision {
+  const decision = decideLeaderMoves(image, (_, known) =>
+    withNewLeader(image, known, availablePreferredLeader(image, known) ?? known.leader),
+  )
   return isDryRun ? { ...decision, records: [] } : decision
 }
 
-export function decideLeaveLeads(image: ClusterImage, { nodeId }: LeaveLeads): OperatorDecision {
-  return decideLeads(image, (topic, known) => withoutLead(known, nodeId, electorateOf(image, topic, known)))
+export function decideResignLeaderships(image: ClusterImage, { nodeId }: ResignLeaderships): OperatorDecision {
+  return decideLeaderMoves(image, (topic, known) =>
+    transferLeadershipFrom(known, nodeId, buildElectionContext(image, topic, known)),
+  )
 }
 
 /**
  * Changes the leaders of as many partitions as fit in one decision. `moved` returns the new partition state, or its
  * argument to leave it unchanged.
  */
-function decideLeads(
+function decideLeaderMoves(
   image: ClusterImage,
   moved: (topic: TopicImage, known: PartitionImage) => PartitionImage,
 ): OperatorDecision {
-  if (image.featureLevel < REPLICAS_LEVEL) return refused('level-too-low')
+  if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return refuseOperation('level-too-low')
   const records: ClusterRecord[] = []
   const moves: LeaderMove[] = []
   let left = 0
@@ -159,7 +175,7 @@ function decideLeads(
         continue
       }
       moves.push({ topic: topic.name, partition: known.partition, from: known.leader, to: next.leader })
-      records.push(replicasChanged(topic.id, next))
+      records.push(replicasChangedRecord(topic.id, next))
     }
   }
   return { records, reply: { kind: 'leaders-balanced', moves, left } }
@@ -169,18 +185,18 @@ function decideLeads(
  * Runs on the balance timer. Ignores a small imbalance, because every move interrupts the requests waiting at the old
  * leader.
  */
-export function decideBalanceByItself(image: ClusterImage): Decision<ClusterRecord, BrokerReply, ClusterCommand> {
+export function decideAutoBalance(image: ClusterImage): Decision<ClusterRecord, BrokerReply, ClusterCommand> {
   const reply = { kind: 'done' } as const
-  const timers = [balancesSoon]
-  if (image.featureLevel < REPLICAS_LEVEL) return { records: [], reply, timers }
+  const timers = [autoBalanceTimer]
+  if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return { records: [], reply, timers }
   let partitions = 0
   for (const topic of image.topics()) partitions += topic.partitions.length
-  const { records } = decideBalance(image, { isDryRun: false })
+  const { records } = decideBalanceLeaders(image, { isDryRun: false })
   return { records: records.length > partitions * IMBALANCE_MIN ? records : [], reply, timers }
 }
 
 /** Returns the preferred leader (the first replica) if it is in sync, live and not drained. Otherwise returns null. */
-function preferredOf(image: ClusterImage, { replicas, isr }: PartitionImage): number | null {
+function availablePreferredLeader(image: ClusterImage, { replicas, isr }: PartitionImage): number | null {
   const mayLead = (nodeId: number): boolean => {
     const broker = image.broker(nodeId)
     return isr.includes(nodeId) && broker?.isFenced === false && broker.drains === undefined
@@ -189,7 +205,11 @@ function preferredOf(image: ClusterImage, { replicas, isr }: PartitionImage): nu
   return mayLead(first) ? first : null
 }
 
-export function electorateOf(image: ClusterImage, topic: TopicImage, partition: PartitionImage): Electorate {
+export function buildElectionContext(
+  image: ClusterImage,
+  topic: TopicImage,
+  partition: PartitionImage,
+): ElectionContext {
   return {
     epoch: image.nextEpoch,
     minInSync: minInSyncReplicas(topic, partition),
@@ -203,25 +223,25 @@ function partitionOf(
   name: string,
   partition: number,
 ): { topic: TopicImage; known: PartitionImage } | OperatorDecision {
-  if (image.featureLevel < REPLICAS_LEVEL) return refused('level-too-low')
+  if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return refuseOperation('level-too-low')
   const topic = image.topicNamed(name)
   const known = topic?.partitions.find((one) => one.partition === partition)
   if (topic === null || known === undefined) {
-    return refused('unknown-partition', { partitions: [{ topic: name, partition }] })
+    return refuseOperation('unknown-partition', { partitions: [{ topic: name, partition }] })
   }
   return { topic, known }
 }
 
-function changed(topic: TopicImage, known: PartitionImage, next: PartitionImage): OperatorDecision {
+function partitionChangeDecision(topic: TopicImage, known: PartitionImage, next: PartitionImage): OperatorDecision {
   const isSame = JSON.stringify({ ...next, partitionEpoch: 0 }) === JSON.stringify({ ...known, partitionEpoch: 0 })
   return {
-    records: isSame ? [] : [replicasChanged(topic.id, next)],
+    records: isSame ? [] : [replicasChangedRecord(topic.id, next)],
     reply: { kind: 'partition-set', topic: topic.name, partition: isSame ? known : next },
   }
 }
 
-export function refused(
-  why: OperationWhy,
+export function refuseOperation(
+  why: OperationRefusalReason,
   named: { nodeIds?: readonly number[]; partitions?: readonly NamedPartition[] } = {},
 ): OperatorDecision {
   const { nodeIds = [], partitions = [] } = named

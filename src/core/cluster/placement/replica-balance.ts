@@ -6,24 +6,24 @@
 import type { ClusterImage, PartitionImage } from '../image.ts'
 import type { BalanceReplicas, LeaderMove } from '../operations.ts'
 import type { ClusterRecord } from '../records.ts'
-import { replicasChanged } from './alter-partition.ts'
-import { REPLICAS_LEVEL } from './in-sync.ts'
-import type { Site } from './placement.ts'
-import { movedTo, type OperatorDecision, refused } from './reassignment.ts'
+import { replicasChangedRecord } from './alter-partition.ts'
+import { REPLICATION_FEATURE_LEVEL } from './in-sync.ts'
+import type { BrokerLocation } from './placement.ts'
+import { startReassignment, type OperatorDecision, refuseOperation } from './reassignment.ts'
 
 /** Maximum number of partitions changed by one decision, which must fit in one batch. */
 const MOVES_PER_STEP = 1_000
 
 export function decideBalanceReplicas(image: ClusterImage, { isDryRun }: BalanceReplicas): OperatorDecision {
-  if (image.featureLevel < REPLICAS_LEVEL) return refused('level-too-low')
+  if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return refuseOperation('level-too-low')
   const sites = [...image.liveBrokers()].filter(({ drains }) => drains === undefined)
-  const loads = loadsOf(image, sites)
+  const loads = countLoads(image, sites)
   const records: ClusterRecord[] = []
   const moves: LeaderMove[] = []
   let left = 0
   for (const topic of image.topics()) {
     for (const known of topic.partitions) {
-      const move = known.adding.length + known.removing.length > 0 ? null : moveOf(image, known, sites, loads)
+      const move = known.adding.length + known.removing.length > 0 ? null : findBestMove(image, known, sites, loads)
       if (move === null) continue
       const { from, to } = move
       const isFirst = known.replicas[0] === from ? 1 : 0
@@ -35,7 +35,7 @@ export function decideBalanceReplicas(image: ClusterImage, { isDryRun }: Balance
       }
       moves.push({ topic: topic.name, partition: known.partition, from, to })
       const target = known.replicas.map((nodeId) => (nodeId === from ? to : nodeId))
-      if (!isDryRun) records.push(replicasChanged(topic.id, movedTo(image, topic, known, target)))
+      if (!isDryRun) records.push(replicasChangedRecord(topic.id, startReassignment(image, topic, known, target)))
     }
   }
   return { records, reply: { kind: 'replicas-balanced', moves, left } }
@@ -44,17 +44,17 @@ export function decideBalanceReplicas(image: ClusterImage, { isDryRun }: Balance
 interface Load {
   replicas: number
   /** The number of those replicas that are preferred leaders. */
-  firsts: number
+  preferredLeaders: number
 }
 
-function change(load: Load, replicas: number, firsts: number): void {
+function change(load: Load, replicas: number, preferredLeaders: number): void {
   load.replicas += replicas
-  load.firsts += firsts
+  load.preferredLeaders += preferredLeaders
 }
 
 /** Counts the replicas per broker, excluding those that are being removed. */
-function loadsOf(image: ClusterImage, sites: readonly Site[]): Map<number, Load> {
-  const loads = new Map(sites.map(({ nodeId }) => [nodeId, { replicas: 0, firsts: 0 }]))
+function countLoads(image: ClusterImage, sites: readonly BrokerLocation[]): Map<number, Load> {
+  const loads = new Map(sites.map(({ nodeId }) => [nodeId, { replicas: 0, preferredLeaders: 0 }]))
   for (const { partitions } of image.topics()) {
     for (const { replicas, removing } of partitions) {
       const kept = replicas.filter((nodeId) => !removing.includes(nodeId))
@@ -72,10 +72,10 @@ function loadsOf(image: ClusterImage, sites: readonly Site[]): Map<number, Load>
  * preferred leaders are unbalanced too, and half otherwise. A replica never moves to a rack that has more of the
  * partition's other replicas than its current rack.
  */
-function moveOf(
+function findBestMove(
   image: ClusterImage,
   { replicas }: PartitionImage,
-  sites: readonly Site[],
+  sites: readonly BrokerLocation[],
   loads: ReadonlyMap<number, Load>,
 ): { from: number; to: number } | null {
   let best: { from: number; to: number } | null = null
@@ -90,7 +90,7 @@ function moveOf(
       const least = loads.get(to.nodeId)!
       const evened = most.replicas - least.replicas
       if (evened < 2 || replicas.includes(to.nodeId) || usesOf(to.rack) > usesOf(from.rack)) continue
-      const leadFactor = most.firsts > least.firsts + 1 ? 2 : 0.5
+      const leadFactor = most.preferredLeaders > least.preferredLeaders + 1 ? 2 : 0.5
       const gain = evened * (replicas[0] === from.nodeId ? leadFactor : 1)
       if (gain <= bestGain) continue
       best = { from: from.nodeId, to: to.nodeId }

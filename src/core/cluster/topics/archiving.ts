@@ -19,7 +19,7 @@ export function mayBeArchived(patch: TopicConfigPatch, config: Pick<TopicConfig,
  * Validates the archive settings in `given` against the resulting cleanup policy. `isKnown` is whether the feature
  * level supports archiving.
  */
-export function archivingErrors(
+export function validateArchiveSettings(
   given: TopicConfigPatch,
   { cleanup }: Pick<TopicConfig, 'cleanup'>,
   isKnown: boolean,

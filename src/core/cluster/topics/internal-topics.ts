@@ -9,7 +9,7 @@ import type { ClusterImage } from '../image.ts'
 import type { ClusterRecord } from '../records.ts'
 import type { TopicConfigPatch } from '../topic-config.ts'
 import { SCHEDULES_TOPIC } from '../internal-names.ts'
-import { createdRecords } from './topics.ts'
+import { topicCreationDecision } from './topics.ts'
 
 const PARTITIONS = 16
 const REPLICATION_FACTOR = 3
@@ -32,7 +32,7 @@ const CONFIG: TopicConfigPatch = {
 const SCHEDULES_SEGMENT_BYTES = 32 * MIB
 
 /** Creates an internal topic unless it exists. */
-export function decideCreateInternal(
+export function decideCreateInternalTopic(
   image: ClusterImage,
   { name }: CreateInternalTopic,
   now: number,
@@ -42,7 +42,7 @@ export function decideCreateInternal(
   if (existing !== null) return { records: [], reply: { kind: 'exists', topic: existing } }
   const id = newTopicId()
   assert(image.topicById(id) === null && !image.isDeleted(id), 'a topic id is new')
-  return createdRecords(image, {
+  return topicCreationDecision(image, {
     kind: 'topic-created',
     id,
     name,

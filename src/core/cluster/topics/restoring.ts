@@ -5,19 +5,19 @@ import { isInternalName, type TopicId } from '../../base/index.ts'
 import type { Decision } from '../../machine/index.ts'
 import type { RestoreTopic, TopicReply } from '../commands.ts'
 import type { ClusterImage } from '../image.ts'
-import { type ClusterRecord, clusterRecords } from '../records.ts'
-import { recordsOf } from '../snapshot.ts'
-import { createdRecords } from './topics.ts'
+import { type ClusterRecord, clusterRecordCodec } from '../records.ts'
+import { clusterSnapshotRecords } from '../snapshot.ts'
+import { topicCreationDecision } from './topics.ts'
 
 /** The record kinds in a backup. Replica assignments and access control are excluded. */
-const KINDS = new Set<ClusterRecord['kind']>([
+const BACKUP_RECORD_KINDS = new Set<ClusterRecord['kind']>([
   ...(['feature-level-raised', 'epochs-drawn', 'topic-deleted', 'topic-created'] as const),
   ...(['partition-removed', 'partition-retiring'] as const),
 ])
 
 /** Yields the records that describe the cluster's topics and topic deletions. */
-export function* backupOf(image: ClusterImage): Iterable<ClusterRecord> {
-  for (const record of recordsOf(image)) if (KINDS.has(record.kind)) yield record
+export function* topicBackupRecords(image: ClusterImage): Iterable<ClusterRecord> {
+  for (const record of clusterSnapshotRecords(image)) if (BACKUP_RECORD_KINDS.has(record.kind)) yield record
 }
 
 /** The topic metadata of a lost cluster, as read from its backup. */
@@ -31,12 +31,12 @@ export interface LostCluster {
 export type LostTopic = Omit<RestoreTopic, 'kind' | 'begins' | 'epochAtLeast'>
 
 /** Parses the encoded records of `topicBackupRecords`. Throws `UnreadableRecord` if one is invalid. */
-export function lostCluster(records: Iterable<Uint8Array>): LostCluster {
+export function parseTopicBackup(records: Iterable<Uint8Array>): LostCluster {
   const topics = new Map<TopicId, LostTopic & { removed: number[]; retiring: LostTopic['retiring'][number][] }>()
   const deleted = new Set<TopicId>()
   let nextEpoch = 1
   for (const bytes of records) {
-    const record = clusterRecords.decode(bytes)
+    const record = clusterRecordCodec.decode(bytes)
     if (record.kind === 'epochs-drawn') nextEpoch = record.nextEpoch
     else if (record.kind === 'topic-deleted') deleted.add(record.id)
     else if (record.kind === 'partition-removed') topics.get(record.id)?.removed.push(record.partition)
@@ -59,7 +59,7 @@ export function decideRestoreTopic(image: ClusterImage, command: RestoreTopic): 
   if (isInternalName(name)) return { records: [], reply: { kind: 'internal-name', name } }
   const existing = image.topicById(id) ?? image.topicNamed(name)
   if (existing !== null) return { records: [], reply: { kind: 'exists', topic: existing } }
-  const { records, reply } = createdRecords(image, { kind: 'topic-created', ...topic })
+  const { records, reply } = topicCreationDecision(image, { kind: 'topic-created', ...topic })
   const epoch = Math.max(image.nextEpoch, epochAtLeast)
   return {
     records: [

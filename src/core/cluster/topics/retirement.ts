@@ -37,7 +37,7 @@ export function decideRetirePartition(
   if (isLast) return refused({ kind: 'last-active-partition', topic, partition })
   const retiredAt = known.retirement?.retiredAt ?? now
   const record = { kind: 'partition-retiring', id: topic.id, partition, retiredAt, removeAt } as const
-  return { records: [record], reply: { kind: 'retiring', topic: retiringTopic(topic, record) } }
+  return { records: [record], reply: { kind: 'retiring', topic: withRetiringPartition(topic, record) } }
 }
 
 /**
@@ -52,15 +52,19 @@ export function decideRemovePartition(
   const known = image.topicById(id)?.partitions.find((one) => one.partition === partition)
   if (known?.retirement === undefined) return { records: [], reply }
   const leftMs = known.retirement.removeAt - now
-  if (leftMs > 0) return { records: [], reply, timers: [removalOf(id, partition, Math.min(leftMs, DAY_MS))] }
+  if (leftMs > 0)
+    return { records: [], reply, timers: [partitionRemovalTimer(id, partition, Math.min(leftMs, DAY_MS))] }
   return { records: [{ kind: 'partition-removed', id, partition }], reply }
 }
 
-export function removalOf(id: TopicId, partition: number, afterMs: number): TimerChange<ClusterCommand> {
+export function partitionRemovalTimer(id: TopicId, partition: number, afterMs: number): TimerChange<ClusterCommand> {
   return { timer: `retire/${id}/${partition}`, afterMs, command: { kind: 'remove-partition', id, partition } }
 }
 
-export function retiringTopic(topic: TopicImage, { partition, retiredAt, removeAt }: PartitionRetiring): TopicImage {
+export function withRetiringPartition(
+  topic: TopicImage,
+  { partition, retiredAt, removeAt }: PartitionRetiring,
+): TopicImage {
   const partitions = topic.partitions.map((known) =>
     known.partition === partition
       ? { ...known, state: 'retiring' as const, retirement: { retiredAt, removeAt } }

@@ -1,23 +1,23 @@
 // Controller decisions for topic commands. Each reads the image and returns either the records to append or a refusal.
 
-import { assert, isInternalName, isName, limits, type TopicId } from '../../base/index.ts'
+import { assert, isInternalName, isValidResourceName, limits, type TopicId } from '../../base/index.ts'
 import type { Decision } from '../../machine/index.ts'
 import type { AddPartitions, AlterTopic, CreateTopic, DeleteTopic, TopicDifference, TopicReply } from '../commands.ts'
 import type { ClusterImage, TopicImage } from '../image.ts'
 import { assignedPartition, placedPartition, unplacedPartition } from '../placement/partitions.ts'
-import { REPLICAS_LEVEL } from '../placement/in-sync.ts'
-import { factorFault, factorRecords } from '../placement/replication-factor.ts'
-import { acceptsReplicas, placeReplicas, ringOf, type Site } from '../placement/placement.ts'
+import { REPLICATION_FEATURE_LEVEL } from '../placement/in-sync.ts'
+import { validateReplicationFactor, replicationFactorRecords } from '../placement/replication-factor.ts'
+import { acceptsReplicas, placeReplicas, interleaveByRack, type BrokerLocation } from '../placement/placement.ts'
 import {
   ARCHIVE_LEVEL,
   type ClusterRecord,
-  PARTITIONS_EVER_MAX,
+  LIFETIME_PARTITIONS_MAX,
   type PartitionsAssigned,
   type PartitionsPlaced,
   type TopicCreated,
-  unknownMembersOf,
+  unknownRecordFields,
 } from '../records.ts'
-import { archivingErrors, isArchived } from './archiving.ts'
+import { validateArchiveSettings, isArchived } from './archiving.ts'
 import { checkTopicConfig, type InvalidField } from '../topic-config-check.ts'
 import { resolveTopicConfig, TOPIC_CONFIG_KEYS, type TopicConfigPatch } from '../topic-config.ts'
 
@@ -42,7 +42,7 @@ export function decideCreateTopic(
   newTopicId: () => TopicId,
 ): TopicDecision {
   const { name } = command
-  if (!isName(name)) return refused({ kind: 'invalid-name', name })
+  if (!isValidResourceName(name)) return refused({ kind: 'invalid-name', name })
   if (isInternalName(name)) return refused({ kind: 'internal-name', name })
   const config = checkTopicConfig(command.config ?? {}, '/config', false)
   const partitionCount = command.partitions ?? defaults.partitions
@@ -55,7 +55,7 @@ export function decideCreateTopic(
   const existing = image.topicNamed(name)
   if (errors.length === 0) {
     errors.push(...quorumErrors(config.patch, existing?.replicationFactor ?? replicationFactor))
-    errors.push(...archivingFaults(image, config.patch, config.patch, defaults))
+    errors.push(...validateArchiveChange(image, config.patch, config.patch, defaults))
   }
   if (errors.length > 0) return refused({ kind: 'invalid-topic', errors })
   if (existing !== null) {
@@ -77,25 +77,34 @@ export function decideCreateTopic(
     partitionCount,
     replicationFactor,
     config:
-      image.featureLevel >= REPLICAS_LEVEL ? withMinimum(config.patch, defaults, replicationFactor) : config.patch,
+      image.featureLevel >= REPLICATION_FEATURE_LEVEL
+        ? withBrokerMinIsr(config.patch, defaults, replicationFactor)
+        : config.patch,
     createdAt: now,
   }
-  return createdRecords(image, record)
+  return topicCreationDecision(image, record)
 }
 
 /**
  * Copies the broker's default `minInSyncReplicas` into a new topic's settings. Elections use only the value in the
  * metadata (see in-sync.ts), so that all brokers agree on it.
  */
-function withMinimum(patch: TopicConfigPatch, { config }: TopicDefaults, replicationFactor: number): TopicConfigPatch {
+function withBrokerMinIsr(
+  patch: TopicConfigPatch,
+  { config }: TopicDefaults,
+  replicationFactor: number,
+): TopicConfigPatch {
   if (patch.minInSyncReplicas !== undefined || config.minInSyncReplicas === undefined) return patch
   return { ...patch, minInSyncReplicas: Math.min(config.minInSyncReplicas, replicationFactor) }
 }
 
-export function createdRecords(image: ClusterImage, record: TopicCreated): TopicDecision {
-  const placed = placedIn(image, createdTopic(record), 0)
+export function topicCreationDecision(image: ClusterImage, record: TopicCreated): TopicDecision {
+  const placed = placePartitions(image, topicImageFromRecord(record), 0)
   if (placed === null) return refused({ kind: 'no-live-broker' })
-  return { records: [record, placed], reply: { kind: 'created', topic: placedTopic(createdTopic(record), placed) } }
+  return {
+    records: [record, placed],
+    reply: { kind: 'created', topic: applyReplicaAssignment(topicImageFromRecord(record), placed) },
+  }
 }
 
 export function decideAlterTopic(image: ClusterImage, command: AlterTopic, defaults: TopicDefaults): TopicDecision {
@@ -107,7 +116,7 @@ export function decideAlterTopic(image: ClusterImage, command: AlterTopic, defau
   const config: TopicConfigPatch = { ...topic.config, ...patch }
   for (const key of cleared) delete config[key]
   if (errors.length === 0) {
-    errors.push(...quorumErrors(patch, replicationFactor), ...archivingFaults(image, patch, config, defaults))
+    errors.push(...quorumErrors(patch, replicationFactor), ...validateArchiveChange(image, patch, config, defaults))
   }
   if (errors.length > 0) return refused({ kind: 'invalid-topic', errors })
   if (cleared.includes('archive') && topic.config.archive !== undefined) {
@@ -120,11 +129,11 @@ export function decideAlterTopic(image: ClusterImage, command: AlterTopic, defau
     records.push({ kind: 'topic-altered', id: topic.id, config })
   }
   if (replicationFactor !== topic.replicationFactor) {
-    const message = factorFault(image, altered, replicationFactor)
+    const message = validateReplicationFactor(image, altered, replicationFactor)
     if (message !== null) {
       return refused({ kind: 'invalid-topic', errors: [{ pointer: '/replicationFactor', code: 'bounds', message }] })
     }
-    records.push(...factorRecords(image, altered, replicationFactor))
+    records.push(...replicationFactorRecords(image, altered, replicationFactor))
   }
   return { records, reply: { kind: 'altered', topic: altered } }
 }
@@ -138,16 +147,16 @@ export function decideAddPartitions(image: ClusterImage, command: AddPartitions)
   if (more < 0) return refused({ kind: 'cannot-shrink', topic, given: command.count })
   if (more === 0) return { records: [], reply: { kind: 'grown', topic } }
   const end = topic.nextPartition + more
-  if (topic.partitions.length + more > limits.PARTITIONS_PER_TOPIC_MAX || end > PARTITIONS_EVER_MAX) {
+  if (topic.partitions.length + more > limits.PARTITIONS_PER_TOPIC_MAX || end > LIFETIME_PARTITIONS_MAX) {
     const message = 'exceeds the partition limit of a topic, which also counts retiring and removed partitions'
     return refused({ kind: 'invalid-topic', errors: [{ pointer: '/count', code: 'bounds', message }] })
   }
-  const grown = grownTopic(topic, end)
-  const placed = placedIn(image, grown, topic.nextPartition)
+  const grown = withAddedPartitions(topic, end)
+  const placed = placePartitions(image, grown, topic.nextPartition)
   if (placed === null) return refused({ kind: 'no-live-broker' })
   return {
     records: [{ kind: 'partitions-added', id: topic.id, partitionCount: end }, placed],
-    reply: { kind: 'grown', topic: placedTopic(grown, placed) },
+    reply: { kind: 'grown', topic: applyReplicaAssignment(grown, placed) },
   }
 }
 
@@ -164,9 +173,9 @@ function activeCount({ partitions }: TopicImage): number {
   return partitions.filter(({ state }) => state === 'active').length
 }
 
-export function createdTopic(record: TopicCreated): TopicImage {
+export function topicImageFromRecord(record: TopicCreated): TopicImage {
   const { id, name, replicationFactor, config, createdAt, begins } = record
-  const extra = unknownMembersOf(record)
+  const extra = unknownRecordFields(record)
   const topic = {
     id,
     name,
@@ -178,17 +187,17 @@ export function createdTopic(record: TopicCreated): TopicImage {
     ...(begins && { begins }),
     ...(extra && { extra }),
   }
-  return grownTopic(topic, record.partitionCount)
+  return withAddedPartitions(topic, record.partitionCount)
 }
 
 /** Adds unassigned partitions up to the partition number `end` (exclusive). */
-export function grownTopic(topic: TopicImage, end: number): TopicImage {
+export function withAddedPartitions(topic: TopicImage, end: number): TopicImage {
   const partitions = [...topic.partitions]
   for (let next = topic.nextPartition; next < end; next++) partitions.push(unplacedPartition(next))
   return { ...topic, partitions, nextPartition: Math.max(topic.nextPartition, end) }
 }
 
-export function placedTopic(topic: TopicImage, record: PartitionsPlaced | PartitionsAssigned): TopicImage {
+export function applyReplicaAssignment(topic: TopicImage, record: PartitionsPlaced | PartitionsAssigned): TopicImage {
   const { first, replicas } = record
   const partitions = topic.partitions.map((known) => {
     const nodes = replicas[known.partition - first]
@@ -205,9 +214,13 @@ export function placedTopic(topic: TopicImage, record: PartitionsPlaced | Partit
  * distributed round-robin over the live brokers and one broker leads all partitions of a topic, because requests are
  * forwarded without being split.
  */
-function placedIn(image: ClusterImage, topic: TopicImage, first: number): PartitionsPlaced | PartitionsAssigned | null {
-  if (image.featureLevel >= REPLICAS_LEVEL) return assignedIn(image, topic, first)
-  const ring = ringOf(image.liveBrokers())
+function placePartitions(
+  image: ClusterImage,
+  topic: TopicImage,
+  first: number,
+): PartitionsPlaced | PartitionsAssigned | null {
+  if (image.featureLevel >= REPLICATION_FEATURE_LEVEL) return assignPartitions(image, topic, first)
+  const ring = interleaveByRack(image.liveBrokers())
   if (ring.length === 0) return null
   const leader = topic.partitions[0]?.leader ?? null
   const kept = leader !== null && image.broker(leader)?.isFenced === false ? [leader] : []
@@ -222,22 +235,22 @@ function placedIn(image: ClusterImage, topic: TopicImage, first: number): Partit
  * return. Preferred leaders are assigned round-robin by partition. If one is fenced, another replica leads in the
  * meantime. Returns null if every broker is fenced.
  */
-function assignedIn(image: ClusterImage, topic: TopicImage, first: number): PartitionsAssigned | null {
+function assignPartitions(image: ClusterImage, topic: TopicImage, first: number): PartitionsAssigned | null {
   const accepting = [...image.brokers()].filter(acceptsReplicas)
   // If no live broker accepts replicas, use drained brokers instead of failing.
   const sites = accepting.some(({ isFenced }) => !isFenced) ? accepting : [...image.brokers()]
   const fenced = sites.filter(({ isFenced }) => isFenced).map(({ nodeId }) => nodeId)
   if (fenced.length === sites.length) return null
-  const ring = ringOf(sites)
+  const ring = interleaveByRack(sites)
   const undrained = sites.filter(({ drains }) => drains === undefined)
-  const leaders = undrained.length > 0 ? ringOf(undrained) : ring
+  const leaders = undrained.length > 0 ? interleaveByRack(undrained) : ring
   const mayLead = new Set(leaders.map(({ nodeId }) => nodeId))
   const replicas = topic.partitions
     .filter(({ partition }) => partition >= first)
     .map(({ partition }) => {
       const turn = image.topicCount + partition
       const leader = leaders[turn % leaders.length].nodeId
-      const placed = withLive(placeReplicas(ring, topic.replicationFactor, turn, [leader]), ring, fenced)
+      const placed = ensureLiveReplica(placeReplicas(ring, topic.replicationFactor, turn, [leader]), ring, fenced)
       // The first live replica becomes the leader, so drained brokers come last.
       return [...placed.filter((nodeId) => mayLead.has(nodeId)), ...placed.filter((nodeId) => !mayLead.has(nodeId))]
     })
@@ -250,7 +263,7 @@ function assignedIn(image: ClusterImage, topic: TopicImage, first: number): Part
  * Replaces the last replica with a live broker if all replicas are fenced, so that a new partition is writable
  * immediately.
  */
-function withLive(replicas: number[], ring: readonly Site[], fenced: readonly number[]): number[] {
+function ensureLiveReplica(replicas: number[], ring: readonly BrokerLocation[], fenced: readonly number[]): number[] {
   if (replicas.some((nodeId) => !fenced.includes(nodeId))) return replicas
   const live = ring.find(({ nodeId }) => !fenced.includes(nodeId))
   return live === undefined ? replicas : [...replicas.slice(0, -1), live.nodeId]
@@ -281,7 +294,7 @@ function quorumErrors(patch: TopicConfigPatch, replicationFactor: number): Inval
 /**
  * Validates archive settings. `given` is the requested change, and `patch` contains the topic's own settings after it.
  */
-function archivingFaults(
+function validateArchiveChange(
   { featureLevel }: ClusterImage,
   given: TopicConfigPatch,
   patch: TopicConfigPatch,
@@ -290,8 +303,8 @@ function archivingFaults(
   const { config } = resolveTopicConfig(patch, defaults.config)
   const { archive } = patch
   // An existing archive setting also prevents enabling compaction.
-  const asked = given.cleanup === undefined || archive === undefined ? given : { ...given, archive }
-  return archivingErrors(asked, config, featureLevel >= ARCHIVE_LEVEL)
+  const requested = given.cleanup === undefined || archive === undefined ? given : { ...given, archive }
+  return validateArchiveSettings(requested, config, featureLevel >= ARCHIVE_LEVEL)
 }
 
 /** Compares the fields specified in the request with the existing topic's effective values. */

@@ -60,7 +60,7 @@ export interface PendingOffset {
 }
 
 /** An assigned partition that cannot be read yet, because a transaction has a pending offset in it. */
-export interface UndecidedPlace {
+export interface UndecidedPartition {
   readonly topicId: TopicId
   readonly partition: number
   readonly transaction: GroupTransaction
@@ -76,7 +76,7 @@ export interface UndecidedPlace {
  * In that case `from: none` rejects the read, while `earliest` and `latest` start at the first record, because `latest`
  * already commits a topic's end offsets on first subscription.
  */
-export interface HeldPosition {
+export interface AssignedPosition {
   readonly topicId: TopicId
   readonly partition: number
   readonly nextOffset: number | null
@@ -88,7 +88,7 @@ export interface HeldPosition {
  * Identifies the principal that sends a member's request. Only the principal that joined a member may act for it. If
  * `by` is absent, ownership is not checked.
  */
-export interface Asker {
+export interface CallerIdentity {
   readonly by?: string
 }
 
@@ -98,7 +98,7 @@ export interface Asker {
  * Adds a member to a group. Repeating the same join changes nothing, and a join with different parameters replaces the
  * earlier ones.
  */
-export interface Join extends Partial<GroupSettings>, Asker {
+export interface JoinCommand extends Partial<GroupSettings>, CallerIdentity {
   kind: 'join'
   group: string
   /** The member id, chosen by the client. */
@@ -132,7 +132,7 @@ export interface PartitionEnd {
 }
 
 /** Renews a member's session without polling. */
-export interface Heartbeat extends Asker {
+export interface HeartbeatCommand extends CallerIdentity {
   kind: 'heartbeat'
   group: string
   member: string
@@ -151,7 +151,7 @@ export interface Heartbeat extends Asker {
 }
 
 /** Renews a member's session, commits its offsets, completes its revocations and returns its fetch positions. */
-export interface Poll extends Asker {
+export interface PollCommand extends CallerIdentity {
   kind: 'poll'
   group: string
   member: string
@@ -173,14 +173,14 @@ export interface Poll extends Asker {
 }
 
 /** Restarts a member's session timer after its parked response was sent or its client disconnected. */
-export interface Touch {
+export interface RenewSessionCommand {
   kind: 'touch'
   group: string
   member: string
 }
 
 /** Removes a member. A static member's assignment stays reserved until its session expires. */
-export interface Leave extends Asker {
+export interface LeaveCommand extends CallerIdentity {
   kind: 'leave'
   group: string
   member: string
@@ -192,7 +192,7 @@ export interface Leave extends Asker {
  * Commits offsets, which may move forward or backward. A member commits in the partitions that it owns. An operator
  * (`member` is null) commits while the group is empty.
  */
-export interface Commit extends Asker {
+export interface CommitOffsetsCommand extends CallerIdentity {
   kind: 'commit'
   group: string
   member: string | null
@@ -209,7 +209,7 @@ export interface Commit extends Asker {
 /**
  * Commits or discards the offsets that an ended transaction has pending in the group. Also succeeds if there are none.
  */
-export interface Settle {
+export interface SettleOffsetsCommand {
   kind: 'settle'
   group: string
   producerId: number
@@ -227,7 +227,7 @@ export interface OffsetClaim extends OffsetCommit {
  * Commits records before they are sent, for at-most-once delivery. If two polls read the same records, one gets them
  * and the other is fenced.
  */
-export interface ClaimOffsets {
+export interface ClaimOffsetsCommand {
   kind: 'claim-offsets'
   group: string
   member: string
@@ -243,7 +243,7 @@ export interface PlannedMember {
 }
 
 /** Submits the assignment that the group leader computed for a `PlanRequest`. */
-export interface PutPlan extends Asker {
+export interface PutPlanCommand extends CallerIdentity {
   kind: 'put-plan'
   group: string
   member: string
@@ -252,7 +252,7 @@ export interface PutPlan extends Asker {
 }
 
 /** Deletes a group and its offsets. Must be resubmitted while the reply is `deleting`. */
-export interface DeleteGroup {
+export interface DeleteGroupCommand {
   kind: 'delete-group'
   group: string
 }
@@ -261,7 +261,7 @@ export interface DeleteGroup {
  * Deletes the offsets of a topic that no member subscribes to. The topic is then read as if the group had never
  * committed in it.
  */
-export interface DeleteOffsets {
+export interface DeleteOffsetsCommand {
   kind: 'delete-offsets'
   group: string
   topicId: TopicId
@@ -273,19 +273,19 @@ export interface DeleteOffsets {
  * Reconciles a group with the topic metadata. Submitted for every group after a load, and for the subscribers of a
  * changed topic.
  */
-export interface Refresh {
+export interface RefreshGroupCommand {
   kind: 'refresh'
   group: string
 }
 
 /** Reads a group together with its committed and pending offsets. */
-export interface Describe {
+export interface DescribeGroupCommand {
   kind: 'describe'
   group: string
 }
 
 /** Commands that timers submit. Each checks that its timeout still applies before it acts. */
-export type GroupTimer =
+export type GroupTimerCommand =
   | { kind: 'session-expired'; group: string; member: string }
   | { kind: 'poll-expired'; group: string; member: string }
   | { kind: 'rebalance-expired'; group: string; member: string }
@@ -293,20 +293,20 @@ export type GroupTimer =
   | { kind: 'offsets-expired'; group: string }
 
 export type GroupCommand =
-  | Join
-  | Heartbeat
-  | Poll
-  | Touch
-  | Leave
-  | Commit
-  | Settle
-  | ClaimOffsets
-  | PutPlan
-  | DeleteGroup
-  | DeleteOffsets
-  | Refresh
-  | Describe
-  | GroupTimer
+  | JoinCommand
+  | HeartbeatCommand
+  | PollCommand
+  | RenewSessionCommand
+  | LeaveCommand
+  | CommitOffsetsCommand
+  | SettleOffsetsCommand
+  | ClaimOffsetsCommand
+  | PutPlanCommand
+  | DeleteGroupCommand
+  | DeleteOffsetsCommand
+  | RefreshGroupCommand
+  | DescribeGroupCommand
+  | GroupTimerCommand
 
 // --- replies ---------------------------------------------------------------------------------------------------------
 
@@ -335,8 +335,8 @@ export type GroupReply =
   /** Each assigned partition appears either in `positions`, with its committed offset, or in `undecided`. */
   | ({
       kind: 'polled'
-      positions: readonly HeldPosition[]
-      undecided: readonly UndecidedPlace[]
+      positions: readonly AssignedPosition[]
+      undecided: readonly UndecidedPartition[]
     } & Membership)
   | { kind: 'touched' }
   | { kind: 'left' }
@@ -374,14 +374,14 @@ export interface SettingDifference {
   readonly existing: unknown
 }
 
-export type PlanFault =
+export type AssignmentPlanError =
   | { kind: 'unknown-member'; member: string }
   | { kind: 'unknown-partition'; topic: string; partition: number }
   | { kind: 'not-subscribed'; member: string; topic: string }
   | { kind: 'doubled'; topic: string; partition: number }
   | { kind: 'missing'; topic: string; partition: number }
 
-export interface FencedMember {
+export interface FencedMemberRefusal {
   readonly kind: 'fenced'
   readonly group: string
   readonly member: string
@@ -400,7 +400,7 @@ export type GroupRefusal =
    * The member exists, but the command carries a stale generation. The member must rejoin and use the assignment in
    * that reply. `isReplaced` means that another process has since joined under the same member id.
    */
-  | FencedMember
+  | FencedMemberRefusal
   | { kind: 'not-held'; group: string; member: string; topicId: TopicId; partition: number }
   | { kind: 'foreign-topic'; group: string; topicId: TopicId }
   /**
@@ -433,17 +433,17 @@ export type GroupRefusal =
   | { kind: 'too-many-members'; group: string; membersMax: number }
   | { kind: 'too-many-groups'; groupsMax: number }
   | { kind: 'invalid-name'; field: 'group' | 'member' | 'topics' | 'static'; name: string }
-  | { kind: 'out-of-bounds'; field: GroupBound; given: number; min: number; max: number }
+  | { kind: 'out-of-bounds'; field: LimitedJoinField; given: number; min: number; max: number }
   | { kind: 'not-leader-member'; group: string; member: string; leader: string | null }
   | { kind: 'stale-plan'; group: string; epoch: number; currentEpoch: number }
   /**
    * The leader's plan was invalid, so the sticky assignor was used for this epoch. This is the only error that changes
    * state.
    */
-  | { kind: 'invalid-plan'; group: string; epoch: number; fault: PlanFault }
+  | { kind: 'invalid-plan'; group: string; epoch: number; fault: AssignmentPlanError }
   | { kind: 'group-not-empty'; group: string; members: number }
   /** The offsets cannot be deleted, because members still subscribe to the topic. */
   | { kind: 'topic-subscribed'; group: string; topicId: TopicId; members: number }
 
 /** The join fields that have limits. For `topics` and `tags`, the limit applies to the number of entries. */
-export type GroupBound = 'topics' | 'tags' | 'sessionMs' | 'pollMs' | 'rebalanceMs'
+export type LimitedJoinField = 'topics' | 'tags' | 'sessionMs' | 'pollMs' | 'rebalanceMs'

@@ -1,36 +1,36 @@
 // Decides rebalances that follow a topic change, continue a partially applied decision, apply the group leader's plan,
 // or replace a plan that timed out.
 
-import type { GroupCommand, GroupReply, PutPlan } from './commands.ts'
-import { offsetsOfDeletedTopics } from './commands/committing.ts'
+import type { GroupCommand, GroupReply, PutPlanCommand } from './commands.ts'
+import { tombstonesForDeletedTopics } from './commands/committing.ts'
 import {
-  draftOf,
-  type GroupContext,
+  createGroupDraft,
+  type GroupDecisionContext,
   type GroupDecision,
-  presentMember,
-  recordOf,
-  refused,
+  findActiveMember,
+  groupRecordOf,
+  rejectGroupCommand,
 } from './commands/decision.ts'
-import { refreshSoon, signOfLife } from './state/clocks.ts'
-import type { Group } from './state/group.ts'
-import { leaderOf } from './state/present.ts'
+import { scheduleGroupRefresh, renewSessionTimers } from './state/clocks.ts'
+import type { ConsumerGroupState } from './state/group.ts'
+import { groupLeaderOf } from './state/present.ts'
 import { isSameAssignment, PartitionSet } from './partition-set.ts'
-import { checkedPlan } from './assign/plan.ts'
+import { validateAssignmentPlan } from './assign/plan.ts'
 
 /** Reconciles the group with the topic metadata and applies any changes that an earlier decision deferred. */
-export function decideRefresh(group: Group, context: GroupContext): GroupDecision {
-  const removed = offsetsOfDeletedTopics(group, context)
+export function decideRefreshGroup(group: ConsumerGroupState, context: GroupDecisionContext): GroupDecision {
+  const removed = tombstonesForDeletedTopics(group, context)
   const reply = { kind: 'refreshed' } as const
   if (removed.length > 0) {
     // The tombstones alone may fill a batch, so the rebalance follows in the next decision.
-    return { records: removed, reply, timers: [refreshSoon(group.name)] }
+    return { records: removed, reply, timers: [scheduleGroupRefresh(group.name)] }
   }
-  const draft = draftOf(group, context)
-  const { epoch, plannedEpoch, isCut, settings } = recordOf(group)
-  if (plannedEpoch < epoch && (isCut || settings.assignor !== 'leader')) draft.divide()
+  const draft = createGroupDraft(group, context)
+  const { epoch, plannedEpoch, isCut, settings } = groupRecordOf(group)
+  if (plannedEpoch < epoch && (isCut || settings.assignor !== 'leader')) draft.computeTargets()
   else if (group.members.size > 0 && !coversTopics(group, context)) {
     draft.nextEpoch()
-    draft.divide()
+    draft.computeTargets()
   }
   draft.reconcile()
   return { records: draft.records(), reply }
@@ -39,23 +39,27 @@ export function decideRefresh(group: Group, context: GroupContext): GroupDecisio
 /**
  * Applies the group leader's plan. An invalid plan is rejected, and the sticky assignor is used for this epoch instead.
  */
-export function decidePlan(group: Group, command: PutPlan, context: GroupContext): GroupDecision {
+export function decideAssignmentPlan(
+  group: ConsumerGroupState,
+  command: PutPlanCommand,
+  context: GroupDecisionContext,
+): GroupDecision {
   const { member: name, epoch } = command
-  const member = presentMember(group, name)
-  if (member === null) return refused({ kind: 'unknown-member', group: group.name, member: name })
-  const record = recordOf(group)
-  const leader = leaderOf(record)
-  if (leader !== name) return refused({ kind: 'not-leader-member', group: group.name, member: name, leader })
-  const timers = signOfLife(member.record, 0, false)
+  const member = findActiveMember(group, name)
+  if (member === null) return rejectGroupCommand({ kind: 'unknown-member', group: group.name, member: name })
+  const record = groupRecordOf(group)
+  const leader = groupLeaderOf(record)
+  if (leader !== name) return rejectGroupCommand({ kind: 'not-leader-member', group: group.name, member: name, leader })
+  const timers = renewSessionTimers(member.record, 0, false)
   const stale = { kind: 'stale-plan' as const, group: group.name, epoch, currentEpoch: record.epoch }
-  if (epoch !== record.epoch) return refused(stale)
-  const draft = draftOf(group, context)
-  const plan = checkedPlan(command.plan, [...draft.members.values()], context.topics)
+  if (epoch !== record.epoch) return rejectGroupCommand(stale)
+  const draft = createGroupDraft(group, context)
+  const plan = validateAssignmentPlan(command.plan, [...draft.members.values()], context.topics)
   if (record.plannedEpoch === record.epoch) {
     // A retry of the accepted plan succeeds again. A different plan for the same epoch is stale.
     const isRepeat =
       plan instanceof Map && [...plan].every(([of, part]) => isSameAssignment(part, draft.members.get(of)!.target))
-    return isRepeat ? { records: [], reply: { kind: 'planned', epoch }, timers } : refused(stale)
+    return isRepeat ? { records: [], reply: { kind: 'planned', epoch }, timers } : rejectGroupCommand(stale)
   }
   const reply: GroupReply =
     plan instanceof Map ? { kind: 'planned', epoch } : { kind: 'invalid-plan', group: group.name, epoch, fault: plan }
@@ -66,20 +70,20 @@ export function decidePlan(group: Group, command: PutPlan, context: GroupContext
 
 /** Falls back to the sticky assignor for this epoch, because the group leader did not submit its plan in time. */
 export function decidePlanExpiry(
-  group: Group,
+  group: ConsumerGroupState,
   { epoch }: Extract<GroupCommand, { kind: 'plan-expired' }>,
-  context: GroupContext,
+  context: GroupDecisionContext,
 ): GroupDecision {
-  const record = recordOf(group)
+  const record = groupRecordOf(group)
   if (record.epoch !== epoch || record.plannedEpoch === epoch) return { records: [], reply: { kind: 'timed' } }
-  const draft = draftOf(group, context)
+  const draft = createGroupDraft(group, context)
   draft.target(draft.sticky())
   draft.reconcile()
   return { records: draft.records(), reply: { kind: 'timed' } }
 }
 
 /** Whether the members' targets together cover exactly the partitions of the subscribed topics. */
-function coversTopics(group: Group, { topics }: GroupContext): boolean {
+function coversTopics(group: ConsumerGroupState, { topics }: GroupDecisionContext): boolean {
   const targets = PartitionSet.of(...[...group.members.values()].map(({ record }) => record.target))
   const names = new Set([...group.members.values()].flatMap(({ record }) => record.topics))
   const existing = [...names].flatMap((name) => topics.topicNamed(name) ?? [])

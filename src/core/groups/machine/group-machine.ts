@@ -2,33 +2,38 @@
 // and the resulting records are applied here. Each record holds the full state of its key and applies independently, so
 // replaying a compacted log produces the same groups.
 
-import { isName, limits, unreachable } from '../../base/index.ts'
-import { type Machine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
-import { decidePlan, decidePlanExpiry, decideRefresh } from './dividing.ts'
-import { DRAFT_BYTES_MAX } from './assign/draft.ts'
-import type { CommittedOffset, GroupCommand, GroupReply, UndecidedPlace } from './commands.ts'
+import { isValidResourceName, limits, unreachable } from '../../base/index.ts'
+import { type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
+import { decideAssignmentPlan, decidePlanExpiry, decideRefreshGroup } from './dividing.ts'
+import { GROUP_DRAFT_BYTES_MAX } from './assign/draft.ts'
+import type { CommittedOffset, GroupCommand, GroupReply, UndecidedPartition } from './commands.ts'
 import {
   decideClaim,
   decideCommit,
-  decideDelete,
+  decideDeleteGroup,
   decideDeleteOffsets,
   decideOffsetsExpiry,
 } from './commands/committing.ts'
-import { type GroupContext, type GroupDecision, isForeign, refused } from './commands/decision.ts'
+import {
+  type GroupDecisionContext,
+  type GroupDecision,
+  isOwnedByOtherPrincipal,
+  rejectGroupCommand,
+} from './commands/decision.ts'
 import { decideJoin } from './commands/joining.ts'
-import { decideExpiry, decideHeartbeat, decideLeave, decideTouch } from './commands/membership.ts'
-import { decideSettle, isIn } from './commands/pending.ts'
+import { decideMemberExpiry, decideHeartbeat, decideLeave, decideRenewSession } from './commands/membership.ts'
+import { decideSettleOffsets, isPendingInTransaction } from './commands/pending.ts'
 import { decidePoll } from './commands/polling.ts'
-import type { PlantedFault } from './planted.ts'
-import { groupClocks, groupClocksCleared, memberClocks, memberClocksCleared } from './state/clocks.ts'
-import { Group, Member } from './state/group.ts'
+import type { InjectedGroupBug } from './planted.ts'
+import { groupTimerChanges, cancelGroupTimers, memberTimerChanges, cancelMemberTimers } from './state/clocks.ts'
+import { ConsumerGroupState, GroupMemberState } from './state/group.ts'
 import type { GroupRecord } from './state/records.ts'
-import type { GroupTopics } from './state/topics.ts'
+import type { GroupTopicLookup } from './state/topics.ts'
 import type { GroupsView, GroupView } from './view.ts'
 
 /** Dependencies and settings of a group state machine. */
 export interface GroupMachineOptions {
-  topics: GroupTopics
+  topics: GroupTopicLookup
   /** Returns the number of groups across all state machines of this broker. */
   groupCount: () => number
   /** How long offsets are retained after the last member left and the last commit was made. */
@@ -36,18 +41,18 @@ export interface GroupMachineOptions {
   /** Whether all brokers can read `begunAt` of a group. */
   knowsBegun: () => boolean
   /** Simulator only: a bug to inject and a lower size limit for drafts. */
-  planted?: { mistake?: PlantedFault; draftBytesMax?: number }
+  planted?: { mistake?: InjectedGroupBug; draftBytesMax?: number }
 }
 
-export class GroupMachine implements Machine<GroupCommand, GroupRecord, GroupReply, GroupsView> {
-  readonly #context: GroupContext
-  readonly #groups = new Map<string, Group>()
+export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, GroupReply, GroupsView> {
+  readonly #context: GroupDecisionContext
+  readonly #groups = new Map<string, ConsumerGroupState>()
   #view: GroupsView = { groups: new Map() }
   /** Groups that have changed since the view was last built. */
   readonly #outdated = new Set<string>()
 
   constructor({ planted = {}, ...options }: GroupMachineOptions) {
-    const { mistake = null, draftBytesMax = DRAFT_BYTES_MAX } = planted
+    const { mistake = null, draftBytesMax = GROUP_DRAFT_BYTES_MAX } = planted
     this.#context = { ...options, mistake, draftBytesMax }
   }
 
@@ -64,9 +69,9 @@ export class GroupMachine implements Machine<GroupCommand, GroupRecord, GroupRep
   }
 
   /** Whether the same transaction still has a pending offset in the partition. */
-  isUndecided(group: string, { topicId, partition, transaction }: UndecidedPlace): boolean {
+  isUndecided(group: string, { topicId, partition, transaction }: UndecidedPartition): boolean {
     const pending = this.#groups.get(group)?.pending.get(topicId, partition) ?? null
-    return pending !== null && isIn(pending, transaction)
+    return pending !== null && isPendingInTransaction(pending, transaction)
   }
 
   /**
@@ -76,15 +81,16 @@ export class GroupMachine implements Machine<GroupCommand, GroupRecord, GroupRep
   decide(command: GroupCommand, now: number): GroupDecision {
     const group = this.#groups.get(command.group)
     if (group !== undefined && group.record !== null) return decideKnown(group, command, now, this.#context)
-    const isMaking = command.kind === 'join' || (command.kind === 'commit' && command.member === null)
+    const createsGroup = command.kind === 'join' || (command.kind === 'commit' && command.member === null)
     // A group that does not exist has no pending offsets to settle.
     if (command.kind === 'settle') return { records: [], reply: { kind: 'settled' } }
-    if (!isMaking) return refused({ kind: 'unknown-group', group: command.group })
-    if (!isName(command.group)) return refused({ kind: 'invalid-name', field: 'group', name: command.group })
+    if (!createsGroup) return rejectGroupCommand({ kind: 'unknown-group', group: command.group })
+    if (!isValidResourceName(command.group))
+      return rejectGroupCommand({ kind: 'invalid-name', field: 'group', name: command.group })
     if (this.#context.groupCount() >= limits.GROUPS_MAX) {
-      return refused({ kind: 'too-many-groups', groupsMax: limits.GROUPS_MAX })
+      return rejectGroupCommand({ kind: 'too-many-groups', groupsMax: limits.GROUPS_MAX })
     }
-    return decideKnown(new Group(command.group), command, now, this.#context)
+    return decideKnown(new ConsumerGroupState(command.group), command, now, this.#context)
   }
 
   apply(record: GroupRecord): readonly TimerChange<GroupCommand>[] {
@@ -95,14 +101,14 @@ export class GroupMachine implements Machine<GroupCommand, GroupRecord, GroupRep
         return NO_TIMERS
       case 'offset-removed':
         group.offsets.remove(record.topicId, record.partition)
-        this.#dropIfNothing(group)
+        this.#removeIfEmpty(group)
         return NO_TIMERS
       case 'pending':
         group.pending.put(record)
         return NO_TIMERS
       case 'pending-removed':
         group.pending.remove(record.topicId, record.partition)
-        this.#dropIfNothing(group)
+        this.#removeIfEmpty(group)
         return NO_TIMERS
       case 'settled':
         // Reinsert the entry, so that the map stays ordered from oldest to newest.
@@ -111,32 +117,32 @@ export class GroupMachine implements Machine<GroupCommand, GroupRecord, GroupRep
         return NO_TIMERS
       case 'settled-removed':
         group.settled.delete(record.producerId)
-        this.#dropIfNothing(group)
+        this.#removeIfEmpty(group)
         return NO_TIMERS
       case 'member': {
         const before = group.members.get(record.member)?.record ?? null
-        group.members.set(record.member, new Member(record))
-        this.#outdate(group)
-        return memberClocks(before, record)
+        group.members.set(record.member, new GroupMemberState(record))
+        this.#invalidateView(group)
+        return memberTimerChanges(before, record)
       }
       case 'member-removed': {
         const before = group.members.get(record.member)
         group.members.delete(record.member)
-        this.#outdate(group)
-        this.#dropIfNothing(group)
-        return before === undefined ? NO_TIMERS : memberClocksCleared(before.record)
+        this.#invalidateView(group)
+        this.#removeIfEmpty(group)
+        return before === undefined ? NO_TIMERS : cancelMemberTimers(before.record)
       }
       case 'group': {
         const before = group.record
         group.record = record
-        this.#outdate(group)
-        return groupClocks(before, record)
+        this.#invalidateView(group)
+        return groupTimerChanges(before, record)
       }
       case 'group-removed':
         group.record = null
-        this.#outdate(group)
-        this.#dropIfNothing(group)
-        return groupClocksCleared(group.name)
+        this.#invalidateView(group)
+        this.#removeIfEmpty(group)
+        return cancelGroupTimers(group.name)
       default:
         return unreachable(record)
     }
@@ -166,33 +172,38 @@ export class GroupMachine implements Machine<GroupCommand, GroupRecord, GroupRep
     return records
   }
 
-  #groupOf(name: string): Group {
+  #groupOf(name: string): ConsumerGroupState {
     let group = this.#groups.get(name)
     if (group === undefined) {
-      group = new Group(name)
+      group = new ConsumerGroupState(name)
       this.#groups.set(name, group)
     }
     return group
   }
 
-  #outdate(group: Group): void {
-    group.outdate()
+  #invalidateView(group: ConsumerGroupState): void {
+    group.invalidateView()
     this.#outdated.add(group.name)
   }
 
   /** Removes a group from memory once it has no state left. */
-  #dropIfNothing(group: Group): void {
-    if (group.isNothing) this.#groups.delete(group.name)
+  #removeIfEmpty(group: ConsumerGroupState): void {
+    if (group.hasNoState) this.#groups.delete(group.name)
   }
 }
 
 /** Dispatches a command for a group. `group` is an empty placeholder if the command creates it. */
-function decideKnown(group: Group, command: GroupCommand, now: number, context: GroupContext): GroupDecision {
+function decideKnown(
+  group: ConsumerGroupState,
+  command: GroupCommand,
+  now: number,
+  context: GroupDecisionContext,
+): GroupDecision {
   if ('by' in command && command.member !== null) {
     const { member } = command
     const known = group.members.get(member)?.record
-    if (known !== undefined && isForeign(known, command)) {
-      return refused({ kind: 'foreign-member', group: group.name, member })
+    if (known !== undefined && isOwnedByOtherPrincipal(known, command)) {
+      return rejectGroupCommand({ kind: 'foreign-member', group: group.name, member })
     }
   }
   switch (command.kind) {
@@ -203,29 +214,29 @@ function decideKnown(group: Group, command: GroupCommand, now: number, context: 
     case 'poll':
       return decidePoll(group, command, now, context)
     case 'touch':
-      return decideTouch(group, command)
+      return decideRenewSession(group, command)
     case 'leave':
       return decideLeave(group, command, now, context)
     case 'commit':
       return decideCommit(group, command, now, context)
     case 'settle':
-      return decideSettle(group, command, now, context)
+      return decideSettleOffsets(group, command, now, context)
     case 'claim-offsets':
       return decideClaim(group, command, now, context)
     case 'put-plan':
-      return decidePlan(group, command, context)
+      return decideAssignmentPlan(group, command, context)
     case 'delete-group':
-      return decideDelete(group)
+      return decideDeleteGroup(group)
     case 'delete-offsets':
       return decideDeleteOffsets(group, command, context)
     case 'refresh':
-      return decideRefresh(group, context)
+      return decideRefreshGroup(group, context)
     case 'describe':
       return { records: [], reply: described(group) }
     case 'session-expired':
     case 'poll-expired':
     case 'rebalance-expired':
-      return decideExpiry(group, command, now, context)
+      return decideMemberExpiry(group, command, now, context)
     case 'plan-expired':
       return decidePlanExpiry(group, command, context)
     case 'offsets-expired':
@@ -235,6 +246,6 @@ function decideKnown(group: Group, command: GroupCommand, now: number, context: 
   }
 }
 
-function described({ view, offsets, pending }: Group): GroupReply {
+function described({ view, offsets, pending }: ConsumerGroupState): GroupReply {
   return { kind: 'described', group: view!, offsets: [...offsets.all()], pending: [...pending.all()] }
 }

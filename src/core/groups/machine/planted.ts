@@ -1,7 +1,7 @@
 // Bugs known from other systems that the simulator's tests inject on purpose. Each must be detected within a fixed
 // number of seeds, which shows that the invariant checks work.
 
-export type PlantedFault =
+export type InjectedGroupBug =
   /** Accepts a commit for any partition from a member with any old generation. */
   | 'commit-without-fencing'
   /** Assigns a partition to its next owner before the current owner has released it. */

@@ -5,15 +5,15 @@
 import type { TopicId } from '../../base/index.ts'
 
 /** Where a group starts reading a partition in which it has no committed offset. */
-export type StartFrom = 'earliest' | 'latest' | 'none'
+export type GroupStartPolicy = 'earliest' | 'latest' | 'none'
 /** Whether offsets are committed on the consumer's request or before the records are sent. */
-export type Delivery = 'at-least-once' | 'at-most-once'
+export type DeliveryGuarantee = 'at-least-once' | 'at-most-once'
 export type Assignor = 'sticky' | 'range' | 'leader'
 
 /** The settings that all members of a group must share. */
 export interface GroupSettings {
-  readonly from: StartFrom
-  readonly delivery: Delivery
+  readonly from: GroupStartPolicy
+  readonly delivery: DeliveryGuarantee
   /**
    * Only records with one of these tags are delivered, or all records if the list is empty. Sorted and without
    * duplicates.
@@ -31,7 +31,7 @@ export interface TopicPartitions {
 /** A list of partitions per topic, sorted by topic id. Each topic appears once and has at least one partition. */
 export type Assignment = readonly TopicPartitions[]
 
-export type GroupStateWord =
+export type GroupStateName =
   /** The group has no members. */
   | 'empty'
   /**
@@ -42,7 +42,7 @@ export type GroupStateWord =
   | 'reconciling'
   | 'stable'
 
-export type MemberStateWord =
+export type MemberStateName =
   /** The member must release revoked partitions before it receives new ones. */
   | 'revoking'
   /** The member is waiting for other members to release partitions of its target. */
@@ -57,7 +57,7 @@ export interface MemberView {
   readonly generation: number
   /** The first generation of this membership. It changes when another process joins under the same member id. */
   readonly joinedGeneration: number
-  readonly state: MemberStateWord
+  readonly state: MemberStateName
   /** The partitions that the member owns and that are not being revoked. */
   readonly assignment: Assignment
   /** The partitions that the member must release. It may commit in them until it has done so. */
@@ -74,7 +74,7 @@ export interface MemberView {
 
 export interface GroupView {
   readonly name: string
-  readonly state: GroupStateWord
+  readonly state: GroupStateName
   /** Incremented when members, subscriptions or topics change. */
   readonly epoch: number
   readonly settings: GroupSettings

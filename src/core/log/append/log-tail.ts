@@ -11,13 +11,13 @@
 
 import { DiskError, type DiskFile } from '../../ports/index.ts'
 import { appendedAtOf, lastOffsetOf, leaderEpochOf } from '../../record/index.ts'
-import type { CommitMember, SyncRound } from '../../volume/index.ts'
-import type { Epochs } from '../epochs.ts'
+import type { GroupCommitMember, SyncRound } from '../../volume/index.ts'
+import type { LeaderEpochCache } from '../epochs.ts'
 import type { LogConfig } from '../log-config.ts'
 import type { LogContext, LogListener } from '../log-context.ts'
-import { beginAnew, copyPoint, type LogPoint } from '../log-point.ts'
+import { movePointToNewSegment, copyLogPoint, type LogPoint } from '../log-point.ts'
 import type { LogReader } from '../read/log-reader.ts'
-import type { Recovered } from '../recover/recovery.ts'
+import type { RecoveredLogState } from '../recover/recovery.ts'
 import type { SegmentSet } from '../segment-set.ts'
 import { SegmentWriter } from './segment-writer.ts'
 import { SyncWaiters } from './sync-waiters.ts'
@@ -29,17 +29,17 @@ interface TailOwner {
    * Writes the recovery checkpoint without syncing it. A stale checkpoint only makes the next recovery verify more
    * data.
    */
-  writeMark(): void
-  markFile(): DiskFile
+  writeCheckpoint(): void
+  checkpointFile(): DiskFile
 }
 
-export class LogTail implements CommitMember {
+export class LogTail implements GroupCommitMember {
   readonly writer: SegmentWriter
   readonly #owner: TailOwner
   readonly #folder: string
   readonly #context: LogContext
   readonly #listener: LogListener
-  readonly #epochs: Epochs
+  readonly #epochs: LeaderEpochCache
   #pending: Uint8Array[] = []
   #endOffset: number
   #appendedAtMax: number
@@ -51,10 +51,16 @@ export class LogTail implements CommitMember {
    * `syncing`.
    */
   #refusal: 'none' | 'due' | 'syncing' = 'none'
-  #isMarkDue = false
+  #isCheckpointDue = false
   readonly #waiters = new SyncWaiters()
 
-  constructor(owner: TailOwner, context: LogContext, listener: LogListener, recovered: Recovered, reader: LogReader) {
+  constructor(
+    owner: TailOwner,
+    context: LogContext,
+    listener: LogListener,
+    recovered: RecoveredLogState,
+    reader: LogReader,
+  ) {
     const { folder, end } = recovered
     this.#owner = owner
     this.#folder = folder
@@ -130,8 +136,9 @@ export class LogTail implements CommitMember {
   }
 
   /** Makes the next batch start a new segment. All existing segments must be synced and sealed. */
-  beginAnew(): void {
-    for (const point of [this.writer.written, this.#syncing, this.#synced]) beginAnew(point, this.#endOffset)
+  startNewSegment(): void {
+    for (const point of [this.writer.written, this.#syncing, this.#synced])
+      movePointToNewSegment(point, this.#endOffset)
   }
 
   /**
@@ -140,8 +147,8 @@ export class LogTail implements CommitMember {
    */
   restart(segments: SegmentSet, point: LogPoint): void {
     this.writer.restart(segments, point)
-    copyPoint(this.#syncing, point)
-    copyPoint(this.#synced, point)
+    copyLogPoint(this.#syncing, point)
+    copyLogPoint(this.#synced, point)
     this.#endOffset = point.end
     this.#durableEnd = point.end
     this.#appendedAtMax = point.appendedAtMax
@@ -158,7 +165,7 @@ export class LogTail implements CommitMember {
       this.writer.write(batches, gather, config)
     } catch (error) {
       if (!(error instanceof DiskError && error.code === 'no-space')) throw error
-      this.#truncateToWhole()
+      this.#truncatePartialBatch()
     }
     if (config.flush === 'os') this.#acknowledge(this.writer.written.end)
   }
@@ -169,21 +176,21 @@ export class LogTail implements CommitMember {
     if (isLazy && !this.writer.hasUnsyncedSealed) return false
     if (this.writer.isClean && !isTruncated) return false
     this.writer.addUnsynced(round)
-    if (this.#owner.config.syncsMark === true) round.files.push(this.#owner.markFile())
+    if (this.#owner.config.syncsCheckpoint === true) round.files.push(this.#owner.checkpointFile())
     if (isTruncated) this.#refusal = 'syncing'
-    copyPoint(this.#syncing, this.writer.written)
+    copyLogPoint(this.#syncing, this.writer.written)
     return true
   }
 
   onSynced(): void {
-    copyPoint(this.#synced, this.#syncing)
-    this.#isMarkDue = true
+    copyLogPoint(this.#synced, this.#syncing)
+    this.#isCheckpointDue = true
     this.#acknowledge(this.#synced.end)
     if (this.#refusal === 'syncing') this.#refuse()
   }
 
   settle(): void {
-    if (this.#isMarkDue) this.#writeMark()
+    if (this.#isCheckpointDue) this.#writeCheckpoint()
     if (this.#waiters.isEmpty) return
     this.#waiters.settle(this.isSettled ? Number.POSITIVE_INFINITY : this.#synced.end)
     if (!this.#waiters.isEmpty) this.#context.commits.add(this)
@@ -196,13 +203,13 @@ export class LogTail implements CommitMember {
   // --- Full disk handling ---
 
   /** Truncates the active segment to its last complete batch and suspends writes until the truncation is durable. */
-  #truncateToWhole(): void {
+  #truncatePartialBatch(): void {
     this.#context.events.warn('log-no-space', { folder: this.#folder, endOffset: this.writer.written.end })
     this.#context.space?.noteNoSpace()
     this.#refusal = 'due'
     // Overwrite any `closed` checkpoint. Recovery would trust it although the file has been modified since.
-    this.#writeMark()
-    this.writer.truncateToWhole()
+    this.#writeCheckpoint()
+    this.writer.truncatePartialBatch()
   }
 
   #refuse(): void {
@@ -221,8 +228,8 @@ export class LogTail implements CommitMember {
     this.#listener.onDurable(end)
   }
 
-  #writeMark(): void {
-    this.#isMarkDue = false
-    this.#owner.writeMark()
+  #writeCheckpoint(): void {
+    this.#isCheckpointDue = false
+    this.#owner.writeCheckpoint()
   }
 }

@@ -2,9 +2,9 @@
 // the header and meta section, offset contiguity and leader epoch order. Data from a peer is never trusted: the append
 // stops at the first invalid batch, and the follower then decides whether to refetch, truncate or reset its log.
 
-import { isPlanted } from '../../base/index.ts'
+import { isBugInjected } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
-import { baseOffsetOf, batchBytesOf, lastOffsetOf, leaderEpochOf, storedFault } from '../../record/index.ts'
+import { baseOffsetOf, batchBytesOf, lastOffsetOf, leaderEpochOf, validateStoredBatch } from '../../record/index.ts'
 
 /**
  * The reason why a replicated batch was rejected:
@@ -13,7 +13,7 @@ import { baseOffsetOf, batchBytesOf, lastOffsetOf, leaderEpochOf, storedFault } 
  * - `newer-format`: both checksums are valid, but a newer version wrote it.
  * - `damaged`: it was corrupted in transit, is inconsistent or is incomplete.
  */
-export type ReplicatedFault = 'misplaced' | 'older-epoch' | 'newer-format' | 'damaged'
+export type ReplicatedBatchError = 'misplaced' | 'older-epoch' | 'newer-format' | 'damaged'
 
 /**
  * The result of appending replicated batches. `endOffset` is the new log end offset. Two results append nothing:
@@ -21,10 +21,15 @@ export type ReplicatedFault = 'misplaced' | 'older-epoch' | 'newer-format' | 'da
  *   because batches are not split.
  * - `unavailable`: the log is closed, corrupt or being truncated.
  */
-export type ReplicatedAppend =
+export type ReplicatedAppendResult =
   | { readonly kind: 'appended'; readonly endOffset: number }
   | { readonly kind: 'begins-within'; readonly baseOffset: number }
-  | { readonly kind: 'refused'; readonly endOffset: number; readonly why: ReplicatedFault; readonly detail: string }
+  | {
+      readonly kind: 'refused'
+      readonly endOffset: number
+      readonly why: ReplicatedBatchError
+      readonly detail: string
+    }
   | { readonly kind: 'unavailable'; readonly why: 'closed' | 'damaged' | 'truncating' }
 
 interface ReplicatedLog {
@@ -39,10 +44,10 @@ export function appendReplicated(
   bytes: Uint8Array,
   codec: Codec,
   append: (batch: Uint8Array) => void,
-): ReplicatedAppend {
+): ReplicatedAppendResult {
   for (let at = 0; at < bytes.length;) {
-    const fault = storedFault(bytes, at, bytes.length, codec)
-    if (fault !== null && !(NARU_PLANTS && isPlanted('append-unchecked')))
+    const fault = validateStoredBatch(bytes, at, bytes.length, codec)
+    if (fault !== null && !(NARU_PLANTS && isBugInjected('append-unchecked')))
       return refused(log, fault.kind === 'version' ? 'newer-format' : 'damaged', fault.detail)
     const base = baseOffsetOf(bytes, at)
     const isWithin = base < log.endOffset && log.endOffset <= lastOffsetOf(bytes, at)
@@ -63,6 +68,6 @@ export function appendReplicated(
   return { kind: 'appended', endOffset: log.endOffset }
 }
 
-function refused({ endOffset }: ReplicatedLog, why: ReplicatedFault, detail: string): ReplicatedAppend {
+function refused({ endOffset }: ReplicatedLog, why: ReplicatedBatchError, detail: string): ReplicatedAppendResult {
   return { kind: 'refused', endOffset, why, detail }
 }

@@ -1,18 +1,18 @@
 // Writes batches to segment files in order. It coalesces small batches, rolls segments by size and age, and tracks the
 // files that the next sync must cover. It owns the log's segment list; `active` is the segment being appended to.
 
-import { lengthOf } from '../../base/index.ts'
+import { totalByteLength } from '../../base/index.ts'
 import type { Codec, Disk } from '../../ports/index.ts'
 import { appendedAtOf, baseOffsetOf, lastOffsetOf, leaderEpochOf } from '../../record/index.ts'
-import type { DiskSpace, SyncRound } from '../../volume/index.ts'
-import type { Epochs } from '../epochs.ts'
+import type { DiskSpaceMonitor, SyncRound } from '../../volume/index.ts'
+import type { LeaderEpochCache } from '../epochs.ts'
 import type { LogConfig } from '../log-config.ts'
 import type { LogContext } from '../log-context.ts'
-import { beginAnew, copyPoint, type LogPoint } from '../log-point.ts'
+import { movePointToNewSegment, copyLogPoint, type LogPoint } from '../log-point.ts'
 import type { LogReader } from '../read/log-reader.ts'
 import type { SegmentSet } from '../segment-set.ts'
 import { Segment } from '../segment.ts'
-import type { RecentWrites } from '../recent-writes.ts'
+import type { RecentWritesCache } from '../recent-writes.ts'
 
 /** Batches of at least this size are written directly. Smaller ones are first copied into one buffer. */
 const DIRECT_BYTES = 24 * 1024
@@ -27,9 +27,9 @@ export class SegmentWriter {
   readonly #folder: string
   readonly #disk: Disk
   readonly #codec: Codec
-  readonly #recent: RecentWrites | null
-  readonly #space: DiskSpace | null
-  readonly #epochs: Epochs
+  readonly #recent: RecentWritesCache | null
+  readonly #space: DiskSpaceMonitor | null
+  readonly #epochs: LeaderEpochCache
   readonly #reader: LogReader
   readonly #onRoll: (sealedEnd: number) => void
   #segments: SegmentSet
@@ -37,7 +37,7 @@ export class SegmentWriter {
   #active: Segment | null
   /** Segments with writes that no sync round has picked up yet. */
   readonly #unsynced = new Set<Segment>()
-  #hasNewName = false
+  #isFolderUnsynced = false
   #isEpochsUnsynced = false
   /** Bytes added to the recent-writes cache since the log was last read. */
   #unreadBytes = 0
@@ -45,7 +45,7 @@ export class SegmentWriter {
   constructor(
     folder: string,
     { disk, codec, recent, space }: Pick<LogContext, 'disk' | 'codec' | 'recent' | 'space'>,
-    { segments, epochs, end }: { segments: SegmentSet; epochs: Epochs; end: LogPoint },
+    { segments, epochs, end }: { segments: SegmentSet; epochs: LeaderEpochCache; end: LogPoint },
     reader: LogReader,
     onRoll: (sealedEnd: number) => void,
   ) {
@@ -72,7 +72,7 @@ export class SegmentWriter {
 
   /** True if no write is waiting to be picked up by a sync round. */
   get isClean(): boolean {
-    return this.#unsynced.size === 0 && !this.#hasNewName && !this.#isEpochsUnsynced
+    return this.#unsynced.size === 0 && !this.#isFolderUnsynced && !this.#isEpochsUnsynced
   }
 
   get hasUnsyncedSealed(): boolean {
@@ -90,32 +90,32 @@ export class SegmentWriter {
       this.#epochs.write()
       this.#isEpochsUnsynced = true
     }
-    let held = 0
+    let bufferedBytes = 0
     for (let i = 0; i < batches.length; i++) {
       const batch = batches[i]
       const isDirect = batch.length >= DIRECT_BYTES
-      const isFull = !this.#fits(batch, held, config)
-      if (held > 0 && (isFull || isDirect || held + batch.length > gather.length)) {
-        this.#put([gather.subarray(0, held)], batches[i - 1], false)
-        held = 0
+      const isFull = !this.#fits(batch, bufferedBytes, config)
+      if (bufferedBytes > 0 && (isFull || isDirect || bufferedBytes + batch.length > gather.length)) {
+        this.#writeParts([gather.subarray(0, bufferedBytes)], batches[i - 1], false)
+        bufferedBytes = 0
       }
       if (isFull) this.#roll(baseOffsetOf(batch, 0))
-      this.#note(batch, held)
+      this.#indexBatch(batch, bufferedBytes)
       if (isDirect) {
-        i = this.#putFrom(batches, i, config)
+        i = this.#writeDirect(batches, i, config)
       } else {
-        gather.set(batch, held)
-        held += batch.length
+        gather.set(batch, bufferedBytes)
+        bufferedBytes += batch.length
       }
     }
-    if (held > 0) this.#put([gather.subarray(0, held)], batches.at(-1)!, false)
+    if (bufferedBytes > 0) this.#writeParts([gather.subarray(0, bufferedBytes)], batches.at(-1)!, false)
   }
 
   /**
    * Writes the already indexed batch at `first`, together with following batches that need no copying: large ones, and
    * those adjacent in memory, as in a response from the leader. Returns the index of the last batch written.
    */
-  #putFrom(batches: readonly Uint8Array[], first: number, config: LogConfig): number {
+  #writeDirect(batches: readonly Uint8Array[], first: number, config: LogConfig): number {
     const parts = [batches[first]]
     let last = first
     let bytes = batches[first].length
@@ -124,19 +124,19 @@ export class SegmentWriter {
       const { buffer, byteOffset, length } = parts.at(-1)!
       const isAdjacent = next.buffer === buffer && next.byteOffset === byteOffset + length
       if ((!isAdjacent && next.length < DIRECT_BYTES) || !this.#fits(next, bytes, config)) break
-      this.#note(next, bytes)
+      this.#indexBatch(next, bytes)
       bytes += next.length
       if (isAdjacent) parts[parts.length - 1] = new Uint8Array(buffer, byteOffset, length + next.length)
       else parts.push(next)
     }
-    this.#put(parts, batches[last], true)
+    this.#writeParts(parts, batches[last], true)
     return last
   }
 
-  /** Adds `batch` to the index. `held` is the number of unwritten bytes that precede it. */
-  #note(batch: Uint8Array, held: number): void {
+  /** Adds `batch` to the index. `bufferedBytes` is the number of unwritten bytes that precede it. */
+  #indexBatch(batch: Uint8Array, bufferedBytes: number): void {
     const segment = this.#active!
-    segment.index.note(baseOffsetOf(batch, 0), segment.bytes + held, appendedAtOf(batch, 0))
+    segment.index.note(baseOffsetOf(batch, 0), segment.bytes + bufferedBytes, appendedAtOf(batch, 0))
   }
 
   /** Records that the log has a reader, so that subsequent writes are cached. */
@@ -147,21 +147,21 @@ export class SegmentWriter {
   /**
    * Removes a partially written batch from the active segment. The truncation becomes durable in the next sync round.
    */
-  truncateToWhole(): void {
+  truncatePartialBatch(): void {
     const active = this.#active
     if (active === null) return
     this.#active = null
     if (active.bytes === 0) {
       this.forget([active])
       active.remove()
-      this.#hasNewName = true
+      this.#isFolderUnsynced = true
       return
     }
     active.file().truncate(active.bytes)
     active.index.truncateTo(active.bytes)
     active.index.persist()
     this.#unsynced.add(active)
-    beginAnew(this.written, this.written.end)
+    movePointToNewSegment(this.written, this.written.end)
   }
 
   seal(): void {
@@ -179,10 +179,10 @@ export class SegmentWriter {
   addUnsynced(round: SyncRound): void {
     for (const segment of this.#unsynced) round.files.push(segment.file())
     if (this.#isEpochsUnsynced) round.files.push(this.#epochs.file())
-    if (this.#hasNewName) round.folders.add(this.#folder)
+    if (this.#isFolderUnsynced) round.folders.add(this.#folder)
     this.#unsynced.clear()
     this.#isEpochsUnsynced = false
-    this.#hasNewName = false
+    this.#isFolderUnsynced = false
   }
 
   /** Drops segments from the log. With `flush: 'os'` they may be unsynced, but they no longer need a sync. */
@@ -201,18 +201,18 @@ export class SegmentWriter {
   restart(segments: SegmentSet, point: LogPoint): void {
     this.#segments = segments
     this.#active = null
-    copyPoint(this.written, point)
+    copyLogPoint(this.written, point)
   }
 
   /** Releases the resources of segments that have not been used recently. */
-  rest(isBusy: boolean): void {
-    for (const segment of this.#segments.list) segment.rest(isBusy || this.#unsynced.has(segment))
+  releaseIdle(isBusy: boolean): void {
+    for (const segment of this.#segments.list) segment.releaseIfIdle(isBusy || this.#unsynced.has(segment))
   }
 
-  #fits(batch: Uint8Array, held: number, config: LogConfig): boolean {
+  #fits(batch: Uint8Array, bufferedBytes: number, config: LogConfig): boolean {
     const segment = this.#active
     if (segment === null) return false
-    const bytes = segment.bytes + held
+    const bytes = segment.bytes + bufferedBytes
     if (bytes === 0) return true
     if (bytes + batch.length > Math.min(config.segmentBytes, SEGMENT_BYTES_MAX)) return false
     return !this.#isAged(segment, appendedAtOf(batch, 0), config)
@@ -226,12 +226,12 @@ export class SegmentWriter {
    * Writes `parts`, which contain only complete batches and end with `last`. `isOwned` means that their memory will not
    * be reused.
    */
-  #put(parts: readonly Uint8Array[], last: Uint8Array, isOwned: boolean): void {
+  #writeParts(parts: readonly Uint8Array[], last: Uint8Array, isOwned: boolean): void {
     const segment = this.#active!
-    const bytes = lengthOf(parts)
+    const bytes = totalByteLength(parts)
     segment.file().writeParts(parts, segment.bytes)
     this.#space?.noteWritten(bytes)
-    this.#keepRecent(segment, parts, isOwned)
+    this.#cacheRecent(segment, parts, isOwned)
     this.#unsynced.add(segment)
     segment.warm(segment.bytes, segment.bytes + bytes)
     segment.bytes += bytes
@@ -250,13 +250,13 @@ export class SegmentWriter {
    * until its next read. Further entries would only evict those of other logs, and long-lived buffers cost more to
    * garbage-collect than short-lived ones.
    */
-  #keepRecent(segment: Segment, parts: readonly Uint8Array[], isOwned: boolean): void {
+  #cacheRecent(segment: Segment, parts: readonly Uint8Array[], isOwned: boolean): void {
     const recent = this.#recent
     if (recent === null) return
-    if (this.#unreadBytes > recent.limitBytes) return segment.forgetRecent()
+    if (this.#unreadBytes > recent.limitBytes) return segment.clearCache()
     let position = segment.bytes
     for (const part of parts) {
-      segment.keepRecent(recent, part, position, isOwned)
+      segment.cacheWrite(recent, part, position, isOwned)
       position += part.length
     }
     this.#unreadBytes += position - segment.bytes
@@ -267,7 +267,7 @@ export class SegmentWriter {
     const segment = new Segment(this.#disk, this.#codec, this.#folder, base, 0)
     segment.create()
     // The directory entry must be durable before any batch in the segment is acknowledged.
-    this.#hasNewName = true
+    this.#isFolderUnsynced = true
     this.#segments = this.#segments.with(segment)
     this.#active = segment
   }

@@ -3,19 +3,25 @@
 
 import { limits } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
-import { batchBytesOf, type BatchFault, lastOffsetOf, leaderEpochOf, storedFault } from '../../record/index.ts'
-import { trackFault } from '../batch-walk.ts'
+import {
+  batchBytesOf,
+  type BatchValidationError,
+  lastOffsetOf,
+  leaderEpochOf,
+  validateStoredBatch,
+} from '../../record/index.ts'
+import { validateBatchContinuity } from '../batch-walk.ts'
 import type { Segment } from '../segment.ts'
 
 /** Size of a window. Validating this many bytes of small batches takes about a millisecond. */
 const WINDOW_BYTES = 256 * 1024
 
-export class BatchWindows {
+export class BatchWindowReader {
   /** Holds consecutive batches up to `end`. Valid until the next call to `next`. */
   bytes = new Uint8Array(WINDOW_BYTES)
   end = 0
   /** The error that stopped reading, or null if there was none. */
-  fault: BatchFault | null = null
+  fault: BatchValidationError | null = null
   /** The expected base offset of the next batch. */
   offset = 0
   readonly #codec: Codec
@@ -40,11 +46,11 @@ export class BatchWindows {
     let size = WINDOW_BYTES
     while (segment !== null && this.#position < segment.bytes && this.fault === null) {
       const wanted = Math.min(size, segment.bytes - this.#position)
-      const isWhole = this.#position + wanted === segment.bytes
+      const reachesSegmentEnd = this.#position + wanted === segment.bytes
       const count = await segment.readCold(this.bytes.subarray(0, wanted), this.#position)
       const fault = this.#check(count)
       this.#position += this.end
-      if (fault !== null && (fault.kind !== 'cut' || isWhole || count < wanted)) this.fault = fault
+      if (fault !== null && (fault.kind !== 'cut' || reachesSegmentEnd || count < wanted)) this.fault = fault
       else if (this.end > 0) return true
       else if (size === limits.BATCH_BYTES_MAX) this.fault = fault
       else size = this.#widen()
@@ -58,12 +64,14 @@ export class BatchWindows {
     return limits.BATCH_BYTES_MAX
   }
 
-  #check(count: number): BatchFault | null {
+  #check(count: number): BatchValidationError | null {
     const { bytes } = this
     this.end = 0
-    let fault: BatchFault | null = count === 0 ? { kind: 'cut', detail: 'the file was truncated' } : null
+    let fault: BatchValidationError | null = count === 0 ? { kind: 'cut', detail: 'the file was truncated' } : null
     while (this.end < count) {
-      fault = storedFault(bytes, this.end, count, this.#codec) ?? trackFault(bytes, this.end, this.offset, this.#epoch)
+      fault =
+        validateStoredBatch(bytes, this.end, count, this.#codec) ??
+        validateBatchContinuity(bytes, this.end, this.offset, this.#epoch)
       if (fault !== null) return fault
       this.offset = lastOffsetOf(bytes, this.end) + 1
       this.#epoch = leaderEpochOf(bytes, this.end)

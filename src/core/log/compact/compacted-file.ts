@@ -6,7 +6,7 @@ import {
   appendedAtOf,
   baseOffsetOf,
   batchBytesOf,
-  emptyBatch,
+  createEmptyBatch,
   lastOffsetOf,
   leaderEpochOf,
 } from '../../record/index.ts'
@@ -29,13 +29,13 @@ interface Gap {
   appendedAt: number
 }
 
-export class CompactedFile {
+export class CompactedSegmentWriter {
   readonly segment: Segment
   readonly #codec: Codec
   readonly #commits: GroupCommit
   readonly #file: DiskFile
   readonly #buffer = new Uint8Array(BUFFER_BYTES)
-  #held = 0
+  #bufferedBytes = 0
   #unsyncedBytes = 0
   #gap: Gap | null = null
 
@@ -51,11 +51,11 @@ export class CompactedFile {
   /** Copies the batch at `at` unchanged. Throws `DiskError('no-space')` if the disk is full. */
   put(bytes: Uint8Array, at: number): void {
     this.#closeGap()
-    this.#take(bytes, at)
+    this.#appendBatch(bytes, at)
   }
 
   /** Omits the records of the batch at `at` and preserves only its offset range. */
-  leaveOut(bytes: Uint8Array, at: number): void {
+  omit(bytes: Uint8Array, at: number): void {
     const gap = this.#gap
     const last = lastOffsetOf(bytes, at)
     const epoch = leaderEpochOf(bytes, at)
@@ -69,7 +69,7 @@ export class CompactedFile {
   }
 
   /** Syncs the file if at least `SYNC_EVERY_BYTES` are unsynced. Call this periodically. */
-  async settle(): Promise<void> {
+  async syncIfNeeded(): Promise<void> {
     if (this.#unsyncedBytes < SYNC_EVERY_BYTES) return
     this.#unsyncedBytes = 0
     await this.#commits.syncNow([this.#file], [])
@@ -91,30 +91,30 @@ export class CompactedFile {
     const gap = this.#gap
     if (gap === null) return
     this.#gap = null
-    this.#take(emptyBatch(gap.base, gap.last - gap.base, gap.appendedAt, gap.epoch, this.#codec), 0)
+    this.#appendBatch(createEmptyBatch(gap.base, gap.last - gap.base, gap.appendedAt, gap.epoch, this.#codec), 0)
   }
 
-  #take(bytes: Uint8Array, at: number): void {
+  #appendBatch(bytes: Uint8Array, at: number): void {
     const { segment } = this
     const batchBytes = batchBytesOf(bytes, at)
     const appendedAt = appendedAtOf(bytes, at)
     if (segment.bytes === 0) segment.firstAppendedAt = appendedAt
     segment.lastAppendedAt = appendedAt
     segment.index.note(baseOffsetOf(bytes, at), segment.bytes, appendedAt)
-    if (this.#held + batchBytes > BUFFER_BYTES) this.#flush()
+    if (this.#bufferedBytes + batchBytes > BUFFER_BYTES) this.#flush()
     if (batchBytes > BUFFER_BYTES) {
       this.#write(bytes.subarray(at, at + batchBytes), segment.bytes)
     } else {
-      this.#codec.copy(this.#buffer, this.#held, bytes, at, at + batchBytes)
-      this.#held += batchBytes
+      this.#codec.copy(this.#buffer, this.#bufferedBytes, bytes, at, at + batchBytes)
+      this.#bufferedBytes += batchBytes
     }
     segment.bytes += batchBytes
   }
 
   #flush(): void {
-    if (this.#held === 0) return
-    this.#write(this.#buffer.subarray(0, this.#held), this.segment.bytes - this.#held)
-    this.#held = 0
+    if (this.#bufferedBytes === 0) return
+    this.#write(this.#buffer.subarray(0, this.#bufferedBytes), this.segment.bytes - this.#bufferedBytes)
+    this.#bufferedBytes = 0
   }
 
   #write(bytes: Uint8Array, position: number): void {

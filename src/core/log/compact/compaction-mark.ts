@@ -10,23 +10,23 @@ import { readI64, readU32, readU64, writeU32, writeU64 } from '../../base/index.
 import { type Codec, type Disk, DiskError } from '../../ports/index.ts'
 import type { GroupCommit } from '../../volume/index.ts'
 
-export interface CompactionFields {
+export interface CleanerCheckpointFields {
   readonly end: number
   /** The earliest time at which a tombstone below `end` may be removed, or `NO_DELETE_HORIZON` if there is none. */
   readonly nextHorizon: number
 }
 
-export const NO_HORIZON = Number.MAX_SAFE_INTEGER
+export const NO_DELETE_HORIZON = Number.MAX_SAFE_INTEGER
 
-const NAME = 'compacted'
+const FILE_NAME = 'compacted'
 const FILE_BYTES = 20
-const NOTHING: CompactionFields = { end: 0, nextHorizon: NO_HORIZON }
+const EMPTY_CHECKPOINT: CleanerCheckpointFields = { end: 0, nextHorizon: NO_DELETE_HORIZON }
 
-export class CompactionMark {
+export class CleanerCheckpoint {
   readonly #disk: Disk
   readonly #codec: Codec
   readonly #folder: string
-  #fields: CompactionFields | null = null
+  #fields: CleanerCheckpointFields | null = null
 
   constructor({ disk, codec }: { disk: Disk; codec: Codec }, folder: string) {
     this.#disk = disk
@@ -34,11 +34,11 @@ export class CompactionMark {
     this.#folder = folder
   }
 
-  get fields(): CompactionFields {
+  get fields(): CleanerCheckpointFields {
     return (this.#fields ??= this.#read())
   }
 
-  write(fields: CompactionFields): void {
+  write(fields: CleanerCheckpointFields): void {
     this.#fields = fields
     const bytes = new Uint8Array(FILE_BYTES)
     writeU64(bytes, 4, fields.end)
@@ -56,18 +56,18 @@ export class CompactionMark {
 
   /** Deletes the checkpoint. Resolves when the deletion is durable. */
   async forget(commits: GroupCommit): Promise<void> {
-    this.#fields = NOTHING
+    this.#fields = EMPTY_CHECKPOINT
     if (!this.#disk.exists(this.#path)) return
     this.#disk.remove(this.#path)
     await commits.syncNow([], [this.#folder])
   }
 
   get #path(): string {
-    return `${this.#folder}/${NAME}`
+    return `${this.#folder}/${FILE_NAME}`
   }
 
-  #read(): CompactionFields {
-    if (!this.#disk.exists(this.#path)) return NOTHING
+  #read(): CleanerCheckpointFields {
+    if (!this.#disk.exists(this.#path)) return EMPTY_CHECKPOINT
     const bytes = new Uint8Array(FILE_BYTES)
     let count = 0
     try {
@@ -77,7 +77,7 @@ export class CompactionMark {
     } catch (error) {
       if (!(error instanceof DiskError)) throw error
     }
-    if (count < FILE_BYTES || readU32(bytes, 0) !== this.#codec.crc32(bytes.subarray(4))) return NOTHING
+    if (count < FILE_BYTES || readU32(bytes, 0) !== this.#codec.crc32(bytes.subarray(4))) return EMPTY_CHECKPOINT
     return { end: readU64(bytes, 4), nextHorizon: readI64(bytes, 12) }
   }
 }

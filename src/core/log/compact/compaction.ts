@@ -24,44 +24,44 @@ import {
   BATCH_HEADER_BYTES,
   batchBytesOf,
   BatchCodec,
-  BatchSieve,
+  BatchRecordFilter,
   codecOf,
-  findMeta,
-  inflateRecordsLater,
-  isControl,
-  isMarker,
-  isNumbered,
+  findMetaEntry,
+  inflateRecordsAsync,
+  isControlBatch,
+  isTransactionMarker,
+  hasProducerSequence,
   isTransactional,
   lastOffsetOf,
-  leaveTransaction,
+  clearTransactionalFlag,
   metaBytesOf,
   MetaType,
   RecordAttribute,
   recordCountOf,
   recordsBytesOf,
   type RecordSpans,
-  sealBatch,
+  recomputeBatchChecksums,
   withCompressedRecords,
 } from '../../record/index.ts'
 import type { LogContext } from '../log-context.ts'
 import type { SealedSegment } from '../segment-set.ts'
 import { Segment } from '../segment.ts'
-import { BatchWindows } from './batch-windows.ts'
-import { CompactedFile } from './compacted-file.ts'
-import { type CompactionFields, NO_HORIZON } from './compaction-mark.ts'
-import { LatestOffsets } from './latest-offsets.ts'
+import { BatchWindowReader } from './batch-windows.ts'
+import { CompactedSegmentWriter } from './compacted-file.ts'
+import { type CleanerCheckpointFields, NO_DELETE_HORIZON } from './compaction-mark.ts'
+import { KeyOffsetMap } from './latest-offsets.ts'
 import { compactingPath } from './segment-swap.ts'
 
 /** The log operations that a compaction run needs. */
-export interface CompactedLog {
+export interface CompactionTarget {
   readonly folder: string
   /** Returns the sealed segments that end at or below `end`, in order. The last segment of the log is excluded. */
   sealedBelow(end: number): readonly SealedSegment[]
   /** Groups adjacent segments that may be merged into one. */
-  groups(sealed: readonly SealedSegment[]): Promise<readonly (readonly SealedSegment[])[]>
+  groupForMerge(sealed: readonly SealedSegment[]): Promise<readonly (readonly SealedSegment[])[]>
   /** Replaces `group` with `fresh`. Returns false if the segments no longer belong to the log. */
   replace(group: readonly SealedSegment[], fresh: Segment): Promise<boolean>
-  compacted(fields: CompactionFields): void
+  compacted(fields: CleanerCheckpointFields): void
   /** Reports that the batch at `offset` is unreadable. */
   noteUnreadable(offset: number): Promise<void>
 }
@@ -90,47 +90,47 @@ export interface CompactionPlan {
 }
 
 /** The outcome of a compaction run. `too-large` means that a rewritten batch would exceed the batch size limit. */
-export type CompactionEnd = 'done' | 'stopped' | 'no-space' | 'unreadable' | 'too-large'
+export type CompactionOutcome = 'done' | 'stopped' | 'no-space' | 'unreadable' | 'too-large'
 
 /** Compaction alternates between working for `SLICE_MS` and pausing for `REST_MS`. */
 const SLICE_MS = 2
 const REST_MS = 2
-const LOOK_EVERY_RECORDS = 128
+const CLOCK_CHECK_INTERVAL_RECORDS = 128
 /** If the clock is set back by less than this, existing delete horizons stay unchanged. */
 const HORIZON_SLACK_MS = 60 * 60_000
 /** Record data above this size is compressed and decompressed off the event loop. */
 const INLINE_BYTES = 128 * 1024
 
-type Fate = 'as-is' | 'changed' | 'empty'
+type BatchOutcome = 'as-is' | 'changed' | 'empty'
 
-class Ended extends Error {
-  constructor(readonly end: CompactionEnd) {
+class CompactionAborted extends Error {
+  constructor(readonly end: CompactionOutcome) {
     super(end)
   }
 }
 
 export class Compaction {
-  readonly #log: CompactedLog
+  readonly #log: CompactionTarget
   readonly #context: LogContext
   readonly #plan: CompactionPlan
-  readonly #windows: BatchWindows
-  readonly #sieve = new BatchSieve()
-  readonly #slices: Slices
-  #latest: LatestOffsets
+  readonly #windows: BatchWindowReader
+  readonly #sieve = new BatchRecordFilter()
+  readonly #throttle: CompactionThrottle
+  #latest: KeyOffsetMap
   /** End offset of the current pass. Every key below it is either in `#latest` or unique. */
   #to: number
-  #nextHorizon = NO_HORIZON
+  #nextHorizon = NO_DELETE_HORIZON
   /** The delete horizon to write into the current batch, or null if it needs no new one. */
   #horizonToSet: number | null = null
-  #untilLook = LOOK_EVERY_RECORDS
+  #recordsUntilClockCheck = CLOCK_CHECK_INTERVAL_RECORDS
   #isStopped = false
 
-  constructor(log: CompactedLog, context: LogContext, plan: CompactionPlan) {
+  constructor(log: CompactionTarget, context: LogContext, plan: CompactionPlan) {
     this.#log = log
     this.#context = context
     this.#plan = plan
-    this.#windows = new BatchWindows(context.codec)
-    this.#slices = new Slices(context.clock)
+    this.#windows = new BatchWindowReader(context.codec)
+    this.#throttle = new CompactionThrottle(context.clock)
     this.#to = plan.from
     this.#latest = this.#newTable(0)
   }
@@ -140,14 +140,14 @@ export class Compaction {
     this.#isStopped = true
   }
 
-  async run(): Promise<CompactionEnd> {
+  async run(): Promise<CompactionOutcome> {
     try {
       do {
         await this.#pass()
       } while (this.#to < this.#plan.upTo)
       return 'done'
     } catch (error) {
-      if (error instanceof Ended) return error.end
+      if (error instanceof CompactionAborted) return error.end
       if (!(error instanceof DiskError)) throw error
       // The log was trimmed or reset concurrently.
       if (error.code === 'not-found') return 'stopped'
@@ -159,9 +159,9 @@ export class Compaction {
     const { upTo } = this.#plan
     const from = this.#to
     this.#latest = this.#newTable(upTo - from)
-    if (from < upTo) await this.#fill(from)
+    if (from < upTo) await this.#buildOffsetMap(from)
     assert(from === upTo || this.#to > from, 'a pass takes a batch at least')
-    this.#nextHorizon = NO_HORIZON
+    this.#nextHorizon = NO_DELETE_HORIZON
     for (const group of await this.#groups()) {
       if (group.length > 1 || (await this.#hasChanges(group[0].segment))) await this.#rewrite(group)
     }
@@ -173,17 +173,19 @@ export class Compaction {
   }
 
   #groups(): Promise<readonly (readonly SealedSegment[])[]> {
-    return this.#log.groups(this.#log.sealedBelow(this.#plan.upTo).filter(({ segment }) => segment.base < this.#to))
+    return this.#log.groupForMerge(
+      this.#log.sealedBelow(this.#plan.upTo).filter(({ segment }) => segment.base < this.#to),
+    )
   }
 
-  #newTable(keys: number): LatestOffsets {
+  #newTable(keys: number): KeyOffsetMap {
     const { clock, codec } = this.#context
-    return new LatestOffsets(keys, Math.floor(clock.monotonic() * 1000) | 0, codec, this.#plan.slotsMax)
+    return new KeyOffsetMap(keys, Math.floor(clock.monotonic() * 1000) | 0, codec, this.#plan.slotsMax)
   }
 
   // --- Phase 1: build the offset map ---
 
-  async #fill(from: number): Promise<void> {
+  async #buildOffsetMap(from: number): Promise<void> {
     const { upTo } = this.#plan
     for (const { segment, end } of this.#log.sealedBelow(upTo)) {
       if (end <= from) continue
@@ -191,7 +193,7 @@ export class Compaction {
         for (let at = 0; at < this.#windows.end; at += batchBytesOf(this.#windows.bytes, at)) {
           const { bytes } = this.#windows
           if (lastOffsetOf(bytes, at) < from) continue
-          if (!(await this.#takeKeys(bytes, at))) return
+          if (!(await this.#addKeys(bytes, at))) return
           this.#to = lastOffsetOf(bytes, at) + 1
         }
       }
@@ -203,17 +205,17 @@ export class Compaction {
    * Adds the keys of a batch to the offset map. Returns false if the map is full, which leaves the batch to the next
    * pass. Keys that were already added are harmless.
    */
-  async #takeKeys(bytes: Uint8Array, at: number): Promise<boolean> {
-    if (isControl(bytes, at) || recordCountOf(bytes, at) === 0 || this.#plan.isAborted(bytes, at)) return true
+  async #addKeys(bytes: Uint8Array, at: number): Promise<boolean> {
+    if (isControlBatch(bytes, at) || recordCountOf(bytes, at) === 0 || this.#plan.isAborted(bytes, at)) return true
     await this.#open(bytes, at)
     for (let record = this.#sieve.next(); record !== null; record = this.#sieve.next()) {
       if (record.keyStart >= 0) {
-        if (!this.#latest.hasRoom) return false
+        if (!this.#latest.hasCapacity) return false
         this.#latest.put(record.key, record.keyStart, record.keyEnd, record.offset)
       }
       if (this.#isRestDue()) await this.#rest()
     }
-    this.#checkThrough()
+    this.#checkAllRecordsRead()
     return true
   }
 
@@ -223,10 +225,10 @@ export class Compaction {
     for (this.#windows.open(segment); await this.#nextWindow();) {
       for (let at = 0; at < this.#windows.end; at += batchBytesOf(this.#windows.bytes, at)) {
         const { bytes } = this.#windows
-        const fate = await this.#sift(bytes, at)
-        if (fate === 'changed') return true
+        const outcome = await this.#filterBatch(bytes, at)
+        if (outcome === 'changed') return true
         // An already empty batch needs a rewrite only if its producer id or idempotency key has expired.
-        if (fate === 'empty' && (recordCountOf(bytes, at) > 0 || this.#isOutdated(bytes, at))) return true
+        if (outcome === 'empty' && (recordCountOf(bytes, at) > 0 || this.#hasExpiredIdentity(bytes, at))) return true
       }
     }
     return false
@@ -238,10 +240,10 @@ export class Compaction {
     const first = group[0].segment
     const oldBytes = group.reduce((bytes, { segment }) => bytes + segment.bytes, 0)
     // Leave the same amount of space again for concurrent appends.
-    if (disk.space().freeBytes < oldBytes * 2) throw new Ended('no-space')
+    if (disk.space().freeBytes < oldBytes * 2) throw new CompactionAborted('no-space')
     const fresh = new Segment(disk, codec, folder, first.base, 0)
-    fresh.namedAs(compactingPath(folder, first.base))
-    const file = new CompactedFile(fresh, this.#context)
+    fresh.setPath(compactingPath(folder, first.base))
+    const file = new CompactedSegmentWriter(fresh, this.#context)
     let isInPlace = false
     try {
       for (const { segment } of group) await this.#copy(segment, file)
@@ -251,54 +253,54 @@ export class Compaction {
       file.close()
       if (!isInPlace) disk.remove(compactingPath(folder, first.base))
     }
-    if (!isInPlace) throw new Ended('stopped')
+    if (!isInPlace) throw new CompactionAborted('stopped')
   }
 
-  async #copy(segment: Segment, file: CompactedFile): Promise<void> {
+  async #copy(segment: Segment, file: CompactedSegmentWriter): Promise<void> {
     for (this.#windows.open(segment); await this.#nextWindow();) {
       for (let at = 0; at < this.#windows.end; at += batchBytesOf(this.#windows.bytes, at)) {
         const { bytes } = this.#windows
-        const fate = await this.#sift(bytes, at)
-        if (fate === 'as-is') file.put(bytes, at)
-        else if (fate === 'changed') file.put(await this.#changed(bytes, at), 0)
-        else if (!isIdentified(bytes, at) || this.#isOutdated(bytes, at)) file.leaveOut(bytes, at)
+        const outcome = await this.#filterBatch(bytes, at)
+        if (outcome === 'as-is') file.put(bytes, at)
+        else if (outcome === 'changed') file.put(await this.#encodeRetained(bytes, at), 0)
+        else if (!hasDeduplicationId(bytes, at) || this.#hasExpiredIdentity(bytes, at)) file.omit(bytes, at)
         else if (recordCountOf(bytes, at) === 0) file.put(bytes, at)
-        else file.put(await this.#changed(bytes, at), 0)
+        else file.put(await this.#encodeRetained(bytes, at), 0)
       }
-      await file.settle()
+      await file.syncIfNeeded()
     }
   }
 
   /** Decides the outcome for a batch. If the batch changes, `#sieve` holds its retained records. */
-  async #sift(bytes: Uint8Array, at: number): Promise<Fate> {
-    const isEnd = isMarker(bytes, at)
-    if (isControl(bytes, at) && !isEnd) return 'as-is'
+  async #filterBatch(bytes: Uint8Array, at: number): Promise<BatchOutcome> {
+    const isEnd = isTransactionMarker(bytes, at)
+    if (isControlBatch(bytes, at) && !isEnd) return 'as-is'
     if (recordCountOf(bytes, at) === 0) return 'empty'
     await this.#open(bytes, at)
     const sieve = this.#sieve
     const isAborted = !isEnd && this.#plan.isAborted(bytes, at)
     const { markersFromMs, markersEnd } = this.#plan
-    const mayGo = !isEnd || (appendedAtOf(bytes, at) < markersFromMs && baseOffsetOf(bytes, at) < markersEnd)
+    const isRemovable = !isEnd || (appendedAtOf(bytes, at) < markersFromMs && baseOffsetOf(bytes, at) < markersEnd)
     /** Number of tombstones and markers that are retained until their delete horizon. */
     let passing = 0
     for (let record = sieve.next(); record !== null; record = sieve.next()) {
       const isPassing = isEnd || (record.attributes & RecordAttribute.tombstone) !== 0
-      if (isAborted || this.#isSuperseded(record) || (isPassing && mayGo && this.#isOverdue(record))) sieve.drop()
+      if (isAborted || this.#isSuperseded(record) || (isPassing && isRemovable && this.#isOverdue(record))) sieve.drop()
       else if (isPassing) passing++
       if (this.#isRestDue()) await this.#rest()
     }
-    this.#checkThrough()
+    this.#checkAllRecordsRead()
     this.#horizonToSet = null
     if (sieve.keptCount === 0) return 'empty'
     if (passing > 0 && baseOffsetOf(bytes, at) < this.#to) {
       const { nowMs, deleteRetentionMs } = this.#plan
       const newHorizon = nowMs + deleteRetentionMs
       const horizon = sieve.deleteHorizon
-      const isSet = horizon !== null && !isHorizonAhead(horizon, nowMs, deleteRetentionMs)
+      const isSet = horizon !== null && !isDeleteHorizonTooFar(horizon, nowMs, deleteRetentionMs)
       if (!isSet) this.#horizonToSet = newHorizon
       // A marker past its horizon is waiting for the log's append time to advance. The appends that advance it trigger
       // the next compaction.
-      const isWaiting = !mayGo && isSet && horizon <= nowMs
+      const isWaiting = !isRemovable && isSet && horizon <= nowMs
       if (!isWaiting) this.#nextHorizon = Math.min(this.#nextHorizon, isSet ? horizon : newHorizon)
     }
     const isSettled = isEnd || !isTransactional(bytes, at)
@@ -318,12 +320,12 @@ export class Compaction {
   }
 
   /** Returns true if the batch has a producer id or idempotency key that has expired. */
-  #isOutdated(bytes: Uint8Array, at: number): boolean {
-    return isIdentified(bytes, at) && appendedAtOf(bytes, at) < this.#plan.identityFromMs
+  #hasExpiredIdentity(bytes: Uint8Array, at: number): boolean {
+    return hasDeduplicationId(bytes, at) && appendedAtOf(bytes, at) < this.#plan.identityFromMs
   }
 
   /** Encodes the retained records as a batch that is ready to be stored. */
-  async #changed(bytes: Uint8Array, at: number): Promise<Uint8Array> {
+  async #encodeRetained(bytes: Uint8Array, at: number): Promise<Uint8Array> {
     const { codec } = this.#context
     const sieve = this.#sieve
     const isSame = sieve.droppedCount === 0 && this.#horizonToSet === null
@@ -334,9 +336,9 @@ export class Compaction {
       batch = await this.#compressed(plain, codecId === BatchCodec.gzip ? 'gzip' : 'zstd')
     }
     if (batch.length > limits.BATCH_BYTES_MAX) batch = await this.#compressed(plain, 'zstd')
-    if (batch.length > limits.BATCH_BYTES_MAX) throw new Ended('too-large')
-    if (isTransactional(bytes, at) && !isMarker(bytes, at)) leaveTransaction(batch)
-    sealBatch(batch, codec)
+    if (batch.length > limits.BATCH_BYTES_MAX) throw new CompactionAborted('too-large')
+    if (isTransactional(bytes, at) && !isTransactionMarker(bytes, at)) clearTransactionalFlag(batch)
+    recomputeBatchChecksums(batch, codec)
     return batch
   }
 
@@ -344,7 +346,7 @@ export class Compaction {
     const { codec } = this.#context
     const records = plain.subarray(BATCH_HEADER_BYTES + metaBytesOf(plain, 0))
     const isSmall = records.length <= INLINE_BYTES
-    const stored = isSmall ? codec.compress(compression, records) : await codec.compressLater(compression, records)
+    const stored = isSmall ? codec.compress(compression, records) : await codec.compressAsync(compression, records)
     return withCompressedRecords(plain, stored, codec, compression)
   }
 
@@ -352,43 +354,43 @@ export class Compaction {
 
   async #nextWindow(): Promise<boolean> {
     this.#throwIfStopped()
-    if (this.#slices.isOver) await this.#rest()
+    if (this.#throttle.isOver) await this.#rest()
     const windows = this.#windows
     if (await windows.next()) return true
     if (windows.fault === null) return false
     await this.#log.noteUnreadable(windows.offset)
-    throw new Ended('unreadable')
+    throw new CompactionAborted('unreadable')
   }
 
   async #open(bytes: Uint8Array, at: number): Promise<void> {
     const { codec } = this.#context
     let records: Uint8Array | null = null
     if (codecOf(bytes, at) !== BatchCodec.none && recordsBytesOf(bytes, at) > INLINE_BYTES) {
-      const inflated = await inflateRecordsLater(bytes, at, codec)
-      if (!(inflated instanceof Uint8Array)) throw new Ended('unreadable')
+      const inflated = await inflateRecordsAsync(bytes, at, codec)
+      if (!(inflated instanceof Uint8Array)) throw new CompactionAborted('unreadable')
       records = inflated
     }
-    if (!this.#sieve.open(bytes, at, codec, records)) throw new Ended('unreadable')
+    if (!this.#sieve.open(bytes, at, codec, records)) throw new CompactionAborted('unreadable')
   }
 
   /** Aborts the run if fewer records were decoded than the header declares, because a rewrite would lose the rest. */
-  #checkThrough(): void {
-    if (!this.#sieve.isThrough) throw new Ended('unreadable')
+  #checkAllRecordsRead(): void {
+    if (!this.#sieve.isExhausted) throw new CompactionAborted('unreadable')
   }
 
   #isRestDue(): boolean {
-    if (--this.#untilLook > 0) return false
-    this.#untilLook = LOOK_EVERY_RECORDS
-    return this.#slices.isOver
+    if (--this.#recordsUntilClockCheck > 0) return false
+    this.#recordsUntilClockCheck = CLOCK_CHECK_INTERVAL_RECORDS
+    return this.#throttle.isOver
   }
 
   async #rest(): Promise<void> {
-    await this.#slices.rest()
+    await this.#throttle.rest()
     this.#throwIfStopped()
   }
 
   #throwIfStopped(): void {
-    if (this.#isStopped) throw new Ended('stopped')
+    if (this.#isStopped) throw new CompactionAborted('stopped')
   }
 }
 
@@ -396,19 +398,19 @@ export class Compaction {
  * Returns true if a delete horizon is too far in the future, because the clock was ahead or the retention has been
  * reduced.
  */
-export function isHorizonAhead(horizon: number, nowMs: number, deleteRetentionMs: number): boolean {
+export function isDeleteHorizonTooFar(horizon: number, nowMs: number, deleteRetentionMs: number): boolean {
   return horizon > nowMs + deleteRetentionMs + HORIZON_SLACK_MS
 }
 
 /** Returns true if the batch has an Idempotency-Key or a producer sequence number. */
-function isIdentified(bytes: Uint8Array, at: number): boolean {
+function hasDeduplicationId(bytes: Uint8Array, at: number): boolean {
   const metaAt = at + BATCH_HEADER_BYTES
-  const hasKey = findMeta(bytes, metaAt, metaAt + metaBytesOf(bytes, at), MetaType.idempotency) >= 0
-  return hasKey || isNumbered(bytes, at)
+  const hasKey = findMetaEntry(bytes, metaAt, metaAt + metaBytesOf(bytes, at), MetaType.idempotency) >= 0
+  return hasKey || hasProducerSequence(bytes, at)
 }
 
 /** Limits compaction to half of the event loop's time, in short slices, so that requests are served in between. */
-class Slices {
+class CompactionThrottle {
   readonly #clock: Clock
   #endMs: number
 

@@ -6,14 +6,14 @@
 // A failed compaction is retried with exponential backoff.
 
 import { assert, limits } from '../../base/index.ts'
-import type { Damage } from '../damage.ts'
+import type { LogCorruption } from '../damage.ts'
 import type { LogConfig } from '../log-config.ts'
 import type { LogContext } from '../log-context.ts'
 import type { LogReader } from '../read/log-reader.ts'
 import type { SealedSegment, SegmentSet } from '../segment-set.ts'
 import type { Segment } from '../segment.ts'
-import { type CompactionFields, CompactionMark, NO_HORIZON } from './compaction-mark.ts'
-import { type CompactedLog, Compaction, type CompactionEnd, isHorizonAhead } from './compaction.ts'
+import { type CleanerCheckpointFields, CleanerCheckpoint, NO_DELETE_HORIZON } from './compaction-mark.ts'
+import { type CompactionTarget, Compaction, type CompactionOutcome, isDeleteHorizonTooFar } from './compaction.ts'
 
 const RETRY_MS_MIN = 60_000
 const RETRY_MS_MAX = 60 * 60_000
@@ -25,7 +25,7 @@ export interface CompactableLog {
   readonly startOffset: number
   readonly endOffset: number
   readonly appendedAtMax: number
-  readonly damage: Damage | null
+  readonly damage: LogCorruption | null
   /** Segments that end at or below this offset may be swapped, because no recovery checkpoint points into them. */
   readonly swappableEnd: number
   /** Replaces `group` with `fresh`. Returns false if the segments no longer belong to the log. */
@@ -50,12 +50,12 @@ export interface CompactionOptions {
   readonly slotsMax?: number
 }
 
-export class Compactor implements CompactedLog {
+export class Compactor implements CompactionTarget {
   readonly #log: CompactableLog
   readonly #context: LogContext
   readonly #reader: LogReader
-  readonly #mark: CompactionMark
-  #running: { compaction: Compaction; end: Promise<CompactionEnd> } | null = null
+  readonly #checkpoint: CleanerCheckpoint
+  #running: { compaction: Compaction; end: Promise<CompactionOutcome> } | null = null
   #isStopped = false
   #retryMs = RETRY_MS_MIN
   #notBeforeMs = Number.NEGATIVE_INFINITY
@@ -64,7 +64,7 @@ export class Compactor implements CompactedLog {
     this.#log = log
     this.#context = context
     this.#reader = reader
-    this.#mark = new CompactionMark(context, log.folder)
+    this.#checkpoint = new CleanerCheckpoint(context, log.folder)
   }
 
   get folder(): string {
@@ -73,7 +73,7 @@ export class Compactor implements CompactedLog {
 
   /** Below this offset, keys are unique and no batch is transactional. */
   get cleanEnd(): number {
-    return this.#mark.fields.end
+    return this.#checkpoint.fields.end
   }
 
   /**
@@ -84,7 +84,7 @@ export class Compactor implements CompactedLog {
     const { config, damage } = this.#log
     if (config.cleanup === 'delete' || damage !== null || this.#running !== null || this.#isStopped) return false
     if (this.#context.clock.monotonic() < this.#notBeforeMs) return false
-    const { end, nextHorizon } = this.#mark.fields
+    const { end, nextHorizon } = this.#checkpoint.fields
     let clean = 0
     let dirty = 0
     for (const { segment, end: segmentEnd } of this.sealedBelow(upTo)) {
@@ -105,7 +105,7 @@ export class Compactor implements CompactedLog {
     slotsMax,
     stableEnd = Number.POSITIVE_INFINITY,
     markersEnd = Number.POSITIVE_INFINITY,
-  }: CompactionOptions): Promise<CompactionEnd | null> {
+  }: CompactionOptions): Promise<CompactionOutcome | null> {
     assert(this.#running === null, 'one compaction of a log at a time')
     const end = this.sealedBelow(upTo).at(-1)?.end
     if (this.#isStopped || end === undefined || this.#log.damage !== null) return null
@@ -113,7 +113,7 @@ export class Compactor implements CompactedLog {
     const startedMs = clock.monotonic()
     const before = this.#log.segments
     const compaction = new Compaction(this, this.#context, {
-      from: Math.min(Math.max(this.#mark.fields.end, this.#log.startOffset), end),
+      from: Math.min(Math.max(this.#checkpoint.fields.end, this.#log.startOffset), end),
       upTo: end,
       stableEnd,
       nowMs: clock.now(),
@@ -127,27 +127,27 @@ export class Compactor implements CompactedLog {
     const running = { compaction, end: compaction.run() }
     this.#running = running
     try {
-      const how = await running.end
-      this.#noteEnd(how)
+      const outcome = await running.end
+      this.#updateBackoff(outcome)
       const fields = {
         folder: this.folder,
-        end: how,
+        end: outcome,
         upTo: end,
         bytesBefore: before.bytes,
         bytesAfter: this.#log.segments.bytes,
         ms: Math.round(clock.monotonic() - startedMs),
       }
-      if (how === 'done' || how === 'stopped') events.info('log-compacted', fields)
+      if (outcome === 'done' || outcome === 'stopped') events.info('log-compacted', fields)
       else events.warn('log-not-compacted', fields)
-      return how
+      return outcome
     } finally {
       this.#running = null
     }
   }
 
-  #noteEnd(how: CompactionEnd): void {
-    if (how === 'done') this.#retryMs = RETRY_MS_MIN
-    if (how === 'done' || how === 'stopped') return
+  #updateBackoff(outcome: CompactionOutcome): void {
+    if (outcome === 'done') this.#retryMs = RETRY_MS_MIN
+    if (outcome === 'done' || outcome === 'stopped') return
     this.#notBeforeMs = this.#context.clock.monotonic() + this.#retryMs
     this.#retryMs = Math.min(this.#retryMs * 2, RETRY_MS_MAX)
   }
@@ -160,9 +160,9 @@ export class Compactor implements CompactedLog {
   }
 
   /** Stops any running compaction and durably deletes the cleaner checkpoint. Call this before truncating the log. */
-  async forget(): Promise<void> {
+  async clearCheckpoint(): Promise<void> {
     this.#running?.compaction.stop()
-    await this.#mark.forget(this.#context.commits)
+    await this.#checkpoint.forget(this.#context.commits)
   }
 
   // --- Operations used by a compaction run ---
@@ -176,7 +176,7 @@ export class Compactor implements CompactedLog {
    * Groups adjacent segments whose combined size fits `segmentBytes`. If time-based retention also applies, a group
    * spans at most `segmentMs`.
    */
-  async groups(sealed: readonly SealedSegment[]): Promise<SealedSegment[][]> {
+  async groupForMerge(sealed: readonly SealedSegment[]): Promise<SealedSegment[][]> {
     const { config } = this.#log
     const isByAge = config.cleanup === 'both' && config.retentionMs >= 0 && config.segmentMs >= 0
     const groups: SealedSegment[][] = []
@@ -201,8 +201,8 @@ export class Compactor implements CompactedLog {
     return this.#log.swap(segments, group.at(-1)!.end, fresh)
   }
 
-  compacted(fields: CompactionFields): void {
-    this.#mark.write(fields)
+  compacted(fields: CleanerCheckpointFields): void {
+    this.#checkpoint.write(fields)
   }
 
   /** Reads the offset, so that the log reader diagnoses and reports the corruption. */
@@ -217,7 +217,8 @@ export class Compactor implements CompactedLog {
   #isReached(horizon: number): boolean {
     const nowMs = this.#context.clock.now()
     return (
-      horizon <= nowMs || (horizon < NO_HORIZON && isHorizonAhead(horizon, nowMs, this.#log.config.deleteRetentionMs))
+      horizon <= nowMs ||
+      (horizon < NO_DELETE_HORIZON && isDeleteHorizonTooFar(horizon, nowMs, this.#log.config.deleteRetentionMs))
     )
   }
 }

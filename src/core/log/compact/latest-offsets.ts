@@ -12,7 +12,7 @@ import type { Codec } from '../../ports/index.ts'
  * Words per slot: four for the key and two for the offset plus one (0 marks an empty slot). They are adjacent for cache
  * locality.
  */
-const WORDS = 6
+const WORDS_PER_SLOT = 6
 const TWO_32 = 0x1_0000_0000
 const SHORT_KEY_BYTES_MAX = 15
 const HASHED = 0x8000_0000
@@ -20,7 +20,7 @@ const SLOTS_MIN = 64
 /** Maximum number of slots, which take 24 MiB. */
 const SLOTS_MAX = 1 << 20
 
-export class LatestOffsets {
+export class KeyOffsetMap {
   readonly #codec: Codec
   readonly #seed: number
   readonly #mask: number
@@ -39,24 +39,24 @@ export class LatestOffsets {
     this.#codec = codec
     this.#seed = seed
     this.#mask = slots - 1
-    this.#slots = new Uint32Array(slots * WORDS)
+    this.#slots = new Uint32Array(slots * WORDS_PER_SLOT)
   }
 
   get count(): number {
     return this.#count
   }
 
-  get hasRoom(): boolean {
+  get hasCapacity(): boolean {
     return this.#count <= this.#mask - (this.#mask >>> 2)
   }
 
   /** Records the latest offset of a key. Offsets must be added in ascending order, and the table must not be full. */
   put(key: Uint8Array, start: number, end: number, offset: number): void {
-    this.#take(key, start, end)
+    this.#loadKey(key, start, end)
     const at = this.#find()
     const slots = this.#slots
     if (isEmpty(slots, at)) {
-      assert(this.hasRoom, 'a table of keys is not filled up')
+      assert(this.hasCapacity, 'a table of keys is not filled up')
       this.#count++
       slots[at] = this.#a
       slots[at + 1] = this.#b
@@ -69,7 +69,7 @@ export class LatestOffsets {
 
   /** Returns the latest offset of the key, or -1 if it is absent. */
   offsetOf(key: Uint8Array, start: number, end: number): number {
-    this.#take(key, start, end)
+    this.#loadKey(key, start, end)
     const at = this.#find()
     return this.#slots[at + 4] + this.#slots[at + 5] * TWO_32 - 1
   }
@@ -83,13 +83,13 @@ export class LatestOffsets {
     const c = this.#c
     const d = this.#d
     for (let slot = this.#hash() & mask; ; slot = (slot + 1) & mask) {
-      const at = slot * WORDS
+      const at = slot * WORDS_PER_SLOT
       const isSame = slots[at] === a && slots[at + 1] === b && slots[at + 2] === c && slots[at + 3] === d
       if (isSame || isEmpty(slots, at)) return at
     }
   }
 
-  #take(key: Uint8Array, start: number, end: number): void {
+  #loadKey(key: Uint8Array, start: number, end: number): void {
     const bytes = end - start
     if (bytes <= SHORT_KEY_BYTES_MAX) {
       this.#a = word(key, start, end)

@@ -28,7 +28,7 @@ interface RetainedLog {
  * is deleted only by age and only entirely, so an idle log becomes empty when its last record expires. `lastAppendedAt`
  * is called for as few segments as possible. If it returns NaN (unknown), the segment does not expire by age.
  */
-export async function retentionStart<S extends { readonly bytes: number }>(
+export async function computeRetentionStartOffset<S extends { readonly bytes: number }>(
   sealed: readonly SealedSegment<S>[],
   active: SealedSegment<S> | null,
   log: RetainedLog,

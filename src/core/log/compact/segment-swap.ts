@@ -11,7 +11,7 @@
 import { type Codec, type Disk, DiskError } from '../../ports/index.ts'
 import type { GroupCommit } from '../../volume/index.ts'
 import { walkBatches } from '../batch-walk.ts'
-import { type Segment, segmentStem } from '../segment.ts'
+import { type Segment, segmentPathPrefix } from '../segment.ts'
 
 const COMPACTING = /^\d{20}\.compacting$/
 const SWAP = /^(\d{20})-(\d{20})\.swap$/
@@ -23,7 +23,7 @@ interface SwapContext {
 }
 
 export function compactingPath(folder: string, base: number): string {
-  return `${segmentStem(folder, base)}.compacting`
+  return `${segmentPathPrefix(folder, base)}.compacting`
 }
 
 /**
@@ -36,18 +36,18 @@ export async function swapSegments(
   end: number,
   fresh: Segment,
   { disk, commits }: SwapContext,
-  takePlace: () => void,
+  switchReaders: () => void,
 ): Promise<void> {
-  const stem = segmentStem(folder, fresh.base)
+  const stem = segmentPathPrefix(folder, fresh.base)
   const swap = `${stem}-${String(end).padStart(20, '0')}.swap`
   disk.rename(fresh.path, swap)
-  fresh.namedAs(swap)
+  fresh.setPath(swap)
   await commits.syncNow([], [folder])
-  takePlace()
+  switchReaders()
   for (const segment of group) segment.remove()
   await commits.syncNow([], [folder])
   disk.rename(swap, `${stem}.log`)
-  fresh.namedAs(`${stem}.log`)
+  fresh.setPath(`${stem}.log`)
   fresh.index.persist()
   await commits.syncNow([], [folder])
 }
@@ -56,7 +56,7 @@ export async function swapSegments(
  * Completes or discards swaps that a crash interrupted. `names` lists the files in the folder. Returns false if there
  * were none.
  */
-export async function finishSwaps(
+export async function finishInterruptedSwaps(
   folder: string,
   names: readonly string[],
   { disk, codec, commits }: SwapContext & { readonly codec: Codec },
@@ -67,8 +67,8 @@ export async function finishSwaps(
   for (const swap of swaps) {
     const [, base, end] = SWAP.exec(swap)!
     // The old segments are deleted in order, so all of them exist if the first one does.
-    const areAllThere = names.includes(`${base}.log`)
-    if (areAllThere && !(await isWhole(`${folder}/${swap}`, Number(base), Number(end), disk, codec))) {
+    const oldSegmentsExist = names.includes(`${base}.log`)
+    if (oldSegmentsExist && !(await isSwapFileIntact(`${folder}/${swap}`, Number(base), Number(end), disk, codec))) {
       disk.remove(`${folder}/${swap}`)
       continue
     }
@@ -83,7 +83,7 @@ export async function finishSwaps(
   return swaps.length + unfinished.length > 0
 }
 
-async function isWhole(path: string, base: number, end: number, disk: Disk, codec: Codec): Promise<boolean> {
+async function isSwapFileIntact(path: string, base: number, end: number, disk: Disk, codec: Codec): Promise<boolean> {
   const file = disk.open(path, 'read')
   try {
     const reached = await walkBatches(file, { position: 0, offset: base, epoch: 0 }, file.size(), codec, () => {})

@@ -1,11 +1,15 @@
 // Finds offsets that are missing between adjacent segments. This runs if the number of segments differs from the count
 // in the recovery checkpoint.
 
-import type { Damage } from '../damage.ts'
+import type { LogCorruption } from '../damage.ts'
 import type { SegmentSet } from '../segment-set.ts'
 import type { LogReader } from './log-reader.ts'
 
-export async function findGaps({ list }: SegmentSet, reader: LogReader, note: (gap: Damage) => void): Promise<void> {
+export async function findSegmentGaps(
+  { list }: SegmentSet,
+  reader: LogReader,
+  note: (gap: LogCorruption) => void,
+): Promise<void> {
   for (let i = 0; i + 1 < list.length; i++) {
     const next = list[i + 1]
     const end = await reader.walkEnd(list[i])

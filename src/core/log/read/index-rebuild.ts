@@ -2,7 +2,7 @@
 
 import type { Codec } from '../../ports/index.ts'
 import { appendedAtOf, baseOffsetOf } from '../../record/index.ts'
-import { nextBatch, walkBatches } from '../batch-walk.ts'
+import { findNextValidBatch, walkBatches } from '../batch-walk.ts'
 import type { Segment } from '../segment.ts'
 
 /** Rebuilds the index of `segment`. `offsetMax` is an exclusive upper bound on the segment's offsets. */
@@ -15,7 +15,7 @@ export async function rebuildIndex(segment: Segment, offsetMax: number, codec: C
       fresh.note(baseOffsetOf(bytes, at), position, appendedAtOf(bytes, at)),
     )
     if (reached.fault === null) break
-    const next = await nextBatch(segment, reached, end, offsetMax, codec)
+    const next = await findNextValidBatch(segment, reached, end, offsetMax, codec)
     if (next === null) break
     track = next
   }

@@ -3,17 +3,17 @@
 import type { Lent } from '../../base/index.ts'
 import type { Clock, Codec } from '../../ports/index.ts'
 import type { ReadBuffer } from '../../volume/index.ts'
-import type { Damage } from '../damage.ts'
+import type { LogCorruption } from '../damage.ts'
 import type { SegmentSet } from '../segment-set.ts'
 
-export type LogRead =
+export type LogReadResult =
   { readonly kind: 'batches'; readonly bytes: Uint8Array; readonly nextOffset: number } | ReadFailure
 
 /**
  * The result of a borrowed read. `lent` means that the callback received batches, and `nothing` that none are available
  * yet.
  */
-export type LogLending = { readonly kind: 'lent' } | { readonly kind: 'nothing' } | ReadFailure
+export type BorrowedLogReadResult = { readonly kind: 'lent' } | { readonly kind: 'nothing' } | ReadFailure
 
 export type ReadFailure =
   | { readonly kind: 'below-start'; readonly startOffset: number }
@@ -21,7 +21,7 @@ export type ReadFailure =
   | { readonly kind: 'damaged'; readonly offset: number; readonly nextReadableOffset: number }
 
 /** Visits the batch that starts at `at`. `bytes` is valid only until the visitor returns. */
-export type VisitBatch = (bytes: Lent<Uint8Array>, at: number) => void
+export type BatchVisitor = (bytes: Lent<Uint8Array>, at: number) => void
 
 /** The log state that a reader needs. */
 export interface ReadSource {
@@ -30,7 +30,7 @@ export interface ReadSource {
   readonly endOffset: number
   /** The offset after the last batch that was written to a file. */
   readonly writtenEnd: number
-  noteDamage(damage: Damage): void
+  noteDamage(damage: LogCorruption): void
 }
 
 export interface ReadContext {

@@ -6,37 +6,37 @@
 // The next position of a sequential reader is cached. Other reads start at the sparse index and scan forward.
 // Corruption is reported together with the next readable offset.
 
-import type { Lent, Uses } from '../../base/index.ts'
+import type { Lent, BorrowedBytesCallback } from '../../base/index.ts'
 import { type Codec, DiskError } from '../../ports/index.ts'
 import {
   appendedAtOf,
   baseOffsetOf,
   BATCH_HEADER_BYTES,
   batchBytesOf,
-  frameFault,
-  isBodyGood,
-  isLeaderHeaderGood,
+  validateBatchFrame,
+  isBatchBodyIntact,
+  isLeaderHeaderIntact,
   lastOffsetOf,
 } from '../../record/index.ts'
 import type { ReadBuffer } from '../../volume/index.ts'
-import { nextBatch, walkBatches } from '../batch-walk.ts'
+import { findNextValidBatch, walkBatches } from '../batch-walk.ts'
 import type { SegmentSet } from '../segment-set.ts'
 import type { Segment } from '../segment.ts'
-import { INDEX_EVERY_BYTES } from '../sparse-index.ts'
-import type { LogLending, LogRead, ReadSource, ReadContext, VisitBatch } from './log-read.ts'
+import { INDEX_INTERVAL_BYTES } from '../sparse-index.ts'
+import type { BorrowedLogReadResult, LogReadResult, ReadSource, ReadContext, BatchVisitor } from './log-read.ts'
 import { rebuildIndex } from './index-rebuild.ts'
-import { type Place, ReadEnds } from './read-ends.ts'
+import { type SegmentBatchPosition, ReadPositionCache } from './read-ends.ts'
 
 const NO_BYTES = new Uint8Array(0)
-const LENT: LogLending = { kind: 'lent' }
-const NOTHING: LogLending = { kind: 'nothing' }
+const LENT: BorrowedLogReadResult = { kind: 'lent' }
+const NOTHING: BorrowedLogReadResult = { kind: 'nothing' }
 /** Maximum batches per read. Verifying even a tiny batch takes about 0.4 µs, so more would block the event loop. */
 const READ_BATCHES_MAX = 10_000
 const READ_BYTES_MIN = 16 * 1024
 const SCAN_BYTES = 1024 * 1024
 const SCAN_SLICE_MS = 8
 
-interface PlaceInSegment {
+interface BatchLocation {
   readonly position: number
   readonly offset: number
   readonly appendedAtBefore: number
@@ -45,7 +45,7 @@ interface PlaceInSegment {
 export class LogReader {
   readonly #source: ReadSource
   readonly #context: ReadContext
-  readonly #ends = new ReadEnds()
+  readonly #positions = new ReadPositionCache()
   /** Set by `#parse` when it needs more data: the number of bytes required from `#reachedPosition`. */
   #wanted = 0
   #reachedPosition = 0
@@ -60,7 +60,7 @@ export class LogReader {
    * Reads batches starting with the one that contains `from`. The caller may retain the bytes but must not modify them,
    * because they can be shared. The result may be shorter than `bytesMax` if the next batch is in a different buffer.
    */
-  read(from: number, upTo: number, bytesMax: number): LogRead | Promise<LogRead> {
+  read(from: number, upTo: number, bytesMax: number): LogReadResult | Promise<LogReadResult> {
     return this.#read(from, upTo, bytesMax, null)
   }
 
@@ -68,12 +68,19 @@ export class LogReader {
    * Reads batches and calls `use` at most once, either synchronously or later. The bytes are valid only during that
    * call.
    */
-  lend(from: number, upTo: number, bytesMax: number, use: Uses<Uint8Array>): LogLending | Promise<LogLending> {
+  lend(
+    from: number,
+    upTo: number,
+    bytesMax: number,
+    use: BorrowedBytesCallback<Uint8Array>,
+  ): BorrowedLogReadResult | Promise<BorrowedLogReadResult> {
     const read = this.#read(from, upTo, bytesMax, this.#context.commits.readBuffer)
-    return read instanceof Promise ? read.then((late) => this.#lent(late, use)) : this.#lent(read, use)
+    return read instanceof Promise
+      ? read.then((late) => this.#deliverBorrowed(late, use))
+      : this.#deliverBorrowed(read, use)
   }
 
-  #lent(read: LogRead, use: Uses<Uint8Array>): LogLending {
+  #deliverBorrowed(read: LogReadResult, use: BorrowedBytesCallback<Uint8Array>): BorrowedLogReadResult {
     if (read.kind !== 'batches') return read
     if (read.bytes.length === 0) return NOTHING
     this.#context.commits.readBuffer.lend(read.bytes, read.nextOffset, use)
@@ -81,21 +88,31 @@ export class LogReader {
   }
 
   /** Performs a read. A synchronous result may be stored in `buffer`; an asynchronous result never is. */
-  #read(from: number, upTo: number, bytesMax: number, buffer: ReadBuffer | null): LogRead | Promise<LogRead> {
+  #read(
+    from: number,
+    upTo: number,
+    bytesMax: number,
+    buffer: ReadBuffer | null,
+  ): LogReadResult | Promise<LogReadResult> {
     const { startOffset, endOffset, segments } = this.#source
     if (from < startOffset) return { kind: 'below-start', startOffset }
     if (from > endOffset) return { kind: 'beyond-end', endOffset }
     upTo = Math.min(upTo, this.#source.writtenEnd)
     if (from >= upTo) return { kind: 'batches', bytes: NO_BYTES, nextOffset: from }
-    const place = this.#ends.at(from) ?? this.#indexed(segments.list[segments.indexOf(from)], from)
-    const near = place === null ? null : this.#tryNear(place, from, upTo, bytesMax, buffer)
-    return near ?? this.#readElsewhere(segments, from, upTo, bytesMax)
+    const batchStart = this.#positions.at(from) ?? this.#lookUpIndex(segments.list[segments.indexOf(from)], from)
+    const near = batchStart === null ? null : this.#tryReadCached(batchStart, from, upTo, bytesMax, buffer)
+    return near ?? this.#readUncachedWithRetry(segments, from, upTo, bytesMax)
   }
 
   /** Reads off the event loop. Retries if the segment was deleted or replaced during the read. */
-  async #readElsewhere(segments: SegmentSet, from: number, upTo: number, bytesMax: number): Promise<LogRead> {
+  async #readUncachedWithRetry(
+    segments: SegmentSet,
+    from: number,
+    upTo: number,
+    bytesMax: number,
+  ): Promise<LogReadResult> {
     try {
-      return await this.#readFar(from, upTo, bytesMax)
+      return await this.#readUncached(from, upTo, bytesMax)
     } catch (error) {
       if (!(error instanceof DiskError)) throw error
       if (this.#isOutdated(segments, error)) return this.read(from, upTo, bytesMax)
@@ -104,14 +121,26 @@ export class LogReader {
   }
 
   /** Reports an I/O error as corruption and directs the reader to skip the rest of the segment. */
-  #unreadable(segments: SegmentSet, from: number, error: DiskError): LogRead {
+  #unreadable(segments: SegmentSet, from: number, error: DiskError): LogReadResult {
     const segment = segments.list[segments.indexOf(from)]
-    return this.#damaged(from, from, segment && this.#offsetMax(segment), segment?.path ?? 'no segment', error.message)
+    return this.#reportCorruption(
+      from,
+      from,
+      segment && this.#offsetMax(segment),
+      segment?.path ?? 'no segment',
+      error.message,
+    )
   }
 
-  #tryNear(place: Place, from: number, upTo: number, bytesMax: number, buffer: ReadBuffer | null): LogRead | null {
+  #tryReadCached(
+    batchStart: SegmentBatchPosition,
+    from: number,
+    upTo: number,
+    bytesMax: number,
+    buffer: ReadBuffer | null,
+  ): LogReadResult | null {
     try {
-      return this.#readNear(place, from, upTo, bytesMax, buffer)
+      return this.#readCached(batchStart, from, upTo, bytesMax, buffer)
     } catch (error) {
       if (error instanceof DiskError) return null
       throw error
@@ -123,14 +152,14 @@ export class LogReader {
   }
 
   /** Clears the cached read positions. Call this after segments are truncated or deleted. */
-  forgetPlaces(): void {
-    this.#ends.clear()
+  clearCachedPositions(): void {
+    this.#positions.clear()
   }
 
   /**
    * Visits every readable batch from the one that contains `from` up to `upTo`, yielding to the event loop regularly.
    */
-  async scan(from: number, upTo: number, visit: VisitBatch): Promise<void> {
+  async scan(from: number, upTo: number, visit: BatchVisitor): Promise<void> {
     let sliceEndMs = this.#context.clock.monotonic() + SCAN_SLICE_MS
     let next = from
     const use = (bytes: Lent<Uint8Array>, nextOffset: number): undefined => {
@@ -150,7 +179,7 @@ export class LogReader {
         return
       }
       if (this.#context.clock.monotonic() < sliceEndMs) continue
-      await new Promise<void>((resolve) => this.#context.clock.nextTurn(resolve))
+      await new Promise<void>((resolve) => this.#context.clock.yieldToEventLoop(resolve))
       sliceEndMs = this.#context.clock.monotonic() + SCAN_SLICE_MS
     }
   }
@@ -172,7 +201,7 @@ export class LogReader {
       return await this.#offsetWithin(segment, ms)
     } catch (error) {
       if (this.#isOutdated(segments, error)) return this.offsetAtTime(ms)
-      this.#noteRefused(segment, error)
+      this.#reportIoError(segment, error)
       return Math.max(segment.base, this.#source.startOffset)
     }
   }
@@ -198,10 +227,10 @@ export class LogReader {
       const header = new Uint8Array(BATCH_HEADER_BYTES)
       try {
         const count = segment.file().read(header, 0)
-        const isGood = count === BATCH_HEADER_BYTES && isLeaderHeaderGood(header, 0)
+        const isGood = count === BATCH_HEADER_BYTES && isLeaderHeaderIntact(header, 0)
         if (isGood) segment.firstAppendedAt = appendedAtOf(header, 0)
       } catch (error) {
-        this.#noteRefused(segment, error)
+        this.#reportIoError(segment, error)
       }
     }
     return segment.firstAppendedAt
@@ -217,7 +246,7 @@ export class LogReader {
         })
         if (end.fault === null) segment.lastAppendedAt = last
       } catch (error) {
-        this.#noteRefused(segment, error)
+        this.#reportIoError(segment, error)
       }
     }
     return segment.lastAppendedAt
@@ -227,16 +256,16 @@ export class LogReader {
    * Locates the batch that contains `offset`, or the first one after it, and returns its position with the append time
    * of the previous batch. If an unreadable range prevents this, records the corruption and returns null.
    */
-  async placeOf(segment: Segment, offset: number): Promise<PlaceInSegment | null> {
+  async locateBatch(segment: Segment, offset: number): Promise<BatchLocation | null> {
     try {
-      return await this.#placeOf(segment, offset)
+      return await this.#locateBatch(segment, offset)
     } catch (error) {
-      this.#noteRefused(segment, error)
+      this.#reportIoError(segment, error)
       return null
     }
   }
 
-  async #placeOf(segment: Segment, offset: number): Promise<PlaceInSegment | null> {
+  async #locateBatch(segment: Segment, offset: number): Promise<BatchLocation | null> {
     await this.#completeIndex(segment)
     const { index } = segment
     const row = index.rowOfOffset(offset)
@@ -252,7 +281,7 @@ export class LogReader {
       }
     })
     if (position < 0 && end.fault !== null) {
-      this.#damaged(end.offset, end.offset, this.#offsetMax(segment), segment.path, end.fault.detail)
+      this.#reportCorruption(end.offset, end.offset, this.#offsetMax(segment), segment.path, end.fault.detail)
       return null
     }
     return position < 0
@@ -261,9 +290,9 @@ export class LogReader {
   }
 
   /** Records an I/O error as corruption. Rethrows other errors, and errors from a deleted segment. */
-  #noteRefused(segment: Segment, error: unknown): void {
-    if (!(error instanceof DiskError) || segment.isGone) throw error
-    this.#damaged(segment.base, segment.base, this.#offsetMax(segment), segment.path, error.message)
+  #reportIoError(segment: Segment, error: unknown): void {
+    if (!(error instanceof DiskError) || segment.isDeleted) throw error
+    this.#reportCorruption(segment.base, segment.base, this.#offsetMax(segment), segment.path, error.message)
   }
 
   /** Scans from the segment's last index entry and returns the end of its readable batches. */
@@ -279,7 +308,7 @@ export class LogReader {
     return walkBatches(segment, track, segment.bytes, this.#context.codec, visit)
   }
 
-  #indexed(segment: Segment | undefined, offset: number): Place | null {
+  #lookUpIndex(segment: Segment | undefined, offset: number): SegmentBatchPosition | null {
     if (segment === undefined || !segment.index.isComplete) return null
     const row = segment.index.rowOfOffset(offset)
     return {
@@ -293,36 +322,42 @@ export class LogReader {
    * Reads synchronously from the recent-writes cache or the page cache. Returns null if the read needs the device or
    * finds corruption.
    */
-  #readNear(place: Place, from: number, upTo: number, bytesMax: number, buffer: ReadBuffer | null): LogRead | null {
-    const { segment } = place
-    let { position, offset } = place
+  #readCached(
+    batchStart: SegmentBatchPosition,
+    from: number,
+    upTo: number,
+    bytesMax: number,
+    buffer: ReadBuffer | null,
+  ): LogReadResult | null {
+    const { segment } = batchStart
+    let { position, offset } = batchStart
     let want = wantedBytes(bytesMax, offset === from)
     for (;;) {
       const end = Math.min(position + want, segment.bytes)
       if (end <= position) return null
-      const recent = segment.recentFrom(position, end, buffer)
+      const recent = segment.readCached(position, end, buffer)
       if (recent === null && !segment.isWarm(position, end)) return null
       const bytes = recent ?? (buffer === null ? new Uint8Array(end - position) : buffer.take(end - position))
       const count = recent === null ? segment.file().read(bytes, position) : bytes.length
       const codec = recent === null ? this.#context.codec : null
       const read = this.#parse(bytes, count, segment, position, offset, from, upTo, bytesMax, codec)
       if (read !== null) return read
-      const isThere = count === bytes.length && this.#reachedPosition + this.#wanted <= segment.bytes
-      if (this.#wanted === 0 || !isThere) return null
+      const isAvailable = count === bytes.length && this.#reachedPosition + this.#wanted <= segment.bytes
+      if (this.#wanted === 0 || !isAvailable) return null
       position = this.#reachedPosition
       offset = this.#reachedOffset
       want = Math.max(this.#wanted, want)
     }
   }
 
-  async #readFar(from: number, upTo: number, bytesMax: number): Promise<LogRead> {
+  async #readUncached(from: number, upTo: number, bytesMax: number): Promise<LogReadResult> {
     const { segments } = this.#source
     const segment = segments.list[segments.indexOf(from)]
     if (segment === undefined)
-      return this.#damaged(from, from, segments.list[0]?.base, 'no segment', 'the segment file is missing')
+      return this.#reportCorruption(from, from, segments.list[0]?.base, 'no segment', 'the segment file is missing')
     let isIndexFresh = !(await this.#completeIndex(segment))
-    let place = this.#ends.at(from) ?? this.#indexed(segment, from)!
-    let { position, offset } = place
+    let batchStart = this.#positions.at(from) ?? this.#lookUpIndex(segment, from)!
+    let { position, offset } = batchStart
     let want = wantedBytes(bytesMax, offset === from)
     for (;;) {
       const end = Math.min(position + want, segment.bytes)
@@ -337,17 +372,17 @@ export class LogReader {
         want = Math.max(this.#wanted, want)
         continue
       }
-      if (position === place.position && !isIndexFresh) {
+      if (position === batchStart.position && !isIndexFresh) {
         // The index entry may be wrong, so rebuild the index and retry.
         isIndexFresh = true
         await rebuildIndex(segment, this.#offsetMax(segment), this.#context.codec)
-        this.forgetPlaces()
-        place = this.#indexed(segment, from)!
-        position = place.position
-        offset = place.offset
+        this.clearCachedPositions()
+        batchStart = this.#lookUpIndex(segment, from)!
+        position = batchStart.position
+        offset = batchStart.offset
         continue
       }
-      const next = await nextBatch(
+      const next = await findNextValidBatch(
         segment,
         { position, offset, epoch: 0 },
         segment.bytes,
@@ -355,7 +390,7 @@ export class LogReader {
         this.#context.codec,
       )
       if (next === null || next.offset > from) {
-        return this.#damaged(
+        return this.#reportCorruption(
           offset,
           from,
           next?.offset ?? this.#offsetMax(segment),
@@ -363,7 +398,7 @@ export class LogReader {
           `corrupt batch at byte ${position}`,
         )
       }
-      this.#damaged(offset, from, next.offset, segment.path, `corrupt batch at byte ${position}`)
+      this.#reportCorruption(offset, from, next.offset, segment.path, `corrupt batch at byte ${position}`)
       position = next.position
       offset = next.offset
     }
@@ -384,24 +419,24 @@ export class LogReader {
     upTo: number,
     bytesMax: number,
     codec: Codec | null,
-  ): LogRead | null {
+  ): LogReadResult | null {
     let start = -1
     let at = 0
     let batches = 0
     this.#wanted = 0
     while (at < count || start < 0) {
       const fault = at + BATCH_HEADER_BYTES <= count ? null : BATCH_HEADER_BYTES
-      if (fault !== null || !isLeaderHeaderGood(bytes, at) || baseOffsetOf(bytes, at) !== offset) {
+      if (fault !== null || !isLeaderHeaderIntact(bytes, at) || baseOffsetOf(bytes, at) !== offset) {
         if (start >= 0) break
         return this.#stop(position + at, offset, fault ?? 0)
       }
       const batchBytes = batchBytesOf(bytes, at)
-      if (frameFault(bytes, at, count) !== null) {
+      if (validateBatchFrame(bytes, at, count) !== null) {
         if (start >= 0) break
         return this.#stop(position + at, offset, batchBytes)
       }
       if (start >= 0 && (at + batchBytes - start > bytesMax || batches === READ_BATCHES_MAX)) break
-      if (codec !== null && !isBodyGood(bytes, at, codec)) {
+      if (codec !== null && !isBatchBodyIntact(bytes, at, codec)) {
         if (start >= 0) break
         return this.#stop(position + at, offset, 0)
       }
@@ -415,7 +450,7 @@ export class LogReader {
       offset = last + 1
       at += batchBytes
     }
-    this.#ends.note(from, { segment, position: position + at, offset })
+    this.#positions.note(from, { segment, position: position + at, offset })
     const isAll = start === 0 && at === bytes.length
     return { kind: 'batches', bytes: isAll ? bytes : bytes.subarray(start, at), nextOffset: offset }
   }
@@ -427,7 +462,13 @@ export class LogReader {
     return null
   }
 
-  #damaged(offset: number, from: number, next: number | undefined, path: string, detail: string): LogRead {
+  #reportCorruption(
+    offset: number,
+    from: number,
+    next: number | undefined,
+    path: string,
+    detail: string,
+  ): LogReadResult {
     const end = Math.max(next ?? this.#source.endOffset, offset + 1)
     this.#source.noteDamage({ offset, nextReadableOffset: end, path, detail })
     // Always advance the reader, even if the segments changed during the read.
@@ -450,5 +491,5 @@ export class LogReader {
 }
 
 function wantedBytes(bytesMax: number, isExact: boolean): number {
-  return Math.max(bytesMax, READ_BYTES_MIN) + (isExact ? 0 : INDEX_EVERY_BYTES)
+  return Math.max(bytesMax, READ_BYTES_MIN) + (isExact ? 0 : INDEX_INTERVAL_BYTES)
 }

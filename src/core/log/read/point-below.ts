@@ -1,6 +1,6 @@
 // Computes the state that a log returns to when it is truncated.
 
-import type { Epochs } from '../epochs.ts'
+import type { LeaderEpochCache } from '../epochs.ts'
 import type { LogPoint } from '../log-point.ts'
 import type { ReadSource } from './log-read.ts'
 import type { LogReader } from './log-reader.ts'
@@ -9,26 +9,26 @@ import type { LogReader } from './log-reader.ts'
  * Returns the log's state at the time it ended at `offset`, or at the base offset of the batch that contains it.
  * Returns null if corruption prevents locating that batch.
  */
-export async function pointBelow(
+export async function findTruncationPoint(
   offset: number,
   log: ReadSource & { readonly appendedAtMax: number },
   reader: LogReader,
-  epochs: Epochs,
+  epochs: LeaderEpochCache,
 ): Promise<LogPoint | null> {
   const { list } = log.segments
   const i = log.segments.indexOf(offset)
   const segment = list[i]
   let end = offset
   if (segment !== undefined && segment.base < offset) {
-    const place = await reader.placeOf(segment, offset)
-    if (place === null) return null
-    end = place.offset
-    if (place.position > 0 && end > log.startOffset) {
+    const location = await reader.locateBatch(segment, offset)
+    if (location === null) return null
+    end = location.offset
+    if (location.position > 0 && end > log.startOffset) {
       return {
         end,
         segmentBase: segment.base,
-        segmentBytes: place.position,
-        appendedAtMax: Number.isNaN(place.appendedAtBefore) ? log.appendedAtMax : place.appendedAtBefore,
+        segmentBytes: location.position,
+        appendedAtMax: Number.isNaN(location.appendedAtBefore) ? log.appendedAtMax : location.appendedAtBefore,
         epoch: epochs.at(end - 1),
       }
     }

@@ -3,40 +3,40 @@
 import type { Segment } from '../segment.ts'
 
 /** The start of a batch in a segment. */
-export interface Place {
+export interface SegmentBatchPosition {
   readonly segment: Segment
   readonly position: number
   readonly offset: number
 }
 
 /** Number of cached positions. This many readers can interleave before one needs an index lookup. */
-const PLACES_MAX = 8
+const CACHED_POSITIONS_MAX = 8
 
-export class ReadEnds {
-  readonly #places: Place[] = []
+export class ReadPositionCache {
+  readonly #positions: SegmentBatchPosition[] = []
   #next = 0
 
-  at(offset: number): Place | null {
-    for (const place of this.#places) {
+  at(offset: number): SegmentBatchPosition | null {
+    for (const cached of this.#positions) {
       // A position at the end of a segment is unusable, because the next batch may be in a new segment.
-      if (place.offset === offset && place.position < place.segment.bytes && !place.segment.isGone) return place
+      if (cached.offset === offset && cached.position < cached.segment.bytes && !cached.segment.isDeleted) return cached
     }
     return null
   }
 
   /** Records that a read from offset `from` ended at `end`. */
-  note(from: number, end: Place): void {
-    const begun = this.#places.findIndex((place) => place.offset === from)
+  note(from: number, end: SegmentBatchPosition): void {
+    const begun = this.#positions.findIndex((cached) => cached.offset === from)
     if (begun >= 0) {
-      this.#places[begun] = end
+      this.#positions[begun] = end
       return
     }
-    this.#places[this.#next] = end
-    this.#next = (this.#next + 1) % PLACES_MAX
+    this.#positions[this.#next] = end
+    this.#next = (this.#next + 1) % CACHED_POSITIONS_MAX
   }
 
   clear(): void {
-    this.#places.length = 0
+    this.#positions.length = 0
     this.#next = 0
   }
 }

@@ -10,36 +10,36 @@
 import type { Disk } from '../../ports/index.ts'
 import type { GroupCommit } from '../../volume/index.ts'
 
-const NAME = 'cut'
+const FILE_NAME = 'cut'
 
-export class CutNote {
+export class TruncationFlag {
   readonly #disk: Disk
   readonly #folder: string
-  #isThere: boolean
+  #isSet: boolean
 
   constructor(disk: Disk, folder: string) {
     this.#disk = disk
     this.#folder = folder
-    this.#isThere = disk.exists(this.#path)
+    this.#isSet = disk.exists(this.#path)
   }
 
-  get isThere(): boolean {
-    return this.#isThere
+  get isSet(): boolean {
+    return this.#isSet
   }
 
   /** Sets the flag. Resolves when it is durable. */
   async write(commits: GroupCommit): Promise<void> {
     this.#disk.open(this.#path, 'create').close()
     await commits.syncNow([], [this.#folder])
-    this.#isThere = true
+    this.#isSet = true
   }
 
   remove(): void {
-    if (this.#isThere) this.#disk.remove(this.#path)
-    this.#isThere = false
+    if (this.#isSet) this.#disk.remove(this.#path)
+    this.#isSet = false
   }
 
   get #path(): string {
-    return `${this.#folder}/${NAME}`
+    return `${this.#folder}/${FILE_NAME}`
   }
 }

@@ -2,17 +2,17 @@
 // needs no scan if it starts with the same epoch as the next segment.
 
 import type { Codec } from '../../ports/index.ts'
-import { baseOffsetOf, BATCH_HEADER_BYTES, isLeaderHeaderGood, leaderEpochOf } from '../../record/index.ts'
-import type { MarkFields } from '../durable-mark.ts'
-import type { Epochs } from '../epochs.ts'
+import { baseOffsetOf, BATCH_HEADER_BYTES, isLeaderHeaderIntact, leaderEpochOf } from '../../record/index.ts'
+import type { RecoveryCheckpointFields } from '../durable-mark.ts'
+import type { LeaderEpochCache } from '../epochs.ts'
 import type { SegmentSet } from '../segment-set.ts'
 import type { Segment } from '../segment.ts'
-import { nextBatch, type Track, walkBatches } from '../batch-walk.ts'
+import { findNextValidBatch, type ScanPosition, walkBatches } from '../batch-walk.ts'
 
 export async function rebuildEpochs(
-  epochs: Epochs,
+  epochs: LeaderEpochCache,
   segments: SegmentSet,
-  fields: MarkFields,
+  fields: RecoveryCheckpointFields,
   codec: Codec,
 ): Promise<void> {
   epochs.clear()
@@ -27,15 +27,20 @@ export async function rebuildEpochs(
   }
 }
 
-async function noteEpochs(epochs: Epochs, segment: Segment, fields: MarkFields, codec: Codec): Promise<void> {
+async function noteEpochs(
+  epochs: LeaderEpochCache,
+  segment: Segment,
+  fields: RecoveryCheckpointFields,
+  codec: Codec,
+): Promise<void> {
   const end = segment.base === fields.segmentBase ? Math.min(fields.segmentBytes, segment.bytes) : segment.bytes
-  let track: Track = { position: 0, offset: segment.base, epoch: Math.max(epochs.latest, 0) }
+  let track: ScanPosition = { position: 0, offset: segment.base, epoch: Math.max(epochs.latest, 0) }
   for (;;) {
     const reached = await walkBatches(segment.file(), track, end, codec, (bytes, at) =>
       epochs.note(leaderEpochOf(bytes, at), baseOffsetOf(bytes, at)),
     )
     if (reached.fault === null) return
-    const next = await nextBatch(segment.file(), reached, end, fields.durableEnd, codec)
+    const next = await findNextValidBatch(segment.file(), reached, end, fields.durableEnd, codec)
     if (next === null) return
     track = next
   }
@@ -44,5 +49,5 @@ async function noteEpochs(epochs: Epochs, segment: Segment, fields: MarkFields, 
 function firstEpoch(segment: Segment): number {
   const header = new Uint8Array(BATCH_HEADER_BYTES)
   const count = segment.file().read(header, 0)
-  return count === BATCH_HEADER_BYTES && isLeaderHeaderGood(header, 0) ? leaderEpochOf(header, 0) : -1
+  return count === BATCH_HEADER_BYTES && isLeaderHeaderIntact(header, 0) ? leaderEpochOf(header, 0) : -1
 }

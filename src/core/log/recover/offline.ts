@@ -3,23 +3,27 @@
 // that ends at 0 would appear empty.
 
 import type { Codec, Disk } from '../../ports/index.ts'
-import { DurableMark } from '../durable-mark.ts'
-import { Epochs } from '../epochs.ts'
-import { emptyPoint } from '../log-point.ts'
+import { RecoveryCheckpoint } from '../durable-mark.ts'
+import { LeaderEpochCache } from '../epochs.ts'
+import { emptyLogPoint } from '../log-point.ts'
 import { SegmentSet } from '../segment-set.ts'
-import { CutNote } from './cut-note.ts'
-import type { Recovered } from './recovery.ts'
+import { TruncationFlag } from './cut-note.ts'
+import type { RecoveredLogState } from './recovery.ts'
 
-export function offline(folder: string, { disk, codec }: { disk: Disk; codec: Codec }, detail: string): Recovered {
+export function createOfflineLogState(
+  folder: string,
+  { disk, codec }: { disk: Disk; codec: Codec },
+  detail: string,
+): RecoveredLogState {
   return {
     folder,
-    mark: new DurableMark(disk, codec, folder),
-    epochs: new Epochs(disk, codec, folder),
+    checkpoint: new RecoveryCheckpoint(disk, codec, folder),
+    epochs: new LeaderEpochCache(disk, codec, folder),
     segments: SegmentSet.empty,
     startOffset: 0,
-    end: emptyPoint(1),
+    end: emptyLogPoint(1),
     damages: [{ offset: 0, nextReadableOffset: 1, path: folder, detail }],
-    cutNote: new CutNote(disk, folder),
-    isCountWrong: false,
+    truncationFlag: new TruncationFlag(disk, folder),
+    hasSegmentCountMismatch: false,
   }
 }

@@ -15,85 +15,101 @@
 
 import { DiskError, type DiskFile } from '../../ports/index.ts'
 import { appendedAtOf, baseOffsetOf, batchBytesOf, lastOffsetOf, leaderEpochOf } from '../../record/index.ts'
-import { forgetLosses, type Loss, lossesIn } from '../../volume/index.ts'
-import { CompactionMark } from '../compact/compaction-mark.ts'
-import { finishSwaps } from '../compact/segment-swap.ts'
-import type { Damage } from '../damage.ts'
-import { DurableMark, type MarkFields } from '../durable-mark.ts'
-import { Epochs } from '../epochs.ts'
-import { beginAnew, emptyPoint, type LogPoint, marked } from '../log-point.ts'
+import { clearJournalLosses, type JournalDataLoss, readJournalLosses } from '../../volume/index.ts'
+import { CleanerCheckpoint } from '../compact/compaction-mark.ts'
+import { finishInterruptedSwaps } from '../compact/segment-swap.ts'
+import type { LogCorruption } from '../damage.ts'
+import { RecoveryCheckpoint, type RecoveryCheckpointFields } from '../durable-mark.ts'
+import { LeaderEpochCache } from '../epochs.ts'
+import { movePointToNewSegment, emptyLogPoint, type LogPoint, buildCheckpointFields } from '../log-point.ts'
 import type { LogContext } from '../log-context.ts'
 import { SegmentSet } from '../segment-set.ts'
-import { Segment, segmentBaseOf } from '../segment.ts'
-import { countBatches, isHeaderBad, nextBatch, type Track, walkBatches, type WalkEnd } from '../batch-walk.ts'
-import { CutNote } from './cut-note.ts'
+import { Segment, parseSegmentBaseOffset } from '../segment.ts'
+import {
+  countBatches,
+  isBatchHeaderCorrupt,
+  findNextValidBatch,
+  type ScanPosition,
+  walkBatches,
+  type BatchWalkResult,
+} from '../batch-walk.ts'
+import { TruncationFlag } from './cut-note.ts'
 import { finishTruncation } from './truncation.ts'
 import { rebuildEpochs } from './epoch-rebuild.ts'
 
-export interface Recovered {
+export interface RecoveredLogState {
   readonly folder: string
-  readonly mark: DurableMark
-  readonly epochs: Epochs
+  readonly checkpoint: RecoveryCheckpoint
+  readonly epochs: LeaderEpochCache
   readonly segments: SegmentSet
   readonly startOffset: number
   /** The end of the log. All data before it is synced. */
   readonly end: LogPoint
-  readonly damages: Damage[]
-  readonly cutNote: CutNote
+  readonly damages: LogCorruption[]
+  readonly truncationFlag: TruncationFlag
   /** True if the segment count differs from the checkpoint, so the log must be checked for gaps. */
-  readonly isCountWrong: boolean
+  readonly hasSegmentCountMismatch: boolean
 }
 
 const COPY_BYTES = 1024 * 1024
 const PROGRESS_BYTES = 256 * 1024 * 1024
-const END_OF_TIME = Number.MAX_SAFE_INTEGER
+const OFFSET_MAX = Number.MAX_SAFE_INTEGER
 
-export async function recover(folder: string, context: LogContext, mustExist: boolean): Promise<Recovered> {
+export async function recoverLog(folder: string, context: LogContext, mustExist: boolean): Promise<RecoveredLogState> {
   return new Recovery(folder, context).run(mustExist)
 }
 
 class Recovery {
   readonly #folder: string
   readonly #context: LogContext
-  readonly #mark: DurableMark
-  readonly #epochs: Epochs
-  readonly #damages: Damage[] = []
-  readonly #cutNote: CutNote
+  readonly #checkpoint: RecoveryCheckpoint
+  readonly #epochs: LeaderEpochCache
+  readonly #damages: LogCorruption[] = []
+  readonly #truncationFlag: TruncationFlag
   #segments = SegmentSet.empty
   #checkedBytes = 0
 
   constructor(folder: string, context: LogContext) {
     this.#folder = folder
     this.#context = context
-    this.#mark = new DurableMark(context.disk, context.codec, folder)
-    this.#epochs = new Epochs(context.disk, context.codec, folder)
-    this.#cutNote = new CutNote(context.disk, folder)
+    this.#checkpoint = new RecoveryCheckpoint(context.disk, context.codec, folder)
+    this.#epochs = new LeaderEpochCache(context.disk, context.codec, folder)
+    this.#truncationFlag = new TruncationFlag(context.disk, folder)
   }
 
-  async run(mustExist: boolean): Promise<Recovered> {
-    const fields = this.#mark.read()
+  async run(mustExist: boolean): Promise<RecoveredLogState> {
+    const fields = this.#checkpoint.read()
     this.#segments = await this.#findSegments()
     if (mustExist && fields === 'absent' && this.#segments.list.length === 0)
       throw new DiskError('not-found', `${this.#folder}: the log existed previously, but its files are missing`)
-    const isUnborn = fields === 'absent' || (fields !== 'bad' && this.#mark.isFresh)
-    if (isUnborn && this.#segments.list.length === 0) return this.#create(fields === 'absent')
-    if (fields === 'absent' || fields === 'bad') return this.#recoverUnmarked(fields)
+    const isUninitialized = fields === 'absent' || (fields !== 'bad' && this.#checkpoint.isFresh)
+    if (isUninitialized && this.#segments.list.length === 0) return this.#create(fields === 'absent')
+    if (fields === 'absent' || fields === 'bad') return this.#recoverWithoutCheckpoint(fields)
     const areEpochsGood = this.#epochs.load()
     const { disk, codec, commits } = this.#context
-    if (this.#mark.isRefused) {
-      await commits.syncNow([this.#mark.create(fields)], [])
-      this.#mark.name()
+    if (this.#checkpoint.hasUnreadableSlot) {
+      await commits.syncNow([this.#checkpoint.create(fields)], [])
+      this.#checkpoint.publish()
       await commits.syncNow([], [this.#folder])
     }
-    if (fields.state === 'unsettled') await commits.syncNow([this.#mark.writeTwice(fields)], [])
+    if (fields.state === 'unsettled') await commits.syncNow([this.#checkpoint.writeBothSlots(fields)], [])
     if (fields.state === 'truncating') {
-      this.#segments = await finishTruncation(this.#segments, this.#mark, fields, this.#epochs, this.#folder, commits)
+      this.#segments = await finishTruncation(
+        this.#segments,
+        this.#checkpoint,
+        fields,
+        this.#epochs,
+        this.#folder,
+        commits,
+      )
     }
-    const losses = lossesIn(this.#folder, disk, codec).filter(({ end }) => end !== null || fields.state !== 'closed')
-    const recovered = await (losses.length > 0 || this.#isHollow(fields)
-      ? this.#recoverLossy(fields, losses)
-      : this.#recoverMarked(fields, areEpochsGood))
-    await forgetLosses(this.#folder, disk, commits)
+    const losses = readJournalLosses(this.#folder, disk, codec).filter(
+      ({ end }) => end !== null || fields.state !== 'closed',
+    )
+    const recovered = await (losses.length > 0 || this.#isCheckpointSegmentTruncated(fields)
+      ? this.#recoverAfterDataLoss(fields, losses)
+      : this.#recoverFromCheckpoint(fields, areEpochsGood))
+    await clearJournalLosses(this.#folder, disk, commits)
     return recovered
   }
 
@@ -101,7 +117,12 @@ class Recovery {
    * Returns true if the checkpoint's segment is missing or too short while later segments exist. Those segments must
    * not be treated as an unsynced tail.
    */
-  #isHollow({ startOffset, durableEnd, segmentBase, segmentBytes }: MarkFields): boolean {
+  #isCheckpointSegmentTruncated({
+    startOffset,
+    durableEnd,
+    segmentBase,
+    segmentBytes,
+  }: RecoveryCheckpointFields): boolean {
     const bytes = this.#segments.list.find(({ base }) => base === segmentBase)?.bytes ?? 0
     return segmentBytes > bytes && durableEnd > startOffset && this.#segments.from(durableEnd).length > 0
   }
@@ -110,9 +131,9 @@ class Recovery {
     const { disk, codec } = this.#context
     const segments: Segment[] = []
     let names = disk.list(this.#folder)
-    if (await finishSwaps(this.#folder, names, this.#context)) names = disk.list(this.#folder)
+    if (await finishInterruptedSwaps(this.#folder, names, this.#context)) names = disk.list(this.#folder)
     for (const name of names) {
-      const base = segmentBaseOf(name)
+      const base = parseSegmentBaseOffset(name)
       if (base === null) continue
       const file = disk.open(`${this.#folder}/${name}`, 'read')
       const segment = new Segment(disk, codec, this.#folder, base, file.size())
@@ -129,25 +150,25 @@ class Recovery {
    * that a missing checkpoint later indicates data loss. If the process is killed midway, the next startup finds a
    * fresh checkpoint and repeats these steps.
    */
-  async #create(isFirst: boolean): Promise<Recovered> {
+  async #create(isFirst: boolean): Promise<RecoveredLogState> {
     const { disk, commits } = this.#context
     disk.createFolder(this.#folder)
-    const fields = marked(0, emptyPoint(0), 0)
-    await commits.syncNow([isFirst ? this.#mark.create(fields) : this.#mark.createAgain(fields)], [])
-    if (isFirst) this.#mark.name()
+    const fields = buildCheckpointFields(0, emptyLogPoint(0), 0)
+    await commits.syncNow([isFirst ? this.#checkpoint.create(fields) : this.#checkpoint.reinitialize(fields)], [])
+    if (isFirst) this.#checkpoint.publish()
     const folders = [this.#folder]
     for (let path = this.#folder; path.length > 0;) {
       path = path.slice(0, Math.max(path.lastIndexOf('/'), 0))
       folders.push(path)
     }
     await commits.syncNow([], folders)
-    this.#mark.write(fields)
+    this.#checkpoint.write(fields)
     // Discard epochs from a log whose creation a crash partly undid.
     if (!this.#epochs.load() || this.#epochs.count > 0) this.#epochs.clear()
-    return this.#recovered(0, emptyPoint(0), false)
+    return this.#recovered(0, emptyLogPoint(0), false)
   }
 
-  async #recoverMarked(fields: MarkFields, areEpochsGood: boolean): Promise<Recovered> {
+  async #recoverFromCheckpoint(fields: RecoveryCheckpointFields, areEpochsGood: boolean): Promise<RecoveredLogState> {
     this.#dropBelow(fields.startOffset)
     this.#epochs.truncateFrom(fields.durableEnd)
     // A crash can tear the entry of an epoch after the checkpoint. Recovering the tail restores that entry.
@@ -168,22 +189,24 @@ class Recovery {
     }
     const { list } = this.#segments
     const first = list[0]
-    const marksSegment = list.find((segment) => segment.base === fields.segmentBase)
+    const checkpointSegment = list.find((segment) => segment.base === fields.segmentBase)
     const isEmpty = fields.durableEnd === fields.startOffset
     if (!isEmpty && (first === undefined || first.base > fields.startOffset)) {
       const next = first === undefined ? fields.durableEnd : Math.min(first.base, fields.durableEnd)
-      this.#damage(fields.startOffset, next, this.#folder, 'the first segments are missing')
+      this.#reportCorruption(fields.startOffset, next, this.#folder, 'the first segments are missing')
     }
-    const isLostEnd = fields.segmentBytes > (marksSegment?.bytes ?? 0) && !isEmpty
-    if (isLostEnd) await this.#noteLostEnd(fields, marksSegment)
+    const isLostEnd = fields.segmentBytes > (checkpointSegment?.bytes ?? 0) && !isEmpty
+    if (isLostEnd) await this.#noteLostEnd(fields, checkpointSegment)
     const isCountWrong = this.#segments.countWithin(fields.startOffset, fields.durableEnd) !== fields.segmentCount
     if (this.#damages.length === 0 && (list.length === 0 || endsAt(list.at(-1)!, point))) {
       if (fields.state !== 'closed') await this.#syncEnd(fields)
       return this.#recovered(fields.startOffset, point, isCountWrong)
     }
-    const tail = list.filter((s) => s.base >= fields.durableEnd || (!isLostEnd && s === marksSegment))
+    const tail = list.filter((s) => s.base >= fields.durableEnd || (!isLostEnd && s === checkpointSegment))
     await this.#recoverTail(point, tail, fields.durableEnd)
-    this.#mark.write(marked(fields.startOffset, point, this.#segments.countWithin(fields.startOffset, point.end)))
+    this.#checkpoint.write(
+      buildCheckpointFields(fields.startOffset, point, this.#segments.countWithin(fields.startOffset, point.end)),
+    )
     return this.#recovered(fields.startOffset, point, isCountWrong)
   }
 
@@ -192,11 +215,11 @@ class Recovery {
    * truncation is repeated and synced. The checkpoint is synced too, so that a later recovery treats invalid bytes
    * before it as corruption instead of truncating them.
    */
-  async #syncEnd(fields: MarkFields): Promise<void> {
+  async #syncEnd(fields: RecoveryCheckpointFields): Promise<void> {
     const { last } = this.#segments
     last?.file().truncate(last.bytes)
     const files = last === null ? [] : [last.file()]
-    if (fields.durableEnd > fields.startOffset) files.push(this.#mark.writeTwice(fields))
+    if (fields.durableEnd > fields.startOffset) files.push(this.#checkpoint.writeBothSlots(fields))
     await this.#context.commits.syncNow(files, [this.#folder])
   }
 
@@ -205,12 +228,12 @@ class Recovery {
    * happened.
    */
   #dropBelow(startOffset: number): void {
-    const gone = new Set(this.#segments.below(startOffset, END_OF_TIME))
+    const gone = new Set(this.#segments.below(startOffset, OFFSET_MAX))
     for (const segment of gone) segment.remove()
     this.#segments = this.#segments.without(gone)
   }
 
-  async #noteLostEnd(fields: MarkFields, segment: Segment | undefined): Promise<void> {
+  async #noteLostEnd(fields: RecoveryCheckpointFields, segment: Segment | undefined): Promise<void> {
     const durable = this.#segments.list.filter((s) => s.base < fields.durableEnd)
     const last = segment ?? durable.at(-1)
     let offset = fields.startOffset
@@ -219,7 +242,7 @@ class Recovery {
       offset = (await walkBatches(last.file(), track, last.bytes, this.#context.codec, () => {})).offset
     }
     const path = segment?.path ?? this.#folder
-    this.#damage(
+    this.#reportCorruption(
       offset,
       fields.durableEnd,
       path,
@@ -234,16 +257,16 @@ class Recovery {
   async #recoverTail(point: LogPoint, tail: readonly Segment[], durableEnd: number): Promise<void> {
     const kept: { segment: Segment; from: number }[] = []
     const gone: Segment[] = []
-    let cut: { segment: Segment; end: WalkEnd } | null = null
-    let track: Track = { position: 0, offset: point.end, epoch: Math.max(point.epoch, 0) }
+    let cut: { segment: Segment; end: BatchWalkResult } | null = null
+    let track: ScanPosition = { position: 0, offset: point.end, epoch: Math.max(point.epoch, 0) }
     for (const segment of tail) {
-      const isMarks = segment.base === point.segmentBase && segment.base < durableEnd
-      if (cut !== null || (!isMarks && segment.base !== track.offset)) {
+      const isCheckpointSegment = segment.base === point.segmentBase && segment.base < durableEnd
+      if (cut !== null || (!isCheckpointSegment && segment.base !== track.offset)) {
         cut ??= { segment, end: { ...track, position: 0, fault: null } }
         gone.push(segment)
         continue
       }
-      const from = isMarks ? point.segmentBytes : 0
+      const from = isCheckpointSegment ? point.segmentBytes : 0
       const end = await this.#walk(segment, { ...track, position: from }, point)
       if (end.position > from) kept.push({ segment, from })
       track = end
@@ -255,7 +278,7 @@ class Recovery {
     const files = await this.#rewrite(kept)
     if (cut !== null && !gone.includes(cut.segment) && !files.includes(cut.segment.file()))
       files.push(cut.segment.file())
-    files.push(this.#epochs.writeIfRoom())
+    files.push(this.#epochs.writeUnlessDiskFull())
     await this.#context.commits.syncNow(files, [this.#folder])
     if (kept.length === 0) return
     this.#context.events.info('log-tail-kept', {
@@ -265,7 +288,7 @@ class Recovery {
     })
   }
 
-  async #walk(segment: Segment, track: Track, point: LogPoint): Promise<WalkEnd> {
+  async #walk(segment: Segment, track: ScanPosition, point: LogPoint): Promise<BatchWalkResult> {
     const { codec, events } = this.#context
     await segment.index.load(segment.bytes)
     segment.index.truncateTo(track.position)
@@ -288,7 +311,12 @@ class Recovery {
     })
   }
 
-  async #truncateTail(segment: Segment, end: WalkEnd, gone: readonly Segment[], point: LogPoint): Promise<void> {
+  async #truncateTail(
+    segment: Segment,
+    end: BatchWalkResult,
+    gone: readonly Segment[],
+    point: LogPoint,
+  ): Promise<void> {
     const { codec, events, commits } = this.#context
     let droppedBatches = await countBatches(segment, end, segment.bytes, codec)
     for (const other of gone) {
@@ -296,9 +324,13 @@ class Recovery {
     }
     const droppedBytes = segment.bytes - end.position
     // A torn write rarely has its full length. A full-length batch with a bad checksum may have been synced.
-    const isWholeLong = end.fault?.kind === 'stamp' || end.fault?.kind === 'body'
-    if (droppedBatches > 0 || isWholeLong || (await isHeaderBad(segment.file(), end.position, segment.bytes)))
-      await this.#cutNote.write(commits)
+    const hasFullLength = end.fault?.kind === 'stamp' || end.fault?.kind === 'body'
+    if (
+      droppedBatches > 0 ||
+      hasFullLength ||
+      (await isBatchHeaderCorrupt(segment.file(), end.position, segment.bytes))
+    )
+      await this.#truncationFlag.write(commits)
     events.warn('log-tail-cut', {
       folder: this.#folder,
       endOffset: end.offset,
@@ -311,7 +343,7 @@ class Recovery {
     if (gone.includes(segment)) return
     segment.file().truncate(end.position)
     segment.bytes = end.position
-    beginAnew(point, point.end)
+    movePointToNewSegment(point, point.end)
   }
 
   /** Rewrites the bytes in place, which marks their pages dirty so that the next sync writes them to the device. */
@@ -331,21 +363,21 @@ class Recovery {
     return files
   }
 
-  async #recoverUnmarked(why: 'absent' | 'bad'): Promise<Recovered> {
+  async #recoverWithoutCheckpoint(why: 'absent' | 'bad'): Promise<RecoveredLogState> {
     const { events } = this.#context
     events.error('log-mark-lost', { folder: this.#folder, why })
-    await new CompactionMark(this.#context, this.#folder).forget(this.#context.commits)
+    await new CleanerCheckpoint(this.#context, this.#folder).forget(this.#context.commits)
     this.#epochs.load()
     const lastStart = this.#epochs.entries().at(-1)?.startOffset ?? 0
     const { list } = this.#segments
     if (list.length === 0) {
       // The log end offset is unknown, so an append could reuse an offset.
-      this.#damage(lastStart, lastStart, this.#folder, 'the recovery checkpoint and all segments are missing')
-      return this.#recovered(lastStart, emptyPoint(lastStart), false)
+      this.#reportCorruption(lastStart, lastStart, this.#folder, 'the recovery checkpoint and all segments are missing')
+      return this.#recovered(lastStart, emptyLogPoint(lastStart), false)
     }
-    const point = emptyPoint(list[0].base)
+    const point = emptyLogPoint(list[0].base)
     await this.#checkAll(point, true)
-    return this.#checked(list[0].base, point)
+    return this.#finishFullCheck(list[0].base, point)
   }
 
   /**
@@ -353,14 +385,18 @@ class Recovery {
    * at the end of the log. The durable end moves past that range, so that its offsets are not reused and later
    * recoveries detect the corruption too.
    */
-  async #recoverLossy(fields: MarkFields, losses: readonly Loss[]): Promise<Recovered> {
+  async #recoverAfterDataLoss(
+    fields: RecoveryCheckpointFields,
+    losses: readonly JournalDataLoss[],
+  ): Promise<RecoveredLogState> {
     this.#dropBelow(fields.startOffset)
     const { list } = this.#segments
     const { startOffset } = fields
-    const point = emptyPoint(startOffset)
+    const point = emptyLogPoint(startOffset)
     if (list.length > 0) {
       point.end = Math.max(list[0].base, 0)
-      if (point.end > startOffset) this.#damage(startOffset, point.end, this.#folder, 'the first segments are missing')
+      if (point.end > startOffset)
+        this.#reportCorruption(startOffset, point.end, this.#folder, 'the first segments are missing')
       await this.#checkAll(point, false)
     }
     const { end } = point
@@ -369,12 +405,12 @@ class Recovery {
     if (isShort || end < fields.durableEnd) {
       const path = last?.path ?? this.#folder
       point.end = Math.max(end + 1, fields.durableEnd)
-      this.#damage(end, point.end, path, 'the write-ahead journal lost writes to this log')
+      this.#reportCorruption(end, point.end, path, 'the write-ahead journal lost writes to this log')
       point.segmentBase = last?.base ?? end
       // Record one byte more than the file has, so that every later recovery sees that the end of the log is missing.
       point.segmentBytes = (last?.bytes ?? 0) + 1
     }
-    return this.#checked(startOffset, point)
+    return this.#finishFullCheck(startOffset, point)
   }
 
   #bytesAt(path: string): number {
@@ -384,12 +420,12 @@ class Recovery {
   /**
    * Completes a full verification that ended at `point`: rewrites and syncs all segments, then writes a new checkpoint.
    */
-  async #checked(startOffset: number, point: LogPoint): Promise<Recovered> {
+  async #finishFullCheck(startOffset: number, point: LogPoint): Promise<RecoveredLogState> {
     const files = await this.#rewrite(this.#segments.list.map((segment) => ({ segment, from: 0 })))
-    files.push(this.#epochs.writeIfRoom())
+    files.push(this.#epochs.writeUnlessDiskFull())
     await this.#context.commits.syncNow(files, [this.#folder])
-    const fields = marked(startOffset, point, this.#segments.countWithin(startOffset, point.end))
-    await this.#context.commits.syncNow([this.#mark.writeTwice(fields)], [this.#folder])
+    const fields = buildCheckpointFields(startOffset, point, this.#segments.countWithin(startOffset, point.end))
+    await this.#context.commits.syncNow([this.#checkpoint.writeBothSlots(fields)], [this.#folder])
     return this.#recovered(startOffset, point, false)
   }
 
@@ -397,28 +433,34 @@ class Recovery {
    * Verifies all segments. Invalid bytes that are followed by an intact batch are corruption. At the end of the log,
    * they are truncated if `mayTruncate` is set.
    */
-  async #checkAll(point: LogPoint, mayCut: boolean): Promise<void> {
+  async #checkAll(point: LogPoint, mayTruncate: boolean): Promise<void> {
     this.#epochs.clear()
     const { codec } = this.#context
     const { list } = this.#segments
     for (let i = 0; i < list.length; i++) {
       const segment = list[i]
       if (segment.base !== point.end)
-        this.#damage(point.end, segment.base, segment.path, 'an earlier segment is missing or truncated')
-      let track: Track = { position: 0, offset: segment.base, epoch: Math.max(point.epoch, 0) }
+        this.#reportCorruption(point.end, segment.base, segment.path, 'an earlier segment is missing or truncated')
+      let track: ScanPosition = { position: 0, offset: segment.base, epoch: Math.max(point.epoch, 0) }
       for (;;) {
         const end = await this.#walk(segment, track, point)
         if (end.fault === null) break
-        const nextInFile = await nextBatch(segment.file(), end, segment.bytes, list[i + 1]?.base ?? END_OF_TIME, codec)
+        const nextInFile = await findNextValidBatch(
+          segment.file(),
+          end,
+          segment.bytes,
+          list[i + 1]?.base ?? OFFSET_MAX,
+          codec,
+        )
         const later = nextInFile === null ? await this.#firstReadable(list, i + 1) : null
         if (nextInFile === null && later === null) {
-          if (mayCut) return this.#truncateTail(segment, end, list.slice(end.position === 0 ? i : i + 1), point)
+          if (mayTruncate) return this.#truncateTail(segment, end, list.slice(end.position === 0 ? i : i + 1), point)
           point.end = end.offset + 1
-          this.#damage(end.offset, point.end, segment.path, end.fault.detail)
-          return beginAnew(point, point.end)
+          this.#reportCorruption(end.offset, point.end, segment.path, end.fault.detail)
+          return movePointToNewSegment(point, point.end)
         }
         const nextOffset = nextInFile?.offset ?? later!
-        this.#damage(end.offset, nextOffset, segment.path, end.fault.detail)
+        this.#reportCorruption(end.offset, nextOffset, segment.path, end.fault.detail)
         point.end = nextOffset
         if (nextInFile === null) break
         track = nextInFile
@@ -432,33 +474,33 @@ class Recovery {
       const track = { position: 0, offset: segment.base, epoch: 0 }
       const end = await walkBatches(segment.file(), track, segment.bytes, this.#context.codec, () => {})
       if (end.position > 0) return segment.base
-      const next = await nextBatch(segment.file(), end, segment.bytes, END_OF_TIME, this.#context.codec)
+      const next = await findNextValidBatch(segment.file(), end, segment.bytes, OFFSET_MAX, this.#context.codec)
       if (next !== null) return segment.base
     }
     return null
   }
 
-  #damage(offset: number, nextReadableOffset: number, path: string, detail: string): void {
+  #reportCorruption(offset: number, nextReadableOffset: number, path: string, detail: string): void {
     this.#damages.push({ offset, nextReadableOffset, path, detail })
     this.#context.events.error('log-damaged', { path, offset, nextReadableOffset, detail })
   }
 
-  #recovered(startOffset: number, end: LogPoint, isCountWrong: boolean): Recovered {
+  #recovered(startOffset: number, end: LogPoint, isCountWrong: boolean): RecoveredLogState {
     const { list } = this.#segments
     // Close the files, because a broker may have thousands of idle logs.
     for (const segment of list) segment.closeFile()
-    this.#mark.closeFile()
+    this.#checkpoint.closeFile()
     this.#epochs.closeFile()
     return {
       folder: this.#folder,
-      mark: this.#mark,
+      checkpoint: this.#checkpoint,
       epochs: this.#epochs,
       segments: this.#segments,
       startOffset,
       end,
       damages: this.#damages,
-      cutNote: this.#cutNote,
-      isCountWrong,
+      truncationFlag: this.#truncationFlag,
+      hasSegmentCountMismatch: isCountWrong,
     }
   }
 }

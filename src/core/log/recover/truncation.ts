@@ -3,9 +3,9 @@
 
 import type { DiskFile } from '../../ports/index.ts'
 import type { GroupCommit } from '../../volume/index.ts'
-import type { DurableMark, MarkFields } from '../durable-mark.ts'
-import type { Epochs } from '../epochs.ts'
-import { beginAnew } from '../log-point.ts'
+import type { RecoveryCheckpoint, RecoveryCheckpointFields } from '../durable-mark.ts'
+import type { LeaderEpochCache } from '../epochs.ts'
+import { movePointToNewSegment } from '../log-point.ts'
 import type { SegmentSet } from '../segment-set.ts'
 
 /**
@@ -14,13 +14,13 @@ import type { SegmentSet } from '../segment-set.ts'
  */
 export async function finishTruncation(
   segments: SegmentSet,
-  mark: DurableMark,
-  fields: MarkFields,
-  epochs: Epochs,
+  mark: RecoveryCheckpoint,
+  fields: RecoveryCheckpointFields,
+  epochs: LeaderEpochCache,
   folder: string,
   commits: GroupCommit,
 ): Promise<SegmentSet> {
-  await commits.syncNow([mark.writeTwice(fields)], [])
+  await commits.syncNow([mark.writeBothSlots(fields)], [])
   const isEmpty = fields.durableEnd === fields.startOffset
   const gone = new Set(isEmpty ? segments.list : segments.from(fields.durableEnd))
   const files: DiskFile[] = []
@@ -31,7 +31,7 @@ export async function finishTruncation(
     // Truncate even if the size already matches, because an earlier process may have been killed before the sync.
     last.file().truncate(fields.segmentBytes)
     last.bytes = fields.segmentBytes
-    last.forgetRecent()
+    last.clearCache()
     last.warmTo = Math.min(last.warmTo, last.bytes)
     last.index.truncateTo(last.bytes)
     last.lastAppendedAt = Number.NaN
@@ -39,11 +39,11 @@ export async function finishTruncation(
   }
   if (fields.latestEpoch < 0) epochs.clear()
   else epochs.truncateFrom(fields.durableEnd)
-  files.push(epochs.writeIfRoom())
+  files.push(epochs.writeUnlessDiskFull())
   await commits.syncNow(files, [folder])
   // No batch may be appended until this is durable, because recovery from a `truncating` checkpoint would delete it.
   fields.state = 'unsettled'
-  beginAnew(fields, fields.durableEnd)
-  await commits.syncNow([mark.writeTwice(fields)], [])
+  movePointToNewSegment(fields, fields.durableEnd)
+  await commits.syncNow([mark.writeBothSlots(fields)], [])
   return rest
 }

@@ -5,7 +5,7 @@
 
 import { DiskError } from '../../ports/index.ts'
 import { StorageRefusal } from '../../volume/index.ts'
-import type { Damage } from '../damage.ts'
+import type { LogCorruption } from '../damage.ts'
 import type { LogContext } from '../log-context.ts'
 import { rebuildIndex } from '../read/index-rebuild.ts'
 import type { SegmentSet } from '../segment-set.ts'
@@ -24,7 +24,7 @@ export interface RepairableLog {
   /** Changes with each truncation and when the log closes, which invalidates positions. NaN during a truncation. */
   readonly generation: number
   epochAt(offset: number): number
-  noteDamage(damage: Damage): void
+  noteDamage(damage: LogCorruption): void
   /** Runs `job` while no truncation, retention or compaction swap runs. Resolves to false if `generation` is stale. */
   exclusively(generation: number, job: () => Promise<boolean>): Promise<boolean>
 }
@@ -66,7 +66,7 @@ export class LogRepair {
       endOffset,
       detail,
     }: Pick<CorruptRange, 'offset' | 'endOffset' | 'detail'>): void => {
-      if (log.generation !== generation || segment.isGone) return
+      if (log.generation !== generation || segment.isDeleted) return
       log.noteDamage({ offset: first, nextReadableOffset: endOffset, path: segment.path, detail })
     }
     let bytes = 0
@@ -84,7 +84,7 @@ export class LogRepair {
       if (error instanceof DiskError) note({ offset, endOffset: scan.endOffset, detail: error.message })
       else if (!(error instanceof StorageRefusal)) throw error
       // Compaction may have replaced the segment with one that has not been verified.
-      if (segment.isGone && !log.segments.list.includes(segment)) nextOffset = offset
+      if (segment.isDeleted && !log.segments.list.includes(segment)) nextOffset = offset
     }
     return { bytes, nextOffset: nextOffset < log.writtenEnd ? nextOffset : null }
   }
@@ -93,7 +93,7 @@ export class LogRepair {
    * Repairs a corrupt range from `sources`. Resolves to true if all of its batches are now intact on disk. The caller
    * then clears the corruption entry.
    */
-  async repair(damage: Damage, sources: readonly RepairSource[], onRepaired: RepairListener): Promise<boolean> {
+  async repair(damage: LogCorruption, sources: readonly RepairSource[], onRepaired: RepairListener): Promise<boolean> {
     const log = this.#log
     const { generation } = log
     let offset = Math.max(damage.offset, log.startOffset)
@@ -172,7 +172,7 @@ export class LogRepair {
 
   async #write({ segment, position, endOffset }: CorruptRange, { bytes }: Replacement): Promise<boolean> {
     const { commits, codec, space } = this.#context
-    if (segment.isGone) return false
+    if (segment.isDeleted) return false
     for (let at = 0; at < bytes.length; at += WRITE_BYTES) {
       segment.file().write(bytes.subarray(at, at + WRITE_BYTES), position + at)
       await commits.syncNow([segment.file()], [])

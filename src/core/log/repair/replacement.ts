@@ -11,12 +11,12 @@ import {
   baseOffsetOf,
   BATCH_HEADER_BYTES,
   batchBytesOf,
-  isLeaderHeaderGood,
+  isLeaderHeaderIntact,
   lastOffsetDeltaOf,
   lastOffsetOf,
   leaderEpochOf,
   recordCountOf,
-  storedFault,
+  validateStoredBatch,
 } from '../../record/index.ts'
 import type { CorruptRange } from './segment-scan.ts'
 
@@ -74,7 +74,8 @@ export async function fetchReplacement(
     const { bytes } = fetched
     let at = 0
     for (; at < bytes.length && offset < range.endOffset; at += batchBytesOf(bytes, at)) {
-      if (storedFault(bytes, at, bytes.length, codec) !== null || baseOffsetOf(bytes, at) !== offset) return null
+      if (validateStoredBatch(bytes, at, bytes.length, codec) !== null || baseOffsetOf(bytes, at) !== offset)
+        return null
       const epoch = leaderEpochOf(bytes, at)
       if (epoch !== target.epochAt(offset)) return null
       // An epoch cache that was rebuilt around the range misses epochs that begin inside it. Two logs that agree on the
@@ -100,7 +101,7 @@ export async function fetchReplacement(
 async function matchesLocalHeader({ range, isCompacted }: RepairTarget, bytes: Uint8Array): Promise<boolean> {
   const header = new Uint8Array(BATCH_HEADER_BYTES)
   const count = await range.segment.readCold(header, range.position)
-  if (count < header.length || !isLeaderHeaderGood(header, 0) || baseOffsetOf(header, 0) !== range.offset) return true
+  if (count < header.length || !isLeaderHeaderIntact(header, 0) || baseOffsetOf(header, 0) !== range.offset) return true
   if (appendedAtOf(header, 0) !== appendedAtOf(bytes, 0)) return false
   if (leaderEpochOf(header, 0) !== leaderEpochOf(bytes, 0)) return false
   // Each replica writes its own delete horizon into a compacted batch, so equal batches can differ in their checksum.

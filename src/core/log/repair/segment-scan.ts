@@ -4,7 +4,7 @@
 import { limits } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import { rebuildIndex } from '../read/index-rebuild.ts'
-import { nextBatch, type Track, walkBatches } from '../batch-walk.ts'
+import { findNextValidBatch, type ScanPosition, walkBatches } from '../batch-walk.ts'
 import type { Segment } from '../segment.ts'
 
 /** One step reads at most this much. It exceeds the largest batch, so every step makes progress. */
@@ -27,7 +27,7 @@ export class SegmentScan {
   readonly endOffset: number
   readonly #endPosition: number
   readonly #codec: Codec
-  #track: Track
+  #track: ScanPosition
 
   constructor(segment: Segment, endOffset: number, codec: Codec) {
     this.segment = segment
@@ -77,7 +77,7 @@ export class SegmentScan {
     this.#track = reached
     const endsAtWindow = windowEnd < this.#endPosition && position > from && (fault === null || fault.kind === 'cut')
     if (this.isDone || endsAtWindow) return null
-    const next = await nextBatch(segment, reached, this.#endPosition, endOffset, this.#codec)
+    const next = await findNextValidBatch(segment, reached, this.#endPosition, endOffset, this.#codec)
     this.#track = next ?? { position: this.#endPosition, offset: endOffset, epoch: reached.epoch }
     const detail = fault === null ? 'batches are missing after the end of the file' : `bad at position ${position}`
     return { segment, position, offset, endPosition: this.#track.position, endOffset: this.#track.offset, detail }

@@ -4,36 +4,39 @@
 import type { Log } from '../../log/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import { recordCountOf, RecordReader } from '../../record/index.ts'
-import type { IsHidden } from '../transactions/shown-batches.ts'
+import type { HiddenBatchPredicate } from '../transactions/shown-batches.ts'
 
-const WIDER = 4
+const WINDOW_GROWTH_FACTOR = 4
 
-export async function offsetOfLast(
+export async function findOffsetOfLastRecords(
   log: Log,
   end: number,
   count: number,
-  isHidden: IsHidden,
+  isHidden: HiddenBatchPredicate,
   codec: Codec,
 ): Promise<number> {
   if (count === 0) return end
-  for (let span = count; ; span *= WIDER) {
+  for (let span = count; ; span *= WINDOW_GROWTH_FACTOR) {
     const from = Math.max(end - span, log.startOffset)
-    let held = 0
+    let found = 0
     await log.scan(from, end, (bytes, at) => {
-      if (!isHidden(bytes, at)) held += recordCountOf(bytes, at)
+      if (!isHidden(bytes, at)) found += recordCountOf(bytes, at)
     })
-    if (held < count && from > log.startOffset) continue
-    return Math.max(await offsetBehind(log, from, end, Math.max(held - count, 0), isHidden, codec), log.startOffset)
+    if (found < count && from > log.startOffset) continue
+    return Math.max(
+      await offsetAfterSkipping(log, from, end, Math.max(found - count, 0), isHidden, codec),
+      log.startOffset,
+    )
   }
 }
 
 /** Returns the offset of the first visible record after skipping `skipped` of them. */
-async function offsetBehind(
+async function offsetAfterSkipping(
   log: Log,
   from: number,
   end: number,
   skipped: number,
-  isHidden: IsHidden,
+  isHidden: HiddenBatchPredicate,
   codec: Codec,
 ): Promise<number> {
   const reader = new RecordReader()

@@ -19,40 +19,40 @@
 
 import { limits, readI64, readU32, readU64, writeU32, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
-import type { KeyBudget } from '../idempotency-keys.ts'
+import type { IdempotencyKeyBudget } from '../idempotency-keys.ts'
 import {
   restoreTransactions,
   TRANSACTION_BYTES_MAX,
   transactionBytes,
-  transactionRows,
+  encodeTransactionRows,
   transactionsBelow,
 } from '../transactions/transaction-rows.ts'
 import type { TransactionsCapture } from '../transactions/transactions.ts'
 import { ProducerState } from './producer-state.ts'
-import type { Producer, ProducerBatch } from './producers.ts'
-import { capturedRange, countBelow, type RangeCapture, STORED_WORDS } from '../range-ring.ts'
+import type { ProducerEntry, ProducerBatch } from './producers.ts'
+import { capturedRange, countRangesBelow, type RangeCapture, STORED_WORDS_PER_RANGE } from '../range-ring.ts'
 
 const MAGIC = 0x5350_524e
 const HEADER_BYTES = 32
 const PRODUCER_BYTES = 16
 const PRODUCER_BATCH_BYTES = 24
-const RANGE_BYTES = STORED_WORDS * 4
+const RANGE_BYTES = STORED_WORDS_PER_RANGE * 4
 const CRC_BYTES = 4
 const CHUNK_BYTES = 64 * 1024
 /** Ranges restored per step. A step takes tens of microseconds, or about a millisecond if a hash table grows. */
 const RANGES_PER_STEP = 100
 
-export interface StateCapture {
+export interface ProducerStateCapture {
   nextOffset: number
   epoch: number
-  producers: readonly Producer[]
+  producers: readonly ProducerEntry[]
   ranges: RangeCapture
   /** Null if the partition has never had a transaction. */
   transactions: TransactionsCapture | null
 }
 
 /** Captures the current state. Later changes do not affect the capture. */
-export function captureState(state: ProducerState, epoch: number): StateCapture {
+export function captureProducerState(state: ProducerState, epoch: number): ProducerStateCapture {
   const producers = state.producers.capture()
   const transactions = state.transactions.capture()
   return { nextOffset: state.nextOffset, epoch, producers, ranges: state.keys.capture(), transactions }
@@ -62,8 +62,8 @@ export function captureState(state: ProducerState, epoch: number): StateCapture 
  * Derives the state as of `offset` from a later state, for a replica whose log starts there. Entries that have expired
  * since are omitted. A replica that replays the log from `offset` would expire them too, so both reach the same state.
  */
-export function captureBelow(state: ProducerState, offset: number, epoch: number): StateCapture {
-  const producers: Producer[] = []
+export function captureProducerStateBelow(state: ProducerState, offset: number, epoch: number): ProducerStateCapture {
+  const producers: ProducerEntry[] = []
   for (const producer of state.producers.capture()) {
     const batches = producer.batches.filter(({ baseOffset }) => baseOffset < offset)
     if (batches.length > 0) producers.push({ ...producer, batches })
@@ -75,7 +75,7 @@ export function captureBelow(state: ProducerState, offset: number, epoch: number
     nextOffset: offset,
     epoch,
     producers,
-    ranges: { ...ranges, count: countBelow(ranges, offset) },
+    ranges: { ...ranges, count: countRangesBelow(ranges, offset) },
     transactions,
   }
 }
@@ -88,7 +88,7 @@ export const SNAPSHOT_BYTES_MAX =
   TRANSACTION_BYTES_MAX +
   CRC_BYTES
 
-export function snapshotBytes(capture: StateCapture): number {
+export function snapshotBytes(capture: ProducerStateCapture): number {
   let bytes = HEADER_BYTES + capture.ranges.count * RANGE_BYTES + CRC_BYTES
   if (capture.transactions !== null) bytes += transactionBytes(capture.transactions)
   for (const { batches } of capture.producers) bytes += PRODUCER_BYTES + batches.length * PRODUCER_BATCH_BYTES
@@ -96,7 +96,7 @@ export function snapshotBytes(capture: StateCapture): number {
 }
 
 /** Yields the encoded snapshot in chunks. Each chunk is valid only until the next is requested. */
-export function* encodeSnapshot(capture: StateCapture, codec: Codec): Iterable<Uint8Array> {
+export function* encodeSnapshot(capture: ProducerStateCapture, codec: Codec): Iterable<Uint8Array> {
   const chunk = new Uint8Array(CHUNK_BYTES)
   let at = writeHeader(chunk, capture)
   let crc = 0
@@ -115,10 +115,11 @@ export function* encodeSnapshot(capture: StateCapture, codec: Codec): Iterable<U
       at = 0
     }
     const range = capturedRange(capture.ranges, i)
-    for (let word = 0; word < STORED_WORDS; word++) writeU32(chunk, at + word * 4, range.page[range.at + word])
+    for (let word = 0; word < STORED_WORDS_PER_RANGE; word++)
+      writeU32(chunk, at + word * 4, range.page[range.at + word])
     at += RANGE_BYTES
   }
-  for (const row of capture.transactions === null ? [] : transactionRows(capture.transactions)) {
+  for (const row of capture.transactions === null ? [] : encodeTransactionRows(capture.transactions)) {
     if (at + row.length > CHUNK_BYTES) {
       crc = codec.crc32(chunk.subarray(0, at), crc)
       yield chunk.subarray(0, at)
@@ -138,7 +139,7 @@ export function* encodeSnapshot(capture: StateCapture, codec: Codec): Iterable<U
  * trailer, would be constant.) State that depends on local trimming and compaction is excluded, because replicas run
  * those at different times.
  */
-export function snapshotSum(state: StateCapture, codec: Codec): number {
+export function producerSnapshotChecksum(state: ProducerStateCapture, codec: Codec): number {
   let sum = 0
   const { open = [], ended = [] } = state.transactions ?? {}
   const isKnown = open.length > 0 || ended.length > 0
@@ -162,14 +163,14 @@ export function readSnapshotHeader(bytes: Uint8Array, codec: Codec): SnapshotHea
 }
 
 /** Restores a verified snapshot in steps and returns the resulting state. */
-export function* restoreSnapshot(bytes: Uint8Array, budget: KeyBudget): Generator<void, ProducerState> {
+export function* restoreSnapshot(bytes: Uint8Array, budget: IdempotencyKeyBudget): Generator<void, ProducerState> {
   const state = new ProducerState(readU64(bytes, 8), budget)
   let at = HEADER_BYTES
   for (let i = readU32(bytes, 24); i > 0; i--) at = restoreProducer(bytes, at, state)
   yield
-  const words: number[] = new Array<number>(STORED_WORDS).fill(0)
+  const words: number[] = new Array<number>(STORED_WORDS_PER_RANGE).fill(0)
   for (let i = readU32(bytes, 28); i > 0; i--) {
-    for (let word = 0; word < STORED_WORDS; word++) words[word] = readU32(bytes, at + word * 4)
+    for (let word = 0; word < STORED_WORDS_PER_RANGE; word++) words[word] = readU32(bytes, at + word * 4)
     state.keys.restore(words)
     at += RANGE_BYTES
     if (i % RANGES_PER_STEP === 0) yield
@@ -178,7 +179,7 @@ export function* restoreSnapshot(bytes: Uint8Array, budget: KeyBudget): Generato
   return state
 }
 
-function writeHeader(chunk: Uint8Array, capture: StateCapture): number {
+function writeHeader(chunk: Uint8Array, capture: ProducerStateCapture): number {
   writeU32(chunk, 0, MAGIC)
   writeU32(chunk, 4, capture.transactions === null ? 1 : 2)
   writeU64(chunk, 8, capture.nextOffset)
@@ -188,7 +189,7 @@ function writeHeader(chunk: Uint8Array, capture: StateCapture): number {
   return HEADER_BYTES
 }
 
-function writeProducer(chunk: Uint8Array, at: number, producer: Producer): number {
+function writeProducer(chunk: Uint8Array, at: number, producer: ProducerEntry): number {
   writeU64(chunk, at, producer.producerId)
   writeU32(chunk, at + 8, producer.epoch)
   writeU32(chunk, at + 12, producer.batches.length)

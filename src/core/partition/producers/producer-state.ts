@@ -7,8 +7,8 @@ import {
   baseOffsetOf,
   baseSequenceOf,
   BATCH_HEADER_BYTES,
-  findMeta,
-  isNumbered,
+  findMetaEntry,
+  hasProducerSequence,
   lastOffsetDeltaOf,
   metaBytesOf,
   MetaType,
@@ -16,18 +16,18 @@ import {
   producerIdOf,
   readIdempotency,
 } from '../../record/index.ts'
-import { IdempotencyKeys, type KeyBudget } from '../idempotency-keys.ts'
-import { Transactions } from '../transactions/transactions.ts'
-import { Producers } from './producers.ts'
+import { IdempotencyKeys, type IdempotencyKeyBudget } from '../idempotency-keys.ts'
+import { PartitionTransactions } from '../transactions/transactions.ts'
+import { ProducerTable } from './producers.ts'
 
 export class ProducerState {
-  readonly producers: Producers
+  readonly producers: ProducerTable
   readonly keys: IdempotencyKeys
-  readonly transactions = new Transactions()
+  readonly transactions = new PartitionTransactions()
   /** All batches below this offset have been applied. */
   nextOffset: number
 
-  constructor(nextOffset: number, budget: KeyBudget, producers = new Producers()) {
+  constructor(nextOffset: number, budget: IdempotencyKeyBudget, producers = new ProducerTable()) {
     this.nextOffset = nextOffset
     this.producers = producers
     this.keys = new IdempotencyKeys(budget)
@@ -49,8 +49,8 @@ export class ProducerState {
     this.expire(appendedAt - expiryMs)
     this.transactions.expire(appendedAt - Math.max(expiryMs, limits.TRANSACTION_MS_MAX))
     this.transactions.apply(bytes, at)
-    const hasSequence = isNumbered(bytes, at)
-    const keyAt = idempotencyAt(bytes, at)
+    const hasSequence = hasProducerSequence(bytes, at)
+    const keyAt = findIdempotencyEntry(bytes, at)
     if (!hasSequence && keyAt < 0) return
     if (hasSequence) {
       const batch = { baseSequence: baseSequenceOf(bytes, at), count, baseOffset, appendedAt }
@@ -66,9 +66,9 @@ export class ProducerState {
 }
 
 /** Returns the byte position of the batch's idempotency entry, or -1 if it has none. */
-export function idempotencyAt(bytes: Uint8Array, at: number): number {
+export function findIdempotencyEntry(bytes: Uint8Array, at: number): number {
   const metaBytes = metaBytesOf(bytes, at)
   if (metaBytes === 0) return -1
   const start = at + BATCH_HEADER_BYTES
-  return findMeta(bytes, start, start + metaBytes, MetaType.idempotency)
+  return findMetaEntry(bytes, start, start + metaBytes, MetaType.idempotency)
 }

@@ -15,14 +15,14 @@ export interface ProducerBatch {
 }
 
 /** The state of one producer. It is immutable, so a snapshot only needs to keep references. */
-export interface Producer {
+export interface ProducerEntry {
   readonly producerId: number
   readonly epoch: number
   /** The most recent batches, oldest first. There are at most `PRODUCER_BATCHES_KEPT`. */
   readonly batches: readonly ProducerBatch[]
 }
 
-export type ProducerVerdict =
+export type SequenceCheckResult =
   | { kind: 'next' }
   | { kind: 'duplicate'; first: ProducerBatch }
   | { kind: 'producer-fenced'; currentEpoch: number }
@@ -30,20 +30,20 @@ export type ProducerVerdict =
   | { kind: 'producer-unknown' }
 
 const SEQUENCES = 0x1_0000_0000
-const NEXT: ProducerVerdict = { kind: 'next' }
-const UNKNOWN: ProducerVerdict = { kind: 'producer-unknown' }
+const NEXT: SequenceCheckResult = { kind: 'next' }
+const UNKNOWN: SequenceCheckResult = { kind: 'producer-unknown' }
 
 /** A node in the list of producers, which is ordered from least to most recently active. */
-interface Place {
-  producer: Producer
-  before: Place | null
-  after: Place | null
+interface LruNode {
+  producer: ProducerEntry
+  before: LruNode | null
+  after: LruNode | null
 }
 
-export class Producers {
-  readonly #byId = new Map<number, Place>()
-  #longestSilent: Place | null = null
-  #latest: Place | null = null
+export class ProducerTable {
+  readonly #byId = new Map<number, LruNode>()
+  #leastRecent: LruNode | null = null
+  #latest: LruNode | null = null
   readonly #producersMax: number
   /** Batches appended before this time have expired, even if their producer is still active. */
   #sinceMs = Number.NEGATIVE_INFINITY
@@ -57,10 +57,10 @@ export class Producers {
   }
 
   /** Returns the current producers, least recently active first. */
-  capture(): readonly Producer[] {
-    const producers: Producer[] = []
-    for (let place = this.#longestSilent; place !== null; place = place.after) {
-      producers.push(withoutOld(place.producer, this.#sinceMs))
+  capture(): readonly ProducerEntry[] {
+    const producers: ProducerEntry[] = []
+    for (let node = this.#leastRecent; node !== null; node = node.after) {
+      producers.push(withoutExpiredBatches(node.producer, this.#sinceMs))
     }
     return producers
   }
@@ -73,61 +73,61 @@ export class Producers {
     count: number,
     appendedAt: number,
     expiryMs: number,
-  ): ProducerVerdict {
+  ): SequenceCheckResult {
     const producer = this.#byId.get(producerId)?.producer
     if (producer === undefined || lastAppendedAt(producer) < appendedAt - expiryMs) {
       return baseSequence === 0 ? NEXT : UNKNOWN
     }
     if (epoch < producer.epoch) return { kind: 'producer-fenced', currentEpoch: producer.epoch }
-    if (epoch > producer.epoch) return baseSequence === 0 ? NEXT : gap(baseSequence, 0)
-    for (const first of withoutOld(producer, appendedAt - expiryMs).batches) {
+    if (epoch > producer.epoch) return baseSequence === 0 ? NEXT : sequenceGap(baseSequence, 0)
+    for (const first of withoutExpiredBatches(producer, appendedAt - expiryMs).batches) {
       if (first.baseSequence === baseSequence && first.count === count) return { kind: 'duplicate', first }
     }
     const last = producer.batches.at(-1)!
     const expectedSequence = (last.baseSequence + last.count) % SEQUENCES
-    return baseSequence === expectedSequence ? NEXT : gap(baseSequence, expectedSequence)
+    return baseSequence === expectedSequence ? NEXT : sequenceGap(baseSequence, expectedSequence)
   }
 
   /** Records a batch that has been appended to the log. */
   apply(producerId: number, epoch: number, batch: ProducerBatch, expiryMs: number): void {
     this.expire(batch.appendedAt - expiryMs)
-    const place = this.#byId.get(producerId)
-    const known = place?.producer
+    const node = this.#byId.get(producerId)
+    const known = node?.producer
     const batches = known !== undefined && known.epoch === epoch ? [...known.batches, batch] : [batch]
     if (batches.length > limits.PRODUCER_BATCHES_KEPT) batches.shift()
-    if (place !== undefined) this.#leave(place)
+    if (node !== undefined) this.#unlink(node)
     this.#append({ producerId, epoch, batches })
-    if (this.#byId.size > this.#producersMax) this.#forget(this.#longestSilent!)
+    if (this.#byId.size > this.#producersMax) this.#forget(this.#leastRecent!)
   }
 
   /** Removes the producers that have been idle since before `beforeMs`. */
   expire(beforeMs: number): void {
     this.#sinceMs = Math.max(this.#sinceMs, beforeMs)
-    while (this.#longestSilent !== null && lastAppendedAt(this.#longestSilent.producer) < beforeMs) {
-      this.#forget(this.#longestSilent)
+    while (this.#leastRecent !== null && lastAppendedAt(this.#leastRecent.producer) < beforeMs) {
+      this.#forget(this.#leastRecent)
     }
   }
 
   /** Restores one producer. Producers must be restored in snapshot order. */
-  restore(producer: Producer): void {
+  restore(producer: ProducerEntry): void {
     this.#append(producer)
   }
 
-  #append(producer: Producer): void {
-    const place: Place = { producer, before: this.#latest, after: null }
-    if (this.#latest === null) this.#longestSilent = place
-    else this.#latest.after = place
-    this.#latest = place
-    this.#byId.set(producer.producerId, place)
+  #append(producer: ProducerEntry): void {
+    const node: LruNode = { producer, before: this.#latest, after: null }
+    if (this.#latest === null) this.#leastRecent = node
+    else this.#latest.after = node
+    this.#latest = node
+    this.#byId.set(producer.producerId, node)
   }
 
-  #forget(place: Place): void {
-    this.#leave(place)
-    this.#byId.delete(place.producer.producerId)
+  #forget(node: LruNode): void {
+    this.#unlink(node)
+    this.#byId.delete(node.producer.producerId)
   }
 
-  #leave({ before, after }: Place): void {
-    if (before === null) this.#longestSilent = after
+  #unlink({ before, after }: LruNode): void {
+    if (before === null) this.#leastRecent = after
     else before.after = after
     if (after === null) this.#latest = before
     else after.before = before
@@ -138,12 +138,12 @@ export class Producers {
  * Drops batches older than `sinceMs`. They may be gone from the log, so a replica that replays it would not know them
  * either.
  */
-function withoutOld(producer: Producer, sinceMs: number): Producer {
+function withoutExpiredBatches(producer: ProducerEntry, sinceMs: number): ProducerEntry {
   if (producer.batches[0].appendedAt >= sinceMs) return producer
   return { ...producer, batches: producer.batches.filter(({ appendedAt }) => appendedAt >= sinceMs) }
 }
 
-function lastAppendedAt(producer: Producer): number {
+function lastAppendedAt(producer: ProducerEntry): number {
   return producer.batches.at(-1)!.appendedAt
 }
 
@@ -151,7 +151,7 @@ function lastAppendedAt(producer: Producer): number {
  * Sequence numbers wrap around, so the shorter modular distance decides whether the batch is ahead of the expected
  * sequence or before it.
  */
-function gap(baseSequence: number, expectedSequence: number): ProducerVerdict {
+function sequenceGap(baseSequence: number, expectedSequence: number): SequenceCheckResult {
   const distance = (baseSequence - expectedSequence + SEQUENCES) % SEQUENCES
   return { kind: 'sequence-gap', expectedSequence, isAhead: distance < SEQUENCES / 2 }
 }

@@ -10,7 +10,7 @@ interface Epochs {
 }
 
 /** The epoch and marker offset of each aborted transaction of one producer. */
-export interface AbortedCapture {
+export interface AbortedTransactionsCapture {
   readonly producerId: number
   readonly epochs: Uint32Array
   readonly markers: Float64Array
@@ -23,7 +23,7 @@ export class AbortedTransactions {
   has(producerId: number, producerEpoch: number): boolean {
     const known = this.#byId.get(producerId)
     if (known === undefined) return false
-    const at = placeOf(known, producerEpoch)
+    const at = findEpochIndex(known, producerEpoch)
     return at < known.count && known.epochs[at] === producerEpoch
   }
 
@@ -33,7 +33,7 @@ export class AbortedTransactions {
       known = { epochs: new Uint32Array(1), markers: new Float64Array(1), count: 0 }
       this.#byId.set(producerId, known)
     }
-    const at = placeOf(known, producerEpoch)
+    const at = findEpochIndex(known, producerEpoch)
     if (at < known.count && known.epochs[at] === producerEpoch) return
     if (known.count === known.epochs.length) resize(known, Math.ceil(known.count * 1.5) + 1)
     known.epochs.copyWithin(at + 1, at, known.count)
@@ -62,7 +62,7 @@ export class AbortedTransactions {
   }
 
   /** Returns a copy of the current entries. */
-  capture(): AbortedCapture[] {
+  capture(): AbortedTransactionsCapture[] {
     return Array.from(this.#byId, ([producerId, { epochs, markers, count }]) => {
       return { producerId, epochs: epochs.slice(0, count), markers: markers.slice(0, count) }
     })
@@ -70,7 +70,7 @@ export class AbortedTransactions {
 }
 
 /** Returns the index of `epoch`, or its insertion point. A new highest epoch takes a fast path. */
-function placeOf({ epochs, count }: Epochs, epoch: number): number {
+function findEpochIndex({ epochs, count }: Epochs, epoch: number): number {
   if (count === 0 || epoch > epochs[count - 1]) return count
   let low = 0
   let high = count
@@ -82,9 +82,9 @@ function placeOf({ epochs, count }: Epochs, epoch: number): number {
   return low
 }
 
-function resize(known: Epochs, room: number): void {
-  const epochs = new Uint32Array(room)
-  const markers = new Float64Array(room)
+function resize(known: Epochs, capacity: number): void {
+  const epochs = new Uint32Array(capacity)
+  const markers = new Float64Array(capacity)
   epochs.set(known.epochs.subarray(0, known.count))
   markers.set(known.markers.subarray(0, known.count))
   known.epochs = epochs

@@ -7,13 +7,13 @@ import {
   baseOffsetOf,
   BATCH_HEADER_BYTES,
   batchBytesOf,
-  emptyBatch,
+  createEmptyBatch,
   lastOffsetOf,
   leaderEpochOf,
 } from '../../record/index.ts'
 
 /** Returns whether the batch at `at` is hidden from readers. */
-export type IsHidden = (bytes: Uint8Array, at: number) => boolean
+export type HiddenBatchPredicate = (bytes: Uint8Array, at: number) => boolean
 
 /** The largest offset delta of a batch, which is stored in 16 bits. */
 const DELTA_MAX = 0xffff
@@ -30,16 +30,16 @@ interface HiddenRun {
  * Returns `bytes` if no batch is hidden. Otherwise returns a masked copy, which is never longer, in a buffer from
  * `allocate`.
  */
-export function shownBatches(
+export function maskHiddenBatches(
   bytes: Uint8Array,
-  isHidden: IsHidden,
+  isHidden: HiddenBatchPredicate,
   codec: Codec,
-  room: (bytes: number) => Uint8Array,
+  allocate: (bytes: number) => Uint8Array,
 ): Uint8Array {
   let into: Uint8Array | null = null
   let length = 0
   const put = (from: Uint8Array, start: number, end: number): void => {
-    into ??= room(bytes.length)
+    into ??= allocate(bytes.length)
     codec.copy(into, length, from, start, end)
     length += end - start
   }
@@ -55,7 +55,7 @@ export function shownBatches(
     } else if (run === null) {
       put(bytes, shownAt, at)
       run = runAt(bytes, at)
-    } else if (!continues(run, bytes, at)) {
+    } else if (!tryExtendRun(run, bytes, at)) {
       putEmpty(run)
       run = runAt(bytes, at)
     }
@@ -76,7 +76,7 @@ function runAt(bytes: Uint8Array, at: number): HiddenRun {
 }
 
 /** Extends the run with the batch if it fits, and returns whether it did. */
-function continues(run: HiddenRun, bytes: Uint8Array, at: number): boolean {
+function tryExtendRun(run: HiddenRun, bytes: Uint8Array, at: number): boolean {
   const lastOffset = lastOffsetOf(bytes, at)
   if (leaderEpochOf(bytes, at) !== run.leaderEpoch || lastOffset - run.baseOffset > DELTA_MAX) return false
   run.lastOffset = lastOffset
@@ -84,5 +84,5 @@ function continues(run: HiddenRun, bytes: Uint8Array, at: number): boolean {
 }
 
 function emptyOf({ baseOffset, lastOffset, appendedAt, leaderEpoch }: HiddenRun, codec: Codec): Uint8Array {
-  return emptyBatch(baseOffset, lastOffset - baseOffset, appendedAt, leaderEpoch, codec)
+  return createEmptyBatch(baseOffset, lastOffset - baseOffset, appendedAt, leaderEpoch, codec)
 }

@@ -9,7 +9,7 @@
 //   3 aborted, may be in log   marker offset   0
 
 import { limits, readI64, readU32, readU64, writeU32, writeU64 } from '../../base/index.ts'
-import type { Transactions, TransactionsCapture } from './transactions.ts'
+import type { PartitionTransactions, TransactionsCapture } from './transactions.ts'
 
 const HEAD_BYTES = 20
 const ROW_BYTES = 32
@@ -30,7 +30,7 @@ export function transactionBytes(capture: TransactionsCapture): number {
 }
 
 /** Yields the encoded header and then the rows. Each is valid only until the next is requested. */
-export function* transactionRows(capture: TransactionsCapture): Iterable<Uint8Array> {
+export function* encodeTransactionRows(capture: TransactionsCapture): Iterable<Uint8Array> {
   const head = new Uint8Array(HEAD_BYTES)
   writeU64(head, 0, capture.end)
   writeU64(head, 8, capture.visibleEnd)
@@ -57,7 +57,11 @@ export function* transactionRows(capture: TransactionsCapture): Iterable<Uint8Ar
 }
 
 /** Restores the transactions of a verified snapshot in steps. */
-export function* restoreTransactions(bytes: Uint8Array, at: number, into: Transactions): Generator<void, void> {
+export function* restoreTransactions(
+  bytes: Uint8Array,
+  at: number,
+  into: PartitionTransactions,
+): Generator<void, void> {
   into.restore(readU64(bytes, at), readU64(bytes, at + 8))
   const count = readU32(bytes, at + 16)
   at += HEAD_BYTES

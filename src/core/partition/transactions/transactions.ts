@@ -8,21 +8,21 @@
 // duration, so that late batches are rejected. Aborted transactions are retained while their records may be in the log.
 // At a size limit, new transactions are rejected instead of evicting required state.
 
-import { Deque, isPlanted, limits } from '../../base/index.ts'
+import { Deque, isBugInjected, limits } from '../../base/index.ts'
 import {
   appendedAtOf,
   baseOffsetOf,
   isCommitMarker,
-  isControl,
-  isMarker,
+  isControlBatch,
+  isTransactionMarker,
   isTransactional,
   lastOffsetOf,
   producerEpochOf,
   producerIdOf,
   recordCountOf,
 } from '../../record/index.ts'
-import type { Appended, AppendRefusal } from '../append-outcome.ts'
-import { type AbortedCapture, AbortedTransactions } from './aborted.ts'
+import type { AppendSuccess, AppendRefusal } from '../append-outcome.ts'
+import { type AbortedTransactionsCapture, AbortedTransactions } from './aborted.ts'
 
 export interface OpenTransaction {
   readonly producerId: number
@@ -42,7 +42,7 @@ export interface EndedTransaction {
   readonly appendedAt: number
 }
 
-export class Transactions {
+export class PartitionTransactions {
   /** The offset after the latest transactional batch or marker, or 0 if there has never been one. */
   end = 0
   /**
@@ -58,7 +58,7 @@ export class Transactions {
    * The transactions that block readers, ordered by first offset: open ones, and ended ones whose marker is
    * uncommitted.
    */
-  readonly #holding = new Set<OpenTransaction>()
+  readonly #blockingReaders = new Set<OpenTransaction>()
   readonly #ending = new Deque<{ readonly transaction: OpenTransaction; readonly markerOffset: number }>()
   readonly #max: number
 
@@ -82,14 +82,14 @@ export class Transactions {
 
   /** Returns the last stable offset. All lower offsets are committed, and so are the markers of their transactions. */
   stableEnd(highWatermark: number): number {
-    if (this.#holding.size === 0) return highWatermark
+    if (this.#blockingReaders.size === 0) return highWatermark
     for (let next = this.#ending.first(); next !== undefined && next.markerOffset < highWatermark;) {
-      this.#holding.delete(next.transaction)
+      this.#blockingReaders.delete(next.transaction)
       this.#ending.shift()
       next = this.#ending.first()
     }
-    for (const { firstOffset } of this.#holding) {
-      const isLate = NARU_PLANTS && isPlanted('serve-first-open')
+    for (const { firstOffset } of this.#blockingReaders) {
+      const isLate = NARU_PLANTS && isBugInjected('serve-first-open')
       return Math.min(highWatermark, isLate ? firstOffset + 1 : firstOffset)
     }
     return highWatermark
@@ -107,25 +107,25 @@ export class Transactions {
   // --- appends -------------------------------------------------------------------------------------------------------
 
   /** Validates a transactional batch. Returns null if its transaction is open or can start with it. */
-  judgeBatch(producerId: number, producerEpoch: number, appendedAt: number): AppendRefusal | null {
+  validateBatch(producerId: number, producerEpoch: number, appendedAt: number): AppendRefusal | null {
     if (this.#open.has(keyOf(producerId, producerEpoch))) return null
     const ended = this.#ended.get(producerId)
     if (ended !== undefined && ended.producerEpoch >= producerEpoch) return refusalOf(ended, producerEpoch)
     const isFull = this.#aborted.count + this.#open.size >= limits.ABORTED_PER_PARTITION_MAX
-    return isFull || !this.#hasRoom(appendedAt) ? { kind: 'too-many-transactions' } : null
+    return isFull || !this.#hasCapacity(appendedAt) ? { kind: 'too-many-transactions' } : null
   }
 
   /**
    * Validates a transaction marker. A transaction without batches here is still ended, because its batches may be in
    * flight. A repeated marker is a duplicate, and a marker with the opposite outcome is refused.
    */
-  judgeMarker(bytes: Uint8Array, at: number, appendedAt: number): Appended | AppendRefusal | null {
+  validateMarker(bytes: Uint8Array, at: number, appendedAt: number): AppendSuccess | AppendRefusal | null {
     const producerId = producerIdOf(bytes, at)
     const producerEpoch = producerEpochOf(bytes, at)
     if (this.#open.has(keyOf(producerId, producerEpoch))) return null
     const ended = this.#ended.get(producerId)
     if (ended === undefined || ended.producerEpoch < producerEpoch) {
-      return this.#hasRoom(appendedAt) ? null : { kind: 'too-many-transactions' }
+      return this.#hasCapacity(appendedAt) ? null : { kind: 'too-many-transactions' }
     }
     const isRepeat = ended.producerEpoch === producerEpoch && ended.isCommitted === isCommitMarker(bytes, at)
     if (!isRepeat) return refusalOf(ended, producerEpoch)
@@ -137,7 +137,7 @@ export class Transactions {
    * Whether one more transaction fits. The oldest ended one may be evicted, but only after the maximum transaction
    * duration.
    */
-  #hasRoom(appendedAt: number): boolean {
+  #hasCapacity(appendedAt: number): boolean {
     if (this.#open.size + this.#ended.size < this.#max) return true
     for (const ended of this.#ended.values()) return ended.appendedAt < appendedAt - limits.TRANSACTION_MS_MAX
     return false
@@ -146,18 +146,18 @@ export class Transactions {
   /** Applies a batch. Each batch of the log must be applied once, in order. */
   apply(bytes: Uint8Array, at: number): void {
     if (!isTransactional(bytes, at)) {
-      if (this.end > 0 && !isControl(bytes, at) && recordCountOf(bytes, at) > 0) {
+      if (this.end > 0 && !isControlBatch(bytes, at) && recordCountOf(bytes, at) > 0) {
         this.#visibleEnd = lastOffsetOf(bytes, at) + 1
       }
       return
     }
     if (this.end === 0) this.#visibleEnd = baseOffsetOf(bytes, at)
     this.end = lastOffsetOf(bytes, at) + 1
-    if (isMarker(bytes, at)) this.#endBy(bytes, at)
-    else this.#join(bytes, at)
+    if (isTransactionMarker(bytes, at)) this.#applyMarker(bytes, at)
+    else this.#applyDataBatch(bytes, at)
   }
 
-  #join(bytes: Uint8Array, at: number): void {
+  #applyDataBatch(bytes: Uint8Array, at: number): void {
     const producerId = producerIdOf(bytes, at)
     const producerEpoch = producerEpochOf(bytes, at)
     const known = this.#open.get(keyOf(producerId, producerEpoch))
@@ -165,11 +165,11 @@ export class Transactions {
       known.endOffset = this.end
       return
     }
-    this.#makeRoom(appendedAtOf(bytes, at))
+    this.#evictIfFull(appendedAtOf(bytes, at))
     this.restoreOpen({ producerId, producerEpoch, firstOffset: baseOffsetOf(bytes, at), endOffset: this.end })
   }
 
-  #endBy(bytes: Uint8Array, at: number): void {
+  #applyMarker(bytes: Uint8Array, at: number): void {
     const producerId = producerIdOf(bytes, at)
     const producerEpoch = producerEpochOf(bytes, at)
     const isCommitted = isCommitMarker(bytes, at)
@@ -178,7 +178,7 @@ export class Transactions {
     const key = keyOf(producerId, producerEpoch)
     const transaction = this.#open.get(key)
     if (transaction === undefined) {
-      this.#makeRoom(appendedAt)
+      this.#evictIfFull(appendedAt)
     } else {
       this.#open.delete(key)
       this.#ending.push({ transaction, markerOffset: offset })
@@ -191,7 +191,7 @@ export class Transactions {
     this.#ended.set(producerId, { producerId, producerEpoch, isCommitted, offset, appendedAt })
   }
 
-  #makeRoom(appendedAt: number): void {
+  #evictIfFull(appendedAt: number): void {
     if (this.#open.size + this.#ended.size < this.#max) return
     for (const { producerId, appendedAt: endedAt } of this.#ended.values()) {
       if (endedAt < appendedAt - limits.TRANSACTION_MS_MAX) this.#ended.delete(producerId)
@@ -234,7 +234,7 @@ export class Transactions {
 
   restoreOpen(transaction: OpenTransaction): void {
     this.#open.set(keyOf(transaction.producerId, transaction.producerEpoch), transaction)
-    this.#holding.add(transaction)
+    this.#blockingReaders.add(transaction)
   }
 
   restoreEnded(transaction: EndedTransaction): void {
@@ -252,7 +252,7 @@ export interface TransactionsCapture {
   readonly visibleEnd: number
   readonly open: readonly OpenTransaction[]
   readonly ended: readonly EndedTransaction[]
-  readonly aborted: readonly AbortedCapture[]
+  readonly aborted: readonly AbortedTransactionsCapture[]
 }
 
 const keyOf = (producerId: number, producerEpoch: number): string => `${producerId} ${producerEpoch}`

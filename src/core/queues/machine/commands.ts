@@ -9,14 +9,14 @@ export interface QueueName {
 }
 
 /** Identifies a delivered record and the lease under which it was delivered. */
-export interface Receipt {
+export interface DeliveryReceipt {
   readonly partition: number
   readonly offset: number
   readonly lease: string
 }
 
 /** Creates a queue, or updates the given settings of an existing one. */
-export interface PutQueue extends QueueName {
+export interface PutQueueCommand extends QueueName {
   readonly kind: 'put-queue'
   readonly settings: Partial<QueueSettings>
   /** The dead-letter topic to use if the queue is new and the settings do not specify one. */
@@ -26,7 +26,7 @@ export interface PutQueue extends QueueName {
 }
 
 /** Leases records of one partition to a receiver under a single lease. */
-export interface Take extends QueueName {
+export interface LeaseRecordsCommand extends QueueName {
   readonly kind: 'take'
   readonly partition: number
   /** The lease name. It must be unique and unguessable, because receipts are validated against it. */
@@ -46,10 +46,10 @@ export interface Take extends QueueName {
   /** The offsets in `again` and `next` whose TTL has expired. These records become dead instead of being delivered. */
   readonly expired: readonly number[]
   /** The next unread records of the partition, or null if there are none. */
-  readonly next: NextRecords | null
+  readonly next: NextQueueRecords | null
 }
 
-export interface NextRecords {
+export interface NextQueueRecords {
   /** The queue's position at the time the records were read. */
   readonly from: number
   /**
@@ -63,7 +63,7 @@ export interface NextRecords {
 }
 
 /** The action that a receiver takes on leased records. */
-export type Settlement =
+export type QueueSettlement =
   | { readonly kind: 'ack' }
   /**
    * Fails the delivery. The record is retried after `delayMs`, or after the queue's backoff if that is null. With
@@ -75,16 +75,16 @@ export type Settlement =
   /** Restarts the lease with a duration of `leaseMs`. */
   | { readonly kind: 'extend'; readonly leaseMs: number }
 
-export interface Settle extends QueueName {
+export interface SettleReceiptsCommand extends QueueName {
   readonly kind: 'settle'
   /** A unique name for the timer that this command may start. */
   readonly timer: string
-  readonly receipts: readonly Receipt[]
-  readonly settlement: Settlement
+  readonly receipts: readonly DeliveryReceipt[]
+  readonly settlement: QueueSettlement
 }
 
 /** Redrives dead records with their attempts reset, or discards them permanently, starting with the lowest offsets. */
-export interface SettleDead extends QueueName {
+export interface SettleDeadRecordsCommand extends QueueName {
   readonly kind: 'redrive' | 'discard-dead'
   readonly limit: number
   /** Inclusive lower bound per partition. `until` is the exclusive upper bound, or null for no bound. */
@@ -95,9 +95,9 @@ export interface SettleDead extends QueueName {
 }
 
 /** Records that dead-letter copying has finished for these records. */
-export interface DeadCopied extends QueueName {
+export interface DeadLetterCopiedCommand extends QueueName {
   readonly kind: 'dead-copied'
-  readonly receipts: readonly Receipt[]
+  readonly receipts: readonly DeliveryReceipt[]
   /**
    * True if the records are in the dead-letter topic. False if it rejected them, so that only the queue still tracks
    * them.
@@ -106,11 +106,11 @@ export interface DeadCopied extends QueueName {
 }
 
 export type QueueCommand =
-  | DeadCopied
-  | PutQueue
-  | Take
-  | Settle
-  | SettleDead
+  | DeadLetterCopiedCommand
+  | PutQueueCommand
+  | LeaseRecordsCommand
+  | SettleReceiptsCommand
+  | SettleDeadRecordsCommand
   | (QueueName & { readonly kind: 'delete-queue' | 'describe' })
   /** Expires the leases and backoffs that belong to this timer. */
   | (QueueName & { readonly kind: 'time-up'; readonly timer: string })
@@ -118,10 +118,10 @@ export type QueueCommand =
   | { readonly kind: 'refresh' }
   | { readonly kind: 'list'; readonly topicId: TopicId | null }
 
-export type HeldState = 'ready' | 'leased' | 'waiting' | 'dead'
+export type UnacknowledgedState = 'ready' | 'leased' | 'waiting' | 'dead'
 
 /** The position and record counts of a queue in one partition. */
-export interface QueuePlace {
+export interface QueuePartitionPosition {
   readonly partition: number
   /** The first offset that has never been delivered. */
   readonly nextOffset: number
@@ -130,16 +130,16 @@ export interface QueuePlace {
   /** The lowest offset of an unacknowledged record that is not dead, or null if there is none. */
   readonly firstLive: number | null
   /** Number of unacknowledged records in each state. */
-  readonly held: Readonly<Record<HeldState, number>>
+  readonly held: Readonly<Record<UnacknowledgedState, number>>
 }
 
 export interface QueueView extends QueueName {
   readonly settings: QueueSettings
   readonly createdAt: number
-  readonly places: readonly QueuePlace[]
+  readonly places: readonly QueuePartitionPosition[]
 }
 
-export interface TakenRecord {
+export interface LeasedRecord {
   readonly offset: number
   /** The delivery attempt, starting at 1. */
   readonly attempt: number
@@ -161,7 +161,7 @@ export type QueueReply =
   | QueueRefusal
   | { readonly kind: 'put'; readonly isNew: boolean; readonly view: QueueView }
   /** The records were leased. `nextOffset` is the queue's new position. */
-  | { readonly kind: 'taken'; readonly records: readonly TakenRecord[]; readonly nextOffset: number }
+  | { readonly kind: 'taken'; readonly records: readonly LeasedRecord[]; readonly nextOffset: number }
   /** Nothing was leased, because the queue's position changed after the records were read. */
   | { readonly kind: 'moved' }
   /**

@@ -5,6 +5,6 @@ import type { QueueRecord } from './records.ts'
 export type QueueDecision = Decision<QueueRecord, QueueReply, QueueCommand>
 
 /** Builds a decision that returns an error and changes nothing. */
-export function refused(refusal: QueueRefusal): QueueDecision {
+export function rejectQueueCommand(refusal: QueueRefusal): QueueDecision {
   return { records: [], reply: refusal }
 }

@@ -2,8 +2,13 @@
 // records of one decision. A decision must fit in one batch, so the caller checks `isFull` before each change and
 // leaves the rest to the next decision.
 
-import type { Queue } from './queue.ts'
-import { BLOCK_OFFSETS, type Held, type HeldRun, type QueueRecord } from './records.ts'
+import type { QueueState } from './queue.ts'
+import {
+  OFFSETS_PER_QUEUE_BLOCK,
+  type UnacknowledgedRecord,
+  type UnacknowledgedRun,
+  type QueueRecord,
+} from './records.ts'
 
 /**
  * Size limit for the JSON records of one decision. The runtime accepts twice as much, which allows the last block to
@@ -18,20 +23,20 @@ const CHAR_BYTES = 6
 interface DraftBlock {
   readonly partition: number
   readonly block: number
-  readonly slots: (Held | null)[]
+  readonly slots: (UnacknowledgedRecord | null)[]
   isChanged: boolean
 }
 
-export class HeldDraft {
-  readonly #queue: Queue
+export class UnacknowledgedDraft {
+  readonly #queue: QueueState
   readonly #blocks = new Map<string, DraftBlock>()
   #bytes = 0
   /** The most recently accessed block, cached because the next offset is probably adjacent. */
   #latest: DraftBlock | null = null
   /** The most recently set state. Adjacent offsets that share it form one run. */
-  #last: Held | null = null
+  #last: UnacknowledgedRecord | null = null
 
-  constructor(queue: Queue) {
+  constructor(queue: QueueState) {
     this.#queue = queue
   }
 
@@ -40,16 +45,16 @@ export class HeldDraft {
   }
 
   /** Returns the state of a record, or null if it is acknowledged or was never delivered. */
-  get(partition: number, offset: number): Held | null {
-    return this.#blockOf(partition, offset).slots[offset % BLOCK_OFFSETS]
+  get(partition: number, offset: number): UnacknowledgedRecord | null {
+    return this.#blockOf(partition, offset).slots[offset % OFFSETS_PER_QUEUE_BLOCK]
   }
 
   /** Sets the state of a record. Null marks it as acknowledged. */
-  set(partition: number, offset: number, held: Held | null): void {
+  set(partition: number, offset: number, held: UnacknowledgedRecord | null): void {
     const block = this.#blockOf(partition, offset)
     if (!block.isChanged) this.#bytes += RUN_BYTES
     block.isChanged = true
-    block.slots[offset % BLOCK_OFFSETS] = held
+    block.slots[offset % OFFSETS_PER_QUEUE_BLOCK] = held
     if (held !== null && held !== this.#last) this.#bytes += bytesOf(held)
     this.#last = held
   }
@@ -59,7 +64,7 @@ export class HeldDraft {
     const records: QueueRecord[] = []
     for (const { partition, block, slots, isChanged } of this.#blocks.values()) {
       if (!isChanged) continue
-      const runs = runsOf(slots, block * BLOCK_OFFSETS)
+      const runs = runsOf(slots, block * OFFSETS_PER_QUEUE_BLOCK)
       if (runs.length > 0) records.push({ kind: 'block', topicId, queue, partition, block, runs })
       else if (this.#queue.partitions.get(partition)?.blocks.has(block) === true) {
         records.push({ kind: 'block-removed', topicId, queue, partition, block })
@@ -69,7 +74,7 @@ export class HeldDraft {
   }
 
   #blockOf(partition: number, offset: number): DraftBlock {
-    const block = Math.floor(offset / BLOCK_OFFSETS)
+    const block = Math.floor(offset / OFFSETS_PER_QUEUE_BLOCK)
     const latest = this.#latest
     if (latest !== null && latest.block === block && latest.partition === partition) return latest
     const key = `${partition}/${block}`
@@ -80,22 +85,22 @@ export class HeldDraft {
   }
 
   #copy(partition: number, block: number): DraftBlock {
-    const slots = new Array<Held | null>(BLOCK_OFFSETS).fill(null)
+    const slots = new Array<UnacknowledgedRecord | null>(OFFSETS_PER_QUEUE_BLOCK).fill(null)
     for (const run of this.#queue.partitions.get(partition)?.runsOf(block) ?? []) {
       this.#bytes += bytesOf(run)
-      for (let i = 0; i < run.count; i++) slots[(run.offset + i) % BLOCK_OFFSETS] = run
+      for (let i = 0; i < run.count; i++) slots[(run.offset + i) % OFFSETS_PER_QUEUE_BLOCK] = run
     }
     return { partition, block, slots, isChanged: false }
   }
 }
 
-function bytesOf({ reason }: Held): number {
+function bytesOf({ reason }: UnacknowledgedRecord): number {
   return RUN_BYTES + (reason?.length ?? 0) * CHAR_BYTES
 }
 
-function runsOf(slots: readonly (Held | null)[], from: number): HeldRun[] {
-  const runs: HeldRun[] = []
-  let last: { offset: number; count: number; held: Held } | null = null
+function runsOf(slots: readonly (UnacknowledgedRecord | null)[], from: number): UnacknowledgedRun[] {
+  const runs: UnacknowledgedRun[] = []
+  let last: { offset: number; count: number; held: UnacknowledgedRecord } | null = null
   const end = (): void => {
     if (last !== null) runs.push({ ...last.held, offset: last.offset, count: last.count })
   }
@@ -112,7 +117,7 @@ function runsOf(slots: readonly (Held | null)[], from: number): HeldRun[] {
   return runs
 }
 
-function isSame(a: Held, b: Held): boolean {
+function isSame(a: UnacknowledgedRecord, b: UnacknowledgedRecord): boolean {
   return (
     a === b ||
     (a.state === b.state &&

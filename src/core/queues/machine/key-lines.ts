@@ -2,23 +2,23 @@
 // dead, and how many of them are leased. Records are ordered by offset within a partition. If added partitions spread a
 // key over two partitions, still only one of its records is leased at a time.
 
-import type { HeldRun } from './records.ts'
+import type { UnacknowledgedRun } from './records.ts'
 
-interface Line {
-  inHand: number
+interface KeyBacklog {
+  leasedCount: number
   /** The key's offsets in each partition, in ascending order. */
   readonly offsets: Map<number, number[]>
 }
 
-export class KeyLines {
-  readonly #lines = new Map<number, Line>()
+export class KeyOrderIndex {
+  readonly #lines = new Map<number, KeyBacklog>()
 
-  add(partition: number, runs: readonly HeldRun[]): void {
+  add(partition: number, runs: readonly UnacknowledgedRun[]): void {
     for (const { keyHash, state, offset, count } of runs) {
       if (keyHash === undefined || state === 'dead') continue
       let line = this.#lines.get(keyHash)
-      if (line === undefined) this.#lines.set(keyHash, (line = { inHand: 0, offsets: new Map() }))
-      if (state === 'leased') line.inHand += count
+      if (line === undefined) this.#lines.set(keyHash, (line = { leasedCount: 0, offsets: new Map() }))
+      if (state === 'leased') line.leasedCount += count
       let offsets = line.offsets.get(partition)
       if (offsets === undefined) line.offsets.set(partition, (offsets = []))
       // Search from the end, because new offsets are nearly always the highest.
@@ -28,12 +28,12 @@ export class KeyLines {
     }
   }
 
-  remove(partition: number, runs: readonly HeldRun[]): void {
+  remove(partition: number, runs: readonly UnacknowledgedRun[]): void {
     for (const { keyHash, state, offset, count } of runs) {
       if (keyHash === undefined || state === 'dead') continue
       const line = this.#lines.get(keyHash)!
       const offsets = line.offsets.get(partition)!
-      if (state === 'leased') line.inHand -= count
+      if (state === 'leased') line.leasedCount -= count
       for (let i = 0; i < count; i++) offsets.splice(offsets.indexOf(offset + i), 1)
       if (offsets.length === 0) line.offsets.delete(partition)
       if (line.offsets.size === 0) this.#lines.delete(keyHash)
@@ -43,12 +43,12 @@ export class KeyLines {
   /** Whether a tracked record is the next of its key and may be delivered. */
   isNext(keyHash: number, partition: number, offset: number): boolean {
     const line = this.#lines.get(keyHash)
-    return line === undefined || (line.inHand === 0 && line.offsets.get(partition)?.[0] === offset)
+    return line === undefined || (line.leasedCount === 0 && line.offsets.get(partition)?.[0] === offset)
   }
 
   /** Whether a newly read record with this key must wait for other records of the key. */
   isBusy(keyHash: number, partition: number): boolean {
     const line = this.#lines.get(keyHash)
-    return line !== undefined && (line.inHand > 0 || line.offsets.has(partition))
+    return line !== undefined && (line.leasedCount > 0 || line.offsets.has(partition))
   }
 }

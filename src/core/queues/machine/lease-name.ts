@@ -1,24 +1,24 @@
 // A lease name consists of a random secret and a hash of the queue, the partition and that secret. The hash identifies
 // a receipt from another queue even after the record was acknowledged and its state removed.
 
-import { letters } from '../../base/index.ts'
+import { toBase32Letters } from '../../base/index.ts'
 import { hashOfKey } from '../../record/index.ts'
-import type { Queue } from './queue.ts'
+import type { QueueState } from './queue.ts'
 
 /** Length of the hash suffix. Each character carries 5 bits. */
-const MARK_CHARS = 6
+const HASH_SUFFIX_CHARS = 6
 const encoder = new TextEncoder()
 
-export function markedLease(queue: Queue, partition: number, secret: string): string {
-  return secret + markOf(queue, partition, secret)
+export function buildLeaseName(queue: QueueState, partition: number, secret: string): string {
+  return secret + hashSuffix(queue, partition, secret)
 }
 
-export function isLeaseOf(queue: Queue, partition: number, lease: string): boolean {
-  return markedLease(queue, partition, lease.slice(0, -MARK_CHARS)) === lease
+export function isLeaseForPartition(queue: QueueState, partition: number, lease: string): boolean {
+  return buildLeaseName(queue, partition, lease.slice(0, -HASH_SUFFIX_CHARS)) === lease
 }
 
-function markOf({ name, record }: Queue, partition: number, secret: string): string {
+function hashSuffix({ name, record }: QueueState, partition: number, secret: string): string {
   const bytes = encoder.encode([name.topicId, name.queue, record?.createdAt, partition, secret].join('/'))
   const hash = hashOfKey(bytes, 0, bytes.length)
-  return letters(Uint8Array.from({ length: MARK_CHARS }, (_, i) => hash >>> (5 * i)))
+  return toBase32Letters(Uint8Array.from({ length: HASH_SUFFIX_CHARS }, (_, i) => hash >>> (5 * i)))
 }

@@ -1,22 +1,28 @@
 // Decides the creation, update and deletion of a queue.
 
-import { isName, limits } from '../../base/index.ts'
-import type { PutQueue, QueueView } from './commands.ts'
-import { type QueueDecision, refused } from './decision.ts'
-import type { Queue } from './queue.ts'
-import type { QueueChanged, QueueRecord } from './records.ts'
-import { DEFAULT_SETTINGS } from './settings.ts'
+import { isValidResourceName, limits } from '../../base/index.ts'
+import type { PutQueueCommand, QueueView } from './commands.ts'
+import { type QueueDecision, rejectQueueCommand } from './decision.ts'
+import type { QueueState } from './queue.ts'
+import type { QueueSettingsRecord, QueueRecord } from './records.ts'
+import { DEFAULT_QUEUE_SETTINGS } from './settings.ts'
 
 /** Maximum number of blocks that one decision removes. */
 const REMOVED_PER_DECISION = 4_000
 
-export function decidePut(queue: Queue, put: PutQueue, now: number, queueCount: () => number): QueueDecision {
+export function decidePutQueue(
+  queue: QueueState,
+  put: PutQueueCommand,
+  now: number,
+  queueCount: () => number,
+): QueueDecision {
   const { topicId, queue: name, settings, starts, deadLetterIfNew: deadLetter } = put
   const { record } = queue
   if (record !== null) {
     // The order cannot change, because the keys of records that were already read are not stored.
     const { order } = record.settings
-    if ((settings.order ?? order) !== order) return refused({ kind: 'queue-differs', queue: name, setting: 'order' })
+    if ((settings.order ?? order) !== order)
+      return rejectQueueCommand({ kind: 'queue-differs', queue: name, setting: 'order' })
     const changed = { ...record, settings: { ...record.settings, ...settings } }
     const isSame = JSON.stringify(changed.settings) === JSON.stringify(record.settings)
     return {
@@ -24,15 +30,16 @@ export function decidePut(queue: Queue, put: PutQueue, now: number, queueCount: 
       reply: { kind: 'put', isNew: false, view: { ...queue.view, settings: changed.settings } },
     }
   }
-  if (!isName(name)) return refused({ kind: 'invalid-name', field: 'queue', name })
-  if (queueCount() >= limits.QUEUES_MAX) return refused({ kind: 'too-many-queues', queuesMax: limits.QUEUES_MAX })
+  if (!isValidResourceName(name)) return rejectQueueCommand({ kind: 'invalid-name', field: 'queue', name })
+  if (queueCount() >= limits.QUEUES_MAX)
+    return rejectQueueCommand({ kind: 'too-many-queues', queuesMax: limits.QUEUES_MAX })
   // An earlier queue with this name is only partly deleted, so finish that first.
-  if (queue.partitions.size > 0) return decideRemoval(queue)
-  const made: QueueChanged = {
+  if (queue.partitions.size > 0) return decideDeleteQueue(queue)
+  const made: QueueSettingsRecord = {
     kind: 'queue',
     topicId,
     queue: name,
-    settings: { ...DEFAULT_SETTINGS, deadLetter, ...settings },
+    settings: { ...DEFAULT_QUEUE_SETTINGS, deadLetter, ...settings },
     createdAt: now,
   }
   const places = starts.map(({ partition, nextOffset }) => {
@@ -49,8 +56,8 @@ export function decidePut(queue: Queue, put: PutQueue, now: number, queueCount: 
 }
 
 /** Deletes a queue. The settings are removed first, so that a partly deleted queue delivers nothing. */
-export function decideRemoval(queue: Queue): QueueDecision {
-  const records = removalOf(queue, () => true, REMOVED_PER_DECISION)
+export function decideDeleteQueue(queue: QueueState): QueueDecision {
+  const records = queuePartitionTombstones(queue, () => true, REMOVED_PER_DECISION)
   if (queue.record !== null) records.unshift({ kind: 'queue-removed', ...queue.name })
   return { records, reply: { kind: records.length > REMOVED_PER_DECISION ? 'deleting' : 'deleted' } }
 }
@@ -59,7 +66,11 @@ export function decideRemoval(queue: Queue): QueueDecision {
  * Returns tombstones for the queue's state in the matching partitions. If it returns more than `recordsMax` records,
  * more may remain.
  */
-export function removalOf(queue: Queue, isGone: (partition: number) => boolean, recordsMax: number): QueueRecord[] {
+export function queuePartitionTombstones(
+  queue: QueueState,
+  isGone: (partition: number) => boolean,
+  recordsMax: number,
+): QueueRecord[] {
   const records: QueueRecord[] = []
   for (const { partition, nextOffset, blocks } of queue.partitions.values()) {
     if (!isGone(partition)) continue

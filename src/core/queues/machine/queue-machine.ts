@@ -2,23 +2,28 @@
 // applies independently, so replaying a compacted log produces the same queues.
 
 import { type TopicId, unreachable } from '../../base/index.ts'
-import { type Machine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
+import { type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
 import type { QueueCommand, QueueName, QueueReply, QueueView } from './commands.ts'
-import { type QueueDecision, refused } from './decision.ts'
-import { decidePut, decideRemoval, removalOf } from './making.ts'
-import { Queue } from './queue.ts'
+import { type QueueDecision, rejectQueueCommand } from './decision.ts'
+import { decidePutQueue, decideDeleteQueue, queuePartitionTombstones } from './making.ts'
+import { QueueState } from './queue.ts'
 import type { QueueRecord } from './records.ts'
-import { decideCopied, decideDead, decideSettle, decideTimeUp } from './settling.ts'
-import { decideTake } from './taking.ts'
+import {
+  decideDeadLetterCopied,
+  decideSettleDeadRecords,
+  decideSettleReceipts,
+  decideQueueTimerExpiry,
+} from './settling.ts'
+import { decideLeaseRecords } from './taking.ts'
 
 export interface QueueMachineOptions {
-  readonly topics: QueueTopics
+  readonly topics: QueueTopicLookup
   /** Returns the number of queues across all state machines of this broker. */
   readonly queueCount: () => number
 }
 
 /** The local broker's view of topics. The state machine consults it only while it decides a command. */
-export interface QueueTopics {
+export interface QueueTopicLookup {
   /**
    * Whether the deletion of the topic is committed. A topic that is not yet in this broker's metadata does not count as
    * deleted.
@@ -30,11 +35,11 @@ export interface QueueTopics {
 
 const NONE: readonly string[] = []
 /** Maximum number of tombstones that one refresh writes. */
-const REFRESHED_PER_DECISION = 4_000
+const TOMBSTONES_PER_REFRESH_MAX = 4_000
 
-export class QueueMachine implements Machine<QueueCommand, QueueRecord, QueueReply, null> {
+export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, QueueReply, null> {
   readonly #options: QueueMachineOptions
-  readonly #queues = new Map<string, Queue>()
+  readonly #queues = new Map<string, QueueState>()
   /** Queues in which records became ready since the last call to `takeWoken`. */
   readonly #woken = new Set<string>()
   /** Queues in which records died since the last call to `takeDied`. */
@@ -56,7 +61,7 @@ export class QueueMachine implements Machine<QueueCommand, QueueRecord, QueueRep
    * Returns the applied state of a queue, or null if it does not exist. The state may be uncommitted, so only a `take`
    * command decides what is delivered.
    */
-  queue(name: QueueName): Queue | null {
+  queue(name: QueueName): QueueState | null {
     const queue = this.#queues.get(queueKey(name))
     return queue === undefined || queue.record === null ? null : queue
   }
@@ -88,28 +93,28 @@ export class QueueMachine implements Machine<QueueCommand, QueueRecord, QueueRep
   decide(command: QueueCommand, now: number): QueueDecision {
     if (command.kind === 'refresh') return this.#decideRefresh()
     if (command.kind === 'list') return { records: [], reply: { kind: 'listed', views: this.views(command.topicId) } }
-    const queue = this.#queues.get(queueKey(command)) ?? new Queue(command)
-    if (command.kind === 'put-queue') return decidePut(queue, command, now, this.#options.queueCount)
-    if (command.kind === 'delete-queue' && !queue.isNothing) {
+    const queue = this.#queues.get(queueKey(command)) ?? new QueueState(command)
+    if (command.kind === 'put-queue') return decidePutQueue(queue, command, now, this.#options.queueCount)
+    if (command.kind === 'delete-queue' && !queue.hasNoState) {
       const uncopied = queue.record === null ? 0 : queue.uncopied
-      if (uncopied > 0) return refused({ kind: 'uncopied', queue: command.queue, uncopied, count: 0 })
-      return decideRemoval(queue)
+      if (uncopied > 0) return rejectQueueCommand({ kind: 'uncopied', queue: command.queue, uncopied, count: 0 })
+      return decideDeleteQueue(queue)
     }
-    if (queue.record === null) return refused({ kind: 'unknown-queue', ...queue.name })
+    if (queue.record === null) return rejectQueueCommand({ kind: 'unknown-queue', ...queue.name })
     switch (command.kind) {
       case 'take':
-        return decideTake(queue, command)
+        return decideLeaseRecords(queue, command)
       case 'settle':
-        return decideSettle(queue, command)
+        return decideSettleReceipts(queue, command)
       case 'time-up':
-        return decideTimeUp(queue, command.timer)
+        return decideQueueTimerExpiry(queue, command.timer)
       case 'dead-copied':
-        return decideCopied(queue, command)
+        return decideDeadLetterCopied(queue, command)
       case 'redrive':
       case 'discard-dead':
-        return decideDead(queue, command)
+        return decideSettleDeadRecords(queue, command)
       case 'delete-queue':
-        return decideRemoval(queue)
+        return decideDeleteQueue(queue)
       case 'describe':
         return { records: [], reply: { kind: 'described', view: queue.view } }
       default:
@@ -120,14 +125,14 @@ export class QueueMachine implements Machine<QueueCommand, QueueRecord, QueueRep
   apply(record: QueueRecord): readonly TimerChange<QueueCommand>[] {
     const key = queueKey(record)
     let queue = this.#queues.get(key)
-    if (queue === undefined) this.#queues.set(key, (queue = new Queue(record)))
+    if (queue === undefined) this.#queues.set(key, (queue = new QueueState(record)))
     const changes = this.#applyTo(queue, record)
     if (queue.record?.settings.deleteDone === true) this.#progressed.set(key, queue.name)
-    if (queue.isNothing) this.#queues.delete(key)
+    if (queue.hasNoState) this.#queues.delete(key)
     return changes
   }
 
-  #applyTo(queue: Queue, record: QueueRecord): readonly TimerChange<QueueCommand>[] {
+  #applyTo(queue: QueueState, record: QueueRecord): readonly TimerChange<QueueCommand>[] {
     switch (record.kind) {
       case 'queue':
         queue.record = record
@@ -141,7 +146,7 @@ export class QueueMachine implements Machine<QueueCommand, QueueRecord, QueueRep
         queue.partition(record.partition).nextOffset = record.nextOffset
         return NO_TIMERS
       case 'place-removed':
-        queue.removePlace(record.partition)
+        queue.removePosition(record.partition)
         return NO_TIMERS
       case 'block': {
         for (const { state, lease } of record.runs) {
@@ -161,12 +166,12 @@ export class QueueMachine implements Machine<QueueCommand, QueueRecord, QueueRep
    * Replaces a block. Wakes receivers if the change may have unblocked the next record of a key or freed capacity in a
    * full partition.
    */
-  #putBlock(queue: Queue, block: Parameters<Queue['putBlock']>[0]): readonly TimerChange<QueueCommand>[] {
+  #putBlock(queue: QueueState, block: Parameters<QueueState['putBlock']>[0]): readonly TimerChange<QueueCommand>[] {
     const partition = queue.partition(block.partition)
     const wasFull = partition.isFull
     const changes = queue.putBlock(block)
-    const hasRoom = wasFull && !partition.isFull
-    if (hasRoom || (queue.keyLines !== null && queue.hasReady)) this.#woken.add(queueKey(queue.name))
+    const hasFreedCapacity = wasFull && !partition.isFull
+    if (hasFreedCapacity || (queue.keyOrder !== null && queue.hasReady)) this.#woken.add(queueKey(queue.name))
     return changes
   }
 
@@ -206,11 +211,13 @@ export class QueueMachine implements Machine<QueueCommand, QueueRecord, QueueRep
       const { topicId } = queue.name
       const isGone = queue.record === null || topics.isDeleted(topicId)
       if (isGone && queue.record !== null) records.push({ kind: 'queue-removed', ...queue.name })
-      const left = REFRESHED_PER_DECISION - records.length
-      records.push(...removalOf(queue, (partition) => isGone || topics.isRemoved(topicId, partition), left))
-      if (records.length > REFRESHED_PER_DECISION) break
+      const left = TOMBSTONES_PER_REFRESH_MAX - records.length
+      records.push(
+        ...queuePartitionTombstones(queue, (partition) => isGone || topics.isRemoved(topicId, partition), left),
+      )
+      if (records.length > TOMBSTONES_PER_REFRESH_MAX) break
     }
-    return { records, reply: { kind: 'refreshed', isMore: records.length > REFRESHED_PER_DECISION } }
+    return { records, reply: { kind: 'refreshed', isMore: records.length > TOMBSTONES_PER_REFRESH_MAX } }
   }
 }
 

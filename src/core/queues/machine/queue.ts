@@ -2,32 +2,38 @@
 // record below `nextOffset` without state is acknowledged. Memory use therefore depends on the number of unacknowledged
 // records, not on how old the oldest one is.
 
-import { isPlanted, limits } from '../../base/index.ts'
+import { isBugInjected, limits } from '../../base/index.ts'
 import type { TimerChange } from '../../machine/index.ts'
-import type { HeldState, QueueCommand, QueueName, QueuePlace, QueueView } from './commands.ts'
-import { KeyLines } from './key-lines.ts'
-import { BLOCK_OFFSETS, type BlockChanged, type Held, type HeldRun, type QueueChanged } from './records.ts'
+import type { UnacknowledgedState, QueueCommand, QueueName, QueuePartitionPosition, QueueView } from './commands.ts'
+import { KeyOrderIndex } from './key-lines.ts'
+import {
+  OFFSETS_PER_QUEUE_BLOCK,
+  type QueueBlockRecord,
+  type UnacknowledgedRecord,
+  type UnacknowledgedRun,
+  type QueueSettingsRecord,
+} from './records.ts'
 import type { QueueSettings } from './settings.ts'
 
 type Change = TimerChange<QueueCommand>
-type Counts = Record<HeldState, number>
+type Counts = Record<UnacknowledgedState, number>
 
-const NO_RUNS: readonly HeldRun[] = []
+const NO_RUNS: readonly UnacknowledgedRun[] = []
 
-export class Queue {
+export class QueueState {
   readonly name: QueueName
-  record: QueueChanged | null = null
+  record: QueueSettingsRecord | null = null
   readonly partitions = new Map<number, QueuePartition>()
   /** Null until the queue has read a keyed record with key order enabled. */
-  keyLines: KeyLines | null = null
+  keyOrder: KeyOrderIndex | null = null
   /** For each timer, the blocks that contain a lease or backoff that it ends. */
-  readonly timers = new Map<string, Set<Block>>()
+  readonly timers = new Map<string, Set<QueueOffsetBlock>>()
 
   constructor({ topicId, queue }: QueueName) {
     this.name = { topicId, queue }
   }
 
-  get isNothing(): boolean {
+  get hasNoState(): boolean {
     return this.record === null && this.partitions.size === 0
   }
 
@@ -37,47 +43,47 @@ export class Queue {
     return known
   }
 
-  removePlace(number: number): void {
+  removePosition(number: number): void {
     const partition = this.partition(number)
     partition.nextOffset = null
-    if (partition.isNothing) this.partitions.delete(number)
+    if (partition.hasNoState) this.partitions.delete(number)
   }
 
   /** Replaces the contents of a block and returns the timers to start or cancel as a result. */
-  putBlock({ partition: number, block: at, runs }: Pick<BlockChanged, 'partition' | 'block' | 'runs'>): Change[] {
+  putBlock({ partition: number, block: at, runs }: Pick<QueueBlockRecord, 'partition' | 'block' | 'runs'>): Change[] {
     const partition = this.partition(number)
     const before = partition.blocks.get(at)
-    if (this.keyLines === null && runs.some(({ keyHash }) => keyHash !== undefined)) this.keyLines = new KeyLines()
-    this.keyLines?.add(number, runs)
-    if (before !== undefined) this.keyLines?.remove(number, before.runs)
+    if (this.keyOrder === null && runs.some(({ keyHash }) => keyHash !== undefined)) this.keyOrder = new KeyOrderIndex()
+    this.keyOrder?.add(number, runs)
+    if (before !== undefined) this.keyOrder?.remove(number, before.runs)
     const changes: Change[] = []
     if (runs.length > 0) {
       const block = { partition: number, block: at, runs }
       partition.blocks.set(at, block)
       partition.count(runs, 1)
-      for (const { timer, timerMs } of runs) if (timer !== null) this.#hold(timer, timerMs, block, changes)
+      for (const { timer, timerMs } of runs) if (timer !== null) this.#attachTimer(timer, timerMs, block, changes)
     } else {
       partition.blocks.delete(at)
     }
     if (before !== undefined) {
       partition.count(before.runs, -1)
-      for (const { timer } of before.runs) if (timer !== null) this.#letGo(timer, before, changes)
+      for (const { timer } of before.runs) if (timer !== null) this.#detachTimer(timer, before, changes)
     }
-    if (partition.isNothing) this.partitions.delete(number)
+    if (partition.hasNoState) this.partitions.delete(number)
     return changes
   }
 
   /**
    * Registers a block with a timer. Only the first block starts the timer, so rewriting a block does not restart it.
    */
-  #hold(timer: string, afterMs: number, block: Block, changes: Change[]): void {
+  #attachTimer(timer: string, afterMs: number, block: QueueOffsetBlock, changes: Change[]): void {
     const blocks = this.timers.get(timer)
     if (blocks !== undefined) return void blocks.add(block)
     this.timers.set(timer, new Set([block]))
     changes.push({ timer: this.timerName(timer), afterMs, command: { kind: 'time-up', ...this.name, timer } })
   }
 
-  #letGo(timer: string, block: Block, changes: Change[]): void {
+  #detachTimer(timer: string, block: QueueOffsetBlock, changes: Change[]): void {
     const blocks = this.timers.get(timer)
     if (blocks?.delete(block) !== true || blocks.size > 0) return
     this.timers.delete(timer)
@@ -90,15 +96,15 @@ export class Queue {
   }
 
   /** Fires a timer again immediately, for a decision that could not process everything that was due. */
-  again(timer: string): Change {
+  refireTimer(timer: string): Change {
     return { timer: this.timerName(timer), afterMs: 0, command: { kind: 'time-up', ...this.name, timer } }
   }
 
   /** Returns the lowest offsets that are ready for redelivery and not blocked by key order. */
   readyIn(partition: QueuePartition, limit: number): number[] {
-    const lines = this.keyLines
+    const lines = this.keyOrder
     if (lines === null) return partition.offsetsIn('ready', limit)
-    const isNext = (offset: number, { keyHash }: Held): boolean =>
+    const isNext = (offset: number, { keyHash }: UnacknowledgedRecord): boolean =>
       keyHash === undefined || lines.isNext(keyHash, partition.partition, offset)
     return partition.offsetsIn('ready', limit, isNext)
   }
@@ -113,15 +119,15 @@ export class Queue {
    * Returns up to `limit` groups of dead records that are not yet in the dead-letter topic, lowest offsets first within
    * each partition.
    */
-  deaths(limit: number): Death[] {
-    const deaths: Death[] = []
+  deaths(limit: number): DeadRecordGroup[] {
+    const deaths: DeadRecordGroup[] = []
     for (const at of this.partitions.values()) {
       const { partition } = at
-      const shared = new Map<string, Death>()
+      const shared = new Map<string, DeadRecordGroup>()
       for (const run of at.held.dead === 0 ? NO_RUNS : at.ascending().flatMap(({ runs }) => runs)) {
         const { state, lease } = run
         if (state !== 'dead' || lease === null) continue
-        const isShared = lease.endsWith(TOGETHER)
+        const isShared = lease.endsWith(SHARED_LEASE_SUFFIX)
         for (let offset = run.offset; offset < run.offset + run.count; offset++) {
           let death = shared.get(lease)
           if (death === undefined) {
@@ -143,7 +149,8 @@ export class Queue {
     let count = 0
     for (const { held, blocks } of this.partitions.values()) {
       if (held.dead === 0) continue
-      for (const { runs } of blocks.values()) for (const run of runs) if (isUncopied(run, settings)) count += run.count
+      for (const { runs } of blocks.values())
+        for (const run of runs) if (isAwaitingDeadLetterCopy(run, settings)) count += run.count
     }
     return count
   }
@@ -157,34 +164,37 @@ export class Queue {
 }
 
 /** One dead record, or several that died together. `name` is never reused for a later group. */
-export interface Death {
+export interface DeadRecordGroup {
   readonly partition: number
   readonly lease: string
   readonly name: string
   /** The state of each dead record, by offset. */
-  readonly records: Map<number, Held>
+  readonly records: Map<number, UnacknowledgedRecord>
 }
 
 /**
  * Lease suffix of records that died together. The value is part of the stored format and was originally used only for
  * expired records.
  */
-const TOGETHER = '.expired'
+const SHARED_LEASE_SUFFIX = '.expired'
 
 /**
  * Returns the lease name stored for records that died in one decision. `name` must be unique to that decision. The
  * records are copied together, so there must be few of them.
  */
-export function leaseOfDeath(name: string): string {
-  return name + TOGETHER
+export function deadGroupLeaseName(name: string): string {
+  return name + SHARED_LEASE_SUFFIX
 }
 
 /** Whether a dead record must be retained until it has been copied to the dead-letter topic. */
-export function isUncopied({ state, lease }: Held, { deadLetter }: QueueSettings): boolean {
+export function isAwaitingDeadLetterCopy(
+  { state, lease }: UnacknowledgedRecord,
+  { deadLetter }: QueueSettings,
+): boolean {
   return state === 'dead' && lease !== null && deadLetter !== null
 }
 
-function firstLiveIn(runs: readonly HeldRun[]): number {
+function firstLiveIn(runs: readonly UnacknowledgedRun[]): number {
   return runs.find(({ state }) => state !== 'dead')?.offset ?? Infinity
 }
 
@@ -192,55 +202,59 @@ function finite(offset: number): number | null {
   return offset === Infinity ? null : offset
 }
 
-export interface Block {
+export interface QueueOffsetBlock {
   readonly partition: number
   readonly block: number
-  readonly runs: readonly HeldRun[]
+  readonly runs: readonly UnacknowledgedRun[]
 }
 
 export class QueuePartition {
   readonly partition: number
   /** The first unread offset, or null if the queue has read nothing and starts at the first record. */
   nextOffset: number | null = null
-  readonly blocks = new Map<number, Block>()
+  readonly blocks = new Map<number, QueueOffsetBlock>()
   readonly held: Counts = { ready: 0, leased: 0, waiting: 0, dead: 0 }
 
   constructor(partition: number) {
     this.partition = partition
   }
 
-  get isNothing(): boolean {
+  get hasNoState(): boolean {
     return this.nextOffset === null && this.blocks.size === 0
   }
 
-  get heldCount(): number {
+  get unacknowledgedCount(): number {
     const { ready, leased, waiting, dead } = this.held
     return ready + leased + waiting + dead
   }
 
   /** Whether the partition has reached the limit of unacknowledged records and delivers no new ones. */
   get isFull(): boolean {
-    return this.heldCount >= limits.QUEUE_HELD_MAX
+    return this.unacknowledgedCount >= limits.QUEUE_HELD_MAX
   }
 
-  runsOf(block: number): readonly HeldRun[] {
+  runsOf(block: number): readonly UnacknowledgedRun[] {
     return this.blocks.get(block)?.runs ?? NO_RUNS
   }
 
   /** Returns the state of a record, or undefined if it is acknowledged or was never delivered. */
-  at(offset: number): Held | undefined {
-    return this.runsOf(Math.floor(offset / BLOCK_OFFSETS)).find((run) => {
+  at(offset: number): UnacknowledgedRecord | undefined {
+    return this.runsOf(Math.floor(offset / OFFSETS_PER_QUEUE_BLOCK)).find((run) => {
       return offset >= run.offset && offset < run.offset + run.count
     })
   }
 
   /** Returns the lowest offsets in `state` in ascending order, filtered by `isWanted` if it is given. */
-  offsetsIn(state: HeldState, limit: number, isWanted?: (offset: number, held: Held) => boolean): number[] {
+  offsetsIn(
+    state: UnacknowledgedState,
+    limit: number,
+    isWanted?: (offset: number, held: UnacknowledgedRecord) => boolean,
+  ): number[] {
     const offsets: number[] = []
     if (this.held[state] === 0) return offsets
     for (const { runs } of this.ascending()) {
       for (const run of runs) {
-        const isTwice = NARU_PLANTS && isPlanted('lease-twice') && state === 'ready' && run.state === 'leased'
+        const isTwice = NARU_PLANTS && isBugInjected('lease-twice') && state === 'ready' && run.state === 'leased'
         if (run.state !== state && !isTwice) continue
         for (let i = 0; i < run.count && offsets.length < limit; i++) {
           if (isWanted?.(run.offset + i, run) !== false) offsets.push(run.offset + i)
@@ -251,11 +265,11 @@ export class QueuePartition {
     return offsets
   }
 
-  count(runs: readonly HeldRun[], sign: 1 | -1): void {
+  count(runs: readonly UnacknowledgedRun[], sign: 1 | -1): void {
     for (const { state, count } of runs) this.held[state] += sign * count
   }
 
-  get view(): QueuePlace {
+  get view(): QueuePartitionPosition {
     const { partition, nextOffset, held } = this
     let firstHeld = Infinity
     let firstLive = Infinity
@@ -268,7 +282,7 @@ export class QueuePartition {
   }
 
   /** Returns the blocks in offset order. The order of the map depends on the writes and differs after a load. */
-  ascending(): Block[] {
+  ascending(): QueueOffsetBlock[] {
     return [...this.blocks.values()].sort((a, b) => a.block - b.block)
   }
 }

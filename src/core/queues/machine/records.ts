@@ -8,17 +8,23 @@
 // Names never contain a slash. A record without a value is a tombstone. An unknown field was written by a newer version
 // and makes the record unreadable.
 
-import { isName, isTopicId } from '../../base/index.ts'
-import { type Checks, type StoredRecord, storedChecks, storedValue, UnreadableRecord } from '../../machine/index.ts'
-import type { HeldState, QueueName } from './commands.ts'
+import { isValidResourceName, isTopicId } from '../../base/index.ts'
+import {
+  type StoredFieldValidators,
+  type StoredRecord,
+  storedFieldValidators,
+  parseStoredJson,
+  UnreadableRecordError,
+} from '../../machine/index.ts'
+import type { UnacknowledgedState, QueueName } from './commands.ts'
 import type { QueueSettings } from './settings.ts'
 
 /** Number of offsets per block. It is small, because an acknowledgement rewrites the entire block. */
-export const BLOCK_OFFSETS = 64
+export const OFFSETS_PER_QUEUE_BLOCK = 64
 
 /** The state of a record that the queue has read but that is not acknowledged yet. */
-export interface Held {
-  readonly state: HeldState
+export interface UnacknowledgedRecord {
+  readonly state: UnacknowledgedState
   /** Number of counted delivery attempts, including the current one. */
   readonly attempts: number
   /**
@@ -35,42 +41,42 @@ export interface Held {
 }
 
 /** A range of consecutive offsets with the same state. */
-export interface HeldRun extends Held {
+export interface UnacknowledgedRun extends UnacknowledgedRecord {
   readonly offset: number
   readonly count: number
 }
 
-export interface QueueChanged extends QueueName {
+export interface QueueSettingsRecord extends QueueName {
   readonly kind: 'queue'
   readonly settings: QueueSettings
   readonly createdAt: number
 }
 
-export interface PlaceChanged extends QueueName {
+export interface QueuePositionRecord extends QueueName {
   readonly kind: 'place'
   readonly partition: number
   readonly nextOffset: number
 }
 
-export interface BlockChanged extends QueueName {
+export interface QueueBlockRecord extends QueueName {
   readonly kind: 'block'
   readonly partition: number
   readonly block: number
   /** The runs of the block in ascending offset order. */
-  readonly runs: readonly HeldRun[]
+  readonly runs: readonly UnacknowledgedRun[]
 }
 
 export type QueueRecord =
-  | QueueChanged
-  | PlaceChanged
-  | BlockChanged
+  | QueueSettingsRecord
+  | QueuePositionRecord
+  | QueueBlockRecord
   | (QueueName & { readonly kind: 'queue-removed' })
   | (QueueName & { readonly kind: 'place-removed'; readonly partition: number })
   | (QueueName & { readonly kind: 'block-removed'; readonly partition: number; readonly block: number })
 
-const { isWhole, isFlag, isText, orNull, optional, oneOf, listOf, objectOf } = storedChecks
+const { isWhole, isFlag, isText, orNull, optional, oneOf, listOf, objectOf } = storedFieldValidators
 
-const VALUES = {
+const VALUE_CHECKS = {
   queue: {
     settings: objectOf({
       tags: listOf(isText),
@@ -100,43 +106,43 @@ const VALUES = {
       }),
     ),
   },
-} satisfies Record<string, Checks>
+} satisfies Record<string, StoredFieldValidators>
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
 const NUMBER = /^\d{1,15}$/
 
-export const queueRecords = {
+export const queueRecordCodec = {
   encode(record: QueueRecord): StoredRecord {
     return { key: encoder.encode(keyOf(record)), value: valueOf(record) }
   },
 
-  /** Decodes a stored record. Throws `UnreadableRecord` if its key or value is invalid. */
+  /** Decodes a stored record. Throws `UnreadableRecordError` if its key or value is invalid. */
   decode({ key, value }: StoredRecord): QueueRecord {
     const names = key === null ? [] : decoder.decode(key).split('/')
     const [kind, topicId, queue, ...numbers] = names
-    if (topicId === undefined || !isTopicId(topicId) || queue === undefined || !isName(queue)) {
-      throw new UnreadableRecord('the key contains no queue name')
+    if (topicId === undefined || !isTopicId(topicId) || queue === undefined || !isValidResourceName(queue)) {
+      throw new UnreadableRecordError('the key contains no queue name')
     }
     if (!numbers.every((number) => NUMBER.test(number)))
-      throw new UnreadableRecord('the key contains no valid position')
+      throw new UnreadableRecordError('the key contains no valid position')
     const [partition, block] = numbers.map(Number)
     if (kind === 'queue' && numbers.length === 0) {
       if (value === null) return { kind: 'queue-removed', topicId, queue }
-      const { settings, createdAt } = parsed<QueueChanged>(kind, value)
-      return { kind, topicId, queue, settings: { ...LATER_SETTINGS, ...settings }, createdAt }
+      const { settings, createdAt } = parseValue<QueueSettingsRecord>(kind, value)
+      return { kind, topicId, queue, settings: { ...OPTIONAL_SETTING_DEFAULTS, ...settings }, createdAt }
     }
     if (kind === 'place' && numbers.length === 1) {
       if (value === null) return { kind: 'place-removed', topicId, queue, partition }
-      return { kind, topicId, queue, partition, ...parsed<PlaceChanged>(kind, value) }
+      return { kind, topicId, queue, partition, ...parseValue<QueuePositionRecord>(kind, value) }
     }
     if (kind === 'block' && numbers.length === 2) {
       if (value === null) return { kind: 'block-removed', topicId, queue, partition, block }
-      const { runs } = parsed<BlockChanged>(kind, value)
-      if (!areWithin(runs, block)) throw new UnreadableRecord('the offset ranges do not match their block')
+      const { runs } = parseValue<QueueBlockRecord>(kind, value)
+      if (!areWithin(runs, block)) throw new UnreadableRecordError('the offset ranges do not match their block')
       return { kind, topicId, queue, partition, block, runs }
     }
-    throw new UnreadableRecord(`key ${JSON.stringify(names.join('/'))} is not known to this version`)
+    throw new UnreadableRecordError(`key ${JSON.stringify(names.join('/'))} is not known to this version`)
   },
 }
 
@@ -170,7 +176,7 @@ function valueOf(record: QueueRecord): Uint8Array | null {
   }
 }
 
-const LATER_SETTINGS = { order: 'none', deleteDone: false, deadLetterExpired: false } as const
+const OPTIONAL_SETTING_DEFAULTS = { order: 'none', deleteDone: false, deadLetterExpired: false } as const
 
 /**
  * Omits newer settings that have their default values, so that brokers at an earlier feature level can read the record.
@@ -184,9 +190,9 @@ function storedSettings({ order, deleteDone, deadLetterExpired, ...settings }: Q
   }
 }
 
-function areWithin(runs: readonly HeldRun[], block: number): boolean {
-  let end = block * BLOCK_OFFSETS
-  const blockEnd = end + BLOCK_OFFSETS
+function areWithin(runs: readonly UnacknowledgedRun[], block: number): boolean {
+  let end = block * OFFSETS_PER_QUEUE_BLOCK
+  const blockEnd = end + OFFSETS_PER_QUEUE_BLOCK
   for (const { offset, count } of runs) {
     if (offset < end || count === 0) return false
     end = offset + count
@@ -194,8 +200,8 @@ function areWithin(runs: readonly HeldRun[], block: number): boolean {
   return end <= blockEnd
 }
 
-type KeyMembers = 'kind' | 'topicId' | 'queue' | 'partition' | 'block'
+type KeyFields = 'kind' | 'topicId' | 'queue' | 'partition' | 'block'
 
-function parsed<Rec>(kind: keyof typeof VALUES, bytes: Uint8Array): Omit<Rec, KeyMembers> {
-  return storedValue(kind, bytes, VALUES[kind]) as Omit<Rec, KeyMembers>
+function parseValue<Rec>(kind: keyof typeof VALUE_CHECKS, bytes: Uint8Array): Omit<Rec, KeyFields> {
+  return parseStoredJson(kind, bytes, VALUE_CHECKS[kind]) as Omit<Rec, KeyFields>
 }

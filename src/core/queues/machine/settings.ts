@@ -31,7 +31,7 @@ export interface QueueSettings {
   readonly deadLetterExpired: boolean
 }
 
-export const DEFAULT_SETTINGS: QueueSettings = {
+export const DEFAULT_QUEUE_SETTINGS: QueueSettings = {
   tags: [],
   leaseMs: limits.QUEUE_LEASE_MS_DEFAULT,
   attemptsMax: 5,
@@ -46,9 +46,9 @@ export const DEFAULT_SETTINGS: QueueSettings = {
  * Maximum number of dead records per partition retained for redrive. Any further ones exist only in the dead-letter
  * topic.
  */
-export const DEAD_KEPT_MAX = limits.QUEUE_HELD_MAX / 2
+export const DEAD_RECORDS_RETAINED_MAX = limits.QUEUE_HELD_MAX / 2
 
 /** Returns the retry delay after the given number of failed deliveries. */
-export function backoffOf({ backoffMs }: QueueSettings, attempts: number): number {
+export function redeliveryBackoffMs({ backoffMs }: QueueSettings, attempts: number): number {
   return backoffMs[Math.min(attempts, backoffMs.length) - 1] ?? 0
 }

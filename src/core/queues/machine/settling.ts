@@ -1,29 +1,38 @@
 // Decides the outcome of delivered records: acknowledged, retried, dead, released or extended. A receipt is valid while
 // its record is held by the lease that it names. Both a `nack` and an expired lease count as a failed attempt.
 
-import { isPlanted } from '../../base/index.ts'
-import type { DeadCopied, Receipt, Settle, SettleDead, Settlement } from './commands.ts'
+import { isBugInjected } from '../../base/index.ts'
+import type {
+  DeadLetterCopiedCommand,
+  DeliveryReceipt,
+  SettleReceiptsCommand,
+  SettleDeadRecordsCommand,
+  QueueSettlement,
+} from './commands.ts'
 import type { QueueDecision } from './decision.ts'
-import { HeldDraft } from './held-draft.ts'
-import { isLeaseOf } from './lease-name.ts'
-import { isUncopied, leaseOfDeath, type Queue } from './queue.ts'
-import type { Held } from './records.ts'
-import { backoffOf, DEAD_KEPT_MAX, type QueueSettings } from './settings.ts'
+import { UnacknowledgedDraft } from './held-draft.ts'
+import { isLeaseForPartition } from './lease-name.ts'
+import { isAwaitingDeadLetterCopy, deadGroupLeaseName, type QueueState } from './queue.ts'
+import type { UnacknowledgedRecord } from './records.ts'
+import { redeliveryBackoffMs, DEAD_RECORDS_RETAINED_MAX, type QueueSettings } from './settings.ts'
 
 const LEASE_EXPIRED = 'the lease expired'
 
-export function decideSettle(queue: Queue, { receipts, settlement, timer }: Settle): QueueDecision {
+export function decideSettleReceipts(
+  queue: QueueState,
+  { receipts, settlement, timer }: SettleReceiptsCommand,
+): QueueDecision {
   const { settings } = queue.record!
-  const draft = new HeldDraft(queue)
+  const draft = new UnacknowledgedDraft(queue)
   const lost: number[] = []
   let count = 0
   for (; count < receipts.length && !draft.isFull; count++) {
     const { partition, offset, lease } = receipts[count]
     const held = draft.get(partition, offset)
-    const isTaken = NARU_PLANTS && isPlanted('ack-lapsed-lease') && settlement.kind === 'ack'
+    const isTaken = NARU_PLANTS && isBugInjected('ack-lapsed-lease') && settlement.kind === 'ack'
     if (held?.state === 'leased' && (held.lease === lease || isTaken)) {
-      draft.set(partition, offset, settled(held, settlement, settings, timer))
-    } else if (held !== null || settlement.kind !== 'ack' || !wasHandedOut(queue, receipts[count])) {
+      draft.set(partition, offset, applySettlement(held, settlement, settings, timer))
+    } else if (held !== null || settlement.kind !== 'ack' || !wasDelivered(queue, receipts[count])) {
       lost.push(count)
     }
   }
@@ -34,18 +43,25 @@ export function decideSettle(queue: Queue, { receipts, settlement, timer }: Sett
  * Whether the receipt refers to a record that this queue delivered. Acknowledging it again is allowed, because the
  * first response may have been lost.
  */
-function wasHandedOut(queue: Queue, { partition, offset, lease }: Receipt): boolean {
-  return offset < (queue.partitions.get(partition)?.nextOffset ?? 0) && isLeaseOf(queue, partition, lease)
+function wasDelivered(queue: QueueState, { partition, offset, lease }: DeliveryReceipt): boolean {
+  return offset < (queue.partitions.get(partition)?.nextOffset ?? 0) && isLeaseForPartition(queue, partition, lease)
 }
 
 /** Returns the state of a record after a settlement, or null if it is acknowledged. */
-function settled(held: Held, settlement: Settlement, settings: QueueSettings, timer: string): Held | null {
+function applySettlement(
+  held: UnacknowledgedRecord,
+  settlement: QueueSettlement,
+  settings: QueueSettings,
+  timer: string,
+): UnacknowledgedRecord | null {
   switch (settlement.kind) {
     case 'ack':
       return null
     case 'nack': {
       const { delayMs, isDead, reason } = settlement
-      return isDead ? died(held, reason, timer) : failed(held, settings, { delayMs, reason, timer, death: timer })
+      return isDead
+        ? markDeadInGroup(held, reason, timer)
+        : failDelivery(held, settings, { delayMs, reason, timer, death: timer })
     }
     case 'release':
       return ready(held, held.attempts - 1, held.reason)
@@ -64,56 +80,63 @@ interface Failure {
   readonly death: string
 }
 
-function failed(held: Held, settings: QueueSettings, { delayMs, reason, timer, death }: Failure): Held {
-  const attempts = held.attempts + (NARU_PLANTS && isPlanted('count-failure-twice') ? 1 : 0)
+function failDelivery(
+  held: UnacknowledgedRecord,
+  settings: QueueSettings,
+  { delayMs, reason, timer, death }: Failure,
+): UnacknowledgedRecord {
+  const attempts = held.attempts + (NARU_PLANTS && isBugInjected('count-failure-twice') ? 1 : 0)
   const { attemptsMax } = settings
-  if (attemptsMax > 0 && attempts >= attemptsMax) return died(held, reason, death)
-  const timerMs = delayMs ?? backoffOf(settings, attempts)
+  if (attemptsMax > 0 && attempts >= attemptsMax) return markDeadInGroup(held, reason, death)
+  const timerMs = delayMs ?? redeliveryBackoffMs(settings, attempts)
   if (timerMs === 0) return ready(held, attempts, reason)
   return { ...held, state: 'waiting', attempts, lease: null, timer: `${timer}.${timerMs}`, timerMs, reason }
 }
 
 /** Marks a record as dead. Records that share a lease and die in one decision are copied together. */
-function died(held: Held, reason: string | null, death: string): Held {
-  return { ...dead(held, reason), lease: leaseOfDeath(`${held.lease}.${death}`) }
+function markDeadInGroup(held: UnacknowledgedRecord, reason: string | null, death: string): UnacknowledgedRecord {
+  return { ...dead(held, reason), lease: deadGroupLeaseName(`${held.lease}.${death}`) }
 }
 
 /** Sets the dead state. The lease name is retained to identify the record until it is copied. */
-function dead(held: Held, reason: string | null): Held {
+function dead(held: UnacknowledgedRecord, reason: string | null): UnacknowledgedRecord {
   return { ...held, state: 'dead', timer: null, timerMs: 0, reason }
 }
 
-function ready(held: Held, attempts: number, reason: string | null): Held {
+function ready(held: UnacknowledgedRecord, attempts: number, reason: string | null): UnacknowledgedRecord {
   return { ...held, state: 'ready', attempts, lease: null, timer: null, timerMs: 0, reason }
 }
 
 /** Handles an expired timer. Its leases count as failed deliveries, and its waiting records become ready. */
-export function decideTimeUp(queue: Queue, timer: string): QueueDecision {
+export function decideQueueTimerExpiry(queue: QueueState, timer: string): QueueDecision {
   const { settings } = queue.record!
-  const draft = new HeldDraft(queue)
+  const draft = new UnacknowledgedDraft(queue)
   const reply = { kind: 'time-taken' } as const
   for (const { partition, block, runs } of queue.timers.get(timer) ?? []) {
-    if (draft.isFull) return { records: draft.records(), reply, timers: [queue.again(timer)] }
+    if (draft.isFull) return { records: draft.records(), reply, timers: [queue.refireTimer(timer)] }
     // Include the block in the name, because other blocks of this timer may be left to the next decision.
     const failure = { delayMs: null, reason: LEASE_EXPIRED, timer, death: `${timer}.${block}` }
     for (const run of runs) {
       if (run.timer !== timer) continue
-      const held = run.state === 'leased' ? failed(run, settings, failure) : ready(run, run.attempts, run.reason)
+      const held = run.state === 'leased' ? failDelivery(run, settings, failure) : ready(run, run.attempts, run.reason)
       for (let i = 0; i < run.count; i++) draft.set(partition, run.offset + i, held)
     }
   }
   return { records: draft.records(), reply }
 }
 
-export function decideCopied(queue: Queue, { receipts, areThere }: DeadCopied): QueueDecision {
-  const draft = new HeldDraft(queue)
+export function decideDeadLetterCopied(
+  queue: QueueState,
+  { receipts, areThere }: DeadLetterCopiedCommand,
+): QueueDecision {
+  const draft = new UnacknowledgedDraft(queue)
   /** Number of dead records that remain in each partition. */
   const dead = new Map<number, number>()
   for (const { partition, offset, lease } of receipts) {
     const held = draft.get(partition, offset)
     if (held?.state !== 'dead' || held.lease !== lease || draft.isFull) continue
     const left = dead.get(partition) ?? queue.partitions.get(partition)?.held.dead ?? 0
-    const isKept = !areThere || left <= DEAD_KEPT_MAX
+    const isKept = !areThere || left <= DEAD_RECORDS_RETAINED_MAX
     if (!isKept) dead.set(partition, left - 1)
     draft.set(partition, offset, isKept ? { ...held, lease: null } : null)
   }
@@ -124,8 +147,11 @@ export function decideCopied(queue: Queue, { receipts, areThere }: DeadCopied): 
  * Redrives or discards dead records. Redriven records restart at attempt 1. Records that are not yet copied to the
  * dead-letter topic stay dead.
  */
-export function decideDead(queue: Queue, { kind, limit, from, until, gone }: SettleDead): QueueDecision {
-  const draft = new HeldDraft(queue)
+export function decideSettleDeadRecords(
+  queue: QueueState,
+  { kind, limit, from, until, gone }: SettleDeadRecordsCommand,
+): QueueDecision {
+  const draft = new UnacknowledgedDraft(queue)
   const { settings } = queue.record!
   let count = 0
   let uncopied = 0
@@ -135,16 +161,17 @@ export function decideDead(queue: Queue, { kind, limit, from, until, gone }: Set
       isMore = draft.isFull
       if (isMore) break
       const held = draft.get(partition, offset)
-      if (held !== null && held.state !== 'leased' && !isUncopied(held, settings)) draft.set(partition, offset, null)
+      if (held !== null && held.state !== 'leased' && !isAwaitingDeadLetterCopy(held, settings))
+        draft.set(partition, offset, null)
     }
   }
   for (const all of isMore ? [] : queue.partitions.values()) {
     const { partition } = all
     const [first, end] = [from.get(partition) ?? 0, until?.get(partition) ?? Infinity]
     const isGone = (offset: number): boolean => gone.get(partition)?.has(offset) === true
-    const isWanted = (offset: number, held: Held): boolean => {
+    const isWanted = (offset: number, held: UnacknowledgedRecord): boolean => {
       if (offset < first || offset >= end || isGone(offset)) return false
-      if (!isUncopied(held, settings)) return true
+      if (!isAwaitingDeadLetterCopy(held, settings)) return true
       uncopied++
       return false
     }

@@ -13,33 +13,33 @@
 import { readU16, readU32, readU64, writeU16, writeU32, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import { isReplicaId, type ReplicaId } from '../replica-id.ts'
-import type { Vote } from './storage.ts'
+import type { VoteState } from './storage.ts'
 
-export const COPY_POSITIONS = [0, 4096] as const
-export const COPY_BYTES = 512
-export const STATE_FILE_BYTES = 4096 + COPY_BYTES
+export const STATE_COPY_POSITIONS = [0, 4096] as const
+export const STATE_COPY_BYTES = 512
+export const STATE_FILE_BYTES = 4096 + STATE_COPY_BYTES
 
 const MAGIC = 0x5456524e
 const NAMES_AT = 28
 
-export interface SavedState {
+export interface PersistedVoteState {
   readonly replica: ReplicaId
   /** Increases by one with each save. */
   readonly sequence: number
-  readonly vote: Vote
+  readonly vote: VoteState
 }
 
-export type StateFile =
+export type StateFileContents =
   /** No state was ever saved. This is valid if the log is empty, and indicates corruption otherwise. */
   | { readonly kind: 'absent' }
   /** `staleCopies` lists the copies that must be rewritten before the state is used. */
-  | { readonly kind: 'found'; readonly state: SavedState; readonly mend: readonly (0 | 1)[] }
+  | { readonly kind: 'found'; readonly state: PersistedVoteState; readonly staleCopies: readonly (0 | 1)[] }
   /** Neither copy is readable, so this replica must not vote again. */
   | { readonly kind: 'damaged' }
 
 /** Encodes one copy of the state. The same bytes are written to both positions. */
-export function encodeState(state: SavedState, codec: Codec): Uint8Array {
-  const bytes = new Uint8Array(COPY_BYTES)
+export function encodeVoteState(state: PersistedVoteState, codec: Codec): Uint8Array {
+  const bytes = new Uint8Array(STATE_COPY_BYTES)
   const votedFor = new TextEncoder().encode(state.vote.votedFor ?? '')
   const replica = new TextEncoder().encode(state.replica)
   writeU32(bytes, 0, MAGIC)
@@ -53,23 +53,23 @@ export function encodeState(state: SavedState, codec: Codec): Uint8Array {
   return bytes
 }
 
-export function decodeStateFile(bytes: Uint8Array, codec: Codec): StateFile {
+export function decodeStateFile(bytes: Uint8Array, codec: Codec): StateFileContents {
   if (bytes.every((byte) => byte === 0)) return { kind: 'absent' }
-  const [first, second] = COPY_POSITIONS.map((at) => decodeCopy(bytes.subarray(at, at + COPY_BYTES), codec))
+  const [first, second] = STATE_COPY_POSITIONS.map((at) => decodeCopy(bytes.subarray(at, at + STATE_COPY_BYTES), codec))
   if (!first && !second) return { kind: 'damaged' }
-  if (!second || (first && first.sequence > second.sequence)) return { kind: 'found', state: first!, mend: [1] }
-  if (!first || second.sequence > first.sequence) return { kind: 'found', state: second, mend: [0] }
-  return { kind: 'found', state: first, mend: [] }
+  if (!second || (first && first.sequence > second.sequence)) return { kind: 'found', state: first!, staleCopies: [1] }
+  if (!first || second.sequence > first.sequence) return { kind: 'found', state: second, staleCopies: [0] }
+  return { kind: 'found', state: first, staleCopies: [] }
 }
 
-function decodeCopy(bytes: Uint8Array, codec: Codec): SavedState | null {
-  if (bytes.length < COPY_BYTES || readU32(bytes, 0) !== MAGIC) return null
+function decodeCopy(bytes: Uint8Array, codec: Codec): PersistedVoteState | null {
+  if (bytes.length < STATE_COPY_BYTES || readU32(bytes, 0) !== MAGIC) return null
   if (readU32(bytes, 4) !== codec.crc32(bytes.subarray(8))) return null
   const sequence = readU64(bytes, 8)
   const term = readU64(bytes, 16)
   const replicaAt = NAMES_AT + readU16(bytes, 24)
   const end = replicaAt + readU16(bytes, 26)
-  if (end > COPY_BYTES || !Number.isSafeInteger(sequence) || !Number.isSafeInteger(term)) return null
+  if (end > STATE_COPY_BYTES || !Number.isSafeInteger(sequence) || !Number.isSafeInteger(term)) return null
   const votedFor = new TextDecoder().decode(bytes.subarray(NAMES_AT, replicaAt))
   const replica = new TextDecoder().decode(bytes.subarray(replicaAt, end))
   if (!isReplicaId(replica) || (votedFor !== '' && !isReplicaId(votedFor))) return null

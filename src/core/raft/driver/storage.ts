@@ -1,33 +1,33 @@
 // The read interface that Raft uses for its durable state. All calls are synchronous. A write must be visible here once
 // `stored` has been called for it. Raft never reads entries that were not reported as stored.
 
-import type { Entry } from '../log/entry.ts'
-import type { Membership } from '../membership.ts'
+import type { RaftEntry } from '../log/entry.ts'
+import type { RaftMembership } from '../membership.ts'
 import type { ReplicaId } from '../replica-id.ts'
 
 /** A position in the Raft log. Positions are compared by term first, then by index. */
-export interface Position {
+export interface RaftLogPosition {
   readonly index: number
   readonly term: number
 }
 
-export function isBefore(a: Position, b: Position): boolean {
+export function isPositionBefore(a: RaftLogPosition, b: RaftLogPosition): boolean {
   return a.term < b.term || (a.term === b.term && a.index < b.index)
 }
 
 /** Describes a snapshot. `index` and `term` identify the last entry that it includes. */
-export interface SnapshotHead extends Position {
+export interface SnapshotHead extends RaftLogPosition {
   readonly voters: readonly ReplicaId[]
 }
 
-export interface Vote {
+export interface VoteState {
   readonly term: number
   readonly votedFor: ReplicaId | null
 }
 
 export interface RaftStorage {
   /** Returns the last saved term and vote, or term 0 and no vote for a new folder. */
-  vote(): Vote
+  vote(): VoteState
   /** Returns the newest intact snapshot. The log starts at or before the index that follows it. */
   snapshot(): SnapshotHead | null
   /** Returns the first index in the log, or `lastIndex() + 1` if the log is empty. */
@@ -37,12 +37,12 @@ export interface RaftStorage {
   /** Returns the term at `index`, or null if that index is neither in the log nor the snapshot's last. */
   term(index: number): number | null
   /** Returns the voter sets in the log after the snapshot, in order. */
-  memberships(): readonly Membership[]
+  memberships(): readonly RaftMembership[]
   /** Returns the first index of the entry that contains `index`, which must be in the log. */
   startOf(index: number): number
   /**
    * Returns complete entries from index `from` through at most `upTo`, limited to `bytesMax` but at least one. Returns
    * null if they are not available synchronously, and Raft retries later.
    */
-  entries(from: number, upTo: number, bytesMax: number): readonly Entry[] | null
+  entries(from: number, upTo: number, bytesMax: number): readonly RaftEntry[] | null
 }

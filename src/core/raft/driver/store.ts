@@ -5,22 +5,22 @@
 // `onRefused` means that the disk is full. All writes not yet reported as stored are discarded, and the store does
 // nothing until `settled` resolves. Its state is then the same as after a restart.
 
-import type { Entry } from '../log/entry.ts'
+import type { RaftEntry } from '../log/entry.ts'
 import type { ReplicaId } from '../replica-id.ts'
-import type { Position, RaftStorage, SnapshotHead, Vote } from './storage.ts'
+import type { RaftLogPosition, RaftStorage, SnapshotHead, VoteState } from './storage.ts'
 
 export interface RaftStore extends RaftStorage {
   listen(listener: RaftStoreListener): void
   /** Saves the term and vote. Resolves when both copies are synced. */
-  saveVote(vote: Vote): Promise<void>
+  saveVote(vote: VoteState): Promise<void>
   /** Appends entries, after truncating the log at the index of the first one. */
-  append(seq: number, entries: readonly Entry[]): void
+  append(seq: number, entries: readonly RaftEntry[]): void
   /** Installs the received snapshot and resets the log to start after it. */
   install(seq: number, head: SnapshotHead): void
   settled(): Promise<void>
   close(): Promise<void>
   /** Reads a chunk of the newest snapshot. Returns null if that snapshot is not at `position`. */
-  snapshotChunk(place: Position, from: number, bytesMax: number): SnapshotChunk | null
+  snapshotChunk(position: RaftLogPosition, from: number, bytesMax: number): SnapshotChunk | null
   /** Starts receiving a snapshot and discards any earlier one that was not installed. */
   beginReceiving(head: SnapshotHead): void
   /** Writes a chunk of the incoming snapshot. Returns false if the disk is full. */
@@ -37,8 +37,8 @@ export interface RollbackStore {
   readonly isRolledBack: boolean
   setRolledBack(isRolledBack: boolean): void
   /** Returns the last committed entry that `voter` reported to store, or null if it never reported one. */
-  witnessed(voter: ReplicaId): Position | null
-  witness(voter: ReplicaId, stored: Position): void
+  witnessed(voter: ReplicaId): RaftLogPosition | null
+  witness(voter: ReplicaId, stored: RaftLogPosition): void
 }
 
 export interface SnapshotChunk {
@@ -51,6 +51,6 @@ export interface RaftStoreListener {
   /** The write `seq` and all earlier writes are durable. */
   onStored(seq: number): void
   /** Entries that were not available synchronously can now be requested again. */
-  onAtHand(): void
+  onEntriesAvailable(): void
   onRefused(): void
 }

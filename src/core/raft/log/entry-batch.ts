@@ -12,29 +12,29 @@ import {
   BatchAttribute,
   BatchBuilder,
   batchBytesOf,
-  isControl,
+  isControlBatch,
   lastOffsetDeltaOf,
   leaderEpochOf,
   RecordReader,
   RecordSpans,
   assignLeaderHeader,
-  storedFault,
+  validateStoredBatch,
 } from '../../record/index.ts'
 import { isReplicaId, type ReplicaId } from '../replica-id.ts'
-import type { Entry, EntryBody } from './entry.ts'
+import type { RaftEntry, RaftEntryBody } from './entry.ts'
 
 export const TERM_MAX = 0xffff_ffff
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
-export function batchOf(entry: Entry, codec: Codec): Uint8Array {
+export function encodeRaftEntry(entry: RaftEntry, codec: Codec): Uint8Array {
   const { body } = entry
   if (body.kind === 'records') return body.bytes
-  return controlBatch(body, entry.index, entry.term, codec)
+  return encodeControlBatch(body, entry.index, entry.term, codec)
 }
 
-export function controlBatch(value: object, index: number, term: number, codec: Codec): Uint8Array {
+export function encodeControlBatch(value: object, index: number, term: number, codec: Codec): Uint8Array {
   const spans = new RecordSpans()
   spans.value = encoder.encode(JSON.stringify(value))
   spans.valueEnd = spans.value.length
@@ -46,9 +46,9 @@ export function controlBatch(value: object, index: number, term: number, codec: 
 }
 
 /** Parses the JSON value of the control batch at `at`. Returns null if it is not a readable control batch. */
-export function controlValue(bytes: Uint8Array, at: number, codec: Codec): Record<string, unknown> | null {
+export function parseControlBatch(bytes: Uint8Array, at: number, codec: Codec): Record<string, unknown> | null {
   const reader = new RecordReader()
-  if (!isControl(bytes, at) || !reader.open(bytes, at, codec)) return null
+  if (!isControlBatch(bytes, at) || !reader.open(bytes, at, codec)) return null
   const record = reader.next()
   if (record === null) return null
   try {
@@ -63,7 +63,7 @@ export function controlValue(bytes: Uint8Array, at: number, codec: Codec): Recor
  * Decodes the batch at `at` into an entry that owns its bytes. Returns null if the entry is invalid or unknown to this
  * version.
  */
-export function entryOf(bytes: Uint8Array, at: number, codec: Codec): Entry | null {
+export function decodeRaftEntry(bytes: Uint8Array, at: number, codec: Codec): RaftEntry | null {
   const index = baseOffsetOf(bytes, at)
   const count = lastOffsetDeltaOf(bytes, at) + 1
   if (!Number.isSafeInteger(index + count)) return null
@@ -72,27 +72,27 @@ export function entryOf(bytes: Uint8Array, at: number, codec: Codec): Entry | nu
   return { index, count, term: leaderEpochOf(bytes, at), body }
 }
 
-function bodyOf(bytes: Uint8Array, at: number, codec: Codec): EntryBody | null {
-  if (!isControl(bytes, at)) return { kind: 'records', bytes: bytes.slice(at, at + batchBytesOf(bytes, at)) }
-  const value = controlValue(bytes, at, codec)
+function bodyOf(bytes: Uint8Array, at: number, codec: Codec): RaftEntryBody | null {
+  if (!isControlBatch(bytes, at)) return { kind: 'records', bytes: bytes.slice(at, at + batchBytesOf(bytes, at)) }
+  const value = parseControlBatch(bytes, at, codec)
   if (value === null) return null
   if (value['kind'] === 'noop') return { kind: 'noop' }
-  const voters = value['kind'] === 'voters' ? votersOf(value['voters']) : null
+  const voters = value['kind'] === 'voters' ? parseVoters(value['voters']) : null
   return voters === null ? null : { kind: 'voters', voters }
 }
 
-export function votersOf(value: unknown): readonly ReplicaId[] | null {
+export function parseVoters(value: unknown): readonly ReplicaId[] | null {
   if (!Array.isArray(value)) return null
   const voters = value.filter((it): it is string => typeof it === 'string').filter(isReplicaId)
   return voters.length === value.length ? voters : null
 }
 
 /** Validates and decodes consecutive entries from untrusted bytes. Returns null if any is invalid. */
-export function entriesOf(bytes: Uint8Array, from: number, codec: Codec): Entry[] | null {
-  const entries: Entry[] = []
+export function decodeRaftEntries(bytes: Uint8Array, from: number, codec: Codec): RaftEntry[] | null {
+  const entries: RaftEntry[] = []
   for (let at = from; at < bytes.length; at += batchBytesOf(bytes, at)) {
-    if (storedFault(bytes, at, bytes.length, codec) !== null) return null
-    const entry = entryOf(bytes, at, codec)
+    if (validateStoredBatch(bytes, at, bytes.length, codec) !== null) return null
+    const entry = decodeRaftEntry(bytes, at, codec)
     if (entry === null) return null
     entries.push(entry)
   }

@@ -3,7 +3,7 @@
 
 import { assert } from '../../base/index.ts'
 
-export class EntryIndex {
+export class RaftEntryIndex {
   #starts: number[] = []
   #terms: number[] = []
   #end: number
@@ -29,18 +29,18 @@ export class EntryIndex {
 
   /** Returns the term at `index`, or null if it is outside the log. */
   term(index: number): number | null {
-    return index < this.first || index > this.last ? null : this.#terms[this.#place(index)]
+    return index < this.first || index > this.last ? null : this.#terms[this.#findEntry(index)]
   }
 
   startOf(index: number): number {
     assert(index >= this.first && index <= this.last, 'an entry outside the log')
-    return this.#starts[this.#place(index)]
+    return this.#starts[this.#findEntry(index)]
   }
 
   /** Removes the entries that start at or after `from`. */
   truncate(from: number): void {
     if (from > this.last) return
-    const kept = from <= this.first ? 0 : this.#place(from)
+    const kept = from <= this.first ? 0 : this.#findEntry(from)
     this.#starts.length = kept
     this.#terms.length = kept
     this.#end = from
@@ -48,7 +48,7 @@ export class EntryIndex {
 
   /** Removes the entries below `first`, which must be an entry boundary. */
   forgetBefore(first: number): void {
-    const gone = first > this.last ? this.#starts.length : this.#place(first)
+    const gone = first > this.last ? this.#starts.length : this.#findEntry(first)
     this.#starts.splice(0, gone)
     this.#terms.splice(0, gone)
   }
@@ -60,7 +60,7 @@ export class EntryIndex {
   }
 
   /** Returns the array position of the entry that contains `index`. */
-  #place(index: number): number {
+  #findEntry(index: number): number {
     let low = 0
     let high = this.#starts.length - 1
     while (low < high) {

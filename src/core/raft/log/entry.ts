@@ -4,28 +4,28 @@
 
 import type { ReplicaId } from '../replica-id.ts'
 
-export interface Entry {
+export interface RaftEntry {
   readonly index: number
   /** The number of indices that the entry takes. */
   readonly count: number
   readonly term: number
-  readonly body: EntryBody
+  readonly body: RaftEntryBody
 }
 
-export type EntryBody =
+export type RaftEntryBody =
   | { readonly kind: 'records'; readonly bytes: Uint8Array }
   /** A leader's first entry. Committing it also commits the entries of earlier terms. */
   | { readonly kind: 'noop' }
   /** Sets the complete voter set from this entry on. */
   | { readonly kind: 'voters'; readonly voters: readonly ReplicaId[] }
 
-export function lastIndexOf(entry: Entry): number {
+export function lastIndexOf(entry: RaftEntry): number {
   return entry.index + entry.count - 1
 }
 
 const ENTRY_OVERHEAD_BYTES = 80
 
 /** Returns the size of an entry for byte limits: its payload plus a batch header. */
-export function entryBytes(entry: Entry): number {
+export function entryBytes(entry: RaftEntry): number {
   return ENTRY_OVERHEAD_BYTES + (entry.body.kind === 'records' ? entry.body.bytes.length : 0)
 }

@@ -1,4 +1,4 @@
-// The little-endian wire format of Raft messages. Input from peers is untrusted: `decodeMessage` returns null for
+// The little-endian wire format of Raft messages. Input from peers is untrusted: `decodeRaftMessage` returns null for
 // invalid bytes and never throws.
 //
 //    0 u8 version = 1    1 u8 kind    2 u8 flags    3 u8 0    4 u64 term
@@ -9,14 +9,14 @@
 import { concatBytes, readU64, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import { isReplicaId, type ReplicaId } from '../replica-id.ts'
-import { batchOf, entriesOf, TERM_MAX } from '../log/entry-batch.ts'
-import { type Entry, lastIndexOf } from '../log/entry.ts'
-import type { Envelope, Message } from './message.ts'
+import { encodeRaftEntry, decodeRaftEntries, TERM_MAX } from '../log/entry-batch.ts'
+import { type RaftEntry, lastIndexOf } from '../log/entry.ts'
+import type { RaftEnvelope, RaftMessage } from './message.ts'
 
 const VERSION = 1
 const FLAG = 1
 /** The array index is the kind byte on the wire, so new kinds must be appended. */
-const KINDS: readonly Message['kind'][] = [
+const KINDS: readonly RaftMessage['kind'][] = [
   'pre-vote',
   'pre-vote-reply',
   'vote',
@@ -37,7 +37,7 @@ const KINDS: readonly Message['kind'][] = [
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
-export function encodeMessage(message: Message, codec: Codec): Uint8Array {
+export function encodeRaftMessage(message: RaftMessage, codec: Codec): Uint8Array {
   const head = new Uint8Array(12)
   head[0] = VERSION
   head[1] = KINDS.indexOf(message.kind)
@@ -46,7 +46,7 @@ export function encodeMessage(message: Message, codec: Codec): Uint8Array {
   const parts = [head, nameBytes(message.from), nameBytes(message.to), numberBytes(numbersOf(message))]
   switch (message.kind) {
     case 'append':
-      for (const entry of message.entries) parts.push(batchOf(entry, codec))
+      for (const entry of message.entries) parts.push(encodeRaftEntry(entry, codec))
       break
     case 'install':
       parts.push(Uint8Array.of(message.head.voters.length), ...message.head.voters.map(nameBytes))
@@ -59,7 +59,7 @@ export function encodeMessage(message: Message, codec: Codec): Uint8Array {
   return concatBytes(parts)
 }
 
-function isFlagged(message: Message): boolean {
+function isFlagged(message: RaftMessage): boolean {
   switch (message.kind) {
     case 'pre-vote-reply':
     case 'vote-reply':
@@ -75,7 +75,7 @@ function isFlagged(message: Message): boolean {
   }
 }
 
-function numbersOf(message: Message): readonly number[] {
+function numbersOf(message: RaftMessage): readonly number[] {
   switch (message.kind) {
     case 'pre-vote':
     case 'vote':
@@ -106,12 +106,12 @@ function numbersOf(message: Message): readonly number[] {
 }
 
 /** Decodes a message. Returns null if it is invalid or unknown to this version. */
-export function decodeMessage(bytes: Uint8Array, codec: Codec): Message | null {
+export function decodeRaftMessage(bytes: Uint8Array, codec: Codec): RaftMessage | null {
   const [version, kindByte, flags, zero] = bytes
   if (bytes.length < 12 || version !== VERSION || flags > FLAG || zero !== 0) return null
   const kind = KINDS[kindByte]
   if (kind === undefined) return null
-  const reader = new Fields(bytes, 12)
+  const reader = new FieldReader(bytes, 12)
   const term = readU64(bytes, 4)
   const envelope = { from: reader.name(), to: reader.name(), term }
   const message = bodyOf(reader, kind, envelope, flags === FLAG, codec)
@@ -120,12 +120,12 @@ export function decodeMessage(bytes: Uint8Array, codec: Codec): Message | null {
 }
 
 function bodyOf(
-  reader: Fields,
-  kind: Message['kind'],
-  envelope: Envelope,
+  reader: FieldReader,
+  kind: RaftMessage['kind'],
+  envelope: RaftEnvelope,
   flag: boolean,
   codec: Codec,
-): Message | null {
+): RaftMessage | null {
   switch (kind) {
     case 'pre-vote':
       return { ...envelope, kind, lastIndex: reader.number(), lastTerm: reader.number() }
@@ -135,10 +135,11 @@ function bodyOf(
     case 'vote-reply':
       return { ...envelope, kind, granted: flag }
     case 'append': {
-      const place = { prevIndex: reader.number(), prevTerm: reader.number(), commit: reader.number() }
-      const entries = reader.isBad ? null : entriesOf(reader.rest(), 0, codec)
-      if (entries === null || !followOn(place.prevIndex, place.prevTerm, entries, envelope.term)) return null
-      return { ...envelope, kind, ...place, entries }
+      const position = { prevIndex: reader.number(), prevTerm: reader.number(), commit: reader.number() }
+      const entries = reader.isBad ? null : decodeRaftEntries(reader.rest(), 0, codec)
+      if (entries === null || !isValidEntrySequence(position.prevIndex, position.prevTerm, entries, envelope.term))
+        return null
+      return { ...envelope, kind, ...position, entries }
     }
     case 'append-reply':
       return { ...envelope, kind, matchIndex: reader.number() }
@@ -149,8 +150,8 @@ function bodyOf(
     case 'heartbeat-reply':
       return { ...envelope, kind, round: reader.number(), abstaining: flag }
     case 'install': {
-      const place = { index: reader.number(), term: reader.number() }
-      return { ...envelope, kind, head: { ...place, voters: reader.names() } }
+      const position = { index: reader.number(), term: reader.number() }
+      return { ...envelope, kind, head: { ...position, voters: reader.names() } }
     }
     case 'timeout-now':
     case 'newer-term':
@@ -167,7 +168,12 @@ function bodyOf(
 }
 
 /** Whether the entries are contiguous and their terms neither decrease nor exceed `term`. */
-function followOn(prevIndex: number, prevTerm: number, entries: readonly Entry[], term: number): boolean {
+function isValidEntrySequence(
+  prevIndex: number,
+  prevTerm: number,
+  entries: readonly RaftEntry[],
+  term: number,
+): boolean {
   for (const entry of entries) {
     if (entry.index !== prevIndex + 1 || entry.term < prevTerm || entry.term > term) return false
     prevIndex = lastIndexOf(entry)
@@ -188,7 +194,7 @@ function numberBytes(numbers: readonly number[]): Uint8Array {
 }
 
 /** Reads message fields in order. Sets `isBad` if a field is missing or invalid. */
-class Fields {
+class FieldReader {
   isBad = false
   readonly #bytes: Uint8Array
   #at: number

@@ -4,16 +4,16 @@
 // delivers `install` once it is complete.
 
 import type { ReplicaId } from '../replica-id.ts'
-import type { Position, SnapshotHead } from '../driver/storage.ts'
-import type { Entry } from '../log/entry.ts'
+import type { RaftLogPosition, SnapshotHead } from '../driver/storage.ts'
+import type { RaftEntry } from '../log/entry.ts'
 
-export interface Envelope {
+export interface RaftEnvelope {
   readonly from: ReplicaId
   readonly to: ReplicaId
   readonly term: number
 }
 
-export type MessageBody =
+export type RaftMessageBody =
   | { readonly kind: 'pre-vote'; readonly lastIndex: number; readonly lastTerm: number }
   | { readonly kind: 'pre-vote-reply'; readonly granted: boolean }
   /** `transfer` means that the leader requested this election, so a live leader is no reason to reject it. */
@@ -23,7 +23,7 @@ export type MessageBody =
       readonly kind: 'append'
       readonly prevIndex: number
       readonly prevTerm: number
-      readonly entries: readonly Entry[]
+      readonly entries: readonly RaftEntry[]
       readonly commit: number
     }
   /** The follower's log durably matches the leader's up to `matchIndex`. */
@@ -54,8 +54,8 @@ export type MessageBody =
    * Exchanged between voters from feature level 6 on, with term 0. `stored` is the last committed entry that the sender
    * stores. `seen` is the last such entry that the receiver reported to the sender.
    */
-  | { readonly kind: 'witness'; readonly stored: Position; readonly seen: Position }
+  | { readonly kind: 'witness'; readonly stored: RaftLogPosition; readonly seen: RaftLogPosition }
 
-export type Message = Envelope & MessageBody
+export type RaftMessage = RaftEnvelope & RaftMessageBody
 
-export type MessageOf<Kind extends MessageBody['kind']> = Extract<Message, { kind: Kind }>
+export type RaftMessageOf<Kind extends RaftMessageBody['kind']> = Extract<RaftMessage, { kind: Kind }>

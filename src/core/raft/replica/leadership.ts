@@ -6,21 +6,21 @@
 
 import { assert } from '../../base/index.ts'
 import type { ReplicaId } from '../replica-id.ts'
-import { type Entry, type EntryBody, entryBytes, lastIndexOf } from '../log/entry.ts'
+import { type RaftEntry, type RaftEntryBody, entryBytes, lastIndexOf } from '../log/entry.ts'
 import type { RaftLog } from '../raft-log.ts'
-import type { MessageBody, MessageOf } from '../messages/message.ts'
-import { changedVoters, type MembershipChange, type VotersRefusal } from '../membership.ts'
+import type { RaftMessageBody, RaftMessageOf } from '../messages/message.ts'
+import { applyMembershipChange, type MembershipChange, type VotersRefusal } from '../membership.ts'
 import type { RaftOptions } from './options.ts'
-import { Progress } from './progress.ts'
+import { FollowerProgress } from './progress.ts'
 import { majorityOf, reachedByMajority } from './quorum.ts'
-import { ReadRounds } from './read-rounds.ts'
+import { ReadIndexQueue } from './read-rounds.ts'
 
-export interface Seat {
+export interface LeaderContext {
   readonly id: ReplicaId
   readonly term: number
   readonly log: RaftLog
   readonly options: RaftOptions
-  send(to: ReplicaId, body: MessageBody): void
+  send(to: ReplicaId, body: RaftMessageBody): void
 }
 
 export type LeaderRefusal =
@@ -33,7 +33,7 @@ export type ProposeRefusal =
   | Extract<LeaderRefusal, { kind: 'transferring' }>
   | { readonly kind: 'too-much-uncommitted'; readonly bytes: number; readonly bytesMax: number }
 
-export type ChangeRefusal =
+export type MembershipChangeRefusal =
   | LeaderRefusal
   | VotersRefusal
   | { readonly kind: 'change-in-flight'; readonly index: number }
@@ -46,7 +46,7 @@ export type TransferRefusal =
   | Extract<VotersRefusal, { kind: 'not-a-voter' }>
   | { readonly kind: 'already-leader' }
 
-export interface Proposed {
+export interface ProposedEntry {
   readonly kind: 'proposed'
   readonly index: number
   readonly term: number
@@ -55,38 +55,38 @@ export interface Proposed {
 interface Transfer {
   readonly to: ReplicaId
   readonly since: number
-  told: boolean
+  isTimeoutNowSent: boolean
 }
 
 export class Leadership {
-  readonly #seat: Seat
+  readonly #context: LeaderContext
   readonly #log: RaftLog
-  readonly #progress = new Map<ReplicaId, Progress>()
-  readonly #reads = new ReadRounds()
+  readonly #progress = new Map<ReplicaId, FollowerProgress>()
+  readonly #reads = new ReadIndexQueue()
   /** The index of this leader's no-op. Once it is committed, so are all earlier entries. */
-  readonly #ownFrom: number
+  readonly #noopIndex: number
   /** Own-term proposals not yet committed, oldest first. */
   #uncommitted: { readonly last: number; readonly bytes: number }[] = []
   #uncommittedBytes = 0
   #transfer: Transfer | null = null
   #now: number
-  #beatAt: number
+  #lastHeartbeatAt: number
   /** The commit index at the last heartbeat. A replica that has reached it counts as caught up. */
-  #commitAtBeat: number
+  #commitAtLastHeartbeat: number
 
-  constructor(seat: Seat, now: number) {
-    this.#seat = seat
+  constructor(seat: LeaderContext, now: number) {
+    this.#context = seat
     this.#log = seat.log
-    this.#now = this.#beatAt = now
-    this.#commitAtBeat = this.#log.commit
-    this.#ownFrom = this.#log.lastIndex + 1
-    this.#follow(this.#log.members.current.voters)
+    this.#now = this.#lastHeartbeatAt = now
+    this.#commitAtLastHeartbeat = this.#log.commit
+    this.#noopIndex = this.#log.lastIndex + 1
+    this.#trackVoters(this.#log.members.current.voters)
     this.#append({ kind: 'noop' }, 1)
   }
 
   /** Whether the no-op is committed, so that reads and membership changes are accepted. */
   get established(): boolean {
-    return this.#log.commit >= this.#ownFrom
+    return this.#log.commit >= this.#noopIndex
   }
 
   get transferee(): ReplicaId | null {
@@ -100,92 +100,92 @@ export class Leadership {
   /** Whether this leader's own removal is committed, so that it must step down. */
   get removed(): boolean {
     const { index, voters } = this.#log.members.current
-    return !voters.includes(this.#seat.id) && index <= this.#log.commit
+    return !voters.includes(this.#context.id) && index <= this.#log.commit
   }
 
-  progressOf(replica: ReplicaId): Progress | undefined {
+  progressOf(replica: ReplicaId): FollowerProgress | undefined {
     return this.#progress.get(replica)
   }
 
-  followers(): Iterable<[ReplicaId, Progress]> {
+  followers(): Iterable<[ReplicaId, FollowerProgress]> {
     return this.#progress
   }
 
   // Client requests
 
-  propose(bytes: Uint8Array, count: number): Proposed | ProposeRefusal {
-    const { uncommittedBytesMax } = this.#seat.options
+  propose(bytes: Uint8Array, count: number): ProposedEntry | ProposeRefusal {
+    const { uncommittedBytesMax } = this.#context.options
     if (this.#transfer !== null) return { kind: 'transferring', to: this.#transfer.to }
     const index = this.#log.lastIndex + 1
-    const entry: Entry = { index, count, term: this.#seat.term, body: { kind: 'records', bytes } }
+    const entry: RaftEntry = { index, count, term: this.#context.term, body: { kind: 'records', bytes } }
     const weight = entryBytes(entry)
     if (this.#uncommittedBytes > 0 && this.#uncommittedBytes + weight > uncommittedBytesMax)
       return { kind: 'too-much-uncommitted', bytes: this.#uncommittedBytes, bytesMax: uncommittedBytesMax }
     this.#log.append([entry])
     this.#uncommitted.push({ last: lastIndexOf(entry), bytes: weight })
     this.#uncommittedBytes += weight
-    return { kind: 'proposed', index, term: this.#seat.term }
+    return { kind: 'proposed', index, term: this.#context.term }
   }
 
   read(id: number): { readonly kind: 'reading' } | Extract<LeaderRefusal, { kind: 'not-ready' }> {
     if (!this.established) return { kind: 'not-ready' }
-    this.#reads.add(id, this.#log.commit, NARU_PLANTS && this.#seat.options.planted === 'reuse-read-round')
+    this.#reads.add(id, this.#log.commit, NARU_PLANTS && this.#context.options.planted === 'reuse-read-round')
     return { kind: 'reading' }
   }
 
-  change(change: MembershipChange): Proposed | ChangeRefusal {
+  change(change: MembershipChange): ProposedEntry | MembershipChangeRefusal {
     if (this.#transfer !== null) return { kind: 'transferring', to: this.#transfer.to }
     const { index, voters } = this.#log.members.current
-    if (!(NARU_PLANTS && this.#seat.options.planted === 'two-changes')) {
+    if (!(NARU_PLANTS && this.#context.options.planted === 'two-changes')) {
       if (!this.established) return { kind: 'not-ready' }
       if (index > this.#log.commit) return { kind: 'change-in-flight', index }
     }
-    const changed = changedVoters(voters, change)
+    const changed = applyMembershipChange(voters, change)
     if ('kind' in changed) return changed
-    if (change.kind === 'add' && change.replica !== this.#seat.id) {
+    if (change.kind === 'add' && change.replica !== this.#context.id) {
       if (!this.#isCaughtUp(change.replica)) {
         const matchIndex = this.#progress.get(change.replica)?.match ?? 0
-        return { kind: 'not-caught-up', matchIndex, commitIndex: this.#commitAtBeat }
+        return { kind: 'not-caught-up', matchIndex, commitIndex: this.#commitAtLastHeartbeat }
       }
     }
     const needed = majorityOf(changed.length)
     const caughtUp = changed.filter((voter) => this.#isCaughtUp(voter)).length
     if (caughtUp < needed) return { kind: 'would-lose-quorum', caughtUp, needed }
     const entry = this.#append({ kind: 'voters', voters: changed }, 1)
-    this.#follow(changed)
+    this.#trackVoters(changed)
     return { kind: 'proposed', index: entry.index, term: entry.term }
   }
 
   /** Transfers leadership to `to` once it has the entire log. The transfer is aborted after an election timeout. */
   transfer(to: ReplicaId): { readonly kind: 'started' } | TransferRefusal {
     if (this.#transfer !== null && this.#transfer.to !== to) return { kind: 'transferring', to: this.#transfer.to }
-    if (to === this.#seat.id) return { kind: 'already-leader' }
+    if (to === this.#context.id) return { kind: 'already-leader' }
     if (!this.#log.members.current.voters.includes(to)) return { kind: 'not-a-voter' }
-    this.#transfer ??= { to, since: this.#now, told: false }
-    this.#tellTransferee()
+    this.#transfer ??= { to, since: this.#now, isTimeoutNowSent: false }
+    this.#maybeSendTimeoutNow()
     return { kind: 'started' }
   }
 
   /** Starts or resumes replication to a replica that requested the log. A non-voter receives only committed entries. */
   observe(replica: ReplicaId, lastIndex: number, mending: boolean): void {
-    if (replica === this.#seat.id) return
+    if (replica === this.#context.id) return
     const next = this.#log.startOf(Math.min(lastIndex, this.#log.lastIndex) + 1)
     const known = this.#progress.get(replica)
     if (known === undefined) {
-      if (this.#progress.size >= this.#seat.options.observersMax) return
-      this.#progress.set(replica, new Progress(next, this.#now, this.#seat.options))
+      if (this.#progress.size >= this.#context.options.observersMax) return
+      this.#progress.set(replica, new FollowerProgress(next, this.#now, this.#context.options))
     } else {
-      known.heardAt = this.#now
+      known.lastActiveAt = this.#now
       known.abstaining = mending
       if (mending) known.restart(next)
-      else known.nudge()
+      else known.unpause()
     }
   }
 
   // Follower responses
 
-  onAppendReply(message: MessageOf<'append-reply'>): void {
-    const progress = this.#heard(message.from)
+  onAppendReply(message: RaftMessageOf<'append-reply'>): void {
+    const progress = this.#markActive(message.from)
     if (progress === null) return
     const { matchIndex } = message
     assert(matchIndex <= this.#log.lastIndex, 'a follower acknowledged more than was sent')
@@ -196,18 +196,18 @@ export class Leadership {
     else if (progress.state === 'snapshot' && progress.match >= progress.snapshotIndex)
       progress.becomeProbe(progress.match + 1)
     if (advanced) this.#advanceCommit()
-    this.#tellTransferee()
+    this.#maybeSendTimeoutNow()
   }
 
-  onAppendRefused(message: MessageOf<'append-refused'>): void {
-    const progress = this.#heard(message.from)
+  onAppendRefused(message: RaftMessageOf<'append-refused'>): void {
+    const progress = this.#markActive(message.from)
     if (progress === null) return
-    const agreed = this.#log.floorByTerm(Math.min(message.hintIndex, message.prevIndex - 1), message.hintTerm)
+    const agreed = this.#log.findConflictByTerm(Math.min(message.hintIndex, message.prevIndex - 1), message.hintTerm)
     progress.refused(message.prevIndex, this.#log.startOf(agreed + 1))
   }
 
-  onHeartbeatReply(message: MessageOf<'heartbeat-reply'>): void {
-    const progress = this.#heard(message.from)
+  onHeartbeatReply(message: RaftMessageOf<'heartbeat-reply'>): void {
+    const progress = this.#markActive(message.from)
     if (progress === null) return
     progress.round = Math.max(progress.round, message.round)
     progress.abstaining = message.abstaining
@@ -215,9 +215,9 @@ export class Leadership {
     // A rolled-back follower abstains until it sees the other voters commit a new entry.
     else if (progress.match === this.#log.lastIndex && progress.match === this.#log.commit && this.#transfer === null)
       this.#append({ kind: 'noop' }, 1)
-    progress.nudge()
-    if (progress.match < this.#limit(message.from)) this.#sendAppend(message.from, progress, true)
-    this.#tellTransferee()
+    progress.unpause()
+    if (progress.match < this.#sendLimit(message.from)) this.#sendAppend(message.from, progress, true)
+    this.#maybeSendTimeoutNow()
   }
 
   onUnreachable(replica: ReplicaId): void {
@@ -242,22 +242,22 @@ export class Leadership {
 
   /** Advances time. Returns false if no majority has responded within `quorumTicks` (check-quorum). */
   tick(now: number): boolean {
-    const { heartbeatTicks, electionTicks, observerTicks, snapshotTicks, quorumTicks } = this.#seat.options
+    const { heartbeatTicks, electionTicks, observerTicks, snapshotTicks, quorumTicks } = this.#context.options
     this.#now = now
     if (this.#transfer !== null && now - this.#transfer.since >= electionTicks) this.#transfer = null
     const voters = this.#log.members.current.voters
     for (const [replica, progress] of this.#progress) {
       if (progress.state === 'snapshot' && now - progress.snapshotAt >= snapshotTicks)
         progress.becomeProbe(progress.match + 1)
-      if (now - progress.heardAt >= observerTicks && !voters.includes(replica)) this.#progress.delete(replica)
+      if (now - progress.lastActiveAt >= observerTicks && !voters.includes(replica)) this.#progress.delete(replica)
     }
-    if (now - this.#beatAt >= heartbeatTicks) this.#beat()
-    return reachedByMajority(this.#each((progress) => progress.supportedAt, now)) > now - quorumTicks
+    if (now - this.#lastHeartbeatAt >= heartbeatTicks) this.#broadcastHeartbeat()
+    return reachedByMajority(this.#mapVoters((progress) => progress.supportedAt, now)) > now - quorumTicks
   }
 
   /** Queues the pending heartbeats and appends. */
   flush(): void {
-    if (this.#reads.begin()) this.#beat()
+    if (this.#reads.begin()) this.#broadcastHeartbeat()
     for (const [replica, progress] of this.#progress) while (this.#sendAppend(replica, progress, false));
   }
 
@@ -265,7 +265,7 @@ export class Leadership {
   takeReads(): readonly number[] {
     if (!this.#reads.waiting) return []
     return this.#reads.take(
-      reachedByMajority(this.#each((progress) => progress.round, this.#reads.round)),
+      reachedByMajority(this.#mapVoters((progress) => progress.round, this.#reads.round)),
       this.#log.applied,
     )
   }
@@ -281,11 +281,11 @@ export class Leadership {
       const match = this.#progress.get(voter)?.match ?? 0
       if (best === null || match > this.#progress.get(best)!.match) best = voter
     }
-    if (best !== null) this.#seat.send(best, { kind: 'timeout-now' })
+    if (best !== null) this.#context.send(best, { kind: 'timeout-now' })
   }
 
-  #append(body: EntryBody, count: number): Entry {
-    const entry: Entry = { index: this.#log.lastIndex + 1, count, term: this.#seat.term, body }
+  #append(body: RaftEntryBody, count: number): RaftEntry {
+    const entry: RaftEntry = { index: this.#log.lastIndex + 1, count, term: this.#context.term, body }
     this.#log.append([entry])
     return entry
   }
@@ -295,10 +295,10 @@ export class Leadership {
    * figure 8).
    */
   #advanceCommit(): void {
-    const reached = reachedByMajority(this.#each((progress) => progress.match, this.#log.durable))
+    const reached = reachedByMajority(this.#mapVoters((progress) => progress.match, this.#log.durable))
     if (reached <= this.#log.commit) return
-    const countsOldTerms = NARU_PLANTS && this.#seat.options.planted === 'count-old-terms'
-    if (!this.#log.matches(reached, this.#seat.term) && !countsOldTerms) return
+    const countsOldTerms = NARU_PLANTS && this.#context.options.planted === 'count-old-terms'
+    if (!this.#log.matches(reached, this.#context.term) && !countsOldTerms) return
     this.#log.commitTo(reached)
     let done = 0
     while (done < this.#uncommitted.length && this.#uncommitted[done].last <= reached)
@@ -307,47 +307,47 @@ export class Leadership {
   }
 
   /** Returns one value per voter: `own` for the leader, and 0 for a voter without progress. */
-  #each(value: (progress: Progress) => number, own: number): number[] {
+  #mapVoters(value: (progress: FollowerProgress) => number, own: number): number[] {
     return this.#log.members.current.voters.map((voter) => {
-      if (voter === this.#seat.id) return own
+      if (voter === this.#context.id) return own
       const progress = this.#progress.get(voter)
       return progress === undefined ? 0 : value(progress)
     })
   }
 
   #isCaughtUp(voter: ReplicaId): boolean {
-    if (voter === this.#seat.id) return true
+    if (voter === this.#context.id) return true
     const progress = this.#progress.get(voter)
-    if (progress === undefined || progress.abstaining || progress.match < this.#commitAtBeat) return false
-    return this.#now - progress.heardAt < this.#seat.options.electionTicks
+    if (progress === undefined || progress.abstaining || progress.match < this.#commitAtLastHeartbeat) return false
+    return this.#now - progress.lastActiveAt < this.#context.options.electionTicks
   }
 
-  #heard(replica: ReplicaId): Progress | null {
+  #markActive(replica: ReplicaId): FollowerProgress | null {
     const progress = this.#progress.get(replica) ?? null
     if (progress === null) return null
-    progress.heardAt = this.#now
+    progress.lastActiveAt = this.#now
     if (!progress.abstaining) progress.supportedAt = this.#now
     return progress
   }
 
-  #follow(voters: readonly ReplicaId[]): void {
+  #trackVoters(voters: readonly ReplicaId[]): void {
     const next = this.#log.lastIndex + 1
     for (const voter of voters)
-      if (voter !== this.#seat.id && !this.#progress.has(voter))
-        this.#progress.set(voter, new Progress(next, this.#now, this.#seat.options))
+      if (voter !== this.#context.id && !this.#progress.has(voter))
+        this.#progress.set(voter, new FollowerProgress(next, this.#now, this.#context.options))
   }
 
   /** Returns the last index to send to a replica. Observers receive only committed entries, so they never truncate. */
-  #limit(replica: ReplicaId): number {
+  #sendLimit(replica: ReplicaId): number {
     return this.#log.members.current.voters.includes(replica) ? this.#log.lastIndex : this.#log.commit
   }
 
-  #beat(): void {
-    this.#beatAt = this.#now
-    this.#commitAtBeat = this.#log.commit
+  #broadcastHeartbeat(): void {
+    this.#lastHeartbeatAt = this.#now
+    this.#commitAtLastHeartbeat = this.#log.commit
     for (const [replica, progress] of this.#progress) {
       const commit = Math.min(progress.match, this.#log.commit)
-      this.#seat.send(replica, { kind: 'heartbeat', commit, round: this.#reads.round })
+      this.#context.send(replica, { kind: 'heartbeat', commit, round: this.#reads.round })
     }
   }
 
@@ -355,41 +355,42 @@ export class Leadership {
    * Sends the next append. Returns true if it contained entries and more may be sent. With `sendIfEmpty`, also sends an
    * empty append to probe the follower's position.
    */
-  #sendAppend(replica: ReplicaId, progress: Progress, anyway: boolean): boolean {
+  #sendAppend(replica: ReplicaId, progress: FollowerProgress, sendIfEmpty: boolean): boolean {
     if (progress.paused) return false
-    const limit = this.#limit(replica)
+    const limit = this.#sendLimit(replica)
     const prevIndex = progress.next - 1
     const prevTerm = this.#log.term(prevIndex)
     if (prevTerm === null || progress.next < this.#log.firstIndex) {
       this.#sendSnapshot(replica, progress)
       return false
     }
-    const entries = this.#log.entries(progress.next, limit, this.#seat.options.appendBytesMax)
+    const entries = this.#log.entries(progress.next, limit, this.#context.options.appendBytesMax)
     if (entries === null) return false
     const commit = this.#log.commit
-    if (entries.length === 0 && !anyway && progress.sentCommit >= commit && progress.state !== 'probe') return false
+    if (entries.length === 0 && !sendIfEmpty && progress.sentCommit >= commit && progress.state !== 'probe')
+      return false
     let bytes = 0
     for (const entry of entries) bytes += entryBytes(entry)
-    this.#seat.send(replica, { kind: 'append', prevIndex, prevTerm, entries, commit })
+    this.#context.send(replica, { kind: 'append', prevIndex, prevTerm, entries, commit })
     progress.sent(entries.length > 0 ? lastIndexOf(entries[entries.length - 1]) : prevIndex, bytes)
     progress.sentCommit = commit
     return entries.length > 0 && progress.state === 'replicate'
   }
 
-  #sendSnapshot(replica: ReplicaId, progress: Progress): void {
+  #sendSnapshot(replica: ReplicaId, progress: FollowerProgress): void {
     const head = this.#log.snapshot
     if (head === null) return
     progress.becomeSnapshot(head.index, this.#now)
-    this.#seat.send(replica, { kind: 'install', head })
+    this.#context.send(replica, { kind: 'install', head })
   }
 
-  #tellTransferee(): void {
+  #maybeSendTimeoutNow(): void {
     const transfer = this.#transfer
-    if (transfer === null || transfer.told) return
+    if (transfer === null || transfer.isTimeoutNowSent) return
     if (!this.#log.members.current.voters.includes(transfer.to)) this.#transfer = null
     else if (this.#progress.get(transfer.to)?.match === this.#log.lastIndex) {
-      transfer.told = true
-      this.#seat.send(transfer.to, { kind: 'timeout-now' })
+      transfer.isTimeoutNowSent = true
+      this.#context.send(transfer.to, { kind: 'timeout-now' })
     }
   }
 }

@@ -1,7 +1,7 @@
 // Raft timeouts in ticks and limits in bytes. The driver sets the tick duration, and the defaults assume 50 ms.
 
 import { assert } from '../../base/index.ts'
-import type { PlantedFault } from './planted.ts'
+import type { InjectedRaftBug } from './planted.ts'
 
 export interface RaftOptions {
   /** The minimum election timeout. Each actual timeout is chosen randomly from [electionTicks, 2 × electionTicks). */
@@ -32,7 +32,7 @@ export interface RaftOptions {
   readonly applyBytesMax: number
   readonly observersMax: number
   /** A bug to inject. Only tests set it. */
-  readonly planted?: PlantedFault
+  readonly planted?: InjectedRaftBug
 }
 
 const MIB = 1024 * 1024

@@ -1,7 +1,7 @@
 // Known Raft implementation bugs that the simulator's tests inject. The simulator must detect each within a stated
 // number of seeds, which shows that its invariant checks work.
 
-export type PlantedFault =
+export type InjectedRaftBug =
   /** Commit entries of earlier terms by counting copies (Raft §5.4.2, figure 8). */
   | 'count-old-terms'
   /** Confirm a new read with the responses to an earlier heartbeat round. */

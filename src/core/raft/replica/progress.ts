@@ -11,22 +11,22 @@
 
 export type ProgressState = 'probe' | 'replicate' | 'snapshot'
 
-interface Sent {
+interface InflightAppend {
   readonly last: number
   readonly bytes: number
 }
 
-export interface Window {
+export interface InflightLimits {
   readonly inflightMax: number
   readonly inflightBytesMax: number
 }
 
-export class Progress {
+export class FollowerProgress {
   match = 0
   next: number
   state: ProgressState = 'probe'
   /** The tick of the follower's last message. */
-  heardAt: number
+  lastActiveAt: number
   /**
    * The tick of the follower's last message while it was not abstaining. Only those messages count for check-quorum.
    */
@@ -41,13 +41,13 @@ export class Progress {
   snapshotIndex = 0
   snapshotAt = 0
   #probing = false
-  #window: Window
-  #sent: Sent[] = []
+  #window: InflightLimits
+  #sent: InflightAppend[] = []
   #sentBytes = 0
 
-  constructor(next: number, now: number, window: Window) {
+  constructor(next: number, now: number, window: InflightLimits) {
     this.next = next
-    this.heardAt = this.supportedAt = now
+    this.lastActiveAt = this.supportedAt = now
     this.#window = window
   }
 
@@ -108,7 +108,7 @@ export class Progress {
    * Unpauses sending after any response, so that a lost probe or a full window of lost appends cannot stall
    * replication.
    */
-  nudge(): void {
+  unpause(): void {
     this.#probing = false
     if (this.state === 'replicate' && this.windowFull) this.#freeThrough(this.#sent[0].last)
   }

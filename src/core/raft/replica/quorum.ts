@@ -19,10 +19,10 @@ export function reachedByMajority(values: number[]): number {
   return values[majorityOf(values.length) - 1]
 }
 
-export type Tally = 'won' | 'lost' | 'open'
+export type ElectionResult = 'won' | 'lost' | 'open'
 
 /** Counts the votes of one campaign. Only the first response of each voter counts, and non-voters are ignored. */
-export class Ballot<Voter> {
+export class VoteTracker<Voter> {
   readonly #voters: readonly Voter[]
   readonly #votes = new Map<Voter, boolean>()
 
@@ -30,12 +30,12 @@ export class Ballot<Voter> {
     this.#voters = voters
   }
 
-  record(voter: Voter, granted: boolean): Tally {
+  record(voter: Voter, granted: boolean): ElectionResult {
     if (!this.#votes.has(voter)) this.#votes.set(voter, granted)
     return this.tally()
   }
 
-  tally(): Tally {
+  tally(): ElectionResult {
     let granted = 0
     let refused = 0
     for (const voter of this.#voters) {

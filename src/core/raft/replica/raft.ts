@@ -15,23 +15,23 @@
 import { assert, unreachable } from '../../base/index.ts'
 import type { Random } from '../../ports/index.ts'
 import type { ReplicaId } from '../replica-id.ts'
-import { isBefore, type Position, type RaftStorage, type Vote } from '../driver/storage.ts'
-import type { Entry } from '../log/entry.ts'
+import { isPositionBefore, type RaftLogPosition, type RaftStorage, type VoteState } from '../driver/storage.ts'
+import type { RaftEntry } from '../log/entry.ts'
 import { RaftLog } from '../raft-log.ts'
-import type { Message, MessageBody, MessageOf } from '../messages/message.ts'
+import type { RaftMessage, RaftMessageBody, RaftMessageOf } from '../messages/message.ts'
 import {
-  type ChangeRefusal,
+  type MembershipChangeRefusal,
   type LeaderRefusal,
   Leadership,
-  type Proposed,
+  type ProposedEntry,
   type ProposeRefusal,
   type TransferRefusal,
 } from './leadership.ts'
 import type { MembershipChange } from '../membership.ts'
 import { checkRaftOptions, type RaftOptions } from './options.ts'
-import type { Progress } from './progress.ts'
-import { Ballot, type Tally } from './quorum.ts'
-import type { Ready, Role, Standing } from '../ready.ts'
+import type { FollowerProgress } from './progress.ts'
+import { VoteTracker, type ElectionResult } from './quorum.ts'
+import type { Ready, RaftRole, RaftSoftState } from '../ready.ts'
 import { type RollbackEvidence, RollbackGuard } from './rollback-guard.ts'
 
 /** Returned by a replica that is not the leader. `leader` is the current leader, if it is known. */
@@ -50,26 +50,26 @@ export interface RaftDependencies {
    * or any later position. The replica neither votes nor campaigns until it has all committed entries up to that
    * position.
    */
-  readonly abstainUntil?: Position | null
+  readonly abstainUntil?: RaftLogPosition | null
 }
 
 type State =
   | { readonly role: 'follower' }
-  | { readonly role: 'pre-candidate'; readonly ballot: Ballot<ReplicaId> }
-  | { readonly role: 'candidate'; readonly ballot: Ballot<ReplicaId>; readonly transfer: boolean }
+  | { readonly role: 'pre-candidate'; readonly ballot: VoteTracker<ReplicaId> }
+  | { readonly role: 'candidate'; readonly ballot: VoteTracker<ReplicaId>; readonly transfer: boolean }
   | { readonly role: 'leader'; readonly leadership: Leadership }
 
 /**
  * Maximum amount by which a message's term may exceed the local term. Terms have 32 bits, and exhausting them would
  * stop the cluster.
  */
-const TERM_LEAP_MAX = 1_000_000
+const TERM_JUMP_MAX = 1_000_000
 
 /**
  * Maximum random delay before a follower campaigns after its leader's process has exited. The jitter avoids split
  * votes.
  */
-const GONE_TICKS = 2
+const LEADER_EXIT_JITTER_TICKS = 2
 
 const FOLLOWER: State = { role: 'follower' }
 
@@ -80,22 +80,22 @@ export class Raft {
   readonly #log: RaftLog
   #state: State = FOLLOWER
   #leader: ReplicaId | null = null
-  #vote: Vote
-  #savedVote: Vote
-  #savingVote: Vote | null = null
-  #abstainUntil: Position | null
+  #vote: VoteState
+  #savedVote: VoteState
+  #savingVote: VoteState | null = null
+  #abstainUntil: RaftLogPosition | null
   /** Set while the data folder may have been rolled back. */
   #rollback: RollbackGuard | null = null
-  #outbox: Message[] = []
-  #standing: Standing
+  #outbox: RaftMessage[] = []
+  #softState: RaftSoftState
   #droppedReads: number[] = []
   #readIds = 0
   #now = 0
   /** The tick of the last leader message, granted vote or campaign start. */
-  #quietSince = 0
-  #patience = 0
+  #electionTimerStart = 0
+  #randomizedElectionTimeout = 0
   /** The last index known to match the current leader's log. `#ackDue` is set until all of it has been acknowledged. */
-  #agreed = 0
+  #matchedIndex = 0
   #ackDue = false
   /** Replicas other than the voters from which this replica can request the log. */
   #contacts = new Set<ReplicaId>()
@@ -110,11 +110,11 @@ export class Raft {
     this.#vote = this.#savedVote = dependencies.storage.vote()
     this.#abstainUntil = dependencies.abstainUntil ?? null
     assert(this.#vote.term >= this.#log.lastTerm, 'the state file is older than the log')
-    this.#standing = this.#standingNow()
-    this.#resetPatience()
+    this.#softState = this.#currentSoftState()
+    this.#resetElectionTimeout()
   }
 
-  get role(): Role {
+  get role(): RaftRole {
     return this.#state.role
   }
 
@@ -166,7 +166,7 @@ export class Raft {
   }
 
   /** The last entry that is both committed and durable here. */
-  get committedPosition(): Position {
+  get committedPosition(): RaftLogPosition {
     const index = Math.min(this.#log.commit, this.#log.durable)
     return { index, term: this.#log.term(index) ?? 0 }
   }
@@ -184,7 +184,7 @@ export class Raft {
   }
 
   /** Returns a follower's progress, or null if the follower is unknown or this replica is not the leader. */
-  progressOf(replica: ReplicaId): Readonly<Progress> | null {
+  progressOf(replica: ReplicaId): Readonly<FollowerProgress> | null {
     return (this.#state.role === 'leader' ? this.#state.leadership.progressOf(replica) : undefined) ?? null
   }
 
@@ -197,7 +197,7 @@ export class Raft {
   }
 
   /** Returns complete entries, durable or not, or null if storage cannot provide them synchronously. */
-  entries(from: number, upTo: number, bytesMax: number): readonly Entry[] | null {
+  entries(from: number, upTo: number, bytesMax: number): readonly RaftEntry[] | null {
     return this.#log.entries(from, upTo, bytesMax)
   }
 
@@ -212,7 +212,7 @@ export class Raft {
    * Appends one entry that takes `count` indices. The proposal has committed if a `Ready` later contains that index
    * with the same term.
    */
-  propose(bytes: Uint8Array, count = 1): Proposed | ProposeRefusal | NotLeader {
+  propose(bytes: Uint8Array, count = 1): ProposedEntry | ProposeRefusal | NotLeader {
     if (this.#state.role !== 'leader') return this.#notLeader()
     return this.#state.leadership.propose(bytes, count)
   }
@@ -226,7 +226,7 @@ export class Raft {
     return read.kind === 'reading' ? { kind: 'reading', id } : read
   }
 
-  changeMembership(change: MembershipChange): Proposed | ChangeRefusal | NotLeader {
+  changeMembership(change: MembershipChange): ProposedEntry | MembershipChangeRefusal | NotLeader {
     if (this.#state.role !== 'leader') return this.#notLeader()
     return this.#state.leadership.change(change)
   }
@@ -275,10 +275,10 @@ export class Raft {
    * Reports that the process of `replica` has exited. If it was the leader, this replica starts granting votes and
    * campaigns soon.
    */
-  gone(replica: ReplicaId): void {
+  reportProcessExit(replica: ReplicaId): void {
     if (this.#state.role === 'leader' || this.#leader !== replica) return
     this.#becomeFollower(this.term, null)
-    this.#patience = this.#random.u32() % (GONE_TICKS + 1)
+    this.#randomizedElectionTimeout = this.#random.u32() % (LEADER_EXIT_JITTER_TICKS + 1)
   }
 
   snapshotReport(replica: ReplicaId, report: 'progressing' | 'failed'): void {
@@ -295,10 +295,10 @@ export class Raft {
    * Returns the reason that no correct replica could have sent this message, or null if it is plausible. The driver
    * must call this before `step`, which assumes valid input. A peer's corrupt term or log must not crash this replica.
    */
-  faultOf(message: Message): string | null {
+  validateMessage(message: RaftMessage): string | null {
     const { kind, term, from } = message
     // A new replica accepts any term. For any other, missed elections cannot explain a gap this large.
-    if (this.term > 0 && term > this.term + TERM_LEAP_MAX) return 'the term is out of range'
+    if (this.term > 0 && term > this.term + TERM_JUMP_MAX) return 'the term is out of range'
     const isOfLeader = kind === 'append' || kind === 'heartbeat' || kind === 'install'
     if (isOfLeader && term === this.term && this.#leader !== null && this.#leader !== from)
       return 'two leaders in one term'
@@ -306,8 +306,8 @@ export class Raft {
       case 'append-reply': {
         // Only a leader checks this. A former leader that lost its last writes may get acknowledgements for entries
         // that it no longer has.
-        const isAnswer = this.#state.role === 'leader' && term === this.term
-        return isAnswer && message.matchIndex > this.#log.lastIndex
+        const isCurrentResponse = this.#state.role === 'leader' && term === this.term
+        return isCurrentResponse && message.matchIndex > this.#log.lastIndex
           ? 'the response acknowledges entries that were never sent'
           : null
       }
@@ -317,7 +317,7 @@ export class Raft {
         // Skip the check if the append does not match the log or starts below the commit index, because its entries
         // will be ignored.
         if (message.prevIndex < this.#log.commit || !this.#log.matches(message.prevIndex, message.prevTerm)) return null
-        return this.#log.members.faultOf(message.prevIndex, message.entries)
+        return this.#log.members.validateChanges(message.prevIndex, message.entries)
       case 'install':
         return message.head.index < 1 || message.head.voters.length === 0 ? 'the snapshot has no voters' : null
       default:
@@ -325,8 +325,8 @@ export class Raft {
     }
   }
 
-  #contradictsCommitted({ prevIndex, prevTerm, entries }: MessageOf<'append'>): boolean {
-    const contradicts = ({ index, term }: Position): boolean =>
+  #contradictsCommitted({ prevIndex, prevTerm, entries }: RaftMessageOf<'append'>): boolean {
+    const contradicts = ({ index, term }: RaftLogPosition): boolean =>
       index <= this.#log.commit && (this.#log.term(index) ?? term) !== term
     return contradicts({ index: prevIndex, term: prevTerm }) || entries.some(contradicts)
   }
@@ -344,7 +344,7 @@ export class Raft {
 
   stored(seq: number): void {
     this.#log.stored(seq)
-    if (this.#state.role === 'leader') this.#afterLeading(this.#state.leadership, (it) => it.onStored())
+    if (this.#state.role === 'leader') this.#runLeaderAction(this.#state.leadership, (it) => it.onStored())
     else if (this.#ackDue) this.#acknowledge()
   }
 
@@ -354,7 +354,7 @@ export class Raft {
 
   /** Returns the pending work, or null if there is none. */
   ready(): Ready | null {
-    if (this.#abstainUntil !== null && this.#holdsCommitted(this.#abstainUntil)) this.#abstainUntil = null
+    if (this.#abstainUntil !== null && this.#hasCommittedThrough(this.#abstainUntil)) this.#abstainUntil = null
     if (this.#rollback !== null) this.#endRollbackIfCaughtUp(this.#rollback)
     if (this.#state.role === 'leader') this.#state.leadership.flush()
     const vote = this.#voteToSave()
@@ -362,7 +362,7 @@ export class Raft {
     // does not.
     const settled = this.#vote === this.#savedVote
     const ready: Ready = {
-      standing: this.#standingChange(),
+      softState: this.#takeSoftStateChange(),
       vote,
       writes: settled ? this.#log.takeWrites() : [],
       messages: settled ? this.#outbox.splice(0) : [],
@@ -382,25 +382,25 @@ export class Raft {
       if (!this.#state.leadership.tick(this.#now)) this.#becomeFollower(this.term, null)
       return
     }
-    if (this.#now - this.#quietSince < this.#patience) return
+    if (this.#now - this.#electionTimerStart < this.#randomizedElectionTimeout) return
     const lost = this.#leader === null
-    this.#quietSince = this.#now
+    this.#electionTimerStart = this.#now
     this.#hintTaken = false
     this.#leader = null
     this.#checkPoll()
     if (this.#mayCampaign()) this.#becomePreCandidate()
     else {
-      this.#resetPatience()
+      this.#resetElectionTimeout()
       // Other rolled-back voters wait for the end of this log. The replies are not counted.
       if (this.#rollback !== null && this.voters.includes(this.id)) this.#sendPreVotes()
     }
     // A voter whose campaigns keep failing may have been removed without learning of it.
-    if (lost || !this.#mayCampaign()) this.#askForTheLog()
+    if (lost || !this.#mayCampaign()) this.#requestLog()
   }
 
   // Messages
 
-  step(message: Message): void {
+  step(message: RaftMessage): void {
     if (message.to !== this.id) return
     switch (message.kind) {
       case 'witness':
@@ -426,14 +426,14 @@ export class Raft {
           this.#onVoteCounted(this.#state.ballot.record(message.from, message.granted))
         return
       case 'append':
-        this.#heedLeader(message.from)
+        this.#acceptLeader(message.from)
         return this.#onAppend(message)
       case 'heartbeat':
-        this.#heedLeader(message.from)
+        this.#acceptLeader(message.from)
         return this.#onHeartbeat(message)
       case 'install':
         if (this.#state.role === 'leader') return
-        this.#heedLeader(message.from)
+        this.#acceptLeader(message.from)
         return this.#onInstall(message)
       case 'append-reply':
         return this.#asLeader((it) => it.onAppendReply(message))
@@ -455,7 +455,7 @@ export class Raft {
     }
   }
 
-  #onOlderTerm(message: Message): void {
+  #onOlderTerm(message: RaftMessage): void {
     switch (message.kind) {
       // Notify a stale leader of the newer term. Otherwise this replica would be stuck, rejecting appends
       // but unable to win a campaign.
@@ -473,7 +473,7 @@ export class Raft {
 
   // Elections
 
-  #onPreVote(message: MessageOf<'pre-vote'>): void {
+  #onPreVote(message: RaftMessageOf<'pre-vote'>): void {
     this.#notePoll(message)
     const granted =
       message.term > this.term &&
@@ -486,7 +486,7 @@ export class Raft {
       this.#state.leadership.observe(message.from, message.lastIndex, false)
   }
 
-  #onPreVoteReply(message: MessageOf<'pre-vote-reply'>): void {
+  #onPreVoteReply(message: RaftMessageOf<'pre-vote-reply'>): void {
     if (!message.granted && message.term > this.term) return this.#becomeFollower(message.term, null)
     if (this.#state.role !== 'pre-candidate') return
     if (message.granted && message.term !== this.term + 1) return
@@ -495,25 +495,25 @@ export class Raft {
     else if (tally === 'lost') this.#becomeFollower(this.term, null)
   }
 
-  #onVote(message: MessageOf<'vote'>): void {
+  #onVote(message: RaftMessageOf<'vote'>): void {
     const { planted } = this.#options
     const free = this.votedFor === null && this.#leader === null
     const granted =
       (free || this.votedFor === message.from || (NARU_PLANTS && planted === 'vote-twice')) &&
       this.#maySupport(message) &&
-      this.#isGoodEnough(message)
+      this.#isCandidateUpToDate(message)
     if (granted) {
       if (this.votedFor !== message.from) this.#vote = { term: this.term, votedFor: message.from }
-      this.#quietSince = this.#now
+      this.#electionTimerStart = this.#now
     }
     this.#send(message.from, { kind: 'vote-reply', granted })
   }
 
-  #isGoodEnough({ lastIndex, lastTerm }: MessageOf<'pre-vote' | 'vote'>): boolean {
+  #isCandidateUpToDate({ lastIndex, lastTerm }: RaftMessageOf<'pre-vote' | 'vote'>): boolean {
     return this.#log.isUpToDate(lastIndex, lastTerm) || (NARU_PLANTS && this.#options.planted === 'vote-blindly')
   }
 
-  #onVoteCounted(tally: Tally): void {
+  #onVoteCounted(tally: ElectionResult): void {
     if (tally === 'won') this.#becomeLeader()
     else if (tally === 'lost') this.#becomeFollower(this.term, null)
   }
@@ -531,12 +531,14 @@ export class Raft {
   /** Whether this replica may help to elect a candidate, including itself, whose log ends at the given entry. */
   #maySupport({ lastIndex, lastTerm }: { readonly lastIndex: number; readonly lastTerm: number }): boolean {
     if (this.abstaining) return false
-    return this.#rollback === null || !isBefore({ index: lastIndex, term: lastTerm }, this.#rollback.floor)
+    return (
+      this.#rollback === null || !isPositionBefore({ index: lastIndex, term: lastTerm }, this.#rollback.bestReportedEnd)
+    )
   }
 
   #leaderIsAlive(): boolean {
     if (this.#state.role === 'leader') return true // Guaranteed by check-quorum.
-    return this.#leader !== null && this.#now - this.#quietSince < this.#options.electionTicks
+    return this.#leader !== null && this.#now - this.#electionTimerStart < this.#options.electionTicks
   }
 
   #becomeFollower(term: number, leader: ReplicaId | null): void {
@@ -544,18 +546,18 @@ export class Raft {
     this.#state = FOLLOWER
     if (term > this.term) this.#vote = { term, votedFor: null }
     this.#leader = leader
-    this.#forgetAgreement()
-    this.#quietSince = this.#now
-    this.#resetPatience()
+    this.#resetMatch()
+    this.#electionTimerStart = this.#now
+    this.#resetElectionTimeout()
   }
 
   #becomePreCandidate(): void {
-    const ballot = new Ballot(this.voters)
+    const ballot = new VoteTracker(this.voters)
     this.#state = { role: 'pre-candidate', ballot }
     this.#leader = null
-    this.#forgetAgreement()
-    this.#quietSince = this.#now
-    this.#resetPatience()
+    this.#resetMatch()
+    this.#electionTimerStart = this.#now
+    this.#resetElectionTimeout()
     this.#sendPreVotes()
     if (ballot.record(this.id, true) === 'won') this.#becomeCandidate(false)
   }
@@ -569,11 +571,11 @@ export class Raft {
   /** Starts an election. The replica's own vote counts only once it is saved. */
   #becomeCandidate(transfer: boolean): void {
     this.#vote = { term: this.term + 1, votedFor: this.id }
-    this.#state = { role: 'candidate', ballot: new Ballot(this.voters), transfer }
+    this.#state = { role: 'candidate', ballot: new VoteTracker(this.voters), transfer }
     this.#leader = null
-    this.#forgetAgreement()
-    this.#quietSince = this.#now
-    this.#resetPatience()
+    this.#resetMatch()
+    this.#electionTimerStart = this.#now
+    this.#resetElectionTimeout()
     const { lastIndex, lastTerm } = this.#log
     for (const voter of this.voters)
       if (voter !== this.id) this.#send(voter, { kind: 'vote', lastIndex, lastTerm, transfer })
@@ -581,43 +583,43 @@ export class Raft {
 
   #becomeLeader(): void {
     const { id, term } = this
-    const send = (to: ReplicaId, body: MessageBody) => this.#send(to, body)
-    const seat = { id, term, log: this.#log, options: this.#options, send }
+    const send = (to: ReplicaId, body: RaftMessageBody) => this.#send(to, body)
+    const context = { id, term, log: this.#log, options: this.#options, send }
     this.#leader = this.id
-    this.#state = { role: 'leader', leadership: new Leadership(seat, this.#now) }
+    this.#state = { role: 'leader', leadership: new Leadership(context, this.#now) }
   }
 
   // Following
 
-  #heedLeader(leader: ReplicaId): void {
+  #acceptLeader(leader: ReplicaId): void {
     assert(this.#state.role !== 'leader', 'two leaders in one term')
     assert(this.#leader === null || this.#leader === leader, 'two leaders in one term')
     if (this.#state.role !== 'follower' || this.#leader === null) this.#becomeFollower(this.term, leader)
-    this.#quietSince = this.#now
+    this.#electionTimerStart = this.#now
     this.#hintTaken = true
   }
 
-  #onAppend(message: MessageOf<'append'>): void {
+  #onAppend(message: RaftMessageOf<'append'>): void {
     const { prevIndex, prevTerm, entries } = message
     this.#rollback?.noteAppend(message.term, message.commit)
-    if (prevIndex < this.#log.commit) return this.#agree(this.#log.commit) // Committed entries are final.
+    if (prevIndex < this.#log.commit) return this.#recordMatch(this.#log.commit) // Committed entries are final.
     const last = this.#log.reconcile(prevIndex, prevTerm, entries)
     if (last === null) {
-      const hintIndex = Math.max(this.#log.floorByTerm(prevIndex, prevTerm), this.#log.commit)
+      const hintIndex = Math.max(this.#log.findConflictByTerm(prevIndex, prevTerm), this.#log.commit)
       const hintTerm = this.#log.term(hintIndex) ?? 0
       return this.#send(message.from, { kind: 'append-refused', prevIndex, hintIndex, hintTerm })
     }
     this.#log.commitTo(Math.min(message.commit, last))
-    this.#agree(last)
+    this.#recordMatch(last)
   }
 
-  #onHeartbeat(message: MessageOf<'heartbeat'>): void {
+  #onHeartbeat(message: RaftMessageOf<'heartbeat'>): void {
     // The leader caps `commit` at the index that this replica acknowledged, possibly in an earlier process. After a
     // rollback the log may be shorter or contain other entries, so commit only entries that this process has compared
     // with the leader's.
     const { lastIndex } = this.#log
     if (message.commit > lastIndex && !this.abstaining) this.suspectRollback('leader')
-    this.#log.commitTo(Math.min(message.commit, this.#agreed))
+    this.#log.commitTo(Math.min(message.commit, this.#matchedIndex))
     const { abstaining } = this
     // Make the leader discard the earlier acknowledgement and compare the logs again. The leader treats the sender as
     // abstaining until the next heartbeat reply, so that reply is sent second.
@@ -625,17 +627,17 @@ export class Raft {
     this.#send(message.from, { kind: 'heartbeat-reply', round: abstaining ? 0 : message.round, abstaining })
   }
 
-  #onInstall({ head }: MessageOf<'install'>): void {
+  #onInstall({ head }: RaftMessageOf<'install'>): void {
     if (head.index <= this.#log.commit && !(NARU_PLANTS && this.#options.planted === 'install-over-newer'))
-      return this.#agree(this.#log.commit)
+      return this.#recordMatch(this.#log.commit)
     if (this.#log.matches(head.index, head.term) && head.index > this.#log.commit) this.#log.commitTo(head.index)
     else this.#log.restore(head)
-    this.#agree(head.index)
+    this.#recordMatch(head.index)
   }
 
   /** Records that the log matches the leader's up to `index`, and acknowledges it once it is durable. */
-  #agree(index: number): void {
-    this.#agreed = Math.max(this.#agreed, index)
+  #recordMatch(index: number): void {
+    this.#matchedIndex = Math.max(this.#matchedIndex, index)
     this.#ackDue = true
     if (this.#log.durable >= index) this.#acknowledge()
   }
@@ -643,13 +645,13 @@ export class Raft {
   #acknowledge(): void {
     if (this.#leader === null) return
     // An abstaining replica acknowledges only committed entries, so that it never completes a majority.
-    const matchIndex = Math.min(this.#agreed, this.#log.durable, this.abstaining ? this.#log.commit : Infinity)
-    this.#ackDue = matchIndex < this.#agreed
+    const matchIndex = Math.min(this.#matchedIndex, this.#log.durable, this.abstaining ? this.#log.commit : Infinity)
+    this.#ackDue = matchIndex < this.#matchedIndex
     this.#send(this.#leader, { kind: 'append-reply', matchIndex })
   }
 
-  #forgetAgreement(): void {
-    this.#agreed = 0
+  #resetMatch(): void {
+    this.#matchedIndex = 0
     this.#ackDue = false
   }
 
@@ -657,23 +659,23 @@ export class Raft {
    * Whether the committed and durable log reaches `position`. Committed entries form one sequence, so it then contains
    * all earlier ones.
    */
-  #holdsCommitted(place: Position): boolean {
-    return !isBefore(this.committedPosition, place)
+  #hasCommittedThrough(position: RaftLogPosition): boolean {
+    return !isPositionBefore(this.committedPosition, position)
   }
 
   // Rollback handling
 
   /** Whether the log or its snapshot contains the committed entry at `position`. */
-  #stores({ index, term }: Position): boolean {
+  #stores({ index, term }: RaftLogPosition): boolean {
     return index <= this.#log.lastIndex && (this.#log.term(index) ?? term) === term
   }
 
-  #notePoll({ from, term, lastIndex, lastTerm }: MessageOf<'pre-vote'>): void {
+  #notePoll({ from, term, lastIndex, lastTerm }: RaftMessageOf<'pre-vote'>): void {
     const guard = this.#rollback
     if (guard === null || guard.isPolled) return
     const end = { index: lastIndex, term: lastTerm }
     if (this.voters.includes(from)) guard.report(from, end, term - 1)
-    else if (isBefore({ index: this.#log.lastIndex, term: this.#log.lastTerm }, end)) guard.noteUnknownVoter()
+    else if (isPositionBefore({ index: this.#log.lastIndex, term: this.#log.lastTerm }, end)) guard.noteUnknownVoter()
     this.#checkPoll()
   }
 
@@ -687,7 +689,7 @@ export class Raft {
 
   #endRollbackIfCaughtUp(guard: RollbackGuard): void {
     const committed = this.committedPosition
-    if (!(guard.isPolled ? !isBefore(committed, guard.floor) : guard.isCaughtUp(committed))) return
+    if (!(guard.isPolled ? !isPositionBefore(committed, guard.bestReportedEnd) : guard.isCaughtUp(committed))) return
     this.#rollback = null
     if (!guard.isPolled) this.#forfeitVote()
   }
@@ -699,15 +701,15 @@ export class Raft {
 
   // Replicas that have lost contact with the leader or may not campaign
 
-  #askForTheLog(): void {
+  #requestLog(): void {
     const known = this.#leader === null ? [...new Set([...this.voters, ...this.#contacts])] : [this.#leader]
     const others = known.filter((replica) => replica !== this.id)
     if (others.length === 0) return
-    const asked = others[this.#random.u32() % others.length]
-    this.#send(asked, { kind: 'follow', lastIndex: this.#log.lastIndex, mending: this.abstaining })
+    const target = others[this.#random.u32() % others.length]
+    this.#send(target, { kind: 'follow', lastIndex: this.#log.lastIndex, mending: this.abstaining })
   }
 
-  #onFollow({ from, lastIndex, mending }: MessageOf<'follow'>): void {
+  #onFollow({ from, lastIndex, mending }: RaftMessageOf<'follow'>): void {
     if (this.#state.role === 'leader') this.#state.leadership.observe(from, lastIndex, mending)
     else this.#send(from, { kind: 'leader-hint', leader: this.#leader })
   }
@@ -715,7 +717,7 @@ export class Raft {
   /**
    * Follows at most one hint per election timeout, so that two replicas that point at each other cannot cause a loop.
    */
-  #onLeaderHint({ leader }: MessageOf<'leader-hint'>): void {
+  #onLeaderHint({ leader }: RaftMessageOf<'leader-hint'>): void {
     if (this.#hintTaken || leader === null || leader === this.id || this.#leader !== null) return
     this.#hintTaken = true
     this.#send(leader, { kind: 'follow', lastIndex: this.#log.lastIndex, mending: this.abstaining })
@@ -724,14 +726,14 @@ export class Raft {
   // Helpers
 
   #asLeader(act: (leadership: Leadership) => void): void {
-    if (this.#state.role === 'leader') this.#afterLeading(this.#state.leadership, act)
+    if (this.#state.role === 'leader') this.#runLeaderAction(this.#state.leadership, act)
   }
 
   /**
    * Runs a leader action. If the leader's own removal is then committed, it sends the commit index, nominates a
    * successor and steps down.
    */
-  #afterLeading(leadership: Leadership, act: (leadership: Leadership) => void): void {
+  #runLeaderAction(leadership: Leadership, act: (leadership: Leadership) => void): void {
     act(leadership)
     if (!leadership.removed) return
     leadership.flush()
@@ -739,7 +741,7 @@ export class Raft {
     this.#becomeFollower(this.term, null)
   }
 
-  #send(to: ReplicaId, body: MessageBody, term = this.term): void {
+  #send(to: ReplicaId, body: RaftMessageBody, term = this.term): void {
     this.#outbox.push({ from: this.id, to, term, ...body })
   }
 
@@ -747,7 +749,7 @@ export class Raft {
     return { kind: 'not-leader', leader: this.#leader }
   }
 
-  #voteToSave(): Vote | null {
+  #voteToSave(): VoteState | null {
     if (this.#savingVote !== null || this.#vote === this.#savedVote) return null
     return (this.#savingVote = this.#vote)
   }
@@ -756,25 +758,25 @@ export class Raft {
     return NARU_PLANTS && this.#options.planted === 'apply-before-commit' ? this.#log.lastIndex : this.#log.commit
   }
 
-  #standingNow(): Standing {
+  #currentSoftState(): RaftSoftState {
     return { role: this.role, term: this.term, leader: this.#leader }
   }
 
-  #standingChange(): Standing | null {
-    const { role, term, leader } = this.#standing
+  #takeSoftStateChange(): RaftSoftState | null {
+    const { role, term, leader } = this.#softState
     if (role === this.role && term === this.term && leader === this.#leader) return null
-    return (this.#standing = this.#standingNow())
+    return (this.#softState = this.#currentSoftState())
   }
 
-  #resetPatience(): void {
+  #resetElectionTimeout(): void {
     const { electionTicks } = this.#options
-    this.#patience = electionTicks + (this.#random.u32() % electionTicks)
+    this.#randomizedElectionTimeout = electionTicks + (this.#random.u32() % electionTicks)
   }
 }
 
 function isIdle(ready: Ready): boolean {
   return (
-    ready.standing === null &&
+    ready.softState === null &&
     ready.vote === null &&
     ready.writes.length === 0 &&
     ready.messages.length === 0 &&

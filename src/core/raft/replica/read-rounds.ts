@@ -9,7 +9,7 @@ interface PendingRead {
   readonly round: number
 }
 
-export class ReadRounds {
+export class ReadIndexQueue {
   #round = 0
   #begun = 0
   #pending: PendingRead[] = []

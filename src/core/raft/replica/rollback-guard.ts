@@ -11,7 +11,7 @@
 // Both use only messages that every version sends.
 
 import type { ReplicaId } from '../replica-id.ts'
-import { isBefore, type Position } from '../driver/storage.ts'
+import { isPositionBefore, type RaftLogPosition } from '../driver/storage.ts'
 
 /** Why the data folder may be older than the state that this replica once had. */
 export type RollbackEvidence =
@@ -25,7 +25,7 @@ export type RollbackEvidence =
 export class RollbackGuard {
   readonly evidence: RollbackEvidence
   /** The most up-to-date log end that any voter has reported. */
-  floor: Position = { index: 0, term: 0 }
+  bestReportedEnd: RaftLogPosition = { index: 0, term: 0 }
   /** The highest term that a voter has reported. The replica may have voted in any term up to this one. */
   termMax = 0
   /** True once every other voter has reported. */
@@ -36,7 +36,7 @@ export class RollbackGuard {
   readonly #soleVoterWaitsUntil: number
   #hasUnknownVoters: boolean
   /** The commit index in the first append of the newest leader. */
-  #firstCommit: Position | null = null
+  #firstCommit: RaftLogPosition | null = null
 
   constructor(id: ReplicaId, evidence: RollbackEvidence, soleVoterWaitsUntil: number) {
     this.#id = id
@@ -46,9 +46,9 @@ export class RollbackGuard {
   }
 
   /** Records the log end and the current term of a voter. */
-  report(voter: ReplicaId, end: Position, term: number): void {
+  report(voter: ReplicaId, end: RaftLogPosition, term: number): void {
     this.#reported.add(voter)
-    if (isBefore(this.floor, end)) this.floor = end
+    if (isPositionBefore(this.bestReportedEnd, end)) this.bestReportedEnd = end
     this.termMax = Math.max(this.termMax, term)
   }
 
@@ -63,7 +63,7 @@ export class RollbackGuard {
   }
 
   /** Whether `committed`, the last committed and durable local entry, was committed after the leader's first append. */
-  isCaughtUp(committed: Position): boolean {
+  isCaughtUp(committed: RaftLogPosition): boolean {
     return committed.term === this.#firstCommit?.term && committed.index > this.#firstCommit.index
   }
 

@@ -9,9 +9,9 @@
 
 import { readU64, writeU64 } from '../../base/index.ts'
 import type { Events, Peer, Peers } from '../../ports/index.ts'
-import type { Position } from '../driver/storage.ts'
+import type { RaftLogPosition } from '../driver/storage.ts'
 import type { RaftStore } from '../driver/store.ts'
-import type { MessageOf } from '../messages/message.ts'
+import type { RaftMessageOf } from '../messages/message.ts'
 
 const WANT = 1
 const CHUNK = 2
@@ -20,95 +20,97 @@ const CHUNK_HEAD_BYTES = 33
 const CHUNK_BYTES_MAX = 200 * 1024
 
 interface Receiving {
-  message: MessageOf<'install'>
-  reached: number
+  message: RaftMessageOf<'install'>
+  receivedBytes: number
   isVerifying: boolean
 }
 
-export interface TransferDependencies {
+export interface SnapshotTransferDeps {
   readonly store: RaftStore
   readonly peers: Peers
   readonly events: Events
   /** Called when the snapshot that `message` offered has been received and verified. */
-  readonly onWhole: (message: MessageOf<'install'>) => void
+  readonly onReceived: (message: RaftMessageOf<'install'>) => void
   readonly onFailed: (error: unknown) => void
   readonly onSent: (to: Peer, outcome: 'progressing' | 'failed') => void
 }
 
 export class SnapshotTransfer {
-  readonly #dependencies: TransferDependencies
+  readonly #dependencies: SnapshotTransferDeps
   #receiving: Receiving | null = null
 
-  constructor(dependencies: TransferDependencies) {
+  constructor(dependencies: SnapshotTransferDeps) {
     this.#dependencies = dependencies
   }
 
-  offered(message: MessageOf<'install'>, from: number): void {
+  onOffer(message: RaftMessageOf<'install'>, from: number): void {
     const known = this.#receiving
     if (known !== null && isSame(known.message.head, message.head)) {
       known.message = message
     } else {
       if (known?.isVerifying === true) return
       this.#dependencies.store.beginReceiving(message.head)
-      this.#receiving = { message, reached: 0, isVerifying: false }
+      this.#receiving = { message, receivedBytes: 0, isVerifying: false }
     }
-    this.#ask(from)
+    this.#requestChunk(from)
   }
 
   onMessage(from: Peer, bytes: Uint8Array): void {
     if (bytes.length < WANT_BYTES) return
-    const place = { index: readU64(bytes, 1), term: readU64(bytes, 9) }
+    const position = { index: readU64(bytes, 1), term: readU64(bytes, 9) }
     const at = readU64(bytes, 17)
-    if (bytes[0] === WANT && bytes.length === WANT_BYTES) this.#give(from, place, at)
+    if (bytes[0] === WANT && bytes.length === WANT_BYTES) this.#sendChunk(from, position, at)
     if (bytes[0] === CHUNK && bytes.length >= CHUNK_HEAD_BYTES) {
-      this.#take(from, place, at, readU64(bytes, 25), bytes.subarray(CHUNK_HEAD_BYTES))
+      this.#receiveChunk(from, position, at, readU64(bytes, 25), bytes.subarray(CHUNK_HEAD_BYTES))
     }
   }
 
-  #give(to: Peer, place: Position, from: number): void {
+  #sendChunk(to: Peer, position: RaftLogPosition, from: number): void {
     const { store, peers, onSent } = this.#dependencies
-    const chunk = store.snapshotChunk(place, from, CHUNK_BYTES_MAX)
+    const chunk = store.snapshotChunk(position, from, CHUNK_BYTES_MAX)
     if (chunk === null) return onSent(to, 'failed')
-    const head = headOf(CHUNK, CHUNK_HEAD_BYTES, place, from)
+    const head = encodeHeader(CHUNK, CHUNK_HEAD_BYTES, position, from)
     writeU64(head, 25, chunk.bytesTotal)
     onSent(to, peers.send(to.nodeId, 'bulk', 'snapshot', [head, chunk.bytes]) ? 'progressing' : 'failed')
   }
 
-  #take(from: Peer, place: Position, at: number, bytesTotal: number, bytes: Uint8Array): void {
+  #receiveChunk(from: Peer, position: RaftLogPosition, at: number, bytesTotal: number, bytes: Uint8Array): void {
     const receiving = this.#receiving
-    if (receiving === null || receiving.isVerifying || !isSame(receiving.message.head, place)) return
-    if (at !== receiving.reached || at + bytes.length > bytesTotal || bytes.length === 0) return
+    if (receiving === null || receiving.isVerifying || !isSame(receiving.message.head, position)) return
+    if (at !== receiving.receivedBytes || at + bytes.length > bytesTotal || bytes.length === 0) return
     if (!this.#dependencies.store.receive(at, bytes)) {
       this.#receiving = null
       return
     }
-    receiving.reached += bytes.length
-    if (receiving.reached < bytesTotal) return this.#ask(from.nodeId)
+    receiving.receivedBytes += bytes.length
+    if (receiving.receivedBytes < bytesTotal) return this.#requestChunk(from.nodeId)
     receiving.isVerifying = true
     this.#verify(receiving).catch(this.#dependencies.onFailed)
   }
 
   async #verify(receiving: Receiving): Promise<void> {
-    const { store, events, onWhole } = this.#dependencies
+    const { store, events, onReceived: onReceived } = this.#dependencies
     const { head } = receiving.message
-    const isWhole = await store.verifyReceived(head)
+    const isIntact = await store.verifyReceived(head)
     this.#receiving = null
-    if (isWhole) onWhole(receiving.message)
+    if (isIntact) onReceived(receiving.message)
     else events.warn('snapshot-received-damaged', { index: head.index, term: head.term })
   }
 
-  #ask(nodeId: number): void {
-    const { message, reached, isVerifying } = this.#receiving!
+  #requestChunk(nodeId: number): void {
+    const { message, receivedBytes: receivedBytes, isVerifying } = this.#receiving!
     if (isVerifying) return
-    this.#dependencies.peers.send(nodeId, 'bulk', 'snapshot', [headOf(WANT, WANT_BYTES, message.head, reached)])
+    this.#dependencies.peers.send(nodeId, 'bulk', 'snapshot', [
+      encodeHeader(WANT, WANT_BYTES, message.head, receivedBytes),
+    ])
   }
 }
 
-function isSame(a: Position, b: Position): boolean {
+function isSame(a: RaftLogPosition, b: RaftLogPosition): boolean {
   return a.index === b.index && a.term === b.term
 }
 
-function headOf(kind: number, length: number, { index, term }: Position, from: number): Uint8Array {
+function encodeHeader(kind: number, length: number, { index, term }: RaftLogPosition, from: number): Uint8Array {
   const head = new Uint8Array(length)
   head[0] = kind
   writeU64(head, 1, index)

@@ -1,6 +1,6 @@
 // Describes why bytes are not a valid batch, with a category and a human-readable detail.
 
-export interface BatchFault {
+export interface BatchValidationError {
   /**
    * The category of the error:
    * - `cut`: the batch extends past the available bytes.
@@ -13,5 +13,5 @@ export interface BatchFault {
   readonly detail: string
 }
 
-export const structureFault = (detail: string): BatchFault => ({ kind: 'structure', detail })
-export const versionFault = (detail: string): BatchFault => ({ kind: 'version', detail })
+export const batchStructureError = (detail: string): BatchValidationError => ({ kind: 'structure', detail })
+export const batchVersionError = (detail: string): BatchValidationError => ({ kind: 'version', detail })

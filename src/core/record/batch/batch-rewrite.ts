@@ -17,19 +17,19 @@ import {
   recordsBytesOf,
   assignLeaderHeader,
 } from './batch.ts'
-import { isInflationBounded } from './inflation.ts'
+import { isWithinInflationLimits } from './inflation.ts'
 
-export interface ProducerPlace {
+export interface ProducerSequence {
   readonly producerId: number
   readonly producerEpoch: number
   readonly baseSequence: number
 }
 
 /** Writes the producer id, epoch and base sequence into `batch` in place, and updates its body checksum. */
-export function identifyBatch(batch: Uint8Array, place: ProducerPlace, codec: Pick<Codec, 'crc32'>): void {
-  writeU64(batch, 56, place.producerId)
-  writeU32(batch, 64, place.producerEpoch)
-  writeU32(batch, 68, place.baseSequence)
+export function setProducerSequence(batch: Uint8Array, producer: ProducerSequence, codec: Pick<Codec, 'crc32'>): void {
+  writeU64(batch, 56, producer.producerId)
+  writeU32(batch, 64, producer.producerEpoch)
+  writeU32(batch, 68, producer.baseSequence)
   writeU32(batch, 24, codec.crc32(batch.subarray(28)))
 }
 
@@ -37,7 +37,7 @@ export function identifyBatch(batch: Uint8Array, place: ProducerPlace, codec: Pi
  * Turns a batch of a committed transaction into a non-transactional batch, in place. The producer id is retained only
  * if the batch has a sequence number. The caller must recompute the checksums.
  */
-export function leaveTransaction(batch: Uint8Array): void {
+export function clearTransactionalFlag(batch: Uint8Array): void {
   writeU16(batch, 34, attributesOf(batch, 0) & ~BatchAttribute.transactional)
   if (baseSequenceOf(batch, 0) !== NO_SEQUENCE) return
   batch.fill(0xff, 56, 64)
@@ -56,7 +56,7 @@ export function withCompressedRecords(
 ): Uint8Array {
   const recordsAt = BATCH_HEADER_BYTES + metaBytesOf(batch, 0)
   const recordsBytes = recordsBytesOf(batch, 0)
-  if (compressed.length >= recordsBytes || !isInflationBounded(recordsBytes, compressed.length)) return batch
+  if (compressed.length >= recordsBytes || !isWithinInflationLimits(recordsBytes, compressed.length)) return batch
   const smaller = new Uint8Array(recordsAt + compressed.length)
   smaller.set(batch.subarray(0, recordsAt))
   smaller.set(compressed, recordsAt)
@@ -67,7 +67,7 @@ export function withCompressedRecords(
 }
 
 /** Creates a batch without records that covers removed offsets, so that the log's offsets stay contiguous. */
-export function emptyBatch(
+export function createEmptyBatch(
   baseOffset: number,
   lastOffsetDelta: number,
   appendedAt: number,

@@ -18,7 +18,7 @@
 
 import { readI64, readU16, readU32, readU64, writeU32, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
-import { crcRegister } from './small-crc.ts'
+import { updateCrcRegister } from './small-crc.ts'
 
 export const BATCH_HEADER_BYTES = 80
 export const BATCH_MAGIC = 1
@@ -41,7 +41,8 @@ export const batchBytesOf = (bytes: Uint8Array, at: number): number => readU32(b
 export const magicOf = (bytes: Uint8Array, at: number): number => bytes[at + 32]
 export const codecOf = (bytes: Uint8Array, at: number): number => bytes[at + 33]
 export const attributesOf = (bytes: Uint8Array, at: number): number => readU16(bytes, at + 34)
-export const isControl = (bytes: Uint8Array, at: number): boolean => (bytes[at + 34] & BatchAttribute.control) !== 0
+export const isControlBatch = (bytes: Uint8Array, at: number): boolean =>
+  (bytes[at + 34] & BatchAttribute.control) !== 0
 export const isTransactional = (bytes: Uint8Array, at: number): boolean =>
   (bytes[at + 34] & BatchAttribute.transactional) !== 0
 export const recordCountOf = (bytes: Uint8Array, at: number): number => readU16(bytes, at + 36)
@@ -78,14 +79,14 @@ export function assignLeaderHeader(
  * body.
  */
 function leaderHeaderCrcOf(bytes: Uint8Array, at: number): number {
-  return ~crcRegister(bytes, at + 24, at + 32, crcRegister(bytes, at, at + 20, -1)) >>> 0
+  return ~updateCrcRegister(bytes, at + 24, at + 32, updateCrcRegister(bytes, at, at + 20, -1)) >>> 0
 }
 
-export function isLeaderHeaderGood(bytes: Uint8Array, at: number): boolean {
+export function isLeaderHeaderIntact(bytes: Uint8Array, at: number): boolean {
   return readU32(bytes, at + 20) === leaderHeaderCrcOf(bytes, at)
 }
 
 /** Returns true if the body checksum matches. `bytes` must contain the complete batch. */
-export function isBodyGood(bytes: Uint8Array, at: number, codec: Codec): boolean {
+export function isBatchBodyIntact(bytes: Uint8Array, at: number, codec: Codec): boolean {
   return readU32(bytes, at + 24) === codec.crc32(bytes.subarray(at + 28, at + batchBytesOf(bytes, at)))
 }

@@ -4,7 +4,7 @@
 
 import { writeU16, writeU32, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
-import { type BatchFault, structureFault } from './batch-fault.ts'
+import { type BatchValidationError, batchStructureError } from './batch-fault.ts'
 import {
   attributesOf,
   BATCH_HEADER_BYTES,
@@ -34,7 +34,7 @@ const RECORD = Uint8Array.of(7, 0, 0, 0, 0, 1, 0, 0)
 const VALUE_AT = 6
 
 /** Creates a marker batch in a new buffer. The leader's header fields are not set yet. */
-export function transactionMarker(codec: Pick<Codec, 'crc32'>, end: TransactionEnd): Uint8Array {
+export function createTransactionMarker(codec: Pick<Codec, 'crc32'>, end: TransactionEnd): Uint8Array {
   const batch = new Uint8Array(BATCH_HEADER_BYTES + RECORD.length)
   writeU32(batch, 28, batch.length)
   batch[32] = BATCH_MAGIC
@@ -52,7 +52,8 @@ export function transactionMarker(codec: Pick<Codec, 'crc32'>, end: TransactionE
   return batch
 }
 
-export const isMarker = (bytes: Uint8Array, at: number): boolean => (attributesOf(bytes, at) & MARKER) === MARKER
+export const isTransactionMarker = (bytes: Uint8Array, at: number): boolean =>
+  (attributesOf(bytes, at) & MARKER) === MARKER
 
 /** Returns true for a commit marker and false for an abort marker. */
 export const isCommitMarker = (bytes: Uint8Array, at: number): boolean => bytes[recordAt(bytes, at) + VALUE_AT] === 1
@@ -60,19 +61,19 @@ export const isCommitMarker = (bytes: Uint8Array, at: number): boolean => bytes[
 const recordAt = (bytes: Uint8Array, at: number): number => at + BATCH_HEADER_BYTES + metaBytesOf(bytes, at)
 
 /** Validates a batch that has both marker attributes and an otherwise valid header. Returns the error or null. */
-export function markerFault(bytes: Uint8Array, at: number): BatchFault | null {
+export function validateTransactionMarker(bytes: Uint8Array, at: number): BatchValidationError | null {
   if (recordCountOf(bytes, at) !== 1 || lastOffsetDeltaOf(bytes, at) !== 0) {
-    return structureFault('a transaction marker must have exactly one record')
+    return batchStructureError('a transaction marker must have exactly one record')
   }
   if (baseSequenceOf(bytes, at) !== NO_SEQUENCE)
-    return structureFault('a transaction marker must not have a sequence number')
+    return batchStructureError('a transaction marker must not have a sequence number')
   const start = recordAt(bytes, at)
   const isOfLength = codecOf(bytes, at) === BatchCodec.none && at + batchBytesOf(bytes, at) - start === RECORD.length
   if (
     !isOfLength ||
     !RECORD.every((byte, i) => bytes[start + i] === byte || (i === VALUE_AT && bytes[start + i] === 1))
   ) {
-    return structureFault('a transaction marker must be either a commit or an abort')
+    return batchStructureError('a transaction marker must be either a commit or an abort')
   }
   return null
 }

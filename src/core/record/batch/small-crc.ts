@@ -10,7 +10,7 @@ const TABLE = Int32Array.from({ length: 256 }, (_, byte) => {
 })
 
 /** Updates a CRC register with `bytes[start, end)`. The caller starts with all ones and inverts the final value. */
-export function crcRegister(bytes: Uint8Array, start: number, end: number, register: number): number {
+export function updateCrcRegister(bytes: Uint8Array, start: number, end: number, register: number): number {
   for (let at = start; at < end; at++) register = TABLE[(register ^ bytes[at]) & 0xff] ^ (register >>> 8)
   return register
 }

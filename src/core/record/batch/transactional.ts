@@ -13,18 +13,18 @@ import {
   NO_SEQUENCE,
   producerIdOf,
 } from './batch.ts'
-import { isMarker } from './marker.ts'
+import { isTransactionMarker } from './marker.ts'
 
 /**
  * Returns true if the batch has a producer sequence number. It is optional in a transaction, and a marker never has
  * one.
  */
-export function isNumbered(bytes: Uint8Array, at: number): boolean {
+export function hasProducerSequence(bytes: Uint8Array, at: number): boolean {
   if (producerIdOf(bytes, at) === NO_PRODUCER) return false
-  return !isTransactional(bytes, at) || (baseSequenceOf(bytes, at) !== NO_SEQUENCE && !isMarker(bytes, at))
+  return !isTransactional(bytes, at) || (baseSequenceOf(bytes, at) !== NO_SEQUENCE && !isTransactionMarker(bytes, at))
 }
 
-export function intoTransaction(
+export function markBatchTransactional(
   batch: Uint8Array,
   codec: Pick<Codec, 'crc32'>,
   producerId: number,

@@ -18,8 +18,8 @@
 import { limits, readI64, readU16, readU32, readU64, writeU32, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import { BATCH_HEADER_BYTES, batchBytesOf, metaBytesOf } from '../batch/batch.ts'
-import { type BatchFault, structureFault, versionFault } from '../batch/batch-fault.ts'
-import { sharedHeadersFault } from './shared-headers.ts'
+import { type BatchValidationError, batchStructureError, batchVersionError } from '../batch/batch-fault.ts'
+import { validateSharedHeaders } from './shared-headers.ts'
 import type { TagTable } from './tag-table.ts'
 
 export const MetaType = { tags: 1, idempotency: 2, deleteHorizon: 3, ttl: 4, headers: 5 } as const
@@ -98,7 +98,7 @@ function writeEntryHeader(into: Uint8Array, at: number, type: number, bytes: num
 const flagsOf = (type: number): number => (type === MetaType.headers ? 0 : MetaFlag.critical)
 
 /** Returns the position of the payload of the entry of `type`, or -1. The section must have been validated. */
-export function findMeta(bytes: Uint8Array, sectionStart: number, sectionEnd: number, type: number): number {
+export function findMetaEntry(bytes: Uint8Array, sectionStart: number, sectionEnd: number, type: number): number {
   let at = sectionStart
   while (at < sectionEnd) {
     if (bytes[at] === type) return at + META_ENTRY_HEADER_BYTES
@@ -108,8 +108,13 @@ export function findMeta(bytes: Uint8Array, sectionStart: number, sectionEnd: nu
 }
 
 /** Returns the payload of the entry of `type`, or null if there is none. The section must have been validated. */
-export function metaOf(bytes: Uint8Array, sectionStart: number, sectionEnd: number, type: number): Uint8Array | null {
-  const at = findMeta(bytes, sectionStart, sectionEnd, type)
+export function readMetaEntry(
+  bytes: Uint8Array,
+  sectionStart: number,
+  sectionEnd: number,
+  type: number,
+): Uint8Array | null {
+  const at = findMetaEntry(bytes, sectionStart, sectionEnd, type)
   return at < 0 ? null : bytes.subarray(at, at + readU32(bytes, at - 4))
 }
 
@@ -128,7 +133,7 @@ export function readIdempotency(bytes: Uint8Array, at: number): IdempotencyEntry
  * have been validated.
  */
 export function readDeleteHorizon(bytes: Uint8Array, sectionStart: number, sectionEnd: number): number | null {
-  const at = findMeta(bytes, sectionStart, sectionEnd, MetaType.deleteHorizon)
+  const at = findMetaEntry(bytes, sectionStart, sectionEnd, MetaType.deleteHorizon)
   return at < 0 ? null : readI64(bytes, at)
 }
 
@@ -137,7 +142,7 @@ export function ttlMsOf(bytes: Uint8Array, at: number): number {
   const metaBytes = metaBytesOf(bytes, at)
   if (metaBytes === 0) return 0
   const metaAt = at + BATCH_HEADER_BYTES
-  const ttl = findMeta(bytes, metaAt, metaAt + metaBytes, MetaType.ttl)
+  const ttl = findMetaEntry(bytes, metaAt, metaAt + metaBytes, MetaType.ttl)
   return ttl < 0 ? 0 : readU64(bytes, ttl)
 }
 
@@ -151,7 +156,7 @@ export function hasTtl(batches: Uint8Array): boolean {
  * Builds the meta section for the records that `isKept` selects by ordinal. A non-null `deleteHorizon` replaces the
  * existing one.
  */
-export function sievedMetaSection(
+export function filterMetaSection(
   bytes: Uint8Array,
   sectionStart: number,
   sectionEnd: number,
@@ -165,7 +170,7 @@ export function sievedMetaSection(
     const end = at + META_ENTRY_HEADER_BYTES + readU32(bytes, at + 4)
     const isReplaced = bytes[at] === MetaType.deleteHorizon && deleteHorizon !== null
     if (bytes[at] === MetaType.tags) {
-      if (keptCount > 0) to = sieveTags(bytes, at, end, isKept, section, to)
+      if (keptCount > 0) to = filterTags(bytes, at, end, isKept, section, to)
     } else if (!isReplaced && (keptCount > 0 || bytes[at] === MetaType.idempotency)) {
       section.set(bytes.subarray(at, end), to)
       to += end - at
@@ -181,7 +186,7 @@ export function sievedMetaSection(
 }
 
 /** Copies the tags entry with its full dictionary, but only the masks of the retained records. */
-function sieveTags(
+function filterTags(
   bytes: Uint8Array,
   entryStart: number,
   entryEnd: number,
@@ -206,33 +211,33 @@ function sieveTags(
 }
 
 /** Validates a meta section and returns the error or null. `sectionEnd` must be within `bytes`. */
-export function metaFault(
+export function validateMetaSection(
   bytes: Uint8Array,
   sectionStart: number,
   sectionEnd: number,
   recordCount: number,
-): BatchFault | null {
+): BatchValidationError | null {
   let at = sectionStart
   let seen = 0
   while (at < sectionEnd) {
-    if (at + META_ENTRY_HEADER_BYTES > sectionEnd) return structureFault('a metadata entry is truncated')
+    if (at + META_ENTRY_HEADER_BYTES > sectionEnd) return batchStructureError('a metadata entry is truncated')
     const type = bytes[at]
     const flags = bytes[at + 1]
     const payload = at + META_ENTRY_HEADER_BYTES
     const end = payload + readU32(bytes, at + 4)
     if ((flags & ~MetaFlag.critical) !== 0 || readU16(bytes, at + 2) !== 0) {
-      return versionFault('a metadata entry has unknown flags')
+      return batchVersionError('a metadata entry has unknown flags')
     }
-    if (end > sectionEnd) return structureFault('a metadata entry extends past the metadata section')
+    if (end > sectionEnd) return batchStructureError('a metadata entry extends past the metadata section')
     if (isKnownType(type)) {
       if (flags !== flagsOf(type))
-        return structureFault(`a metadata entry must ${flags === 0 ? '' : 'not '}be marked critical`)
-      if ((seen & (1 << type)) !== 0) return structureFault('a metadata entry appears twice')
+        return batchStructureError(`a metadata entry must ${flags === 0 ? '' : 'not '}be marked critical`)
+      if ((seen & (1 << type)) !== 0) return batchStructureError('a metadata entry appears twice')
       seen |= 1 << type
-      const fault = entryFault(bytes, type, payload, end, recordCount)
-      if (fault !== null) return structureFault(fault)
+      const fault = validateEntry(bytes, type, payload, end, recordCount)
+      if (fault !== null) return batchStructureError(fault)
     } else if ((flags & MetaFlag.critical) !== 0) {
-      return versionFault(`unknown critical metadata entry type ${type}`)
+      return batchVersionError(`unknown critical metadata entry type ${type}`)
     }
     at = end
   }
@@ -243,46 +248,46 @@ export function metaFault(
  * Checks that an otherwise valid meta section has only entries that clients may write. Unknown entries are rejected
  * even if they are not critical, because a later version would assume that a broker wrote them.
  */
-export function clientMetaFault(
+export function validateClientMetaSection(
   bytes: Uint8Array,
   sectionStart: number,
   sectionEnd: number,
   codec: Codec,
-): BatchFault | null {
+): BatchValidationError | null {
   for (let at = sectionStart; at < sectionEnd; at += META_ENTRY_HEADER_BYTES + readU32(bytes, at + 4)) {
     const type = bytes[at]
-    if (!isKnownType(type)) return versionFault(`unknown metadata entry type ${type}`)
-    if (type === MetaType.idempotency) return structureFault('only brokers can write idempotency entries')
-    if (type === MetaType.deleteHorizon) return structureFault('only brokers can write delete horizon entries')
+    if (!isKnownType(type)) return batchVersionError(`unknown metadata entry type ${type}`)
+    if (type === MetaType.idempotency) return batchStructureError('only brokers can write idempotency entries')
+    if (type === MetaType.deleteHorizon) return batchStructureError('only brokers can write delete horizon entries')
     if (type === MetaType.ttl) continue
     const payload = at + META_ENTRY_HEADER_BYTES
     const fault =
       type === MetaType.headers
-        ? sharedHeadersFault(bytes, payload, payload + readU32(bytes, at + 4), codec)
-        : dictionaryFault(bytes, payload, codec)
-    if (fault !== null) return structureFault(fault)
+        ? validateSharedHeaders(bytes, payload, payload + readU32(bytes, at + 4), codec)
+        : validateTagDictionary(bytes, payload, codec)
+    if (fault !== null) return batchStructureError(fault)
   }
   return null
 }
 
 const isKnownType = (type: number): boolean => type >= MetaType.tags && type <= MetaType.headers
 
-function entryFault(bytes: Uint8Array, type: number, at: number, end: number, recordCount: number): string | null {
-  if (type === MetaType.tags) return tagsFault(bytes, at, end, recordCount)
+function validateEntry(bytes: Uint8Array, type: number, at: number, end: number, recordCount: number): string | null {
+  if (type === MetaType.tags) return validateTagsEntry(bytes, at, end, recordCount)
   if (type === MetaType.idempotency) {
     return end - at === IDEMPOTENCY_BYTES ? null : 'the idempotency entry has the wrong length'
   }
   if (type === MetaType.deleteHorizon) {
     return end - at === DELETE_HORIZON_BYTES ? null : 'the delete horizon entry has the wrong length'
   }
-  if (type === MetaType.headers) return sharedHeadersFault(bytes, at, end, null)
+  if (type === MetaType.headers) return validateSharedHeaders(bytes, at, end, null)
   if (end - at !== TTL_BYTES) return 'the ttl entry has the wrong length'
   const ttlMs = readU64(bytes, at)
   return ttlMs > 0 && ttlMs <= limits.TTL_MS_MAX ? null : 'the ttl is out of range'
 }
 
 /** Checks that the tags are distinct and valid UTF-8, because they are matched as text. */
-function dictionaryFault(bytes: Uint8Array, at: number, codec: Codec): string | null {
+function validateTagDictionary(bytes: Uint8Array, at: number, codec: Codec): string | null {
   const seen = new Set<string>()
   for (let left = bytes[at++]; left > 0; left--) {
     const tagBytes = bytes[at++]
@@ -296,7 +301,7 @@ function dictionaryFault(bytes: Uint8Array, at: number, codec: Codec): string | 
   return null
 }
 
-function tagsFault(bytes: Uint8Array, at: number, end: number, recordCount: number): string | null {
+function validateTagsEntry(bytes: Uint8Array, at: number, end: number, recordCount: number): string | null {
   if (at >= end) return 'the tags entry is empty'
   const tagCount = bytes[at++]
   if (tagCount === 0 || tagCount > limits.BATCH_TAGS_MAX) return 'the tags entry has an invalid tag count'

@@ -12,7 +12,7 @@ export type HeaderText = readonly [name: string, value: string]
 const encoder = new TextEncoder()
 
 /** Encodes shared headers. Together they must fit the header limits of one record. */
-export function sharedHeaders(headers: readonly HeaderText[]): Uint8Array {
+export function encodeSharedHeaders(headers: readonly HeaderText[]): Uint8Array {
   const parts = headers.flat().map((text) => encoder.encode(text))
   const bytes = new Uint8Array(1 + parts.reduce((sum, part) => sum + varintBytes(part.length) + part.length, 0))
   bytes[0] = headers.length
@@ -26,7 +26,7 @@ export function sharedHeaders(headers: readonly HeaderText[]): Uint8Array {
 }
 
 /** Validates the shared headers in `bytes[at, end)`. Returns an error message, or null if they are valid. */
-export function sharedHeadersFault(bytes: Uint8Array, at: number, end: number, codec: Codec | null): string | null {
+export function validateSharedHeaders(bytes: Uint8Array, at: number, end: number, codec: Codec | null): string | null {
   if (at >= end || bytes[at] === 0 || bytes[at] > limits.RECORD_HEADERS_MAX) return 'the shared header count is invalid'
   if (end - at > limits.RECORD_HEADERS_BYTES_MAX) return 'the shared headers are too long'
   let parts = bytes[at++] * 2
@@ -43,7 +43,7 @@ export function sharedHeadersFault(bytes: Uint8Array, at: number, end: number, c
 /**
  * Merges shared headers into records. It reuses one buffer, so a record's headers are valid only until the next call.
  */
-export class HeaderSharing {
+export class SharedHeaderMerger {
   #bytes = new Uint8Array(0)
 
   /**
@@ -55,7 +55,7 @@ export class HeaderSharing {
     const ownBytes = headersEnd - headersStart
     const sharedBytes = shared.length - 1
     if (headerCount + shared[0] > limits.RECORD_HEADERS_MAX) return
-    if (ownBytes + sharedBytes > limits.RECORD_HEADERS_BYTES_MAX || hasFirst(record, shared)) return
+    if (ownBytes + sharedBytes > limits.RECORD_HEADERS_BYTES_MAX || hasFirstSharedHeader(record, shared)) return
     if (this.#bytes.length === 0) this.#bytes = new Uint8Array(limits.RECORD_HEADERS_BYTES_MAX)
     this.#bytes.set(record.headers.subarray(headersStart, headersEnd))
     this.#bytes.set(shared.subarray(1), ownBytes)
@@ -67,7 +67,10 @@ export class HeaderSharing {
 }
 
 /** Returns true if the record has a header with the same name as the first shared header. */
-function hasFirst({ headers, headersStart, headersEnd, headerCount }: RecordSpans, shared: Uint8Array): boolean {
+function hasFirstSharedHeader(
+  { headers, headersStart, headersEnd, headerCount }: RecordSpans,
+  shared: Uint8Array,
+): boolean {
   const firstBytes = readVarint(shared, 1, shared.length)
   const firstStart = varintEnd
   let at = headersStart

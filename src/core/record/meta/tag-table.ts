@@ -43,7 +43,7 @@ export class TagTable {
     this.#masks.fill(0, this.#maskedRecords * 2, record * 2 + 2)
     this.#maskedRecords = record + 1
     for (const tag of tags) {
-      const index = this.#indexByTag.get(tag) ?? this.#take(tag)
+      const index = this.#indexByTag.get(tag) ?? this.#intern(tag)
       this.#masks[record * 2 + (index >> 5)] |= 1 << (index & 31)
     }
   }
@@ -80,14 +80,14 @@ export class TagTable {
    * Adds a tag and returns its index. Strings that differ only in lone surrogates encode to the same bytes and share an
    * index.
    */
-  #take(tag: string): number {
-    const whole = tag.toWellFormed()
-    let index = this.#indexByTag.get(whole)
+  #intern(tag: string): number {
+    const wellFormed = tag.toWellFormed()
+    let index = this.#indexByTag.get(wellFormed)
     if (index === undefined) {
-      index = this.#encode(whole)
-      this.#indexByTag.set(whole, index)
+      index = this.#encode(wellFormed)
+      this.#indexByTag.set(wellFormed, index)
     }
-    if (whole !== tag) this.#indexByTag.set(tag, index)
+    if (wellFormed !== tag) this.#indexByTag.set(tag, index)
     return index
   }
 

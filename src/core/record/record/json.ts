@@ -45,13 +45,13 @@ const NO_WORDS = new Int32Array(0)
 const WORDS_BYTES_MIN = 512
 
 /** Number of nesting levels tracked in one integer. Deeper levels spill into an array. */
-const LEVELS_A_WORD = 30
+const LEVELS_PER_WORD = 30
 
 /**
  * Returns a 32-bit view of `bytes`, which halves the time to scan strings. Create it once when scanning many values of
  * one buffer.
  */
-export function jsonWords(bytes: Uint8Array): Int32Array {
+export function createJsonWordView(bytes: Uint8Array): Int32Array {
   if (bytes.length < WORDS_BYTES_MIN || (bytes.byteOffset & 3) !== 0) return NO_WORDS
   return new Int32Array(bytes.buffer, bytes.byteOffset, bytes.length >> 2)
 }
@@ -106,14 +106,14 @@ export function skipJsonValue(
         if (at < 0) return at
       }
     } else if (byte <= NINE) {
-      let behind = at + 1
-      while (behind < end && (bytes[behind] - ZERO) >>> 0 <= 9) behind++
-      const next = behind < end ? bytes[behind] : 0
+      let digitsEnd = at + 1
+      while (digitsEnd < end && (bytes[digitsEnd] - ZERO) >>> 0 <= 9) digitsEnd++
+      const next = digitsEnd < end ? bytes[digitsEnd] : 0
       if (byte <= ZERO || next === DOT || (next | 0x20) === SMALL_E) {
         at = skipJsonNumber(bytes, at, end)
         if (at < 0) return at
       } else {
-        at = behind
+        at = digitsEnd
       }
     } else if (byte === OPEN_OBJECT || byte === OPEN_ARRAY) {
       if (depth >= depthMax) return -1 - at
@@ -124,7 +124,7 @@ export function skipJsonValue(
       if (bytes[at] === byte + 2) {
         at++
       } else {
-        if (depth > 0 && depth % LEVELS_A_WORD === 0) {
+        if (depth > 0 && depth % LEVELS_PER_WORD === 0) {
           spilled ??= []
           spilled.push(kinds)
           kinds = 0
@@ -151,7 +151,7 @@ export function skipJsonValue(
       at++
       depth--
       kinds >>= 1
-      if (depth > 0 && depth % LEVELS_A_WORD === 0) kinds = spilled!.pop()!
+      if (depth > 0 && depth % LEVELS_PER_WORD === 0) kinds = spilled!.pop()!
     }
   }
 }
@@ -183,7 +183,7 @@ export function skipJsonName(bytes: Uint8Array, at: number, end: number, words: 
 
 /** Skips the string whose opening quote is at `at`. */
 export function skipJsonString(bytes: Uint8Array, at: number, end: number, words: Int32Array = NO_WORDS): number {
-  at = skipPlainText(bytes, at + 1, end, words)
+  at = skipUnescapedJsonText(bytes, at + 1, end, words)
   if (at < end && bytes[at] === QUOTE) return at + 1
   return skipStringRest(bytes, at, end, words)
 }
@@ -197,17 +197,22 @@ function skipStringRest(bytes: Uint8Array, at: number, end: number, words: Int32
     if (byte !== BACKSLASH) return -1 - at
     at = skipEscape(bytes, at + 1, end)
     if (at < 0) return at
-    at = skipPlainText(bytes, at, end, words)
+    at = skipUnescapedJsonText(bytes, at, end, words)
   }
 }
 
 /** Returns true if a byte can appear unescaped in a JSON string. */
-export function isPlainText(byte: number): boolean {
+export function isUnescapedJsonByte(byte: number): boolean {
   return STOPS_STRING[byte] === 0
 }
 
 /** Returns the position of the first quote, backslash or control character at or after `at`, or `end`. */
-export function skipPlainText(bytes: Uint8Array, at: number, end: number, words: Int32Array = NO_WORDS): number {
+export function skipUnescapedJsonText(
+  bytes: Uint8Array,
+  at: number,
+  end: number,
+  words: Int32Array = NO_WORDS,
+): number {
   const wordsEnd = end >> 2 < words.length ? end >> 2 : words.length
   let i = at >> 2
   if (i < wordsEnd) {

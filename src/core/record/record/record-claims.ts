@@ -3,7 +3,7 @@
 
 import { limits, readVarint, varintEnd } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
-import { isJson, jsonWords } from './json.ts'
+import { isJson, createJsonWordView } from './json.ts'
 import { RecordAttribute, type RecordSpans } from './record.ts'
 
 const LINE_BREAK = 1
@@ -13,20 +13,20 @@ const TRAITS = new Uint8Array(256).fill(NOT_ASCII, 0x80)
 TRAITS[0x0a] = LINE_BREAK
 TRAITS[0x0d] = LINE_BREAK
 
-export class RecordClaims {
+export class ClientRecordValidator {
   readonly #words: Int32Array
   readonly #codec: Codec
   readonly #recordBytesMax: number
 
   /** Creates a validator for records that are stored in the buffer `records`. */
   constructor(records: Uint8Array, codec: Codec, recordBytesMax: number) {
-    this.#words = jsonWords(records)
+    this.#words = createJsonWordView(records)
     this.#codec = codec
     this.#recordBytesMax = recordBytesMax
   }
 
   /** Returns an error message that continues "record N …", or null if the record is valid. */
-  faultOf(record: RecordSpans): string | null {
+  validate(record: RecordSpans): string | null {
     if (!(record.timestamp >= limits.TIMESTAMP_MS_MIN && record.timestamp <= limits.TIMESTAMP_MS_MAX)) {
       return 'has a timestamp outside the years 0000 to 9999'
     }
@@ -34,20 +34,20 @@ export class RecordClaims {
     if (bytes > this.#recordBytesMax) return `is ${bytes} bytes, which exceeds the limit of ${this.#recordBytesMax}`
     if (record.keyEnd - record.keyStart > limits.KEY_BYTES_MAX) return 'has a key that is too long'
     if (record.headersEnd !== record.headersStart || record.headerCount !== 0) {
-      const fault = this.#headersFault(record)
+      const fault = this.#validateHeaders(record)
       if (fault !== null) return fault
     }
     if (record.attributes === 0) return null
-    if ((record.attributes & RecordAttribute.tombstone) !== 0) return tombstoneFault(record)
-    return this.#jsonFault(record)
+    if ((record.attributes & RecordAttribute.tombstone) !== 0) return validateTombstone(record)
+    return this.#validateJson(record)
   }
 
   /**
    * Validates a JSON value. Line breaks are rejected, because the value is embedded unchanged in line-based formats.
    */
-  #jsonFault(record: RecordSpans): string | null {
+  #validateJson(record: RecordSpans): string | null {
     const { value, valueStart, valueEnd } = record
-    const traits = traitsOf(value, valueStart, valueEnd, this.#words)
+    const traits = classifyBytes(value, valueStart, valueEnd, this.#words)
     if ((traits & LINE_BREAK) !== 0) return 'is flagged as JSON but has line breaks in its value'
     if ((traits & NOT_ASCII) !== 0 && !this.#codec.isUtf8(value.subarray(valueStart, valueEnd))) {
       return 'is flagged as JSON but its value is not valid UTF-8'
@@ -58,11 +58,11 @@ export class RecordClaims {
   }
 
   /** Checks that the headers are UTF-8 name and value pairs that fill their span exactly. */
-  #headersFault(record: RecordSpans): string | null {
+  #validateHeaders(record: RecordSpans): string | null {
     const { headers, headersStart, headersEnd } = record
     if (record.headerCount > limits.RECORD_HEADERS_MAX) return 'has too many headers'
     if (headersEnd - headersStart > limits.RECORD_HEADERS_BYTES_MAX) return 'has headers that are too long'
-    const isAscii = (traitsOf(headers, headersStart, headersEnd, this.#words) & NOT_ASCII) === 0
+    const isAscii = (classifyBytes(headers, headersStart, headersEnd, this.#words) & NOT_ASCII) === 0
     let at = headersStart
     for (let part = 0; part < record.headerCount * 2; part++) {
       const partBytes = readVarint(headers, at, headersEnd)
@@ -75,7 +75,7 @@ export class RecordClaims {
   }
 }
 
-function tombstoneFault(record: RecordSpans): string | null {
+function validateTombstone(record: RecordSpans): string | null {
   if (record.keyStart < 0) return 'is a tombstone without a key'
   const hasValue = record.valueEnd > record.valueStart || record.attributes !== RecordAttribute.tombstone
   return hasValue ? 'is a tombstone with a value' : null
@@ -85,7 +85,7 @@ function tombstoneFault(record: RecordSpans): string | null {
  * Detects line breaks and non-ASCII bytes. It scans four bytes at a time if `words` covers the range, using the borrow
  * trick to find zero bytes.
  */
-function traitsOf(bytes: Uint8Array, at: number, end: number, words: Int32Array): number {
+function classifyBytes(bytes: Uint8Array, at: number, end: number, words: Int32Array): number {
   let traits = 0
   for (; at < end && (at & 3) !== 0; at++) traits |= TRAITS[bytes[at]]
   let high = 0

@@ -6,7 +6,7 @@ import type { ScheduledPart } from './new-scheduled.ts'
 import type { CronChanged, Ended, TargetChanged, TargetName } from './records.ts'
 
 /** Stores records atomically. A record replaces any pending record with the same id. */
-export interface Schedule {
+export interface ScheduleRecordsCommand {
   readonly kind: 'schedule'
   readonly topicId: TopicId
   readonly parts: readonly ScheduledPart[]
@@ -18,7 +18,7 @@ export interface Schedule {
 }
 
 /** Cancels a scheduled record by its id, or by its position if it has no id. The command is idempotent. */
-export interface Cancel {
+export interface CancelScheduledCommand {
   readonly kind: 'cancel'
   readonly topicId: TopicId
   readonly id: string | null
@@ -26,7 +26,7 @@ export interface Cancel {
 }
 
 /** Binds records to a target partition. After this they can no longer be cancelled or replaced. */
-export interface HandOver extends TargetName {
+export interface BindToPartitionCommand extends TargetName {
   readonly kind: 'hand-over'
   /** The positions of the records in delivery order. Records that were cancelled in the meantime are skipped. */
   readonly places: readonly number[]
@@ -38,7 +38,7 @@ export interface HandOver extends TargetName {
 }
 
 /** Confirms that the most recently bound records are committed in the target partition. */
-export interface HandedOver extends TargetName, Pick<TargetChanged, 'producerEpoch' | 'sequence'> {
+export interface ConfirmDeliveryCommand extends TargetName, Pick<TargetChanged, 'producerEpoch' | 'sequence'> {
   readonly kind: 'handed-over'
   /** The ids of the records in delivery order. */
   readonly ids: readonly (string | null)[]
@@ -47,7 +47,7 @@ export interface HandedOver extends TargetName, Pick<TargetChanged, 'producerEpo
 }
 
 /** Fires one or more due occurrences of a recurring schedule. */
-export interface FireCron {
+export interface FireCronCommand {
   readonly kind: 'fire-cron'
   readonly name: string
   /**
@@ -84,10 +84,10 @@ export type CronReply =
   | { readonly kind: 'too-many-crons'; readonly cronsMax: number }
 
 export type ScheduleCommand =
-  | Schedule
-  | Cancel
-  | HandOver
-  | HandedOver
+  | ScheduleRecordsCommand
+  | CancelScheduledCommand
+  | BindToPartitionCommand
+  | ConfirmDeliveryCommand
   /**
    * Assigns new sequence numbers to the bound records, because the partition has expired the producer's state and does
    * not contain them.
@@ -101,7 +101,7 @@ export type ScheduleCommand =
   /** Discards the scheduled records of a deleted topic. */
   | { readonly kind: 'drop'; readonly topicId: TopicId; readonly places: readonly number[] }
   | { readonly kind: 'drop-targets'; readonly topicId: TopicId }
-  | FireCron
+  | FireCronCommand
   | CronCommand
   /** Read barrier that replies once all applied records are committed. */
   | { readonly kind: 'settle' }

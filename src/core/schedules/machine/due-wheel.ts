@@ -10,7 +10,7 @@
 // Entries that were taken are remembered while they are pending, so a wheel restored from a snapshot returns them
 // again.
 
-import { Deque, isPlanted } from '../../base/index.ts'
+import { Deque, isBugInjected } from '../../base/index.ts'
 import { DueHeap } from './due-heap.ts'
 import { PackedTimes, type TimesPiece, type VisitTime } from './packed-times.ts'
 
@@ -63,7 +63,7 @@ export class DueWheel {
    * yield and call again.
    */
   take(nowMs: number, countMax: number): { readonly places: readonly number[]; readonly isMore: boolean } {
-    if (NARU_PLANTS && isPlanted('deliver-slot-early')) nowMs += SLOT_MS[0]
+    if (NARU_PLANTS && isBugInjected('deliver-slot-early')) nowMs += SLOT_MS[0]
     this.#nowMs = nowMs
     const places: number[] = []
     if (!this.#empty(nowMs)) return { places, isMore: true }

@@ -11,12 +11,12 @@
 
 import { isTopicId, type TopicId } from '../../base/index.ts'
 import {
-  storedChecks,
+  storedFieldValidators,
   type StoredRecord,
-  type StoredRun,
-  storedValue,
-  UnreadableRecord,
-  type VisitStored,
+  type StoredRecordRun,
+  parseStoredJson,
+  UnreadableRecordError,
+  type StoredRunVisitor,
 } from '../../machine/index.ts'
 import { RecordSpans } from '../../record/index.ts'
 import { NO_DELAY, ScheduledPart } from './new-scheduled.ts'
@@ -123,7 +123,7 @@ export type ScheduleRecord =
   | { readonly kind: 'cron-removed'; readonly name: string }
   | SnapshotRecord
 
-const { isWhole, isFlag, isText, orNull, oneOf, listOf, objectOf } = storedChecks
+const { isWhole, isFlag, isText, orNull, oneOf, listOf, objectOf } = storedFieldValidators
 
 const ENDED = {
   topicId: (value: unknown) => typeof value === 'string' && isTopicId(value),
@@ -185,7 +185,7 @@ export const scheduleRecords = {
     }
   },
 
-  /** Decodes a stored record. Throws `UnreadableRecord` if its key or value is invalid. */
+  /** Decodes a stored record. Throws `UnreadableRecordError` if its key or value is invalid. */
   decode({ key, value }: StoredRecord): ScheduleRecord {
     const scheduledPlace = key !== null && value !== null && isScheduled(value) ? placeOfKey(key) : -1
     if (scheduledPlace >= 0) {
@@ -197,27 +197,27 @@ export const scheduleRecords = {
     const text = key === null ? '' : decoder.decode(key)
     const found = KEY.exec(text)
     if (found === null && value !== null) return decodeSnapshotRecord(text, value)
-    if (found === null) throw new UnreadableRecord(`key ${JSON.stringify(text)} is not known to this version`)
+    if (found === null) throw new UnreadableRecordError(`key ${JSON.stringify(text)} is not known to this version`)
     const [, placeText, topicText, partitionText, name] = found as unknown as (string | undefined)[]
     if (name !== undefined) {
       if (value === null) return { kind: 'cron-removed', name }
-      return { kind: 'cron', name, ...(storedValue('cron', value, CRON) as Omit<CronChanged, 'kind' | 'name'>) }
+      return { kind: 'cron', name, ...(parseStoredJson('cron', value, CRON) as Omit<CronChanged, 'kind' | 'name'>) }
     }
     if (placeText === undefined) {
       const topicId = topicText as TopicId
       const partition = Number(partitionText)
       if (value === null) return { kind: 'target-removed', topicId, partition }
-      const target = storedValue('target', value, TARGET) as Omit<TargetChanged, 'kind' | keyof TargetName>
+      const target = parseStoredJson('target', value, TARGET) as Omit<TargetChanged, 'kind' | keyof TargetName>
       return { kind: 'target', topicId, partition, ...target }
     }
     const place = Number(placeText)
     if (value === null) return { kind: 'removed', place }
-    return { kind: 'ended', place, ...(storedValue('ended', value, ENDED) as Omit<Ended, 'kind' | 'place'>) }
+    return { kind: 'ended', place, ...(parseStoredJson('ended', value, ENDED) as Omit<Ended, 'kind' | 'place'>) }
   },
 }
 
 /** Presents a chunk of scheduled records to the log encoder as individual records. */
-class ScheduledRun implements StoredRun {
+class ScheduledRun implements StoredRecordRun {
   readonly count: number
   readonly bytes: number
   readonly #place: number
@@ -230,7 +230,7 @@ class ScheduledRun implements StoredRun {
     this.bytes = part.end + part.count * KEY_BYTES_MAX
   }
 
-  each(visit: VisitStored): void {
+  each(visit: StoredRunVisitor): void {
     const part = this.#part
     const key = new Uint8Array(KEY_BYTES_MAX)
     for (let i = 0; i < this.count; i++) {

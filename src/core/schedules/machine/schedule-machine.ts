@@ -8,9 +8,17 @@
 // Record data stays in the log. In memory, a record takes one bit and a few bytes in a timing wheel. Taking a record
 // from the wheel is not persisted, so after a load every pending record is on the wheel again.
 
-import { assert, isPlanted, limits, type TopicId, unreachable } from '../../base/index.ts'
-import { type Decision, type Machine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
-import type { Cancel, FireCron, HandedOver, HandOver, Schedule, ScheduleCommand, ScheduleReply } from './commands.ts'
+import { assert, isBugInjected, limits, type TopicId, unreachable } from '../../base/index.ts'
+import { type Decision, type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
+import type {
+  CancelScheduledCommand,
+  FireCronCommand,
+  ConfirmDeliveryCommand,
+  BindToPartitionCommand,
+  ScheduleRecordsCommand,
+  ScheduleCommand,
+  ScheduleReply,
+} from './commands.ts'
 import { Crons } from './crons.ts'
 import type { DuePiece } from './due-wheel.ts'
 import type { NamedPlace } from './named-places.ts'
@@ -28,7 +36,7 @@ const ENDED_KEPT_MS = 24 * 60 * 60_000
 const FORGOTTEN_PER_DECISION = 1_000
 const NAMES_PER_RECORD = 1_000
 
-export class ScheduleMachine implements Machine<ScheduleCommand, ScheduleRecord, ScheduleReply, null> {
+export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRecord, ScheduleReply, null> {
   readonly #nowMs: number
   readonly #topics = new Map<TopicId, TopicSchedule>()
   readonly #waiting = new PlaceSet()
@@ -218,7 +226,7 @@ export class ScheduleMachine implements Machine<ScheduleCommand, ScheduleRecord,
     this.#woken.add(topic)
   }
 
-  #decideSchedule({ topicId, parts, requestIds = [] }: Schedule, nextOffset: number): ScheduleDecision {
+  #decideSchedule({ topicId, parts, requestIds = [] }: ScheduleRecordsCommand, nextOffset: number): ScheduleDecision {
     const scheduledMax = limits.SCHEDULED_MAX
     const count = parts.reduce((sum, part) => sum + part.count, 0)
     if (this.#waiting.size + count > scheduledMax) return answered({ kind: 'too-many-scheduled', scheduledMax })
@@ -252,7 +260,7 @@ export class ScheduleMachine implements Machine<ScheduleCommand, ScheduleRecord,
     return { records, reply: { kind: 'scheduled', firstPlace: nextOffset, hasReplaced } }
   }
 
-  #decideFire({ name, dueAt, topicId, parts, lastAt, nextAt }: FireCron, nextOffset: number): ScheduleDecision {
+  #decideFire({ name, dueAt, topicId, parts, lastAt, nextAt }: FireCronCommand, nextOffset: number): ScheduleDecision {
     const cron = this.crons.byName.get(name)
     if (cron === undefined || cron.isPaused || cron.nextAt !== dueAt) return answered({ kind: 'nothing' })
     const scheduled = this.#decideSchedule({ kind: 'schedule', topicId, parts }, nextOffset)
@@ -261,12 +269,12 @@ export class ScheduleMachine implements Machine<ScheduleCommand, ScheduleRecord,
     return { records: [...scheduled.records, fired], reply: { kind: 'done' } }
   }
 
-  #decideCancel({ topicId, id, place: given }: Cancel, endedAt: number): ScheduleDecision {
+  #decideCancel({ topicId, id, place: given }: CancelScheduledCommand, endedAt: number): ScheduleDecision {
     const place = id === null ? given : this.placeOf(topicId, id)
     if (place === undefined) return answered({ kind: 'unknown-scheduled' })
     const ended = this.endOf(place)
     if (ended?.isCancelled === true) return answered({ kind: 'cancelled' })
-    const isBoundToo = NARU_PLANTS && isPlanted('cancel-bound') && this.#waiting.has(place)
+    const isBoundToo = NARU_PLANTS && isBugInjected('cancel-bound') && this.#waiting.has(place)
     if (!this.isWaiting(place) && !isBoundToo) return answered({ kind: 'scheduled-ended', id, ended })
     const cancelled: Ended = {
       kind: 'ended',
@@ -283,7 +291,7 @@ export class ScheduleMachine implements Machine<ScheduleCommand, ScheduleRecord,
 
   // --- bound records -------------------------------------------------------------------------------------------------
 
-  #decideHandOver({ topicId, partition, places, freshProducerId }: HandOver): ScheduleDecision {
+  #decideHandOver({ topicId, partition, places, freshProducerId }: BindToPartitionCommand): ScheduleDecision {
     const before = this.#topics.get(topicId)?.targets.get(partition)
     // Only one batch is in flight per partition. It is resent until its delivery is confirmed.
     if (before !== undefined && before.places.length > 0) return answered({ kind: 'handing-over', target: before })
@@ -304,7 +312,7 @@ export class ScheduleMachine implements Machine<ScheduleCommand, ScheduleRecord,
     return { records: [target], reply: { kind: 'handing-over', target } }
   }
 
-  #decideHandedOver(command: HandedOver, endedAt: number): ScheduleDecision {
+  #decideHandedOver(command: ConfirmDeliveryCommand, endedAt: number): ScheduleDecision {
     const { topicId, partition, ids, baseOffset } = command
     const target = this.#boundTo(command)
     const isThis = target?.producerEpoch === command.producerEpoch && target.sequence === command.sequence

@@ -20,7 +20,7 @@ import {
   writeU64,
   writeVarint,
 } from '../../base/index.ts'
-import { UnreadableRecord } from '../../machine/index.ts'
+import { UnreadableRecordError } from '../../machine/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import {
   BatchBuilder,
@@ -148,12 +148,12 @@ export function isScheduled(value: Uint8Array): boolean {
   return value[0] === FORM
 }
 
-/** Decodes the scheduling fields of a stored record. Throws `UnreadableRecord` if the format is not supported. */
+/** Decodes the scheduling fields of a stored record. Throws `UnreadableRecordError` if the format is not supported. */
 export function scheduledFields(value: Uint8Array): ScheduledFields {
   const topicId = decoder.decode(value.subarray(TOPIC_ID_AT, ID_AT))
   const idEnd = ID_AT + 1 + value[ID_AT]
   if (value[0] !== FORM || value[TTL_AT] > 1 || !isTopicId(topicId) || idEnd >= value.length) {
-    throw new UnreadableRecord('the delayed record has a format that this version does not support')
+    throw new UnreadableRecordError('the delayed record has a format that this version does not support')
   }
   const partition = readU32(value, PARTITION_AT)
   return {
@@ -197,7 +197,7 @@ export function readScheduled(value: Uint8Array, record: RecordSpans): void {
   let at = ID_AT + 1 + value[ID_AT]
   for (let left = value[at++]; left > 0; left--) at += 1 + value[at]
   if (readRecord(value, at, value.length, 0, readU64(value, SCHEDULED_AT), record) < 0) {
-    throw new UnreadableRecord('the delayed record has a payload that this version does not support')
+    throw new UnreadableRecordError('the delayed record has a payload that this version does not support')
   }
   record.tags = scheduledTags(value)
   record.ttlMs = scheduledTtlMs(value)

@@ -6,7 +6,7 @@
 //   n/<topic id>                                     positions by id: { u64 position · u8 id length · id }…
 
 import { isTopicId, readU64, type TopicId, writeU64 } from '../../base/index.ts'
-import { type StoredRecord, UnreadableRecord } from '../../machine/index.ts'
+import { type StoredRecord, UnreadableRecordError } from '../../machine/index.ts'
 import type { DuePiece } from './due-wheel.ts'
 import type { NamedPlace } from './named-places.ts'
 import type { PlacePage } from './place-set.ts'
@@ -35,12 +35,12 @@ export function encodeSnapshotRecord(record: SnapshotRecord): StoredRecord {
   }
 }
 
-/** Decodes a snapshot record. Throws `UnreadableRecord` if its key is unknown. */
+/** Decodes a snapshot record. Throws `UnreadableRecordError` if its key is unknown. */
 export function decodeSnapshotRecord(key: string, value: Uint8Array): SnapshotRecord {
   const [, page, dueTopic, level, slot, count, earliestMs, namedTopic] = (KEY.exec(key) ?? []) as (string | undefined)[]
   if (page !== undefined) return { kind: 'waiting-places', page: { number: Number(page), bits: value } }
   const topicId = dueTopic ?? namedTopic ?? ''
-  if (!isTopicId(topicId)) throw new UnreadableRecord(`key ${JSON.stringify(key)} is not known to this version`)
+  if (!isTopicId(topicId)) throw new UnreadableRecordError(`key ${JSON.stringify(key)} is not known to this version`)
   if (namedTopic !== undefined) return { kind: 'named-places', topicId, places: decodeNames(value) }
   const piece: DuePiece = {
     level: Number(level),

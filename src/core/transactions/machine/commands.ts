@@ -1,7 +1,7 @@
 // Commands and replies of the transaction state machine. Errors are members of the reply union and mean that nothing
 // changed. All commands except `begin` are idempotent.
 
-import type { TopicId, Ending, TransactionId, TransactionRefusal } from '../../base/index.ts'
+import type { TopicId, TransactionEndCause, TransactionId, TransactionRefusal } from '../../base/index.ts'
 import type { Runner, TransactionChanged } from './records.ts'
 
 /**
@@ -60,7 +60,7 @@ export interface EndTransaction {
   readonly kind: 'end'
   /** Identifies the transaction. Only the producer that owns it must supply the token. */
   readonly id: Omit<TransactionId, 'token'> & { readonly token: string | null }
-  readonly by: Exclude<Ending, 'time-out' | 'broker-gone'>
+  readonly by: Exclude<TransactionEndCause, 'time-out' | 'broker-gone'>
   readonly isCommitted: boolean
   /** The result to return for retries of a one-shot transaction. */
   readonly result: string | null

@@ -7,8 +7,14 @@
 //
 // A record without a value is a tombstone.
 
-import { isName, isTopicId, type TopicId, type Ending } from '../../base/index.ts'
-import { type Checks, storedChecks, type StoredRecord, storedValue, UnreadableRecord } from '../../machine/index.ts'
+import { isValidResourceName, isTopicId, type TopicId, type TransactionEndCause } from '../../base/index.ts'
+import {
+  type StoredFieldValidators,
+  storedFieldValidators,
+  type StoredRecord,
+  parseStoredJson,
+  UnreadableRecordError,
+} from '../../machine/index.ts'
 
 /**
  * In `committing` and `aborting`, the outcome is decided and participants are being notified. In `committed` and
@@ -49,7 +55,7 @@ export interface TransactionChanged {
   readonly runner?: Runner | undefined
   readonly state: TransactionState
   /** The actor or event that ended the transaction, or null while it is open. */
-  readonly by: Ending | null
+  readonly by: TransactionEndCause | null
   readonly partitions: readonly TopicPartitions[]
   readonly groups: readonly string[]
   readonly startedAt: number
@@ -80,8 +86,8 @@ export type TransactionsRecord =
   | { readonly kind: 'transaction-removed'; readonly producerId: number }
   | { readonly kind: 'request-removed'; readonly keyHash: string }
 
-const { isWhole, isText, optional, orNull, oneOf, listOf, objectOf } = storedChecks
-const isNameText = (value: unknown): boolean => typeof value === 'string' && isName(value)
+const { isWhole, isText, optional, orNull, oneOf, listOf, objectOf } = storedFieldValidators
+const isNameText = (value: unknown): boolean => typeof value === 'string' && isValidResourceName(value)
 
 const VALUES = {
   transaction: {
@@ -107,7 +113,7 @@ const VALUES = {
     stretchAt: isWhole,
   },
   request: { digest: isText, producerId: isWhole, producerEpoch: isWhole, result: orNull(isText) },
-} satisfies Record<string, Checks>
+} satisfies Record<string, StoredFieldValidators>
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
@@ -131,11 +137,11 @@ export const transactionRecords = {
     }
   },
 
-  /** Decodes a stored record. Throws `UnreadableRecord` if its key or value is invalid. */
+  /** Decodes a stored record. Throws `UnreadableRecordError` if its key or value is invalid. */
   decode({ key, value }: StoredRecord): TransactionsRecord {
     const text = key === null ? '' : decoder.decode(key)
     const found = KEY.exec(text)
-    if (found === null) throw new UnreadableRecord(`key ${JSON.stringify(text)} is not known to this version`)
+    if (found === null) throw new UnreadableRecordError(`key ${JSON.stringify(text)} is not known to this version`)
     const [, id, keyHash] = found as unknown as [string, string | undefined, string | undefined]
     if (id !== undefined) {
       const producerId = Number(id)
@@ -156,5 +162,5 @@ function stored(key: string, value: object | null): StoredRecord {
 }
 
 function parsed<Value>(kind: keyof typeof VALUES, bytes: Uint8Array): Value {
-  return storedValue(kind, bytes, VALUES[kind]) as Value
+  return parseStoredJson(kind, bytes, VALUES[kind]) as Value
 }

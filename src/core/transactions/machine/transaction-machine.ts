@@ -10,14 +10,14 @@
 // idle longest. The outcomes of recent epochs are retained, because a lost reply may be requested again.
 
 import {
-  isPlanted,
+  isBugInjected,
   limits,
   PersistentMap,
   unreachable,
   type TransactionRefusal,
-  type Ending,
+  type TransactionEndCause,
 } from '../../base/index.ts'
-import { type Decision, type Machine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
+import { type Decision, type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
 import type {
   Begin,
   EndTransaction,
@@ -57,7 +57,7 @@ const TIME_OUT_LOOK_MS = 5_000
 
 type TransactionDecision = Decision<TransactionsRecord, TransactionReply, TransactionCommand>
 
-export class TransactionMachine implements Machine<
+export class TransactionMachine implements StateMachine<
   TransactionCommand,
   TransactionsRecord,
   TransactionReply,
@@ -315,7 +315,7 @@ export class TransactionMachine implements Machine<
       return { kind: 'unknown-transaction' }
     }
     const { producerEpoch: currentEpoch, past, name } = transaction
-    if (producerEpoch === currentEpoch || (NARU_PLANTS && isPlanted('end-any-epoch'))) return transaction
+    if (producerEpoch === currentEpoch || (NARU_PLANTS && isBugInjected('end-any-epoch'))) return transaction
     const isCommitted = outcomeOf(past, currentEpoch - producerEpoch - 1)
     if (isCommitted === null) return { kind: 'transaction-expired' }
     return { kind: 'past', isCommitted, isNamed: name !== null, currentEpoch }
@@ -358,7 +358,7 @@ function refusalOf(transaction: TransactionChanged): TransactionRefusal {
 }
 
 /** Returns the transaction in its decided state. Without participants, it is complete immediately. */
-function ended(transaction: TransactionChanged, isCommitted: boolean, by: Ending): TransactionChanged {
+function ended(transaction: TransactionChanged, isCommitted: boolean, by: TransactionEndCause): TransactionChanged {
   const isAlone = transaction.partitions.length === 0 && transaction.groups.length === 0
   if (isCommitted) return { ...transaction, by, state: isAlone ? 'committed' : 'committing' }
   return { ...transaction, by, state: isAlone ? 'aborted' : 'aborting' }

@@ -3,11 +3,11 @@
 
 import { UNUSABLE_FOLDER_ADVICE } from '../storage-refusal.ts'
 import { type Codec, DiskError, type DiskFile } from '../../ports/index.ts'
-import { BLOCK_BYTES, blockBytesAt, decodeEntry, type JournalEntry } from './entry.ts'
-import { blocksBeside, type LostWrite, lostWritesOf } from './hole.ts'
+import { JOURNAL_BLOCK_BYTES, declaredEntryBytesAt, decodeJournalEntry, type JournalEntry } from './entry.ts'
+import { findUnoccupiedBlocks, type LostWrite, findLostWrites } from './hole.ts'
 
 /** File position of the first half, after the two header slots. */
-export const HALVES_AT = 2 * BLOCK_BYTES
+export const JOURNAL_HALVES_POSITION = 2 * JOURNAL_BLOCK_BYTES
 
 interface FoundEntry extends JournalEntry {
   /** The entry's position in the journal file. */
@@ -23,22 +23,22 @@ export interface JournalContent {
   lost: readonly LostWrite[] | null
 }
 
-export const NOTHING: JournalContent = { entries: [], missing: 0, lost: [] }
+export const EMPTY_JOURNAL_CONTENT: JournalContent = { entries: [], missing: 0, lost: [] }
 
 /** Reads the journal's entries. Throws `DiskError('io')` if an unreadable block may contain an entry that is needed. */
-export function contentOf(
+export function readJournalContent(
   file: DiskFile,
   { salt, halfBytes }: { readonly salt: Uint8Array; readonly halfBytes: number },
   codec: Codec,
 ): JournalContent {
-  const { bytes, refused } = readAround(file, file.size())
-  const content = entriesIn(bytes, salt, codec)
+  const { bytes, refused } = readSkippingBadBlocks(file, file.size())
+  const content = scanEntries(bytes, salt, codec)
   if (refused.size > 0 && (content.missing > 0 || mayHideNewer(bytes, content, salt, halfBytes, refused)))
-    throw unreadable(file)
+    throw journalReadError(file)
   return content
 }
 
-export function unreadable({ path }: DiskFile): DiskError {
+export function journalReadError({ path }: DiskFile): DiskError {
   const advice = `Copy the data directory to another disk or, ${UNUSABLE_FOLDER_ADVICE}`
   return new DiskError('io', `the disk returned a read error for ${path}. ${advice}`)
 }
@@ -46,15 +46,18 @@ export function unreadable({ path }: DiskFile): DiskError {
 /**
  * Reads the first `size` bytes. Blocks that return an I/O error are filled with zeros and their positions are reported.
  */
-export function readAround(file: DiskFile, size: number): { bytes: Uint8Array; refused: ReadonlySet<number> } {
+export function readSkippingBadBlocks(
+  file: DiskFile,
+  size: number,
+): { bytes: Uint8Array; refused: ReadonlySet<number> } {
   const bytes = new Uint8Array(Math.min(size, file.size()))
   const refused = new Set<number>()
   for (let at = 0; at < bytes.length;) {
     at += readableFrom(file, bytes, at)
     if (at >= bytes.length) break
-    at -= at % BLOCK_BYTES
+    at -= at % JOURNAL_BLOCK_BYTES
     refused.add(at)
-    at += BLOCK_BYTES
+    at += JOURNAL_BLOCK_BYTES
   }
   return { bytes, refused }
 }
@@ -80,10 +83,14 @@ function mayHideNewer(
   refused: ReadonlySet<number>,
 ): boolean {
   const newest = entries.at(-1)
-  const other = newest !== undefined && newest.at < HALVES_AT + halfBytes ? HALVES_AT + halfBytes : HALVES_AT
+  const other =
+    newest !== undefined && newest.at < JOURNAL_HALVES_POSITION + halfBytes
+      ? JOURNAL_HALVES_POSITION + halfBytes
+      : JOURNAL_HALVES_POSITION
   return [newest === undefined ? other : newest.at + newest.blockBytes, other].some((from) => {
-    const end = from + Math.max(blockBytesAt(bytes, from, salt, (newest?.sequence ?? -1) + 1), BLOCK_BYTES)
-    for (let at = from; at < end; at += BLOCK_BYTES) if (refused.has(at)) return true
+    const end =
+      from + Math.max(declaredEntryBytesAt(bytes, from, salt, (newest?.sequence ?? -1) + 1), JOURNAL_BLOCK_BYTES)
+    for (let at = from; at < end; at += JOURNAL_BLOCK_BYTES) if (refused.has(at)) return true
     return false
   })
 }
@@ -93,16 +100,16 @@ function mayHideNewer(
  * torn final write or a durable entry. Each entry is synced before the next is written, so a gap in the sequence means
  * corruption.
  */
-function entriesIn(bytes: Uint8Array, salt: Uint8Array, codec: Codec): JournalContent {
+function scanEntries(bytes: Uint8Array, salt: Uint8Array, codec: Codec): JournalContent {
   const found: FoundEntry[] = []
-  for (let at = HALVES_AT; at < bytes.length;) {
-    const entry = decodeEntry(bytes, at, salt, codec)
+  for (let at = JOURNAL_HALVES_POSITION; at < bytes.length;) {
+    const entry = decodeJournalEntry(bytes, at, salt, codec)
     if (entry !== null) found.push({ ...entry, at })
-    at += entry?.blockBytes ?? BLOCK_BYTES
+    at += entry?.blockBytes ?? JOURNAL_BLOCK_BYTES
   }
   found.sort((a, b) => a.sequence - b.sequence)
   const newest = found.at(-1)
-  if (newest === undefined) return NOTHING
+  if (newest === undefined) return EMPTY_JOURNAL_CONTENT
   const entries = found.filter(({ sequence }) => sequence >= newest.oldestSequence)
   const missing = new Set<number>()
   for (let next = newest.oldestSequence, i = 0; next < newest.sequence; next++) {
@@ -110,6 +117,6 @@ function entriesIn(bytes: Uint8Array, salt: Uint8Array, codec: Codec): JournalCo
     else missing.add(next)
   }
   if (missing.size === 0) return { entries, missing: 0, lost: [] }
-  const blocks = blocksBeside(HALVES_AT, bytes.length, found)
-  return { entries, missing: missing.size, lost: lostWritesOf(bytes, blocks, salt, missing, codec) }
+  const blocks = findUnoccupiedBlocks(JOURNAL_HALVES_POSITION, bytes.length, found)
+  return { entries, missing: missing.size, lost: findLostWrites(bytes, blocks, salt, missing, codec) }
 }

@@ -2,13 +2,13 @@
 // go through the journal, and which files must be synced before a half is reused. Each file has one covering range,
 // because logs grow at the end.
 
-import type { JournalItem, Range } from './entry.ts'
-import type { HalfNumber } from './journal.ts'
-import { NOT_TRUNCATED, type Pending } from './journaled-file.ts'
+import type { JournalItem, FileByteRange } from './entry.ts'
+import type { JournalHalf } from './journal.ts'
+import { NOT_TRUNCATED, type PendingFileChanges } from './journaled-file.ts'
 import { PathMap } from '../path-map.ts'
 
-export class JournalHoldings {
-  readonly #halves: readonly [PathMap<Range>, PathMap<Range>] = [new PathMap(), new PathMap()]
+export class JournaledRanges {
+  readonly #halves: readonly [PathMap<FileByteRange>, PathMap<FileByteRange>] = [new PathMap(), new PathMap()]
 
   get isEmpty(): boolean {
     return this.#halves.every((half) => half.size === 0)
@@ -23,36 +23,39 @@ export class JournalHoldings {
     return new Set(this.#halves.flatMap((half) => half.below(path)))
   }
 
-  pathsOf(half: HalfNumber): string[] {
+  pathsOf(half: JournalHalf): string[] {
     return [...this.#halves[half].keys()]
   }
 
   /**
    * Returns true if a replay would overwrite the pending changes, were they synced without going through the journal.
    */
-  wouldUndo(path: string, { ranges, truncatedTo }: Pending): boolean {
+  wouldUndo(path: string, { ranges, truncatedTo }: PendingFileChanges): boolean {
     return this.#halves.some((half) => {
-      const held = half.get(path)
-      if (held === undefined) return false
-      return truncatedTo < held.end || ranges.some(({ position, end }) => position < held.end && end > held.position)
+      const journaled = half.get(path)
+      if (journaled === undefined) return false
+      return (
+        truncatedTo < journaled.end ||
+        ranges.some(({ position, end }) => position < journaled.end && end > journaled.position)
+      )
     })
   }
 
   /** Records that an entry containing `item` is written to `half`. */
-  note(half: HalfNumber, item: JournalItem): void {
+  note(half: JournalHalf, item: JournalItem): void {
     if (item.kind === 'forgotten') return
     const { path, ranges, truncatedTo } = item
-    const held = this.#halves[half].get(path) ?? { position: Infinity, end: 0 }
+    const journaled = this.#halves[half].get(path) ?? { position: Infinity, end: 0 }
     for (const { position, end } of ranges) {
-      held.position = Math.min(held.position, position)
-      held.end = Math.max(held.end, end)
+      journaled.position = Math.min(journaled.position, position)
+      journaled.end = Math.max(journaled.end, end)
     }
     // Replaying a truncation would remove all data after it.
     if (truncatedTo !== NOT_TRUNCATED) {
-      held.position = Math.min(held.position, truncatedTo)
-      held.end = Infinity
+      journaled.position = Math.min(journaled.position, truncatedTo)
+      journaled.end = Infinity
     }
-    this.#halves[half].set(path, held)
+    this.#halves[half].set(path, journaled)
   }
 
   /** Stops tracking `path`. Call this once the entry that records its deletion is durable. */
@@ -61,7 +64,7 @@ export class JournalHoldings {
   }
 
   /** Clears a half whose entries will no longer be replayed. */
-  release(half: HalfNumber): void {
+  release(half: JournalHalf): void {
     this.#halves[half].clear()
   }
 }

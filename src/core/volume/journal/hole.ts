@@ -8,7 +8,14 @@
 
 import { equalBytes, readU16, readU32, readU64, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
-import { BLOCK_BYTES, HEADER_BYTES, ITEM_BYTES, MAGIC, RANGE_BYTES, SALT_BYTES } from './entry.ts'
+import {
+  JOURNAL_BLOCK_BYTES,
+  JOURNAL_ENTRY_HEADER_BYTES,
+  JOURNAL_ITEM_HEADER_BYTES,
+  JOURNAL_ENTRY_MAGIC,
+  JOURNAL_RANGE_HEADER_BYTES,
+  JOURNAL_SALT_BYTES,
+} from './entry.ts'
 
 /** A file that was durable up to position `end` before it lost some of those bytes. */
 export interface LostWrite {
@@ -24,7 +31,7 @@ const SEARCH_BYTES_MAX = 256 * 1024 * 1024
  * Returns the files that the `missing` entries changed, by examining the `blocks` that contain no valid entry. Returns
  * null if any missing entry is too corrupt to identify its files.
  */
-export function lostWritesOf(
+export function findLostWrites(
   bytes: Uint8Array,
   blocks: readonly number[],
   salt: Uint8Array,
@@ -48,10 +55,10 @@ export function lostWritesOf(
  * corrupt, but not both.
  */
 function sequenceAt(bytes: Uint8Array, at: number, salt: Uint8Array, missing: ReadonlySet<number>): number | null {
-  if (at + HEADER_BYTES > bytes.length) return null
+  if (at + JOURNAL_ENTRY_HEADER_BYTES > bytes.length) return null
   const sequence = readU64(bytes, at + 16)
-  const isMagic = readU32(bytes, at) === MAGIC
-  const isSalt = equalBytes(bytes.subarray(at + 8, at + 8 + SALT_BYTES), salt)
+  const isMagic = readU32(bytes, at) === JOURNAL_ENTRY_MAGIC
+  const isSalt = equalBytes(bytes.subarray(at + 8, at + 8 + JOURNAL_SALT_BYTES), salt)
   if (missing.has(sequence) && (isSalt || isMagic)) return sequence
   return isSalt && isMagic && missing.size === 1 ? [...missing][0] : null
 }
@@ -63,43 +70,43 @@ function itemsAt(
   salt: Uint8Array,
   codec: Codec,
 ): readonly LostWrite[] | null {
-  const end = at + HEADER_BYTES + readU32(bytes, at + 32)
+  const end = at + JOURNAL_ENTRY_HEADER_BYTES + readU32(bytes, at + 32)
   if (end > bytes.length) return null
   const entry = bytes.slice(at, end)
   entry.set(salt, 8)
   writeU64(entry, 16, sequence)
   const reading = readItems(entry)
   if (reading === null) return null
-  mend(entry, reading.headers, codec)
+  correctFlippedBit(entry, reading.headers, codec)
   return readItems(entry)?.lost ?? null
 }
 
-interface Reading {
+interface ParsedItems {
   readonly lost: LostWrite[]
   /** The byte ranges of the entry that hold headers instead of data. */
   readonly headers: readonly (readonly [from: number, to: number])[]
 }
 
 /** Parses the item headers of an entry. Returns null if their lengths are inconsistent. */
-function readItems(entry: Uint8Array): Reading | null {
+function readItems(entry: Uint8Array): ParsedItems | null {
   const count = readU32(entry, 36)
   if (count > ITEMS_MAX) return null
   const lost: LostWrite[] = []
-  const headers: [number, number][] = [[HEADER_BYTES - 16, HEADER_BYTES]]
-  let at = HEADER_BYTES
+  const headers: [number, number][] = [[JOURNAL_ENTRY_HEADER_BYTES - 16, JOURNAL_ENTRY_HEADER_BYTES]]
+  let at = JOURNAL_ENTRY_HEADER_BYTES
   for (let i = 0; i < count; i++) {
-    if (at + ITEM_BYTES > entry.length) return null
-    const pathEnd = at + ITEM_BYTES + readU16(entry, at + 2)
+    if (at + JOURNAL_ITEM_HEADER_BYTES > entry.length) return null
+    const pathEnd = at + JOURNAL_ITEM_HEADER_BYTES + readU16(entry, at + 2)
     if (pathEnd > entry.length) return null
     headers.push([at, pathEnd])
-    const path = new TextDecoder().decode(entry.subarray(at + ITEM_BYTES, pathEnd))
+    const path = new TextDecoder().decode(entry.subarray(at + JOURNAL_ITEM_HEADER_BYTES, pathEnd))
     let end = readU64(entry, at + 8)
     let next = pathEnd
     for (let ranges = readU32(entry, at + 4); ranges > 0; ranges--) {
-      if (next + RANGE_BYTES > entry.length) return null
-      headers.push([next, next + RANGE_BYTES])
+      if (next + JOURNAL_RANGE_HEADER_BYTES > entry.length) return null
+      headers.push([next, next + JOURNAL_RANGE_HEADER_BYTES])
       end = Math.max(end, readU64(entry, next) + readU32(entry, next + 8))
-      next += RANGE_BYTES + readU32(entry, next + 8)
+      next += JOURNAL_RANGE_HEADER_BYTES + readU32(entry, next + 8)
     }
     lost.push({ path, end })
     at = next
@@ -110,7 +117,7 @@ function readItems(entry: Uint8Array): Reading | null {
 /**
  * Corrects a single flipped header bit if that makes the checksum match. Skips entries that are too large to search.
  */
-function mend(entry: Uint8Array, headers: Reading['headers'], codec: Codec): void {
+function correctFlippedBit(entry: Uint8Array, headers: ParsedItems['headers'], codec: Codec): void {
   let bytes = 0
   for (const [from, to] of headers) bytes += to - from
   if (bytes * 8 * entry.length > SEARCH_BYTES_MAX) return
@@ -126,15 +133,15 @@ function mend(entry: Uint8Array, headers: Reading['headers'], codec: Codec): voi
 }
 
 /** Returns the positions of the blocks in [from, end) that no entry in `taken` occupies. */
-export function blocksBeside(
+export function findUnoccupiedBlocks(
   from: number,
   end: number,
   taken: readonly { at: number; blockBytes: number }[],
 ): number[] {
   const inside = new Set<number>()
   for (const { at, blockBytes } of taken)
-    for (let block = at; block < at + blockBytes; block += BLOCK_BYTES) inside.add(block)
+    for (let block = at; block < at + blockBytes; block += JOURNAL_BLOCK_BYTES) inside.add(block)
   const blocks: number[] = []
-  for (let at = from; at < end; at += BLOCK_BYTES) if (!inside.has(at)) blocks.push(at)
+  for (let at = from; at < end; at += JOURNAL_BLOCK_BYTES) if (!inside.has(at)) blocks.push(at)
   return blocks
 }

@@ -11,8 +11,22 @@
 
 import { assert, equalBytes, readU32, readU64, writeU32, writeU64 } from '../../base/index.ts'
 import { type Codec, type Disk, DiskError, type DiskFile, type Random } from '../../ports/index.ts'
-import { contentOf, HALVES_AT, type JournalContent, NOTHING, readAround, unreadable } from './content.ts'
-import { BLOCK_BYTES, encodeEntry, entryBytesOf, inBlocks, type JournalItem, SALT_BYTES } from './entry.ts'
+import {
+  readJournalContent,
+  JOURNAL_HALVES_POSITION,
+  type JournalContent,
+  EMPTY_JOURNAL_CONTENT,
+  readSkippingBadBlocks,
+  journalReadError,
+} from './content.ts'
+import {
+  JOURNAL_BLOCK_BYTES,
+  encodeJournalEntry,
+  maxJournalEntryBytes,
+  roundUpToBlocks,
+  type JournalItem,
+  JOURNAL_SALT_BYTES,
+} from './entry.ts'
 import { StorageRefusal } from '../storage-refusal.ts'
 
 export const JOURNAL_PATH = 'journal'
@@ -22,31 +36,31 @@ const VERSION = 1
 const SLOT_BYTES = 44
 /** A half is preallocated with zeros in steps of this size, so that most entries overwrite allocated blocks. */
 const GROWTH_BYTES = 1024 * 1024
-export const HALF_BYTES_MIN = 16 * BLOCK_BYTES
+export const JOURNAL_HALF_BYTES_MIN = 16 * JOURNAL_BLOCK_BYTES
 
-export type HalfNumber = 0 | 1
+export type JournalHalf = 0 | 1
 
 interface Slot {
   count: number
   salt: Uint8Array
   halfBytes: number
   /** True if the journal was closed cleanly and has nothing to replay. */
-  isSpent: boolean
+  isClean: boolean
 }
 
-export class Journal {
+export class WriteAheadJournal {
   readonly #disk: Disk
   readonly #codec: Codec
   readonly #file: DiskFile
   readonly #slot: Slot
   /** Number of allocated bytes in each half. */
   readonly #writtenBytes: [number, number] = [0, 0]
-  #active: HalfNumber = 0
+  #active: JournalHalf = 0
   #position = 0
   #sequence = 0
   /** Sequence number of the first current entry in each half. */
   readonly #firstSequence: [number, number] = [0, 0]
-  #buffer = new Uint8Array(HALF_BYTES_MIN)
+  #buffer = new Uint8Array(JOURNAL_HALF_BYTES_MIN)
 
   private constructor(disk: Disk, codec: Codec, file: DiskFile, slot: Slot) {
     this.#disk = disk
@@ -60,13 +74,14 @@ export class Journal {
    * `readJournalContent`.
    */
   static read(disk: Disk, codec: Codec): JournalContent {
-    if (!disk.exists(JOURNAL_PATH)) return NOTHING
+    if (!disk.exists(JOURNAL_PATH)) return EMPTY_JOURNAL_CONTENT
     const file = disk.open(JOURNAL_PATH, 'read')
     try {
-      const slot = slotIn(file, codec)
-      if (slot === null) return file.size() <= HALVES_AT ? NOTHING : { entries: [], missing: 1, lost: null }
-      if (slot.isSpent) return NOTHING
-      return contentOf(file, slot, codec)
+      const slot = readNewestSlot(file, codec)
+      if (slot === null)
+        return file.size() <= JOURNAL_HALVES_POSITION ? EMPTY_JOURNAL_CONTENT : { entries: [], missing: 1, lost: null }
+      if (slot.isClean) return EMPTY_JOURNAL_CONTENT
+      return readJournalContent(file, slot, codec)
     } finally {
       file.close()
     }
@@ -76,26 +91,26 @@ export class Journal {
    * Creates an empty journal and invalidates all earlier entries. Throws `DiskError('no-space')` if the minimum size
    * does not fit.
    */
-  static async create(disk: Disk, codec: Codec, random: Random, halfBytes: number): Promise<Journal> {
-    assert(halfBytes >= HALF_BYTES_MIN && halfBytes % BLOCK_BYTES === 0, 'a half is whole blocks')
+  static async create(disk: Disk, codec: Codec, random: Random, halfBytes: number): Promise<WriteAheadJournal> {
+    assert(halfBytes >= JOURNAL_HALF_BYTES_MIN && halfBytes % JOURNAL_BLOCK_BYTES === 0, 'a half is whole blocks')
     const file = disk.open(JOURNAL_PATH, 'create')
-    const count = (slotIn(file, codec)?.count ?? 0) + 1
-    const salt = new Uint8Array(SALT_BYTES)
+    const count = (readNewestSlot(file, codec)?.count ?? 0) + 1
+    const salt = new Uint8Array(JOURNAL_SALT_BYTES)
     random.fill(salt)
-    const journal = new Journal(disk, codec, file, { count, salt, halfBytes, isSpent: false })
+    const journal = new WriteAheadJournal(disk, codec, file, { count, salt, halfBytes, isClean: false })
     // Write the header first, so that recovery does not report partly overwritten old entries as lost. Write both
     // slots, so that one corrupt header cannot hide entries that are needed.
     await journal.#writeSlot(journal.#slot)
     journal.#slot.count++
     await journal.#writeSlot(journal.#slot)
     await disk.syncFolder('')
-    journal.#grow(0, HALF_BYTES_MIN)
-    journal.#grow(1, HALF_BYTES_MIN)
+    journal.#grow(0, JOURNAL_HALF_BYTES_MIN)
+    journal.#grow(1, JOURNAL_HALF_BYTES_MIN)
     await disk.sync([file])
     return journal
   }
 
-  get active(): HalfNumber {
+  get active(): JournalHalf {
     return this.#active
   }
 
@@ -103,7 +118,7 @@ export class Journal {
     return this.#sequence
   }
 
-  firstSequenceOf(half: HalfNumber): number {
+  firstSequenceOf(half: JournalHalf): number {
     return this.#firstSequence[half]
   }
 
@@ -120,8 +135,8 @@ export class Journal {
   /**
    * Returns true if the active half can hold an entry with `items` plus its final entry. Allocates space if necessary.
    */
-  hasRoom(items: readonly JournalItem[]): boolean {
-    const end = this.#position + entryBytesOf(items) + BLOCK_BYTES
+  ensureSpace(items: readonly JournalItem[]): boolean {
+    const end = this.#position + maxJournalEntryBytes(items) + JOURNAL_BLOCK_BYTES
     if (end > this.#slot.halfBytes) return false
     if (end <= this.#writtenBytes[this.#active]) return true
     try {
@@ -134,7 +149,7 @@ export class Journal {
   }
 
   /** Switches to the start of the other half, whose entries must be obsolete. */
-  turn(): void {
+  switchHalf(): void {
     this.#active = this.#active === 0 ? 1 : 0
     this.#position = 0
     this.#firstSequence[this.#active] = this.#sequence
@@ -149,10 +164,10 @@ export class Journal {
     oldestSequence: number,
     fill: (path: string, position: number, data: Uint8Array) => void,
   ): Promise<void> {
-    const room = entryBytesOf(items)
-    if (room > this.#buffer.length) this.#buffer = new Uint8Array(2 * room)
+    const entryBytesMax = maxJournalEntryBytes(items)
+    if (entryBytesMax > this.#buffer.length) this.#buffer = new Uint8Array(2 * entryBytesMax)
     const stamp = { sequence: this.#sequence, oldestSequence, salt: this.#slot.salt }
-    const bytes = encodeEntry(this.#buffer, items, stamp, this.#codec, fill)
+    const bytes = encodeJournalEntry(this.#buffer, items, stamp, this.#codec, fill)
     assert(this.#position + bytes <= this.#writtenBytes[this.#active], 'no room in the active half')
     this.#file.write(this.#buffer.subarray(0, bytes), this.#startOf(this.#active) + this.#position)
     this.#sequence++
@@ -161,36 +176,36 @@ export class Journal {
   }
 
   /** Marks the journal as clean and closes it. The caller must ensure that no entry needs to be replayed. */
-  async closeSpent(): Promise<void> {
-    await this.#writeSlot({ ...this.#slot, count: this.#slot.count + 1, isSpent: true })
+  async closeClean(): Promise<void> {
+    await this.#writeSlot({ ...this.#slot, count: this.#slot.count + 1, isClean: true })
     this.#file.close()
   }
 
   async #writeSlot(slot: Slot): Promise<void> {
-    this.#file.write(encodeSlot(slot, this.#codec), (slot.count % 2) * BLOCK_BYTES)
+    this.#file.write(encodeSlot(slot, this.#codec), (slot.count % 2) * JOURNAL_BLOCK_BYTES)
     await this.#disk.sync([this.#file])
   }
 
-  #startOf(half: HalfNumber): number {
-    return HALVES_AT + half * this.#slot.halfBytes
+  #startOf(half: JournalHalf): number {
+    return JOURNAL_HALVES_POSITION + half * this.#slot.halfBytes
   }
 
-  #grow(half: HalfNumber, toBytes: number): void {
+  #grow(half: JournalHalf, toBytes: number): void {
     const written = this.#writtenBytes[half]
-    const to = Math.min(Math.max(inBlocks(toBytes), written + GROWTH_BYTES), this.#slot.halfBytes)
+    const to = Math.min(Math.max(roundUpToBlocks(toBytes), written + GROWTH_BYTES), this.#slot.halfBytes)
     this.#file.write(new Uint8Array(to - written), this.#startOf(half) + written)
     this.#writtenBytes[half] = to
   }
 }
 
-function encodeSlot({ count, salt, halfBytes, isSpent }: Slot, codec: Codec): Uint8Array {
-  const bytes = new Uint8Array(BLOCK_BYTES)
+function encodeSlot({ count, salt, halfBytes, isClean: isClean }: Slot, codec: Codec): Uint8Array {
+  const bytes = new Uint8Array(JOURNAL_BLOCK_BYTES)
   bytes.set(MAGIC)
   writeU32(bytes, 12, VERSION)
   writeU64(bytes, 16, count)
   bytes.set(salt, 24)
   writeU64(bytes, 32, halfBytes)
-  writeU32(bytes, 40, isSpent ? 1 : 0)
+  writeU32(bytes, 40, isClean ? 1 : 0)
   writeU32(bytes, 8, codec.crc32(bytes.subarray(12, SLOT_BYTES)))
   return bytes
 }
@@ -204,15 +219,15 @@ function decodeSlot(bytes: Uint8Array, at: number, codec: Codec): Slot | null {
     count: readU64(bytes, at + 16),
     salt: bytes.slice(at + 24, at + 32),
     halfBytes: readU64(bytes, at + 32),
-    isSpent: readU32(bytes, at + 40) === 1,
+    isClean: readU32(bytes, at + 40) === 1,
   }
 }
 
 /** Returns the newest valid header slot, or null. */
-function slotIn(file: DiskFile, codec: Codec): Slot | null {
-  const { bytes, refused } = readAround(file, HALVES_AT)
-  const [a, b] = [decodeSlot(bytes, 0, codec), decodeSlot(bytes, BLOCK_BYTES, codec)]
-  if (a === null && b === null && refused.size > 0) throw unreadable(file)
+function readNewestSlot(file: DiskFile, codec: Codec): Slot | null {
+  const { bytes, refused } = readSkippingBadBlocks(file, JOURNAL_HALVES_POSITION)
+  const [a, b] = [decodeSlot(bytes, 0, codec), decodeSlot(bytes, JOURNAL_BLOCK_BYTES, codec)]
+  if (a === null && b === null && refused.size > 0) throw journalReadError(file)
   if (a === null || b === null) return a ?? b
   return a.count > b.count ? a : b
 }

@@ -15,13 +15,13 @@
 //
 // Only one sync or journal append runs at a time, so the caller should batch files. After a failure, every sync fails.
 
-import { assert, Serial } from '../../base/index.ts'
+import { assert, SerialExecutor } from '../../base/index.ts'
 import type { Disk, DiskFile } from '../../ports/index.ts'
 import type { JournalItem } from './entry.ts'
-import { JournalHoldings } from './holdings.ts'
+import { JournaledRanges } from './holdings.ts'
 import { type JournalDependencies, openJournal } from './opening.ts'
-import type { HalfNumber, Journal } from './journal.ts'
-import { FileState, JournaledFile } from './journaled-file.ts'
+import type { JournalHalf, WriteAheadJournal } from './journal.ts'
+import { JournaledFileState, JournaledFile } from './journaled-file.ts'
 import { folderOf, PathMap } from '../path-map.ts'
 import { RemovedPaths } from './removed-paths.ts'
 
@@ -45,32 +45,32 @@ export class JournaledDisk implements Disk {
   readonly #settings: JournalSettings
   readonly #isJournaled: (path: string) => boolean
   /** The journal, or null if the volume has no space for one. */
-  readonly #journal: Journal | null
-  readonly #states = new PathMap<FileState>()
-  readonly #held = new JournalHoldings()
+  readonly #journal: WriteAheadJournal | null
+  readonly #states = new PathMap<JournaledFileState>()
+  readonly #journaledRanges = new JournaledRanges()
   readonly #removed = new RemovedPaths()
   /**
    * Folders that were synced after the last deletion or rename of a journaled file in them. After a crash, their paths
    * cannot refer to older files.
    */
   readonly #settled = new PathMap<true>()
-  #namesGone = 0
+  #unlinkCount = 0
   /**
    * Deleted files that still have journal entries. They can reappear after a crash until the deletion is journaled, so
    * they are synced like other files.
    */
-  readonly #leaving = new Set<FileState>()
+  readonly #pendingDeletions = new Set<JournaledFileState>()
   /** The background sync of the inactive half's files, or null if that half is free. */
   #checkpoint: Promise<void> | null = null
   #isCheckpointDone = false
-  readonly #turns = new Serial()
+  readonly #executor = new SerialExecutor()
   #failure: { error: unknown } | null = null
-  #isForgetting = false
+  #isJournalingDeletions = false
   #isClosed = false
 
   private constructor(
     disk: Disk,
-    journal: Journal | null,
+    journal: WriteAheadJournal | null,
     settings: JournalSettings,
     isJournaled: (path: string) => boolean,
   ) {
@@ -95,7 +95,7 @@ export class JournaledDisk implements Disk {
   }
 
   /** The usage of the journal's active half, or null if the journal is disabled. */
-  get fill(): Journal['fill'] | null {
+  get fill(): WriteAheadJournal['fill'] | null {
     return this.#journal?.fill ?? null
   }
 
@@ -104,7 +104,7 @@ export class JournaledDisk implements Disk {
     this.#isClosed = true
     await this.#exclusively(async () => {
       await this.#drain()
-      await this.#journal?.closeSpent()
+      await this.#journal?.closeClean()
     })
   }
 
@@ -137,31 +137,34 @@ export class JournaledDisk implements Disk {
   rename(from: string, to: string): void {
     this.#unsettle(from)
     this.#unsettle(to)
-    const held = [...this.#held.below(from), ...this.#held.below(to)]
-    assert(held.length === 0, () => `rename of ${held.join(', ')}, of which the journal holds something`)
+    const journaledPaths = [...this.#journaledRanges.below(from), ...this.#journaledRanges.below(to)]
+    assert(
+      journaledPaths.length === 0,
+      () => `rename of ${journaledPaths.join(', ')}, of which the journal holds something`,
+    )
     this.#disk.rename(from, to)
     for (const [path, state] of this.#statesBelow(to)) this.#detach(path, state)
     for (const [path, state] of this.#statesBelow(from)) {
       this.#states.delete(path)
       state.path = to + path.slice(from.length)
-      state.isProved = false
+      state.isJournalable = false
       this.#states.set(state.path, state)
     }
   }
 
   remove(path: string): void {
     this.#unsettle(path)
-    const held = this.#held.below(path)
+    const journaledPaths = this.#journaledRanges.below(path)
     for (const [below, state] of this.#statesBelow(path)) this.#detach(below, state)
     this.#disk.remove(path)
-    if (held.size === 0) return
-    this.#removed.add(folderOf(path), held)
-    void this.#forgetRemoved()
+    if (journaledPaths.size === 0) return
+    this.#removed.add(folderOf(path), journaledPaths)
+    void this.#journalDeletions()
   }
 
   async sync(files: readonly DiskFile[]): Promise<void> {
     const plain: DiskFile[] = []
-    const states = new Set<FileState>()
+    const states = new Set<JournaledFileState>()
     for (const file of files) {
       if (file instanceof JournaledFile) states.add(file.state)
       else plain.push(file)
@@ -181,25 +184,25 @@ export class JournaledDisk implements Disk {
    * Journals file deletions in the background. Deleted files with journal entries stay open and keep their disk space.
    * This cannot wait for the next append, because a full volume accepts none until that space is freed.
    */
-  async #forgetRemoved(): Promise<void> {
-    if (this.#isForgetting) return
-    this.#isForgetting = true
+  async #journalDeletions(): Promise<void> {
+    if (this.#isJournalingDeletions) return
+    this.#isJournalingDeletions = true
     try {
       while (!this.#removed.isEmpty && !this.#isClosed)
         for (const folder of this.#removed.folders) await this.#exclusively(() => this.#syncFolderAndForget(folder))
     } catch {
       // `#exclusively` has recorded the error, and every later sync fails with it.
     } finally {
-      this.#isForgetting = false
+      this.#isJournalingDeletions = false
     }
   }
 
   // --- Serialized operations ---
 
-  async #syncStates(files: ReadonlySet<FileState>): Promise<void> {
-    if (!this.#removed.isEmpty) await this.#forgetFormer(files)
-    let journaled: FileState[] = []
-    const fit = this.#fitting(() => {
+  async #syncStates(files: ReadonlySet<JournaledFileState>): Promise<void> {
+    if (!this.#removed.isEmpty) await this.#journalReplacedFiles(files)
+    let journaled: JournaledFileState[] = []
+    const fit = this.#reserveSpace(() => {
       journaled = this.#chooseJournaled(files)
       return journaled.map(writtenItem)
     })
@@ -209,16 +212,18 @@ export class JournaledDisk implements Disk {
       journaled = []
     }
     const chosen = new Set(journaled)
-    const asTheyAre = chosen.size === files.size ? [] : [...files].filter((one) => one.needsSync && !chosen.has(one))
+    const direct = chosen.size === files.size ? [] : [...files].filter((one) => one.needsSync && !chosen.has(one))
     const writing = fitting === null || fitting.length === 0 ? null : this.#append(fitting)
-    for (const state of files) state.taken()
-    if (asTheyAre.length === 0) await writing
-    else await Promise.all([this.#syncAsTheyAre(asTheyAre, files.size >= this.#settings.filesMin), writing])
+    for (const state of files) state.clearPending()
+    if (direct.length === 0) await writing
+    else await Promise.all([this.#syncDirectly(direct, files.size >= this.#settings.filesMin), writing])
   }
 
   /** Journals the deletion of earlier files whose paths are now used by the files to be synced. */
-  async #forgetFormer(files: ReadonlySet<FileState>): Promise<void> {
-    const former = [...files].filter((state) => !state.isProved && !state.isRemoved && this.#held.has(state.path))
+  async #journalReplacedFiles(files: ReadonlySet<JournaledFileState>): Promise<void> {
+    const former = [...files].filter(
+      (state) => !state.isJournalable && !state.isRemoved && this.#journaledRanges.has(state.path),
+    )
     if (former.length === 0) return
     const paths = new Set(former.map(({ path }) => path))
     for (const folder of this.#removed.folders)
@@ -229,48 +234,48 @@ export class JournaledDisk implements Disk {
    * Syncs files without the journal. With `enableJournaling`, also syncs their folders, so that later syncs may use the
    * journal.
    */
-  async #syncAsTheyAre(states: readonly FileState[], isProving: boolean): Promise<void> {
+  async #syncDirectly(states: readonly JournaledFileState[], enableJournaling: boolean): Promise<void> {
     if (states.length === 0) return
-    const toProve = isProving ? states.filter((state) => !state.isProved && !state.isRemoved) : []
+    const toProve = enableJournaling ? states.filter((state) => !state.isJournalable && !state.isRemoved) : []
     const folders = new Set(toProve.map(({ path }) => folderOf(path)))
     const unsettled = [...folders].filter((folder) => !this.#settled.has(folder))
     await Promise.all([
       this.#disk.sync(states.map(({ file }) => file)),
       ...unsettled.map((folder) => this.#settle(folder)),
     ])
-    for (const state of toProve) state.isProved = this.#settled.has(folderOf(state.path))
+    for (const state of toProve) state.isJournalable = this.#settled.has(folderOf(state.path))
   }
 
-  #chooseJournaled(states: ReadonlySet<FileState>): FileState[] {
-    const able = [...states].filter((state) => state.isPending && state.isProved && !state.isRemoved)
+  #chooseJournaled(states: ReadonlySet<JournaledFileState>): JournaledFileState[] {
+    const able = [...states].filter((state) => state.isPending && state.isJournalable && !state.isRemoved)
     let bytes = 0
     for (const state of able) bytes += state.pendingBytes
     const isWorthIt = able.length >= this.#settings.filesMin && bytes <= able.length * this.#settings.bytesPerFileMax
-    return isWorthIt ? able : able.filter(({ path, pending }) => this.#held.wouldUndo(path, pending))
+    return isWorthIt ? able : able.filter(({ path, pending }) => this.#journaledRanges.wouldUndo(path, pending))
   }
 
   /**
    * Returns the current items once the journal has space for them, or null if they can never fit. Returns synchronously
    * if space is already available.
    */
-  #fitting(itemsNow: () => JournalItem[]): JournalItem[] | null | Promise<JournalItem[] | null> {
+  #reserveSpace(itemsNow: () => JournalItem[]): JournalItem[] | null | Promise<JournalItem[] | null> {
     const journal = this.#journal!
     const items = itemsNow()
-    if (items.length === 0 || journal.hasRoom(items)) return items
-    return journal.isFresh ? null : this.#turnOver().then(() => this.#fitting(itemsNow))
+    if (items.length === 0 || journal.ensureSpace(items)) return items
+    return journal.isFresh ? null : this.#switchHalf().then(() => this.#reserveSpace(itemsNow))
   }
 
   /** Switches to the other half as soon as it is free, and starts the background sync that frees this one. */
-  async #turnOver(): Promise<void> {
+  async #switchHalf(): Promise<void> {
     const journal = this.#journal!
     if (this.#checkpoint !== null) {
       await this.#checkpointed()
       await this.#append([])
     }
     const full = journal.active
-    journal.turn()
+    journal.switchHalf()
     this.#isCheckpointDone = false
-    this.#checkpoint = this.#syncHeld(full).then(
+    this.#checkpoint = this.#syncFilesOfHalf(full).then(
       () => void (this.#isCheckpointDone = true),
       (error: unknown) => this.#fail(error),
     )
@@ -285,17 +290,17 @@ export class JournaledDisk implements Disk {
   async #append(items: readonly JournalItem[]): Promise<void> {
     const journal = this.#journal!
     const isOtherFree = this.#checkpoint === null || this.#isCheckpointDone
-    const other: HalfNumber = journal.active === 0 ? 1 : 0
+    const other: JournalHalf = journal.active === 0 ? 1 : 0
     const oldest = journal.firstSequenceOf(isOtherFree ? journal.active : other)
-    for (const item of items) this.#held.note(journal.active, item)
+    for (const item of items) this.#journaledRanges.note(journal.active, item)
     await journal.append(items, oldest, (path, position, data) => {
       // If another process has truncated the file, the missing bytes are journaled as zeros. The log detects them by
       // checksum, and no other file is affected.
       const count = this.#states.get(path)!.file.read(data, position)
       data.fill(0, count)
     })
-    for (const item of items) if (item.kind === 'forgotten') this.#held.forget(item.path)
-    this.#closeLeft()
+    for (const item of items) if (item.kind === 'forgotten') this.#journaledRanges.forget(item.path)
+    this.#closeDeletedFiles()
     if (isOtherFree && this.#checkpoint !== null) {
       this.#checkpoint = null
       this.#release(other)
@@ -305,9 +310,9 @@ export class JournaledDisk implements Disk {
   /** Syncs every journaled file directly and marks all journal entries as obsolete. */
   async #drain(): Promise<void> {
     const journal = this.#journal
-    if (journal === null || this.#held.isEmpty) return
+    if (journal === null || this.#journaledRanges.isEmpty) return
     await this.#checkpointed()
-    await this.#syncHeld(journal.active)
+    await this.#syncFilesOfHalf(journal.active)
     await journal.append([], journal.nextSequence, () => {})
     this.#checkpoint = null
     this.#release(0)
@@ -318,32 +323,32 @@ export class JournaledDisk implements Disk {
    * Syncs a half's files one at a time, to leave the device free for syncs that clients wait for. During shutdown it
    * syncs them together.
    */
-  async #syncHeld(half: HalfNumber): Promise<void> {
-    const paths = this.#held.pathsOf(half)
+  async #syncFilesOfHalf(half: JournalHalf): Promise<void> {
+    const paths = this.#journaledRanges.pathsOf(half)
     for (let next = 0; next < paths.length;) {
       const end = this.#isClosed ? paths.length : next + 1
       await this.#disk.sync(paths.slice(next, end).flatMap((path) => this.#states.get(path)?.file ?? []))
       next = end
     }
-    for (const { file } of [...this.#leaving]) await this.#disk.sync([file])
+    for (const { file } of [...this.#pendingDeletions]) await this.#disk.sync([file])
   }
 
-  #release(half: HalfNumber): void {
-    const paths = this.#held.pathsOf(half)
-    this.#held.release(half)
+  #release(half: JournalHalf): void {
+    const paths = this.#journaledRanges.pathsOf(half)
+    this.#journaledRanges.release(half)
     for (const path of paths) {
       const state = this.#states.get(path)
       if (state !== undefined) this.#dropUnused(state)
     }
-    this.#removed.keep((path) => this.#held.has(path))
-    this.#closeLeft()
+    this.#removed.keep((path) => this.#journaledRanges.has(path))
+    this.#closeDeletedFiles()
   }
 
   async #syncFolderAndForget(folder: string): Promise<void> {
     const removed = this.#removed.in(folder)
-    const settle = await this.#syncFolder(this.#folderLeft(folder))
-    const fitting = await this.#fitting(() => {
-      return removed.filter((path) => this.#held.has(path)).map((path) => ({ kind: 'forgotten', path }))
+    const settle = await this.#syncFolder(this.#nearestExistingFolder(folder))
+    const fitting = await this.#reserveSpace(() => {
+      return removed.filter((path) => this.#journaledRanges.has(path)).map((path) => ({ kind: 'forgotten', path }))
     })
     if (fitting === null) await this.#drain()
     else if (fitting.length > 0) await this.#append(fitting)
@@ -355,7 +360,7 @@ export class JournaledDisk implements Disk {
    * Returns `folder`, or its nearest existing ancestor if it was deleted. Syncing the result makes the deletion
    * durable.
    */
-  #folderLeft(folder: string): string {
+  #nearestExistingFolder(folder: string): string {
     let left = folder
     while (left !== '' && !this.#disk.exists(left)) left = folderOf(left)
     return left
@@ -371,15 +376,15 @@ export class JournaledDisk implements Disk {
    * sync.
    */
   async #syncFolder(folder: string): Promise<() => void> {
-    const namesGone = this.#namesGone
+    const namesGone = this.#unlinkCount
     await this.#disk.syncFolder(folder)
     return () => {
-      if (this.#namesGone === namesGone) this.#settled.set(folder, true)
+      if (this.#unlinkCount === namesGone) this.#settled.set(folder, true)
     }
   }
 
   #exclusively(run: () => Promise<void>): Promise<void> {
-    return this.#turns.run(async () => {
+    return this.#executor.run(async () => {
       this.#throwFailure()
       try {
         await run()
@@ -401,11 +406,11 @@ export class JournaledDisk implements Disk {
 
   // --- File state tracking ---
 
-  #newState(path: string, mayCreate: boolean): FileState {
+  #newState(path: string, mayCreate: boolean): JournaledFileState {
     const isNew = mayCreate && !this.#disk.exists(path)
-    const state = new FileState(path, this.#disk.open(path, mayCreate ? 'create' : 'write'))
+    const state = new JournaledFileState(path, this.#disk.open(path, mayCreate ? 'create' : 'write'))
     // If a deleted file at this path has journal entries, its deletion must be journaled first.
-    state.isProved = isNew && this.#settled.has(folderOf(path)) && !this.#held.has(path)
+    state.isJournalable = isNew && this.#settled.has(folderOf(path)) && !this.#journaledRanges.has(path)
     this.#states.set(path, state)
     return state
   }
@@ -414,37 +419,38 @@ export class JournaledDisk implements Disk {
   #unsettle(path: string): void {
     if (this.#isJournaled(path)) this.#settled.delete(folderOf(path))
     else for (const folder of this.#settled.below(path)) this.#settled.delete(folder)
-    this.#namesGone++
+    this.#unlinkCount++
   }
 
-  #statesBelow(path: string): [string, FileState][] {
+  #statesBelow(path: string): [string, JournaledFileState][] {
     return this.#states.below(path).map((below) => [below, this.#states.get(below)!])
   }
 
   /** Detaches a file's state from `path`, which now refers to another file or to none. */
-  #detach(path: string, state: FileState): void {
+  #detach(path: string, state: JournaledFileState): void {
     state.isRemoved = true
     this.#states.delete(path)
-    if (this.#held.has(path)) this.#leaving.add(state)
+    if (this.#journaledRanges.has(path)) this.#pendingDeletions.add(state)
     this.#dropUnused(state)
   }
 
-  #dropUnused(state: FileState): void {
+  #dropUnused(state: JournaledFileState): void {
     if (state.handles > 0) return
-    if (state.isRemoved ? this.#leaving.has(state) : state.isPending || this.#held.has(state.path)) return
+    if (state.isRemoved ? this.#pendingDeletions.has(state) : state.isPending || this.#journaledRanges.has(state.path))
+      return
     if (!state.isRemoved) this.#states.delete(state.path)
     state.file.close()
   }
 
-  #closeLeft(): void {
-    for (const state of this.#leaving) {
-      if (this.#held.has(state.path)) continue
-      this.#leaving.delete(state)
+  #closeDeletedFiles(): void {
+    for (const state of this.#pendingDeletions) {
+      if (this.#journaledRanges.has(state.path)) continue
+      this.#pendingDeletions.delete(state)
       this.#dropUnused(state)
     }
   }
 }
 
-function writtenItem({ path, file, pending: { ranges, truncatedTo } }: FileState): JournalItem {
+function writtenItem({ path, file, pending: { ranges, truncatedTo } }: JournaledFileState): JournalItem {
   return { kind: 'written', path, size: file.size(), ranges, truncatedTo }
 }

@@ -1,22 +1,22 @@
 // A file on the journaled disk, with tracking of its unsynced changes. All handles for a path share one state. The
 // underlying file stays open while a handle or the journal needs it.
 
-import { assert, lengthOf } from '../../base/index.ts'
+import { assert, totalByteLength } from '../../base/index.ts'
 import type { DiskFile } from '../../ports/index.ts'
-import type { Range } from './entry.ts'
+import type { FileByteRange } from './entry.ts'
 
 /** The value of `truncatedTo` if the file was not truncated. No file is this long. */
 export const NOT_TRUNCATED = Number.MAX_SAFE_INTEGER
 
 /** The changes that the next sync of a file must make durable. */
-export interface Pending {
-  ranges: readonly Range[]
+export interface PendingFileChanges {
+  ranges: readonly FileByteRange[]
   truncatedTo: number
 }
 
-const NOTHING: Pending = { ranges: [], truncatedTo: NOT_TRUNCATED }
+const NO_CHANGES: PendingFileChanges = { ranges: [], truncatedTo: NOT_TRUNCATED }
 
-export class FileState {
+export class JournaledFileState {
   path: string
   readonly file: DiskFile
   handles = 0
@@ -26,8 +26,8 @@ export class FileState {
    * crash its path cannot refer to an older file that a replay would corrupt. This holds once it is created or synced
    * in a settled folder.
    */
-  isProved = false
-  #ranges: Range[] = []
+  isJournalable = false
+  #ranges: FileByteRange[] = []
   #truncatedTo = NOT_TRUNCATED
 
   constructor(path: string, file: DiskFile) {
@@ -37,15 +37,15 @@ export class FileState {
 
   get needsSync(): boolean {
     // A deleted file cannot be read after its last handle is closed, so it needs no sync.
-    return (this.isPending || !this.isProved) && !(this.isRemoved && this.handles === 0)
+    return (this.isPending || !this.isJournalable) && !(this.isRemoved && this.handles === 0)
   }
 
   get isPending(): boolean {
     return this.#ranges.length > 0 || this.#truncatedTo !== NOT_TRUNCATED
   }
 
-  get pending(): Pending {
-    if (!this.isPending) return NOTHING
+  get pending(): PendingFileChanges {
+    if (!this.isPending) return NO_CHANGES
     // A write that failed partway is shorter than its recorded range.
     this.#clip(this.file.size())
     return { ranges: this.#ranges, truncatedTo: this.#truncatedTo }
@@ -58,18 +58,18 @@ export class FileState {
   }
 
   /** Clears the pending changes, which a sync has taken over. Later changes belong to the next sync. */
-  taken(): void {
+  clearPending(): void {
     this.#ranges = []
     this.#truncatedTo = NOT_TRUNCATED
   }
 
-  wrote(position: number, end: number): void {
+  recordWrite(position: number, end: number): void {
     const last = this.#ranges.at(-1)
     if (last !== undefined && position <= last.end && position >= last.position) last.end = Math.max(last.end, end)
     else if (end > position) this.#ranges.push({ position, end })
   }
 
-  truncated(size: number): void {
+  recordTruncation(size: number): void {
     this.#truncatedTo = Math.min(this.#truncatedTo, size)
     this.#clip(size)
   }
@@ -82,11 +82,11 @@ export class FileState {
 }
 
 export class JournaledFile implements DiskFile {
-  readonly state: FileState
-  readonly #released: (state: FileState) => void
+  readonly state: JournaledFileState
+  readonly #released: (state: JournaledFileState) => void
   #isOpen = true
 
-  constructor(state: FileState, released: (state: FileState) => void) {
+  constructor(state: JournaledFileState, released: (state: JournaledFileState) => void) {
     this.state = state
     this.#released = released
     state.handles++
@@ -103,13 +103,13 @@ export class JournaledFile implements DiskFile {
   write(bytes: Uint8Array, position: number): void {
     const file = this.#file
     // Record the range first, because a failed write may still have written part of it.
-    this.state.wrote(position, position + bytes.length)
+    this.state.recordWrite(position, position + bytes.length)
     file.write(bytes, position)
   }
 
   writeParts(parts: readonly Uint8Array[], position: number): void {
     const file = this.#file
-    this.state.wrote(position, position + lengthOf(parts))
+    this.state.recordWrite(position, position + totalByteLength(parts))
     file.writeParts(parts, position)
   }
 
@@ -123,7 +123,7 @@ export class JournaledFile implements DiskFile {
 
   truncate(size: number): void {
     this.#file.truncate(size)
-    this.state.truncated(size)
+    this.state.recordTruncation(size)
   }
 
   close(): void {

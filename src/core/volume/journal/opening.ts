@@ -2,10 +2,10 @@
 // and creates an empty journal. If the volume has no space for the smallest journal, every file is synced directly.
 
 import { type Codec, type Disk, DiskError, type Events, type Random } from '../../ports/index.ts'
-import { BLOCK_BYTES } from './entry.ts'
+import { JOURNAL_BLOCK_BYTES } from './entry.ts'
 import { replayJournal } from './replay.ts'
-import { noteLosses } from '../losses.ts'
-import { HALF_BYTES_MIN, Journal, JOURNAL_PATH } from './journal.ts'
+import { recordJournalLosses } from '../losses.ts'
+import { JOURNAL_HALF_BYTES_MIN, WriteAheadJournal, JOURNAL_PATH } from './journal.ts'
 
 export interface JournalDependencies {
   codec: Codec
@@ -22,23 +22,23 @@ export async function openJournal(
   { codec, random, events }: JournalDependencies,
   halfBytesMax: number,
   isJournaled: (path: string) => boolean,
-): Promise<Journal | null> {
-  const { entries, missing, lost } = Journal.read(disk, codec)
+): Promise<WriteAheadJournal | null> {
+  const { entries, missing, lost } = WriteAheadJournal.read(disk, codec)
   if (missing > 0) {
     const files = lost === null ? 'unknown' : lost.map(({ path }) => path).join(' ')
     events.error('journal-damaged', { missingEntries: missing, readableEntries: entries.length, files })
   }
   if (entries.length > 0) events.info('journal-replayed', { ...(await replayJournal(disk, entries)) })
   const losses = lost ?? Array.from(filesBelow(disk, ''), (path) => ({ path, end: null }))
-  await noteLosses(
+  await recordJournalLosses(
     losses.filter(({ path }) => isJournaled(path)),
     disk,
     codec,
   )
-  const halfBytes = Math.min(halfBytesMax, blocksBelow((disk.space().totalBytes * VOLUME_SHARE) / 2))
-  let journal: Journal | null = null
+  const halfBytes = Math.min(halfBytesMax, roundDownToBlocks((disk.space().totalBytes * VOLUME_SHARE) / 2))
+  let journal: WriteAheadJournal | null = null
   try {
-    if (halfBytes >= HALF_BYTES_MIN) journal = await Journal.create(disk, codec, random, halfBytes)
+    if (halfBytes >= JOURNAL_HALF_BYTES_MIN) journal = await WriteAheadJournal.create(disk, codec, random, halfBytes)
   } catch (error) {
     if (!(error instanceof DiskError && error.code === 'no-space')) throw error
   }
@@ -58,6 +58,6 @@ function* filesBelow(disk: Disk, folder: string): Iterable<string> {
   }
 }
 
-function blocksBelow(bytes: number): number {
-  return Math.floor(bytes / BLOCK_BYTES) * BLOCK_BYTES
+function roundDownToBlocks(bytes: number): number {
+  return Math.floor(bytes / JOURNAL_BLOCK_BYTES) * JOURNAL_BLOCK_BYTES
 }

@@ -33,11 +33,11 @@ export class RemovedPaths {
   }
 
   /** Drops the paths that no longer have journal entries. */
-  keep(isHeld: (path: string) => boolean): void {
+  keep(hasJournalEntries: (path: string) => boolean): void {
     for (const folder of this.folders)
       this.drop(
         folder,
-        this.in(folder).filter((path) => !isHeld(path)),
+        this.in(folder).filter((path) => !hasJournalEntries(path)),
       )
   }
 }

@@ -9,12 +9,12 @@ import type { JournalEntry } from './entry.ts'
 
 type Item = JournalEntry['items'][number]
 
-export interface Replayed {
+export interface JournalReplayStats {
   files: number
   bytes: number
 }
 
-export async function replayJournal(disk: Disk, entries: readonly JournalEntry[]): Promise<Replayed> {
+export async function replayJournal(disk: Disk, entries: readonly JournalEntry[]): Promise<JournalReplayStats> {
   const itemsByPath = new Map<string, Item[]>()
   for (const { items } of entries)
     for (const item of items) {

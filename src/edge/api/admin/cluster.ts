@@ -2,25 +2,31 @@
 // changes are sent to the controller.
 
 import { unreachable } from '../../../core/base/index.ts'
-import { healthOf, NEWEST_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
-import type { QuorumReply, UpgradeReply, VotersWhy } from '../../../core/control/index.ts'
+import { partitionHealth, NEWEST_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
+import type { QuorumReply, UpgradeReply, VoterChangeRefusalReason } from '../../../core/control/index.ts'
 import {
-  BrokerListShape,
+  BrokerListSchema,
   type BrokerListView,
-  ClusterShape,
+  ClusterSchema,
   type ClusterView,
   Problem,
-  problemOf,
-  readShape,
-  UpgradeRequestShape,
-  UpgradeShape,
+  refusalToProblem,
+  parseJsonWithSchema,
+  UpgradeRequestSchema,
+  UpgradeSchema,
   type UpgradeView,
-  VotersShape,
+  VotersSchema,
   type VotersView,
 } from '../../wire/index.ts'
-import { jsonAnswer, problemAnswer, type ControlCall, type ControlPath, type Operation } from '../../http/index.ts'
+import {
+  jsonResponse,
+  problemResponse,
+  type ControlCall,
+  type ControlPathDeps,
+  type ControlOperation,
+} from '../../http/index.ts'
 
-export const clusterOperations: readonly Operation[] = [
+export const clusterOperations: readonly ControlOperation[] = [
   {
     id: 'getCluster',
     method: 'GET',
@@ -29,7 +35,9 @@ export const clusterOperations: readonly Operation[] = [
     needs: [['monitor', 'cluster']],
     tag: 'operations',
     summary: 'Get an overview of the cluster',
-    answers: { 200: { about: 'The cluster according to the metadata of the responding broker.', shape: ClusterShape } },
+    responses: {
+      200: { about: 'The cluster according to the metadata of the responding broker.', shape: ClusterSchema },
+    },
     problems: [],
     run: getCluster,
   },
@@ -41,7 +49,7 @@ export const clusterOperations: readonly Operation[] = [
     needs: [['monitor', 'cluster']],
     tag: 'operations',
     summary: 'List the brokers',
-    answers: { 200: { about: 'The registered brokers, ordered by id.', shape: BrokerListShape } },
+    responses: { 200: { about: 'The registered brokers, ordered by id.', shape: BrokerListSchema } },
     problems: [],
     run: listBrokers,
   },
@@ -53,7 +61,7 @@ export const clusterOperations: readonly Operation[] = [
     needs: [['operate', 'cluster']],
     tag: 'operations',
     summary: 'Add a broker to the controller quorum',
-    answers: { 200: { about: 'The voters after the change.', shape: VotersShape } },
+    responses: { 200: { about: 'The voters after the change.', shape: VotersSchema } },
     problems: ['invalid', 'unknown-broker', 'voters-conflict', 'no-leader', 'outcome-unknown'],
     run: (path, call) => changeVoters(path, call, 'add-voter'),
   },
@@ -65,7 +73,7 @@ export const clusterOperations: readonly Operation[] = [
     needs: [['operate', 'cluster']],
     tag: 'operations',
     summary: 'Remove a broker from the controller quorum',
-    answers: { 200: { about: 'The voters after the change.', shape: VotersShape } },
+    responses: { 200: { about: 'The voters after the change.', shape: VotersSchema } },
     problems: ['invalid', 'voters-conflict', 'no-leader', 'outcome-unknown'],
     run: (path, call) => changeVoters(path, call, 'remove-voter'),
   },
@@ -77,28 +85,28 @@ export const clusterOperations: readonly Operation[] = [
     needs: [['operate', 'cluster']],
     tag: 'operations',
     summary: 'Raise the feature level of the cluster',
-    body: { shape: UpgradeRequestShape, isOptional: true },
-    answers: { 200: { about: 'The new and the previous feature level.', shape: UpgradeShape } },
+    body: { shape: UpgradeRequestSchema, isOptional: true },
+    responses: { 200: { about: 'The new and the previous feature level.', shape: UpgradeSchema } },
     problems: ['malformed', 'invalid', 'upgrade-conflict', 'no-leader', 'outcome-unknown'],
     run: upgradeCluster,
   },
 ]
 
-const HEALTH_COUNTS = {
+const COUNTER_BY_HEALTH = {
   ok: null,
   offline: 'offline',
   'under-min-isr': 'underMinIsr',
   'under-replicated': 'underReplicated',
 } as const
 
-async function getCluster({ broker, clusterId, version }: ControlPath): Promise<Response> {
+async function getCluster({ broker, clusterId, version }: ControlPathDeps): Promise<Response> {
   const { image, member } = broker
   let partitions = 0
   const health = { offline: 0, underMinIsr: 0, underReplicated: 0, moving: 0 }
   await broker.inSlices(image.topics(), (topic) => {
     partitions += topic.partitions.length
     for (const one of topic.partitions) {
-      const counted = HEALTH_COUNTS[healthOf(topic, one)]
+      const counted = COUNTER_BY_HEALTH[partitionHealth(topic, one)]
       if (counted !== null) health[counted]++
       if (one.adding.length > 0 || one.removing.length > 0) health.moving++
     }
@@ -115,15 +123,15 @@ async function getCluster({ broker, clusterId, version }: ControlPath): Promise<
     featureLevel: image.featureLevel,
     featureLevelNewest: NEWEST_FEATURE_LEVEL,
   }
-  return jsonAnswer(view)
+  return jsonResponse(view)
 }
 
-async function listBrokers({ broker }: ControlPath): Promise<Response> {
+async function listBrokers({ broker }: ControlPathDeps): Promise<Response> {
   const { image, member } = broker
-  const held = new Map<number, { leads: number; replicas: number }>()
-  for (const { nodeId } of image.brokers()) held.set(nodeId, { leads: 0, replicas: 0 })
+  const countsByBroker = new Map<number, { leads: number; replicas: number }>()
+  for (const { nodeId } of image.brokers()) countsByBroker.set(nodeId, { leads: 0, replicas: 0 })
   const count = (nodeId: number, what: 'leads' | 'replicas'): void => {
-    const counts = held.get(nodeId)
+    const counts = countsByBroker.get(nodeId)
     if (counts !== undefined) counts[what]++
   }
   await broker.inSlices(image.topics(), ({ partitions }) => {
@@ -142,26 +150,31 @@ async function listBrokers({ broker }: ControlPath): Promise<Response> {
         rack,
         isController: member.controller === nodeId,
         isVoter: member.voters.includes(nodeId),
-        ...held.get(nodeId)!,
+        ...countsByBroker.get(nodeId)!,
       })),
   }
-  return jsonAnswer(view)
+  return jsonResponse(view)
 }
 
-async function upgradeCluster({ broker }: ControlPath, { body }: ControlCall): Promise<Response> {
-  const given = body.length === 0 ? {} : readShape(UpgradeRequestShape, body)
-  if (given instanceof Problem) return problemAnswer(given)
+async function upgradeCluster({ broker }: ControlPathDeps, { body }: ControlCall): Promise<Response> {
+  const given = body.length === 0 ? {} : parseJsonWithSchema(UpgradeRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
   const { level, dryRun: isDryRun = false } = given
   const command = { kind: 'upgrade-cluster', isDryRun, ...(level === undefined ? {} : { level }) } as const
   const reply = await broker.member.upgrade(command)
-  if (reply.kind === 'level-refused') return problemAnswer(levelProblem(reply))
-  if (reply.kind !== 'level-raised') return problemAnswer(problemOf(reply))
+  if (reply.kind === 'level-refused') return problemResponse(featureLevelProblem(reply))
+  if (reply.kind !== 'level-raised') return problemResponse(refusalToProblem(reply))
   const view: UpgradeView = { featureLevel: reply.level, was: reply.was, ...(isDryRun ? { dryRun: true } : {}) }
-  return jsonAnswer(view)
+  return jsonResponse(view)
 }
 
 /** Builds the error for a rejected feature level change. It lists any brokers that block the upgrade and the remedy. */
-function levelProblem({ level, was, newest, unable }: Extract<UpgradeReply, { kind: 'level-refused' }>): Problem {
+function featureLevelProblem({
+  level,
+  was,
+  newest,
+  unable,
+}: Extract<UpgradeReply, { kind: 'level-refused' }>): Problem {
   const numbers = { level, featureLevel: was, featureLevelNewest: newest }
   if (level < was)
     return new Problem('invalid', `The cluster is at feature level ${was}, and the level cannot be lowered`, numbers)
@@ -172,10 +185,10 @@ function levelProblem({ level, was, newest, unable }: Extract<UpgradeReply, { ki
       ? `broker ${broker} is down or has just started`
       : `broker ${broker} supports up to level ${featureLevel}`,
   )
-  const mend = 'Restart these brokers with the newer version.'
+  const remedy = 'Restart these brokers with the newer version.'
   return new Problem(
     'upgrade-conflict',
-    `Not every broker supports feature level ${level}: ${named.join(', ')}. ${mend}`,
+    `Not every broker supports feature level ${level}: ${named.join(', ')}. ${remedy}`,
     {
       ...numbers,
       brokers,
@@ -187,22 +200,22 @@ function levelProblem({ level, was, newest, unable }: Extract<UpgradeReply, { ki
  * Adds or removes a voter. The request is idempotent: it also succeeds if the broker is already in the requested state.
  */
 async function changeVoters(
-  { broker }: ControlPath,
+  { broker }: ControlPathDeps,
   { address }: ControlCall,
   kind: 'add-voter' | 'remove-voter',
 ): Promise<Response> {
   const reply = await broker.member.changeVoters({ kind, nodeId: address.broker })
-  if (reply.kind === 'voters') return jsonAnswer({ voters: [...reply.voters] } satisfies VotersView)
-  if (reply.kind !== 'voters-refused') return problemAnswer(problemOf(reply))
+  if (reply.kind === 'voters') return jsonResponse({ voters: [...reply.voters] } satisfies VotersView)
+  if (reply.kind !== 'voters-refused') return problemResponse(refusalToProblem(reply))
   if (reply.why === 'already-voter' || reply.why === 'not-a-voter') {
-    return jsonAnswer({ voters: [...broker.member.voters] } satisfies VotersView)
+    return jsonResponse({ voters: [...broker.member.voters] } satisfies VotersView)
   }
-  return problemAnswer(votersProblem(reply, reply.why))
+  return problemResponse(voterChangeProblem(reply, reply.why))
 }
 
-export function votersProblem(
+export function voterChangeProblem(
   { nodeId }: Extract<QuorumReply, { kind: 'voters-refused' }>,
-  why: Exclude<VotersWhy, 'already-voter' | 'not-a-voter'>,
+  why: Exclude<VoterChangeRefusalReason, 'already-voter' | 'not-a-voter'>,
 ): Problem {
   const conflict = (detail: string): Problem => new Problem('voters-conflict', detail, { broker: nodeId, why })
   switch (why) {

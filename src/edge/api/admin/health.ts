@@ -6,19 +6,19 @@ import {
   findingView,
   type FindingView,
   healthReport,
-  HealthReportShape,
+  HealthReportSchema,
   type HealthReportView,
 } from '../../wire/index.ts'
 import {
-  jsonAnswer,
+  jsonResponse,
   type ControlCall,
-  type ControlPath,
-  type Operation,
-  askOthers,
-  isPassedOn,
+  type ControlPathDeps,
+  type ControlOperation,
+  fanOutToBrokers,
+  isForwardedRequest,
 } from '../../http/index.ts'
 
-export const healthOperations: readonly Operation[] = [
+export const healthOperations: readonly ControlOperation[] = [
   {
     id: 'getHealthReport',
     method: 'GET',
@@ -27,12 +27,12 @@ export const healthOperations: readonly Operation[] = [
     needs: [['monitor', 'cluster']],
     tag: 'operations',
     summary: 'Get the health report of the cluster',
-    answers: {
+    responses: {
       200: {
         about:
           'The health report, whether or not the cluster is healthy. Findings about topics and groups that the caller is not ' +
           'allowed to describe are omitted, but still count towards the status.',
-        shape: HealthReportShape,
+        shape: HealthReportSchema,
       },
     },
     problems: [],
@@ -41,28 +41,28 @@ export const healthOperations: readonly Operation[] = [
 ]
 
 /** Clock skew above which a finding is reported. The tolerance allows for request latency and normal drift. */
-const CLOCK_OFF_MS = 5_000
+const CLOCK_SKEW_MAX_MS = 5_000
 
-async function getHealth(path: ControlPath, call: ControlCall): Promise<Response> {
+async function getHealth(path: ControlPathDeps, call: ControlCall): Promise<Response> {
   const { nodeId, version } = path
   const { health } = path.monitor
   await health.measure()
-  const { own, cluster } = await health.look()
+  const { own, cluster } = await health.evaluate()
   const askedMs = path.broker.nowMs()
-  const told = { broker: nodeId, version, now: new Date(askedMs).toISOString() }
+  const reportHeader = { broker: nodeId, version, now: new Date(askedMs).toISOString() }
   // The request comes from another broker, which evaluates the metadata itself and needs only the local findings.
-  if (isPassedOn(call)) return jsonAnswer(healthReport(own.map(findingView), told))
+  if (isForwardedRequest(call)) return jsonResponse(healthReport(own.map(findingView), reportHeader))
   const findings: FindingView[] = []
   const found: Finding[] = []
   const versions = new Map([[nodeId, version]])
-  const answers = await askOthers<HealthReportView>(path, call)
+  const responses = await fanOutToBrokers<HealthReportView>(path, call)
   const answeredMs = path.broker.nowMs()
-  for (const { broker, status, view } of answers) {
+  for (const { broker, status, view } of responses) {
     if (status === 404) versions.set(broker, 'an older version')
     if (view !== null) {
       versions.set(broker, view.version)
       const aheadMs = clockAheadMs({ askedMs, answeredMs }, view.now)
-      findings.push(...view.findings.map((one) => byOwnClock(one, aheadMs)))
+      findings.push(...view.findings.map((one) => toLocalClock(one, aheadMs)))
       if (aheadMs !== 0) found.push(clockFinding(nodeId, broker, aheadMs))
     } else if (status === 0 && !own.some(({ code, subject }) => code === 'peer-down' && subject.broker === broker)) {
       const what = `Broker ${nodeId} cannot reach broker ${broker}`
@@ -75,7 +75,7 @@ async function getHealth(path: ControlPath, call: ControlCall): Promise<Response
   }
   // The findings in `found` are detected only during a health request, so their start time is unknown.
   findings.push(...[...cluster, ...own, ...found].map(findingView))
-  return jsonAnswer(healthReport(findings, told, ({ subject }) => isShown(call, subject)))
+  return jsonResponse(healthReport(findings, reportHeader, ({ subject }) => isVisibleToCaller(call, subject)))
 }
 
 /**
@@ -88,8 +88,8 @@ function clockAheadMs(
   now: string | undefined,
 ): number {
   const theirMs = Date.parse(now ?? '')
-  if (theirMs - answeredMs > CLOCK_OFF_MS) return theirMs - answeredMs
-  return askedMs - theirMs > CLOCK_OFF_MS ? theirMs - askedMs : 0
+  if (theirMs - answeredMs > CLOCK_SKEW_MAX_MS) return theirMs - answeredMs
+  return askedMs - theirMs > CLOCK_SKEW_MAX_MS ? theirMs - askedMs : 0
 }
 
 function clockFinding(nodeId: number, broker: number, aheadMs: number): Finding {
@@ -101,13 +101,13 @@ function clockFinding(nodeId: number, broker: number, aheadMs: number): Finding 
 }
 
 /** Converts the start time of a finding from the reporting broker's clock to the local clock. */
-function byOwnClock(finding: FindingView, aheadMs: number): FindingView {
+function toLocalClock(finding: FindingView, aheadMs: number): FindingView {
   const { since } = finding
   if (since === undefined || aheadMs === 0) return finding
   return { ...finding, since: new Date(Date.parse(since) - aheadMs).toISOString() }
 }
 
-function isShown({ caller }: ControlCall, { topic, group }: FindingView['subject']): boolean {
+function isVisibleToCaller({ caller }: ControlCall, { topic, group }: FindingView['subject']): boolean {
   if (topic !== undefined && !caller.mayOnTopic('describe', topic)) return false
   return group === undefined || caller.mayOnGroup('describe', group)
 }

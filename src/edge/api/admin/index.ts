@@ -1,5 +1,5 @@
 export { accessOperations } from './access.ts'
-export { clusterOperations, votersProblem } from './cluster.ts'
+export { clusterOperations, voterChangeProblem } from './cluster.ts'
 export { healthOperations } from './health.ts'
 export { producerOperations } from './producers.ts'
 export { settingsOperations } from './settings.ts'

@@ -1,19 +1,19 @@
 // POST /v1/producers: allocates producer ids for idempotent producers.
 
 import { z } from '@hono/zod-openapi'
-import { Problem, ProducerShape, readShape } from '../../wire/index.ts'
+import { Problem, ProducerSchema, parseJsonWithSchema } from '../../wire/index.ts'
 import {
-  jsonAnswer,
-  problemAnswer,
-  replyAnswer,
+  jsonResponse,
+  problemResponse,
+  topicReplyResponse,
   type ControlCall,
-  type ControlPath,
-  type Operation,
+  type ControlPathDeps,
+  type ControlOperation,
 } from '../../http/index.ts'
 
-const NothingShape = z.strictObject({})
+const EmptyBodySchema = z.strictObject({})
 
-export const producerOperations: readonly Operation[] = [
+export const producerOperations: readonly ControlOperation[] = [
   {
     id: 'createProducer',
     method: 'POST',
@@ -22,18 +22,18 @@ export const producerOperations: readonly Operation[] = [
     needs: [['write', 'any-topic']],
     tag: 'records',
     summary: 'Create a producer id for idempotent writes',
-    body: { shape: NothingShape, isOptional: true },
-    answers: { 201: { about: 'The new producer id and epoch.', shape: ProducerShape } },
+    body: { shape: EmptyBodySchema, isOptional: true },
+    responses: { 201: { about: 'The new producer id and epoch.', shape: ProducerSchema } },
     problems: ['malformed', 'body-too-large', 'invalid', 'shutting-down'],
     run: createProducer,
   },
 ]
 
-async function createProducer(path: ControlPath, { body, caller }: ControlCall): Promise<Response> {
-  const given = body.length === 0 ? {} : readShape(NothingShape, body)
-  if (given instanceof Problem) return problemAnswer(given)
+async function createProducer(path: ControlPathDeps, { body, caller }: ControlCall): Promise<Response> {
+  const given = body.length === 0 ? {} : parseJsonWithSchema(EmptyBodySchema, body)
+  if (given instanceof Problem) return problemResponse(given)
   const made = await path.broker.newProducer()
-  if ('kind' in made) return replyAnswer(path, made)
+  if ('kind' in made) return topicReplyResponse(path, made)
   const { producerId } = made
-  return jsonAnswer({ producerId, producerEpoch: caller.producerEpochOf(producerId) }, 201)
+  return jsonResponse({ producerId, producerEpoch: caller.producerEpochOf(producerId) }, 201)
 }

@@ -2,18 +2,18 @@
 // host, so the route requires the `operate` permission, as the event log does.
 
 import { z } from '@hono/zod-openapi'
-import { Problem, SettingsShape, type SettingsView } from '../../wire/index.ts'
+import { Problem, BrokerSettingsSchema, type SettingsView } from '../../wire/index.ts'
 import {
-  jsonAnswer,
-  problemAnswer,
+  jsonResponse,
+  problemResponse,
   type ControlCall,
-  type ControlPath,
-  type Operation,
-  answerOfOther,
-  BROKER_MAX,
+  type ControlPathDeps,
+  type ControlOperation,
+  relayToBroker,
+  BROKER_ID_MAX,
 } from '../../http/index.ts'
 
-export const settingsOperations: readonly Operation[] = [
+export const settingsOperations: readonly ControlOperation[] = [
   {
     id: 'getSettings',
     method: 'GET',
@@ -26,18 +26,18 @@ export const settingsOperations: readonly Operation[] = [
       {
         name: 'broker',
         about: 'Id of the broker to query. Defaults to the broker that receives the request.',
-        shape: z.int().min(1).max(BROKER_MAX),
+        shape: z.int().min(1).max(BROKER_ID_MAX),
       },
     ],
-    answers: { 200: { about: 'The settings that the broker was started with.', shape: SettingsShape } },
+    responses: { 200: { about: 'The settings that the broker was started with.', shape: BrokerSettingsSchema } },
     problems: ['malformed', 'unknown-parameter', 'unknown-broker'],
     run: getSettings,
   },
 ]
 
-function getSettings(path: ControlPath, call: ControlCall): Response | Promise<Response> {
-  const broker = call.query.integer('broker', path.nodeId, 1, BROKER_MAX)
-  if (broker instanceof Problem) return problemAnswer(broker)
-  if (broker !== path.nodeId) return answerOfOther(path, call, broker)
-  return jsonAnswer({ broker, ...path.monitor.settings } satisfies SettingsView)
+function getSettings(path: ControlPathDeps, call: ControlCall): Response | Promise<Response> {
+  const broker = call.query.integer('broker', path.nodeId, 1, BROKER_ID_MAX)
+  if (broker instanceof Problem) return problemResponse(broker)
+  if (broker !== path.nodeId) return relayToBroker(path, call, broker)
+  return jsonResponse({ broker, ...path.monitor.settings } satisfies SettingsView)
 }

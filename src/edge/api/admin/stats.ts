@@ -2,33 +2,33 @@
 
 import { z } from '@hono/zod-openapi'
 import {
-  durationText,
+  durationTextSchema,
   EVENT_LEVELS,
-  EventListShape,
+  EventListSchema,
   type EventListView,
   Problem,
-  StatsShape,
+  StatsSchema,
   type StatsView,
 } from '../../wire/index.ts'
 import {
-  jsonAnswer,
-  problemAnswer,
+  jsonResponse,
+  problemResponse,
   type ControlCall,
-  type ControlPath,
-  type Operation,
-  answerOfOther,
-  askOthers,
-  BROKER_MAX,
-  isPassedOn,
-  notLive,
+  type ControlPathDeps,
+  type ControlOperation,
+  relayToBroker,
+  fanOutToBrokers,
+  BROKER_ID_MAX,
+  isForwardedRequest,
+  brokerNotLiveProblem,
 } from '../../http/index.ts'
 
-const SINCE_MS = 10 * 60_000
-const SINCE_MS_MAX = 7 * 24 * 60 * 60_000
+const STATS_WINDOW_DEFAULT_MS = 10 * 60_000
+const STATS_WINDOW_MAX_MS = 7 * 24 * 60 * 60_000
 const EVENTS_DEFAULT = 100
 const EVENTS_MAX = 1_000
 
-export const statsOperations: readonly Operation[] = [
+export const statsOperations: readonly ControlOperation[] = [
   {
     id: 'getStats',
     method: 'GET',
@@ -38,7 +38,7 @@ export const statsOperations: readonly Operation[] = [
     tag: 'operations',
     summary: 'Get recent statistics as time series',
     query: [
-      { name: 'broker', about: 'Return only the series of this broker.', shape: z.int().min(1).max(BROKER_MAX) },
+      { name: 'broker', about: 'Return only the series of this broker.', shape: z.int().min(1).max(BROKER_ID_MAX) },
       {
         name: 'topic',
         about: 'Return the series of this topic. Each broker reports its own share, so add them up for the total.',
@@ -53,10 +53,10 @@ export const statsOperations: readonly Operation[] = [
         name: 'since',
         about:
           'How far back the series start. The step is 2 s for up to 10m, 30 s for up to 4h and 5 min for up to 7d.',
-        shape: durationText(SINCE_MS_MAX).default('10m'),
+        shape: durationTextSchema(STATS_WINDOW_MAX_MS).default('10m'),
       },
     ],
-    answers: { 200: { about: 'The time series of each broker.', shape: StatsShape } },
+    responses: { 200: { about: 'The time series of each broker.', shape: StatsSchema } },
     problems: ['malformed', 'unknown-parameter', 'not-allowed', 'unknown-broker'],
     run: getStats,
   },
@@ -72,7 +72,7 @@ export const statsOperations: readonly Operation[] = [
       {
         name: 'broker',
         about: 'Id of the broker to query. Defaults to the broker that receives the request.',
-        shape: z.int().min(1).max(BROKER_MAX),
+        shape: z.int().min(1).max(BROKER_ID_MAX),
       },
       {
         name: 'after',
@@ -90,76 +90,76 @@ export const statsOperations: readonly Operation[] = [
         shape: z.int().min(1).max(EVENTS_MAX).default(EVENTS_DEFAULT),
       },
     ],
-    answers: { 200: { about: 'The log events, oldest first.', shape: EventListShape } },
+    responses: { 200: { about: 'The log events, oldest first.', shape: EventListSchema } },
     problems: ['malformed', 'unknown-parameter', 'unknown-broker'],
     run: listEvents,
   },
 ]
 
-async function getStats(path: ControlPath, call: ControlCall): Promise<Response> {
+async function getStats(path: ControlPathDeps, call: ControlCall): Promise<Response> {
   const { query, caller } = call
-  const only = query.integer('broker', 0, 1, BROKER_MAX)
-  if (only instanceof Problem) return problemAnswer(only)
-  const sinceMs = query.duration('since', SINCE_MS, SINCE_MS_MAX)
-  if (sinceMs instanceof Problem) return problemAnswer(sinceMs)
+  const only = query.integer('broker', 0, 1, BROKER_ID_MAX)
+  if (only instanceof Problem) return problemResponse(only)
+  const sinceMs = query.duration('since', STATS_WINDOW_DEFAULT_MS, STATS_WINDOW_MAX_MS)
+  if (sinceMs instanceof Problem) return problemResponse(sinceMs)
   const [topic, group] = [query.get('topic'), query.get('group')]
   if (topic !== undefined && group !== undefined) {
-    return problemAnswer(new Problem('malformed', 'topic and group cannot be used together', { parameter: 'group' }))
+    return problemResponse(new Problem('malformed', 'topic and group cannot be used together', { parameter: 'group' }))
   }
   const denied =
     (topic === undefined ? null : caller.topicsRefusal('describe', [topic])) ??
     (group === undefined ? null : caller.groupRefusal('describe', group))
-  if (denied !== null) return problemAnswer(denied)
+  if (denied !== null) return problemResponse(denied)
   // Do not track series for a topic that does not exist, or a caller could exhaust memory with arbitrary names.
-  const isThere = topic === undefined || path.broker.image.topicNamed(topic) !== null
+  const topicExists = topic === undefined || path.broker.image.topicNamed(topic) !== null
   const of =
     topic !== undefined
       ? { kind: 'topic' as const, name: topic }
       : group === undefined
         ? null
         : { kind: 'group' as const, name: group }
-  const isOwn = (only === 0 || only === path.nodeId) && isThere
+  const isOwn = (only === 0 || only === path.nodeId) && topicExists
   const own = isOwn ? path.monitor.stats.since({ of, sinceMs: Date.now() - sinceMs }) : null
   const view: StatsView = { stepMs: own?.stepMs ?? 0, brokers: [] }
   if (own !== null) {
-    const series = Object.entries(own.series).map(([name, values]) => [name, values.map(shown)] as const)
+    const series = Object.entries(own.series).map(([name, values]) => [name, values.map(roundForChart)] as const)
     const from = new Date(own.fromMs).toISOString()
     view.brokers.push({ broker: path.nodeId, from, series: Object.fromEntries(series) })
   }
-  if (isPassedOn(call) || only === path.nodeId) return jsonAnswer(view)
+  if (isForwardedRequest(call) || only === path.nodeId) return jsonResponse(view)
   const silent: number[] = []
-  const told = await askOthers<StatsView>(path, call, only === 0 ? {} : { only })
-  if (only !== 0 && told.length === 0) return problemAnswer(notLive(only))
-  for (const { broker, view: other } of told) {
+  const responses = await fanOutToBrokers<StatsView>(path, call, only === 0 ? {} : { only })
+  if (only !== 0 && responses.length === 0) return problemResponse(brokerNotLiveProblem(only))
+  for (const { broker, view: other } of responses) {
     if (other === null) silent.push(broker)
     view.brokers.push(...(other?.brokers ?? []))
     view.stepMs = Math.max(view.stepMs, other?.stepMs ?? 0)
   }
-  return jsonAnswer({ ...view, ...(silent.length === 0 ? null : { silent }) })
+  return jsonResponse({ ...view, ...(silent.length === 0 ? null : { silent }) })
 }
 
 /**
  * Rounds a value to the precision that a chart needs. Returns null for NaN and infinity, which JSON cannot represent.
  */
-function shown(value: number): number | null {
+function roundForChart(value: number): number | null {
   if (!Number.isFinite(value)) return null
   return Math.abs(value) >= 1_000 ? Math.round(value) : Math.round(value * 1_000) / 1_000
 }
 
-async function listEvents(path: ControlPath, call: ControlCall): Promise<Response> {
+async function listEvents(path: ControlPathDeps, call: ControlCall): Promise<Response> {
   const { query } = call
-  const only = query.integer('broker', path.nodeId, 1, BROKER_MAX)
-  if (only instanceof Problem) return problemAnswer(only)
+  const only = query.integer('broker', path.nodeId, 1, BROKER_ID_MAX)
+  if (only instanceof Problem) return problemResponse(only)
   const limit = query.integer('limit', EVENTS_DEFAULT, 1, EVENTS_MAX)
-  if (limit instanceof Problem) return problemAnswer(limit)
+  if (limit instanceof Problem) return problemResponse(limit)
   const level = query.oneOf('level', EVENT_LEVELS, 'info')
-  if (level instanceof Problem) return problemAnswer(level)
-  if (only !== path.nodeId) return answerOfOther(path, call, only)
-  const gravest = EVENT_LEVELS.indexOf(level)
+  if (level instanceof Problem) return problemResponse(level)
+  if (only !== path.nodeId) return relayToBroker(path, call, only)
+  const minSeverity = EVENT_LEVELS.indexOf(level)
   const after = query.get('after') ?? ''
-  const found = [...path.monitor.events.after(after)].filter((one) => EVENT_LEVELS.indexOf(one.level) >= gravest)
+  const found = [...path.monitor.events.after(after)].filter((one) => EVENT_LEVELS.indexOf(one.level) >= minSeverity)
   const events = found.slice(-limit).map(({ id, atMs, level: of, event, fields }) => {
     return { id, time: new Date(atMs).toISOString(), level: of, event, fields: { ...fields } }
   })
-  return jsonAnswer({ broker: only, events, after: events.at(-1)?.id ?? after } satisfies EventListView)
+  return jsonResponse({ broker: only, events, after: events.at(-1)?.id ?? after } satisfies EventListView)
 }

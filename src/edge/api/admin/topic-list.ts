@@ -7,42 +7,42 @@ import { z } from '@hono/zod-openapi'
 import { isInternalName } from '../../../core/base/index.ts'
 import type { TopicImage } from '../../../core/cluster/index.ts'
 import {
-  mergedTopicStats,
+  mergeTopicStats,
   Problem,
   TOPIC_SORTS,
-  TopicListShape,
+  TopicListSchema,
   type TopicListView,
   type TopicStatsView,
   topicStatsView,
 } from '../../wire/index.ts'
 import {
-  jsonAnswer,
-  problemAnswer,
+  jsonResponse,
+  problemResponse,
   type ControlCall,
-  type ControlPath,
-  type Operation,
-  askOthers,
-  isPassedOn,
+  type ControlPathDeps,
+  type ControlOperation,
+  fanOutToBrokers,
+  isForwardedRequest,
 } from '../../http/index.ts'
 
 const PAGE_DEFAULT = 100
 const PAGE_MAX = 1_000
 /** Maximum number of topics that can be sorted by a statistic. */
-const SORTED_MAX = 20_000
+const SORTED_TOPICS_MAX = 20_000
 
-type Sort = (typeof TOPIC_SORTS)[number]
-type Listed = TopicListView['topics'][number]
+type TopicSort = (typeof TOPIC_SORTS)[number]
+type ListedTopic = TopicListView['topics'][number]
 
-interface Asked {
+interface TopicListQuery {
   readonly prefix: string
   /** Substring to search for in topic names, in lower case. */
   readonly q: string
   readonly after: string
   readonly limit: number
-  readonly sort: Sort
+  readonly sort: TopicSort
 }
 
-export const topicListOperations: readonly Operation[] = [
+export const topicListOperations: readonly ControlOperation[] = [
   {
     id: 'listTopics',
     method: 'GET',
@@ -63,7 +63,7 @@ export const topicListOperations: readonly Operation[] = [
         name: 'sort',
         about:
           'Sort order. `name` is ascending. `records`, `bytes`, `in` and `out` (bytes per second) are ' +
-          `descending, imply \`stats=true\` and work for up to ${SORTED_MAX} matching topics.`,
+          `descending, imply \`stats=true\` and work for up to ${SORTED_TOPICS_MAX} matching topics.`,
         shape: z.enum(TOPIC_SORTS).default('name'),
       },
       { name: 'after', about: 'Pagination token: the `after` value of the previous page.', shape: z.string() },
@@ -73,51 +73,57 @@ export const topicListOperations: readonly Operation[] = [
         shape: z.int().min(1).max(PAGE_MAX).default(PAGE_DEFAULT),
       },
     ],
-    answers: { 200: { about: 'One page of topics.', shape: TopicListShape } },
+    responses: { 200: { about: 'One page of topics.', shape: TopicListSchema } },
     problems: ['malformed', 'unknown-parameter', 'limit-reached'],
     run: listTopics,
   },
 ]
 
-async function listTopics(path: ControlPath, call: ControlCall): Promise<Response> {
+async function listTopics(path: ControlPathDeps, call: ControlCall): Promise<Response> {
   const { query } = call
   const limit = query.integer('limit', PAGE_DEFAULT, 1, PAGE_MAX)
-  if (limit instanceof Problem) return problemAnswer(limit)
+  if (limit instanceof Problem) return problemResponse(limit)
   const hasStats = query.flag('stats')
-  if (hasStats instanceof Problem) return problemAnswer(hasStats)
+  if (hasStats instanceof Problem) return problemResponse(hasStats)
   const sort = query.oneOf('sort', TOPIC_SORTS, 'name')
-  if (sort instanceof Problem) return problemAnswer(sort)
+  if (sort instanceof Problem) return problemResponse(sort)
   const q = (query.get('q') ?? '').toLowerCase()
-  const asked: Asked = { prefix: query.get('prefix') ?? '', q, after: query.get('after') ?? '', limit, sort }
-  if (sort !== 'name') return sortedAnswer(path, call, asked)
-  const found = await matching(path, call, asked, limit + 1)
+  const listQuery: TopicListQuery = {
+    prefix: query.get('prefix') ?? '',
+    q,
+    after: query.get('after') ?? '',
+    limit,
+    sort,
+  }
+  if (sort !== 'name') return listSortedTopics(path, call, listQuery)
+  const found = await findMatchingTopics(path, call, listQuery, limit + 1)
   const topics = found.slice(0, limit)
   const after = found.length > limit ? topics.at(-1)!.name : null
-  if (!hasStats) return jsonAnswer({ topics: topics.map(listed), after } satisfies TopicListView)
-  const stats = await ownStats(path, topics)
-  const silent = isPassedOn(call) ? [] : await addOthers(path, call, stats)
-  return jsonAnswer(viewOf(topics, stats, after, silent))
+  if (!hasStats) return jsonResponse({ topics: topics.map(toListedTopic), after } satisfies TopicListView)
+  const stats = await collectLocalStats(path, topics)
+  const silent = isForwardedRequest(call) ? [] : await mergeRemoteStats(path, call, stats)
+  return jsonResponse(buildTopicListView(topics, stats, after, silent))
 }
 
 /** Returns up to `countMax` topics that sort after `after`, match the filters and are visible to the caller. */
-async function matching(
-  { broker }: ControlPath,
+async function findMatchingTopics(
+  { broker }: ControlPathDeps,
   { caller }: ControlCall,
-  asked: Asked,
+  listQuery: TopicListQuery,
   countMax: number,
 ): Promise<TopicImage[]> {
-  const { prefix, q, after } = asked
+  const { prefix, q, after } = listQuery
   const { image } = broker
   const names = isInternalName(prefix) ? image.internalNames : image.names
   const found: TopicImage[] = []
-  const behind = function* (): Iterable<string> {
-    const first = firstBehind(names, after > prefix ? after : prefix, after)
+  const candidateNames = function* (): Iterable<string> {
+    const first = findPageStart(names, after > prefix ? after : prefix, after)
     for (let i = first; i < names.length && found.length < countMax; i++) {
       if (names[i].startsWith(prefix)) yield names[i]
       else if (names[i] > prefix) return
     }
   }
-  await broker.inSlices(behind(), (name) => {
+  await broker.inSlices(candidateNames(), (name) => {
     if (name.toLowerCase().includes(q) && caller.mayOnTopic('describe', name)) found.push(image.topicNamed(name)!)
   })
   return found
@@ -127,7 +133,7 @@ async function matching(
  * Returns the index of the first name that is at least `from` and differs from `after`. `names` must be sorted by
  * UTF-16 code units.
  */
-function firstBehind(names: readonly string[], from: string, after: string): number {
+function findPageStart(names: readonly string[], from: string, after: string): number {
   let low = 0
   let high = names.length
   while (low < high) {
@@ -139,7 +145,10 @@ function firstBehind(names: readonly string[], from: string, after: string): num
 }
 
 /** Returns this broker's share of each topic's statistics, keyed by topic name. */
-async function ownStats({ broker }: ControlPath, topics: readonly TopicImage[]): Promise<Map<string, TopicStatsView>> {
+async function collectLocalStats(
+  { broker }: ControlPathDeps,
+  topics: readonly TopicImage[],
+): Promise<Map<string, TopicStatsView>> {
   const stats = new Map<string, TopicStatsView>()
   await broker.inSlices(topics, (topic) => stats.set(topic.name, topicStatsView(topic, broker.statsOf(topic))))
   return stats
@@ -148,24 +157,28 @@ async function ownStats({ broker }: ControlPath, topics: readonly TopicImage[]):
 /**
  * Adds the other brokers' statistics for the same page to `stats`. Returns the ids of the brokers that did not respond.
  */
-async function addOthers(
-  path: ControlPath,
+async function mergeRemoteStats(
+  path: ControlPathDeps,
   call: ControlCall,
   stats: Map<string, TopicStatsView>,
   search?: URLSearchParams,
 ): Promise<number[]> {
   const silent: number[] = []
-  for (const { broker, view } of await askOthers<TopicListView>(path, call, search === undefined ? {} : { search })) {
+  for (const { broker, view } of await fanOutToBrokers<TopicListView>(
+    path,
+    call,
+    search === undefined ? {} : { search },
+  )) {
     if (view === null) silent.push(broker)
     for (const { topic, stats: told } of view?.topics ?? []) {
       const known = stats.get(topic)
-      if (known !== undefined && told !== undefined) stats.set(topic, mergedTopicStats(known, told))
+      if (known !== undefined && told !== undefined) stats.set(topic, mergeTopicStats(known, told))
     }
   }
   return silent
 }
 
-const VALUES: Readonly<Record<Exclude<Sort, 'name'>, (stats: TopicStatsView) => number>> = {
+const SORT_VALUE_GETTERS: Readonly<Record<Exclude<TopicSort, 'name'>, (stats: TopicStatsView) => number>> = {
   records: ({ records }) => records,
   bytes: ({ bytes }) => bytes,
   in: ({ inBytesPerS }) => inBytesPerS,
@@ -176,31 +189,35 @@ const VALUES: Readonly<Record<Exclude<Sort, 'name'>, (stats: TopicStatsView) => 
  * Returns a page of topics sorted by a statistic. The pagination token has the form `<value>/<name>`, and the page
  * resumes at that position even if the values have changed.
  */
-async function sortedAnswer(path: ControlPath, call: ControlCall, asked: Asked): Promise<Response> {
-  const { prefix, q, limit, sort } = asked
-  const topics = await matching(path, call, { ...asked, after: '' }, SORTED_MAX + 1)
-  if (topics.length > SORTED_MAX) {
-    const detail = `At most ${SORTED_MAX} topics can be sorted by statistics. Narrow the list with q or prefix, or sort by name.`
-    return problemAnswer(new Problem('limit-reached', detail, { topicsMax: SORTED_MAX }))
+async function listSortedTopics(
+  path: ControlPathDeps,
+  call: ControlCall,
+  listQuery: TopicListQuery,
+): Promise<Response> {
+  const { prefix, q, limit, sort } = listQuery
+  const topics = await findMatchingTopics(path, call, { ...listQuery, after: '' }, SORTED_TOPICS_MAX + 1)
+  if (topics.length > SORTED_TOPICS_MAX) {
+    const detail = `At most ${SORTED_TOPICS_MAX} topics can be sorted by statistics. Narrow the list with q or prefix, or sort by name.`
+    return problemResponse(new Problem('limit-reached', detail, { topicsMax: SORTED_TOPICS_MAX }))
   }
-  const stats = await ownStats(path, topics)
+  const stats = await collectLocalStats(path, topics)
   const silent = new Set<number>()
   for (let at = 0; at < topics.length; at += PAGE_MAX) {
     const page = { stats: 'true', limit: String(PAGE_MAX), prefix, q, after: at === 0 ? '' : topics[at - 1].name }
-    for (const broker of await addOthers(path, call, stats, new URLSearchParams(page))) silent.add(broker)
+    for (const broker of await mergeRemoteStats(path, call, stats, new URLSearchParams(page))) silent.add(broker)
   }
-  const valueOf = VALUES[sort as Exclude<Sort, 'name'>]
+  const valueOf = SORT_VALUE_GETTERS[sort as Exclude<TopicSort, 'name'>]
   const rows = topics.map((topic) => ({ topic, value: valueOf(stats.get(topic.name)!) }))
   rows.sort((a, b) => b.value - a.value || (a.topic.name < b.topic.name ? -1 : 1))
-  const [, value, name] = /^([\d.]+)\/(.*)$/.exec(asked.after) ?? []
-  const isBehind = (row: (typeof rows)[number]): boolean =>
+  const [, value, name] = /^([\d.]+)\/(.*)$/.exec(listQuery.after) ?? []
+  const isAfterToken = (row: (typeof rows)[number]): boolean =>
     value === undefined || row.value < Number(value) || (row.value === Number(value) && row.topic.name > name)
-  const left = rows.filter(isBehind)
+  const left = rows.filter(isAfterToken)
   const shown = left.slice(0, limit)
   const last = shown.at(-1)
   const after = left.length > limit && last !== undefined ? `${last.value}/${last.topic.name}` : null
-  return jsonAnswer(
-    viewOf(
+  return jsonResponse(
+    buildTopicListView(
       shown.map(({ topic }) => topic),
       stats,
       after,
@@ -209,16 +226,16 @@ async function sortedAnswer(path: ControlPath, call: ControlCall, asked: Asked):
   )
 }
 
-function viewOf(
+function buildTopicListView(
   topics: readonly TopicImage[],
   stats: ReadonlyMap<string, TopicStatsView>,
   after: string | null,
   silent: readonly number[],
 ): TopicListView {
-  const told = topics.map((topic) => ({ ...listed(topic), stats: stats.get(topic.name)! }))
+  const told = topics.map((topic) => ({ ...toListedTopic(topic), stats: stats.get(topic.name)! }))
   return { topics: told, after, ...(silent.length === 0 ? null : { silent: [...silent] }) }
 }
 
-function listed({ id, name, partitions, replicationFactor }: TopicImage): Listed {
+function toListedTopic({ id, name, partitions, replicationFactor }: TopicImage): ListedTopic {
   return { topic: name, topicId: id, partitions: partitions.length, replicationFactor }
 }

@@ -2,37 +2,37 @@
 // controller decides changes.
 
 import type { TopicRoute } from '../../../core/replicas/index.ts'
-import { FACTOR_NEEDS_LEVEL, REPLICAS_LEVEL } from '../../../core/cluster/index.ts'
+import { REPLICATION_FACTOR_LEVEL_MESSAGE, REPLICATION_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
 import {
   PartitionRetire,
   PartitionsAdd,
-  PartitionsAddShape,
-  PartitionShape,
+  PartitionsAddSchema,
+  PartitionSchema,
   partitionView,
   Problem,
-  problemOf,
-  readShape,
+  refusalToProblem,
+  parseJsonWithSchema,
   TopicAlter,
-  TopicAlterShape,
+  TopicAlterSchema,
   TopicCreate,
-  TopicCreateShape,
-  TopicDeletedShape,
-  TopicShape,
+  TopicCreateSchema,
+  TopicDeletedSchema,
+  TopicSchema,
   TopicTrim,
-  TrimmedShape,
+  TrimResponseSchema,
 } from '../../wire/index.ts'
 import {
-  jsonAnswer,
-  problemAnswer,
-  change,
-  topicAnswer,
-  defined,
+  jsonResponse,
+  problemResponse,
+  submitTopicCommand,
+  topicResponse,
+  omitUndefined,
   type ControlCall,
-  type ControlPath,
-  type Operation,
+  type ControlPathDeps,
+  type ControlOperation,
 } from '../../http/index.ts'
 
-export const topicOperations: readonly Operation[] = [
+export const topicOperations: readonly ControlOperation[] = [
   {
     id: 'createTopic',
     method: 'PUT',
@@ -41,10 +41,10 @@ export const topicOperations: readonly Operation[] = [
     needs: [['create', 'topic']],
     tag: 'topics',
     summary: 'Create a topic',
-    body: { shape: TopicCreateShape, isOptional: true },
-    answers: {
-      201: { about: 'The topic was created.', shape: TopicShape },
-      200: { about: 'The topic already exists, and its settings match the request.', shape: TopicShape },
+    body: { shape: TopicCreateSchema, isOptional: true },
+    responses: {
+      201: { about: 'The topic was created.', shape: TopicSchema },
+      200: { about: 'The topic already exists, and its settings match the request.', shape: TopicSchema },
     },
     problems: ['malformed', 'invalid', 'internal-topic', 'topic-exists', 'limit-reached'],
     run: createTopic,
@@ -57,7 +57,7 @@ export const topicOperations: readonly Operation[] = [
     needs: [['describe', 'topic']],
     tag: 'topics',
     summary: 'Get a topic',
-    answers: { 200: { about: 'The topic with its partitions and settings.', shape: TopicShape } },
+    responses: { 200: { about: 'The topic with its partitions and settings.', shape: TopicSchema } },
     problems: ['invalid', 'unknown-topic'],
     run: getTopic,
   },
@@ -69,8 +69,8 @@ export const topicOperations: readonly Operation[] = [
     needs: [['alter', 'topic']],
     tag: 'topics',
     summary: 'Change the settings or the replication factor of a topic',
-    body: { shape: TopicAlterShape, isOptional: false },
-    answers: { 200: { about: 'The updated topic.', shape: TopicShape } },
+    body: { shape: TopicAlterSchema, isOptional: false },
+    responses: { 200: { about: 'The updated topic.', shape: TopicSchema } },
     problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic'],
     run: alterTopic,
   },
@@ -82,7 +82,7 @@ export const topicOperations: readonly Operation[] = [
     needs: [['delete', 'topic']],
     tag: 'topics',
     summary: 'Delete a topic and its records',
-    answers: { 200: { about: 'The topic was deleted.', shape: TopicDeletedShape } },
+    responses: { 200: { about: 'The topic was deleted.', shape: TopicDeletedSchema } },
     problems: ['invalid', 'internal-topic', 'unknown-topic'],
     run: deleteTopic,
   },
@@ -94,8 +94,8 @@ export const topicOperations: readonly Operation[] = [
     needs: [['alter', 'topic']],
     tag: 'topics',
     summary: 'Increase the partition count of a topic',
-    body: { shape: PartitionsAddShape, isOptional: false },
-    answers: { 200: { about: 'The updated topic.', shape: TopicShape } },
+    body: { shape: PartitionsAddSchema, isOptional: false },
+    responses: { 200: { about: 'The updated topic.', shape: TopicSchema } },
     problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic', 'limit-reached'],
     run: addPartitions,
   },
@@ -108,11 +108,11 @@ export const topicOperations: readonly Operation[] = [
     tag: 'topics',
     summary: 'Retire a partition',
     body: { shape: PartitionRetire, isOptional: false },
-    answers: {
+    responses: {
       200: {
         about:
           'The updated topic. The retired partition accepts no new records, and stays readable until it is deleted after `afterMs`.',
-        shape: TopicShape,
+        shape: TopicSchema,
       },
     },
     problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic', 'unknown-partition', 'last-partition'],
@@ -127,7 +127,7 @@ export const topicOperations: readonly Operation[] = [
     tag: 'topics',
     summary: 'Delete the records of a partition below an offset',
     body: { shape: TopicTrim, isOptional: false },
-    answers: { 200: { about: 'The new log start offset.', shape: TrimmedShape } },
+    responses: { 200: { about: 'The new log start offset.', shape: TrimResponseSchema } },
     problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic', 'unknown-partition', 'beyond-end'],
     run: trimTopic,
   },
@@ -139,7 +139,7 @@ export const topicOperations: readonly Operation[] = [
     needs: [['describe', 'topic']],
     tag: 'topics',
     summary: 'Get a partition',
-    answers: { 200: { about: 'The partition with its offsets and replicas.', shape: PartitionShape } },
+    responses: { 200: { about: 'The partition with its offsets and replicas.', shape: PartitionSchema } },
     problems: ['invalid', 'unknown-topic', 'unknown-partition', 'loading'],
     run: getPartition,
   },
@@ -151,83 +151,87 @@ export const topicOperations: readonly Operation[] = [
     needs: [['describe', 'topic']],
     tag: 'topics',
     summary: 'Get the offsets of a partition as response headers',
-    answers: { 200: { about: 'The partition exists. Its offsets are in the response headers.' } },
+    responses: { 200: { about: 'The partition exists. Its offsets are in the response headers.' } },
     problems: ['invalid', 'unknown-topic', 'unknown-partition', 'loading'],
     run: getPartition,
   },
 ]
 
-function onTopic(
-  path: ControlPath,
+function withTopicRoute(
+  path: ControlPathDeps,
   topic: string,
-  answer: (route: TopicRoute) => Response | Promise<Response>,
+  respond: (route: TopicRoute) => Response | Promise<Response>,
 ): Response | Promise<Response> {
   const route = path.broker.routeOf(topic)
-  return 'kind' in route ? problemAnswer(problemOf(route)) : answer(route)
+  return 'kind' in route ? problemResponse(refusalToProblem(route)) : respond(route)
 }
 
 /** Describes a topic. Partitions whose leader is unavailable are listed without offsets. */
-async function getTopic(path: ControlPath, { address }: ControlCall): Promise<Response> {
+async function getTopic(path: ControlPathDeps, { address }: ControlCall): Promise<Response> {
   const topic = path.broker.image.topicNamed(address.topic)
-  if (topic === null) return onTopic(path, address.topic, () => jsonAnswer(null))
-  return topicAnswer(path, topic)
+  if (topic === null) return withTopicRoute(path, address.topic, () => jsonResponse(null))
+  return topicResponse(path, topic)
 }
 
-async function createTopic(path: ControlPath, { address, body }: ControlCall): Promise<Response> {
-  const given = body.length === 0 ? {} : readShape(TopicCreate, body)
-  if (given instanceof Problem) return problemAnswer(given)
-  return change(path, { kind: 'create-topic', name: address.topic, ...defined(given) })
+async function createTopic(path: ControlPathDeps, { address, body }: ControlCall): Promise<Response> {
+  const given = body.length === 0 ? {} : parseJsonWithSchema(TopicCreate, body)
+  if (given instanceof Problem) return problemResponse(given)
+  return submitTopicCommand(path, { kind: 'create-topic', name: address.topic, ...omitUndefined(given) })
 }
 
-async function alterTopic(path: ControlPath, { address, body }: ControlCall): Promise<Response> {
-  const given = readShape(TopicAlter, body)
-  if (given instanceof Problem) return problemAnswer(given)
+async function alterTopic(path: ControlPathDeps, { address, body }: ControlCall): Promise<Response> {
+  const given = parseJsonWithSchema(TopicAlter, body)
+  if (given instanceof Problem) return problemResponse(given)
   const { config = {}, replicationFactor } = given
   const factor = replicationFactor === undefined ? null : { replicationFactor }
   // An older controller would ignore `replicationFactor` and still report success.
-  if (factor !== null && path.broker.image.featureLevel < REPLICAS_LEVEL) {
-    return problemAnswer(Problem.at('/replicationFactor', FACTOR_NEEDS_LEVEL))
+  if (factor !== null && path.broker.image.featureLevel < REPLICATION_FEATURE_LEVEL) {
+    return problemResponse(Problem.at('/replicationFactor', REPLICATION_FACTOR_LEVEL_MESSAGE))
   }
-  return change(path, { kind: 'alter-topic', name: address.topic, config, ...factor })
+  return submitTopicCommand(path, { kind: 'alter-topic', name: address.topic, config, ...factor })
 }
 
-async function addPartitions(path: ControlPath, { address, body }: ControlCall): Promise<Response> {
-  const given = readShape(PartitionsAdd, body)
-  if (given instanceof Problem) return problemAnswer(given)
-  return change(path, { kind: 'add-partitions', name: address.topic, count: given.count })
+async function addPartitions(path: ControlPathDeps, { address, body }: ControlCall): Promise<Response> {
+  const given = parseJsonWithSchema(PartitionsAdd, body)
+  if (given instanceof Problem) return problemResponse(given)
+  return submitTopicCommand(path, { kind: 'add-partitions', name: address.topic, count: given.count })
 }
 
-async function retirePartition(path: ControlPath, { address, body }: ControlCall): Promise<Response> {
+async function retirePartition(path: ControlPathDeps, { address, body }: ControlCall): Promise<Response> {
   const partition = address.partition!
-  const given = readShape(PartitionRetire, body)
-  if (given instanceof Problem) return problemAnswer(given)
-  return change(path, { kind: 'retire-partition', name: address.topic, partition, afterMs: given.afterMs })
+  const given = parseJsonWithSchema(PartitionRetire, body)
+  if (given instanceof Problem) return problemResponse(given)
+  return submitTopicCommand(path, { kind: 'retire-partition', name: address.topic, partition, afterMs: given.afterMs })
 }
 
-function deleteTopic(path: ControlPath, { address }: ControlCall): Promise<Response> {
-  return change(path, { kind: 'delete-topic', name: address.topic })
+function deleteTopic(path: ControlPathDeps, { address }: ControlCall): Promise<Response> {
+  return submitTopicCommand(path, { kind: 'delete-topic', name: address.topic })
 }
 
-async function trimTopic(path: ControlPath, { address, body }: ControlCall): Promise<Response> {
-  const given = readShape(TopicTrim, body)
-  if (given instanceof Problem) return problemAnswer(given)
+async function trimTopic(path: ControlPathDeps, { address, body }: ControlCall): Promise<Response> {
+  const given = parseJsonWithSchema(TopicTrim, body)
+  if (given instanceof Problem) return problemResponse(given)
   const { partition, beforeOffset } = given
   const trimmed = await path.broker.trim(address.topic, partition, beforeOffset)
-  if ('kind' in trimmed) return problemAnswer(problemOf(trimmed))
-  return jsonAnswer({ topic: address.topic, partition, logStartOffset: trimmed.logStartOffset })
+  if ('kind' in trimmed) return problemResponse(refusalToProblem(trimmed))
+  return jsonResponse({ topic: address.topic, partition, logStartOffset: trimmed.logStartOffset })
 }
 
-function getPartition(path: ControlPath, { address }: ControlCall): Response | Promise<Response> {
+function getPartition(path: ControlPathDeps, { address }: ControlCall): Response | Promise<Response> {
   const partition = address.partition!
-  return onTopic(path, address.topic, (route) => {
+  return withTopicRoute(path, address.topic, (route) => {
     const replica = route.replica(partition)
     const { topic } = route
     const image = topic.partitions.find((known) => known.partition === partition)
     if (replica === null || image === undefined) {
-      return problemAnswer(problemOf(path.broker.elsewhere([topic.name], partition) ?? route.missing(partition)))
+      return problemResponse(
+        refusalToProblem(
+          path.broker.checkLocalLeadership([topic.name], partition) ?? route.missingPartitionRefusal(partition),
+        ),
+      )
     }
     const view = partitionView(path.broker.image, topic, image, replica.status)
-    return jsonAnswer(view, 200, {
+    return jsonResponse(view, 200, {
       etag: `"${view.logEndOffset}"`,
       'naru-log-start-offset': String(view.logStartOffset),
       ...(view.highWatermark !== null && { 'naru-high-watermark': String(view.highWatermark) }),

@@ -2,7 +2,7 @@
 
 import { z } from '@hono/zod-openapi'
 
-export const ArchiveShape = z
+export const ArchiveStatusSchema = z
   .object({
     brokers: z
       .array(
@@ -46,9 +46,9 @@ export const ArchiveShape = z
   })
   .openapi('Archive')
 
-export type ArchiveView = z.infer<typeof ArchiveShape>
+export type ArchiveStatusView = z.infer<typeof ArchiveStatusSchema>
 
-export const VerifyRequestShape = z
+export const ArchiveVerifyRequestSchema = z
   .strictObject({
     topic: z.string().describe('Name of the topic to verify.'),
     partition: z.int().min(0).max(65_535).describe('Number of the partition to verify.'),
@@ -56,7 +56,7 @@ export const VerifyRequestShape = z
   })
   .openapi('VerifyRequest')
 
-export const VerifiedShape = z
+export const ArchiveVerifyResultSchema = z
   .object({
     objects: z.int().describe('Number of archived objects that this request checked.'),
     bytes: z.int().describe('Number of bytes that this request checked.'),
@@ -68,9 +68,9 @@ export const VerifiedShape = z
   })
   .openapi('Verified')
 
-export type VerifiedView = z.infer<typeof VerifiedShape>
+export type ArchiveVerifyResultView = z.infer<typeof ArchiveVerifyResultSchema>
 
-export const RestoreRequestShape = z
+export const ArchiveRestoreRequestSchema = z
   .strictObject({
     takeOver: z
       .boolean()
@@ -85,7 +85,7 @@ export const RestoreRequestShape = z
   })
   .openapi('RestoreRequest')
 
-export const RestoredShape = z
+export const ArchiveRestoreProgressSchema = z
   .object({
     state: z.enum(['running', 'done']).describe('While `running`, repeat the request to poll the progress.'),
     objects: z.int().describe('Number of objects read so far.'),
@@ -108,4 +108,4 @@ export const RestoredShape = z
   })
   .openapi('Restored')
 
-export type RestoredView = z.infer<typeof RestoredShape>
+export type ArchiveRestoreProgressView = z.infer<typeof ArchiveRestoreProgressSchema>

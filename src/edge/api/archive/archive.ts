@@ -3,27 +3,27 @@
 import type { ArchiveStatus, RestoreProgress } from '../../../core/archive/index.ts'
 import { ArchiveError } from '../../../core/ports/index.ts'
 import {
-  ArchiveShape,
-  type ArchiveView,
-  RestoredShape,
-  type RestoredView,
-  RestoreRequestShape,
-  VerifiedShape,
-  type VerifiedView,
-  VerifyRequestShape,
+  ArchiveStatusSchema,
+  type ArchiveStatusView,
+  ArchiveRestoreProgressSchema,
+  type ArchiveRestoreProgressView,
+  ArchiveRestoreRequestSchema,
+  ArchiveVerifyResultSchema,
+  type ArchiveVerifyResultView,
+  ArchiveVerifyRequestSchema,
 } from './archive-shapes.ts'
-import { Problem, readShape } from '../../wire/index.ts'
+import { Problem, parseJsonWithSchema } from '../../wire/index.ts'
 import {
-  jsonAnswer,
-  problemAnswer,
-  askOthers,
-  isPassedOn,
+  jsonResponse,
+  problemResponse,
+  fanOutToBrokers,
+  isForwardedRequest,
   type ControlCall,
-  type ControlPath,
-  type Operation,
+  type ControlPathDeps,
+  type ControlOperation,
 } from '../../http/index.ts'
 
-export const archiveOperations: readonly Operation[] = [
+export const archiveOperations: readonly ControlOperation[] = [
   {
     id: 'getArchive',
     method: 'GET',
@@ -32,7 +32,7 @@ export const archiveOperations: readonly Operation[] = [
     needs: [['monitor', 'cluster']],
     tag: 'operations',
     summary: 'Get the archive state of every broker and the amount of unarchived data',
-    answers: { 200: { about: 'The state of each reachable broker.', shape: ArchiveShape } },
+    responses: { 200: { about: 'The state of each reachable broker.', shape: ArchiveStatusSchema } },
     problems: [],
     run: getArchive,
   },
@@ -44,8 +44,10 @@ export const archiveOperations: readonly Operation[] = [
     needs: [['operate', 'cluster']],
     tag: 'operations',
     summary: "Verify the checksums of a partition's archived objects, one page per request",
-    body: { shape: VerifyRequestShape, isOptional: false },
-    answers: { 200: { about: 'The result for this page and the offset of the next one.', shape: VerifiedShape } },
+    body: { shape: ArchiveVerifyRequestSchema, isOptional: false },
+    responses: {
+      200: { about: 'The result for this page and the offset of the next one.', shape: ArchiveVerifyResultSchema },
+    },
     problems: ['malformed', 'invalid', 'unknown-topic', 'archive-conflict', 'archive-unavailable', 'loading'],
     run: verifyArchive,
   },
@@ -57,25 +59,25 @@ export const archiveOperations: readonly Operation[] = [
     needs: [['operate', 'cluster']],
     tag: 'operations',
     summary: 'Restore the archive of a lost cluster into an empty cluster, or poll the progress',
-    body: { shape: RestoreRequestShape, isOptional: true },
-    answers: { 200: { about: 'The progress of the restore.', shape: RestoredShape } },
+    body: { shape: ArchiveRestoreRequestSchema, isOptional: true },
+    responses: { 200: { about: 'The progress of the restore.', shape: ArchiveRestoreProgressSchema } },
     problems: ['malformed', 'invalid', 'archive-conflict', 'archive-unavailable'],
     run: restoreArchive,
   },
 ]
 
-async function getArchive(path: ControlPath, call: ControlCall): Promise<Response> {
+async function getArchive(path: ControlPathDeps, call: ControlCall): Promise<Response> {
   const { archives } = path.broker
   const { records, oldestMs } = await archives.unarchived()
   const unarchived = { records, oldestSeconds: Math.round(oldestMs / 1_000) }
-  const brokers: ArchiveView['brokers'] = [{ ...brokerArchive(path.nodeId, archives.status), unarchived }]
-  if (!isPassedOn(call)) {
-    for (const { view } of await askOthers<ArchiveView>(path, call)) brokers.push(...(view?.brokers ?? []))
+  const brokers: ArchiveStatusView['brokers'] = [{ ...brokerArchiveView(path.nodeId, archives.status), unarchived }]
+  if (!isForwardedRequest(call)) {
+    for (const { view } of await fanOutToBrokers<ArchiveStatusView>(path, call)) brokers.push(...(view?.brokers ?? []))
   }
-  return jsonAnswer({ brokers: brokers.sort((a, b) => a.broker - b.broker) } satisfies ArchiveView)
+  return jsonResponse({ brokers: brokers.sort((a, b) => a.broker - b.broker) } satisfies ArchiveStatusView)
 }
 
-function brokerArchive(broker: number, status: ArchiveStatus | null): ArchiveView['brokers'][number] {
+function brokerArchiveView(broker: number, status: ArchiveStatus | null): ArchiveStatusView['brokers'][number] {
   if (status === null) {
     const pending = { partitions: 0, bytes: 0, oldestSeconds: 0 }
     return { broker, address: null, state: 'none', detail: null, since: null, pending }
@@ -87,40 +89,40 @@ function brokerArchive(broker: number, status: ArchiveStatus | null): ArchiveVie
     address,
     state,
     detail: problem?.why ?? null,
-    since: timeOf(problem?.sinceMs ?? null),
+    since: toIsoTime(problem?.sinceMs ?? null),
     pending: { partitions, bytes, oldestSeconds: Math.round(oldestMs / 1_000) },
   }
 }
 
-async function verifyArchive({ broker }: ControlPath, { body }: ControlCall): Promise<Response> {
-  const given = readShape(VerifyRequestShape, body)
-  if (given instanceof Problem) return problemAnswer(given)
+async function verifyArchive({ broker }: ControlPathDeps, { body }: ControlCall): Promise<Response> {
+  const given = parseJsonWithSchema(ArchiveVerifyRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
   const { topic, partition, from = 0 } = given
   const topicId = broker.image.topicNamed(topic)?.id
   if (topicId === undefined)
-    return problemAnswer(new Problem('unknown-topic', `Topic "${topic}" does not exist`, { topic }))
+    return problemResponse(new Problem('unknown-topic', `Topic "${topic}" does not exist`, { topic }))
   try {
     const verified = await broker.archives.verify({ topicId, partition }, from)
-    if (verified === 'no-storage') return problemAnswer(noStorage())
-    if (verified === 'loading') return problemAnswer(new Problem('loading', 'The archive metadata is still loading'))
-    return jsonAnswer({ ...verified, damaged: [...verified.damaged] } satisfies VerifiedView)
+    if (verified === 'no-storage') return problemResponse(noArchiveProblem())
+    if (verified === 'loading') return problemResponse(new Problem('loading', 'The archive metadata is still loading'))
+    return jsonResponse({ ...verified, damaged: [...verified.damaged] } satisfies ArchiveVerifyResultView)
   } catch (error) {
-    if (error instanceof ArchiveError) return problemAnswer(unavailable(error.message))
+    if (error instanceof ArchiveError) return problemResponse(archiveUnavailableProblem(error.message))
     throw error
   }
 }
 
-async function restoreArchive({ broker }: ControlPath, { body }: ControlCall): Promise<Response> {
-  const given = body.length === 0 ? {} : readShape(RestoreRequestShape, body)
-  if (given instanceof Problem) return problemAnswer(given)
+async function restoreArchive({ broker }: ControlPathDeps, { body }: ControlCall): Promise<Response> {
+  const given = body.length === 0 ? {} : parseJsonWithSchema(ArchiveRestoreRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
   const progress = await broker.archives.restore({
     takeOver: given.takeOver === true,
     acceptDataLoss: given.acceptDataLoss === true,
   })
-  if (progress === null) return problemAnswer(noStorage())
-  if (progress.state === 'refused') return problemAnswer(refusalOf(progress))
+  if (progress === null) return problemResponse(noArchiveProblem())
+  if (progress.state === 'refused') return problemResponse(restoreProblem(progress))
   const { state, objects, bytes, topics, emptyTopics, groups, unknownObjects, seenAt, lastRecordAt } = progress
-  const view: RestoredView = {
+  const view: ArchiveRestoreProgressView = {
     state,
     objects,
     bytes,
@@ -129,25 +131,27 @@ async function restoreArchive({ broker }: ControlPath, { body }: ControlCall): P
     groups,
     unknownObjects,
     skippedObjects: progress.skippedObjects,
-    seenAt: timeOf(seenAt),
-    lastRecordAt: timeOf(lastRecordAt),
+    seenAt: toIsoTime(seenAt),
+    lastRecordAt: toIsoTime(lastRecordAt),
   }
-  return jsonAnswer(view)
+  return jsonResponse(view)
 }
 
-function refusalOf({ why, detail }: Readonly<RestoreProgress>): Problem {
-  return why === 'storage' ? unavailable(detail) : new Problem('archive-conflict', `Restore failed: ${detail}`, { why })
+function restoreProblem({ why, detail }: Readonly<RestoreProgress>): Problem {
+  return why === 'storage'
+    ? archiveUnavailableProblem(detail)
+    : new Problem('archive-conflict', `Restore failed: ${detail}`, { why })
 }
 
-function noStorage(): Problem {
+function noArchiveProblem(): Problem {
   const detail = 'This broker has no archive. Start it with --archive'
   return new Problem('archive-conflict', detail, { why: 'no-storage' })
 }
 
-function unavailable(why: string): Problem {
+function archiveUnavailableProblem(why: string): Problem {
   return new Problem('archive-unavailable', `The archive is unavailable: ${why}`)
 }
 
-function timeOf(ms: number | null): string | null {
+function toIsoTime(ms: number | null): string | null {
   return ms === null ? null : new Date(ms).toISOString()
 }

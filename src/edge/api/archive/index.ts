@@ -1,2 +1,2 @@
-export type { ArchiveView, RestoredView, VerifiedView } from './archive-shapes.ts'
+export type { ArchiveStatusView, ArchiveRestoreProgressView, ArchiveVerifyResultView } from './archive-shapes.ts'
 export { archiveOperations } from './archive.ts'

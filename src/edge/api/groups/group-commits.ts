@@ -4,7 +4,7 @@ import type { ClusterImage } from '../../../core/cluster/index.ts'
 import type { OffsetCommit } from '../../../core/groups/index.ts'
 import { readCursor, Problem } from '../../wire/index.ts'
 
-export function commitsOf(cursor: string, parameter: string): OffsetCommit[] | Problem {
+export function parseCursorCommits(cursor: string, parameter: string): OffsetCommit[] | Problem {
   const entries = readCursor(cursor, parameter)
   if (entries instanceof Problem) return entries
   const commits: OffsetCommit[] = []
@@ -21,7 +21,7 @@ export function commitsOf(cursor: string, parameter: string): OffsetCommit[] | P
 }
 
 /** Drops the commits for topics and partitions that were deleted after the cursor was issued. */
-export function withoutGone(commits: readonly OffsetCommit[], image: ClusterImage): OffsetCommit[] {
+export function withoutDeletedPartitions(commits: readonly OffsetCommit[], image: ClusterImage): OffsetCommit[] {
   return commits.filter(({ topicId, partition }) => {
     const topic = image.topicById(topicId)
     if (topic === null) return !image.isDeleted(topicId)

@@ -3,24 +3,24 @@
 
 import { z } from '@hono/zod-openapi'
 import type { GroupsRefusal } from '../../../core/groups/index.ts'
-import { GROUP_SORTS, GroupListShape, type GroupListView } from './schemas.ts'
+import { GROUP_SORT_ORDERS, GroupListSchema, type GroupListView } from './schemas.ts'
 import { Problem } from '../../wire/index.ts'
-import { problemOfGroup } from './group-refusal.ts'
+import { groupRefusalToProblem } from './group-refusal.ts'
 import {
-  jsonAnswer,
-  problemAnswer,
+  jsonResponse,
+  problemResponse,
   type ControlCall,
-  type ControlPath,
-  type Operation,
-  isPassedOn,
+  type ControlPathDeps,
+  type ControlOperation,
+  isForwardedRequest,
 } from '../../http/index.ts'
 
 const PAGE_DEFAULT = 100
 const PAGE_MAX = 1_000
 
-type Listed = GroupListView['groups'][number]
+type ListedGroup = GroupListView['groups'][number]
 
-export const groupListOperations: readonly Operation[] = [
+export const groupListOperations: readonly ControlOperation[] = [
   {
     id: 'listGroups',
     method: 'GET',
@@ -36,7 +36,7 @@ export const groupListOperations: readonly Operation[] = [
       {
         name: 'sort',
         about: 'Sort order. `name` is ascending. `lag` puts the largest lag first and implies `stats=true`.',
-        shape: z.enum(GROUP_SORTS).default('name'),
+        shape: z.enum(GROUP_SORT_ORDERS).default('name'),
       },
       { name: 'after', about: 'Pagination token: the `after` value of the previous page.', shape: z.string() },
       {
@@ -45,52 +45,55 @@ export const groupListOperations: readonly Operation[] = [
         shape: z.int().min(1).max(PAGE_MAX).default(PAGE_DEFAULT),
       },
     ],
-    answers: { 200: { about: 'One page of groups.', shape: GroupListShape } },
+    responses: { 200: { about: 'One page of groups.', shape: GroupListSchema } },
     problems: ['malformed', 'unknown-parameter', 'loading', 'not-coordinator', 'partition-offline', 'shutting-down'],
     run: listGroups,
   },
 ]
 
-async function listGroups(path: ControlPath, call: ControlCall): Promise<Response> {
+async function listGroups(path: ControlPathDeps, call: ControlCall): Promise<Response> {
   const { query, caller, request } = call
   const limit = query.integer('limit', PAGE_DEFAULT, 1, PAGE_MAX)
-  if (limit instanceof Problem) return problemAnswer(limit)
+  if (limit instanceof Problem) return problemResponse(limit)
   const hasStats = query.flag('stats')
-  if (hasStats instanceof Problem) return problemAnswer(hasStats)
-  const sort = query.oneOf('sort', GROUP_SORTS, 'name')
-  if (sort instanceof Problem) return problemAnswer(sort)
+  if (hasStats instanceof Problem) return problemResponse(hasStats)
+  const sort = query.oneOf('sort', GROUP_SORT_ORDERS, 'name')
+  if (sort instanceof Problem) return problemResponse(sort)
   const { groups: own } = path.broker
-  const others = isPassedOn(call) ? { addresses: [] } : own.others()
-  if ('kind' in others) return refused(path, others)
+  const others = isForwardedRequest(call) ? { addresses: [] } : own.otherCoordinators()
+  if ('kind' in others) return groupErrorResponse(path, others)
   const isByLag = sort === 'lag'
-  const [listed, ...answers] = await Promise.all([
-    ownGroups(path, hasStats || isByLag),
-    ...others.addresses.map((address) => path.askOther(request, caller, address)),
+  const [listed, ...responses] = await Promise.all([
+    listLocalGroups(path, hasStats || isByLag),
+    ...others.addresses.map((address) => path.forwardToBroker(request, caller, address)),
   ])
-  if ('kind' in listed) return refused(path, listed)
+  if ('kind' in listed) return groupErrorResponse(path, listed)
   const prefix = query.get('prefix') ?? ''
   const q = (query.get('q') ?? '').toLowerCase()
-  const isBehind = behind(query.get('after') ?? '', isByLag)
+  const isAfterToken = afterTokenFilter(query.get('after') ?? '', isByLag)
   const found = listed.filter((one) => {
     const { group } = one
-    const isMeant = group.startsWith(prefix) && group.toLowerCase().includes(q) && isBehind(one)
-    return isMeant && caller.mayOnGroup('describe', group)
+    const isMatch = group.startsWith(prefix) && group.toLowerCase().includes(q) && isAfterToken(one)
+    return isMatch && caller.mayOnGroup('describe', group)
   })
   let isMore = false
-  for (const answer of answers) {
-    if (answer.status !== 200) return answer
-    const page = (await answer.json()) as GroupListView
+  for (const response of responses) {
+    if (response.status !== 200) return response
+    const page = (await response.json()) as GroupListView
     found.push(...page.groups)
     isMore ||= page.after !== null
   }
   found.sort((a, b) => (isByLag ? lagOf(b) - lagOf(a) : 0) || (a.group < b.group ? -1 : 1))
   const groups = found.slice(0, limit)
   const last = groups.at(-1)
-  const after = last === undefined || (!isMore && found.length <= limit) ? null : placeOf(last, isByLag)
-  return jsonAnswer({ groups, after } satisfies GroupListView)
+  const after = last === undefined || (!isMore && found.length <= limit) ? null : pageTokenOf(last, isByLag)
+  return jsonResponse({ groups, after } satisfies GroupListView)
 }
 
-async function ownGroups({ broker, nodeId }: ControlPath, hasStats: boolean): Promise<Listed[] | GroupsRefusal> {
+async function listLocalGroups(
+  { broker, nodeId }: ControlPathDeps,
+  hasStats: boolean,
+): Promise<ListedGroup[] | GroupsRefusal> {
   const { groups } = broker
   const listed = await groups.list()
   if ('kind' in listed) return listed
@@ -113,21 +116,21 @@ async function ownGroups({ broker, nodeId }: ControlPath, hasStats: boolean): Pr
  * Returns a predicate that selects the groups after the pagination token `after`. The token is a group name, or
  * `<lag>/<name>` when sorting by lag.
  */
-function behind(after: string, isByLag: boolean): (listed: Listed) => boolean {
+function afterTokenFilter(after: string, isByLag: boolean): (listed: ListedGroup) => boolean {
   if (after === '') return () => true
   if (!isByLag) return ({ group }) => group > after
   const [lag, name = ''] = after.split('/')
   return (one) => lagOf(one) < Number(lag) || (lagOf(one) === Number(lag) && one.group > name)
 }
 
-function placeOf(listed: Listed, isByLag: boolean): string {
+function pageTokenOf(listed: ListedGroup, isByLag: boolean): string {
   return isByLag ? `${lagOf(listed)}/${listed.group}` : listed.group
 }
 
-function lagOf({ stats }: Listed): number {
+function lagOf({ stats }: ListedGroup): number {
   return stats?.lagRecords ?? 0
 }
 
-function refused({ broker }: ControlPath, refusal: GroupsRefusal): Response {
-  return problemAnswer(problemOfGroup(refusal, broker.image))
+function groupErrorResponse({ broker }: ControlPathDeps, refusal: GroupsRefusal): Response {
+  return problemResponse(groupRefusalToProblem(refusal, broker.image))
 }

@@ -1,29 +1,42 @@
 // Operations that read, commit, reset and delete the offsets of a consumer group. A member can commit offsets for its
 // assigned partitions. An operator can change the offsets of a partition only while no member consumes it.
 
-import type { ResetAsk, OffsetCommit } from '../../../core/groups/index.ts'
-import { commitsOf, withoutGone } from './group-commits.ts'
+import type { OffsetResetRequest, OffsetCommit } from '../../../core/groups/index.ts'
+import { parseCursorCommits, withoutDeletedPartitions } from './group-commits.ts'
 import {
-  GroupCommittedShape,
-  GroupOffsetsPut,
-  GroupOffsetsPutShape,
-  GroupOffsetsShape,
-  GroupReset,
-  GroupResetAskShape,
-  GroupResetShape,
-  OffsetsDeletedShape,
-  type TransactionOffsets,
+  OffsetCommitResponseSchema,
+  OffsetCommitRequestSchema,
+  OffsetCommitOpenApiSchema,
+  GroupOffsetsSchema,
+  OffsetResetRequestSchema,
+  OffsetResetOpenApiSchema,
+  OffsetResetResponseSchema,
+  OffsetsDeletedSchema,
+  type TransactionOffsetsRequestSchema,
 } from './schemas.ts'
-import { offsetsView } from './group-views.ts'
-import { PartitionNumber, Problem, problemOf, readShape, readStart, TopicName } from '../../wire/index.ts'
-import { problemOfMember } from './group-refusal.ts'
+import { groupOffsetsView } from './group-views.ts'
+import {
+  PartitionNumber,
+  Problem,
+  refusalToProblem,
+  parseJsonWithSchema,
+  parseStartParameter,
+  TopicName,
+} from '../../wire/index.ts'
+import { memberRefusalToProblem } from './group-refusal.ts'
 import type { Caller } from '../../auth/index.ts'
-import { jsonAnswer, problemAnswer, type ControlCall, type ControlPath, type Operation } from '../../http/index.ts'
-import { refusedGroup } from './groups.ts'
+import {
+  jsonResponse,
+  problemResponse,
+  type ControlCall,
+  type ControlPathDeps,
+  type ControlOperation,
+} from '../../http/index.ts'
+import { groupErrorResponse } from './groups.ts'
 
-type Given = ReturnType<typeof GroupReset.parse>
+type GroupResetBody = ReturnType<typeof OffsetResetRequestSchema.parse>
 
-export const groupOffsetOperations: readonly Operation[] = [
+export const groupOffsetOperations: readonly ControlOperation[] = [
   {
     id: 'getGroupOffsets',
     method: 'GET',
@@ -32,7 +45,7 @@ export const groupOffsetOperations: readonly Operation[] = [
     needs: [['describe', 'group']],
     tag: 'groups',
     summary: 'Get the committed offsets of a group',
-    answers: { 200: { about: 'The committed and pending offsets.', shape: GroupOffsetsShape } },
+    responses: { 200: { about: 'The committed and pending offsets.', shape: GroupOffsetsSchema } },
     problems: ['unknown-group', 'loading', 'not-coordinator', 'partition-offline', 'shutting-down'],
     run: getOffsets,
   },
@@ -44,8 +57,8 @@ export const groupOffsetOperations: readonly Operation[] = [
     needs: [['alter', 'group']],
     tag: 'groups',
     summary: 'Commit offsets for a group',
-    body: { shape: GroupOffsetsPutShape, isOptional: false },
-    answers: { 200: { about: 'The offsets were committed.', shape: GroupCommittedShape } },
+    body: { shape: OffsetCommitOpenApiSchema, isOptional: false },
+    responses: { 200: { about: 'The offsets were committed.', shape: OffsetCommitResponseSchema } },
     problems: [
       ...(['malformed', 'invalid', 'limit-reached', 'unknown-topic', 'unknown-partition', 'beyond-end'] as const),
       ...(['foreign-topic', 'fenced', 'not-held', 'group-not-empty', 'offsets-pending'] as const),
@@ -65,7 +78,7 @@ export const groupOffsetOperations: readonly Operation[] = [
       { name: 'topic', about: 'Topic whose offsets are deleted.', shape: TopicName, isRequired: true },
       { name: 'partition', about: 'Delete only the offset of this partition.', shape: PartitionNumber },
     ],
-    answers: { 200: { about: 'The offsets were deleted.', shape: OffsetsDeletedShape } },
+    responses: { 200: { about: 'The offsets were deleted.', shape: OffsetsDeletedSchema } },
     problems: [
       ...([
         'malformed',
@@ -88,8 +101,10 @@ export const groupOffsetOperations: readonly Operation[] = [
     needs: [['alter', 'group']],
     tag: 'groups',
     summary: 'Reset the offsets of a group',
-    body: { shape: GroupResetAskShape, isOptional: false },
-    answers: { 200: { about: 'The previous and the new offset of each partition.', shape: GroupResetShape } },
+    body: { shape: OffsetResetOpenApiSchema, isOptional: false },
+    responses: {
+      200: { about: 'The previous and the new offset of each partition.', shape: OffsetResetResponseSchema },
+    },
     problems: [
       ...(['malformed', 'invalid', 'unknown-group', 'unknown-topic', 'unknown-partition', 'group-not-empty'] as const),
       ...(['offsets-pending', 'loading', 'not-coordinator', 'partition-offline'] as const),
@@ -99,17 +114,17 @@ export const groupOffsetOperations: readonly Operation[] = [
   },
 ]
 
-async function getOffsets(path: ControlPath, { address, caller }: ControlCall): Promise<Response> {
+async function getOffsets(path: ControlPathDeps, { address, caller }: ControlCall): Promise<Response> {
   const described = await path.broker.groups.describe(address.group)
-  if (!('places' in described)) return refusedGroup(path, described)
-  return jsonAnswer(offsetsView(described, (topic) => caller.mayOnTopic('describe', topic)))
+  if (!('places' in described)) return groupErrorResponse(path, described)
+  return jsonResponse(groupOffsetsView(described, (topic) => caller.mayOnTopic('describe', topic)))
 }
 
-async function putOffsets(path: ControlPath, { address, caller, body }: ControlCall): Promise<Response> {
-  const given = readShape(GroupOffsetsPut, body)
-  if (given instanceof Problem) return problemAnswer(given)
-  const offsets = givenOffsets(path, caller, given)
-  if (offsets instanceof Problem) return problemAnswer(offsets)
+async function putOffsets(path: ControlPathDeps, { address, caller, body }: ControlCall): Promise<Response> {
+  const given = parseJsonWithSchema(OffsetCommitRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
+  const offsets = parseOffsetCommits(path, caller, given)
+  if (offsets instanceof Problem) return problemResponse(offsets)
   const group = address.group
   const { member = null, generation = null } = given
   const reply = await path.broker.groups.commit({
@@ -117,29 +132,31 @@ async function putOffsets(path: ControlPath, { address, caller, body }: ControlC
     member,
     generation,
     offsets,
-    ...caller.askerAt(path.broker.image.featureLevel),
+    ...caller.memberOwnerAt(path.broker.image.featureLevel),
   })
-  if (reply.kind === 'committed') return jsonAnswer({ group, count: offsets.length })
-  return member === null ? refusedGroup(path, reply) : problemAnswer(problemOfMember(reply, member, path.broker.image))
+  if (reply.kind === 'committed') return jsonResponse({ group, count: offsets.length })
+  return member === null
+    ? groupErrorResponse(path, reply)
+    : problemResponse(memberRefusalToProblem(reply, member, path.broker.image))
 }
 
 /**
  * Parses the offsets to commit from either a list or a cursor. The response can reveal the end offset of a topic, so
  * the caller needs the `describe` permission on every topic.
  */
-export function givenOffsets(
-  { broker }: Pick<ControlPath, 'broker'>,
+export function parseOffsetCommits(
+  { broker }: Pick<ControlPathDeps, 'broker'>,
   caller: Caller,
-  { cursor, offsets }: Pick<ReturnType<typeof TransactionOffsets.parse>, 'cursor' | 'offsets'>,
+  { cursor, offsets }: Pick<ReturnType<typeof TransactionOffsetsRequestSchema.parse>, 'cursor' | 'offsets'>,
 ): OffsetCommit[] | Problem {
   if ((cursor === undefined) === (offsets === undefined)) {
     return Problem.at('', 'exactly one of cursor and offsets is required')
   }
   if (cursor !== undefined) {
-    const read = commitsOf(cursor, 'cursor')
+    const read = parseCursorCommits(cursor, 'cursor')
     if (read instanceof Problem) return read
-    const there = withoutGone(read, broker.image)
-    return caller.positionsRefusal(there, broker.image) ?? there
+    const existing = withoutDeletedPartitions(read, broker.image)
+    return caller.positionsRefusal(existing, broker.image) ?? existing
   }
   const topics = new Set(offsets!.map(({ topic }) => topic))
   const denied = caller.topicsRefusal('describe', [...topics])
@@ -148,11 +165,11 @@ export function givenOffsets(
   const named = new Set<string>()
   for (const [i, { topic, partition, nextOffset, metadata = null, from = null }] of offsets!.entries()) {
     const image = broker.image.topicNamed(topic)
-    if (image === null) return problemOf({ kind: 'unknown-topic', name: topic })
-    const place = `${topic}/${partition}`
-    if (named.has(place))
+    if (image === null) return refusalToProblem({ kind: 'unknown-topic', name: topic })
+    const partitionKey = `${topic}/${partition}`
+    if (named.has(partitionKey))
       return Problem.at(`/offsets/${i}`, `partition ${partition} of topic "${topic}" is listed twice`)
-    named.add(place)
+    named.add(partitionKey)
     if (from !== null && from > nextOffset) {
       return Problem.at(`/offsets/${i}/from`, 'must not be greater than nextOffset')
     }
@@ -161,61 +178,61 @@ export function givenOffsets(
   return commits
 }
 
-async function deleteOffsets(path: ControlPath, { address, query, caller }: ControlCall): Promise<Response> {
+async function deleteOffsets(path: ControlPathDeps, { address, query, caller }: ControlCall): Promise<Response> {
   const { group } = address
   const topic = query.get('topic') ?? ''
   if (topic === '')
-    return problemAnswer(new Problem('malformed', 'The topic query parameter is required', { parameter: 'topic' }))
+    return problemResponse(new Problem('malformed', 'The topic query parameter is required', { parameter: 'topic' }))
   const partition = query.integer('partition', -1, 0, Number.MAX_SAFE_INTEGER)
-  if (partition instanceof Problem) return problemAnswer(partition)
-  const only = onlyOf(path, caller, { topic, ...(partition < 0 ? null : { partition }) })
-  if (only instanceof Problem) return problemAnswer(only)
+  if (partition instanceof Problem) return problemResponse(partition)
+  const only = resolvePartitionFilter(path, caller, { topic, ...(partition < 0 ? null : { partition }) })
+  if (only instanceof Problem) return problemResponse(only)
   const { topicId } = only![0]
   const reply = await path.broker.groups.deleteOffsets(group, topicId, partition < 0 ? null : partition)
-  if (reply.kind !== 'offsets-deleted') return refusedGroup(path, reply)
-  return jsonAnswer({ group, topic, ...(partition < 0 ? null : { partition }), count: reply.count })
+  if (reply.kind !== 'offsets-deleted') return groupErrorResponse(path, reply)
+  return jsonResponse({ group, topic, ...(partition < 0 ? null : { partition }), count: reply.count })
 }
 
-async function resetOffsets(path: ControlPath, { address, caller, body }: ControlCall): Promise<Response> {
-  const given = readShape(GroupReset, body)
-  if (given instanceof Problem) return problemAnswer(given)
+async function resetOffsets(path: ControlPathDeps, { address, caller, body }: ControlCall): Promise<Response> {
+  const given = parseJsonWithSchema(OffsetResetRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
   const group = address.group
-  const only = onlyOf(path, caller, given)
-  if (only instanceof Problem) return problemAnswer(only)
-  const to = readStart(String(given.to), path.broker.nowMs(), true, 'to')
-  if (to instanceof Problem) return problemAnswer(to)
+  const only = resolvePartitionFilter(path, caller, given)
+  if (only instanceof Problem) return problemResponse(only)
+  const to = parseStartParameter(String(given.to), path.broker.nowMs(), true, 'to')
+  if (to instanceof Problem) return problemResponse(to)
   if (to.kind === 'offset' && given.partition === undefined) {
-    return problemAnswer(Problem.at('/to', 'resetting to an offset requires topic and partition'))
+    return problemResponse(Problem.at('/to', 'resetting to an offset requires topic and partition'))
   }
   const { dryRun = false } = given
   const isMeant = (topic: string): boolean => caller.mayOnTopic('describe', topic)
   const done = await path.broker.groups.reset({ group, to, only, isMeant, dryRun })
-  if ('kind' in done) return refusedGroup(path, done)
+  if ('kind' in done) return groupErrorResponse(path, done)
   const offsets = done.places.map(({ topic, partition, before, nextOffset }) => ({
     topic,
     partition,
     before,
     nextOffset,
   }))
-  return jsonAnswer({ group, dryRun, offsets })
+  return jsonResponse({ group, dryRun, offsets })
 }
 
 /** Resolves the topic and partition that a request selects. Returns null if the request applies to all topics. */
-function onlyOf(
-  { broker }: ControlPath,
+function resolvePartitionFilter(
+  { broker }: ControlPathDeps,
   caller: Caller,
-  { topic, partition }: Pick<Given, 'topic' | 'partition'>,
-): ResetAsk['only'] | Problem {
+  { topic, partition }: Pick<GroupResetBody, 'topic' | 'partition'>,
+): OffsetResetRequest['only'] | Problem {
   if (topic === undefined) {
     return partition === undefined ? null : Problem.at('/partition', 'can only be used together with topic')
   }
   const denied = caller.topicsRefusal('describe', [topic])
   if (denied !== null) return denied
   const image = broker.image.topicNamed(topic)
-  if (image === null) return problemOf({ kind: 'unknown-topic', name: topic })
+  if (image === null) return refusalToProblem({ kind: 'unknown-topic', name: topic })
   if (partition === undefined) return [{ topicId: image.id, partitions: null }]
   const partitionCount = image.partitions.length
   if (!image.partitions.some((known) => known.partition === partition))
-    return problemOf({ kind: 'unknown-partition', topic, partition, partitionCount })
+    return refusalToProblem({ kind: 'unknown-partition', topic, partition, partitionCount })
   return [{ topicId: image.id, partitions: [partition] }]
 }

@@ -6,114 +6,131 @@ import type { FetchPosition, FetchRefusal, FetchRequest, TransactionHandle } fro
 import type { FetchSession } from '../../../core/fetch/index.ts'
 import { type GroupsRefusal, MemberPoll, type Membership, type OffsetCommit } from '../../../core/groups/index.ts'
 import { CURSOR_SPANS_LEVEL } from '../../../core/cluster/index.ts'
-import { commitsOf, withoutGone } from './group-commits.ts'
-import { cursorOf, heldTransaction, Problem, problemOf } from '../../wire/index.ts'
-import { isMembership, standingText } from './group-views.ts'
-import { problemOfMember } from './group-refusal.ts'
+import { parseCursorCommits, withoutDeletedPartitions } from './group-commits.ts'
+import { fetchSessionCursor, parseOwnedTransactionId, Problem, refusalToProblem } from '../../wire/index.ts'
+import { isMembership, formatMemberStatusJson } from './group-views.ts'
+import { memberRefusalToProblem } from './group-refusal.ts'
 import {
-  bodyAnswer,
-  jsonText,
-  problemAnswer,
-  declaredBytes,
-  type Call,
-  type DataPath,
-  Query,
-  type Address,
-  type AnswerShare,
+  bodyResponse,
+  jsonTextResponse,
+  problemResponse,
+  parseContentLength,
+  type RequestCall,
+  type DataPathDeps,
+  QueryParams,
+  type RouteParams,
+  type ResponseReservation,
 } from '../../http/index.ts'
 import {
-  amountsOf,
-  type FetchCall,
-  formOf,
-  isUncommittedIn,
-  Gathering,
-  Patience,
-  readsRefusal,
-  ARRIVAL_MS,
-  likelyBytes,
-  placeHeaders,
-  placeText,
-  refusalOfAll,
+  parseFetchLimits,
+  type ParsedFetchRequest,
+  negotiateFetchFormat,
+  parseReadUncommitted,
+  FetchResponseBuilder,
+  FetchWaiter,
+  authorizeFetchSession,
+  REMOTE_FETCH_TIMEOUT_MS,
+  estimateFetchResponseBytes,
+  fetchPositionHeaders,
+  formatFetchPositionJson,
+  refusalIfAllPartitionsFailed,
 } from '../records/index.ts'
 
 interface PollCall {
-  readonly asked: FetchCall
+  readonly fetchCall: ParsedFetchRequest
   readonly commit: readonly OffsetCommit[]
   readonly generation: number | null
   readonly transaction: TransactionHandle | null
 }
 
-interface MemberFetch extends FetchCall {
+interface MemberFetch extends ParsedFetchRequest {
   /** True if the request carries an outdated generation, in which case the broker responds immediately. */
-  readonly isNews: boolean
-  readonly isSeen: (topic: string) => boolean
+  readonly isGenerationStale: boolean
+  readonly isTopicVisible: (topic: string) => boolean
 }
 
-const KNOWN = ['wait', 'limit', 'maxBytes', 'isolation', 'commit', 'generation', 'transaction', 'format']
+const POLL_PARAMETERS = ['wait', 'limit', 'maxBytes', 'isolation', 'commit', 'generation', 'transaction', 'format']
 const NO_COMMIT: readonly OffsetCommit[] = []
 const NO_BYTES = new Uint8Array(0)
-const NOWHERE = '"cursor":"","caughtUp":false,"partitions":[]'
+const EMPTY_POSITION_JSON = '"cursor":"","caughtUp":false,"partitions":[]'
 /** Base fetch request of a poll. The topics and start offsets come from the member's assignment instead. */
-const WHOLE: FetchRequest = { topics: [], partition: null, start: { kind: 'earliest' }, until: null, clamp: false }
-const WHOLE_CLAMPED: FetchRequest = { ...WHOLE, clamp: true }
-const OPEN = new TextEncoder().encode('{"records":[')
+const BASE_FETCH_REQUEST: FetchRequest = {
+  topics: [],
+  partition: null,
+  start: { kind: 'earliest' },
+  until: null,
+  clamp: false,
+}
+const CLAMPED_FETCH_REQUEST: FetchRequest = { ...BASE_FETCH_REQUEST, clamp: true }
+const RECORDS_JSON_PREFIX = new TextEncoder().encode('{"records":[')
 
-export async function pollMember(path: DataPath, { group, member }: Address, call: Call): Promise<Response> {
+export async function pollMember(
+  path: DataPathDeps,
+  { group, member }: RouteParams,
+  call: RequestCall,
+): Promise<Response> {
   const read = readPollCall(call)
   if (read instanceof Problem) {
-    return path.bodies.refuse(call.request, declaredBytes(call.headers['content-length']), read)
+    return path.bodies.refuse(call.request, parseContentLength(call.headers['content-length']), read)
   }
-  const { asked, generation, transaction } = read
+  const { fetchCall: asked, generation, transaction } = read
   const ended = transaction === null ? null : await path.broker.transactions.join(transaction, [], [])
-  if (ended !== null) return problemAnswer(problemOf(ended))
-  const commit = withoutGone(read.commit, path.broker.image)
+  if (ended !== null) return problemResponse(refusalToProblem(ended))
+  const commit = withoutDeletedPartitions(read.commit, path.broker.image)
   const unseen = call.caller.positionsRefusal(commit, path.broker.image)
-  if (unseen !== null) return problemAnswer(unseen)
-  const asker = call.caller.askerAt(path.broker.image.featureLevel)
+  if (unseen !== null) return problemResponse(unseen)
+  const asker = call.caller.memberOwnerAt(path.broker.image.featureLevel)
   const ask = { group, member, generation, commit, waitMs: asked.waitMs, ...asker }
   const poll = await path.broker.groups.poll(
     transaction === null ? ask : { ...ask, transaction },
     asked.request.isUncommitted,
   )
-  if (!(poll instanceof MemberPoll)) return refused(path, poll, member)
-  const denied = readsRefusal(call, poll.session)
-  if (denied !== null) return deniedAnswer(poll, denied)
+  if (!(poll instanceof MemberPoll)) return memberErrorResponse(path, poll, member)
+  const denied = authorizeFetchSession(call, poll.session)
+  if (denied !== null) return deniedResponse(poll, denied)
   try {
-    const isNews = generation !== null && generation !== poll.membership.member.generation
+    const isGenerationStale = generation !== null && generation !== poll.membership.member.generation
     const { tags, membership } = poll
-    const request = membership.settings.from === 'none' ? WHOLE : WHOLE_CLAMPED
-    const isSeen = (topic: string): boolean => call.caller.mayOnTopic('describe', topic)
-    const fetch = { ...asked, request, tags, isNews, isSeen, waitMs: isNews ? 0 : asked.waitMs }
-    return await taken(path, fetch, poll, call)
+    const request = membership.settings.from === 'none' ? BASE_FETCH_REQUEST : CLAMPED_FETCH_REQUEST
+    const isTopicVisible = (topic: string): boolean => call.caller.mayOnTopic('describe', topic)
+    const fetch = {
+      ...asked,
+      request,
+      tags,
+      isGenerationStale,
+      isTopicVisible,
+      waitMs: isGenerationStale ? 0 : asked.waitMs,
+    }
+    return await awaitPollResponse(path, fetch, poll, call)
   } catch (error) {
     await poll.end()
     throw error
   }
 }
 
-function readPollCall({ request, queryText, headers, caller }: Call): PollCall | Problem {
-  const declared = declaredBytes(headers['content-length'])
+function readPollCall({ request, queryText, headers, caller }: RequestCall): PollCall | Problem {
+  const declared = parseContentLength(headers['content-length'])
   if (declared > 0 || (declared < 0 && request.body !== null)) {
     return new Problem(
       'malformed',
       'A poll request must not have a body. To commit offsets, use the commit query parameter.',
     )
   }
-  const query = Query.parse(queryText, KNOWN)
+  const query = QueryParams.parse(queryText, POLL_PARAMETERS)
   if (query instanceof Problem) return query
-  const form = formOf(query, headers, false)
+  const form = negotiateFetchFormat(query, headers, false)
   if (form instanceof Problem) return form
-  const amounts = amountsOf(query, false)
+  const amounts = parseFetchLimits(query, false)
   if (amounts instanceof Problem) return amounts
   const commitText = query.get('commit') ?? ''
-  const commit = commitText === '' ? NO_COMMIT : commitsOf(commitText, 'commit')
+  const commit = commitText === '' ? NO_COMMIT : parseCursorCommits(commitText, 'commit')
   if (commit instanceof Problem) return commit
-  const isUncommitted = isUncommittedIn(query)
+  const isUncommitted = parseReadUncommitted(query)
   if (isUncommitted instanceof Problem) return isUncommitted
   const generation = query.integer('generation', -1, 0, Number.MAX_SAFE_INTEGER)
   if (generation instanceof Problem) return generation
   const transactionText = query.get('transaction')
-  const transaction = transactionText === undefined ? null : heldTransaction(transactionText, caller)
+  const transaction = transactionText === undefined ? null : parseOwnedTransactionId(transactionText, caller)
   if (transaction instanceof Problem) return transaction
   if (transaction !== null && commit.length > 0) {
     const how = 'POST /v1/transactions/{transaction}/offsets'
@@ -125,13 +142,13 @@ function readPollCall({ request, queryText, headers, caller }: Call): PollCall |
   }
   return {
     transaction,
-    asked: {
-      request: { ...WHOLE, isUncommitted },
+    fetchCall: {
+      request: { ...BASE_FETCH_REQUEST, isUncommitted },
       ...amounts,
       form,
       follow: false,
       tags: null,
-      isManyTopics: true,
+      isMultiTopic: true,
       previewBytes: Infinity,
       match: null,
     },
@@ -140,28 +157,33 @@ function readPollCall({ request, queryText, headers, caller }: Call): PollCall |
   }
 }
 
-async function deniedAnswer(poll: MemberPoll, denied: Problem): Promise<Response> {
+async function deniedResponse(poll: MemberPoll, denied: Problem): Promise<Response> {
   await poll.end()
-  return problemAnswer(denied)
+  return problemResponse(denied)
 }
 
 /** Waits and reads until a response is ready. */
-async function taken(path: DataPath, asked: MemberFetch, poll: MemberPoll, call: Call): Promise<Response> {
-  const patience = new Patience(path, poll.session, asked, call, () => poll.isChanged)
-  const share = path.answers.share(call)
+async function awaitPollResponse(
+  path: DataPathDeps,
+  asked: MemberFetch,
+  poll: MemberPoll,
+  call: RequestCall,
+): Promise<Response> {
+  const waiter = new FetchWaiter(path, poll.session, asked, call, () => poll.isChanged)
+  const share = path.responseMemory.reserve(call)
   try {
     for (;;) {
-      await patience.wait()
-      const { denied } = patience
-      if (denied !== null) return await deniedAnswer(poll, denied)
+      await waiter.wait()
+      const { denied } = waiter
+      if (denied !== null) return await deniedResponse(poll, denied)
       // Stop if the member's status changed or the client disconnected. Undelivered records must not count as sent.
-      if (poll.isChanged || call.request.signal.aborted) return emptyAnswer(path, asked, poll)
-      const answer = await gathered(path, asked, poll, patience, share)
-      if (answer !== null) return answer
+      if (poll.isChanged || call.request.signal.aborted) return statusOnlyResponse(path, asked, poll)
+      const response = await tryBuildPollResponse(path, asked, poll, waiter, share)
+      if (response !== null) return response
     }
   } finally {
     share.end()
-    patience.end()
+    waiter.end()
   }
 }
 
@@ -169,50 +191,55 @@ async function taken(path: DataPath, asked: MemberFetch, poll: MemberPoll, call:
  * Reads the available records and builds the response. Returns null if there are none yet and the poll can keep
  * waiting.
  */
-async function gathered(
-  path: DataPath,
+async function tryBuildPollResponse(
+  path: DataPathDeps,
   asked: MemberFetch,
   poll: MemberPoll,
-  patience: Patience,
-  share: AnswerShare,
+  waiter: FetchWaiter,
+  share: ResponseReservation,
 ): Promise<Response | null> {
   const { session } = poll
-  if (!share.admits(likelyBytes(session, asked))) return busy(poll, share)
+  if (!share.admits(estimateFetchResponseBytes(session, asked))) return busyResponse(poll, share)
   const out = share.buffer()
-  if (asked.form === 'json') out.append(OPEN)
-  const gathering = new Gathering(session, asked, path.records, out, share)
+  if (asked.form === 'json') out.append(RECORDS_JSON_PREFIX)
+  const gathering = new FetchResponseBuilder(session, asked, path.records, out, share)
   const bounds = { ...asked, mayRead: (position: FetchPosition) => poll.mayRead(position) }
   await gathering.fill(bounds)
-  if (session.isPending) await gathering.fillWithArrivals(bounds, path.broker.monotonicMs() + ARRIVAL_MS)
+  if (session.isPending)
+    await gathering.fillFromRemoteLeaders(bounds, path.broker.monotonicMs() + REMOTE_FETCH_TIMEOUT_MS)
   if (gathering.recordCount === 0) {
-    const refusal = refusalOf(session)
+    const refusal = firstPartitionRefusal(session)
     if (refusal !== null) {
       await poll.end()
-      return problemAnswer(problemOf(refusal))
+      return problemResponse(refusalToProblem(refusal))
     }
-    const mayGoOn = !patience.isOver && !gathering.isSpent && !poll.isFull && refusalOfAll(session) === null
-    if (mayGoOn && (gathering.scannedBytes > 0 || session.isCaughtUp)) {
-      share.rest()
+    const canKeepWaiting =
+      !waiter.hasEnded &&
+      !gathering.isScanLimitReached &&
+      !poll.isFull &&
+      refusalIfAllPartitionsFailed(session) === null
+    if (canKeepWaiting && (gathering.scannedBytes > 0 || session.isCaughtUp)) {
+      share.releaseBuffer()
       return null
     }
-    if (patience.isOver && !asked.isNews && gathering.scannedBytes === 0 && poll.undecided !== null) {
+    if (waiter.hasEnded && !asked.isGenerationStale && gathering.scannedBytes === 0 && poll.undecided !== null) {
       await poll.end()
-      return refused(path, poll.undecided, poll.membership.member.member)
+      return memberErrorResponse(path, poll.undecided, poll.membership.member.member)
     }
   }
-  if (!share.admits(out.length)) return await busy(poll, share)
+  if (!share.admits(out.length)) return await busyResponse(poll, share)
   // Serialize the session's positions before the poll ends, because ending it closes the remote partition readers.
   const isWhole = poll.undecided === null
-  const saysWhere = path.broker.image.featureLevel >= CURSOR_SPANS_LEVEL
-  const cursor = cursorOf(session, saysWhere ? poll.began : null)
-  const headers = asked.form === 'json' ? null : placeHeaders(session, isWhole, cursor)
-  const place = headers === null ? placeText(session, true, isWhole, cursor) : ''
+  const includesStartOffsets = path.broker.image.featureLevel >= CURSOR_SPANS_LEVEL
+  const cursor = fetchSessionCursor(session, includesStartOffsets ? poll.initialOffsets : null)
+  const headers = asked.form === 'json' ? null : fetchPositionHeaders(session, isWhole, cursor)
+  const positionJson = headers === null ? formatFetchPositionJson(session, true, isWhole, cursor) : ''
   // From this point the records count as delivered to the member, even if another of its requests arrives in between.
-  const standing = await poll.sending()
-  if (!isMembership(standing)) return refused(path, standing, poll.membership.member.member)
-  gathering.countFor(path.broker, 'group')
-  if (headers !== null) return share.lines({ ...headers, ...memberHeaders(standing) })
-  out.text(`${place.slice(0, -1)},${standingText(standing, asked.isSeen)}}`)
+  const memberStatus = await poll.prepareToSend()
+  if (!isMembership(memberStatus)) return memberErrorResponse(path, memberStatus, poll.membership.member.member)
+  gathering.recordMetrics(path.broker, 'group')
+  if (headers !== null) return share.lines({ ...headers, ...memberHeaders(memberStatus) })
+  out.text(`${positionJson.slice(0, -1)},${formatMemberStatusJson(memberStatus, asked.isTopicVisible)}}`)
   return share.json()
 }
 
@@ -220,30 +247,37 @@ async function gathered(
  * Returns the first partition read error, or null. Deleted topics are ignored, because they are about to leave the
  * member's assignment.
  */
-function refusalOf({ positions }: FetchSession): FetchRefusal | null {
+function firstPartitionRefusal({ positions }: FetchSession): FetchRefusal | null {
   const refused = positions.find(({ problem }) => problem !== null && problem.kind !== 'unknown-topic')
   return refused?.problem ?? null
 }
 
 /** Ends the poll with a response that contains only the member's status, without records or a cursor. */
-async function emptyAnswer(path: DataPath, { form, isSeen }: MemberFetch, poll: MemberPoll): Promise<Response> {
-  const standing = await poll.end()
-  if (!isMembership(standing)) return refused(path, standing, poll.membership.member.member)
-  if (form === 'json') return jsonText(`{"records":[],${NOWHERE},${standingText(standing, isSeen)}}`)
+async function statusOnlyResponse(
+  path: DataPathDeps,
+  { form, isTopicVisible: isTopicVisible }: MemberFetch,
+  poll: MemberPoll,
+): Promise<Response> {
+  const memberStatus = await poll.end()
+  if (!isMembership(memberStatus)) return memberErrorResponse(path, memberStatus, poll.membership.member.member)
+  if (form === 'json')
+    return jsonTextResponse(
+      `{"records":[],${EMPTY_POSITION_JSON},${formatMemberStatusJson(memberStatus, isTopicVisible)}}`,
+    )
   const nowhere = { 'naru-cursor': '', 'naru-caught-up': 'false' }
-  return bodyAnswer(NO_BYTES, 'application/x-ndjson', { ...nowhere, ...memberHeaders(standing) })
+  return bodyResponse(NO_BYTES, 'application/x-ndjson', { ...nowhere, ...memberHeaders(memberStatus) })
 }
 
 /** Ends the poll without delivering records and returns an overload error that the member can retry. */
-async function busy(poll: MemberPoll, share: AnswerShare): Promise<Response> {
+async function busyResponse(poll: MemberPoll, share: ResponseReservation): Promise<Response> {
   await poll.end()
-  return problemAnswer(share.refusal())
+  return problemResponse(share.refusal())
 }
 
 function memberHeaders({ member }: Membership): Record<string, string> {
   return { 'naru-generation': String(member.generation), 'naru-member-state': member.state }
 }
 
-function refused(path: DataPath, refusal: GroupsRefusal, member: string): Response {
-  return problemAnswer(problemOfMember(refusal, member, path.broker.image))
+function memberErrorResponse(path: DataPathDeps, refusal: GroupsRefusal, member: string): Response {
+  return problemResponse(memberRefusalToProblem(refusal, member, path.broker.image))
 }

@@ -5,20 +5,23 @@
 // had not committed are delivered to another member.
 
 import type { TopicId } from '../../../core/base/index.ts'
-import type { GroupsRefusal, PlanFault } from '../../../core/groups/index.ts'
+import type { GroupsRefusal, AssignmentPlanError } from '../../../core/groups/index.ts'
 import type { RetryRefusal } from '../../../core/redelivery/index.ts'
 import type { ClusterImage } from '../../../core/cluster/index.ts'
-import { transactionText, Problem, problemOf } from '../../wire/index.ts'
+import { formatShortTransactionId, Problem, refusalToProblem } from '../../wire/index.ts'
 
-type NameOf = (topicId: TopicId) => string
-type Rows = {
-  readonly [Kind in GroupsRefusal['kind']]: (refusal: Extract<GroupsRefusal, { kind: Kind }>, nameOf: NameOf) => Problem
+type TopicNameResolver = (topicId: TopicId) => string
+type GroupProblemMappers = {
+  readonly [Kind in GroupsRefusal['kind']]: (
+    refusal: Extract<GroupsRefusal, { kind: Kind }>,
+    nameOf: TopicNameResolver,
+  ) => Problem
 }
 
-const rows: Rows = {
+const groupProblemMappers: GroupProblemMappers = {
   // --- Members and generations ---
   'unknown-group': ({ group }) => new Problem('unknown-group', `Consumer group "${group}" does not exist`, { group }),
-  'unknown-member': ({ group, member }) => noMember(group, member),
+  'unknown-member': ({ group, member }) => unknownMemberProblem(group, member),
   'foreign-member': ({ group, member }) => {
     const detail =
       `Member "${member}" of group "${group}" joined with different credentials. Use the same credentials, or join ` +
@@ -117,7 +120,7 @@ const rows: Rows = {
     return new Problem('invalid', detail, { topic: nameOf(topicId), partition, nextOffset, leaderEpoch })
   },
   'beyond-end': ({ topicId, partition, nextOffset, endOffset }, nameOf) =>
-    problemOf({
+    refusalToProblem({
       kind: 'beyond-end',
       topic: nameOf(topicId),
       partition,
@@ -131,7 +134,7 @@ const rows: Rows = {
       'start position. Set one with PUT /v1/groups/{group}/offsets.'
     return new Problem('no-position', detail, { group, topic, partition })
   },
-  unreadable: ({ refusal }) => problemOf(refusal),
+  unreadable: ({ refusal }) => refusalToProblem(refusal),
   'metadata-too-large': ({ bytes, bytesMax }) =>
     new Problem(
       'limit-reached',
@@ -163,7 +166,7 @@ const rows: Rows = {
   'offsets-pending': ({ group, topicId, partition, transaction: pending }, nameOf) => {
     const topic = nameOf(topicId)
     const { producerId, producerEpoch } = pending
-    const transaction = transactionText(pending)
+    const transaction = formatShortTransactionId(pending)
     const detail =
       `Transaction ${transaction} has a pending offset of group "${group}" for partition ${partition} of topic ` +
       `"${topic}". Retry after it ends. A restarted consumer can join with takeOver to abort its previous ` +
@@ -193,11 +196,15 @@ const rows: Rows = {
       },
     ),
   'invalid-plan': ({ group, epoch, fault }) =>
-    new Problem('invalid-plan', `${faultText(fault)}. The broker used the sticky strategy instead of this plan.`, {
-      group,
-      epoch,
-      fault,
-    }),
+    new Problem(
+      'invalid-plan',
+      `${formatPlanError(fault)}. The broker used the sticky strategy instead of this plan.`,
+      {
+        group,
+        epoch,
+        fault,
+      },
+    ),
 
   // --- Coordinator errors ---
   'topic-opening': ({ group, topic }) => {
@@ -212,23 +219,23 @@ const rows: Rows = {
       'another broker leads'
     return new Problem('unsupported', detail, { group, topic })
   },
-  'coordinator-loading': problemOf,
-  'not-coordinator': problemOf,
-  'coordinator-offline': problemOf,
-  undecidable: problemOf,
-  closing: problemOf,
-  'no-space': problemOf,
-  'unknown-outcome': problemOf,
+  'coordinator-loading': refusalToProblem,
+  'not-coordinator': refusalToProblem,
+  'coordinator-offline': refusalToProblem,
+  undecidable: refusalToProblem,
+  closing: refusalToProblem,
+  'no-space': refusalToProblem,
+  'unknown-outcome': refusalToProblem,
 }
 
 /**
  * Converts the refusal of a retry request to an API error. Some records may already have been copied, but repeating the
  * request does not duplicate them.
  */
-export function problemOfRetry(refusal: RetryRefusal, image: ClusterImage): Problem {
+export function retryRefusalToProblem(refusal: RetryRefusal, image: ClusterImage): Problem {
   switch (refusal.kind) {
     case 'unknown-topic':
-      return problemOf({ kind: 'unknown-topic', topic: refusal.topic, recentlyDeleted: false })
+      return refusalToProblem({ kind: 'unknown-topic', topic: refusal.topic, recentlyDeleted: false })
     case 'retry-unread': {
       const { group, topic } = refusal
       const detail =
@@ -238,7 +245,7 @@ export function problemOfRetry(refusal: RetryRefusal, image: ClusterImage): Prob
     }
     case 'not-copied': {
       const { topic, refusal: why, hasOthers } = refusal
-      if (why !== null) return hasOthers ? problemOf(why).with({}, 'unknown') : problemOf(why)
+      if (why !== null) return hasOthers ? refusalToProblem(why).with({}, 'unknown') : refusalToProblem(why)
       return new Problem(
         'outcome-unknown',
         `Some records may not have been copied to topic "${topic}" yet. Retry the request; it does not create ` +
@@ -247,12 +254,12 @@ export function problemOfRetry(refusal: RetryRefusal, image: ClusterImage): Prob
       )
     }
     default:
-      return problemOfGroup(refusal, image)
+      return groupRefusalToProblem(refusal, image)
   }
 }
 
-export function problemOfGroup(refusal: GroupsRefusal, image: ClusterImage): Problem {
-  const row = rows[refusal.kind] as (refusal: GroupsRefusal, nameOf: NameOf) => Problem
+export function groupRefusalToProblem(refusal: GroupsRefusal, image: ClusterImage): Problem {
+  const row = groupProblemMappers[refusal.kind] as (refusal: GroupsRefusal, nameOf: TopicNameResolver) => Problem
   return row(refusal, (topicId) => image.topicById(topicId)?.name ?? topicId)
 }
 
@@ -260,11 +267,13 @@ export function problemOfGroup(refusal: GroupsRefusal, image: ClusterImage): Pro
  * Like `groupRefusalToProblem`, but reports an unknown group as `fenced`. A group is removed once it has no state
  * left, and the member recreates it by rejoining.
  */
-export function problemOfMember(refusal: GroupsRefusal, member: string, image: ClusterImage): Problem {
-  return refusal.kind === 'unknown-group' ? noMember(refusal.group, member) : problemOfGroup(refusal, image)
+export function memberRefusalToProblem(refusal: GroupsRefusal, member: string, image: ClusterImage): Problem {
+  return refusal.kind === 'unknown-group'
+    ? unknownMemberProblem(refusal.group, member)
+    : groupRefusalToProblem(refusal, image)
 }
 
-function noMember(group: string, member: string): Problem {
+function unknownMemberProblem(group: string, member: string): Problem {
   return new Problem(
     'fenced',
     `"${member}" is not a member of group "${group}". It never joined, left, timed out or was replaced. Join the ` +
@@ -273,9 +282,11 @@ function noMember(group: string, member: string): Problem {
   )
 }
 
-type FaultRows = { readonly [Kind in PlanFault['kind']]: (fault: Extract<PlanFault, { kind: Kind }>) => string }
+type PlanErrorFormatters = {
+  readonly [Kind in AssignmentPlanError['kind']]: (fault: Extract<AssignmentPlanError, { kind: Kind }>) => string
+}
 
-const faultRows: FaultRows = {
+const planErrorFormatters: PlanErrorFormatters = {
   'unknown-member': ({ member }) => `The plan names "${member}", which is not a member of the group`,
   'unknown-partition': ({ topic, partition }) =>
     `The plan assigns partition ${partition} of topic "${topic}", which is not one of the group's partitions`,
@@ -286,7 +297,7 @@ const faultRows: FaultRows = {
     `The plan does not assign partition ${partition} of topic "${topic}" to any member`,
 }
 
-function faultText(fault: PlanFault): string {
-  const row = faultRows[fault.kind] as (fault: PlanFault) => string
+function formatPlanError(fault: AssignmentPlanError): string {
+  const row = planErrorFormatters[fault.kind] as (fault: AssignmentPlanError) => string
   return row(fault)
 }

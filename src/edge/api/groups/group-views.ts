@@ -4,8 +4,8 @@
 import { limits } from '../../../core/base/index.ts'
 import type {
   DescribedGroup,
-  GroupPlace,
-  Standing,
+  GroupPartitionPosition,
+  MembershipResult,
   Assignment,
   Membership,
   MemberView,
@@ -18,29 +18,33 @@ import type {
   AssignmentView,
   GroupMembershipView,
   GroupPartitionView,
-  GroupShownView,
-  PlanRequestView,
+  GroupDetailsView,
+  AssignmentPlanInputView,
 } from './schemas.ts'
 
 /** Returns true if the caller may see `topic`. A group can also use topics that are hidden from the caller. */
-type IsSeen = (topic: string) => boolean
+type TopicVisibilityCheck = (topic: string) => boolean
 
 /** Returns true if the coordinator returned a membership rather than a refusal. */
-export function isMembership(standing: Standing): standing is Membership {
-  return 'settings' in standing
+export function isMembership(result: MembershipResult): result is Membership {
+  return 'settings' in result
 }
 
-function assignmentView(assignment: Assignment, image: ClusterImage, isSeen: IsSeen = () => true): AssignmentView {
+function assignmentView(
+  assignment: Assignment,
+  image: ClusterImage,
+  isTopicVisible: TopicVisibilityCheck = () => true,
+): AssignmentView {
   return assignment.flatMap(({ topicId, partitions }) => {
     const topic = image.topicById(topicId)
-    return topic === null || !isSeen(topic.name) ? [] : [{ topic: topic.name, partitions: [...partitions] }]
+    return topic === null || !isTopicVisible(topic.name) ? [] : [{ topic: topic.name, partitions: [...partitions] }]
   })
 }
 
 export function membershipView(
   { member, leader, plan }: Membership,
   image: ClusterImage,
-  isSeen: IsSeen,
+  isTopicVisible: TopicVisibilityCheck,
 ): GroupMembershipView {
   return {
     generation: member.generation,
@@ -49,15 +53,18 @@ export function membershipView(
     ...(member.revoke.length === 0 ? null : { revoke: assignmentView(member.revoke, image) }),
     leader,
     heartbeatMs: limits.GROUP_HEARTBEAT_MS,
-    ...(plan === null ? null : { plan: planView(plan, isSeen) }),
+    ...(plan === null ? null : { plan: planView(plan, isTopicVisible) }),
   }
 }
 
-function planView({ epoch, members, partitions }: PlanRequest, isSeen: IsSeen): PlanRequestView {
-  const seen = partitions.filter(({ topic }) => isSeen(topic))
+function planView(
+  { epoch, members, partitions }: PlanRequest,
+  isTopicVisible: TopicVisibilityCheck,
+): AssignmentPlanInputView {
+  const seen = partitions.filter(({ topic }) => isTopicVisible(topic))
   return {
     epoch,
-    members: members.map(({ member, topics }) => ({ member, topics: topics.filter(isSeen) })),
+    members: members.map(({ member, topics }) => ({ member, topics: topics.filter(isTopicVisible) })),
     partitions: seen.map((of) => ({ topic: of.topic, partitions: [...of.partitions] })),
   }
 }
@@ -66,12 +73,16 @@ function planView({ epoch, members, partitions }: PlanRequest, isSeen: IsSeen): 
  * Serializes the member's status as the final JSON fields of a poll response, which is assembled directly around the
  * stored records.
  */
-export function standingText({ member, plan }: Membership, isSeen: IsSeen): string {
-  const planText = plan === null ? '' : `,"plan":${JSON.stringify(planView(plan, isSeen))}`
+export function formatMemberStatusJson({ member, plan }: Membership, isTopicVisible: TopicVisibilityCheck): string {
+  const planText = plan === null ? '' : `,"plan":${JSON.stringify(planView(plan, isTopicVisible))}`
   return `"state":"${member.state}","generation":${member.generation}${planText}`
 }
 
-export function groupView({ group, places }: DescribedGroup, image: ClusterImage, isSeen: IsSeen): GroupShownView {
+export function groupView(
+  { group, places }: DescribedGroup,
+  image: ClusterImage,
+  isTopicVisible: TopicVisibilityCheck,
+): GroupDetailsView {
   const { from, delivery, tags, assignor } = group.settings
   return {
     group: group.name,
@@ -82,40 +93,44 @@ export function groupView({ group, places }: DescribedGroup, image: ClusterImage
     tags: [...tags],
     assignor,
     leader: group.leader,
-    emptySince: timeText(group.emptySince),
-    members: [...group.members.values()].map((member) => memberView(member, image, isSeen)),
-    partitions: places.filter(({ topic }) => isSeen(topic)).map(placeView),
+    emptySince: toIsoTime(group.emptySince),
+    members: [...group.members.values()].map((member) => memberView(member, image, isTopicVisible)),
+    partitions: places.filter(({ topic }) => isTopicVisible(topic)).map(groupPartitionView),
   }
 }
 
 /** Lists the partitions that have a committed or pending offset, and encodes the committed offsets as a cursor. */
-export function offsetsView(
+export function groupOffsetsView(
   { group, places }: DescribedGroup,
-  isSeen: IsSeen,
+  isTopicVisible: TopicVisibilityCheck,
 ): {
   group: string
   offsets: GroupPartitionView[]
   cursor: string
 } {
   const known = places.filter(
-    ({ topic, nextOffset, pending }) => (nextOffset !== null || pending !== null) && isSeen(topic),
+    ({ topic, nextOffset, pending }) => (nextOffset !== null || pending !== null) && isTopicVisible(topic),
   )
   const committed = known.filter(({ nextOffset }) => nextOffset !== null)
   const cursor = writeCursor(
     committed.map(({ topicId, partition, nextOffset }) => ({ topicId, partition, offset: nextOffset!, epoch: null })),
   )
-  return { group: group.name, offsets: known.map(placeView), cursor }
+  return { group: group.name, offsets: known.map(groupPartitionView), cursor }
 }
 
-function memberView(member: MemberView, image: ClusterImage, isSeen: IsSeen): GroupShownView['members'][number] {
+function memberView(
+  member: MemberView,
+  image: ClusterImage,
+  isTopicVisible: TopicVisibilityCheck,
+): GroupDetailsView['members'][number] {
   return {
     member: member.member,
     state: member.state,
     generation: member.generation,
-    topics: member.topics.filter(isSeen),
-    assignment: assignmentView(member.assignment, image, isSeen),
-    revoke: assignmentView(member.revoke, image, isSeen),
-    target: assignmentView(member.target, image, isSeen),
+    topics: member.topics.filter(isTopicVisible),
+    assignment: assignmentView(member.assignment, image, isTopicVisible),
+    revoke: assignmentView(member.revoke, image, isTopicVisible),
+    target: assignmentView(member.target, image, isTopicVisible),
     static: member.static,
     sessionMs: member.sessionMs,
     pollMs: member.pollMs,
@@ -124,8 +139,8 @@ function memberView(member: MemberView, image: ClusterImage, isSeen: IsSeen): Gr
   }
 }
 
-function placeView(place: GroupPlace): GroupPartitionView {
-  const { topic, partition, member, nextOffset, lag, highWatermark, logStartOffset, committedAt, metadata } = place
+function groupPartitionView(position: GroupPartitionPosition): GroupPartitionView {
+  const { topic, partition, member, nextOffset, lag, highWatermark, logStartOffset, committedAt, metadata } = position
   return {
     topic,
     partition,
@@ -134,9 +149,9 @@ function placeView(place: GroupPlace): GroupPartitionView {
     lag,
     highWatermark,
     logStartOffset,
-    committedAt: timeText(committedAt),
+    committedAt: toIsoTime(committedAt),
     metadata,
-    pending: place.pending === null ? null : pendingView(place.pending),
+    pending: position.pending === null ? null : pendingView(position.pending),
   }
 }
 
@@ -145,6 +160,6 @@ function pendingView({ nextOffset, heldAt, transaction }: PendingOffset): GroupP
   return { nextOffset, producerId, producerEpoch, heldAt: new Date(heldAt).toISOString() }
 }
 
-function timeText(ms: number | null): string | null {
+function toIsoTime(ms: number | null): string | null {
   return ms === null ? null : new Date(ms).toISOString()
 }

@@ -2,39 +2,39 @@
 // operations are in group-offsets.ts.
 
 import { limits } from '../../../core/base/index.ts'
-import type { GroupsRefusal, Parking, Standing, Assignment } from '../../../core/groups/index.ts'
+import type { GroupsRefusal, LongPollOptions, MembershipResult, Assignment } from '../../../core/groups/index.ts'
 import { retryTopicsOf } from '../../../core/redelivery/index.ts'
 import type { Caller } from '../../auth/index.ts'
-import { durationText, Problem, readShape } from '../../wire/index.ts'
+import { durationTextSchema, Problem, parseJsonWithSchema } from '../../wire/index.ts'
 import {
-  Generation,
-  GroupDeletedShape,
-  GroupHeartbeat,
-  GroupJoin,
-  GroupJoinShape,
-  GroupLeftShape,
-  GroupMembershipShape,
-  GroupPlan,
-  GroupPlannedShape,
-  GroupRetriedShape,
-  GroupRetry,
-  GroupShape,
+  MemberGenerationSchema,
+  GroupDeletedSchema,
+  GroupHeartbeatRequestSchema,
+  GroupJoinRequestSchema,
+  GroupJoinOpenApiSchema,
+  LeaveGroupResponseSchema,
+  GroupMembershipSchema,
+  AssignmentPlanRequestSchema,
+  AssignmentPlanResponseSchema,
+  GroupRetryResponseSchema,
+  GroupRetryRequestSchema,
+  GroupSchema,
 } from './schemas.ts'
 import { groupView, isMembership, membershipView } from './group-views.ts'
-import { problemOfGroup, problemOfMember, problemOfRetry } from './group-refusal.ts'
+import { groupRefusalToProblem, memberRefusalToProblem, retryRefusalToProblem } from './group-refusal.ts'
 import {
-  jsonAnswer,
-  problemAnswer,
-  liftIdleLimit,
-  setIdleLimit,
-  copiesRefusal,
-  defined,
+  jsonResponse,
+  problemResponse,
+  disableIdleTimeout,
+  restoreIdleTimeout,
+  authorizeCopyTargets,
+  omitUndefined,
   type ControlCall,
-  type ControlPath,
-  type Operation,
+  type ControlPathDeps,
+  type ControlOperation,
 } from '../../http/index.ts'
 
-export const groupOperations: readonly Operation[] = [
+export const groupOperations: readonly ControlOperation[] = [
   {
     id: 'getGroup',
     method: 'GET',
@@ -43,7 +43,7 @@ export const groupOperations: readonly Operation[] = [
     needs: [['describe', 'group']],
     tag: 'groups',
     summary: 'Get a consumer group',
-    answers: { 200: { about: 'The group with its members, offsets and lag.', shape: GroupShape } },
+    responses: { 200: { about: 'The group with its members, offsets and lag.', shape: GroupSchema } },
     problems: ['unknown-group', 'loading', 'not-coordinator', 'partition-offline', 'shutting-down'],
     run: getGroup,
   },
@@ -55,7 +55,7 @@ export const groupOperations: readonly Operation[] = [
     needs: [['delete', 'group']],
     tag: 'groups',
     summary: 'Delete a consumer group and its offsets',
-    answers: { 200: { about: 'The group was deleted.', shape: GroupDeletedShape } },
+    responses: { 200: { about: 'The group was deleted.', shape: GroupDeletedSchema } },
     problems: [
       'unknown-group',
       'group-not-empty',
@@ -80,8 +80,8 @@ export const groupOperations: readonly Operation[] = [
     ],
     tag: 'groups',
     summary: 'Join a consumer group',
-    body: { shape: GroupJoinShape, isOptional: false },
-    answers: { 200: { about: 'The generation, state and assignment of the member.', shape: GroupMembershipShape } },
+    body: { shape: GroupJoinOpenApiSchema, isOptional: false },
+    responses: { 200: { about: 'The generation, state and assignment of the member.', shape: GroupMembershipSchema } },
     problems: [
       ...(['malformed', 'invalid', 'unsupported', 'group-differs', 'limit-reached'] as const),
       ...(['loading', 'not-coordinator', 'partition-offline', 'disk-low', 'shutting-down', 'outcome-unknown'] as const),
@@ -103,11 +103,11 @@ export const groupOperations: readonly Operation[] = [
         about:
           'How long to wait for the state or assignment of the member to change, at most 60s. By default, the ' +
           'broker responds immediately.',
-        shape: durationText(limits.FETCH_WAIT_MS_MAX),
+        shape: durationTextSchema(limits.FETCH_WAIT_MS_MAX),
       },
     ],
-    body: { shape: GroupHeartbeat, isOptional: true },
-    answers: { 200: { about: 'The generation, state and assignment of the member.', shape: GroupMembershipShape } },
+    body: { shape: GroupHeartbeatRequestSchema, isOptional: true },
+    responses: { 200: { about: 'The generation, state and assignment of the member.', shape: GroupMembershipSchema } },
     problems: [
       ...(['malformed', 'unknown-parameter', 'invalid', 'fenced'] as const),
       ...(['loading', 'not-coordinator', 'partition-offline', 'disk-low', 'shutting-down', 'outcome-unknown'] as const),
@@ -122,9 +122,9 @@ export const groupOperations: readonly Operation[] = [
     needs: [['consume', 'group']],
     tag: 'groups',
     summary: 'Send failed records to the retry topic of the group',
-    body: { shape: GroupRetry, isOptional: false },
-    answers: {
-      200: { about: 'The records were copied. The member can now commit past them.', shape: GroupRetriedShape },
+    body: { shape: GroupRetryRequestSchema, isOptional: false },
+    responses: {
+      200: { about: 'The records were copied. The member can now commit past them.', shape: GroupRetryResponseSchema },
     },
     problems: [
       ...(['malformed', 'invalid', 'not-allowed', 'unknown-group', 'fenced', 'not-held', 'unknown-topic'] as const),
@@ -147,10 +147,10 @@ export const groupOperations: readonly Operation[] = [
         about:
           'Generation of the leaving member. If another process has since joined under the same name, the request ' +
           'fails with `fenced`.',
-        shape: Generation,
+        shape: MemberGenerationSchema,
       },
     ],
-    answers: { 200: { about: 'The member has left the group.', shape: GroupLeftShape } },
+    responses: { 200: { about: 'The member has left the group.', shape: LeaveGroupResponseSchema } },
     problems: [
       ...(['malformed', 'unknown-parameter'] as const),
       'fenced',
@@ -171,8 +171,8 @@ export const groupOperations: readonly Operation[] = [
     needs: [['consume', 'group']],
     tag: 'groups',
     summary: 'Submit a partition assignment as the group leader',
-    body: { shape: GroupPlan, isOptional: false },
-    answers: { 200: { about: 'The plan was accepted.', shape: GroupPlannedShape } },
+    body: { shape: AssignmentPlanRequestSchema, isOptional: false },
+    responses: { 200: { about: 'The plan was accepted.', shape: AssignmentPlanResponseSchema } },
     problems: [
       ...(['malformed', 'invalid', 'unknown-group', 'fenced', 'not-leader-member', 'stale-plan'] as const),
       ...([
@@ -189,55 +189,55 @@ export const groupOperations: readonly Operation[] = [
   },
 ]
 
-export function refusedGroup({ broker }: ControlPath, refusal: GroupsRefusal): Response {
-  return problemAnswer(problemOfGroup(refusal, broker.image))
+export function groupErrorResponse({ broker }: ControlPathDeps, refusal: GroupsRefusal): Response {
+  return problemResponse(groupRefusalToProblem(refusal, broker.image))
 }
 
-async function getGroup(path: ControlPath, { address, caller }: ControlCall): Promise<Response> {
+async function getGroup(path: ControlPathDeps, { address, caller }: ControlCall): Promise<Response> {
   const described = await path.broker.groups.describe(address.group)
-  if (!('places' in described)) return refusedGroup(path, described)
-  return jsonAnswer(groupView(described, path.broker.image, (topic) => caller.mayOnTopic('describe', topic)))
+  if (!('places' in described)) return groupErrorResponse(path, described)
+  return jsonResponse(groupView(described, path.broker.image, (topic) => caller.mayOnTopic('describe', topic)))
 }
 
-async function deleteGroup(path: ControlPath, { address }: ControlCall): Promise<Response> {
+async function deleteGroup(path: ControlPathDeps, { address }: ControlCall): Promise<Response> {
   const group = address.group
   const reply = await path.broker.groups.delete(group)
-  return reply.kind === 'deleted' ? jsonAnswer({ group }) : refusedGroup(path, reply)
+  return reply.kind === 'deleted' ? jsonResponse({ group }) : groupErrorResponse(path, reply)
 }
 
-async function joinGroup(path: ControlPath, { address, caller, body }: ControlCall): Promise<Response> {
-  const given = readShape(GroupJoin, body)
-  if (given instanceof Problem) return problemAnswer(given)
+async function joinGroup(path: ControlPathDeps, { address, caller, body }: ControlCall): Promise<Response> {
+  const given = parseJsonWithSchema(GroupJoinRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
   const denied = caller.topicsRefusal('read', given.topics)
-  if (denied !== null) return problemAnswer(denied)
+  if (denied !== null) return problemResponse(denied)
   const { group, member } = address
-  return standingAnswer(
+  return membershipResponse(
     path,
     caller,
     member,
-    await path.broker.groups.join({ group, member, ...defined(given), ...asker(path, caller) }),
+    await path.broker.groups.join({ group, member, ...omitUndefined(given), ...principalField(path, caller) }),
   )
 }
 
-async function heartbeat(path: ControlPath, call: ControlCall): Promise<Response> {
+async function heartbeat(path: ControlPathDeps, call: ControlCall): Promise<Response> {
   const { address, query, body } = call
-  const given = body.length === 0 ? {} : readShape(GroupHeartbeat, body)
-  if (given instanceof Problem) return problemAnswer(given)
+  const given = body.length === 0 ? {} : parseJsonWithSchema(GroupHeartbeatRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
   const waitMs = query.duration('wait', 0, limits.FETCH_WAIT_MS_MAX)
-  if (waitMs instanceof Problem) return problemAnswer(waitMs)
+  if (waitMs instanceof Problem) return problemResponse(waitMs)
   const { generation = null, owned } = given
-  const ask = {
+  const request = {
     group: address.group,
     member: address.member,
     generation,
-    owned: owned === undefined ? null : ownedOf(path, owned),
-    ...asker(path, call.caller),
+    owned: owned === undefined ? null : resolveOwnedPartitions(path, owned),
+    ...principalField(path, call.caller),
   }
-  const parked = waitMs === 0 ? null : new ParkedCall(path, call, waitMs)
+  const parked = waitMs === 0 ? null : new ParkedHeartbeat(path, call, waitMs)
   try {
-    const standing = await path.broker.groups.heartbeat(ask, parked)
+    const result = await path.broker.groups.heartbeat(request, parked)
     const denied = parked?.denied ?? null
-    return denied === null ? standingAnswer(path, call.caller, ask.member, standing) : problemAnswer(denied)
+    return denied === null ? membershipResponse(path, call.caller, request.member, result) : problemResponse(denied)
   } finally {
     parked?.end()
   }
@@ -247,12 +247,15 @@ async function heartbeat(path: ControlPath, call: ControlCall): Promise<Response
  * Returns the field that identifies the caller in a group command. Only the principal that joined as a member may act
  * as that member.
  */
-function asker({ broker }: ControlPath, caller: Caller): { readonly by?: string } {
-  return caller.askerAt(broker.image.featureLevel)
+function principalField({ broker }: ControlPathDeps, caller: Caller): { readonly by?: string } {
+  return caller.memberOwnerAt(broker.image.featureLevel)
 }
 
 /** Converts the partitions that a member reports as owned from topic names to topic ids. Deleted topics are skipped. */
-function ownedOf({ broker }: ControlPath, owned: readonly { topic: string; partitions: number[] }[]): Assignment {
+function resolveOwnedPartitions(
+  { broker }: ControlPathDeps,
+  owned: readonly { topic: string; partitions: number[] }[],
+): Assignment {
   const partitionsByTopic = new Map<Assignment[number]['topicId'], Set<number>>()
   for (const { topic, partitions } of owned) {
     const image = broker.image.topicNamed(topic)
@@ -266,64 +269,69 @@ function ownedOf({ broker }: ControlPath, owned: readonly { topic: string; parti
   }))
 }
 
-async function retryRecords(path: ControlPath, { address, caller, body }: ControlCall): Promise<Response> {
-  const given = readShape(GroupRetry, body)
-  if (given instanceof Problem) return problemAnswer(given)
+async function retryRecords(path: ControlPathDeps, { address, caller, body }: ControlCall): Promise<Response> {
+  const given = parseJsonWithSchema(GroupRetryRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
   const { group, member } = address
   const { retry, dead } = retryTopicsOf(group)
   const read = caller.topicsRefusal('read', [...new Set(given.records.map(({ topic }) => topic))])
-  const denied = read ?? (await copiesRefusal(path, caller, [retry, dead]))
-  if (denied !== null) return problemAnswer(denied)
+  const denied = read ?? (await authorizeCopyTargets(path, caller, [retry, dead]))
+  if (denied !== null) return problemResponse(denied)
   const { reason = null, ...ask } = given
-  const reply = await path.broker.retries.retry({ group, member, reason, ...ask, ...asker(path, caller) })
-  if (reply.kind === 'retried') return jsonAnswer({ records: reply.records })
-  return problemAnswer(problemOfRetry(reply, path.broker.image))
+  const reply = await path.broker.retries.retry({ group, member, reason, ...ask, ...principalField(path, caller) })
+  if (reply.kind === 'retried') return jsonResponse({ records: reply.records })
+  return problemResponse(retryRefusalToProblem(reply, path.broker.image))
 }
 
-async function leaveGroup(path: ControlPath, { address, caller, query }: ControlCall): Promise<Response> {
+async function leaveGroup(path: ControlPathDeps, { address, caller, query }: ControlCall): Promise<Response> {
   const { group, member } = address
   const generation = query.integer('generation', -1, 0, Number.MAX_SAFE_INTEGER)
-  if (generation instanceof Problem) return problemAnswer(generation)
+  if (generation instanceof Problem) return problemResponse(generation)
   const of = generation < 0 ? {} : { generation }
-  const reply = await path.broker.groups.leave(group, member, { ...of, ...asker(path, caller) })
-  if (reply.kind === 'left') return jsonAnswer({ group, member })
-  return problemAnswer(problemOfMember(reply, member, path.broker.image))
+  const reply = await path.broker.groups.leave(group, member, { ...of, ...principalField(path, caller) })
+  if (reply.kind === 'left') return jsonResponse({ group, member })
+  return problemResponse(memberRefusalToProblem(reply, member, path.broker.image))
 }
 
-async function putPlan(path: ControlPath, { address, caller, body }: ControlCall): Promise<Response> {
-  const given = readShape(GroupPlan, body)
-  if (given instanceof Problem) return problemAnswer(given)
+async function putPlan(path: ControlPathDeps, { address, caller, body }: ControlCall): Promise<Response> {
+  const given = parseJsonWithSchema(AssignmentPlanRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
   const group = address.group
-  const reply = await path.broker.groups.plan({ group, ...given, ...asker(path, caller) })
-  if (reply.kind === 'planned') return jsonAnswer({ group, epoch: reply.epoch })
+  const reply = await path.broker.groups.plan({ group, ...given, ...principalField(path, caller) })
+  if (reply.kind === 'planned') return jsonResponse({ group, epoch: reply.epoch })
   // The group leader receives only the topics that it may describe, so it cannot assign the others. The error must not
   // reveal their names either.
   const missing = reply.kind === 'invalid-plan' && reply.fault.kind === 'missing' ? reply.fault.topic : null
-  if (missing === null || caller.mayOnTopic('describe', missing)) return refusedGroup(path, reply)
+  if (missing === null || caller.mayOnTopic('describe', missing)) return groupErrorResponse(path, reply)
   const detail =
     'The plan omits topics that members subscribe to and that you are not allowed to describe. The broker used the ' +
     'sticky strategy instead of this plan.'
-  return problemAnswer(new Problem('invalid-plan', detail, { group, epoch: given.epoch }))
+  return problemResponse(new Problem('invalid-plan', detail, { group, epoch: given.epoch }))
 }
 
-function standingAnswer({ broker }: ControlPath, caller: Caller, member: string, standing: Standing): Response {
+function membershipResponse(
+  { broker }: ControlPathDeps,
+  caller: Caller,
+  member: string,
+  result: MembershipResult,
+): Response {
   const isSeen = (topic: string): boolean => caller.mayOnTopic('describe', topic)
-  if (isMembership(standing)) return jsonAnswer(membershipView(standing, broker.image, isSeen))
-  return problemAnswer(problemOfMember(standing, member, broker.image))
+  if (isMembership(result)) return jsonResponse(membershipView(result, broker.image, isSeen))
+  return problemResponse(memberRefusalToProblem(result, member, broker.image))
 }
 
 /**
  * A long-polling heartbeat that waits for the member's status to change. It is cancelled if the client disconnects or
  * loses its permission on the group.
  */
-class ParkedCall implements Parking {
+class ParkedHeartbeat implements LongPollOptions {
   readonly deadlineMs: number
-  readonly #gate: ControlPath['gate']
+  readonly #gate: ControlPathDeps['authenticator']
   readonly #call: ControlCall
   #cancel: (() => void) | null = null
   #unwatch: (() => void) | null = null
 
-  constructor({ broker, gate }: ControlPath, call: ControlCall, waitMs: number) {
+  constructor({ broker, authenticator: gate }: ControlPathDeps, call: ControlCall, waitMs: number) {
     this.deadlineMs = broker.monotonicMs() + waitMs
     this.#gate = gate
     this.#call = call
@@ -338,7 +346,7 @@ class ParkedCall implements Parking {
   readonly onPark = (cancel: () => void): void => {
     const { request } = this.#call
     this.#cancel = cancel
-    liftIdleLimit(this.#call)
+    disableIdleTimeout(this.#call)
     request.signal.addEventListener('abort', cancel)
     this.#unwatch = this.#gate.watch(this.#call.caller, () => {
       if (this.denied !== null) cancel()
@@ -349,7 +357,7 @@ class ParkedCall implements Parking {
   end(): void {
     if (this.#cancel === null) return
     this.#unwatch?.()
-    setIdleLimit(this.#call)
+    restoreIdleTimeout(this.#call)
     this.#call.request.signal.removeEventListener('abort', this.#cancel)
   }
 }

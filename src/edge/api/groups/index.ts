@@ -1,17 +1,17 @@
 export { groupListOperations } from './group-list.ts'
-export { givenOffsets, groupOffsetOperations } from './group-offsets.ts'
+export { parseOffsetCommits, groupOffsetOperations } from './group-offsets.ts'
 export { pollMember } from './group-poll.ts'
-export { problemOfGroup, problemOfMember } from './group-refusal.ts'
+export { groupRefusalToProblem, memberRefusalToProblem } from './group-refusal.ts'
 export { groupOperations } from './groups.ts'
 export {
-  GroupCommittedShape,
+  OffsetCommitResponseSchema,
   type GroupListView,
-  GroupName,
-  GroupPolledShape,
-  type GroupResetView,
-  type GroupShownView,
-  memberTimes,
+  GroupNameSchema,
+  GroupPollResponseSchema,
+  type OffsetResetView,
+  type GroupDetailsView,
+  memberTimeoutFields,
   type OffsetsDeletedView,
-  TransactionOffsets,
-  TransactionOffsetsShape,
+  TransactionOffsetsRequestSchema,
+  TransactionOffsetsOpenApiSchema,
 } from './schemas.ts'

@@ -4,20 +4,20 @@
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 import {
-  ProblemShape,
-  RecordShape,
-  ResetsShape,
-  NamedCursorText,
-  NameText,
-  StartInPartitionText,
-  StartText,
+  ProblemSchema,
+  FetchedRecordSchema,
+  ResetsSchema,
+  ResponseCursorSchema,
+  ResourceNameSchema,
+  PartitionStartPositionSchema,
+  StartPositionTextSchema,
   PartitionNumber,
   TopicName,
 } from '../../wire/index.ts'
 
 const Offset = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 const Tag = z.string().min(1).max(limits.TAG_BYTES_MAX)
-export const Generation = z
+export const MemberGenerationSchema = z
   .int()
   .min(0)
   .max(Number.MAX_SAFE_INTEGER)
@@ -32,19 +32,21 @@ const Epoch = z
   .describe('Epoch of the group. It increases when the members, subscriptions or topics change.')
 const Metadata = z.string().describe('Application-defined text stored with the committed offset, at most 4 KiB.')
 
-export const GroupName = NameText.openapi({ example: 'billing' }).describe('Name of the consumer group.')
+export const GroupNameSchema = ResourceNameSchema.openapi({ example: 'billing' }).describe(
+  'Name of the consumer group.',
+)
 const MemberName = z.string().openapi({ example: 'worker-1' }).describe('Name of the group member.')
 
-const GivenPartitions = z.strictObject({
+const TopicPartitionsInputSchema = z.strictObject({
   topic: z.string().describe('Name of the topic.'),
   partitions: z.array(PartitionNumber).describe('Partition numbers within the topic.'),
 })
-const TopicPartitionsShape = z
+const TopicPartitionsSchema = z
   .object({ topic: TopicName, partitions: z.array(PartitionNumber).describe('Partition numbers within the topic.') })
   .openapi('TopicPartitions', { description: 'A set of partitions of one topic.' })
-const AssignmentShape = z.array(TopicPartitionsShape)
+const AssignmentSchema = z.array(TopicPartitionsSchema)
 
-const From = z.enum(['earliest', 'latest', 'none'])
+const StartPositionSchema = z.enum(['earliest', 'latest', 'none'])
 const Delivery = z.enum(['at-least-once', 'at-most-once'])
 const Assignor = z.enum(['sticky', 'range', 'leader'])
 const GroupState = z
@@ -63,9 +65,9 @@ const MemberState = z
 
 // --- Requests ---
 
-export const GroupJoin = z.strictObject({
+export const GroupJoinRequestSchema = z.strictObject({
   topics: z.array(z.string()),
-  from: From.optional(),
+  from: StartPositionSchema.optional(),
   delivery: Delivery.optional(),
   tags: z.array(Tag).optional(),
   assignor: Assignor.optional(),
@@ -76,19 +78,19 @@ export const GroupJoin = z.strictObject({
   takeOver: z.boolean().optional(),
 })
 
-export const memberTimes = {
-  sessionMs: bounded(
+export const memberTimeoutFields = {
+  sessionMs: boundedInt(
     limits.GROUP_SESSION_MS_MIN,
     limits.GROUP_SESSION_MS_MAX,
     limits.GROUP_SESSION_MS_DEFAULT,
   ).describe(
     'Session timeout in milliseconds. A member that sends no heartbeat, poll or commit for this long is removed.',
   ),
-  pollMs: bounded(limits.GROUP_POLL_MS_MIN, limits.GROUP_POLL_MS_MAX, limits.GROUP_POLL_MS_DEFAULT).describe(
+  pollMs: boundedInt(limits.GROUP_POLL_MS_MIN, limits.GROUP_POLL_MS_MAX, limits.GROUP_POLL_MS_DEFAULT).describe(
     'Maximum time between polls or commits, in milliseconds. A member that exceeds it is removed even if it ' +
       'sends heartbeats.',
   ),
-  rebalanceMs: bounded(
+  rebalanceMs: boundedInt(
     limits.GROUP_REBALANCE_MS_MIN,
     limits.GROUP_REBALANCE_MS_MAX,
     limits.GROUP_REBALANCE_MS_DEFAULT,
@@ -99,14 +101,14 @@ export const memberTimes = {
 }
 
 /** The join request as published in the OpenAPI document. Unlike `GroupJoinRequestSchema`, it includes all bounds. */
-export const GroupJoinShape = z
+export const GroupJoinOpenApiSchema = z
   .strictObject({
     topics: z
       .array(TopicName)
       .min(1)
       .max(limits.GROUP_TOPICS_MAX)
       .describe('Names of the topics to subscribe to. A topic that does not exist yet is assigned once it is created.'),
-    from: From.default('earliest').describe(
+    from: StartPositionSchema.default('earliest').describe(
       'Start position for partitions without a committed offset. `none` returns the error `no-position` instead. ' +
         'Must be the same for all members.',
     ),
@@ -123,8 +125,8 @@ export const GroupJoinShape = z
       'Partition assignment strategy. With `leader`, one member computes the assignment. Must be the same for all ' +
         'members.',
     ),
-    ...memberTimes,
-    static: GroupName.optional().describe(
+    ...memberTimeoutFields,
+    static: GroupNameSchema.optional().describe(
       'Static membership id. A member that joins with the same id within the session timeout inherits the ' +
         'partitions without a rebalance.',
     ),
@@ -141,11 +143,11 @@ export const GroupJoinShape = z
       'Request to join a consumer group. `from`, `delivery`, `tags` and `assignor` must be the same for all members.',
   })
 
-export const GroupHeartbeat = z
+export const GroupHeartbeatRequestSchema = z
   .strictObject({
-    generation: Generation.optional(),
+    generation: MemberGenerationSchema.optional(),
     owned: z
-      .array(GivenPartitions)
+      .array(TopicPartitionsInputSchema)
       .optional()
       .describe(
         'Partitions that the member is still processing. Revoked partitions that are not listed count as released.',
@@ -153,7 +155,7 @@ export const GroupHeartbeat = z
   })
   .openapi('GroupHeartbeat')
 
-export const GroupRetry = z
+export const GroupRetryRequestSchema = z
   .strictObject({
     records: z
       .array(
@@ -192,7 +194,7 @@ export const GroupRetry = z
   })
   .openapi('GroupRetry')
 
-export const GroupRetriedShape = z
+export const GroupRetryResponseSchema = z
   .object({
     records: z
       .array(
@@ -207,7 +209,7 @@ export const GroupRetriedShape = z
   })
   .openapi('GroupRetried')
 
-export const GroupPlan = z
+export const AssignmentPlanRequestSchema = z
   .strictObject({
     member: z.string().describe('Name of the member that submits the plan. It must be the group leader.'),
     epoch: Epoch,
@@ -215,7 +217,7 @@ export const GroupPlan = z
       .array(
         z.strictObject({
           member: z.string().describe('Name of the member.'),
-          partitions: z.array(GivenPartitions).describe('Partitions to assign to the member, by topic.'),
+          partitions: z.array(TopicPartitionsInputSchema).describe('Partitions to assign to the member, by topic.'),
         }),
       )
       .describe('The partitions assigned to each member.'),
@@ -226,74 +228,77 @@ export const GroupPlan = z
       'topic.',
   })
 
-const OffsetGiven = z.strictObject({
+const OffsetCommitSchema = z.strictObject({
   topic: z.string().describe('Name of the topic.'),
   partition: PartitionNumber,
   nextOffset: Offset.describe('Offset to commit, which is the offset of the next record to consume.'),
   metadata: Metadata.optional(),
 })
 
-const committer = {
+const committerFields = {
   member: z.string().optional().describe('Name of the committing member. Required while the group has members.'),
-  generation: Generation.optional(),
+  generation: MemberGenerationSchema.optional(),
 }
 
-export const GroupOffsetsPut = z.strictObject({
+export const OffsetCommitRequestSchema = z.strictObject({
   cursor: z.string().optional(),
-  offsets: z.array(OffsetGiven).optional(),
-  ...committer,
+  offsets: z.array(OffsetCommitSchema).optional(),
+  ...committerFields,
 })
 
-export const GroupOffsetsPutShape = z
+export const OffsetCommitOpenApiSchema = z
   .union([
     z.strictObject({
-      cursor: NamedCursorText.describe('Cursor from a fetch or poll response, whose offsets are committed.'),
-      ...committer,
+      cursor: ResponseCursorSchema.describe('Cursor from a fetch or poll response, whose offsets are committed.'),
+      ...committerFields,
     }),
     z.strictObject({
-      offsets: z.array(OffsetGiven).max(limits.COMMIT_OFFSETS_MAX).describe('Offsets to commit, one per partition.'),
-      ...committer,
+      offsets: z
+        .array(OffsetCommitSchema)
+        .max(limits.COMMIT_OFFSETS_MAX)
+        .describe('Offsets to commit, one per partition.'),
+      ...committerFields,
     }),
   ])
   .openapi('GroupOffsetsPut')
 
 /** An offset that is committed as part of a transaction. */
-const OffsetInTransaction = OffsetGiven.extend({
+const TransactionalOffsetSchema = OffsetCommitSchema.extend({
   from: Offset.optional().describe(
     'First offset that the transaction consumed, at most `nextOffset`. The request fails if another consumer has ' +
       'since committed past it. Earlier offsets count as consumed.',
   ),
 })
 
-export const TransactionOffsets = GroupOffsetsPut.extend({
-  group: GroupName,
-  offsets: z.array(OffsetInTransaction).optional(),
+export const TransactionOffsetsRequestSchema = OffsetCommitRequestSchema.extend({
+  group: GroupNameSchema,
+  offsets: z.array(TransactionalOffsetSchema).optional(),
 })
 
-export const TransactionOffsetsShape = z
+export const TransactionOffsetsOpenApiSchema = z
   .union([
     z.strictObject({
-      group: GroupName,
-      cursor: NamedCursorText.describe(
+      group: GroupNameSchema,
+      cursor: ResponseCursorSchema.describe(
         'Cursor from the poll that returned the consumed records. The request fails if another consumer has ' +
           'committed past the start of that poll.',
       ),
-      ...committer,
+      ...committerFields,
     }),
     z.strictObject({
-      group: GroupName,
+      group: GroupNameSchema,
       offsets: z
-        .array(OffsetInTransaction)
+        .array(TransactionalOffsetSchema)
         .max(limits.COMMIT_OFFSETS_MAX)
         .describe('Offsets to commit, one per partition.'),
-      ...committer,
+      ...committerFields,
     }),
   ])
   .openapi('TransactionOffsets')
 
-export const OffsetsDeletedShape = z
+export const OffsetsDeletedSchema = z
   .object({
-    group: GroupName,
+    group: GroupNameSchema,
     topic: TopicName,
     partition: PartitionNumber.optional().describe(
       'Partition whose offset was deleted. Present only if the request named one.',
@@ -302,21 +307,21 @@ export const OffsetsDeletedShape = z
   })
   .openapi('GroupOffsetsDeleted')
 
-export type OffsetsDeletedView = z.output<typeof OffsetsDeletedShape>
+export type OffsetsDeletedView = z.output<typeof OffsetsDeletedSchema>
 
 const DryRun = z.boolean().optional().describe('If true, report the result without changing anything.')
 
-export const GroupReset = z.strictObject({
+export const OffsetResetRequestSchema = z.strictObject({
   to: z.union([z.string(), Offset]),
   topic: z.string().optional(),
   partition: PartitionNumber.optional(),
   dryRun: DryRun,
 })
 
-export const GroupResetAskShape = z
+export const OffsetResetOpenApiSchema = z
   .union([
     z.strictObject({
-      to: StartText.describe(
+      to: StartPositionTextSchema.describe(
         'New position: `earliest`, `latest`, `-N` for the last N records of each partition, or `@` followed by a ' +
           'time.',
       ),
@@ -330,7 +335,7 @@ export const GroupResetAskShape = z
     }),
     z.strictObject({
       to: z
-        .union([StartInPartitionText, Offset])
+        .union([PartitionStartPositionSchema, Offset])
         .describe(
           'New position: an offset, `earliest`, `latest`, `-N` for the last N records, or `@` followed by a time.',
         ),
@@ -343,7 +348,7 @@ export const GroupResetAskShape = z
 
 // --- Responses ---
 
-const PlanRequestShape = z
+const AssignmentPlanInputSchema = z
   .object({
     epoch: Epoch,
     members: z
@@ -351,7 +356,7 @@ const PlanRequestShape = z
         z.object({ member: MemberName, topics: z.array(TopicName).describe('Topics that the member subscribes to.') }),
       )
       .describe('The current members of the group.'),
-    partitions: AssignmentShape.describe('The partitions to assign, by topic.'),
+    partitions: AssignmentSchema.describe('The partitions to assign, by topic.'),
   })
   .openapi('PlanRequest', {
     description:
@@ -359,12 +364,12 @@ const PlanRequestShape = z
       'with `PUT /v1/groups/{group}/plan`.',
   })
 
-export const GroupMembershipShape = z
+export const GroupMembershipSchema = z
   .object({
-    generation: Generation,
+    generation: MemberGenerationSchema,
     state: MemberState,
-    assignment: AssignmentShape.describe('Partitions assigned to the member, excluding those being revoked.'),
-    revoke: AssignmentShape.optional().describe(
+    assignment: AssignmentSchema.describe('Partitions assigned to the member, excluding those being revoked.'),
+    revoke: AssignmentSchema.optional().describe(
       'Partitions that the member must release. It can still commit offsets for them until it does.',
     ),
     leader: MemberName.nullable().describe(
@@ -376,15 +381,15 @@ export const GroupMembershipShape = z
         'Recommended interval between heartbeats or polls, in milliseconds. A waiting poll or heartbeat keeps the ' +
           'session alive.',
       ),
-    plan: PlanRequestShape.optional(),
+    plan: AssignmentPlanInputSchema.optional(),
   })
   .openapi('GroupMembership')
 
-export const GroupPolledShape = z
+export const GroupPollResponseSchema = z
   .object({
     state: MemberState,
-    generation: Generation,
-    records: z.array(RecordShape).describe('Records from the partitions assigned to the member.'),
+    generation: MemberGenerationSchema,
+    records: z.array(FetchedRecordSchema).describe('Records from the partitions assigned to the member.'),
     cursor: z
       .string()
       .describe(
@@ -400,18 +405,18 @@ export const GroupPolledShape = z
           nextOffset: Offset.describe('Offset of the next record to read.'),
           highWatermark: Offset.describe('Offset after the last committed record of the partition.'),
           logStartOffset: Offset.describe('Offset of the oldest retained record.'),
-          problem: ProblemShape.optional(),
+          problem: ProblemSchema.optional(),
         }),
       )
       .describe(
         'Position in each partition that was read. Empty if the state or assignment of the member has just changed.',
       ),
-    resets: ResetsShape.optional(),
-    plan: PlanRequestShape.optional(),
+    resets: ResetsSchema.optional(),
+    plan: AssignmentPlanInputSchema.optional(),
   })
   .openapi('GroupPolled')
 
-const GroupStatsShape = z
+const GroupStatsSchema = z
   .object({
     topics: z.int().describe('Number of topics for which the group has committed offsets.'),
     lagRecords: z
@@ -430,17 +435,17 @@ const GroupStatsShape = z
   .describe('Lag of a consumer group. Included with `stats=true`.')
 
 /** Sort orders of the group list. `name` is ascending, and `lag` is descending. */
-export const GROUP_SORTS = ['name', 'lag'] as const
+export const GROUP_SORT_ORDERS = ['name', 'lag'] as const
 
-export const GroupListShape = z
+export const GroupListSchema = z
   .object({
     groups: z
       .array(
         z.object({
-          group: GroupName,
+          group: GroupNameSchema,
           state: GroupState,
           members: z.int().describe('Number of members.'),
-          stats: GroupStatsShape.optional(),
+          stats: GroupStatsSchema.optional(),
         }),
       )
       .describe('The groups on this page.'),
@@ -451,16 +456,16 @@ export const GroupListShape = z
   })
   .openapi('GroupList')
 
-const MemberShape = z
+const GroupMemberSchema = z
   .object({
     member: MemberName,
     state: MemberState,
-    generation: Generation,
+    generation: MemberGenerationSchema,
     topics: z.array(TopicName).describe('Topics that the member subscribes to.'),
-    assignment: AssignmentShape.describe('Partitions assigned to the member, excluding those being revoked.'),
-    revoke: AssignmentShape.describe('Partitions that the member must release.'),
-    target: AssignmentShape.describe('Partitions that the member will have when the rebalance completes.'),
-    static: GroupName.nullable().describe('Static membership id. Null if the member is not static.'),
+    assignment: AssignmentSchema.describe('Partitions assigned to the member, excluding those being revoked.'),
+    revoke: AssignmentSchema.describe('Partitions that the member must release.'),
+    target: AssignmentSchema.describe('Partitions that the member will have when the rebalance completes.'),
+    static: GroupNameSchema.nullable().describe('Static membership id. Null if the member is not static.'),
     sessionMs: z.int().describe('Session timeout of the member, in milliseconds.'),
     pollMs: z.int().describe('Maximum time between polls or commits, in milliseconds.'),
     rebalanceMs: z.int().describe('Time that the member has to release revoked partitions, in milliseconds.'),
@@ -470,7 +475,7 @@ const MemberShape = z
 
 const Time = z.iso.datetime()
 
-const GroupPartitionShape = z
+const GroupPartitionSchema = z
   .object({
     topic: TopicName,
     partition: PartitionNumber,
@@ -507,12 +512,12 @@ const GroupPartitionShape = z
   })
   .openapi('GroupPartition')
 
-export const GroupShape = z
+export const GroupSchema = z
   .object({
-    group: GroupName,
+    group: GroupNameSchema,
     state: GroupState,
     epoch: Epoch,
-    from: From.describe('Start position for partitions without a committed offset.'),
+    from: StartPositionSchema.describe('Start position for partitions without a committed offset.'),
     delivery: Delivery.describe('Delivery guarantee of the group.'),
     tags: z
       .array(Tag)
@@ -522,30 +527,30 @@ export const GroupShape = z
       'Name of the member that computes the assignment if `assignor` is `leader`. Otherwise null.',
     ),
     emptySince: Time.nullable().describe('Time when the last member left. Null while the group has members.'),
-    members: z.array(MemberShape).describe('The current members of the group.'),
+    members: z.array(GroupMemberSchema).describe('The current members of the group.'),
     partitions: z
-      .array(GroupPartitionShape)
+      .array(GroupPartitionSchema)
       .describe('Every partition that the group subscribes to, is assigned or has a committed offset for.'),
   })
   .openapi('Group')
 
-export const GroupOffsetsShape = z
+export const GroupOffsetsSchema = z
   .object({
-    group: GroupName,
-    offsets: z.array(GroupPartitionShape).describe('Partitions that have a committed or pending offset.'),
+    group: GroupNameSchema,
+    offsets: z.array(GroupPartitionSchema).describe('Partitions that have a committed or pending offset.'),
     cursor: z
       .string()
       .describe('The committed offsets as a cursor. Use it to fetch from these offsets or to commit them again later.'),
   })
   .openapi('GroupOffsets')
 
-export const GroupCommittedShape = z
-  .object({ group: GroupName, count: z.int().describe('Number of offsets in the commit.') })
+export const OffsetCommitResponseSchema = z
+  .object({ group: GroupNameSchema, count: z.int().describe('Number of offsets in the commit.') })
   .openapi('GroupCommitted')
 
-export const GroupResetShape = z
+export const OffsetResetResponseSchema = z
   .object({
-    group: GroupName,
+    group: GroupNameSchema,
     dryRun: z.boolean().describe('True if this was a dry run and no offsets were changed.'),
     offsets: z
       .array(
@@ -560,18 +565,18 @@ export const GroupResetShape = z
   })
   .openapi('GroupResetDone')
 
-export const GroupDeletedShape = z.object({ group: GroupName }).openapi('GroupDeleted')
-export const GroupLeftShape = z.object({ group: GroupName, member: MemberName }).openapi('GroupLeft')
-export const GroupPlannedShape = z.object({ group: GroupName, epoch: Epoch }).openapi('GroupPlanned')
+export const GroupDeletedSchema = z.object({ group: GroupNameSchema }).openapi('GroupDeleted')
+export const LeaveGroupResponseSchema = z.object({ group: GroupNameSchema, member: MemberName }).openapi('GroupLeft')
+export const AssignmentPlanResponseSchema = z.object({ group: GroupNameSchema, epoch: Epoch }).openapi('GroupPlanned')
 
-export type AssignmentView = z.output<typeof AssignmentShape>
-export type GroupMembershipView = z.output<typeof GroupMembershipShape>
-export type GroupListView = z.output<typeof GroupListShape>
-export type GroupPartitionView = z.output<typeof GroupPartitionShape>
-export type GroupShownView = z.output<typeof GroupShape>
-export type GroupResetView = z.output<typeof GroupResetShape>
-export type PlanRequestView = z.output<typeof PlanRequestShape>
+export type AssignmentView = z.output<typeof AssignmentSchema>
+export type GroupMembershipView = z.output<typeof GroupMembershipSchema>
+export type GroupListView = z.output<typeof GroupListSchema>
+export type GroupPartitionView = z.output<typeof GroupPartitionSchema>
+export type GroupDetailsView = z.output<typeof GroupSchema>
+export type OffsetResetView = z.output<typeof OffsetResetResponseSchema>
+export type AssignmentPlanInputView = z.output<typeof AssignmentPlanInputSchema>
 
-function bounded(min: number, max: number, fallback: number): z.ZodDefault<z.ZodInt> {
+function boundedInt(min: number, max: number, fallback: number): z.ZodDefault<z.ZodInt> {
   return z.int().min(min).max(max).default(fallback)
 }

@@ -1,14 +1,14 @@
-export { deliveredOut, writeParts } from './queue-records-out.ts'
-export { lookAtQueue, receive } from './queue-records.ts'
-export { problemOfQueue } from './queue-refusal.ts'
+export { toDeliveryOutput, writeQueueRecords } from './queue-records-out.ts'
+export { peekQueue, receiveFromQueue } from './queue-records.ts'
+export { queueRefusalToProblem } from './queue-refusal.ts'
 export { queueOperations } from './queues.ts'
-export { leaseText, readReceipts, receiptText } from './receipt.ts'
+export { formatLeaseToken, parseReceipts, formatReceipt } from './receipt.ts'
 export {
-  HELD_STATES,
-  HeldRecordsShape,
-  queueOps,
+  UNACKNOWLEDGED_STATES,
+  UnacknowledgedRecordsSchema,
+  queueSocketMessageSchemas,
   type QueueView,
-  ReceiptText,
-  ReceivedRecordShape,
-  ReceivedShape,
+  ReceiptSchema,
+  ReceivedRecordSchema,
+  QueueReceiveResponseSchema,
 } from './schemas.ts'

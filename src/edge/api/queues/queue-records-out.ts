@@ -1,8 +1,8 @@
 // Serializes queue records for clients. Each stored record is extended with its delivery state in the queue.
 
-import type { DeliveredPart } from '../../../core/queues/index.ts'
-import type { Holder, ByteWriter, RecordsWriter } from '../../wire/index.ts'
-import { leaseText, receiptText } from './receipt.ts'
+import type { PartitionDelivery } from '../../../core/queues/index.ts'
+import type { ResourceOwner, ByteWriter, RecordsJsonWriter } from '../../wire/index.ts'
+import { formatLeaseToken, formatReceipt } from './receipt.ts'
 
 const encoder = new TextEncoder()
 
@@ -10,17 +10,17 @@ const encoder = new TextEncoder()
  * The batches of one partition to serialize. `besides` returns the additional JSON fields of the record at an offset,
  * or null to omit that record.
  */
-export interface PartOut {
+export interface QueueOutputBatches {
   readonly partition: number
   readonly batches: readonly Uint8Array[]
   readonly besides: (offset: number) => Uint8Array | null
 }
 
 /** Serializes the records of `parts` to `out` and returns the number of records written. */
-export function writeParts(
-  records: RecordsWriter,
+export function writeQueueRecords(
+  records: RecordsJsonWriter,
   out: ByteWriter,
-  parts: readonly PartOut[],
+  parts: readonly QueueOutputBatches[],
   form: 'records' | 'ndjson-records',
 ): number {
   let recordsBefore = 0
@@ -37,7 +37,7 @@ export function writeParts(
         recordsBefore,
         wantedTags: null,
         inflatedBytesMax: Infinity,
-        besides,
+        extraFields: besides,
       })
       recordsBefore += recordCount
     }
@@ -49,13 +49,13 @@ export function writeParts(
  * Prepares delivered records for serialization. If `isDone` is true, they are already acknowledged and have no receipt.
  * Otherwise each has a receipt that only `holder` can use.
  */
-export function deliveredOut(part: DeliveredPart, isDone: boolean, holder: Holder): PartOut {
+export function toDeliveryOutput(part: PartitionDelivery, isDone: boolean, holder: ResourceOwner): QueueOutputBatches {
   const { partition, batches, leasedUntil, attempts } = part
-  const lease = isDone ? '' : leaseText(part.lease, holder)
+  const lease = isDone ? '' : formatLeaseToken(part.lease, holder)
   const besides = (offset: number): Uint8Array | null => {
     const attempt = attempts.get(offset)
     if (attempt === undefined) return null
-    const receipt = `,"receipt":"${receiptText({ partition, offset, lease })}"`
+    const receipt = `,"receipt":"${formatReceipt({ partition, offset, lease })}"`
     const members = isDone ? `,"attempt":${attempt}` : `${receipt},"attempt":${attempt},"leasedUntil":${leasedUntil}`
     return encoder.encode(members)
   }

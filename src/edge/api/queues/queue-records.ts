@@ -2,54 +2,58 @@
 // expires. GET …/records lists the records that were delivered but not acknowledged.
 
 import { limits } from '../../../core/base/index.ts'
-import type { Delivery, QueuesRefusal, ReceiveAsk } from '../../../core/queues/index.ts'
+import type { QueueDelivery, QueuesRefusal, QueueReceiveRequest } from '../../../core/queues/index.ts'
 import type { Caller } from '../../auth/index.ts'
-import { deliveredOut, writeParts } from './queue-records-out.ts'
-import { HELD_STATES } from './schemas.ts'
+import { toDeliveryOutput, writeQueueRecords } from './queue-records-out.ts'
+import { UNACKNOWLEDGED_STATES } from './schemas.ts'
 import { Problem } from '../../wire/index.ts'
-import { problemOfQueue } from './queue-refusal.ts'
+import { queueRefusalToProblem } from './queue-refusal.ts'
 import {
-  type Address,
-  problemAnswer,
-  declaredBytes,
-  type Call,
-  type DataPath,
-  liftIdleLimit,
-  setIdleLimit,
-  preferredForm,
-  Query,
-  type AnswerShare,
+  type RouteParams,
+  problemResponse,
+  parseContentLength,
+  type RequestCall,
+  type DataPathDeps,
+  disableIdleTimeout,
+  restoreIdleTimeout,
+  negotiateFormat,
+  QueryParams,
+  type ResponseReservation,
 } from '../../http/index.ts'
 
-const OF_RECEIVE = ['limit', 'wait', 'lease', 'maxBytes', 'ack']
-const OF_LOOK = ['state', 'limit', 'maxBytes']
-const LOOK_RECORDS_DEFAULT = 100
+const RECEIVE_PARAMETERS = ['limit', 'wait', 'lease', 'maxBytes', 'ack']
+const PEEK_PARAMETERS = ['state', 'limit', 'maxBytes']
+const PEEK_RECORDS_DEFAULT = 100
 const encoder = new TextEncoder()
-const OPEN = encoder.encode('{"records":[')
+const RECORDS_JSON_PREFIX = encoder.encode('{"records":[')
 
-interface ReceiveCall extends Pick<ReceiveAsk, 'recordsMax' | 'bytesMax' | 'leaseMs' | 'isDone'> {
+interface ReceiveCall extends Pick<QueueReceiveRequest, 'recordsMax' | 'bytesMax' | 'leaseMs' | 'isDone'> {
   readonly waitMs: number
   readonly isLines: boolean
 }
 
-export async function receive(path: DataPath, { topic, queue }: Address, call: Call): Promise<Response> {
-  const asked = readReceiveCall(call)
-  if (asked instanceof Problem) {
-    return path.bodies.refuse(call.request, declaredBytes(call.headers['content-length']), asked)
+export async function receiveFromQueue(
+  path: DataPathDeps,
+  { topic, queue }: RouteParams,
+  call: RequestCall,
+): Promise<Response> {
+  const receiveCall = readReceiveCall(call)
+  if (receiveCall instanceof Problem) {
+    return path.bodies.refuse(call.request, parseContentLength(call.headers['content-length']), receiveCall)
   }
-  const { waitMs, isLines: _, ...ask } = asked
+  const { waitMs, isLines: _, ...ask } = receiveCall
   const { broker } = path
   const { signal } = call.request
   let cancel = (): void => {}
   const denied = (): Problem | null => call.caller.topicsRefusal('read', [topic])
-  const unwatch = path.gate.watch(call.caller, () => {
+  const unwatch = path.authenticator.watch(call.caller, () => {
     if (denied() !== null) cancel()
   })
-  liftIdleLimit(call)
-  const share = path.answers.share(call)
+  disableIdleTimeout(call)
+  const share = path.responseMemory.reserve(call)
   try {
     // Reserve response memory first, so that records are not leased if they cannot be sent.
-    if (!share.admits(Math.min(ask.bytesMax, limits.FETCH_BYTES_DEFAULT))) return problemAnswer(share.refusal())
+    if (!share.admits(Math.min(ask.bytesMax, limits.FETCH_BYTES_DEFAULT))) return problemResponse(share.refusal())
     const delivery = await broker.queues.receive(
       { topic, queue },
       {
@@ -62,24 +66,24 @@ export async function receive(path: DataPath, { topic, queue }: Address, call: C
         },
       },
     )
-    if (delivery.kind !== 'delivery') return refused(delivery, topic)
+    if (delivery.kind !== 'delivery') return queueErrorResponse(delivery, topic)
     const refusal = denied()
-    if (refusal !== null) return problemAnswer(refusal)
-    return answerOf(path, topic, delivery, asked, share, call.caller)
+    if (refusal !== null) return problemResponse(refusal)
+    return deliveryResponse(path, topic, delivery, receiveCall, share, call.caller)
   } finally {
     unwatch()
     signal.removeEventListener('abort', cancel)
     share.end()
-    setIdleLimit(call)
+    restoreIdleTimeout(call)
   }
 }
 
-function readReceiveCall({ request, queryText, headers }: Call): ReceiveCall | Problem {
-  const declared = declaredBytes(headers['content-length'])
+function readReceiveCall({ request, queryText, headers }: RequestCall): ReceiveCall | Problem {
+  const declared = parseContentLength(headers['content-length'])
   if (declared > 0 || (declared < 0 && request.body !== null)) {
     return new Problem('malformed', 'A receive request must not have a body. Pass the options as query parameters.')
   }
-  const query = Query.parse(queryText, OF_RECEIVE)
+  const query = QueryParams.parse(queryText, RECEIVE_PARAMETERS)
   if (query instanceof Problem) return query
   const recordsMax = query.integer('limit', 1, 1, limits.QUEUE_RECORDS_MAX)
   if (recordsMax instanceof Problem) return recordsMax
@@ -95,7 +99,7 @@ function readReceiveCall({ request, queryText, headers }: Call): ReceiveCall | P
   }
   const ack = query.oneOf('ack', ['later', 'now'], 'later')
   if (ack instanceof Problem) return ack
-  const form = preferredForm(headers['accept'], ['json', 'lines'])
+  const form = negotiateFormat(headers['accept'], ['json', 'lines'])
   if (form === null) return new Problem('not-acceptable', 'Accept must allow application/json or application/x-ndjson')
   return {
     recordsMax,
@@ -107,42 +111,46 @@ function readReceiveCall({ request, queryText, headers }: Call): ReceiveCall | P
   }
 }
 
-function answerOf(
-  path: DataPath,
+function deliveryResponse(
+  path: DataPathDeps,
   topic: string,
-  { parts, full, ready, waiting }: Delivery,
-  asked: ReceiveCall,
-  share: AnswerShare,
+  { parts, full, ready, waiting }: QueueDelivery,
+  receiveCall: ReceiveCall,
+  share: ResponseReservation,
   caller: Caller,
 ): Response {
   const out = share.buffer()
-  if (!asked.isLines) out.append(OPEN)
-  const delivered = parts.map((part) => deliveredOut(part, asked.isDone, caller))
-  const count = writeParts(path.records, out, delivered, asked.isLines ? 'ndjson-records' : 'records')
-  path.broker.traffic.fetched('queue', topic, count, out.length)
-  if (asked.isLines) return share.lines(full.length === 0 ? {} : { 'naru-full': full.join(', ') })
+  if (!receiveCall.isLines) out.append(RECORDS_JSON_PREFIX)
+  const delivered = parts.map((part) => toDeliveryOutput(part, receiveCall.isDone, caller))
+  const count = writeQueueRecords(path.records, out, delivered, receiveCall.isLines ? 'ndjson-records' : 'records')
+  path.broker.traffic.recordFetch('queue', topic, count, out.length)
+  if (receiveCall.isLines) return share.lines(full.length === 0 ? {} : { 'naru-full': full.join(', ') })
   const isFull = full.length === 0 ? '' : `,"full":${JSON.stringify(full)}`
   out.text(`],"ready":${ready},"waiting":${waiting}${isFull}}`)
   return share.json()
 }
 
 /** Returns the unacknowledged records that are in the requested state, without leasing them. */
-export async function lookAtQueue(path: DataPath, { topic, queue }: Address, call: Call): Promise<Response> {
-  const query = Query.parse(call.queryText, OF_LOOK)
-  if (query instanceof Problem) return problemAnswer(query)
-  const state = query.oneOf('state', HELD_STATES, 'dead')
-  if (state instanceof Problem) return problemAnswer(state)
-  const recordsMax = query.integer('limit', LOOK_RECORDS_DEFAULT, 1, limits.QUEUE_RECORDS_MAX)
-  if (recordsMax instanceof Problem) return problemAnswer(recordsMax)
+export async function peekQueue(
+  path: DataPathDeps,
+  { topic, queue }: RouteParams,
+  call: RequestCall,
+): Promise<Response> {
+  const query = QueryParams.parse(call.queryText, PEEK_PARAMETERS)
+  if (query instanceof Problem) return problemResponse(query)
+  const state = query.oneOf('state', UNACKNOWLEDGED_STATES, 'dead')
+  if (state instanceof Problem) return problemResponse(state)
+  const recordsMax = query.integer('limit', PEEK_RECORDS_DEFAULT, 1, limits.QUEUE_RECORDS_MAX)
+  if (recordsMax instanceof Problem) return problemResponse(recordsMax)
   const bytesMax = query.size('maxBytes', limits.FETCH_BYTES_DEFAULT, limits.FETCH_BYTES_MAX)
-  if (bytesMax instanceof Problem) return problemAnswer(bytesMax)
-  const share = path.answers.share(call)
+  if (bytesMax instanceof Problem) return problemResponse(bytesMax)
+  const share = path.responseMemory.reserve(call)
   try {
-    if (!share.admits(Math.min(bytesMax, limits.FETCH_BYTES_DEFAULT))) return problemAnswer(share.refusal())
-    const seen = await path.broker.queues.look({ topic, queue, state, recordsMax, bytesMax })
-    if ('kind' in seen) return refused(seen, topic)
+    if (!share.admits(Math.min(bytesMax, limits.FETCH_BYTES_DEFAULT))) return problemResponse(share.refusal())
+    const seen = await path.broker.queues.peek({ topic, queue, state, recordsMax, bytesMax })
+    if ('kind' in seen) return queueErrorResponse(seen, topic)
     const out = share.buffer()
-    out.append(OPEN)
+    out.append(RECORDS_JSON_PREFIX)
     const parts = seen.parts.map(({ held, ...part }) => ({
       ...part,
       besides: (offset: number): Uint8Array | null => {
@@ -153,7 +161,7 @@ export async function lookAtQueue(path: DataPath, { topic, queue }: Address, cal
         return encoder.encode(`,"state":"${state}","attempts":${known.attempts}${until}${reason}`)
       },
     }))
-    writeParts(path.records, out, parts, 'records')
+    writeQueueRecords(path.records, out, parts, 'records')
     out.text(']}')
     return share.json()
   } finally {
@@ -161,6 +169,6 @@ export async function lookAtQueue(path: DataPath, { topic, queue }: Address, cal
   }
 }
 
-function refused(refusal: QueuesRefusal, topic: string): Response {
-  return problemAnswer(problemOfQueue(refusal, topic))
+function queueErrorResponse(refusal: QueuesRefusal, topic: string): Response {
+  return problemResponse(queueRefusalToProblem(refusal, topic))
 }

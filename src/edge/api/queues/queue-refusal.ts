@@ -1,10 +1,10 @@
 // Maps each kind of queue refusal to an API error.
 
 import type { QueuesRefusal } from '../../../core/queues/index.ts'
-import { Problem, problemOf } from '../../wire/index.ts'
+import { Problem, refusalToProblem } from '../../wire/index.ts'
 
 /** Converts a queue refusal to an API error. `topic` is the topic name from the request. */
-export function problemOfQueue(refusal: QueuesRefusal, topic: string): Problem {
+export function queueRefusalToProblem(refusal: QueuesRefusal, topic: string): Problem {
   switch (refusal.kind) {
     case 'unknown-queue': {
       const { queue } = refusal
@@ -54,8 +54,8 @@ export function problemOfQueue(refusal: QueuesRefusal, topic: string): Problem {
       return new Problem('unsupported', detail, { featureLevel, needed })
     }
     case 'unreadable':
-      return problemOf(refusal.refusal)
+      return refusalToProblem(refusal.refusal)
     default:
-      return problemOf(refusal)
+      return refusalToProblem(refusal)
   }
 }

@@ -1,100 +1,106 @@
 // Queue operations under /v1/topics/{topic}/queues. Record delivery is in queue-records.ts.
 
-import { isInternalName, isName } from '../../../core/base/index.ts'
-import type { AppendedRange, QueuesRefusal, Settlement } from '../../../core/queues/index.ts'
+import { isInternalName, isValidResourceName } from '../../../core/base/index.ts'
+import type { AppendedRange, QueuesRefusal, QueueSettlement } from '../../../core/queues/index.ts'
 import type { Caller } from '../../auth/index.ts'
-import { Problem, problemOf, readShape, readStart, type ProblemCode } from '../../wire/index.ts'
-import { problemOfQueue } from './queue-refusal.ts'
 import {
-  QueueAck,
-  QueueDeletedShape,
-  QueueExtend,
-  QueueListShape,
-  QueueNack,
-  QueuePut,
-  QueuePutShape,
-  QueueRedrive,
-  QueueRedriveShape,
-  QueueShape,
+  Problem,
+  refusalToProblem,
+  parseJsonWithSchema,
+  parseStartParameter,
+  type ProblemCode,
+} from '../../wire/index.ts'
+import { queueRefusalToProblem } from './queue-refusal.ts'
+import {
+  QueueAckRequestSchema,
+  QueueDeletedSchema,
+  ExtendLeaseRequestSchema,
+  QueueListSchema,
+  QueueNackRequestSchema,
+  QueuePutRequestSchema,
+  QueuePutOpenApiSchema,
+  RedriveRequestSchema,
+  RedriveOpenApiSchema,
+  QueueSchema,
   type QueueView,
   queueView,
-  SettledShape,
+  SettleResponseSchema,
 } from './schemas.ts'
-import { readReceipts } from './receipt.ts'
+import { parseReceipts } from './receipt.ts'
 import {
-  jsonAnswer,
-  problemAnswer,
-  PASSED_ON,
-  copiesRefusal,
-  defined,
+  jsonResponse,
+  problemResponse,
+  FORWARDED_HEADER,
+  authorizeCopyTargets,
+  omitUndefined,
   type ControlCall,
-  type ControlPath,
-  type Operation,
+  type ControlPathDeps,
+  type ControlOperation,
 } from '../../http/index.ts'
 
-const QUEUE = '/v1/topics/{topic}/queues/{queue}'
-const READS = [['read', 'topic']] as const
+const QUEUE_PATH = '/v1/topics/{topic}/queues/{queue}'
+const READ_PERMISSIONS = [['read', 'topic']] as const
 /**
  * Consuming requires more than `read`, so that a read-only client cannot take records away from the queue's receivers.
  */
-const CONSUMES = [
+const CONSUME_PERMISSIONS = [
   ['read', 'topic'],
   ['consume', 'queue'],
 ] as const
-const ALTERS = [['alter', 'topic']] as const
-const ABOUT_QUEUE: readonly ProblemCode[] = [
+const ALTER_PERMISSIONS = [['alter', 'topic']] as const
+const QUEUE_READ_PROBLEMS: readonly ProblemCode[] = [
   ...(['internal-topic', 'unknown-topic', 'unknown-queue', 'loading', 'not-coordinator'] as const),
   ...(['partition-offline', 'shutting-down'] as const),
 ]
-const CHANGES: readonly ProblemCode[] = [...ABOUT_QUEUE, 'disk-low', 'outcome-unknown']
+const QUEUE_WRITE_PROBLEMS: readonly ProblemCode[] = [...QUEUE_READ_PROBLEMS, 'disk-low', 'outcome-unknown']
 /**
  * Errors of the operations that remove dead records. A dead record can be removed only after it has been copied to the
  * dead-letter topic.
  */
-const AFTER_COPIES: readonly ProblemCode[] = [...CHANGES, 'copies-pending']
-const SETTLES: readonly ProblemCode[] = ['malformed', 'invalid', 'lease-lost', ...CHANGES]
-const settled = { 200: { about: 'The number of records affected.', shape: SettledShape } }
+const DEAD_RECORD_PROBLEMS: readonly ProblemCode[] = [...QUEUE_WRITE_PROBLEMS, 'copies-pending']
+const SETTLE_PROBLEMS: readonly ProblemCode[] = ['malformed', 'invalid', 'lease-lost', ...QUEUE_WRITE_PROBLEMS]
+const settleResponses = { 200: { about: 'The number of records affected.', shape: SettleResponseSchema } }
 
-export const queueOperations: readonly Operation[] = [
+export const queueOperations: readonly ControlOperation[] = [
   {
     id: 'listQueues',
     method: 'GET',
     path: '/v1/topics/{topic}/queues',
     leader: 'queue',
-    needs: READS,
+    needs: READ_PERMISSIONS,
     tag: 'queues',
     summary: 'List the queues of a topic',
-    answers: { 200: { about: 'The queues of the topic, ordered by name.', shape: QueueListShape } },
-    problems: ABOUT_QUEUE.filter((code) => code !== 'unknown-queue'),
+    responses: { 200: { about: 'The queues of the topic, ordered by name.', shape: QueueListSchema } },
+    problems: QUEUE_READ_PROBLEMS.filter((code) => code !== 'unknown-queue'),
     run: listQueues,
   },
   {
     id: 'getQueue',
     method: 'GET',
-    path: QUEUE,
+    path: QUEUE_PATH,
     leader: 'queue',
-    needs: READS,
+    needs: READ_PERMISSIONS,
     tag: 'queues',
     summary: 'Get a queue',
-    answers: { 200: { about: 'The queue with its settings and record counts.', shape: QueueShape } },
-    problems: ABOUT_QUEUE,
+    responses: { 200: { about: 'The queue with its settings and record counts.', shape: QueueSchema } },
+    problems: QUEUE_READ_PROBLEMS,
     run: getQueue,
   },
   {
     id: 'putQueue',
     method: 'PUT',
-    path: QUEUE,
+    path: QUEUE_PATH,
     leader: 'queue',
-    needs: CONSUMES,
+    needs: CONSUME_PERMISSIONS,
     tag: 'queues',
     summary: 'Create or update a queue',
-    body: { shape: QueuePutShape, isOptional: true },
-    answers: {
-      200: { about: 'The queue already existed and now has the given settings.', shape: QueueShape },
-      201: { about: 'The queue was created.', shape: QueueShape },
+    body: { shape: QueuePutOpenApiSchema, isOptional: true },
+    responses: {
+      200: { about: 'The queue already existed and now has the given settings.', shape: QueueSchema },
+      201: { about: 'The queue was created.', shape: QueueSchema },
     },
     problems: [
-      ...CHANGES.filter((code) => code !== 'unknown-queue'),
+      ...QUEUE_WRITE_PROBLEMS.filter((code) => code !== 'unknown-queue'),
       'malformed',
       'invalid',
       'queue-differs',
@@ -106,253 +112,256 @@ export const queueOperations: readonly Operation[] = [
   {
     id: 'deleteQueue',
     method: 'DELETE',
-    path: QUEUE,
+    path: QUEUE_PATH,
     leader: 'queue',
-    needs: ALTERS,
+    needs: ALTER_PERMISSIONS,
     tag: 'queues',
     summary: 'Delete a queue',
-    answers: { 200: { about: 'The queue was deleted.', shape: QueueDeletedShape } },
-    problems: AFTER_COPIES,
+    responses: { 200: { about: 'The queue was deleted.', shape: QueueDeletedSchema } },
+    problems: DEAD_RECORD_PROBLEMS,
     run: deleteQueue,
   },
   {
     id: 'ackRecords',
     method: 'POST',
-    path: `${QUEUE}/ack`,
+    path: `${QUEUE_PATH}/ack`,
     leader: 'queue',
-    needs: CONSUMES,
+    needs: CONSUME_PERMISSIONS,
     label: 'settle',
     tag: 'queues',
     summary: 'Acknowledge records',
-    body: { shape: QueueAck, isOptional: false },
-    answers: settled,
-    problems: SETTLES,
-    run: (path, call) => settle(path, call, QueueAck, () => ({ kind: 'ack' })),
+    body: { shape: QueueAckRequestSchema, isOptional: false },
+    responses: settleResponses,
+    problems: SETTLE_PROBLEMS,
+    run: (path, call) => settle(path, call, QueueAckRequestSchema, () => ({ kind: 'ack' })),
   },
   {
     id: 'ackRecord',
     method: 'DELETE',
-    path: `${QUEUE}/leases/{receipt}`,
+    path: `${QUEUE_PATH}/leases/{receipt}`,
     leader: 'queue',
-    needs: CONSUMES,
+    needs: CONSUME_PERMISSIONS,
     label: 'settle',
     tag: 'queues',
     summary: 'Acknowledge one record',
-    answers: settled,
-    problems: SETTLES,
-    run: (path, call) => settleAll(path, call, [call.address.receipt], { kind: 'ack' }),
+    responses: settleResponses,
+    problems: SETTLE_PROBLEMS,
+    run: (path, call) => settleReceipts(path, call, [call.address.receipt], { kind: 'ack' }),
   },
   {
     id: 'nackRecords',
     method: 'POST',
-    path: `${QUEUE}/nack`,
+    path: `${QUEUE_PATH}/nack`,
     leader: 'queue',
-    needs: CONSUMES,
+    needs: CONSUME_PERMISSIONS,
     label: 'settle',
     tag: 'queues',
     summary: 'Report that records failed',
-    body: { shape: QueueNack, isOptional: false },
-    answers: settled,
-    problems: SETTLES,
+    body: { shape: QueueNackRequestSchema, isOptional: false },
+    responses: settleResponses,
+    problems: SETTLE_PROBLEMS,
     run: (path, call) =>
-      settle(path, call, QueueNack, ({ delayMs = null, dead: isDead = false, reason = null }) => {
+      settle(path, call, QueueNackRequestSchema, ({ delayMs = null, dead: isDead = false, reason = null }) => {
         return { kind: 'nack', delayMs, isDead, reason }
       }),
   },
   {
     id: 'releaseRecords',
     method: 'POST',
-    path: `${QUEUE}/release`,
+    path: `${QUEUE_PATH}/release`,
     leader: 'queue',
-    needs: CONSUMES,
+    needs: CONSUME_PERMISSIONS,
     label: 'settle',
     tag: 'queues',
     summary: 'Return records to the queue without counting an attempt',
-    body: { shape: QueueAck, isOptional: false },
-    answers: settled,
-    problems: SETTLES,
-    run: (path, call) => settle(path, call, QueueAck, () => ({ kind: 'release' })),
+    body: { shape: QueueAckRequestSchema, isOptional: false },
+    responses: settleResponses,
+    problems: SETTLE_PROBLEMS,
+    run: (path, call) => settle(path, call, QueueAckRequestSchema, () => ({ kind: 'release' })),
   },
   {
     id: 'extendLeases',
     method: 'POST',
-    path: `${QUEUE}/extend`,
+    path: `${QUEUE_PATH}/extend`,
     leader: 'queue',
-    needs: CONSUMES,
+    needs: CONSUME_PERMISSIONS,
     label: 'settle',
     tag: 'queues',
     summary: 'Extend the leases of records',
-    body: { shape: QueueExtend, isOptional: false },
-    answers: settled,
-    problems: SETTLES,
-    run: (path, call) => settle(path, call, QueueExtend, ({ leaseMs }) => ({ kind: 'extend', leaseMs })),
+    body: { shape: ExtendLeaseRequestSchema, isOptional: false },
+    responses: settleResponses,
+    problems: SETTLE_PROBLEMS,
+    run: (path, call) => settle(path, call, ExtendLeaseRequestSchema, ({ leaseMs }) => ({ kind: 'extend', leaseMs })),
   },
   {
     id: 'redrive',
     method: 'POST',
-    path: `${QUEUE}/redrive`,
+    path: `${QUEUE_PATH}/redrive`,
     leader: 'queue',
-    needs: ALTERS,
+    needs: ALTER_PERMISSIONS,
     tag: 'queues',
     summary: 'Requeue dead records',
-    body: { shape: QueueRedriveShape, isOptional: true },
-    answers: settled,
-    problems: ['malformed', 'invalid', ...AFTER_COPIES],
+    body: { shape: RedriveOpenApiSchema, isOptional: true },
+    responses: settleResponses,
+    problems: ['malformed', 'invalid', ...DEAD_RECORD_PROBLEMS],
     run: redrive,
   },
   {
     id: 'discardDead',
     method: 'DELETE',
-    path: `${QUEUE}/dead`,
+    path: `${QUEUE_PATH}/dead`,
     leader: 'queue',
-    needs: ALTERS,
+    needs: ALTER_PERMISSIONS,
     tag: 'queues',
     summary: 'Discard dead records',
-    answers: settled,
-    problems: AFTER_COPIES,
+    responses: settleResponses,
+    problems: DEAD_RECORD_PROBLEMS,
     run: (path, { address }) => settleDead(path, address, 'discard-dead', Infinity),
   },
 ]
 
-function refused(refusal: QueuesRefusal, topic: string): Response {
-  return problemAnswer(problemOfQueue(refusal, topic))
+function queueErrorResponse(refusal: QueuesRefusal, topic: string): Response {
+  return problemResponse(queueRefusalToProblem(refusal, topic))
 }
 
-function seenBy(caller: Caller): (topic: string) => boolean {
+function topicVisibilityFor(caller: Caller): (topic: string) => boolean {
   return (topic) => caller.mayOnTopic('describe', topic)
 }
 
 /** Lists the queues of a topic by merging the results of all queue coordinators. */
 async function listQueues(
-  path: ControlPath,
+  path: ControlPathDeps,
   { address: { topic }, caller, headers, request }: ControlCall,
 ): Promise<Response> {
   const { queues } = path.broker
-  const others = headers[PASSED_ON] === undefined ? queues.others() : { addresses: [] }
-  if ('kind' in others) return refused(others, topic)
-  const [listed, ...answers] = await Promise.all([
+  const others = headers[FORWARDED_HEADER] === undefined ? queues.otherCoordinators() : { addresses: [] }
+  if ('kind' in others) return queueErrorResponse(others, topic)
+  const [listed, ...responses] = await Promise.all([
     queues.list(topic),
-    ...others.addresses.map((url) => path.askOther(request, caller, url)),
+    ...others.addresses.map((url) => path.forwardToBroker(request, caller, url)),
   ])
-  if ('kind' in listed) return refused(listed, topic)
-  const found = listed.map((queue) => queueView(queue, topic, seenBy(caller)))
-  for (const answer of answers) {
-    if (answer.status !== 200) return answer
-    found.push(...((await answer.json()) as { queues: QueueView[] }).queues)
+  if ('kind' in listed) return queueErrorResponse(listed, topic)
+  const found = listed.map((queue) => queueView(queue, topic, topicVisibilityFor(caller)))
+  for (const response of responses) {
+    if (response.status !== 200) return response
+    found.push(...((await response.json()) as { queues: QueueView[] }).queues)
   }
-  return jsonAnswer({ queues: found.sort((a, b) => (a.queue < b.queue ? -1 : 1)) })
+  return jsonResponse({ queues: found.sort((a, b) => (a.queue < b.queue ? -1 : 1)) })
 }
 
-async function getQueue({ broker }: ControlPath, { address, caller }: ControlCall): Promise<Response> {
+async function getQueue({ broker }: ControlPathDeps, { address, caller }: ControlCall): Promise<Response> {
   const { topic } = address
   const described = await broker.queues.describe(address)
-  if (!('settings' in described)) return refused(described, topic)
-  return jsonAnswer(queueView(described, topic, seenBy(caller)))
+  if (!('settings' in described)) return queueErrorResponse(described, topic)
+  return jsonResponse(queueView(described, topic, topicVisibilityFor(caller)))
 }
 
-async function putQueue(path: ControlPath, { address, caller, body }: ControlCall): Promise<Response> {
+async function putQueue(path: ControlPathDeps, { address, caller, body }: ControlCall): Promise<Response> {
   const { broker } = path
-  const given = body.length === 0 ? {} : readShape(QueuePut, body)
-  if (given instanceof Problem) return problemAnswer(given)
+  const given = body.length === 0 ? {} : parseJsonWithSchema(QueuePutRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
   const { from: text = 'earliest', ...settings } = given
-  const from = readStart(text, broker.nowMs(), false, 'from')
-  if (from instanceof Problem) return problemAnswer(from)
+  const from = parseStartParameter(text, broker.nowMs(), false, 'from')
+  if (from instanceof Problem) return problemResponse(from)
   const { topic, queue } = address
   const { deadLetter = null } = settings
-  if (deadLetter === topic) return problemAnswer(Problem.at('/deadLetter', 'must differ from the topic of the queue'))
+  if (deadLetter === topic) return problemResponse(Problem.at('/deadLetter', 'must differ from the topic of the queue'))
   if (deadLetter !== null && isInternalName(deadLetter)) {
-    return problemAnswer(problemOf({ kind: 'internal-topic', topic: deadLetter }))
+    return problemResponse(refusalToProblem({ kind: 'internal-topic', topic: deadLetter }))
   }
   const denied =
-    (deadLetter === null ? null : await lettersRefusal(path, caller, deadLetter)) ??
+    (deadLetter === null ? null : await validateDeadLetterTopic(path, caller, deadLetter)) ??
     // `deleteDone` trims the topic, so it requires the `alter` permission.
     (settings.deleteDone === true ? caller.topicsRefusal('alter', [topic]) : null)
-  if (denied !== null) return problemAnswer(denied)
+  if (denied !== null) return problemResponse(denied)
   const own = `${topic}.${queue}.dead`
-  const unfit = await lettersRefusal(path, caller, own)
-  if (settings.deadLetter === undefined && unfit?.code === 'invalid' && isName(queue)) {
+  const unfit = await validateDeadLetterTopic(path, caller, own)
+  if (settings.deadLetter === undefined && unfit?.code === 'invalid' && isValidResourceName(queue)) {
     const known = await broker.queues.describe(address)
-    if ('kind' in known && known.kind === 'unknown-queue') return problemAnswer(unfit)
+    if ('kind' in known && known.kind === 'unknown-queue') return problemResponse(unfit)
   }
   const deadLetterIfNew = unfit === null ? own : null
-  const put = await broker.queues.put({ topic, queue, settings: defined(settings), deadLetterIfNew, from })
+  const put = await broker.queues.put({ topic, queue, settings: omitUndefined(settings), deadLetterIfNew, from })
   return 'queue' in put && 'isNew' in put
-    ? jsonAnswer(queueView(put.queue, topic, seenBy(caller)), put.isNew ? 201 : 200)
-    : refused(put, topic)
+    ? jsonResponse(queueView(put.queue, topic, topicVisibilityFor(caller)), put.isNew ? 201 : 200)
+    : queueErrorResponse(put, topic)
 }
 
 /** Returns an error if the topic `name` cannot be used as a dead-letter topic, otherwise null. */
-async function lettersRefusal(path: ControlPath, caller: Caller, name: string): Promise<Problem | null> {
-  if (!isName(name))
+async function validateDeadLetterTopic(path: ControlPathDeps, caller: Caller, name: string): Promise<Problem | null> {
+  if (!isValidResourceName(name))
     return Problem.at(
       '/deadLetter',
       `"${name}" is not a valid topic name. Choose another dead-letter topic, or set null.`,
     )
-  const denied = await copiesRefusal(path, caller, [name])
+  const denied = await authorizeCopyTargets(path, caller, [name])
   const topic = denied === null ? path.broker.image.topicNamed(name) : null
-  if (topic === null || path.broker.pictureOf(topic).config.cleanup === 'delete') return denied
+  if (topic === null || path.broker.metadataRouteOf(topic).config.cleanup === 'delete') return denied
   return Problem.at(
     '/deadLetter',
     `topic "${name}" is compacted and could discard dead records. Choose another dead-letter topic, or set null.`,
   )
 }
 
-async function deleteQueue({ broker }: ControlPath, { address }: ControlCall): Promise<Response> {
+async function deleteQueue({ broker }: ControlPathDeps, { address }: ControlCall): Promise<Response> {
   const { topic, queue } = address
   const reply = await broker.queues.delete(address)
-  return reply.kind === 'deleted' ? jsonAnswer({ topic, queue }) : refused(reply, topic)
+  return reply.kind === 'deleted' ? jsonResponse({ topic, queue }) : queueErrorResponse(reply, topic)
 }
 
-type SettleShape = typeof QueueAck | typeof QueueNack | typeof QueueExtend
+type SettleRequestSchema =
+  typeof QueueAckRequestSchema | typeof QueueNackRequestSchema | typeof ExtendLeaseRequestSchema
 
-async function settle<Shape extends SettleShape>(
-  path: ControlPath,
+async function settle<Shape extends SettleRequestSchema>(
+  path: ControlPathDeps,
   call: ControlCall,
   shape: Shape,
-  settlementOf: (given: ReturnType<Shape['parse']>) => Settlement,
+  settlementOf: (given: ReturnType<Shape['parse']>) => QueueSettlement,
 ): Promise<Response> {
-  const given = readShape(shape, call.body) as ReturnType<Shape['parse']> | Problem
-  return given instanceof Problem ? problemAnswer(given) : settleAll(path, call, given.receipts, settlementOf(given))
+  const given = parseJsonWithSchema(shape, call.body) as ReturnType<Shape['parse']> | Problem
+  return given instanceof Problem
+    ? problemResponse(given)
+    : settleReceipts(path, call, given.receipts, settlementOf(given))
 }
 
-async function settleAll(
-  { broker }: ControlPath,
+async function settleReceipts(
+  { broker }: ControlPathDeps,
   { address: { topic, queue }, caller }: ControlCall,
   texts: readonly string[],
-  settlement: Settlement,
+  settlement: QueueSettlement,
 ): Promise<Response> {
-  const receipts = readReceipts(texts, caller)
-  if (receipts instanceof Problem) return problemAnswer(receipts)
+  const receipts = parseReceipts(texts, caller)
+  if (receipts instanceof Problem) return problemResponse(receipts)
   const done = await broker.queues.settle({ topic, queue, receipts, settlement })
-  if ('kind' in done) return refused(done, topic)
+  if ('kind' in done) return queueErrorResponse(done, topic)
   const lost = done.lost.map((i) => texts[i])
   const count = texts.length - lost.length
-  if (lost.length === 0) return jsonAnswer({ count })
+  if (lost.length === 0) return jsonResponse({ count })
   const detail =
     `${lost.length} of ${texts.length} receipts are no longer valid: their leases expired or the records were ` +
     'already settled'
-  return problemAnswer(new Problem('lease-lost', detail, { lost, count }, count === 0 ? 'none' : 'partial'))
+  return problemResponse(new Problem('lease-lost', detail, { lost, count }, count === 0 ? 'none' : 'partial'))
 }
 
-function redrive(path: ControlPath, { address, body }: ControlCall): Response | Promise<Response> {
-  const given = body.length === 0 ? {} : readShape(QueueRedrive, body)
-  if (given instanceof Problem) return problemAnswer(given)
+function redrive(path: ControlPathDeps, { address, body }: ControlCall): Response | Promise<Response> {
+  const given = body.length === 0 ? {} : parseJsonWithSchema(RedriveRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
   const [from, until] = (['from', 'until'] as const).map((name) => {
     const text = given[name]
-    return text === undefined ? undefined : readStart(text, path.broker.nowMs(), false, name)
+    return text === undefined ? undefined : parseStartParameter(text, path.broker.nowMs(), false, name)
   })
-  if (from instanceof Problem) return problemAnswer(from)
-  if (until instanceof Problem) return problemAnswer(until)
-  return settleDead(path, address, 'redrive', given.limit ?? Infinity, defined({ from, until }))
+  if (from instanceof Problem) return problemResponse(from)
+  if (until instanceof Problem) return problemResponse(until)
+  return settleDead(path, address, 'redrive', given.limit ?? Infinity, omitUndefined({ from, until }))
 }
 
 async function settleDead(
-  { broker }: ControlPath,
+  { broker }: ControlPathDeps,
   address: ControlCall['address'],
   kind: 'redrive' | 'discard-dead',
   limit: number,
   range: AppendedRange = {},
 ): Promise<Response> {
   const done = await broker.queues.settleDead(address, kind, limit, range)
-  return 'kind' in done ? refused(done, address.topic) : jsonAnswer({ count: done.count })
+  return 'kind' in done ? queueErrorResponse(done, address.topic) : jsonResponse({ count: done.count })
 }

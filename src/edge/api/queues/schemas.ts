@@ -2,23 +2,34 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
-import type { DescribedQueue, HeldState } from '../../../core/queues/index.ts'
-import { RECEIPT } from './receipt.ts'
-import { RecordShape, NameText, StartText, PartitionNumber, TopicName } from '../../wire/index.ts'
+import type { DescribedQueue, UnacknowledgedState } from '../../../core/queues/index.ts'
+import { RECEIPT_PATTERN } from './receipt.ts'
+import {
+  FetchedRecordSchema,
+  ResourceNameSchema,
+  StartPositionTextSchema,
+  PartitionNumber,
+  TopicName,
+} from '../../wire/index.ts'
 
 const Offset = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 const Count = z.int().min(0)
-const QueueName = NameText.openapi({ example: 'mail' }).describe('Name of the queue.')
+const QueueName = ResourceNameSchema.openapi({ example: 'mail' }).describe('Name of the queue.')
 const Attempt = z.int().min(1).describe('Number of this delivery attempt, starting at 1.')
-export const ReceiptText = z
+export const ReceiptSchema = z
   .string()
-  .regex(RECEIPT, 'is not a valid receipt')
+  .regex(RECEIPT_PATTERN, 'is not a valid receipt')
   .describe('Receipt of a received record. It identifies the lease when you acknowledge, reject, release or extend it.')
   .openapi({ example: '0.17.k3w5ybqnuxz2m7ha' })
 const Delay = z.int().min(0).max(limits.QUEUE_DELAY_MS_MAX)
 const Lease = z.int().min(limits.QUEUE_LEASE_MS_MIN).max(limits.QUEUE_LEASE_MS_MAX)
 
-export const HELD_STATES = ['ready', 'leased', 'waiting', 'dead'] as const satisfies readonly HeldState[]
+export const UNACKNOWLEDGED_STATES = [
+  'ready',
+  'leased',
+  'waiting',
+  'dead',
+] as const satisfies readonly UnacknowledgedState[]
 
 // --- Requests ---
 
@@ -75,11 +86,11 @@ const settings = {
     ),
 }
 
-export const QueuePut = z.strictObject({ from: z.string().optional(), ...settings })
+export const QueuePutRequestSchema = z.strictObject({ from: z.string().optional(), ...settings })
 
-export const QueuePutShape = z
+export const QueuePutOpenApiSchema = z
   .strictObject({
-    from: StartText.optional().describe(
+    from: StartPositionTextSchema.optional().describe(
       'Start position of a new queue: `earliest` (default), `latest`, `-N` or `@` followed by a time. Ignored if ' +
         'the queue exists.',
     ),
@@ -90,13 +101,13 @@ export const QueuePutShape = z
   })
 
 const receipts = z
-  .array(ReceiptText)
+  .array(ReceiptSchema)
   .min(1)
   .max(limits.QUEUE_RECORDS_MAX)
   .describe('Receipts of the records, as returned when they were received.')
 
-export const QueueAck = z.strictObject({ receipts }).openapi('QueueAck')
-export const QueueNack = z
+export const QueueAckRequestSchema = z.strictObject({ receipts }).openapi('QueueAck')
+export const QueueNackRequestSchema = z
   .strictObject({
     receipts,
     delayMs: Delay.optional().describe(
@@ -110,7 +121,7 @@ export const QueueNack = z
       .describe('Reason for the failure. It is shown when the record is inspected.'),
   })
   .openapi('QueueNack')
-export const QueueExtend = z
+export const ExtendLeaseRequestSchema = z
   .strictObject({ receipts, leaseMs: Lease.describe('New lease duration in milliseconds, counted from now.') })
   .openapi('QueueExtend')
 
@@ -123,14 +134,20 @@ const redrive = {
     .describe('Maximum number of dead records to requeue. Defaults to all.'),
 }
 
-export const QueueRedrive = z.strictObject({ from: z.string().optional(), until: z.string().optional(), ...redrive })
+export const RedriveRequestSchema = z.strictObject({
+  from: z.string().optional(),
+  until: z.string().optional(),
+  ...redrive,
+})
 
-export const QueueRedriveShape = z
+export const RedriveOpenApiSchema = z
   .strictObject({
-    from: StartText.optional().describe(
+    from: StartPositionTextSchema.optional().describe(
       'Requeue only records at or after this position, such as `@` followed by a time.',
     ),
-    until: StartText.optional().describe('Requeue only records before this position, such as `@` followed by a time.'),
+    until: StartPositionTextSchema.optional().describe(
+      'Requeue only records before this position, such as `@` followed by a time.',
+    ),
     ...redrive,
   })
   .openapi('QueueRedrive')
@@ -139,7 +156,7 @@ export const QueueRedriveShape = z
  * Returns the schemas of the WebSocket messages that a queue receiver sends. `id` is the schema of the message id that
  * all operations share.
  */
-export function queueOps<Id extends z.ZodType<string>>(id: Id) {
+export function queueSocketMessageSchemas<Id extends z.ZodType<string>>(id: Id) {
   const settling = { id, sub: id.describe('Id of the subscription: the `id` of the `receive` message that opened it.') }
   return {
     receive: z.strictObject({
@@ -160,9 +177,9 @@ export function queueOps<Id extends z.ZodType<string>>(id: Id) {
         .optional()
         .describe('Lease duration in milliseconds. Defaults to `leaseMs` of the queue.'),
     }),
-    ack: z.strictObject({ op: z.literal('ack'), ...settling, ...QueueAck.shape }),
-    nack: z.strictObject({ op: z.literal('nack'), ...settling, ...QueueNack.shape }),
-    extend: z.strictObject({ op: z.literal('extend'), ...settling, ...QueueExtend.shape }),
+    ack: z.strictObject({ op: z.literal('ack'), ...settling, ...QueueAckRequestSchema.shape }),
+    nack: z.strictObject({ op: z.literal('nack'), ...settling, ...QueueNackRequestSchema.shape }),
+    extend: z.strictObject({ op: z.literal('extend'), ...settling, ...ExtendLeaseRequestSchema.shape }),
   }
 }
 
@@ -178,7 +195,7 @@ const counts = {
   dead: Count.describe('Number of dead records. They stay in the queue until they are redriven or discarded.'),
 }
 
-export const QueueShape = z
+export const QueueSchema = z
   .object({
     topic: TopicName,
     queue: QueueName,
@@ -232,13 +249,13 @@ export const QueueShape = z
   })
   .openapi('Queue')
 
-export const QueueListShape = z
-  .object({ queues: z.array(QueueShape).describe('The queues of the topic, ordered by name.') })
+export const QueueListSchema = z
+  .object({ queues: z.array(QueueSchema).describe('The queues of the topic, ordered by name.') })
   .openapi('QueueList')
-export type QueueView = z.output<typeof QueueShape>
+export type QueueView = z.output<typeof QueueSchema>
 
-export const ReceivedRecordShape = RecordShape.extend({
-  receipt: ReceiptText.optional().describe(
+export const ReceivedRecordSchema = FetchedRecordSchema.extend({
+  receipt: ReceiptSchema.optional().describe(
     'Receipt to use when you acknowledge, reject, release or extend the record. Omitted with `ack=now`.',
   ),
   attempt: Attempt,
@@ -250,9 +267,9 @@ export const ReceivedRecordShape = RecordShape.extend({
     ),
 })
 
-export const ReceivedShape = z
+export const QueueReceiveResponseSchema = z
   .object({
-    records: z.array(ReceivedRecordShape).describe('The records delivered to this receiver.'),
+    records: z.array(ReceivedRecordSchema).describe('The records delivered to this receiver.'),
     ready: Count.describe(
       'Estimated number of records available to receive now. Undelivered records are counted by their offsets.',
     ),
@@ -267,13 +284,13 @@ export const ReceivedShape = z
   })
   .openapi('Received')
 
-export const HeldRecordsShape = z
+export const UnacknowledgedRecordsSchema = z
   .object({
     records: z
       .array(
-        RecordShape.extend({
+        FetchedRecordSchema.extend({
           state: z
-            .enum(HELD_STATES)
+            .enum(UNACKNOWLEDGED_STATES)
             .describe(
               'State of the record: `ready` for redelivery, `leased` to a receiver, `waiting` for its next attempt, or ' +
                 '`dead`.',
@@ -290,13 +307,19 @@ export const HeldRecordsShape = z
   })
   .openapi('HeldRecords')
 
-export const SettledShape = z.object({ count: Count.describe('Number of records affected.') }).openapi('Settled')
-export const QueueDeletedShape = z.object({ topic: TopicName, queue: QueueName }).openapi('QueueDeleted')
+export const SettleResponseSchema = z
+  .object({ count: Count.describe('Number of records affected.') })
+  .openapi('Settled')
+export const QueueDeletedSchema = z.object({ topic: TopicName, queue: QueueName }).openapi('QueueDeleted')
 
 /**
  * Builds the API view of a queue. The dead-letter topic is omitted unless `isTopicVisible` allows the caller to see it.
  */
-export function queueView(described: DescribedQueue, topic: string, isSeen: (topic: string) => boolean): QueueView {
+export function queueView(
+  described: DescribedQueue,
+  topic: string,
+  isTopicVisible: (topic: string) => boolean,
+): QueueView {
   const { queue, settings: given, places } = described
   const createdAt = new Date(described.createdAt).toISOString()
   const oldestAt = described.oldestAt === null ? null : new Date(described.oldestAt).toISOString()
@@ -314,7 +337,7 @@ export function queueView(described: DescribedQueue, topic: string, isSeen: (top
     sums.dead += dead
   }
   const { tags, backoffMs, deadLetter, ...rest } = given
-  const isShown = deadLetter === null || isSeen(deadLetter)
+  const isShown = deadLetter === null || isTopicVisible(deadLetter)
   const about = { tags: [...tags], backoffMs: [...backoffMs], ...rest, ...(isShown && { deadLetter }) }
   return { topic, queue, ...about, createdAt, oldestAt, ...sums, partitions }
 }

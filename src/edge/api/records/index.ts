@@ -1,11 +1,16 @@
-export { amountsOf, type FetchCall, formOf, isUncommittedIn } from './fetch/fetch-call.ts'
-export { Gathering } from './fetch/fetch-gathering.ts'
-export { Patience, readsRefusal } from './fetch/fetch-patience.ts'
-export { placeHeaders, placeText, refusalOfAll } from './fetch/fetch-place.ts'
+export {
+  parseFetchLimits,
+  type ParsedFetchRequest,
+  negotiateFetchFormat,
+  parseReadUncommitted,
+} from './fetch/fetch-call.ts'
+export { FetchResponseBuilder } from './fetch/fetch-gathering.ts'
+export { FetchWaiter, authorizeFetchSession } from './fetch/fetch-patience.ts'
+export { fetchPositionHeaders, formatFetchPositionJson, refusalIfAllPartitionsFailed } from './fetch/fetch-place.ts'
 export { searchRecords } from './fetch/fetch-search.ts'
-export { fetchValue } from './fetch/fetch-value.ts'
-export { ARRIVAL_MS, fetchBatches, fetchRecords, likelyBytes } from './fetch/fetch.ts'
-export { asksForEvents, readStreamCall } from './fetch/stream-call.ts'
-export { REPLAYED } from './produce/produce-answer.ts'
+export { fetchRecordValue } from './fetch/fetch-value.ts'
+export { REMOTE_FETCH_TIMEOUT_MS, fetchBatches, fetchRecords, estimateFetchResponseBytes } from './fetch/fetch.ts'
+export { prefersEventStream, parseEventStreamRequest } from './fetch/stream-call.ts'
+export { IDEMPOTENCY_REPLAYED_HEADERS } from './produce/produce-answer.ts'
 export { produceBatches } from './produce/produce-batches.ts'
-export { produce } from './produce/produce.ts'
+export { produceRecords } from './produce/produce.ts'

@@ -1,20 +1,20 @@
 // GET /v1/brokers/{broker}: returns a broker's metadata together with its process information, which is requested from
 // that broker.
 
-import { BrokerShape, type BrokerView } from './schemas.ts'
+import { BrokerDetailsSchema, type BrokerView } from './schemas.ts'
 import { brokerView } from './replicas.ts'
 import { Problem } from '../../wire/index.ts'
 import {
-  jsonAnswer,
-  problemAnswer,
+  jsonResponse,
+  problemResponse,
   type ControlCall,
-  type ControlPath,
-  type Operation,
-  askOthers,
-  isPassedOn,
+  type ControlPathDeps,
+  type ControlOperation,
+  fanOutToBrokers,
+  isForwardedRequest,
 } from '../../http/index.ts'
 
-export const brokerOperations: readonly Operation[] = [
+export const brokerOperations: readonly ControlOperation[] = [
   {
     id: 'getBroker',
     method: 'GET',
@@ -23,30 +23,32 @@ export const brokerOperations: readonly Operation[] = [
     needs: [['monitor', 'cluster']],
     tag: 'operations',
     summary: 'Get a broker',
-    answers: { 200: { about: 'The broker with its partition counts and process information.', shape: BrokerShape } },
+    responses: {
+      200: { about: 'The broker with its partition counts and process information.', shape: BrokerDetailsSchema },
+    },
     problems: ['invalid', 'unknown-broker', 'no-leader'],
     run: getBroker,
   },
 ]
 
-async function getBroker(path: ControlPath, call: ControlCall): Promise<Response> {
+async function getBroker(path: ControlPathDeps, call: ControlCall): Promise<Response> {
   const { broker: nodeId } = call.address
   const view = await brokerView(path.broker, nodeId)
-  if (view instanceof Problem) return problemAnswer(view)
-  if (nodeId === path.nodeId) return jsonAnswer({ ...view, process: processOf(path) })
-  const [told] = isPassedOn(call) ? [] : await askOthers<BrokerView>(path, call, { only: nodeId })
-  return jsonAnswer({ ...view, process: told?.view?.process ?? null })
+  if (view instanceof Problem) return problemResponse(view)
+  if (nodeId === path.nodeId) return jsonResponse({ ...view, process: localProcessView(path) })
+  const [remote] = isForwardedRequest(call) ? [] : await fanOutToBrokers<BrokerView>(path, call, { only: nodeId })
+  return jsonResponse({ ...view, process: remote?.view?.process ?? null })
 }
 
-function processOf({ broker, version, monitor }: ControlPath): BrokerView['process'] {
+function localProcessView({ broker, version, monitor }: ControlPathDeps): BrokerView['process'] {
   const { startedAt, residentBytes, openDescriptors, descriptorsMax } = monitor.health.host()
   const { level, isLow, freeBytes, totalBytes, freeBytesMin } = broker.status.disk
   return {
     version,
     startedAt: new Date(startedAt).toISOString(),
-    memoryBytes: known(residentBytes),
-    openDescriptors: known(openDescriptors),
-    descriptorsMax: known(descriptorsMax),
+    memoryBytes: nullIfNaN(residentBytes),
+    openDescriptors: nullIfNaN(openDescriptors),
+    descriptorsMax: nullIfNaN(descriptorsMax),
     disk: {
       state: level === 'ok' ? 'ok' : isLow ? 'refusing' : 'low',
       freeBytes,
@@ -56,6 +58,6 @@ function processOf({ broker, version, monitor }: ControlPath): BrokerView['proce
   }
 }
 
-function known(value: number): number | null {
+function nullIfNaN(value: number): number | null {
   return Number.isNaN(value) ? null : value
 }

@@ -1,13 +1,13 @@
 export { brokerOperations } from './broker.ts'
 export { replicaOperations } from './replicas.ts'
 export type {
-  BalanceView,
+  BalanceResultView,
   BrokerView,
-  ForgottenView,
+  BrokerRemovalView,
   PartitionReplicasView,
   ReassignmentsView,
-  RecoveredView,
-  ReplacedView,
+  RecoveredPartitionView,
+  ReplacedBrokerView,
 } from './schemas.ts'
 export type { TopicVerificationView } from './verify-schema.ts'
 export { verifyOperations } from './verify.ts'

@@ -6,100 +6,112 @@ import { z } from '@hono/zod-openapi'
 import type { Broker } from '../../../core/broker/index.ts'
 import type { PartitionStatus } from '../../../core/partition/index.ts'
 import type {
-  Drains,
+  DrainMode,
   NamedPartition,
-  OperationWhy,
+  OperationRefusalReason,
   OperatorCommand,
   OperatorReply,
   PartitionImage,
 } from '../../../core/cluster/index.ts'
 import { replaceBroker } from '../../../core/control/index.ts'
 import {
-  BalanceRequestShape,
-  BalanceShape,
-  type BalanceView,
-  BrokerShape,
+  BalanceRequestSchema,
+  BalanceResultSchema,
+  type BalanceResultView,
+  BrokerDetailsSchema,
   type BrokerView,
-  DrainRequestShape,
-  ForgottenShape,
-  type ForgottenView,
-  MoveLeaderRequestShape,
-  PartitionReplicasShape,
+  DrainBrokerRequestSchema,
+  BrokerRemovalSchema,
+  type BrokerRemovalView,
+  MoveLeaderRequestSchema,
+  PartitionReplicasSchema,
   type PartitionReplicasView,
-  ReassignmentsShape,
+  ReassignmentListSchema,
   type ReassignmentsView,
-  ReassignRequestShape,
-  RecoveredShape,
-  type RecoveredView,
-  RecoverRequestShape,
-  ReplacedShape,
-  type ReplacedView,
-  ReplaceRequestShape,
+  ReassignRequestSchema,
+  RecoveredPartitionSchema,
+  type RecoveredPartitionView,
+  RecoverPartitionRequestSchema,
+  ReplacedBrokerSchema,
+  type ReplacedBrokerView,
+  ReplaceBrokerRequestSchema,
 } from './schemas.ts'
-import { Problem, type ProblemCode, problemOf, readShape } from '../../wire/index.ts'
-import { jsonAnswer, problemAnswer, type ControlCall, type ControlPath, type Operation } from '../../http/index.ts'
-import { votersProblem } from '../admin/index.ts'
+import { Problem, type ProblemCode, refusalToProblem, parseJsonWithSchema } from '../../wire/index.ts'
+import {
+  jsonResponse,
+  problemResponse,
+  type ControlCall,
+  type ControlPathDeps,
+  type ControlOperation,
+} from '../../http/index.ts'
+import { voterChangeProblem } from '../admin/index.ts'
 
 /**
  * Maximum number of topics whose reassignment progress is queried in one request, because their leaders are queried
  * sequentially.
  */
-const TOPICS_ASKED_MAX = 100
-const ASK_AGAIN_MS = 50
-const LEADER_ASKED_MAX = 20
+const PROGRESS_TOPICS_MAX = 100
+const LEADER_POLL_INTERVAL_MS = 50
+const LEADER_POLLS_MAX = 20
 const PARTITION_PATH = '/v1/topics/{topic}/partitions/{partition}'
-const CHANGED: readonly ProblemCode[] = ['invalid', 'operation-conflict', 'no-leader', 'outcome-unknown']
-const OF_PARTITION: readonly ProblemCode[] = [...CHANGED, 'unknown-partition', 'unknown-broker']
-const onReplicas = { leader: 'any', needs: [['operate', 'cluster']], tag: 'operations' } as const
-const answer = { about: 'The leader and replicas of the partition after the change.', shape: PartitionReplicasShape }
+const CHANGE_PROBLEMS: readonly ProblemCode[] = ['invalid', 'operation-conflict', 'no-leader', 'outcome-unknown']
+const PARTITION_CHANGE_PROBLEMS: readonly ProblemCode[] = [...CHANGE_PROBLEMS, 'unknown-partition', 'unknown-broker']
+const operatorRouteDefaults = { leader: 'any', needs: [['operate', 'cluster']], tag: 'operations' } as const
+const partitionResponse = {
+  about: 'The leader and replicas of the partition after the change.',
+  shape: PartitionReplicasSchema,
+}
 
-export const replicaOperations: readonly Operation[] = [
+export const replicaOperations: readonly ControlOperation[] = [
   {
     id: 'reassignPartition',
     method: 'PUT',
     path: `${PARTITION_PATH}/replicas`,
-    ...onReplicas,
+    ...operatorRouteDefaults,
     summary: 'Move a partition to other brokers',
-    body: { shape: ReassignRequestShape, isOptional: false },
-    answers: { 202: answer },
-    problems: ['malformed', ...OF_PARTITION],
+    body: { shape: ReassignRequestSchema, isOptional: false },
+    responses: { 202: partitionResponse },
+    problems: ['malformed', ...PARTITION_CHANGE_PROBLEMS],
     run: reassign,
   },
   {
     id: 'cancelReassignment',
     method: 'DELETE',
     path: `${PARTITION_PATH}/replicas`,
-    ...onReplicas,
+    ...operatorRouteDefaults,
     summary: 'Cancel a partition reassignment',
-    answers: { 200: answer },
-    problems: OF_PARTITION,
+    responses: { 200: partitionResponse },
+    problems: PARTITION_CHANGE_PROBLEMS,
     run: (path, { address }) => {
-      const command = { kind: 'reassign-partition', ...named(address), replicas: null } as const
-      return setPartition(path, command, 200)
+      const command = { kind: 'reassign-partition', ...commandTarget(address), replicas: null } as const
+      return submitPartitionCommand(path, command, 200)
     },
   },
   {
     id: 'movePartitionLeader',
     method: 'POST',
     path: `${PARTITION_PATH}/leader`,
-    ...onReplicas,
+    ...operatorRouteDefaults,
     summary: 'Transfer the leadership of a partition',
-    body: { shape: MoveLeaderRequestShape, isOptional: false },
-    answers: { 200: answer },
-    problems: ['malformed', ...OF_PARTITION],
+    body: { shape: MoveLeaderRequestSchema, isOptional: false },
+    responses: { 200: partitionResponse },
+    problems: ['malformed', ...PARTITION_CHANGE_PROBLEMS],
     run: moveLeader,
   },
   {
     id: 'recoverPartition',
     method: 'POST',
     path: `${PARTITION_PATH}/recover`,
-    ...onReplicas,
+    ...operatorRouteDefaults,
     summary: 'Force an out-of-sync replica to lead an offline partition',
-    body: { shape: RecoverRequestShape, isOptional: false },
-    answers: {
-      200: { about: 'The recovered partition and the offset from which records may be lost.', shape: RecoveredShape },
+    body: { shape: RecoverPartitionRequestSchema, isOptional: false },
+    responses: {
+      200: {
+        about: 'The recovered partition and the offset from which records may be lost.',
+        shape: RecoveredPartitionSchema,
+      },
     },
-    problems: ['malformed', ...OF_PARTITION],
+    problems: ['malformed', ...PARTITION_CHANGE_PROBLEMS],
     run: recover,
   },
   {
@@ -110,8 +122,11 @@ export const replicaOperations: readonly Operation[] = [
     needs: [['monitor', 'cluster']],
     tag: 'operations',
     summary: 'List partition reassignments in progress',
-    answers: {
-      200: { about: 'The reassignments in progress. The list is empty if there are none.', shape: ReassignmentsShape },
+    responses: {
+      200: {
+        about: 'The reassignments in progress. The list is empty if there are none.',
+        shape: ReassignmentListSchema,
+      },
     },
     problems: ['no-leader'],
     run: listReassignments,
@@ -120,39 +135,41 @@ export const replicaOperations: readonly Operation[] = [
     id: 'balanceCluster',
     method: 'POST',
     path: '/v1/cluster/balance',
-    ...onReplicas,
+    ...operatorRouteDefaults,
     summary: 'Balance leaders or replicas across the brokers',
-    body: { shape: BalanceRequestShape, isOptional: true },
-    answers: { 200: { about: 'The moves that were started, or that a dry run would start.', shape: BalanceShape } },
-    problems: ['malformed', ...CHANGED],
+    body: { shape: BalanceRequestSchema, isOptional: true },
+    responses: {
+      200: { about: 'The moves that were started, or that a dry run would start.', shape: BalanceResultSchema },
+    },
+    problems: ['malformed', ...CHANGE_PROBLEMS],
     run: balance,
   },
   {
     id: 'drainBroker',
     method: 'POST',
     path: '/v1/brokers/{broker}/drain',
-    ...onReplicas,
+    ...operatorRouteDefaults,
     summary: 'Drain a broker',
-    body: { shape: DrainRequestShape, isOptional: true },
-    answers: { 202: { about: 'Draining has started.', shape: BrokerShape } },
-    problems: ['malformed', ...CHANGED, 'unknown-broker'],
+    body: { shape: DrainBrokerRequestSchema, isOptional: true },
+    responses: { 202: { about: 'Draining has started.', shape: BrokerDetailsSchema } },
+    problems: ['malformed', ...CHANGE_PROBLEMS, 'unknown-broker'],
     run: drain,
   },
   {
     id: 'undrainBroker',
     method: 'DELETE',
     path: '/v1/brokers/{broker}/drain',
-    ...onReplicas,
+    ...operatorRouteDefaults,
     summary: 'Stop draining a broker',
-    answers: { 200: { about: 'The broker, which is no longer drained.', shape: BrokerShape } },
-    problems: [...CHANGED, 'unknown-broker'],
+    responses: { 200: { about: 'The broker, which is no longer drained.', shape: BrokerDetailsSchema } },
+    problems: [...CHANGE_PROBLEMS, 'unknown-broker'],
     run: (path, { address }) => setDrain(path, address.broker, 'none', 200),
   },
   {
     id: 'forgetBroker',
     method: 'DELETE',
     path: '/v1/brokers/{broker}',
-    ...onReplicas,
+    ...operatorRouteDefaults,
     summary: 'Remove a broker from the cluster',
     query: [
       {
@@ -167,96 +184,109 @@ export const replicaOperations: readonly Operation[] = [
         shape: z.boolean(),
       },
     ],
-    answers: {
-      200: { about: 'The result of the removal. Repeat the request while `left` is above 0.', shape: ForgottenShape },
+    responses: {
+      200: {
+        about: 'The result of the removal. Repeat the request while `left` is above 0.',
+        shape: BrokerRemovalSchema,
+      },
     },
-    problems: ['malformed', 'unknown-parameter', ...CHANGED, 'unknown-broker'],
-    run: forget,
+    problems: ['malformed', 'unknown-parameter', ...CHANGE_PROBLEMS, 'unknown-broker'],
+    run: forgetBroker,
   },
   {
     id: 'replaceBroker',
     method: 'POST',
     path: '/v1/brokers/{broker}/replace',
-    ...onReplicas,
+    ...operatorRouteDefaults,
     summary: 'Replace a broker that lost its data directory',
-    body: { shape: ReplaceRequestShape, isOptional: true },
-    answers: { 200: { about: 'An empty data directory can now join under this broker ID.', shape: ReplacedShape } },
-    problems: ['malformed', ...CHANGED, 'unknown-broker', 'voters-conflict'],
+    body: { shape: ReplaceBrokerRequestSchema, isOptional: true },
+    responses: {
+      200: { about: 'An empty data directory can now join under this broker ID.', shape: ReplacedBrokerSchema },
+    },
+    problems: ['malformed', ...CHANGE_PROBLEMS, 'unknown-broker', 'voters-conflict'],
     run: replace,
   },
 ]
 
-function named({ topic, partition }: ControlCall['address']): { name: string; partition: number } {
+function commandTarget({ topic, partition }: ControlCall['address']): { name: string; partition: number } {
   return { name: topic, partition: partition! }
 }
 
-function reassign(path: ControlPath, { address, body }: ControlCall): Promise<Response> | Response {
-  const given = readShape(ReassignRequestShape, body)
-  if (given instanceof Problem) return problemAnswer(given)
-  return setPartition(path, { kind: 'reassign-partition', ...named(address), replicas: given.replicas }, 202)
+function reassign(path: ControlPathDeps, { address, body }: ControlCall): Promise<Response> | Response {
+  const given = parseJsonWithSchema(ReassignRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
+  return submitPartitionCommand(
+    path,
+    { kind: 'reassign-partition', ...commandTarget(address), replicas: given.replicas },
+    202,
+  )
 }
 
-function moveLeader(path: ControlPath, { address, body }: ControlCall): Promise<Response> | Response {
-  const given = readShape(MoveLeaderRequestShape, body)
-  if (given instanceof Problem) return problemAnswer(given)
-  return setPartition(path, { kind: 'move-leader', ...named(address), nodeId: given.broker }, 200)
+function moveLeader(path: ControlPathDeps, { address, body }: ControlCall): Promise<Response> | Response {
+  const given = parseJsonWithSchema(MoveLeaderRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
+  return submitPartitionCommand(path, { kind: 'move-leader', ...commandTarget(address), nodeId: given.broker }, 200)
 }
 
-async function recover({ broker }: ControlPath, { address, body }: ControlCall): Promise<Response> {
-  const given = readShape(RecoverRequestShape, body)
-  if (given instanceof Problem) return problemAnswer(given)
+async function recover({ broker }: ControlPathDeps, { address, body }: ControlCall): Promise<Response> {
+  const given = parseJsonWithSchema(RecoverPartitionRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
   const { broker: nodeId, acceptDataLoss } = given
   const { member } = broker
-  const reply = await member.operate({ kind: 'recover-partition', ...named(address), nodeId, acceptDataLoss })
-  if (reply.kind !== 'partition-set') return problemAnswer(problemOfOperation(reply))
-  const lostFrom = await startOf(broker, reply.topic, reply.partition)
-  return jsonAnswer({ ...replicasView(reply.topic, reply.partition), lostFrom } satisfies RecoveredView)
+  const reply = await member.operate({ kind: 'recover-partition', ...commandTarget(address), nodeId, acceptDataLoss })
+  if (reply.kind !== 'partition-set') return problemResponse(operatorReplyToProblem(reply))
+  const lostFrom = await awaitEpochStartOffset(broker, reply.topic, reply.partition)
+  return jsonResponse({ ...replicasView(reply.topic, reply.partition), lostFrom } satisfies RecoveredPartitionView)
 }
 
 /**
  * Returns the offset at which a newly elected leader's epoch starts. Polls, because that broker may not have applied
  * its election yet. Returns null if it does not report the offset in time.
  */
-async function startOf(
-  broker: ControlPath['broker'],
+async function awaitEpochStartOffset(
+  broker: ControlPathDeps['broker'],
   name: string,
   { partition, leaderEpoch }: PartitionImage,
 ): Promise<number | null> {
-  for (let asked = 0; asked < LEADER_ASKED_MAX; asked++) {
+  for (let attempt = 0; attempt < LEADER_POLLS_MAX; attempt++) {
     const topic = broker.image.topicNamed(name)
     const status = topic === null ? undefined : (await broker.statuses(topic)).get(partition)
     if (status !== undefined && status.leaderEpoch >= leaderEpoch) return status.epochStart
-    await new Promise((resolve) => setTimeout(resolve, ASK_AGAIN_MS))
+    await new Promise((resolve) => setTimeout(resolve, LEADER_POLL_INTERVAL_MS))
   }
   return null
 }
 
-async function setPartition(path: ControlPath, command: OperatorCommand, status: number): Promise<Response> {
+async function submitPartitionCommand(
+  path: ControlPathDeps,
+  command: OperatorCommand,
+  status: number,
+): Promise<Response> {
   const reply = await path.broker.member.operate(command)
-  if (reply.kind !== 'partition-set') return problemAnswer(problemOfOperation(reply))
-  return jsonAnswer(replicasView(reply.topic, reply.partition), status)
+  if (reply.kind !== 'partition-set') return problemResponse(operatorReplyToProblem(reply))
+  return jsonResponse(replicasView(reply.topic, reply.partition), status)
 }
 
 /**
  * Lists the reassignments in progress. The remaining bytes are queried from the leaders topic by topic, and are omitted
  * after the first `PROGRESS_TOPICS_MAX` topics.
  */
-async function listReassignments({ broker }: ControlPath): Promise<Response> {
+async function listReassignments({ broker }: ControlPathDeps): Promise<Response> {
   const reassignments: ReassignmentsView['reassignments'] = []
-  let topicsAsked = 0
+  let topicsQueried = 0
   for (const topic of broker.image.topics()) {
     const moving = topic.partitions.filter(({ adding, removing }) => adding.length > 0 || removing.length > 0)
     if (moving.length === 0) continue
-    const statuses = topicsAsked++ < TOPICS_ASKED_MAX ? await broker.statuses(topic) : null
+    const statuses = topicsQueried++ < PROGRESS_TOPICS_MAX ? await broker.statuses(topic) : null
     for (const one of moving) {
-      const progress = progressOf(one, statuses?.get(one.partition) ?? null)
+      const progress = reassignmentProgress(one, statuses?.get(one.partition) ?? null)
       reassignments.push({ ...replicasView(topic.name, one), ...progress })
     }
   }
-  return jsonAnswer({ reassignments } satisfies ReassignmentsView)
+  return jsonResponse({ reassignments } satisfies ReassignmentsView)
 }
 
-function progressOf(
+function reassignmentProgress(
   { adding }: PartitionImage,
   status: PartitionStatus | null,
 ): { bytes: number | null; bytesToGo: number | null } {
@@ -266,32 +296,34 @@ function progressOf(
   return { bytes: Math.max(status.bytes * adding.length, bytesToGo), bytesToGo }
 }
 
-async function balance({ broker }: ControlPath, { body }: ControlCall): Promise<Response> {
-  const given = body.length === 0 ? {} : readShape(BalanceRequestShape, body)
-  if (given instanceof Problem) return problemAnswer(given)
+async function balance({ broker }: ControlPathDeps, { body }: ControlCall): Promise<Response> {
+  const given = body.length === 0 ? {} : parseJsonWithSchema(BalanceRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
   const { what = 'leaders', dryRun = false } = given
   const reply = await broker.member.operate({ kind: `balance-${what}`, isDryRun: dryRun })
   if (reply.kind !== 'leaders-balanced' && reply.kind !== 'replicas-balanced') {
-    return problemAnswer(problemOfOperation(reply))
+    return problemResponse(operatorReplyToProblem(reply))
   }
-  const view: BalanceView = { moves: reply.moves.map((move) => ({ ...move })), left: reply.left, dryRun }
-  return jsonAnswer(view)
+  const view: BalanceResultView = { moves: reply.moves.map((move) => ({ ...move })), left: reply.left, dryRun }
+  return jsonResponse(view)
 }
 
-function drain(path: ControlPath, { address, body }: ControlCall): Promise<Response> | Response {
-  const given = body.length === 0 ? {} : readShape(DrainRequestShape, body)
-  if (given instanceof Problem) return problemAnswer(given)
+function drain(path: ControlPathDeps, { address, body }: ControlCall): Promise<Response> | Response {
+  const given = body.length === 0 ? {} : parseJsonWithSchema(DrainBrokerRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
   return setDrain(path, address.broker, given.replicas === true ? 'replicas' : 'leaders', 202)
 }
 
-async function setDrain(path: ControlPath, nodeId: number, drains: Drains, status: number): Promise<Response> {
+async function setDrain(path: ControlPathDeps, nodeId: number, drains: DrainMode, status: number): Promise<Response> {
   const reply = await path.broker.member.operate({ kind: 'drain-broker', nodeId, drains })
-  return reply.kind === 'draining' ? brokerAnswer(path, nodeId, status) : problemAnswer(problemOfOperation(reply))
+  return reply.kind === 'draining'
+    ? brokerResponse(path, nodeId, status)
+    : problemResponse(operatorReplyToProblem(reply))
 }
 
-async function brokerAnswer({ broker }: ControlPath, nodeId: number, status: number): Promise<Response> {
+async function brokerResponse({ broker }: ControlPathDeps, nodeId: number, status: number): Promise<Response> {
   const view = await brokerView(broker, nodeId)
-  return view instanceof Problem ? problemAnswer(view) : jsonAnswer(view, status)
+  return view instanceof Problem ? problemResponse(view) : jsonResponse(view, status)
 }
 
 export async function brokerView(broker: Broker, nodeId: number): Promise<BrokerView | Problem> {
@@ -319,25 +351,26 @@ export async function brokerView(broker: Broker, nodeId: number): Promise<Broker
   return view
 }
 
-async function forget({ broker }: ControlPath, { address, query }: ControlCall): Promise<Response> {
+async function forgetBroker({ broker }: ControlPathDeps, { address, query }: ControlCall): Promise<Response> {
   const isLost = query.flag('lost')
   const acceptDataLoss = query.flag('acceptDataLoss')
-  if (isLost instanceof Problem) return problemAnswer(isLost)
-  if (acceptDataLoss instanceof Problem) return problemAnswer(acceptDataLoss)
+  if (isLost instanceof Problem) return problemResponse(isLost)
+  if (acceptDataLoss instanceof Problem) return problemResponse(acceptDataLoss)
   const reply = await broker.member.operate({ kind: 'forget-broker', nodeId: address.broker, isLost, acceptDataLoss })
-  if (reply.kind !== 'forgotten') return problemAnswer(problemOfOperation(reply))
-  return jsonAnswer({ broker: reply.nodeId, left: reply.left } satisfies ForgottenView)
+  if (reply.kind !== 'forgotten') return problemResponse(operatorReplyToProblem(reply))
+  return jsonResponse({ broker: reply.nodeId, left: reply.left } satisfies BrokerRemovalView)
 }
 
-async function replace({ broker }: ControlPath, { address, body }: ControlCall): Promise<Response> {
-  const given = body.length === 0 ? {} : readShape(ReplaceRequestShape, body)
-  if (given instanceof Problem) return problemAnswer(given)
+async function replace({ broker }: ControlPathDeps, { address, body }: ControlCall): Promise<Response> {
+  const given = body.length === 0 ? {} : parseJsonWithSchema(ReplaceBrokerRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
   const reply = await replaceBroker(broker.member, () => broker.image, address.broker, given.acceptDataLoss === true)
-  if (reply.kind === 'forgotten') return jsonAnswer({ broker: reply.nodeId } satisfies ReplacedView)
-  if (reply.kind !== 'voters-refused') return problemAnswer(problemOfOperation(reply))
+  if (reply.kind === 'forgotten') return jsonResponse({ broker: reply.nodeId } satisfies ReplacedBrokerView)
+  if (reply.kind !== 'voters-refused') return problemResponse(operatorReplyToProblem(reply))
   const { why } = reply
-  if (why === 'already-voter' || why === 'not-a-voter') return problemAnswer(problemOf({ kind: 'unknown-outcome' }))
-  return problemAnswer(votersProblem(reply, why))
+  if (why === 'already-voter' || why === 'not-a-voter')
+    return problemResponse(refusalToProblem({ kind: 'unknown-outcome' }))
+  return problemResponse(voterChangeProblem(reply, why))
 }
 
 function replicasView(topic: string, one: PartitionImage): PartitionReplicasView {
@@ -355,29 +388,29 @@ function replicasView(topic: string, one: PartitionImage): PartitionReplicasView
 
 // --- Errors ---
 
-type Asked = Awaited<ReturnType<ControlPath['broker']['member']['operate']>>
-type Refused = Extract<OperatorReply, { kind: 'operation-refused' }>
+type OperateResult = Awaited<ReturnType<ControlPathDeps['broker']['member']['operate']>>
+type OperationRefusal = Extract<OperatorReply, { kind: 'operation-refused' }>
 
 /**
  * Converts an unsuccessful controller reply to an API error. A correct controller never returns the reply of a
  * different command, so such a reply is reported as an unknown outcome.
  */
-function problemOfOperation(reply: Asked): Problem {
+function operatorReplyToProblem(reply: OperateResult): Problem {
   switch (reply.kind) {
     case 'operation-refused':
-      return refusalOf(reply)
+      return operationRefusalToProblem(reply)
     case 'partition-set':
     case 'leaders-balanced':
     case 'replicas-balanced':
     case 'draining':
     case 'forgotten':
-      return problemOf({ kind: 'unknown-outcome' })
+      return refusalToProblem({ kind: 'unknown-outcome' })
     default:
-      return problemOf(reply)
+      return refusalToProblem(reply)
   }
 }
 
-function refusalOf({ why, nodeIds, partitions }: Refused): Problem {
+function operationRefusalToProblem({ why, nodeIds, partitions }: OperationRefusal): Problem {
   if (why === 'unknown-broker') return unknownBroker(nodeIds)
   if (why === 'unknown-partition') {
     const [{ topic, partition }] = partitions
@@ -388,12 +421,16 @@ function refusalOf({ why, nodeIds, partitions }: Refused): Problem {
   }
   if (why === 'bad-replicas') return Problem.at('/replicas', 'must list 1 to 7 distinct brokers')
   const numbers = { why, brokers: nodeIds, ...(partitions.length > 0 && { partitions }) }
-  return new Problem('operation-conflict', DETAILS[why](nodeIds.join(', '), listOf(partitions)), numbers)
+  return new Problem(
+    'operation-conflict',
+    CONFLICT_DETAILS[why](nodeIds.join(', '), formatPartitionList(partitions)),
+    numbers,
+  )
 }
 
-const DETAILS: Readonly<
+const CONFLICT_DETAILS: Readonly<
   Record<
-    Exclude<OperationWhy, 'unknown-broker' | 'unknown-partition' | 'bad-replicas'>,
+    Exclude<OperationRefusalReason, 'unknown-broker' | 'unknown-partition' | 'bad-replicas'>,
     (brokers: string, partitions: string) => string
   >
 > = {
@@ -421,10 +458,10 @@ function unknownBroker(nodeIds: readonly number[]): Problem {
   return new Problem('unknown-broker', `Broker ${brokers} is not registered in this cluster`, { brokers: nodeIds })
 }
 
-const NAMED_MAX = 5
+const LISTED_PARTITIONS_MAX = 5
 
-function listOf(partitions: readonly NamedPartition[]): string {
-  const named = partitions.slice(0, NAMED_MAX).map(({ topic, partition }) => `${topic}/${partition}`)
+function formatPartitionList(partitions: readonly NamedPartition[]): string {
+  const named = partitions.slice(0, LISTED_PARTITIONS_MAX).map(({ topic, partition }) => `${topic}/${partition}`)
   const more = partitions.length - named.length
   return named.join(', ') + (more > 0 ? ` and ${more} more` : '')
 }

@@ -4,7 +4,7 @@ import { z } from '@hono/zod-openapi'
 
 const Replicas = z.array(z.int())
 
-export const ReassignRequestShape = z
+export const ReassignRequestSchema = z
   .strictObject({
     replicas: z
       .array(z.int().min(1).max(1_000_000))
@@ -14,13 +14,13 @@ export const ReassignRequestShape = z
   })
   .openapi('ReassignRequest')
 
-export const MoveLeaderRequestShape = z
+export const MoveLeaderRequestSchema = z
   .strictObject({
     broker: z.int().min(1).max(1_000_000).describe('Id of the new leader. Its replica must be in sync.'),
   })
   .openapi('MoveLeaderRequest')
 
-export const RecoverRequestShape = z
+export const RecoverPartitionRequestSchema = z
   .strictObject({
     broker: z
       .int()
@@ -31,7 +31,7 @@ export const RecoverRequestShape = z
   })
   .openapi('RecoverRequest')
 
-export const DrainRequestShape = z
+export const DrainBrokerRequestSchema = z
   .strictObject({
     replicas: z
       .boolean()
@@ -40,7 +40,7 @@ export const DrainRequestShape = z
   })
   .openapi('DrainRequest')
 
-export const BalanceRequestShape = z
+export const BalanceRequestSchema = z
   .strictObject({
     what: z
       .enum(['leaders', 'replicas'])
@@ -54,7 +54,7 @@ export const BalanceRequestShape = z
   })
   .openapi('BalanceRequest')
 
-export const PartitionReplicasShape = z
+export const PartitionReplicasSchema = z
   .object({
     topic: z.string().describe('Name of the topic.'),
     partition: z.int().describe('Partition number, starting at 0.'),
@@ -68,7 +68,7 @@ export const PartitionReplicasShape = z
   })
   .openapi('PartitionReplicas')
 
-export const RecoveredShape = PartitionReplicasShape.extend({
+export const RecoveredPartitionSchema = PartitionReplicasSchema.extend({
   lostFrom: z
     .int()
     .nullable()
@@ -80,11 +80,11 @@ export const RecoveredShape = PartitionReplicasShape.extend({
 
 const Bytes = z.int().min(0).nullable()
 
-export const ReassignmentsShape = z
+export const ReassignmentListSchema = z
   .object({
     reassignments: z
       .array(
-        PartitionReplicasShape.extend({
+        PartitionReplicasSchema.extend({
           bytes: Bytes.describe(
             'Total number of bytes to copy to the new replicas. Null if the leader did not respond.',
           ),
@@ -95,7 +95,7 @@ export const ReassignmentsShape = z
   })
   .openapi('Reassignments')
 
-export const BalanceShape = z
+export const BalanceResultSchema = z
   .object({
     moves: z
       .array(
@@ -115,7 +115,7 @@ export const BalanceShape = z
   })
   .openapi('Balance')
 
-const ProcessShape = z
+const BrokerProcessSchema = z
   .object({
     version: z.string().describe('Naru version of the broker.'),
     startedAt: z.iso.datetime().describe('Time when the broker process started.'),
@@ -137,7 +137,7 @@ const ProcessShape = z
     description: 'Resource usage of a broker process. A value is null if the platform does not report it.',
   })
 
-export const BrokerShape = z
+export const BrokerDetailsSchema = z
   .object({
     id: z.int().describe('Node id of the broker.'),
     state: z
@@ -157,13 +157,13 @@ export const BrokerShape = z
     moving: z
       .int()
       .describe('Number of replicas that will be removed from the broker once their replacements are in sync.'),
-    process: ProcessShape.nullable()
+    process: BrokerProcessSchema.nullable()
       .optional()
       .describe('Resource usage reported by the broker. Null if it did not respond.'),
   })
   .openapi('Broker')
 
-export const ReplaceRequestShape = z
+export const ReplaceBrokerRequestSchema = z
   .strictObject({
     acceptDataLoss: z
       .boolean()
@@ -172,13 +172,13 @@ export const ReplaceRequestShape = z
   })
   .openapi('ReplaceRequest', { example: { acceptDataLoss: false } })
 
-export const ReplacedShape = z
+export const ReplacedBrokerSchema = z
   .object({ broker: z.int().describe('The broker ID under which an empty data directory can now join.') })
   .openapi('Replaced', { example: { broker: 1 } })
 
-export type ReplacedView = z.output<typeof ReplacedShape>
+export type ReplacedBrokerView = z.output<typeof ReplacedBrokerSchema>
 
-export const ForgottenShape = z
+export const BrokerRemovalSchema = z
   .object({
     broker: z.int().describe('Id of the broker that is being removed.'),
     left: z
@@ -187,9 +187,9 @@ export const ForgottenShape = z
   })
   .openapi('Forgotten')
 
-export type PartitionReplicasView = z.output<typeof PartitionReplicasShape>
-export type RecoveredView = z.output<typeof RecoveredShape>
-export type ReassignmentsView = z.output<typeof ReassignmentsShape>
-export type BalanceView = z.output<typeof BalanceShape>
-export type BrokerView = z.output<typeof BrokerShape>
-export type ForgottenView = z.output<typeof ForgottenShape>
+export type PartitionReplicasView = z.output<typeof PartitionReplicasSchema>
+export type RecoveredPartitionView = z.output<typeof RecoveredPartitionSchema>
+export type ReassignmentsView = z.output<typeof ReassignmentListSchema>
+export type BalanceResultView = z.output<typeof BalanceResultSchema>
+export type BrokerView = z.output<typeof BrokerDetailsSchema>
+export type BrokerRemovalView = z.output<typeof BrokerRemovalSchema>

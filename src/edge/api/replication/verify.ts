@@ -1,11 +1,17 @@
 // Verifies the checksums of every replica of a partition on demand, and repairs the corruption that it finds.
 
 import type { ReplicaVerification } from '../../../core/repair/index.ts'
-import { Problem, readShape } from '../../wire/index.ts'
+import { Problem, parseJsonWithSchema } from '../../wire/index.ts'
 import { TopicVerificationSchema, type TopicVerificationView, VerifyTopicRequestSchema } from './verify-schema.ts'
-import { jsonAnswer, problemAnswer, type ControlCall, type ControlPath, type Operation } from '../../http/index.ts'
+import {
+  jsonResponse,
+  problemResponse,
+  type ControlCall,
+  type ControlPathDeps,
+  type ControlOperation,
+} from '../../http/index.ts'
 
-export const verifyOperations: readonly Operation[] = [
+export const verifyOperations: readonly ControlOperation[] = [
   {
     id: 'verifyTopic',
     method: 'POST',
@@ -15,29 +21,29 @@ export const verifyOperations: readonly Operation[] = [
     tag: 'topics',
     summary: 'Verify and repair every replica of a partition',
     body: { shape: VerifyTopicRequestSchema, isOptional: false },
-    answers: { 200: { about: 'The result for each replica.', shape: TopicVerificationSchema } },
+    responses: { 200: { about: 'The result for each replica.', shape: TopicVerificationSchema } },
     problems: ['malformed', 'invalid', 'unknown-topic', 'unknown-partition'],
     run: verifyTopic,
   },
 ]
 
-async function verifyTopic({ broker }: ControlPath, { address, body }: ControlCall): Promise<Response> {
-  const given = readShape(VerifyTopicRequestSchema, body)
-  if (given instanceof Problem) return problemAnswer(given)
+async function verifyTopic({ broker }: ControlPathDeps, { address, body }: ControlCall): Promise<Response> {
+  const given = parseJsonWithSchema(VerifyTopicRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
   const { topic } = address
   const { partition, from = 0 } = given
   const image = broker.image.topicNamed(topic)
-  if (image === null) return problemAnswer(new Problem('unknown-topic', `Topic "${topic}" does not exist`, { topic }))
+  if (image === null) return problemResponse(new Problem('unknown-topic', `Topic "${topic}" does not exist`, { topic }))
   const assignment = image.partitions.find((one) => one.partition === partition)
   if (assignment === undefined) {
     const detail = `Partition ${partition} does not exist in topic "${topic}"`
-    return problemAnswer(new Problem('unknown-partition', detail, { topic, partition }))
+    return problemResponse(new Problem('unknown-partition', detail, { topic, partition }))
   }
   const results = await broker.repairs.verify(image.id, assignment, from)
   const nextOffsets = results.flatMap((result) => (result.kind === 'verified' ? (result.nextOffset ?? []) : []))
   const nextOffset = nextOffsets.length === 0 ? null : Math.min(...nextOffsets)
   const replicas = results.map(replicaView).sort((a, b) => a.broker - b.broker)
-  return jsonAnswer({ topic, partition, replicas, nextOffset } satisfies TopicVerificationView)
+  return jsonResponse({ topic, partition, replicas, nextOffset } satisfies TopicVerificationView)
 }
 
 function replicaView(result: ReplicaVerification): TopicVerificationView['replicas'][number] {

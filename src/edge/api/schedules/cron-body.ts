@@ -3,20 +3,26 @@
 
 import { limits } from '../../../core/base/index.ts'
 import type { Codec } from '../../../core/ports/index.ts'
-import { jsonWords, skipJsonSpace, skipJsonString, skipJsonValue, timestampFault } from '../../../core/record/index.ts'
+import {
+  createJsonWordView,
+  skipJsonSpace,
+  skipJsonString,
+  skipJsonValue,
+  validateRecordTimestamp,
+} from '../../../core/record/index.ts'
 import type { CronRule, MissedTimes } from '../../../core/schedules/index.ts'
 import {
   type RecordSink,
   readJsonBody,
-  durationMs,
-  jsonStringOf,
+  parseDurationMs,
+  parseJsonStringSpan,
   Problem,
-  problemOfFault,
-  readShape,
+  bodyErrorToProblem,
+  parseJsonWithSchema,
 } from '../../wire/index.ts'
-import { CronPut } from './cron-shapes.ts'
+import { CronPutRequestSchema } from './cron-shapes.ts'
 
-export interface GivenCron {
+export interface ParsedCronSchedule {
   readonly topic: string
   readonly rule: CronRule
   readonly missed: MissedTimes
@@ -24,21 +30,21 @@ export interface GivenCron {
   readRecord(sink: RecordSink): Problem | null
 }
 
-export function readCronBody(body: Uint8Array, codec: Codec): GivenCron | Problem {
-  const given = readShape(CronPut, body)
+export function parseCronBody(body: Uint8Array, codec: Codec): ParsedCronSchedule | Problem {
+  const given = parseJsonWithSchema(CronPutRequestSchema, body)
   if (given instanceof Problem) return given
   const { cron = null, every, timeZone = 'UTC', topic, from = null, until = null, missed = 'once' } = given
   if ((cron === null) === (every === undefined)) return Problem.at('/cron', 'exactly one of cron and every is required')
-  const everyMs = every === undefined ? null : durationMs(every)
+  const everyMs = every === undefined ? null : parseDurationMs(every)
   if (every !== undefined && (everyMs === null || everyMs < limits.CRON_EVERY_MS_MIN)) {
     return Problem.at('/every', 'must be a duration of at least 1s, such as 15m')
   }
   for (const [name, ms] of Object.entries({ from, until })) {
-    const fault = ms === null ? null : timestampFault(ms)
+    const fault = ms === null ? null : validateRecordTimestamp(ms)
     if (fault !== null) return Problem.at(`/${name}`, fault)
   }
   if (from !== null && until !== null && until <= from) return Problem.at('/until', 'must be later than from')
-  const at = recordAt(body)
+  const at = findRecordField(body)
   if (at === null || body[at.start] !== OPEN_OBJECT)
     return Problem.at('/record', 'must be a record object, such as {"value": 1}')
   return {
@@ -47,7 +53,7 @@ export function readCronBody(body: Uint8Array, codec: Codec): GivenCron | Proble
     rule: { cron, everyMs, timeZone, from, until },
     readRecord(sink) {
       const fault = readJsonBody(body.slice(at.start, at.end), sink, codec)
-      return fault === null ? null : problemOfFault({ ...fault, pointer: `/record${fault.pointer}` })
+      return fault === null ? null : bodyErrorToProblem({ ...fault, pointer: `/record${fault.pointer}` })
     },
   }
 }
@@ -59,8 +65,8 @@ const OPEN_OBJECT = 0x7b
  * Returns the byte range of the value of the last `record` field, or null if there is none. `bytes` must be a valid
  * JSON object.
  */
-function recordAt(bytes: Uint8Array): { readonly start: number; readonly end: number } | null {
-  const words = jsonWords(bytes)
+function findRecordField(bytes: Uint8Array): { readonly start: number; readonly end: number } | null {
+  const words = createJsonWordView(bytes)
   const { length } = bytes
   let found: { start: number; end: number } | null = null
   let at = skipJsonSpace(bytes, 0, length)
@@ -71,7 +77,7 @@ function recordAt(bytes: Uint8Array): { readonly start: number; readonly end: nu
     // Skip the colon after the field name.
     const start = skipJsonSpace(bytes, skipJsonSpace(bytes, nameEnd, length) + 1, length)
     const end = skipJsonValue(bytes, start, length, words)
-    if (jsonStringOf(bytes, name, nameEnd) === 'record') found = { start, end }
+    if (parseJsonStringSpan(bytes, name, nameEnd) === 'record') found = { start, end }
     at = skipJsonSpace(bytes, end, length)
   } while (bytes[at] === COMMA)
   return found

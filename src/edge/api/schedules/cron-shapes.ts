@@ -2,11 +2,18 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
-import type { ShownCron } from '../../../core/schedules/index.ts'
-import { type RecordsWriter, RecordNowShape, RecordShape, durationText, NameText, TopicName } from '../../wire/index.ts'
-import { unplacedText } from './scheduled-out.ts'
+import type { CronScheduleView } from '../../../core/schedules/index.ts'
+import {
+  type RecordsJsonWriter,
+  ImmediateRecordSchema,
+  FetchedRecordSchema,
+  durationTextSchema,
+  ResourceNameSchema,
+  TopicName,
+} from '../../wire/index.ts'
+import { formatRecordContentJson } from './scheduled-out.ts'
 
-const ScheduleName = NameText.openapi({ example: 'morning' }).describe('Name of the schedule.')
+const ScheduleName = ResourceNameSchema.openapi({ example: 'morning' }).describe('Name of the schedule.')
 const Milliseconds = z.int().min(0).max(limits.TIMESTAMP_MS_MAX).describe('Time in Unix milliseconds.')
 
 const rule = {
@@ -16,7 +23,7 @@ const rule = {
     .optional()
     .describe('Cron expression with five fields, or six with seconds. Use either `cron` or `every`.')
     .openapi({ example: '0 9 * * MON-FRI' }),
-  every: durationText(Number.MAX_SAFE_INTEGER, limits.CRON_EVERY_MS_MIN)
+  every: durationTextSchema(Number.MAX_SAFE_INTEGER, limits.CRON_EVERY_MS_MIN)
     .optional()
     .describe('Fixed interval between runs, such as 15m, aligned to the Unix epoch. Use either `cron` or `every`.')
     .openapi({ example: '15m' }),
@@ -41,11 +48,11 @@ const rule = {
 }
 
 /** Validates the request body. `record` is parsed separately, so that its value is preserved byte for byte. */
-export const CronPut = z.strictObject({ ...rule, record: z.unknown() })
+export const CronPutRequestSchema = z.strictObject({ ...rule, record: z.unknown() })
 
-export const CronPutShape = z.strictObject({ ...rule, record: RecordNowShape }).openapi('SchedulePut')
+export const CronPutOpenApiSchema = z.strictObject({ ...rule, record: ImmediateRecordSchema }).openapi('SchedulePut')
 
-export const CronShape = z
+export const CronScheduleSchema = z
   .object({
     name: ScheduleName,
     ...rule,
@@ -63,7 +70,7 @@ export const CronShape = z
     nextTimes: z.array(Milliseconds).describe('The next five run times, in Unix milliseconds.'),
     lastAt: Milliseconds.optional().describe('Time of the last run that delivered a record, in Unix milliseconds.'),
     createdAt: Milliseconds.describe('Time when the schedule was created, in Unix milliseconds.'),
-    record: RecordShape.omit({
+    record: FetchedRecordSchema.omit({
       topic: true,
       partition: true,
       offset: true,
@@ -73,24 +80,24 @@ export const CronShape = z
   })
   .openapi('Schedule')
 
-export type CronView = z.infer<typeof CronShape>
+export type CronScheduleResponse = z.infer<typeof CronScheduleSchema>
 
-export const CronListShape = z
-  .object({ schedules: z.array(CronShape).describe('The schedules, ordered by name.') })
+export const CronListSchema = z
+  .object({ schedules: z.array(CronScheduleSchema).describe('The schedules, ordered by name.') })
   .openapi('ScheduleList')
-export const CronDeletedShape = z.object({ name: ScheduleName }).openapi('ScheduleDeleted')
+export const CronDeletedSchema = z.object({ name: ScheduleName }).openapi('ScheduleDeleted')
 
-const UNITS = [
+const DURATION_UNITS = [
   ['d', 86_400_000],
   ['h', 3_600_000],
   ['m', 60_000],
   ['s', 1_000],
 ] as const
 
-export function cronText(cron: ShownCron, records: RecordsWriter): string {
+export function formatCronScheduleJson(cron: CronScheduleView, records: RecordsJsonWriter): string {
   const { name, rule: by, topic, missed, nextTimes, lastAt, createdAt, batch } = cron
-  const [unit, unitMs] = UNITS.find(([, ms]) => (by.everyMs ?? 0) % ms === 0) ?? ['ms', 1]
-  const told = {
+  const [unit, unitMs] = DURATION_UNITS.find(([, ms]) => (by.everyMs ?? 0) % ms === 0) ?? ['ms', 1]
+  const fields = {
     name,
     ...(by.everyMs === null ? { cron: by.cron } : { every: `${by.everyMs / unitMs}${unit}` }),
     timeZone: by.timeZone,
@@ -103,10 +110,10 @@ export function cronText(cron: ShownCron, records: RecordsWriter): string {
     ...(lastAt === null ? null : { lastAt }),
     createdAt,
   }
-  return `${JSON.stringify(told).slice(0, -1)},"record":{${unplacedText(batch, records)}}`
+  return `${JSON.stringify(fields).slice(0, -1)},"record":{${formatRecordContentJson(batch, records)}}`
 }
 
-function stateOf({ isPaused, nextTimes, hasTopic, isRefused }: ShownCron): CronView['state'] {
+function stateOf({ isPaused, nextTimes, hasTopic, isRefused }: CronScheduleView): CronScheduleResponse['state'] {
   if (isPaused) return 'paused'
   if (nextTimes.length === 0) return 'ended'
   if (!hasTopic) return 'no-topic'

@@ -7,7 +7,7 @@
 import type { Broker } from '../../../core/broker/index.ts'
 import { type ScheduleSession, NewScheduled, type ScheduledPart } from '../../../core/schedules/index.ts'
 
-type Kept = Awaited<ReturnType<ScheduleSession['finish']>>
+type ScheduleResult = Awaited<ReturnType<ScheduleSession['finish']>>
 
 interface PartRecord {
   readonly part: ScheduledPart
@@ -18,30 +18,30 @@ interface PartRecord {
  * `first` is the result of scheduling all records in the session. It is returned unchanged, unless it reports a
  * finished record whose id derives from `key`. In that case, schedules the records after the last finished one.
  */
-export async function keepRest(
+export async function scheduleRemainingRecords(
   schedules: Broker['schedules'],
   { topic, records }: ScheduleSession,
   key: string,
-  first: Kept,
-): Promise<Kept> {
-  const endedIn = (kept: Kept): string | null =>
-    kept.kind === 'scheduled-ended' && kept.id?.startsWith(`${key}.`) === true ? kept.id : null
+  first: ScheduleResult,
+): Promise<ScheduleResult> {
+  const endedIn = (result: ScheduleResult): string | null =>
+    result.kind === 'scheduled-ended' && result.id?.startsWith(`${key}.`) === true ? result.id : null
   if (endedIn(first) === null) return first
   let rest = records.parts.flatMap((part) => part.ids.map((_, i): PartRecord => ({ part, i })))
   for (;;) {
     // A refusal has no effect and identifies the first finished record. Submitting in reverse order therefore finds the
     // last one.
-    const backwards = await schedules.keep(topic.id, copyOf(rest.toReversed()))
+    const backwards = await schedules.keep(topic.id, copyRecords(rest.toReversed()))
     const last = endedIn(backwards)
     if (last === null) return backwards
     rest = rest.slice(rest.findIndex(({ part, i }) => part.ids[i] === last) + 1)
     if (rest.length === 0) return { kind: 'kept-scheduled', places: [] }
-    const kept = await schedules.keep(topic.id, copyOf(rest))
-    if (endedIn(kept) === null) return kept
+    const result = await schedules.keep(topic.id, copyRecords(rest))
+    if (endedIn(result) === null) return result
   }
 }
 
-function copyOf(records: readonly PartRecord[]): NewScheduled {
+function copyRecords(records: readonly PartRecord[]): NewScheduled {
   const copy = new NewScheduled()
   for (const { part, i } of records) {
     const stored = part.stored(i)

@@ -2,10 +2,13 @@
 
 import type { CronsRefusal, SchedulesRefusal } from '../../../core/schedules/index.ts'
 import type { ProduceRefusal } from '../../../core/contracts/index.ts'
-import { Problem, problemOf } from '../../wire/index.ts'
+import { Problem, refusalToProblem } from '../../wire/index.ts'
 
 /** Converts a schedule refusal to an API error. `topic` is the topic name from the request. */
-export function problemOfSchedule(refusal: SchedulesRefusal | CronsRefusal | ProduceRefusal, topic: string): Problem {
+export function scheduleRefusalToProblem(
+  refusal: SchedulesRefusal | CronsRefusal | ProduceRefusal,
+  topic: string,
+): Problem {
   switch (refusal.kind) {
     case 'unknown-scheduled':
       return new Problem('unknown-scheduled', `Topic "${topic}" has no scheduled record with this id`, { topic })
@@ -22,12 +25,12 @@ export function problemOfSchedule(refusal: SchedulesRefusal | CronsRefusal | Pro
           },
         )
       }
-      const place =
+      const deliveredAt =
         ended === null || ended.offset === null ? null : { partition: ended.partition, offset: ended.offset }
       return new Problem('already-delivered', 'The scheduled record has already been delivered or is being delivered', {
         topic,
         ...named,
-        ...place,
+        ...deliveredAt,
       })
     }
     case 'too-many-scheduled': {
@@ -52,7 +55,7 @@ export function problemOfSchedule(refusal: SchedulesRefusal | CronsRefusal | Pro
       )
     }
     case 'cron-without-topic':
-      return problemOf({ kind: 'unknown-topic', topic: refusal.topic, recentlyDeleted: false })
+      return refusalToProblem({ kind: 'unknown-topic', topic: refusal.topic, recentlyDeleted: false })
     case 'too-many-at-once': {
       const { recordsMax, bytesMax } = refusal
       const detail =
@@ -68,6 +71,6 @@ export function problemOfSchedule(refusal: SchedulesRefusal | CronsRefusal | Pro
       return new Problem('unsupported', detail, { featureLevel, needed })
     }
     default:
-      return problemOf(refusal)
+      return refusalToProblem(refusal)
   }
 }

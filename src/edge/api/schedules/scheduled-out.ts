@@ -4,12 +4,17 @@
 // in base 36. Client ids cannot contain a tilde. A delayed retry of a consumer group has an id of the form `~copy-…`,
 // and can be inspected but not cancelled.
 
-import type { DuePlace, FoundScheduled, ScheduledName, ScheduledPart } from '../../../core/schedules/index.ts'
-import { isName } from '../../../core/base/index.ts'
-import { ByteWriter, writeDecimal, type RecordsWriter } from '../../wire/index.ts'
+import type {
+  ScheduledListCursor,
+  PendingScheduledRecord,
+  ScheduledRecordRef,
+  ScheduledPart,
+} from '../../../core/schedules/index.ts'
+import { isValidResourceName } from '../../../core/base/index.ts'
+import { ByteWriter, writeDecimal, type RecordsJsonWriter } from '../../wire/index.ts'
 
 /** The delayed records of a request after they have been stored. */
-export interface KeptRecords {
+export interface StoredDelayedRecords {
   readonly topic: string
   readonly parts: readonly ScheduledPart[]
   readonly places: readonly number[]
@@ -17,21 +22,21 @@ export interface KeptRecords {
   readonly askedAt: number
 }
 
-const COPY = /^~copy-[0-9a-f]{32}$/
-const PLACE = /^~([0-9a-z]{1,11})$/
+const RETRY_COPY_ID_PATTERN = /^~copy-[0-9a-f]{32}$/
+const GENERATED_ID_PATTERN = /^~([0-9a-z]{1,11})$/
 /**
  * An undelivered record is serialized as if it were in partition 0. The position fields, which end with this text, are
  * then removed.
  */
-const OF_PLACE = '"appendedAt":0,'
-const AFTER = /^(\d{1,15})\.(\d{1,15})$/
+const POSITION_FIELDS_END = '"appendedAt":0,'
+const PAGE_TOKEN_PATTERN = /^(\d{1,15})\.(\d{1,15})$/
 const encoder = new TextEncoder()
 const DIGITS = encoder.encode('0123456789abcdefghijklmnopqrstuvwxyz')
 const TILDE = 0x7e
 /** Maximum encoded length of a timestamp or a generated id. */
 const NUMBER_BYTES_MAX = 17
-const FIRST = encoder.encode('{"id":"')
-const NEXT = encoder.encode('},{"id":"')
+const FIRST_ENTRY_PREFIX = encoder.encode('{"id":"')
+const NEXT_ENTRY_PREFIX = encoder.encode('},{"id":"')
 const decoder = new TextDecoder()
 
 /**
@@ -39,7 +44,11 @@ const decoder = new TextDecoder()
  * topic, deliverAt}…]}`. It writes bytes directly, because building a string per record took a tenth of the time of a
  * large request.
  */
-export function writeKept(out: ByteWriter, head: string, { topic, parts, places, askedAt }: KeptRecords): void {
+export function writeScheduledResponse(
+  out: ByteWriter,
+  head: string,
+  { topic, parts, places, askedAt }: StoredDelayedRecords,
+): void {
   const between = encoder.encode(`","topic":"${topic}","deliverAt":`)
   let count = 0
   // If consecutive records have the same delivery time, the bytes after the id are copied from the previous record.
@@ -49,9 +58,9 @@ export function writeKept(out: ByteWriter, head: string, { topic, parts, places,
   out.text(`${head},"scheduled":[`)
   for (const { ids, dueTimes, delays } of parts) {
     for (let i = 0; i < ids.length; i++, count++) {
-      if (count === 0) out.append(FIRST)
+      if (count === 0) out.append(FIRST_ENTRY_PREFIX)
       const id = ids[i]
-      if (id === null) writePlace(out, places[count])
+      if (id === null) writeGeneratedId(out, places[count])
       else out.text(id)
       const at = delays[i] >= 0 ? askedAt + delays[i] : dueTimes[i]
       if (at === dueAt) {
@@ -63,16 +72,16 @@ export function writeKept(out: ByteWriter, head: string, { topic, parts, places,
       out.append(between)
       out.reserve(NUMBER_BYTES_MAX)
       out.length = writeDecimal(out.bytes, out.length, at)
-      out.append(NEXT)
+      out.append(NEXT_ENTRY_PREFIX)
       restEnd = out.length
     }
   }
   // Each entry also wrote the opening of the next entry, so remove that after the last one.
-  if (count > 0) out.length -= 1 + FIRST.length
+  if (count > 0) out.length -= 1 + FIRST_ENTRY_PREFIX.length
   out.text(']}')
 }
 
-function writePlace(out: ByteWriter, place: number): void {
+function writeGeneratedId(out: ByteWriter, place: number): void {
   out.reserve(NUMBER_BYTES_MAX)
   const { bytes, length: start } = out
   let end = start + 2
@@ -87,42 +96,46 @@ function writePlace(out: ByteWriter, place: number): void {
 }
 
 /** Parses the id of a scheduled record. Returns null if `text` is not a valid id. */
-export function readScheduledName(text: string): ScheduledName | null {
-  const place = Number.parseInt(PLACE.exec(text)?.[1] ?? '', 36)
+export function parseScheduledId(text: string): ScheduledRecordRef | null {
+  const place = Number.parseInt(GENERATED_ID_PATTERN.exec(text)?.[1] ?? '', 36)
   if (Number.isSafeInteger(place)) return { place }
-  return isName(text) || isScheduledCopy(text) ? { id: text } : null
+  return isValidResourceName(text) || isDelayedRetryId(text) ? { id: text } : null
 }
 
 /** Encodes the position at the end of a page as a pagination token. */
-export function duePlaceText({ dueMs, place }: DuePlace): string {
+export function formatScheduledPageToken({ dueMs, place }: ScheduledListCursor): string {
   return `${dueMs}.${place}`
 }
 
 /** Parses a pagination token. Returns null if it is malformed. */
-export function readDuePlace(text: string): DuePlace | null {
-  const found = AFTER.exec(text)
+export function parseScheduledPageToken(text: string): ScheduledListCursor | null {
+  const found = PAGE_TOKEN_PATTERN.exec(text)
   return found === null ? null : { dueMs: Number(found[1]), place: Number(found[2]) }
 }
 
-export function isScheduledCopy(id: string): boolean {
-  return COPY.test(id)
+export function isDelayedRetryId(id: string): boolean {
+  return RETRY_COPY_ID_PATTERN.test(id)
 }
 
 /** Serializes a scheduled record as `{id, topic, deliverAt, scheduledAt, partition?, key?, value, headers, tags?}`. */
-export function scheduledText(found: FoundScheduled, topic: string, records: RecordsWriter): string {
+export function formatScheduledRecordJson(
+  found: PendingScheduledRecord,
+  topic: string,
+  records: RecordsJsonWriter,
+): string {
   const { deliverAt, scheduledAt, partition, batch } = found
-  const told = {
+  const fields = {
     id: found.id ?? `~${found.place.toString(36)}`,
     topic,
     deliverAt,
     scheduledAt,
     ...(partition === null ? null : { partition }),
   }
-  return `${JSON.stringify(told).slice(0, -1)},${unplacedText(batch, records)}`
+  return `${JSON.stringify(fields).slice(0, -1)},${formatRecordContentJson(batch, records)}`
 }
 
 /** Serializes the content fields of the only record in `batch`, without its position: `"key":…,"value":…}`. */
-export function unplacedText(batch: Uint8Array, records: RecordsWriter): string {
+export function formatRecordContentJson(batch: Uint8Array, records: RecordsJsonWriter): string {
   const out = new ByteWriter()
   records.write(out, batch, {
     form: 'records',
@@ -137,5 +150,5 @@ export function unplacedText(batch: Uint8Array, records: RecordsWriter): string 
     inflatedBytesMax: Infinity,
   })
   const text = decoder.decode(out.bytes.subarray(0, out.length))
-  return text.slice(text.indexOf(OF_PLACE) + OF_PLACE.length)
+  return text.slice(text.indexOf(POSITION_FIELDS_END) + POSITION_FIELDS_END.length)
 }

@@ -2,43 +2,54 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
-import { duePlaceText, isScheduledCopy, readDuePlace, readScheduledName, scheduledText } from './scheduled-out.ts'
-import { Problem, type ProblemCode, readTime, RecordsWriter, TimeText } from '../../wire/index.ts'
-import { problemOfSchedule } from './schedule-refusal.ts'
-import { ScheduledCancelledShape, ScheduledListShape, ScheduledShape } from './scheduled-shapes.ts'
 import {
-  jsonAnswer,
-  jsonText,
-  problemAnswer,
+  formatScheduledPageToken,
+  isDelayedRetryId,
+  parseScheduledPageToken,
+  parseScheduledId,
+  formatScheduledRecordJson,
+} from './scheduled-out.ts'
+import { Problem, type ProblemCode, parseTimeParam, RecordsJsonWriter, TimeTextSchema } from '../../wire/index.ts'
+import { scheduleRefusalToProblem } from './schedule-refusal.ts'
+import { ScheduledCancelledSchema, ScheduledListSchema, ScheduledRecordSchema } from './scheduled-shapes.ts'
+import {
+  jsonResponse,
+  jsonTextResponse,
+  problemResponse,
   type ControlCall,
-  type ControlPath,
-  type Operation,
+  type ControlPathDeps,
+  type ControlOperation,
 } from '../../http/index.ts'
 
-const ONE = '/v1/topics/{topic}/scheduled/{scheduled}'
+const SCHEDULED_RECORD_PATH = '/v1/topics/{topic}/scheduled/{scheduled}'
 const LIMIT_DEFAULT = 100
-const READS = [['read', 'topic']] as const
-const WRITES = [['write', 'topic']] as const
-const PROBLEMS: readonly ProblemCode[] = [
+const READ_PERMISSIONS = [['read', 'topic']] as const
+const WRITE_PERMISSIONS = [['write', 'topic']] as const
+const COMMON_PROBLEMS: readonly ProblemCode[] = [
   ...(['unknown-topic', 'loading', 'not-coordinator', 'partition-offline', 'shutting-down', 'disk-low'] as const),
   'outcome-unknown',
 ]
-const ABOUT_ONE: readonly ProblemCode[] = ['unknown-scheduled', 'already-delivered', 'already-cancelled', ...PROBLEMS]
+const SINGLE_RECORD_PROBLEMS: readonly ProblemCode[] = [
+  'unknown-scheduled',
+  'already-delivered',
+  'already-cancelled',
+  ...COMMON_PROBLEMS,
+]
 
-export const scheduledOperations: readonly Operation[] = [
+export const scheduledRecordOperations: readonly ControlOperation[] = [
   {
     id: 'listScheduled',
     method: 'GET',
     path: '/v1/topics/{topic}/scheduled',
     leader: 'scheduled',
-    needs: READS,
+    needs: READ_PERMISSIONS,
     tag: 'schedules',
     summary: 'List the delayed records of a topic',
     query: [
       {
         name: 'until',
         about: 'Return only records that are due before this time, such as @2026-12-24T08:00:00Z.',
-        shape: TimeText.openapi({ example: '@2026-12-24T08:00:00Z' }),
+        shape: TimeTextSchema.openapi({ example: '@2026-12-24T08:00:00Z' }),
       },
       {
         name: 'after',
@@ -51,87 +62,90 @@ export const scheduledOperations: readonly Operation[] = [
         shape: z.int().min(1).max(limits.FETCH_RECORDS_DEFAULT),
       },
     ],
-    answers: { 200: { about: 'One page of delayed records, earliest first.', shape: ScheduledListShape } },
-    problems: ['malformed', ...PROBLEMS],
-    run: list,
+    responses: { 200: { about: 'One page of delayed records, earliest first.', shape: ScheduledListSchema } },
+    problems: ['malformed', ...COMMON_PROBLEMS],
+    run: listScheduled,
   },
   {
     id: 'getScheduled',
     method: 'GET',
-    path: ONE,
+    path: SCHEDULED_RECORD_PATH,
     leader: 'scheduled',
-    needs: READS,
+    needs: READ_PERMISSIONS,
     tag: 'schedules',
     summary: 'Get a delayed record',
-    answers: { 200: { about: 'The record, which has not been delivered yet.', shape: ScheduledShape } },
-    problems: ABOUT_ONE,
-    run: getOne,
+    responses: { 200: { about: 'The record, which has not been delivered yet.', shape: ScheduledRecordSchema } },
+    problems: SINGLE_RECORD_PROBLEMS,
+    run: getScheduled,
   },
   {
     id: 'cancelScheduled',
     method: 'DELETE',
-    path: ONE,
+    path: SCHEDULED_RECORD_PATH,
     leader: 'scheduled',
-    needs: WRITES,
+    needs: WRITE_PERMISSIONS,
     tag: 'schedules',
     summary: 'Cancel a delayed record',
-    answers: { 200: { about: 'The record is cancelled.', shape: ScheduledCancelledShape } },
-    problems: [...ABOUT_ONE, 'invalid'],
-    run: cancel,
+    responses: { 200: { about: 'The record is cancelled.', shape: ScheduledCancelledSchema } },
+    problems: [...SINGLE_RECORD_PROBLEMS, 'invalid'],
+    run: cancelScheduled,
   },
 ]
 
-async function list({ broker }: ControlPath, { address: { topic }, query }: ControlCall): Promise<Response> {
+async function listScheduled(
+  { broker }: ControlPathDeps,
+  { address: { topic }, query }: ControlCall,
+): Promise<Response> {
   const until = query.get('until')
-  const untilMs = until === undefined ? Infinity : readTime(until.replace(/^@/, ''), broker.nowMs(), 'until')
-  if (untilMs instanceof Problem) return problemAnswer(untilMs)
+  const untilMs = until === undefined ? Infinity : parseTimeParam(until.replace(/^@/, ''), broker.nowMs(), 'until')
+  if (untilMs instanceof Problem) return problemResponse(untilMs)
   const limit = query.integer('limit', LIMIT_DEFAULT, 1, limits.FETCH_RECORDS_DEFAULT)
-  if (limit instanceof Problem) return problemAnswer(limit)
-  const behind = query.get('after') ?? ''
-  const after = behind === '' ? null : readDuePlace(behind)
-  if (after === null && behind !== '') {
-    return problemAnswer(
+  if (limit instanceof Problem) return problemResponse(limit)
+  const pageToken = query.get('after') ?? ''
+  const after = pageToken === '' ? null : parseScheduledPageToken(pageToken)
+  if (after === null && pageToken !== '') {
+    return problemResponse(
       new Problem('malformed', 'after must be the `after` value of the previous page', { parameter: 'after' }),
     )
   }
   const image = broker.image.topicNamed(topic)
-  if (image === null) return problemAnswer(problemOfSchedule(noTopic(topic), topic))
+  if (image === null) return problemResponse(scheduleRefusalToProblem(unknownTopicRefusal(topic), topic))
   const page = await broker.schedules.list(image.id, untilMs, limit, after)
-  if ('kind' in page) return problemAnswer(problemOfSchedule(page, topic))
-  const records = new RecordsWriter(broker.codec)
-  const scheduled = page.scheduled.map((one) => scheduledText(one, topic, records)).join(',')
-  const next = page.after === null ? null : duePlaceText(page.after)
-  return jsonText(`{"scheduled":[${scheduled}],"after":${JSON.stringify(next)}}`)
+  if ('kind' in page) return problemResponse(scheduleRefusalToProblem(page, topic))
+  const records = new RecordsJsonWriter(broker.codec)
+  const scheduled = page.scheduled.map((one) => formatScheduledRecordJson(one, topic, records)).join(',')
+  const next = page.after === null ? null : formatScheduledPageToken(page.after)
+  return jsonTextResponse(`{"scheduled":[${scheduled}],"after":${JSON.stringify(next)}}`)
 }
 
-async function getOne({ broker }: ControlPath, { address }: ControlCall): Promise<Response> {
+async function getScheduled({ broker }: ControlPathDeps, { address }: ControlCall): Promise<Response> {
   const { topic, scheduled } = address
   const image = broker.image.topicNamed(topic)
-  if (image === null) return problemAnswer(problemOfSchedule(noTopic(topic), topic))
-  const name = readScheduledName(scheduled)
-  const found = name === null ? UNKNOWN : await broker.schedules.find(image.id, name)
-  if ('kind' in found) return problemAnswer(problemOfSchedule(found, topic))
-  return jsonText(scheduledText(found, topic, new RecordsWriter(broker.codec)))
+  if (image === null) return problemResponse(scheduleRefusalToProblem(unknownTopicRefusal(topic), topic))
+  const name = parseScheduledId(scheduled)
+  const found = name === null ? UNKNOWN_SCHEDULED : await broker.schedules.find(image.id, name)
+  if ('kind' in found) return problemResponse(scheduleRefusalToProblem(found, topic))
+  return jsonTextResponse(formatScheduledRecordJson(found, topic, new RecordsJsonWriter(broker.codec)))
 }
 
-async function cancel({ broker }: ControlPath, { address }: ControlCall): Promise<Response> {
+async function cancelScheduled({ broker }: ControlPathDeps, { address }: ControlCall): Promise<Response> {
   const { topic, scheduled } = address
-  if (isScheduledCopy(scheduled)) {
-    return problemAnswer(
+  if (isDelayedRetryId(scheduled)) {
+    return problemResponse(
       new Problem('invalid', 'This record is a delayed retry of a consumer group and cannot be cancelled'),
     )
   }
   const image = broker.image.topicNamed(topic)
-  if (image === null) return problemAnswer(problemOfSchedule(noTopic(topic), topic))
-  const name = readScheduledName(scheduled)
-  const done = name === null ? UNKNOWN : await broker.schedules.cancel(image.id, name)
+  if (image === null) return problemResponse(scheduleRefusalToProblem(unknownTopicRefusal(topic), topic))
+  const name = parseScheduledId(scheduled)
+  const done = name === null ? UNKNOWN_SCHEDULED : await broker.schedules.cancel(image.id, name)
   return done.kind === 'cancelled'
-    ? jsonAnswer({ id: scheduled, topic })
-    : problemAnswer(problemOfSchedule(done, topic))
+    ? jsonResponse({ id: scheduled, topic })
+    : problemResponse(scheduleRefusalToProblem(done, topic))
 }
 
-const UNKNOWN = { kind: 'unknown-scheduled' } as const
+const UNKNOWN_SCHEDULED = { kind: 'unknown-scheduled' } as const
 
-function noTopic(topic: string): { kind: 'unknown-topic'; topic: string; recentlyDeleted: false } {
+function unknownTopicRefusal(topic: string): { kind: 'unknown-topic'; topic: string; recentlyDeleted: false } {
   return { kind: 'unknown-topic', topic, recentlyDeleted: false }
 }

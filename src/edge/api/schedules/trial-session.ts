@@ -5,21 +5,21 @@ import { limits, type TopicId } from '../../../core/base/index.ts'
 import type { Codec } from '../../../core/ports/index.ts'
 import type { RecordSpans } from '../../../core/record/index.ts'
 import { type NewScheduled, ScheduledWriter } from '../../../core/schedules/index.ts'
-import { SizeCheck, type Problem } from '../../wire/index.ts'
-import { problemOfSchedule } from './schedule-refusal.ts'
+import { RecordSizeCheckSink, type Problem } from '../../wire/index.ts'
+import { scheduleRefusalToProblem } from './schedule-refusal.ts'
 
 /** Placeholder topic id for records that are encoded only to measure their size. */
-export const NO_TOPIC_ID = '' as TopicId
+export const PLACEHOLDER_TOPIC_ID = '' as TopicId
 
-export class TrialSession {
+export class DryRunScheduleSession {
   readonly nowMs: number
   problem: Problem | null = null
-  readonly #sizes = new SizeCheck()
+  readonly #sizes = new RecordSizeCheckSink()
   readonly #writer: ScheduledWriter
 
   constructor(codec: Codec, nowMs: number) {
     this.nowMs = nowMs
-    this.#writer = new ScheduledWriter(codec, { scheduledAt: nowMs, topicId: NO_TOPIC_ID, partition: null })
+    this.#writer = new ScheduledWriter(codec, { scheduledAt: nowMs, topicId: PLACEHOLDER_TOPIC_ID, partition: null })
   }
 
   get records(): NewScheduled {
@@ -33,6 +33,6 @@ export class TrialSession {
     this.#writer.add(record, id, deliverAt)
     const { SCHEDULED_PER_REQUEST_MAX: recordsMax, SCHEDULED_BYTES_PER_REQUEST_MAX: bytesMax } = limits
     if (this.records.count <= recordsMax && this.records.bytes <= bytesMax) return
-    this.problem = problemOfSchedule({ kind: 'too-many-at-once', recordsMax, bytesMax }, '')
+    this.problem = scheduleRefusalToProblem({ kind: 'too-many-at-once', recordsMax, bytesMax }, '')
   }
 }

@@ -1,10 +1,10 @@
-export { produceTopics } from './produce-topics.ts'
+export { produceToTopicsAtomically } from './produce-topics.ts'
 export {
-  ProducedTopicsShape,
-  TopicsBodyShape,
-  type TransactionEndedView,
+  AtomicProduceResponseSchema,
+  AtomicProduceRequestSchema,
+  type TransactionOutcomeView,
   type TransactionListView,
-  TransactionText,
+  TransactionIdSchema,
   type TransactionView,
 } from './schemas.ts'
 export { transactionOperations } from './transactions.ts'

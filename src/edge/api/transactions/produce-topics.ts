@@ -2,7 +2,7 @@
 // the offsets of a consumer group.
 
 import { z } from '@hono/zod-openapi'
-import { isInternalName, isName, limits } from '../../../core/base/index.ts'
+import { isInternalName, isValidResourceName, limits } from '../../../core/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
 import {
   LateTransaction,
@@ -14,45 +14,45 @@ import { type ProduceOutcome, ProduceSession } from '../../../core/produce/index
 import type { ProduceRefusal } from '../../../core/contracts/index.ts'
 import type { Caller } from '../../auth/index.ts'
 import {
-  readShape,
-  keptMembers,
-  openTopicsBody,
+  parseJsonWithSchema,
+  produceResultFields,
+  scanMultiTopicBody,
   Problem,
-  problemOf,
-  problemOfFault,
-  readTopicsRecords,
-  requestKeyOf,
-  SizeCheck,
+  refusalToProblem,
+  bodyErrorToProblem,
+  readMultiTopicRecords,
+  hashIdempotencyKey,
+  RecordSizeCheckSink,
 } from '../../wire/index.ts'
-import { problemOfGroup, TransactionOffsets, givenOffsets } from '../groups/index.ts'
+import { groupRefusalToProblem, TransactionOffsetsRequestSchema, parseOffsetCommits } from '../groups/index.ts'
 import {
-  jsonText,
-  problemAnswer,
-  declaredBytes,
+  jsonTextResponse,
+  problemResponse,
+  parseContentLength,
   mediaTypeOf,
-  type Call,
-  type DataPath,
-  Query,
+  type RequestCall,
+  type DataPathDeps,
+  QueryParams,
   traceHeaders,
 } from '../../http/index.ts'
-import { REPLAYED } from '../records/index.ts'
+import { IDEMPOTENCY_REPLAYED_HEADERS } from '../records/index.ts'
 
-const TIMEOUT_MS = 15_000
-const WithOffsets = z.strictObject({ offsets: TransactionOffsets })
+const TRANSACTION_TIMEOUT_DEFAULT_MS = 15_000
+const OffsetsFieldSchema = z.strictObject({ offsets: TransactionOffsetsRequestSchema })
 
 /** The destination of some of the request's records: a topic, or one partition if the records specify it. */
-interface Part {
+interface Destination {
   readonly topic: string
   readonly partition: number | null
   session: ProduceSession | null
 }
 
 /** The destinations of one request, in order of first appearance. */
-class Parts {
-  readonly all: Part[] = []
-  readonly #byName = new Map<string, Part>()
+class Destinations {
+  readonly all: Destination[] = []
+  readonly #byName = new Map<string, Destination>()
 
-  of(topic: string, partition: number | null): Part {
+  of(topic: string, partition: number | null): Destination {
     const name = partition === null ? topic : `${topic}/${partition}`
     let part = this.#byName.get(name)
     if (part === undefined) {
@@ -64,36 +64,36 @@ class Parts {
   }
 }
 
-export async function produceTopics(path: DataPath, call: Call): Promise<Response> {
-  const declared = declaredBytes(call.headers['content-length'])
-  const asked = readAsked(call, path.broker)
-  if (asked instanceof Problem) return path.bodies.refuse(call.request, declared, asked)
-  const share = path.room.share()
+export async function produceToTopicsAtomically(path: DataPathDeps, call: RequestCall): Promise<Response> {
+  const declared = parseContentLength(call.headers['content-length'])
+  const options = parseOptions(call, path.broker)
+  if (options instanceof Problem) return path.bodies.refuse(call.request, declared, options)
+  const share = path.bodyMemory.reserve()
   try {
-    const body = await path.bodies.whole(call.request, declared, path.bodies.requestBytesMax, share)
+    const body = await path.bodies.readAll(call.request, declared, path.bodies.requestBytesMax, share)
     if (body instanceof Problem) return await path.bodies.refuse(call.request, declared, body)
     call.caller.allowance?.take('produceBytes', body.length)
-    return await run(path.broker, call.caller, body, asked)
+    return await runAtomicProduce(path.broker, call.caller, body, options)
   } finally {
     share.end()
   }
 }
 
-interface Asked {
+interface AtomicProduceOptions {
   readonly timeoutMs: number
   readonly keyHash: string | null
   /** Encoded trace headers that are added to every record of the request. */
   readonly headers: Uint8Array | undefined
 }
 
-function readAsked({ caller, headers, queryText }: Call, { codec }: Broker): Asked | Problem {
+function parseOptions({ caller, headers, queryText }: RequestCall, { codec }: Broker): AtomicProduceOptions | Problem {
   const contentType = headers['content-type']
   if (contentType !== undefined && mediaTypeOf(contentType) !== 'application/json') {
     return new Problem('unsupported-media-type', 'This operation requires Content-Type: application/json')
   }
-  const query = Query.parse(queryText, ['timeout'])
+  const query = QueryParams.parse(queryText, ['timeout'])
   if (query instanceof Problem) return query
-  const timeoutMs = query.duration('timeout', TIMEOUT_MS, limits.TRANSACTION_MS_MAX)
+  const timeoutMs = query.duration('timeout', TRANSACTION_TIMEOUT_DEFAULT_MS, limits.TRANSACTION_MS_MAX)
   if (timeoutMs instanceof Problem) return timeoutMs
   const key = headers['idempotency-key']
   const shared = traceHeaders(headers)
@@ -106,39 +106,44 @@ function readAsked({ caller, headers, queryText }: Call, { codec }: Broker): Ask
   return {
     timeoutMs,
     headers: shared,
-    keyHash: requestKeyOf({ topic: '/v1/records' }, caller.idempotencyScope, key, '', codec).keyHash.toHex(),
+    keyHash: hashIdempotencyKey({ topic: '/v1/records' }, caller.idempotencyScope, key, '', codec).keyHash.toHex(),
   }
 }
 
-async function run(broker: Broker, caller: Caller, body: Uint8Array, asked: Asked): Promise<Response> {
-  const { timeoutMs, keyHash } = asked
-  const given = openTopicsBody(body, broker.codec)
-  if ('code' in given) return problemAnswer(problemOfFault(given))
-  const offsets = given.offsets === null ? null : offsetsOf(broker, caller, given.offsets)
-  const parts = new Parts()
+async function runAtomicProduce(
+  broker: Broker,
+  caller: Caller,
+  body: Uint8Array,
+  options: AtomicProduceOptions,
+): Promise<Response> {
+  const { timeoutMs, keyHash } = options
+  const given = scanMultiTopicBody(body, broker.codec)
+  if ('code' in given) return problemResponse(bodyErrorToProblem(given))
+  const offsets = given.offsets === null ? null : parseGroupOffsets(broker, caller, given.offsets)
+  const parts = new Destinations()
   // Validate all records first, so that an invalid body opens no session and creates no topic.
-  const sizes = new SizeCheck()
-  const fault = readTopicsRecords(given, (topic, partition, record) => {
+  const sizes = new RecordSizeCheckSink()
+  const fault = readMultiTopicRecords(given, (topic, partition, record) => {
     parts.of(topic, partition)
     sizes.add(record)
   })
-  if (fault !== null) return problemAnswer(problemOfFault(fault))
-  if (sizes.problem !== null) return problemAnswer(sizes.problem)
+  if (fault !== null) return problemResponse(bodyErrorToProblem(fault))
+  if (sizes.problem !== null) return problemResponse(sizes.problem)
   if (parts.all.length === 0 && offsets === null)
-    return problemAnswer(Problem.at('/records', 'must contain at least one record'))
+    return problemResponse(Problem.at('/records', 'must contain at least one record'))
   const topics = parts.all.map(({ topic }) => topic)
   const hasGroup = offsets !== null && !(offsets instanceof Problem)
   const denied =
     caller.topicsRefusal('write', topics) ?? (hasGroup ? caller.groupRefusal('consume', offsets.group) : null)
-  if (denied !== null) return problemAnswer(denied)
+  if (denied !== null) return problemResponse(denied)
   const transaction = new LateTransaction()
   /** Opens a session for each of these destinations and adds its records. Returns the sessions, or the first error. */
-  const open = async (some: readonly Part[]): Promise<ProduceSession[] | Problem> => {
-    const refusal = await openSessions(broker, caller, some, transaction, asked)
+  const open = async (some: readonly Destination[]): Promise<ProduceSession[] | Problem> => {
+    const refusal = await openSessions(broker, caller, some, transaction, options)
     const sessions = some.flatMap(({ session }) => session ?? [])
     if (refusal === null) {
       const opened = new Set(some)
-      readTopicsRecords(given, (topic, partition, record, source) => {
+      readMultiTopicRecords(given, (topic, partition, record, source) => {
         const part = parts.of(topic, partition)
         if (opened.has(part)) part.session!.add(record, source, 0, source.length)
       })
@@ -146,18 +151,18 @@ async function run(broker: Broker, caller: Caller, body: Uint8Array, asked: Aske
     const unfit = sessions.find((session) => session.refusal !== null)
     if (refusal === null && unfit === undefined) return sessions
     for (const session of sessions) session.abandon()
-    return refusal ?? problemOf(unfit!.refusal!)
+    return refusal ?? refusalToProblem(unfit!.refusal!)
   }
   // Create missing topics last, after every other check has passed.
-  const isMade = ({ topic, partition }: Part): boolean => {
-    const mayBeMade =
-      partition === null && isName(topic) && !isInternalName(topic) && caller.mayOnTopic('create', topic)
-    return mayBeMade && broker.image.topicNamed(topic) === null
+  const needsCreation = ({ topic, partition }: Destination): boolean => {
+    const canCreate =
+      partition === null && isValidResourceName(topic) && !isInternalName(topic) && caller.mayOnTopic('create', topic)
+    return canCreate && broker.image.topicNamed(topic) === null
   }
-  const made = new Set(parts.all.filter(isMade))
-  const opened = offsets instanceof Problem ? offsets : await open(parts.all.filter((part) => !made.has(part)))
+  const toCreate = new Set(parts.all.filter(needsCreation))
+  const opened = offsets instanceof Problem ? offsets : await open(parts.all.filter((part) => !toCreate.has(part)))
   // A retry with an idempotency key must return the original response, even if its topics have changed since.
-  if (opened instanceof Problem && keyHash === null) return problemAnswer(opened)
+  if (opened instanceof Problem && keyHash === null) return problemResponse(opened)
   const outcome = await runOneShot<Problem>(broker.transactions, {
     transaction,
     timeoutMs,
@@ -165,29 +170,33 @@ async function run(broker: Broker, caller: Caller, body: Uint8Array, asked: Aske
     sessions: opened instanceof Problem ? [] : opened,
     more: async () => {
       const more =
-        opened instanceof Problem ? opened : (tooWide(opened, made.size) ?? (await open(toMake(broker, made))))
+        opened instanceof Problem
+          ? opened
+          : (checkPartitionLimit(opened, toCreate.size) ?? (await open(orderForCreation(broker, toCreate))))
       return more instanceof Problem ? { kind: 'refused', refusal: more } : more
     },
     request: keyHash === null ? null : { keyHash, digest: broker.codec.xxHash64(body, 0n).toString(16) },
-    resultOf: (outcomes) => resultText(broker, outcomes),
+    resultOf: (outcomes) => formatResultJson(broker, outcomes),
   })
-  return answerOf(broker, outcome)
+  return outcomeResponse(broker, outcome)
 }
 
 /** Returns an error if the transaction would exceed the partition limit. Each new topic adds at least one partition. */
-function tooWide(sessions: readonly ProduceSession[], madeCount: number): Problem | null {
-  if (madeCount === 0) return null
+function checkPartitionLimit(sessions: readonly ProduceSession[], newTopicCount: number): Problem | null {
+  if (newTopicCount === 0) return null
   const joined = new Set(sessions.flatMap(({ topic, partitions }) => partitions.map((one) => `${topic.id}/${one}`)))
   const max = limits.TRANSACTION_PARTITIONS_MAX
-  return joined.size + madeCount > max ? problemOf({ kind: 'transaction-too-large', what: 'partitions', max }) : null
+  return joined.size + newTopicCount > max
+    ? refusalToProblem({ kind: 'transaction-too-large', what: 'partitions', max })
+    : null
 }
 
 /**
  * Orders the topics to create with the most recently deleted first. A recently deleted topic is not recreated
  * automatically, so the request then fails before any topic is created.
  */
-function toMake({ image }: Broker, parts: ReadonlySet<Part>): Part[] {
-  const deletedAt = ({ topic }: Part): number => image.deletedAt(topic) ?? 0
+function orderForCreation({ image }: Broker, parts: ReadonlySet<Destination>): Destination[] {
+  const deletedAt = ({ topic }: Destination): number => image.deletedAt(topic) ?? 0
   return [...parts].sort((a, b) => deletedAt(b) - deletedAt(a))
 }
 
@@ -195,9 +204,9 @@ function toMake({ image }: Broker, parts: ReadonlySet<Part>): Part[] {
 async function openSessions(
   broker: Broker,
   caller: Caller,
-  parts: readonly Part[],
+  parts: readonly Destination[],
   transaction: LateTransaction,
-  { timeoutMs, headers }: Asked,
+  { timeoutMs, headers }: AtomicProduceOptions,
 ): Promise<Problem | null> {
   for (const part of parts) {
     const { topic, partition } = part
@@ -214,60 +223,66 @@ async function openSessions(
       transaction,
       mayCreate: () => caller.mayOnTopic('create', topic),
     })
-    if (!(opened instanceof ProduceSession)) return problemOf(opened)
+    if (!(opened instanceof ProduceSession)) return refusalToProblem(opened)
     part.session = opened
   }
   return null
 }
 
-function offsetsOf(
+function parseGroupOffsets(
   broker: Broker,
   caller: Caller,
   text: Uint8Array,
 ): Parameters<typeof runOneShot>[1]['offsets'] | Problem {
-  const held = readShape(WithOffsets, Buffer.concat([Buffer.from('{"offsets":'), text, Buffer.from('}')]))
-  if (held instanceof Problem) return held
-  const { offsets: given } = held
-  const offsets = givenOffsets({ broker }, caller, given)
+  const parsed = parseJsonWithSchema(
+    OffsetsFieldSchema,
+    Buffer.concat([Buffer.from('{"offsets":'), text, Buffer.from('}')]),
+  )
+  if (parsed instanceof Problem) return parsed
+  const { offsets: given } = parsed
+  const offsets = parseOffsetCommits({ broker }, caller, given)
   if (offsets instanceof Problem) return offsets
   const { group, member = null, generation = null } = given
-  return { group, member, generation, offsets, ...caller.askerAt(broker.image.featureLevel) }
+  return { group, member, generation, offsets, ...caller.memberOwnerAt(broker.image.featureLevel) }
 }
 
-function answerOf(broker: Broker, outcome: OneShotOutcome<Problem>): Response {
-  if (outcome.kind === 'committed') return jsonText(outcome.result, 200, outcome.isRepeat ? REPLAYED : undefined)
+function outcomeResponse(broker: Broker, outcome: OneShotOutcome<Problem>): Response {
+  if (outcome.kind === 'committed')
+    return jsonTextResponse(outcome.result, 200, outcome.isRepeat ? IDEMPOTENCY_REPLAYED_HEADERS : undefined)
   const { refusal, isUndecided } = outcome
-  if (refusal instanceof Problem) return problemAnswer(refusal)
-  if (isUndecided) return problemAnswer(problemOf(refusal as ProduceRefusal))
-  if (isLate(refusal)) {
+  if (refusal instanceof Problem) return problemResponse(refusal)
+  if (isUndecided) return problemResponse(refusalToProblem(refusal as ProduceRefusal))
+  if (isTimeoutRefusal(refusal)) {
     const detail = 'The request timed out and was aborted. None of its records were committed. Retry it.'
-    return problemAnswer(new Problem('not-in-time', detail))
+    return problemResponse(new Problem('not-in-time', detail))
   }
   const problem =
-    refusal.kind === 'offsets-refused' ? problemOfGroup(refusal.refusal, broker.image) : problemOf(refusal)
+    refusal.kind === 'offsets-refused'
+      ? groupRefusalToProblem(refusal.refusal, broker.image)
+      : refusalToProblem(refusal)
   // Records of an uncommitted transaction are never delivered, so report that the request had no effect.
-  return problemAnswer(problem.with({}, 'none'))
+  return problemResponse(problem.with({}, 'none'))
 }
 
-const LATE = ['ack-timeout', 'commit-unknown', 'leader-lost', 'unknown-outcome', 'offsets-settled']
+const TIMEOUT_REFUSAL_KINDS = ['ack-timeout', 'commit-unknown', 'leader-lost', 'unknown-outcome', 'offsets-settled']
 
 /**
  * Returns true if the transaction timed out or lost a broker before all its records were durable. A retry of the same
  * request may succeed.
  */
-function isLate(refusal: ProduceRefusal | OffsetsRefusal): boolean {
+function isTimeoutRefusal(refusal: ProduceRefusal | OffsetsRefusal): boolean {
   const { kind } = refusal.kind === 'offsets-refused' ? refusal.refusal : refusal
-  if (LATE.includes(kind)) return true
+  if (TIMEOUT_REFUSAL_KINDS.includes(kind)) return true
   return refusal.kind === 'transaction-ended' && !refusal.isCommitted && refusal.by !== 'operator'
 }
 
 /** Builds the response JSON. Topic names contain only [A-Za-z0-9._-] and need no escaping. */
-function resultText(broker: Broker, outcomes: readonly ProduceOutcome[]): string {
+function formatResultJson(broker: Broker, outcomes: readonly ProduceOutcome[]): string {
   let count = 0
   const topics = outcomes.map((outcome) => {
     count += outcome.count
     const created = outcome.created ? ',"created":true' : ''
-    return `{"topic":"${outcome.topic.name}","count":${outcome.count}${created},${keptMembers(broker, outcome)}}`
+    return `{"topic":"${outcome.topic.name}","count":${outcome.count}${created},${produceResultFields(broker, outcome)}}`
   })
   return `{"count":${count},"topics":[${topics.join(',')}]}`
 }

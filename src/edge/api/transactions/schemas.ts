@@ -2,12 +2,18 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
-import { GroupName, TransactionOffsetsShape } from '../groups/index.ts'
-import { ProducedShape, TopicRecordShape, NameText, PartitionNumber, TopicName } from '../../wire/index.ts'
+import { GroupNameSchema, TransactionOffsetsOpenApiSchema } from '../groups/index.ts'
+import {
+  ProduceResponseSchema,
+  TopicRecordSchema,
+  ResourceNameSchema,
+  PartitionNumber,
+  TopicName,
+} from '../../wire/index.ts'
 
 const { TRANSACTION_MS_MIN, TRANSACTION_MS_MAX, TRANSACTION_MS_DEFAULT } = limits
 
-export const TransactionText = z
+export const TransactionIdSchema = z
   .string()
   .openapi({ example: '3-1007-12-8f14e45fceea167a' })
   .describe(
@@ -21,9 +27,9 @@ const ProducerEpoch = z
   .int()
   .describe('Producer epoch of the transaction. Clients that build binary batches put it in the batch header.')
 
-export const TransactionBegin = z
+export const BeginTransactionRequestSchema = z
   .strictObject({
-    name: NameText.optional().describe(
+    name: ResourceNameSchema.optional().describe(
       'Stable name of the worker, like the transactional id in Kafka. Beginning a transaction aborts the open ' +
         'transaction with the same name and fences its owner. Names are scoped to the API key.',
     ),
@@ -36,20 +42,20 @@ export const TransactionBegin = z
   })
   .openapi('TransactionBegin')
 
-export const TransactionBegunShape = z
+export const BeginTransactionResponseSchema = z
   .object({
-    transaction: TransactionText,
+    transaction: TransactionIdSchema,
     producerId: ProducerId,
     producerEpoch: ProducerEpoch,
     expiresAt: z.iso.datetime().describe('Time when the transaction is aborted if it has not ended.'),
   })
   .openapi('TransactionBegun')
 
-export type TransactionBegunView = z.output<typeof TransactionBegunShape>
+export type BeginTransactionView = z.output<typeof BeginTransactionResponseSchema>
 
-export const TransactionEndedShape = z
+export const TransactionOutcomeSchema = z
   .object({
-    transaction: TransactionText,
+    transaction: TransactionIdSchema,
     state: z.enum(['committed', 'aborted']).describe('Outcome of the transaction.'),
     visible: z
       .boolean()
@@ -60,7 +66,7 @@ export const TransactionEndedShape = z
   })
   .openapi('TransactionEnded')
 
-export type TransactionEndedView = z.output<typeof TransactionEndedShape>
+export type TransactionOutcomeView = z.output<typeof TransactionOutcomeSchema>
 
 const TransactionState = z
   .enum(['open', 'committing', 'aborting', 'committed', 'aborted'])
@@ -69,7 +75,7 @@ const TransactionState = z
       'every partition yet.',
   )
 
-export const TransactionShape = z
+export const TransactionSchema = z
   .object({
     transaction: z
       .string()
@@ -106,33 +112,33 @@ export const TransactionShape = z
         }),
       )
       .describe('Partitions that the transaction writes to, by topic.'),
-    groups: z.array(GroupName).describe('Consumer groups whose offsets are part of the transaction.'),
+    groups: z.array(GroupNameSchema).describe('Consumer groups whose offsets are part of the transaction.'),
   })
   .openapi('Transaction')
 
-export type TransactionView = z.output<typeof TransactionShape>
+export type TransactionView = z.output<typeof TransactionSchema>
 
-export const TransactionListShape = z
+export const TransactionListSchema = z
   .object({
-    transactions: z.array(TransactionShape).describe('The matching transactions, oldest first.'),
+    transactions: z.array(TransactionSchema).describe('The matching transactions, oldest first.'),
     isCut: z.boolean().describe('True if more transactions match than `limit` allows.'),
   })
   .openapi('TransactionList', { description: 'A list of transactions, oldest first.' })
 
-export type TransactionListView = z.output<typeof TransactionListShape>
+export type TransactionListView = z.output<typeof TransactionListSchema>
 
-export const TopicsBodyShape = z
+export const AtomicProduceRequestSchema = z
   .strictObject({
-    records: z.array(TopicRecordShape).describe('The records to produce. Each one names its topic.'),
-    offsets: TransactionOffsetsShape.optional().describe(
+    records: z.array(TopicRecordSchema).describe('The records to produce. Each one names its topic.'),
+    offsets: TransactionOffsetsOpenApiSchema.optional().describe(
       'Consumer group offsets to commit atomically with the records.',
     ),
   })
   .openapi('TopicsBody')
 
-export const ProducedTopicsShape = z
+export const AtomicProduceResponseSchema = z
   .object({
     count: z.int().describe('Number of records accepted.'),
-    topics: z.array(ProducedShape.omit({ as: true })).describe('Result for each topic, in request order.'),
+    topics: z.array(ProduceResponseSchema.omit({ as: true })).describe('Result for each topic, in request order.'),
   })
   .openapi('ProducedTopics')

@@ -2,69 +2,74 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
-import { HOLDERS_LEVEL, type PartitionImage } from '../../../core/cluster/index.ts'
+import { PRINCIPAL_BINDING_LEVEL, type PartitionImage } from '../../../core/cluster/index.ts'
 import type { DescribedTransaction } from '../../../core/transactions/index.ts'
 import type { TransactionsRefusal } from '../../../core/contracts/index.ts'
 import type { Caller } from '../../auth/index.ts'
 import {
-  durationText,
-  heldTransaction,
-  heldTransactionText,
+  durationTextSchema,
+  parseOwnedTransactionId,
+  formatFullTransactionId,
   Problem,
-  problemOf,
-  readShape,
-  readTransaction,
-  transactionText,
+  refusalToProblem,
+  parseJsonWithSchema,
+  parseTransactionId,
+  formatShortTransactionId,
 } from '../../wire/index.ts'
 import {
-  GroupCommittedShape,
-  problemOfGroup,
-  TransactionOffsets,
-  TransactionOffsetsShape,
-  givenOffsets,
+  OffsetCommitResponseSchema,
+  groupRefusalToProblem,
+  TransactionOffsetsRequestSchema,
+  TransactionOffsetsOpenApiSchema,
+  parseOffsetCommits,
 } from '../groups/index.ts'
 import {
-  TransactionBegin,
-  type TransactionBegunView,
-  TransactionBegunShape,
-  TransactionEndedShape,
-  type TransactionEndedView,
-  TransactionListShape,
+  BeginTransactionRequestSchema,
+  type BeginTransactionView,
+  BeginTransactionResponseSchema,
+  TransactionOutcomeSchema,
+  type TransactionOutcomeView,
+  TransactionListSchema,
   type TransactionListView,
-  TransactionShape,
+  TransactionSchema,
   type TransactionView,
 } from './schemas.ts'
 import {
-  jsonAnswer,
-  problemAnswer,
-  PASSED_ON,
+  jsonResponse,
+  problemResponse,
+  FORWARDED_HEADER,
   type ControlCall,
-  type ControlPath,
-  type Operation,
+  type ControlPathDeps,
+  type ControlOperation,
 } from '../../http/index.ts'
 
 /**
  * How long a commit waits by default for its markers to reach every partition, and how long a begin waits for the
  * previous transaction to end.
  */
-const WAIT_MS = 5_000
+const TRANSACTION_WAIT_MS = 5_000
 /** Maximum value of the `olderThan` parameter: one year. */
 const AGE_MS_MAX = 365 * 86_400_000
 const PAGE_DEFAULT = 100
 const PAGE_MAX = 1_000
 const STATES = ['open', 'committing', 'aborting', 'committed', 'aborted'] as const
 
-const WAITS = {
+const WAIT_PARAMETER = {
   name: 'wait',
   about: 'How long to wait for the outcome to reach every partition and group of the transaction, at most 60s.',
-  shape: durationText(limits.FETCH_WAIT_MS_MAX).default('5s'),
+  shape: durationTextSchema(limits.FETCH_WAIT_MS_MAX).default('5s'),
 }
-const COORDINATED = [
+const COORDINATOR_PROBLEMS = [
   ...(['loading', 'not-coordinator', 'partition-offline', 'disk-low', 'shutting-down', 'outcome-unknown'] as const),
 ] as const
-const OF_ONE = ['malformed', 'unknown-transaction', 'transaction-expired', ...COORDINATED] as const
+const SINGLE_TRANSACTION_PROBLEMS = [
+  'malformed',
+  'unknown-transaction',
+  'transaction-expired',
+  ...COORDINATOR_PROBLEMS,
+] as const
 
-export const transactionOperations: readonly Operation[] = [
+export const transactionOperations: readonly ControlOperation[] = [
   {
     id: 'beginTransaction',
     method: 'POST',
@@ -73,10 +78,10 @@ export const transactionOperations: readonly Operation[] = [
     needs: [['write', 'any-topic']],
     tag: 'transactions',
     summary: 'Begin a transaction',
-    body: { shape: TransactionBegin, isOptional: true },
-    answers: { 201: { about: 'The transaction is open.', shape: TransactionBegunShape } },
-    problems: ['malformed', 'invalid', 'unsupported', 'busy', 'transaction-pending', ...COORDINATED],
-    run: begin,
+    body: { shape: BeginTransactionRequestSchema, isOptional: true },
+    responses: { 201: { about: 'The transaction is open.', shape: BeginTransactionResponseSchema } },
+    problems: ['malformed', 'invalid', 'unsupported', 'busy', 'transaction-pending', ...COORDINATOR_PROBLEMS],
+    run: beginTransaction,
   },
   {
     id: 'listTransactions',
@@ -96,7 +101,7 @@ export const transactionOperations: readonly Operation[] = [
       {
         name: 'olderThan',
         about: 'Return only transactions that began at least this long ago, such as 5m.',
-        shape: durationText(AGE_MS_MAX),
+        shape: durationTextSchema(AGE_MS_MAX),
       },
       {
         name: 'limit',
@@ -104,9 +109,9 @@ export const transactionOperations: readonly Operation[] = [
         shape: z.int().min(1).max(PAGE_MAX).default(PAGE_DEFAULT),
       },
     ],
-    answers: { 200: { about: 'The matching transactions, oldest first.', shape: TransactionListShape } },
+    responses: { 200: { about: 'The matching transactions, oldest first.', shape: TransactionListSchema } },
     problems: ['malformed', 'unknown-parameter', 'loading', 'not-coordinator', 'shutting-down'],
-    run: list,
+    run: listTransactions,
   },
   {
     id: 'getTransaction',
@@ -116,14 +121,14 @@ export const transactionOperations: readonly Operation[] = [
     needs: 'admitted',
     tag: 'transactions',
     summary: 'Get a transaction',
-    answers: {
+    responses: {
       200: {
         about: 'The transaction. If a newer transaction has reused its producer id, only the outcome is returned.',
-        shape: z.union([TransactionShape, TransactionEndedShape]),
+        shape: z.union([TransactionSchema, TransactionOutcomeSchema]),
       },
     },
-    problems: OF_ONE.filter((code) => code !== 'outcome-unknown' && code !== 'disk-low'),
-    run: get,
+    problems: SINGLE_TRANSACTION_PROBLEMS.filter((code) => code !== 'outcome-unknown' && code !== 'disk-low'),
+    run: getTransaction,
   },
   {
     id: 'putTransactionOffsets',
@@ -134,12 +139,14 @@ export const transactionOperations: readonly Operation[] = [
     needs: [['write', 'any-topic']],
     tag: 'transactions',
     summary: 'Add consumer group offsets to a transaction',
-    body: { shape: TransactionOffsetsShape, isOptional: false },
-    answers: { 200: { about: 'The offsets are pending until the transaction ends.', shape: GroupCommittedShape } },
+    body: { shape: TransactionOffsetsOpenApiSchema, isOptional: false },
+    responses: {
+      200: { about: 'The offsets are pending until the transaction ends.', shape: OffsetCommitResponseSchema },
+    },
     problems: [
       ...(['invalid', 'limit-reached', 'fenced', 'transaction-ended', 'unknown-topic', 'unknown-partition'] as const),
       ...(['unknown-group', 'beyond-end', 'foreign-topic', 'not-held', 'group-not-empty', 'offsets-pending'] as const),
-      ...OF_ONE,
+      ...SINGLE_TRANSACTION_PROBLEMS,
     ],
     run: putOffsets,
   },
@@ -151,10 +158,10 @@ export const transactionOperations: readonly Operation[] = [
     needs: [['write', 'any-topic']],
     tag: 'transactions',
     summary: 'Commit a transaction',
-    query: [WAITS],
-    answers: { 200: { about: 'The transaction is committed.', shape: TransactionEndedShape } },
-    problems: ['unknown-parameter', 'fenced', 'transaction-ended', ...OF_ONE],
-    run: (path, call) => end(path, call, true),
+    query: [WAIT_PARAMETER],
+    responses: { 200: { about: 'The transaction is committed.', shape: TransactionOutcomeSchema } },
+    problems: ['unknown-parameter', 'fenced', 'transaction-ended', ...SINGLE_TRANSACTION_PROBLEMS],
+    run: (path, call) => endTransaction(path, call, true),
   },
   {
     id: 'abortTransaction',
@@ -164,118 +171,123 @@ export const transactionOperations: readonly Operation[] = [
     needs: 'admitted',
     tag: 'transactions',
     summary: 'Abort a transaction',
-    query: [WAITS],
-    answers: { 200: { about: 'The transaction is aborted.', shape: TransactionEndedShape } },
-    problems: ['unknown-parameter', 'transaction-ended', ...OF_ONE],
-    run: (path, call) => end(path, call, false),
+    query: [WAIT_PARAMETER],
+    responses: { 200: { about: 'The transaction is aborted.', shape: TransactionOutcomeSchema } },
+    problems: ['unknown-parameter', 'transaction-ended', ...SINGLE_TRANSACTION_PROBLEMS],
+    run: (path, call) => endTransaction(path, call, false),
   },
 ]
 
-async function begin(path: ControlPath, { body, caller }: ControlCall): Promise<Response> {
-  const given = readShape(TransactionBegin, body.length === 0 ? new TextEncoder().encode('{}') : body)
-  if (given instanceof Problem) return problemAnswer(given)
+async function beginTransaction(path: ControlPathDeps, { body, caller }: ControlCall): Promise<Response> {
+  const given = parseJsonWithSchema(
+    BeginTransactionRequestSchema,
+    body.length === 0 ? new TextEncoder().encode('{}') : body,
+  )
+  if (given instanceof Problem) return problemResponse(given)
   const { name = null, timeoutMs } = given
   const begun = await path.broker.transactions.begin({
     name,
     timeoutMs,
-    waitMs: WAIT_MS,
+    waitMs: TRANSACTION_WAIT_MS,
     partitions: [],
     request: null,
-    ...ownerOf(path, caller),
+    ...ownerField(path, caller),
   })
-  if (begun.kind !== 'begun') return refused(begun as TransactionsRefusal)
+  if (begun.kind !== 'begun') return transactionErrorResponse(begun as TransactionsRefusal)
   const { handle, expiresAt } = begun
-  const view: TransactionBegunView = {
-    transaction: heldTransactionText(handle, caller),
+  const view: BeginTransactionView = {
+    transaction: formatFullTransactionId(handle, caller),
     producerId: handle.producerId,
     producerEpoch: handle.producerEpoch,
     expiresAt: new Date(expiresAt).toISOString(),
   }
-  return jsonAnswer(view, 201)
+  return jsonResponse(view, 201)
 }
 
 /** Returns the owner field of a new transaction. It is empty if the cluster does not distinguish between principals. */
-function ownerOf({ broker }: ControlPath, caller: Caller): { readonly owner?: string } {
+function ownerField({ broker }: ControlPathDeps, caller: Caller): { readonly owner?: string } {
   const { featureLevel } = broker.image
-  const { by } = caller.askerAt(featureLevel)
-  return featureLevel < HOLDERS_LEVEL || by === undefined ? {} : { owner: by }
+  const { by } = caller.memberOwnerAt(featureLevel)
+  return featureLevel < PRINCIPAL_BINDING_LEVEL || by === undefined ? {} : { owner: by }
 }
 
-async function end(
-  { broker }: ControlPath,
+async function endTransaction(
+  { broker }: ControlPathDeps,
   { address, caller, query }: ControlCall,
   isCommitted: boolean,
 ): Promise<Response> {
-  const waitMs = query.duration('wait', WAIT_MS, limits.FETCH_WAIT_MS_MAX)
-  if (waitMs instanceof Problem) return problemAnswer(waitMs)
+  const waitMs = query.duration('wait', TRANSACTION_WAIT_MS, limits.FETCH_WAIT_MS_MAX)
+  if (waitMs instanceof Problem) return problemResponse(waitMs)
   const given = isCommitted
-    ? heldTransaction(address.transaction, caller)
-    : transactionFor('operate', address.transaction, caller)
-  if (given instanceof Problem) return problemAnswer(given)
+    ? parseOwnedTransactionId(address.transaction, caller)
+    : authorizeTransactionId('operate', address.transaction, caller)
+  if (given instanceof Problem) return problemResponse(given)
   const { coordinator, ...id } = given
   const by = id.token === null ? 'operator' : 'holder'
   const ended = await broker.transactions.end(coordinator, { id, by, isCommitted, result: null, waitMs })
-  if (ended.kind !== 'ended') return refused(ended)
-  const view: TransactionEndedView = {
+  if (ended.kind !== 'ended') return transactionErrorResponse(ended)
+  const view: TransactionOutcomeView = {
     transaction: address.transaction,
     state: ended.isCommitted ? 'committed' : 'aborted',
     visible: ended.isVisible,
   }
-  return jsonAnswer(view)
+  return jsonResponse(view)
 }
 
 /**
  * Parses a transaction id and authorizes the caller. The short id shown in lists has no token, so it requires a cluster
  * permission. The client that began the transaction has the full id.
  */
-function transactionFor(
+function authorizeTransactionId(
   action: 'monitor' | 'operate',
   text: string,
   caller: Caller,
-): ReturnType<typeof readTransaction> {
-  const given = readTransaction(text, caller)
+): ReturnType<typeof parseTransactionId> {
+  const given = parseTransactionId(text, caller)
   if (given instanceof Problem) return given
   if (given.token === null) return caller.clusterRefusal(action) ?? given
   return caller.mayOnSomeTopic('write') ? given : caller.refusal('write', { topic: '*' })
 }
 
-async function putOffsets(path: ControlPath, { address, caller, body }: ControlCall): Promise<Response> {
-  const handle = heldTransaction(address.transaction, caller)
-  if (handle instanceof Problem) return problemAnswer(handle)
-  const given = readShape(TransactionOffsets, body)
-  if (given instanceof Problem) return problemAnswer(given)
+async function putOffsets(path: ControlPathDeps, { address, caller, body }: ControlCall): Promise<Response> {
+  const handle = parseOwnedTransactionId(address.transaction, caller)
+  if (handle instanceof Problem) return problemResponse(handle)
+  const given = parseJsonWithSchema(TransactionOffsetsRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
   const denied = caller.groupRefusal('consume', given.group)
-  if (denied !== null) return problemAnswer(denied)
-  const offsets = givenOffsets(path, caller, given)
-  if (offsets instanceof Problem) return problemAnswer(offsets)
+  if (denied !== null) return problemResponse(denied)
+  const offsets = parseOffsetCommits(path, caller, given)
+  if (offsets instanceof Problem) return problemResponse(offsets)
   const { group, member = null, generation = null } = given
   const held = await path.broker.transactions.hold(handle, {
     group,
     member,
     generation,
     offsets,
-    ...caller.askerAt(path.broker.image.featureLevel),
+    ...caller.memberOwnerAt(path.broker.image.featureLevel),
   })
-  if (held.kind === 'held') return jsonAnswer({ group, count: offsets.length })
-  if (held.kind !== 'offsets-refused') return refused(held)
+  if (held.kind === 'held') return jsonResponse({ group, count: offsets.length })
+  if (held.kind !== 'offsets-refused') return transactionErrorResponse(held)
   // The transaction has already ended at the group coordinator. Query the transaction coordinator for its outcome.
   const isSettled = held.refusal.kind === 'offsets-settled'
   const ended = isSettled ? await path.broker.transactions.join(handle, [], [group]) : null
-  return ended === null ? problemAnswer(problemOfGroup(held.refusal, path.broker.image)) : refused(ended)
+  return ended === null
+    ? problemResponse(groupRefusalToProblem(held.refusal, path.broker.image))
+    : transactionErrorResponse(ended)
 }
 
-async function get(path: ControlPath, { address, caller }: ControlCall): Promise<Response> {
-  const given = transactionFor('monitor', address.transaction, caller)
-  if (given instanceof Problem) return problemAnswer(given)
+async function getTransaction(path: ControlPathDeps, { address, caller }: ControlCall): Promise<Response> {
+  const given = authorizeTransactionId('monitor', address.transaction, caller)
+  if (given instanceof Problem) return problemResponse(given)
   const { coordinator, ...id } = given
   const described = await path.broker.transactions.describe(coordinator, id)
   if (!('state' in described) && described.kind === 'transaction-ended') {
     const state = described.isCommitted ? 'committed' : 'aborted'
-    return jsonAnswer({ transaction: address.transaction, state, visible: true } satisfies TransactionEndedView)
+    return jsonResponse({ transaction: address.transaction, state, visible: true } satisfies TransactionOutcomeView)
   }
-  if ('state' in described) return jsonAnswer(viewOf(path, described))
-  if (described.kind !== 'unknown-outcome') return refused(described)
-  return problemAnswer(
+  if ('state' in described) return jsonResponse(transactionView(path, described))
+  if (described.kind !== 'unknown-outcome') return transactionErrorResponse(described)
+  return problemResponse(
     new Problem(
       'loading',
       'The transaction coordinator or too many of its replicas are not responding. Retry shortly.',
@@ -284,44 +296,51 @@ async function get(path: ControlPath, { address, caller }: ControlCall): Promise
 }
 
 /** Lists transactions by merging the results of all transaction coordinators. */
-async function list(path: ControlPath, { query, caller, headers, request }: ControlCall): Promise<Response> {
+async function listTransactions(
+  path: ControlPathDeps,
+  { query, caller, headers, request }: ControlCall,
+): Promise<Response> {
   const limit = query.integer('limit', PAGE_DEFAULT, 1, PAGE_MAX)
-  if (limit instanceof Problem) return problemAnswer(limit)
+  if (limit instanceof Problem) return problemResponse(limit)
   const state = query.get('state')
   if (state !== undefined && !STATES.some((known) => known === state)) {
-    return problemAnswer(new Problem('malformed', `state must be one of ${STATES.join(', ')}`, { parameter: 'state' }))
+    return problemResponse(
+      new Problem('malformed', `state must be one of ${STATES.join(', ')}`, { parameter: 'state' }),
+    )
   }
   const olderThanMs = query.duration('olderThan', 0, AGE_MS_MAX)
-  if (olderThanMs instanceof Problem) return problemAnswer(olderThanMs)
+  if (olderThanMs instanceof Problem) return problemResponse(olderThanMs)
   const { transactions: own } = path.broker
-  const others = headers[PASSED_ON] === undefined ? own.others() : { addresses: [] }
-  if ('kind' in others) return refused(others)
+  const others = headers[FORWARDED_HEADER] === undefined ? own.others() : { addresses: [] }
+  if ('kind' in others) return transactionErrorResponse(others)
   const found: TransactionView[] = []
   let isCut = false
   for (const transaction of own.all()) {
-    const isMeant = state === undefined ? !isComplete(transaction) : transaction.state === state
-    if (isMeant) found.push(viewOf(path, transaction))
+    const isMatch = state === undefined ? !isComplete(transaction) : transaction.state === state
+    if (isMatch) found.push(transactionView(path, transaction))
   }
-  for (const answer of await Promise.all(others.addresses.map((address) => path.askOther(request, caller, address)))) {
-    if (answer.status !== 200) return answer
-    const page = (await answer.json()) as TransactionListView
+  for (const response of await Promise.all(
+    others.addresses.map((address) => path.forwardToBroker(request, caller, address)),
+  )) {
+    if (response.status !== 200) return response
+    const page = (await response.json()) as TransactionListView
     found.push(...page.transactions)
     isCut ||= page.isCut
   }
   const old = found.filter(({ ageMs }) => ageMs >= olderThanMs)
   old.sort((a, b) => b.ageMs - a.ageMs)
   const view: TransactionListView = { transactions: old.slice(0, limit), isCut: isCut || old.length > limit }
-  return jsonAnswer(view)
+  return jsonResponse(view)
 }
 
 function isComplete({ state }: DescribedTransaction): boolean {
   return state === 'committed' || state === 'aborted'
 }
 
-function viewOf({ broker }: ControlPath, transaction: DescribedTransaction): TransactionView {
+function transactionView({ broker }: ControlPathDeps, transaction: DescribedTransaction): TransactionView {
   const { name, state, by, startedAt, timeoutMs, producerId, producerEpoch, partitions, groups } = transaction
   return {
-    transaction: transactionText(transaction),
+    transaction: formatShortTransactionId(transaction),
     name,
     state,
     endedBy: by,
@@ -342,6 +361,6 @@ function viewOf({ broker }: ControlPath, transaction: DescribedTransaction): Tra
   }
 }
 
-function refused(refusal: TransactionsRefusal): Response {
-  return problemAnswer(problemOf(refusal))
+function transactionErrorResponse(refusal: TransactionsRefusal): Response {
+  return problemResponse(refusalToProblem(refusal))
 }

@@ -4,17 +4,31 @@
 
 import type { Command } from 'commander'
 import { InvalidArgumentError, Option } from 'commander'
-import { CommandFailed, exitCodeAfter, Misused, print, printJson, Progress, QUIET } from '../output.ts'
-import { durationOf } from '../duration.ts'
-import { KEY_FILE, Remote, type RemoteOptions, SERVER_DEFAULT } from '../remote.ts'
-import { filled } from './filler.ts'
-import { Journeys, readerOf, receiverOf, type Take } from './journey.ts'
-import { Latencies } from './latencies.ts'
-import { type Report, reportIn, reportText, round, timesOf } from './report.ts'
+import {
+  CommandError,
+  exitCodeForSignal,
+  UsageError,
+  print,
+  printJson,
+  ProgressDisplay,
+  QUIET_OPTION,
+} from '../output.ts'
+import { parseDurationOption } from '../duration.ts'
+import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../remote.ts'
+import { padWithRandomHex } from './filler.ts'
+import { DeliveryTracker, createTopicReader, createQueueReceiver, type ReceiveValues } from './journey.ts'
+import { LatencyHistogram } from './latencies.ts'
+import {
+  type BenchReport,
+  readBenchReport,
+  formatBenchReport,
+  roundToHundredths,
+  summarizeLatencies,
+} from './report.ts'
 
-type Kind = 'produce' | 'consume' | 'e2e' | 'queue'
+type BenchKind = 'produce' | 'consume' | 'e2e' | 'queue'
 
-interface BenchOptions extends RemoteOptions {
+interface BenchOptions extends ApiClientOptions {
   topic?: string
   clients: number
   size: number
@@ -33,15 +47,15 @@ interface BenchOptions extends RemoteOptions {
   json?: boolean
 }
 
-type Send = (dueMs: number) => Promise<{ records: number; bytes: number }>
+type SendRequest = (dueMs: number) => Promise<{ records: number; bytes: number }>
 
-const DEFAULT_MS = 10_000
+const DEFAULT_DURATION_MS = 10_000
 /**
  * Delay after a failed request. Without it, a broker that rejects every request would receive 100,000 requests per
  * second.
  */
-const AFTER_FAILURE_MS = 100
-const PRODUCING: Readonly<Record<Exclude<Kind, 'consume'>, string>> = {
+const FAILURE_BACKOFF_MS = 100
+const PRODUCER_BENCH_DESCRIPTIONS: Readonly<Record<Exclude<BenchKind, 'consume'>, string>> = {
   produce: 'measure the throughput and latency of produce requests',
   e2e: 'measure the latency from producer to consumer, and count lost and duplicate records',
   queue: 'measure the latency from producer to queue acknowledgement, and count lost and duplicate records',
@@ -53,17 +67,21 @@ export function addBenchCommand(program: Command): void {
     bench
       .command(name)
       .description(description)
-      .option('--server <url>', 'broker URL', SERVER_DEFAULT)
-      .option(...KEY_FILE)
+      .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
+      .option(...KEY_FILE_OPTION)
       .option('--topic <topic>', 'existing topic to use (default: a temporary topic)')
-      .option('--clients <number>', 'number of concurrent requests', countOf, 32)
+      .option('--clients <number>', 'number of concurrent requests', parsePositiveInteger, 32)
       .addOption(
         new Option('--duration <duration>', 'duration of the run')
-          .argParser(durationOf)
-          .default(DEFAULT_MS, `${DEFAULT_MS / 1_000}s`),
+          .argParser(parseDurationOption)
+          .default(DEFAULT_DURATION_MS, `${DEFAULT_DURATION_MS / 1_000}s`),
       )
-      .option('--size <bytes>', 'size of each record value', countOf, 100)
-      .option('--keys <number>', 'number of distinct record keys to cycle through (default: no keys)', countOf)
+      .option('--size <bytes>', 'size of each record value', parsePositiveInteger, 100)
+      .option(
+        '--keys <number>',
+        'number of distinct record keys to cycle through (default: no keys)',
+        parsePositiveInteger,
+      )
       .addOption(
         new Option(
           '--compress <codec>',
@@ -75,12 +93,12 @@ export function addBenchCommand(program: Command): void {
       .option('--http2', 'use HTTP/2 (requires an https:// URL)')
       .option('--compare <file>', 'compare the results with the saved --json output of an earlier run')
       .option('--json', 'print JSON')
-      .option(...QUIET)
+      .option(...QUIET_OPTION)
   for (const kind of ['produce', 'e2e', 'queue'] as const) {
-    sub(kind, PRODUCING[kind])
-      .option('--batch <number>', 'records per request', countOf, 1)
-      .option('--rate <number>', 'target requests per second (default: unlimited)', countOf)
-      .option('--records <number>', 'stop after this many records, or when --duration expires', countOf)
+    sub(kind, PRODUCER_BENCH_DESCRIPTIONS[kind])
+      .option('--batch <number>', 'records per request', parsePositiveInteger, 1)
+      .option('--rate <number>', 'target requests per second (default: unlimited)', parsePositiveInteger)
+      .option('--records <number>', 'stop after this many records, or when --duration expires', parsePositiveInteger)
       .option('--acks <acks>', 'acknowledgements to wait for: all, 1 or 0', 'all')
       .action((options: BenchOptions) => run(kind, options))
   }
@@ -90,53 +108,55 @@ export function addBenchCommand(program: Command): void {
   ).action((options: BenchOptions) => run('consume', { ...options, batch: 1_000, acks: 'all' }))
 }
 
-function countOf(text: string): number {
+function parsePositiveInteger(text: string): number {
   if (!/^[1-9][0-9]{0,8}$/.test(text)) throw new InvalidArgumentError('Expected a positive integer.')
   return Number(text)
 }
 
-async function run(kind: Kind, options: BenchOptions): Promise<void> {
+async function run(kind: BenchKind, options: BenchOptions): Promise<void> {
   if (kind === 'consume' && options.topic !== undefined && options.keys !== undefined) {
-    throw new Misused('--keys cannot be used with --topic, because bench consume does not produce to an existing topic')
+    throw new UsageError(
+      '--keys cannot be used with --topic, because bench consume does not produce to an existing topic',
+    )
   }
-  const before = options.compare === undefined ? null : await reportIn(options.compare, kind)
+  const before = options.compare === undefined ? null : await readBenchReport(options.compare, kind)
   // Print only after the temporary topic is deleted, because writing to a closed pipe ends the process.
-  const report = await new Run(kind, options).measure()
+  const report = await new BenchRun(kind, options).measure()
   if (options.json === true) await printJson(report)
-  else await print(reportText(report, before))
+  else await print(formatBenchReport(report, before))
   const failures = Object.entries(report.failures).map(([why, count]) => `${count} × ${why}`)
-  if (failures.length > 0) throw new CommandFailed(`some requests failed: ${failures.join('; ')}`)
-  if ((report.lost ?? 0) > 0) throw new CommandFailed(`${report.lost} records were acknowledged but never received`)
+  if (failures.length > 0) throw new CommandError(`some requests failed: ${failures.join('; ')}`)
+  if ((report.lost ?? 0) > 0) throw new CommandError(`${report.lost} records were acknowledged but never received`)
 }
 
-class Run {
-  readonly #kind: Kind
+class BenchRun {
+  readonly #kind: BenchKind
   readonly #options: BenchOptions
-  readonly #remote: Remote
+  readonly #remote: ApiClient
   /** Name of the benchmark's queue and, if `--topic` is omitted, of its temporary topic. */
   readonly #name = `bench-${Math.random().toString(36).slice(2, 10)}`
   readonly #path: string
-  readonly #latencies = new Latencies()
+  readonly #latencies = new LatencyHistogram()
   readonly #failures: Record<string, number> = {}
   readonly #stopped = Promise.withResolvers<void>()
   #isStopped = false
   #records = 0
   #bytes = 0
 
-  constructor(kind: Kind, options: BenchOptions) {
+  constructor(kind: BenchKind, options: BenchOptions) {
     this.#kind = kind
     this.#options = options
-    this.#remote = new Remote(options)
+    this.#remote = new ApiClient(options)
     this.#path = `/v1/topics/${encodeURIComponent(options.topic ?? this.#name)}`
   }
 
   /** Runs the benchmark. SIGINT or SIGTERM stops it early, and the report then covers the requests completed so far. */
-  async measure(): Promise<Report> {
+  async measure(): Promise<BenchReport> {
     const remote = this.#remote
     const isOwn = this.#options.topic === undefined
     const queuePath = `${this.#path}/queues/${this.#name}`
     const stop = (signal: NodeJS.Signals): void => {
-      process.exitCode = exitCodeAfter(signal)
+      process.exitCode = exitCodeForSignal(signal)
       this.#isStopped = true
       this.#stopped.resolve()
     }
@@ -145,14 +165,15 @@ class Run {
     const { compress: compression } = this.#options
     if (isOwn) await remote.call('PUT', this.#path, compression === undefined ? {} : { config: { compression } })
     try {
-      if (this.#kind === 'produce') return await this.#ofRequests(appending(remote, this.#path, this.#options))
-      if (this.#kind === 'e2e') return await this.#ofRecords(await readerOf(remote, this.#path), 1)
+      if (this.#kind === 'produce')
+        return await this.#measureRequests(createProduceSender(remote, this.#path, this.#options))
+      if (this.#kind === 'e2e') return await this.#measureDeliveries(await createTopicReader(remote, this.#path), 1)
       if (this.#kind === 'queue') {
         await remote.call('PUT', queuePath, { from: 'latest', deadLetter: null })
-        return await this.#ofRecords(receiverOf(remote, queuePath), this.#options.clients)
+        return await this.#measureDeliveries(createQueueReceiver(remote, queuePath), this.#options.clients)
       }
-      if (isOwn) await fill(remote, this.#path, this.#options)
-      return await this.#ofRequests(reading(remote, this.#path))
+      if (isOwn) await prefillTopic(remote, this.#path, this.#options)
+      return await this.#measureRequests(createFetchSender(remote, this.#path))
     } finally {
       if (this.#kind === 'queue') await remote.call('DELETE', queuePath).catch(() => {})
       if (isOwn) await remote.call('DELETE', this.#path).catch(() => {})
@@ -161,31 +182,31 @@ class Run {
     }
   }
 
-  async #ofRequests(send: Send): Promise<Report> {
-    const report = this.#begin()
-    await this.#load(send)
+  async #measureRequests(send: SendRequest): Promise<BenchReport> {
+    const report = this.#startTimers()
+    await this.#generateLoad(send)
     return report(this.#records, this.#bytes, this.#latencies)
   }
 
-  async #ofRecords(take: Take, takers: number): Promise<Report> {
+  async #measureDeliveries(take: ReceiveValues, takers: number): Promise<BenchReport> {
     const { batch, size, acks } = this.#options
-    const journeys = new Journeys()
-    const nextKey = keysOf(this.#options)
+    const journeys = new DeliveryTracker()
+    const nextKey = createKeyGenerator(this.#options)
     let isOver = false
     const taking = async (): Promise<void> => {
-      while (!isOver) for (const value of (await this.#tried(take)) ?? []) journeys.arrive(value)
+      while (!isOver) for (const value of (await this.#tryRequest(take)) ?? []) journeys.recordArrival(value)
     }
-    const report = this.#begin()
+    const report = this.#startTimers()
     const all = Promise.all(Array.from({ length: takers }, taking))
-    await this.#load(async (dueMs) => {
-      const { values, acknowledge } = journeys.begin(batch, size, dueMs)
+    await this.#generateLoad(async (dueMs) => {
+      const { values, acknowledge } = journeys.createValues(batch, size, dueMs)
       await this.#remote.call('POST', `${this.#path}/records?acks=${acks}`, {
         records: values.map((value) => ({ key: nextKey?.(), value })),
       })
       acknowledge()
       return { records: batch, bytes: 0 }
     })
-    await journeys.ended(() => this.#isStopped)
+    await journeys.waitForDeliveries(() => this.#isStopped)
     isOver = true
     const made = report(journeys.latencies.count, journeys.bytes, journeys.latencies)
     await all
@@ -194,7 +215,7 @@ class Run {
   }
 
   /** Starts measuring wall-clock and CPU time. Returns a function that builds the report from the elapsed times. */
-  #begin(): (records: number, bytes: number, latencies: Latencies) => Report {
+  #startTimers(): (records: number, bytes: number, latencies: LatencyHistogram) => BenchReport {
     const cpuBefore = process.cpuUsage()
     const beganMs = performance.now()
     return (records, bytes, latencies) => {
@@ -206,23 +227,23 @@ class Run {
         clients,
         size,
         batch,
-        seconds: round(seconds),
+        seconds: roundToHundredths(seconds),
         requests: this.#latencies.count,
         records,
         recordsPerS: Math.round(records / seconds),
         bytesPerS: Math.round(bytes / seconds),
-        latencyMs: timesOf(latencies),
+        latencyMs: summarizeLatencies(latencies),
         failures: this.#failures,
-        clientCpu: round((user + system) / 1e6 / seconds),
+        clientCpu: roundToHundredths((user + system) / 1e6 / seconds),
       }
     }
   }
 
   /** Sends requests from all clients until the duration expires or the requested number of records has been sent. */
-  async #load(send: Send): Promise<void> {
+  async #generateLoad(send: SendRequest): Promise<void> {
     const { clients, duration, rate, batch, records = Infinity } = this.#options
     const beganMs = performance.now()
-    const progress = new Progress()
+    const progress = new ProgressDisplay()
     let requestsLeft = Math.ceil(records / batch)
     const one = async (client: number): Promise<void> => {
       const everyMs = rate === undefined ? 0 : (clients * 1_000) / rate
@@ -234,7 +255,7 @@ class Run {
           await Promise.race([Bun.sleep(dueMs - performance.now()), this.#stopped.promise])
         }
         if (this.#isStopped || performance.now() - beganMs >= duration || requestsLeft-- <= 0) return
-        const sent = await this.#tried(() => send(dueMs))
+        const sent = await this.#tryRequest(() => send(dueMs))
         if (sent === null) continue
         this.#latencies.add(performance.now() - dueMs)
         this.#records += sent.records
@@ -248,20 +269,20 @@ class Run {
   }
 
   /** Runs a request. If it fails, counts the failure, backs off and returns null. */
-  async #tried<Answer>(request: () => Promise<Answer>): Promise<Answer | null> {
+  async #tryRequest<Answer>(request: () => Promise<Answer>): Promise<Answer | null> {
     try {
       return await request()
     } catch (error) {
       const why = error instanceof Error && 'code' in error ? String(error.code) : String(error)
       this.#failures[why] = (this.#failures[why] ?? 0) + 1
-      await Bun.sleep(AFTER_FAILURE_MS)
+      await Bun.sleep(FAILURE_BACKOFF_MS)
       return null
     }
   }
 }
 
 /** Returns a generator that cycles through the record keys, or null if records have no keys. */
-function keysOf({ keys }: BenchOptions): (() => string) | null {
+function createKeyGenerator({ keys }: BenchOptions): (() => string) | null {
   let count = 0
   return keys === undefined ? null : () => `key-${count++ % keys}`
 }
@@ -269,10 +290,10 @@ function keysOf({ keys }: BenchOptions): (() => string) | null {
 /**
  * Returns a function that sends one produce request. If records have no keys, the body is serialized once and reused.
  */
-function appending(remote: Remote, path: string, options: BenchOptions): Send {
+function createProduceSender(remote: ApiClient, path: string, options: BenchOptions): SendRequest {
   const { size, batch, acks } = options
-  const values = Array.from({ length: batch }, () => filled('', size))
-  const nextKey = keysOf(options)
+  const values = Array.from({ length: batch }, () => padWithRandomHex('', size))
+  const nextKey = createKeyGenerator(options)
   const bodyOf = (): string => JSON.stringify({ records: values.map((value) => ({ key: nextKey?.(), value })) })
   const same = nextKey === null ? bodyOf() : null
   const headers = { 'content-type': 'application/json' }
@@ -284,23 +305,23 @@ function appending(remote: Remote, path: string, options: BenchOptions): Send {
 }
 
 /** Returns a function that sends one fetch request of the maximum size. All clients share one cursor. */
-function reading(remote: Remote, path: string): Send {
+function createFetchSender(remote: ApiClient, path: string): SendRequest {
   let cursor = ''
   return async () => {
     const from = cursor === '' ? '' : `&cursor=${cursor}`
-    const answer = await remote.send(`${path}/records?limit=10000&maxBytes=8MiB${from}`, {
+    const response = await remote.send(`${path}/records?limit=10000&maxBytes=8MiB${from}`, {
       method: 'GET',
       headers: { accept: 'application/x-ndjson' },
     })
-    const bytes = new Uint8Array(await answer.arrayBuffer())
-    cursor = answer.headers.get('naru-caught-up') === 'true' ? '' : (answer.headers.get('naru-cursor') ?? '')
+    const bytes = new Uint8Array(await response.arrayBuffer())
+    cursor = response.headers.get('naru-caught-up') === 'true' ? '' : (response.headers.get('naru-cursor') ?? '')
     let records = 0
     for (let at = bytes.indexOf(0x0a); at >= 0; at = bytes.indexOf(0x0a, at + 1)) records++
     return { records, bytes: bytes.length }
   }
 }
 
-async function fill(remote: Remote, path: string, options: BenchOptions): Promise<void> {
-  const send = appending(remote, path, options)
+async function prefillTopic(remote: ApiClient, path: string, options: BenchOptions): Promise<void> {
+  const send = createProduceSender(remote, path, options)
   for (let i = 0; i < 100; i++) await send(0)
 }

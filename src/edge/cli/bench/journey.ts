@@ -2,22 +2,22 @@
 // a sequence number and its scheduled send time, so that the consumer can measure latency and detect lost or duplicate
 // records.
 
-import type { Remote } from '../remote.ts'
-import { filled } from './filler.ts'
-import { Latencies } from './latencies.ts'
+import type { ApiClient } from '../remote.ts'
+import { padWithRandomHex } from './filler.ts'
+import { LatencyHistogram } from './latencies.ts'
 
 /** Sends one request for records and returns their values. */
-export type Take = () => Promise<unknown[]>
+export type ReceiveValues = () => Promise<unknown[]>
 
 /** If no record arrives for this long, the acknowledged records that are still missing count as lost. */
-const QUIET_MS = 5_000
-const LOOK_MS = 10
-const WAIT = '500ms'
+const IDLE_TIMEOUT_MS = 5_000
+const CHECK_INTERVAL_MS = 10
+const LONG_POLL_WAIT = '500ms'
 const ACKNOWLEDGED = 1
 const ARRIVED = 2
 
-export class Journeys {
-  readonly latencies = new Latencies()
+export class DeliveryTracker {
+  readonly latencies = new LatencyHistogram()
   bytes = 0
   doubled = 0
   /** Number of records that the broker has acknowledged but the consumer has not yet received. */
@@ -33,7 +33,7 @@ export class Journeys {
    * Creates `count` values of at least `size` bytes as JSON. Call the returned `acknowledge` once the broker has
    * acknowledged them.
    */
-  begin(count: number, size: number, dueMs: number): { values: string[]; acknowledge: () => void } {
+  createValues(count: number, size: number, dueMs: number): { values: string[]; acknowledge: () => void } {
     const first = this.#count
     this.#count += count
     if (this.#count > this.#states.length) {
@@ -41,7 +41,7 @@ export class Journeys {
       states.set(this.#states)
       this.#states = states
     }
-    const valueOf = (number: number): string => filled(`${this.#run}${number} ${dueMs.toFixed(2)} `, size)
+    const valueOf = (number: number): string => padWithRandomHex(`${this.#run}${number} ${dueMs.toFixed(2)} `, size)
     const acknowledge = (): void => {
       for (let number = first; number < first + count; number++) {
         if (this.#states[number] === 0) this.missing++
@@ -52,7 +52,7 @@ export class Journeys {
   }
 
   /** Records the arrival of a value. Ignores values that this run did not produce. */
-  arrive(value: unknown): void {
+  recordArrival(value: unknown): void {
     if (typeof value !== 'string' || !value.startsWith(this.#run)) return
     const [, number, dueMs] = value.split(' ', 3).map(Number)
     const state = this.#states[number]
@@ -71,27 +71,31 @@ export class Journeys {
    * Resolves when every acknowledged record has arrived, when none has arrived for `IDLE_TIMEOUT_MS`, or when
    * `isAborted` returns true.
    */
-  async ended(isGivenUp: () => boolean): Promise<void> {
+  async waitForDeliveries(isAborted: () => boolean): Promise<void> {
     const beganMs = performance.now()
-    while (this.missing > 0 && !isGivenUp() && performance.now() - Math.max(beganMs, this.arrivedMs) < QUIET_MS) {
-      await Bun.sleep(LOOK_MS)
+    while (
+      this.missing > 0 &&
+      !isAborted() &&
+      performance.now() - Math.max(beganMs, this.arrivedMs) < IDLE_TIMEOUT_MS
+    ) {
+      await Bun.sleep(CHECK_INTERVAL_MS)
     }
   }
 }
 
-interface Answer {
+interface RecordsResponse {
   readonly cursor: string
   readonly records: readonly { readonly value?: unknown; readonly receipt: string }[]
 }
 
 /** Returns a function that fetches by cursor, starting at the current end of the topic. Calls must not overlap. */
-export async function readerOf(remote: Remote, topicPath: string): Promise<Take> {
-  let { cursor } = await remote.call<Answer>('GET', `${topicPath}/records?from=latest`)
+export async function createTopicReader(remote: ApiClient, topicPath: string): Promise<ReceiveValues> {
+  let { cursor } = await remote.call<RecordsResponse>('GET', `${topicPath}/records?from=latest`)
   return async () => {
-    const query = new URLSearchParams({ cursor, wait: WAIT, limit: '10000', maxBytes: '8MiB' })
-    const answer = await remote.call<Answer>('GET', `${topicPath}/records?${query}`)
-    cursor = answer.cursor
-    return answer.records.map(({ value }) => value)
+    const query = new URLSearchParams({ cursor, wait: LONG_POLL_WAIT, limit: '10000', maxBytes: '8MiB' })
+    const response = await remote.call<RecordsResponse>('GET', `${topicPath}/records?${query}`)
+    cursor = response.cursor
+    return response.records.map(({ value }) => value)
   }
 }
 
@@ -99,9 +103,12 @@ export async function readerOf(remote: Remote, topicPath: string): Promise<Take>
  * Returns a function that receives and acknowledges queue records. A record counts as arrived once it is acknowledged.
  * Calls may run concurrently.
  */
-export function receiverOf(remote: Remote, queuePath: string): Take {
+export function createQueueReceiver(remote: ApiClient, queuePath: string): ReceiveValues {
   return async () => {
-    const { records } = await remote.call<Answer>('POST', `${queuePath}/receive?limit=100&wait=${WAIT}`)
+    const { records } = await remote.call<RecordsResponse>(
+      'POST',
+      `${queuePath}/receive?limit=100&wait=${LONG_POLL_WAIT}`,
+    )
     if (records.length > 0)
       await remote.call('POST', `${queuePath}/ack`, { receipts: records.map(({ receipt }) => receipt) })
     return records.map(({ value }) => value)

@@ -2,19 +2,19 @@
 // accurate to 1%.
 
 /** Number of buckets per factor of e in latency. */
-const PER_E = 100
+const BUCKETS_PER_LOG_UNIT = 100
 /** Shifts bucket indexes so that the first bucket ends at one microsecond. The last ends at about half an hour. */
-const OFFSET = Math.ceil(-Math.log(0.001) * PER_E)
-const BUCKETS = OFFSET + Math.ceil(Math.log(2_000_000) * PER_E)
+const BUCKET_INDEX_OFFSET = Math.ceil(-Math.log(0.001) * BUCKETS_PER_LOG_UNIT)
+const BUCKETS = BUCKET_INDEX_OFFSET + Math.ceil(Math.log(2_000_000) * BUCKETS_PER_LOG_UNIT)
 
-export class Latencies {
+export class LatencyHistogram {
   count = 0
   minMs = Infinity
   maxMs = 0
   readonly #counts = new Float64Array(BUCKETS)
 
   add(ms: number): void {
-    const bucket = Math.floor(Math.log(ms) * PER_E) + OFFSET
+    const bucket = Math.floor(Math.log(ms) * BUCKETS_PER_LOG_UNIT) + BUCKET_INDEX_OFFSET
     this.#counts[Math.min(Math.max(bucket, 0), BUCKETS - 1)]++
     this.count++
     this.minMs = Math.min(this.minMs, ms)
@@ -27,7 +27,8 @@ export class Latencies {
     let left = share * this.count
     for (const [bucket, count] of this.#counts.entries()) {
       left -= count
-      if (left <= 0 && count > 0) return Math.min(Math.exp((bucket + 0.5 - OFFSET) / PER_E), this.maxMs)
+      if (left <= 0 && count > 0)
+        return Math.min(Math.exp((bucket + 0.5 - BUCKET_INDEX_OFFSET) / BUCKETS_PER_LOG_UNIT), this.maxMs)
     }
     return this.maxMs
   }

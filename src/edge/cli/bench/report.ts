@@ -1,12 +1,12 @@
 // The result of a `naru bench` run and its text format, which can include a comparison with an earlier run.
 
-import { bytesText, CommandFailed, tableText } from '../output.ts'
-import type { Latencies } from './latencies.ts'
+import { formatBytes, CommandError, formatTable } from '../output.ts'
+import type { LatencyHistogram } from './latencies.ts'
 
 /** Latencies in milliseconds by statistic, such as `p99`. The values are null if there were no samples. */
-type Times = Readonly<Record<string, number | null>>
+type LatencySummary = Readonly<Record<string, number | null>>
 
-export interface Report {
+export interface BenchReport {
   readonly kind: string
   readonly clients: number
   readonly size: number
@@ -16,7 +16,7 @@ export interface Report {
   readonly records: number
   readonly recordsPerS: number
   readonly bytesPerS: number
-  readonly latencyMs: Times
+  readonly latencyMs: LatencySummary
   /** Number of acknowledged records that never arrived. Set only by the `e2e` and `queue` benchmarks. */
   readonly lost?: number
   readonly doubled?: number
@@ -27,34 +27,34 @@ export interface Report {
 
 /** CPU utilization above which the benchmark client itself limits the results. */
 const CLIENT_CPU_MAX = 0.9
-const SHARES = { p50: 0.5, p95: 0.95, p99: 0.99, p999: 0.999 }
+const QUANTILES = { p50: 0.5, p95: 0.95, p99: 0.99, p999: 0.999 }
 
-export function timesOf(latencies: Latencies): Times {
-  const shares = Object.entries(SHARES).map(([name, share]) => [name, latencies.quantile(share)] as const)
+export function summarizeLatencies(latencies: LatencyHistogram): LatencySummary {
+  const shares = Object.entries(QUANTILES).map(([name, share]) => [name, latencies.quantile(share)] as const)
   const times = [['min', latencies.minMs] as const, ...shares, ['max', latencies.maxMs] as const]
-  return Object.fromEntries(times.map(([name, ms]) => [name, latencies.count === 0 ? null : round(ms)]))
+  return Object.fromEntries(times.map(([name, ms]) => [name, latencies.count === 0 ? null : roundToHundredths(ms)]))
 }
 
 /** Reads a report saved with `--json`. Throws if the file is not a report of the same benchmark kind. */
-export async function reportIn(path: string, kind: string): Promise<Report> {
+export async function readBenchReport(path: string, kind: string): Promise<BenchReport> {
   const read = (await Bun.file(path)
     .json()
-    .catch(() => null)) as Partial<Report> | null
-  if (read?.kind === kind && read.recordsPerS !== undefined && read.latencyMs !== undefined) return read as Report
-  throw new CommandFailed(`${path} does not contain the output of naru bench ${kind} --json`)
+    .catch(() => null)) as Partial<BenchReport> | null
+  if (read?.kind === kind && read.recordsPerS !== undefined && read.latencyMs !== undefined) return read as BenchReport
+  throw new CommandError(`${path} does not contain the output of naru bench ${kind} --json`)
 }
 
-export function reportText(report: Report, before: Report | null): string {
+export function formatBenchReport(report: BenchReport, before: BenchReport | null): string {
   const { records, seconds, recordsPerS, bytesPerS, requests, latencyMs, lost, doubled, clientCpu } = report
   const counted = lost === undefined ? ['REQUESTS', requests] : ['RECORDS', records]
   const lines = [
-    `${records} records in ${seconds.toFixed(1)} s: ${recordsPerS} records/s, ${bytesText(bytesPerS)}/s`,
-    ...tableText(
+    `${records} records in ${seconds.toFixed(1)} s: ${recordsPerS} records/s, ${formatBytes(bytesPerS)}/s`,
+    ...formatTable(
       [String(counted[0]), 'MIN ms', 'P50', 'P95', 'P99', 'P99.9', 'MAX'],
       [[counted[1], ...Object.values(latencyMs)]],
     ),
     ...(lost === undefined ? [] : [`${lost} lost, ${doubled} duplicated`]),
-    ...(before === null ? [] : ['', ...comparison(report, before)]),
+    ...(before === null ? [] : ['', ...formatComparison(report, before)]),
     ...(clientCpu > CLIENT_CPU_MAX
       ? ['The benchmark client was CPU-bound. Run several in parallel to load the broker fully.']
       : []),
@@ -62,15 +62,15 @@ export function reportText(report: Report, before: Report | null): string {
   return `${lines.join('\n')}\n`
 }
 
-function comparison(now: Report, before: Report): string[] {
-  const row = (name: string, of: (report: Report) => number | null) => {
+function formatComparison(now: BenchReport, before: BenchReport): string[] {
+  const row = (name: string, of: (report: BenchReport) => number | null) => {
     const [was, is] = [of(before), of(now)]
     return [name, was, is, was === null || was === 0 || is === null ? null : `${(is / was).toFixed(2)} ×`]
   }
-  const times = Object.keys(SHARES).map((name) => row(`${name} ms`, ({ latencyMs }) => latencyMs[name] ?? null))
-  return tableText(['', 'BEFORE', 'NOW', 'RATIO'], [row('records/s', ({ recordsPerS }) => recordsPerS), ...times])
+  const times = Object.keys(QUANTILES).map((name) => row(`${name} ms`, ({ latencyMs }) => latencyMs[name] ?? null))
+  return formatTable(['', 'BEFORE', 'NOW', 'RATIO'], [row('records/s', ({ recordsPerS }) => recordsPerS), ...times])
 }
 
-export function round(value: number): number {
+export function roundToHundredths(value: number): number {
   return Math.round(value * 100) / 100
 }

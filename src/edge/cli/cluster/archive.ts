@@ -2,10 +2,20 @@
 // restore a cluster from them after all brokers are lost.
 
 import type { Command } from 'commander'
-import type { ArchiveView, RestoredView, VerifiedView } from '../../api/archive/index.ts'
+import type { ArchiveStatusView, ArchiveRestoreProgressView, ArchiveVerifyResultView } from '../../api/archive/index.ts'
 import type { TopicListView, TopicView } from '../../wire/index.ts'
-import { ageText, bytesText, CommandFailed, EXIT, print, printJson, printTable, Progress, QUIET } from '../output.ts'
-import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
+import {
+  formatAge,
+  formatBytes,
+  CommandError,
+  EXIT_CODES,
+  print,
+  printJson,
+  printTable,
+  ProgressDisplay,
+  QUIET_OPTION,
+} from '../output.ts'
+import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../remote.ts'
 
 interface Options {
   server: string
@@ -15,8 +25,8 @@ interface Options {
 export function addArchiveCommands(program: Command): void {
   const options = (command: Command): Command =>
     command
-      .option('--server <url>', 'URL of any broker', SERVER_DEFAULT)
-      .option(...KEY_FILE)
+      .option('--server <url>', 'URL of any broker', DEFAULT_SERVER_URL)
+      .option(...KEY_FILE_OPTION)
       .option('--json', 'print JSON')
   const archive = program.command('archive').description('inspect the archive of closed segments')
   options(
@@ -24,7 +34,7 @@ export function addArchiveCommands(program: Command): void {
   ).action(status)
   options(archive.command('verify').description('read every archived object and verify its checksum'))
     .argument('[topic]', 'verify only this topic')
-    .option(...QUIET)
+    .option(...QUIET_OPTION)
     .action(verify)
   options(program.command('restore').description('restore the archive of a lost cluster into an empty cluster'))
     .option(
@@ -35,7 +45,7 @@ export function addArchiveCommands(program: Command): void {
       '--accept-data-loss',
       'skip corrupt, missing or unreadable objects, and the older records of their partitions',
     )
-    .option(...QUIET)
+    .option(...QUIET_OPTION)
     .addHelpText(
       'after',
       `
@@ -48,45 +58,51 @@ Records that were not archived are lost: the active segment of each partition an
 }
 
 async function status(options: Options): Promise<void> {
-  const view = await new Remote(options).call<ArchiveView>('GET', '/v1/archive')
+  const view = await new ApiClient(options).call<ArchiveStatusView>('GET', '/v1/archive')
   if (options.json === true) return printJson(view)
   await printTable(
     ['BROKER', 'STATE', 'WAITS', 'SINCE', 'ARCHIVE', 'DETAIL', 'UNARCHIVED', 'OLDEST'],
     view.brokers.map(({ broker, state, pending, address, detail, unarchived }) => {
       const { bytes, oldestSeconds } = pending
       const oldest = unarchived === undefined || unarchived.records === 0 ? null : unarchived.oldestSeconds * 1_000
-      const upload = [bytesText(bytes), `${oldestSeconds} s`]
-      return [broker, state, ...upload, address, detail ?? '', unarchived?.records, ageText(oldest)]
+      const upload = [formatBytes(bytes), `${oldestSeconds} s`]
+      return [broker, state, ...upload, address, detail ?? '', unarchived?.records, formatAge(oldest)]
     }),
   )
 }
 
 async function verify(only: string | undefined, options: Options): Promise<void> {
-  const remote = new Remote(options)
-  const progress = new Progress()
+  const remote = new ApiClient(options)
+  const progress = new ProgressDisplay()
   const sum = { objects: 0, bytes: 0, damaged: [] as string[] }
   for await (const topic of only === undefined ? archivedTopics(remote) : [only]) {
     const { partitions } = await remote.call<TopicView>('GET', `/v1/topics/${encodeURIComponent(topic)}`)
     for (const { partition } of partitions) {
       for (let from: number | null = 0; from !== null;) {
-        const verified: VerifiedView = await remote.call('POST', '/v1/archive/verify', { topic, partition, from })
+        const verified: ArchiveVerifyResultView = await remote.call('POST', '/v1/archive/verify', {
+          topic,
+          partition,
+          from,
+        })
         sum.objects += verified.objects
         sum.bytes += verified.bytes
         sum.damaged.push(...verified.damaged)
         from = verified.nextOffset
-        progress.show(() => `${topic}/${partition}: ${sum.objects} objects, ${bytesText(sum.bytes)}`)
+        progress.show(() => `${topic}/${partition}: ${sum.objects} objects, ${formatBytes(sum.bytes)}`)
       }
     }
   }
   progress.end()
   if (options.json === true) await printJson(sum)
   else
-    await print(`Verified ${sum.objects} objects (${bytesText(sum.bytes)}): ${sum.damaged.length} missing or corrupt\n`)
+    await print(
+      `Verified ${sum.objects} objects (${formatBytes(sum.bytes)}): ${sum.damaged.length} missing or corrupt\n`,
+    )
   if (sum.damaged.length > 0)
-    throw new CommandFailed(`missing or corrupt objects:\n  ${sum.damaged.join('\n  ')}`, EXIT.unhealthy)
+    throw new CommandError(`missing or corrupt objects:\n  ${sum.damaged.join('\n  ')}`, EXIT_CODES.unhealthy)
 }
 
-async function* archivedTopics(remote: Remote): AsyncIterable<string> {
+async function* archivedTopics(remote: ApiClient): AsyncIterable<string> {
   for (let after = ''; ;) {
     const page: TopicListView = await remote.call('GET', `/v1/topics?limit=1000&after=${encodeURIComponent(after)}`)
     for (const { topic } of page.topics) yield topic
@@ -96,25 +112,28 @@ async function* archivedTopics(remote: Remote): AsyncIterable<string> {
 }
 
 async function restore(options: Options & { takeOver?: boolean; acceptDataLoss?: boolean }): Promise<void> {
-  const remote = new Remote(options)
-  const progress = new Progress()
+  const remote = new ApiClient(options)
+  const progress = new ProgressDisplay()
   const { takeOver = false, acceptDataLoss = false } = options
-  const ask = (): Promise<RestoredView> => remote.call('POST', '/v1/archive/restore', { takeOver, acceptDataLoss })
-  let restored = await ask()
+  const requestRestore = (): Promise<ArchiveRestoreProgressView> =>
+    remote.call('POST', '/v1/archive/restore', { takeOver, acceptDataLoss })
+  let restored = await requestRestore()
   while (restored.state === 'running') {
     const { objects, topics, groups } = restored
     progress.show(() => `${objects} objects read, ${topics} topics and ${groups} groups restored`)
-    restored = await ask()
+    restored = await requestRestore()
   }
   progress.end()
   if (options.json === true) return printJson(restored)
   const { topics, emptyTopics, bytes, groups, unknownObjects, skippedObjects = [], seenAt, lastRecordAt } = restored
-  const lines = [`Restored ${countText(topics, 'topic')} (${bytesText(bytes)}) and ${countText(groups, 'group')}.`]
+  const lines = [
+    `Restored ${formatCount(topics, 'topic')} (${formatBytes(bytes)}) and ${formatCount(groups, 'group')}.`,
+  ]
   if (lastRecordAt !== null) lines.push(`Newest archived record: ${lastRecordAt}`)
   if (seenAt !== null) lines.push(`Lost cluster last seen: ${seenAt}`)
-  if (emptyTopics > 0) lines.push(`Recreated ${countText(emptyTopics, 'unarchived topic')} without records.`)
+  if (emptyTopics > 0) lines.push(`Recreated ${formatCount(emptyTopics, 'unarchived topic')} without records.`)
   if (unknownObjects > 0) {
-    const count = countText(unknownObjects, 'object')
+    const count = formatCount(unknownObjects, 'object')
     lines.push(`Left ${count} in the archive unused (unknown topic, unreadable, or older than a gap).`)
   }
   lines.push(...skippedObjects.map((object) => `Skipped corrupt or unreadable object ${object}`))
@@ -122,6 +141,6 @@ async function restore(options: Options & { takeOver?: boolean; acceptDataLoss?:
   await print(`${lines.join('\n')}\n`)
 }
 
-function countText(count: number, noun: string): string {
+function formatCount(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`
 }

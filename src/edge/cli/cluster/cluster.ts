@@ -4,10 +4,10 @@
 import { type Command, InvalidArgumentError } from 'commander'
 import type { BrokerListView, ClusterView, HealthReportView, UpgradeView, VotersView } from '../../wire/index.ts'
 import { print, printJson, printTable } from '../output.ts'
-import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
+import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../remote.ts'
 import { addHealthCommand } from '../operate/health.ts'
 import { addRecoverQuorumCommand } from './recover-quorum.ts'
-import { addReplicaCommands, brokerNumber } from './replicas.ts'
+import { addReplicaCommands, parseBrokerId } from './replicas.ts'
 
 interface ClusterOptions {
   server: string
@@ -20,8 +20,8 @@ export function addClusterCommand(program: Command): void {
     cluster
       .command(usage)
       .description(description)
-      .option('--server <url>', 'URL of any broker in the cluster', SERVER_DEFAULT)
-      .option(...KEY_FILE)
+      .option('--server <url>', 'URL of any broker in the cluster', DEFAULT_SERVER_URL)
+      .option(...KEY_FILE_OPTION)
       .option('--json', 'print JSON')
 
   sub('status', 'show the brokers, the controller and the voters')
@@ -42,15 +42,15 @@ tolerates the failure of one broker.`,
     'add-voter',
     'add a broker to the metadata quorum (the quorum grows to 3 and then 5 voters automatically as brokers join)',
   )
-    .argument('<broker>', 'broker ID', brokerNumber)
-    .action((broker: number, options: ClusterOptions) => change('PUT', broker, options))
+    .argument('<broker>', 'broker ID', parseBrokerId)
+    .action((broker: number, options: ClusterOptions) => changeVoter('PUT', broker, options))
 
   sub(
     'remove-voter',
     'remove a permanently lost broker from the metadata quorum; a live non-voter replaces it if there is one',
   )
-    .argument('<broker>', 'broker ID', brokerNumber)
-    .action((broker: number, options: ClusterOptions) => change('DELETE', broker, options))
+    .argument('<broker>', 'broker ID', parseBrokerId)
+    .action((broker: number, options: ClusterOptions) => changeVoter('DELETE', broker, options))
 
   addHealthCommand(sub)
   addReplicaCommands(sub)
@@ -60,7 +60,7 @@ tolerates the failure of one broker.`,
     .option(
       '--level <number>',
       'feature level to activate (default: the newest); replication requires level 2',
-      levelNumber,
+      parseFeatureLevel,
     )
     .option('--dry-run', 'check whether the upgrade is possible without performing it')
     .action(upgrade)
@@ -68,7 +68,7 @@ tolerates the failure of one broker.`,
 
 /** Prints the cluster summary, its brokers and its health, with a hint if a newer feature level is available. */
 async function status(options: ClusterOptions): Promise<void> {
-  const remote = new Remote(options)
+  const remote = new ApiClient(options)
   const cluster = await remote.call<ClusterView>('GET', '/v1/cluster')
   const { brokers } = await remote.call<BrokerListView>('GET', '/v1/brokers')
   const report = await remote.call<HealthReportView>('GET', '/v1/health')
@@ -81,7 +81,7 @@ async function status(options: ClusterOptions): Promise<void> {
   const controller = cluster.controller === null ? 'no controller' : `controller is broker ${cluster.controller}`
   const { clusterId, topics, partitions } = cluster
   await print(
-    `${verdictText(report, cluster)}\n${clusterId}: ${controller}, ${topics} topics, ${partitions} partitions${level}\n\n`,
+    `${formatHealthSummary(report, cluster)}\n${clusterId}: ${controller}, ${topics} topics, ${partitions} partitions${level}\n\n`,
   )
   await printTable(
     ['BROKER', 'STATE', 'VOTES', 'LEADS', 'REPLICAS', 'RACK', 'ADDRESS'],
@@ -98,7 +98,10 @@ async function status(options: ClusterOptions): Promise<void> {
 }
 
 /** Formats the first line of the status output: the overall health, the number of findings and any reassignments. */
-function verdictText({ status, findings, causes }: HealthReportView, { health: { moving } }: ClusterView): string {
+function formatHealthSummary(
+  { status, findings, causes }: HealthReportView,
+  { health: { moving } }: ClusterView,
+): string {
   const { length } = causes ?? findings
   const many = `${length} finding${length === 1 ? '' : 's'}`
   const moves = moving > 0 ? `; ${moving} partitions are moving (naru cluster moves)` : ''
@@ -110,8 +113,8 @@ function verdictText({ status, findings, causes }: HealthReportView, { health: {
  */
 async function upgrade(options: ClusterOptions & { level?: number; dryRun?: boolean }): Promise<void> {
   const { level, dryRun } = options
-  const asked = { ...(level === undefined ? {} : { level }), ...(dryRun === true ? { dryRun } : {}) }
-  const upgraded = await new Remote(options).call<UpgradeView>('POST', '/v1/cluster/upgrade', asked)
+  const request = { ...(level === undefined ? {} : { level }), ...(dryRun === true ? { dryRun } : {}) }
+  const upgraded = await new ApiClient(options).call<UpgradeView>('POST', '/v1/cluster/upgrade', request)
   if (options.json === true) return printJson(upgraded)
   const { featureLevel, was } = upgraded
   if (featureLevel === was) return print(`feature level ${was} is already active\n`)
@@ -123,13 +126,13 @@ async function upgrade(options: ClusterOptions & { level?: number; dryRun?: bool
 }
 
 /** Adds (PUT) or removes (DELETE) a voter and prints the resulting voter set. */
-async function change(method: 'PUT' | 'DELETE', broker: number, options: ClusterOptions): Promise<void> {
-  const { voters } = await new Remote(options).call<VotersView>(method, `/v1/cluster/voters/${broker}`)
+async function changeVoter(method: 'PUT' | 'DELETE', broker: number, options: ClusterOptions): Promise<void> {
+  const { voters } = await new ApiClient(options).call<VotersView>(method, `/v1/cluster/voters/${broker}`)
   if (options.json === true) return printJson({ voters })
   await print(`voters: ${voters.join(', ')}\n`)
 }
 
-function levelNumber(text: string): number {
+function parseFeatureLevel(text: string): number {
   if (!/^[0-9]{1,6}$/.test(text)) throw new InvalidArgumentError('Expected a non-negative integer.')
   return Number(text)
 }

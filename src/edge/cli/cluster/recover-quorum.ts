@@ -2,7 +2,7 @@
 // majority of the voters is lost.
 
 import type { Command } from 'commander'
-import { type QuorumRecoveryReport, recoverFolder } from '../../node/index.ts'
+import { type QuorumRecoveryReport, recoverQuorumOffline } from '../../node/index.ts'
 import { print, printJson, printTable } from '../output.ts'
 
 interface RecoverQuorumOptions {
@@ -29,7 +29,7 @@ Examples:
   naru cluster recover-quorum --data ./naru-data --accept-data-loss`,
     )
     .action(async ({ data, acceptDataLoss, json }: RecoverQuorumOptions) => {
-      const report = await recoverFolder(data, acceptDataLoss !== true)
+      const report = await recoverQuorumOffline(data, acceptDataLoss !== true)
       await (json === true ? printJson(report) : printReport(report))
     })
 }

@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, readFileSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'
 import { lockFolder } from '../../host/index.ts'
-import { CommandFailed, print } from '../output.ts'
+import { CommandError, print } from '../output.ts'
 
 export function addRejoinCommand(program: Command): void {
   program
@@ -22,17 +22,17 @@ export function addRejoinCommand(program: Command): void {
  * that no broker can start on it. Nothing is deleted, because the operator may still need the data.
  */
 async function rejoin(data: string): Promise<void> {
-  if (!existsSync(data)) throw new CommandFailed(`the data directory ${data} does not exist`)
+  if (!existsSync(data)) throw new CommandError(`the data directory ${data} does not exist`)
   const lock = lockFolder(data)
-  if (lock.kind === 'held') throw new CommandFailed(`the data directory ${data} is in use by a broker (${lock.holder})`)
-  if (lock.kind === 'link') throw new CommandFailed(`${lock.path} is a symbolic link: remove it`)
-  const nodeId = nodeIdIn(data)
+  if (lock.kind === 'held') throw new CommandError(`the data directory ${data} is in use by a broker (${lock.holder})`)
+  if (lock.kind === 'link') throw new CommandError(`${lock.path} is a symbolic link: remove it`)
+  const nodeId = readNodeId(data)
   const aside = unusedName(data)
   try {
     renameSync(data, aside)
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error)
-    throw new CommandFailed(`${data} cannot be renamed: ${why}. Move its contents elsewhere manually`)
+    throw new CommandError(`${data} cannot be renamed: ${why}. Move its contents elsewhere manually`)
   } finally {
     lock.release()
   }
@@ -49,7 +49,7 @@ The broker then copies its replicas from the other brokers.
 }
 
 /** Reads the node ID from the data directory's identity file or its copy. Returns null if neither is readable. */
-function nodeIdIn(data: string): number | null {
+function readNodeId(data: string): number | null {
   for (const name of ['identity', 'identity.copy']) {
     try {
       const nodeId: unknown = JSON.parse(readFileSync(join(data, name), 'utf8').split('\n')[0]).nodeId

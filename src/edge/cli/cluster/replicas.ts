@@ -4,19 +4,19 @@
 
 import { type Command, InvalidArgumentError } from 'commander'
 import type {
-  BalanceView,
+  BalanceResultView,
   BrokerView,
-  ForgottenView,
+  BrokerRemovalView,
   PartitionReplicasView,
   ReassignmentsView,
-  RecoveredView,
-  ReplacedView,
+  RecoveredPartitionView,
+  ReplacedBrokerView,
 } from '../../api/replication/index.ts'
 import type { TopicView } from '../../wire/index.ts'
-import { durationOf } from '../duration.ts'
-import { Misused, print, printJson, printTable, QUIET } from '../output.ts'
-import { Refused, Remote } from '../remote.ts'
-import { figuresOf, moved } from './moving.ts'
+import { parseDurationOption } from '../duration.ts'
+import { UsageError, print, printJson, printTable, QUIET_OPTION } from '../output.ts'
+import { BrokerResponseError, ApiClient } from '../remote.ts'
+import { formatReassignmentProgress, waitForReassignments } from './moving.ts'
 
 interface Options {
   server: string
@@ -27,29 +27,29 @@ interface Options {
 
 /** Registers the replica commands. `sub` creates a subcommand of `naru cluster` with the common options. */
 export function addReplicaCommands(sub: (usage: string, description: string) => Command): void {
-  const lasting = (usage: string, description: string): Command =>
+  const subWithWait = (usage: string, description: string): Command =>
     sub(usage, description)
       .option(
         '--wait <duration>',
         'wait up to this long for the replicas to move, such as 1h; exit with code 5 on timeout',
-        durationOf,
+        parseDurationOption,
       )
-      .option(QUIET[0], 'do not show progress while waiting')
+      .option(QUIET_OPTION[0], 'do not show progress while waiting')
 
-  lasting('drain', 'move partition leadership off a broker; run it again to see the progress')
-    .argument('<broker>', 'broker ID', brokerNumber)
+  subWithWait('drain', 'move partition leadership off a broker; run it again to see the progress')
+    .argument('<broker>', 'broker ID', parseBrokerId)
     .option('--replicas', "also move the broker's replicas to other brokers")
     .option('--undo', 'stop draining, so that the broker can lead partitions and receive replicas again')
     .action(drain)
 
   sub('forget', 'unregister a stopped broker that has no replicas, or a broker whose disk was lost')
-    .argument('<broker>', 'broker ID', brokerNumber)
+    .argument('<broker>', 'broker ID', parseBrokerId)
     .option('--lost', 'the broker is permanently lost: remove its replicas from all partitions')
     .option('--accept-data-loss', 'proceed even if the broker has the last up-to-date replica of a partition')
     .action(forget)
 
   sub('replace', 'let a broker that lost its disk rejoin under the same ID with an empty data directory')
-    .argument('<broker>', 'broker ID', brokerNumber)
+    .argument('<broker>', 'broker ID', parseBrokerId)
     .option('--accept-data-loss', 'proceed even if the broker had the last up-to-date replica of a partition')
     .action(replace)
 
@@ -62,40 +62,40 @@ export function addReplicaCommands(sub: (usage: string, description: string) => 
     .option('--dry-run', 'show the planned moves without performing them')
     .action(balance)
 
-  lasting('reassign', 'move a partition to other brokers; the old replicas are removed after the new ones catch up')
+  subWithWait('reassign', 'move a partition to other brokers; the old replicas are removed after the new ones catch up')
     .argument('<topic>', 'topic name')
-    .argument('<partition>', 'partition number', partitionNumber)
+    .argument('<partition>', 'partition number', parsePartitionNumber)
     .argument(
       '[brokers]',
       'comma-separated broker IDs, such as 1,2,3; the first is the preferred leader',
-      brokerNumbers,
+      parseBrokerIds,
     )
     .option('--cancel', 'cancel the reassignment in progress')
     .action(reassign)
 
   sub('leader', 'transfer leadership of a partition to another in-sync replica')
     .argument('<topic>', 'topic name')
-    .argument('<partition>', 'partition number', partitionNumber)
-    .argument('<broker>', 'broker ID', brokerNumber)
+    .argument('<partition>', 'partition number', parsePartitionNumber)
+    .argument('<broker>', 'broker ID', parseBrokerId)
     .action((topic: string, partition: number, broker: number, options: Options) =>
-      setPartition('POST', `${pathOf(topic, partition)}/leader`, { broker }, options),
+      setPartition('POST', `${partitionPath(topic, partition)}/leader`, { broker }, options),
     )
 
   sub('recover', 'force an unclean leader election if no in-sync replica is left; may lose acknowledged records')
     .argument('<topic>', 'topic name')
-    .argument('<partition>', 'partition number', partitionNumber)
-    .argument('<broker>', 'ID of the broker to elect as leader', brokerNumber)
+    .argument('<partition>', 'partition number', parsePartitionNumber)
+    .argument('<broker>', 'ID of the broker to elect as leader', parseBrokerId)
     .requiredOption('--accept-data-loss', 'confirm that records missing from this replica will be lost')
     .action(recover)
 
-  lasting('moves', 'list the partition reassignments in progress').action(moves)
+  subWithWait('moves', 'list the partition reassignments in progress').action(moves)
 }
 
 async function drain(broker: number, options: Options & { replicas?: boolean; undo?: boolean }): Promise<void> {
-  const remote = new Remote(options)
+  const remote = new ApiClient(options)
   const path = `/v1/brokers/${broker}/drain`
   if (options.wait !== undefined && (options.replicas !== true || options.undo === true)) {
-    throw new Misused('--wait waits for replicas to move, so it requires --replicas and cannot be used with --undo')
+    throw new UsageError('--wait waits for replicas to move, so it requires --replicas and cannot be used with --undo')
   }
   let drained =
     options.undo === true
@@ -106,7 +106,11 @@ async function drain(broker: number, options: Options & { replicas?: boolean; un
       drained = await remote.call<BrokerView>('GET', `/v1/brokers/${broker}`)
       return drained.replicas
     }
-    await moved(remote, { waitMs: options.wait, isOf: ({ removing }) => removing.includes(broker), countLeft })
+    await waitForReassignments(remote, {
+      waitMs: options.wait,
+      isOf: ({ removing }) => removing.includes(broker),
+      countLeft,
+    })
   }
   if (options.json === true) return printJson(drained)
   const { id, drains, leads, replicas, moving } = drained
@@ -119,20 +123,20 @@ async function forget(broker: number, options: Options & { lost?: boolean; accep
   if (options.lost === true) query.set('lost', 'true')
   if (options.acceptDataLoss === true) query.set('acceptDataLoss', 'true')
   const path = query.size === 0 ? `/v1/brokers/${broker}` : `/v1/brokers/${broker}?${query.toString()}`
-  const remote = new Remote(options)
+  const remote = new ApiClient(options)
   // Each request handles only as many partitions as fit in one controller decision, so repeat until none is left.
-  let forgotten = await remote.call<ForgottenView>('DELETE', path)
-  while (forgotten.left > 0) forgotten = await remote.call<ForgottenView>('DELETE', path)
+  let forgotten = await remote.call<BrokerRemovalView>('DELETE', path)
+  while (forgotten.left > 0) forgotten = await remote.call<BrokerRemovalView>('DELETE', path)
   if (options.json === true) return printJson(forgotten)
   await print(`removed broker ${broker} from the cluster\n`)
 }
 
 async function replace(broker: number, options: Options & { acceptDataLoss?: boolean }): Promise<void> {
   const body = { acceptDataLoss: options.acceptDataLoss === true }
-  const replaced = await new Remote(options)
-    .call<ReplacedView>('POST', `/v1/brokers/${broker}/replace`, body)
+  const replaced = await new ApiClient(options)
+    .call<ReplacedBrokerView>('POST', `/v1/brokers/${broker}/replace`, body)
     .catch((error: unknown) => {
-      if (error instanceof Refused && error.code === 'no-leader') {
+      if (error instanceof BrokerResponseError && error.code === 'no-leader') {
         error.message += ' If a majority of the voters is permanently lost, see `naru cluster recover-quorum --help`.'
       }
       throw error
@@ -146,7 +150,7 @@ async function replace(broker: number, options: Options & { acceptDataLoss?: boo
 async function balance(options: Options & { dryRun?: boolean; replicas?: boolean }): Promise<void> {
   const what = options.replicas === true ? 'replicas' : 'leaders'
   const body = { what, ...(options.dryRun === true && { dryRun: true }) }
-  const balanced = await new Remote(options).call<BalanceView>('POST', '/v1/cluster/balance', body)
+  const balanced = await new ApiClient(options).call<BalanceResultView>('POST', '/v1/cluster/balance', body)
   if (options.json === true) return printJson(balanced)
   if (balanced.moves.length === 0) {
     return print(what === 'leaders' ? 'leadership is already balanced\n' : 'replicas are already balanced\n')
@@ -163,9 +167,9 @@ async function reassign(
   brokers: number[] | undefined,
   options: Options & { cancel?: boolean },
 ): Promise<void> {
-  const path = `${pathOf(topic, partition)}/replicas`
+  const path = `${partitionPath(topic, partition)}/replicas`
   if (options.cancel === true) return setPartition('DELETE', path, undefined, options)
-  if (brokers === undefined) throw new Misused('specify the target broker IDs, such as 1,2,3, or pass --cancel')
+  if (brokers === undefined) throw new UsageError('specify the target broker IDs, such as 1,2,3, or pass --cancel')
   return setPartition('PUT', path, { replicas: brokers }, options)
 }
 
@@ -175,7 +179,7 @@ async function setPartition(
   body: object | undefined,
   options: Options,
 ): Promise<void> {
-  const remote = new Remote(options)
+  const remote = new ApiClient(options)
   let set = await remote.call<PartitionReplicasView>(method, path, body)
   if (options.wait !== undefined) {
     const { topic, partition } = set
@@ -186,15 +190,18 @@ async function setPartition(
       return adding.length + removing.length === 0 ? 0 : 1
     }
     const isOf = (move: PartitionReplicasView): boolean => move.topic === topic && move.partition === partition
-    await moved(remote, { waitMs: options.wait, isOf, countLeft })
+    await waitForReassignments(remote, { waitMs: options.wait, isOf, countLeft })
   }
   if (options.json === true) return printJson(set)
   await printReplicas([set])
 }
 
 async function recover(topic: string, partition: number, broker: number, options: Options): Promise<void> {
-  const path = `${pathOf(topic, partition)}/recover`
-  const recovered = await new Remote(options).call<RecoveredView>('POST', path, { broker, acceptDataLoss: true })
+  const path = `${partitionPath(topic, partition)}/recover`
+  const recovered = await new ApiClient(options).call<RecoveredPartitionView>('POST', path, {
+    broker,
+    acceptDataLoss: true,
+  })
   if (options.json === true) return printJson(recovered)
   const { lostFrom } = recovered
   const from = lostFrom === null ? 'missing from its replica' : `from offset ${lostFrom} onward`
@@ -202,8 +209,8 @@ async function recover(topic: string, partition: number, broker: number, options
 }
 
 async function moves(options: Options): Promise<void> {
-  const remote = new Remote(options)
-  if (options.wait !== undefined) await moved(remote, { waitMs: options.wait, isOf: () => true })
+  const remote = new ApiClient(options)
+  if (options.wait !== undefined) await waitForReassignments(remote, { waitMs: options.wait, isOf: () => true })
   const { reassignments } = await remote.call<ReassignmentsView>('GET', '/v1/reassignments')
   if (options.json === true) return printJson({ reassignments })
   if (reassignments.length === 0) return print('no reassignments in progress\n')
@@ -212,7 +219,7 @@ async function moves(options: Options): Promise<void> {
     reassignments.map((move) => [
       move.topic,
       move.partition,
-      ...figuresOf(move),
+      ...formatReassignmentProgress(move),
       ...[move.replicas, move.adding, move.removing].map((brokers) => brokers.join(',')),
     ]),
   )
@@ -233,20 +240,20 @@ function printReplicas(partitions: readonly PartitionReplicasView[]): Promise<vo
   )
 }
 
-function pathOf(topic: string, partition: number): string {
+function partitionPath(topic: string, partition: number): string {
   return `/v1/topics/${encodeURIComponent(topic)}/partitions/${partition}`
 }
 
-export function brokerNumber(text: string): number {
+export function parseBrokerId(text: string): number {
   if (!/^[1-9][0-9]{0,6}$/.test(text)) throw new InvalidArgumentError('Expected a broker ID (a positive integer).')
   return Number(text)
 }
 
-function brokerNumbers(text: string): number[] {
-  return text.split(',').map(brokerNumber)
+function parseBrokerIds(text: string): number[] {
+  return text.split(',').map(parseBrokerId)
 }
 
-function partitionNumber(text: string): number {
+function parsePartitionNumber(text: string): number {
   if (!/^[0-9]{1,5}$/.test(text)) throw new InvalidArgumentError('Expected a partition number (0 or greater).')
   return Number(text)
 }

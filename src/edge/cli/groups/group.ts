@@ -2,11 +2,11 @@
 // for one topic.
 
 import type { Command } from 'commander'
-import type { GroupListView, GroupResetView, GroupShownView, OffsetsDeletedView } from '../../api/groups/index.ts'
-import { confirm, YES } from '../confirm.ts'
-import { ageText, Misused, print, printJson, printTable, type Table } from '../output.ts'
-import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
-import { wholeNumber } from '../whole-number.ts'
+import type { GroupListView, OffsetResetView, GroupDetailsView, OffsetsDeletedView } from '../../api/groups/index.ts'
+import { confirmByTypingName, YES_OPTION } from '../confirm.ts'
+import { formatAge, UsageError, print, printJson, printTable, type TableData } from '../output.ts'
+import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../remote.ts'
+import { parseNonNegativeIntegerOption } from '../whole-number.ts'
 
 interface GroupOptions {
   server: string
@@ -35,14 +35,14 @@ export function addGroupCommand(program: Command): void {
     group
       .command(usage)
       .description(description)
-      .option('--server <url>', 'broker URL', SERVER_DEFAULT)
-      .option(...KEY_FILE)
+      .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
+      .option(...KEY_FILE_OPTION)
       .option('--json', 'print JSON')
 
   sub('list', 'list consumer groups')
     .option('--prefix <text>', 'list only groups whose name starts with this prefix')
     .action(async (options: GroupOptions & { prefix?: string }) => {
-      const groups = await listAll(new Remote(options), options.prefix ?? '')
+      const groups = await listAll(new ApiClient(options), options.prefix ?? '')
       if (options.json === true) return printJson(groups)
       return printTable(
         ['GROUP', 'STATE', 'MEMBERS', 'LAG', 'LAG TIME'],
@@ -51,14 +51,14 @@ export function addGroupCommand(program: Command): void {
           state,
           members,
           stats?.lagRecords,
-          ageText(stats?.lagMs),
+          formatAge(stats?.lagMs),
         ]),
       )
     })
 
   sub('describe <group>', 'show the members of a group, their assignments and the lag of each partition').action(
     async (name: string, options: GroupOptions) =>
-      show(options, await new Remote(options).call<GroupShownView>('GET', path(name))),
+      printGroup(options, await new ApiClient(options).call<GroupDetailsView>('GET', path(name))),
   )
 
   sub('reset <group>', 'reset the committed offsets of a group that has no members')
@@ -68,9 +68,9 @@ export function addGroupCommand(program: Command): void {
         '--partition)',
     )
     .option('--topic <topic>', 'reset only this topic (default: every topic that the group has consumed)')
-    .option('--partition <number>', 'limit the change to this partition of --topic', wholeNumber)
+    .option('--partition <number>', 'limit the change to this partition of --topic', parseNonNegativeIntegerOption)
     .option('--dry-run', 'show the new offsets without committing them')
-    .option(...YES)
+    .option(...YES_OPTION)
     .addHelpText(
       'after',
       '\nExamples:\n  naru group reset billing --to @-24h --dry-run\n  naru group reset billing --to 1200 --topic orders --partition 0',
@@ -82,32 +82,32 @@ export function addGroupCommand(program: Command): void {
       '--topic <topic>',
       'delete only the offsets for this topic and keep the group; no member may be subscribed to the topic',
     )
-    .option('--partition <number>', 'limit the change to this partition of --topic', wholeNumber)
-    .option(...YES)
+    .option('--partition <number>', 'limit the change to this partition of --topic', parseNonNegativeIntegerOption)
+    .option(...YES_OPTION)
     .addHelpText(
       'after',
       '\nExamples:\n  naru group delete billing\n  naru group delete billing --topic old-orders --yes',
     )
-    .action(async (name: string, options: DeleteOptions) => deleteFrom(name, options))
+    .action(async (name: string, options: DeleteOptions) => deleteGroupOrOffsets(name, options))
 }
 
 /** Deletes a group, or its offsets for one topic. Prompts first, because committed offsets cannot be restored. */
-async function deleteFrom(name: string, options: DeleteOptions): Promise<void> {
+async function deleteGroupOrOffsets(name: string, options: DeleteOptions): Promise<void> {
   const { topic, partition, json = false } = options
-  if (topic === undefined && partition !== undefined) throw new Misused('--partition requires --topic')
+  if (topic === undefined && partition !== undefined) throw new UsageError('--partition requires --topic')
   const what = topic === undefined ? `group ${name} and all its offsets` : `the offsets of group ${name} in ${topic}`
-  await confirm(options, name, () => `Delete ${what}?`)
+  await confirmByTypingName(options, name, () => `Delete ${what}?`)
   if (topic === undefined) {
-    await new Remote(options).call('DELETE', path(name))
+    await new ApiClient(options).call('DELETE', path(name))
     return json ? printJson({ deleted: name }) : print(`deleted ${name}\n`)
   }
   const query = new URLSearchParams({ topic, ...(partition === undefined ? null : { partition: String(partition) }) })
-  const done = await new Remote(options).call<OffsetsDeletedView>('DELETE', `${path(name)}/offsets?${query}`)
+  const done = await new ApiClient(options).call<OffsetsDeletedView>('DELETE', `${path(name)}/offsets?${query}`)
   return json ? printJson(done) : print(`deleted ${done.count} offsets of ${topic}\n`)
 }
 
 /** Fetches every page of the group list. The broker returns at most 1,000 groups per page. */
-async function listAll(remote: Remote, prefix: string): Promise<GroupListView['groups']> {
+async function listAll(remote: ApiClient, prefix: string): Promise<GroupListView['groups']> {
   const groups: GroupListView['groups'] = []
   for (let after = ''; ;) {
     const query = new URLSearchParams({
@@ -123,21 +123,21 @@ async function listAll(remote: Remote, prefix: string): Promise<GroupListView['g
   }
 }
 
-async function show(options: GroupOptions, view: GroupShownView): Promise<void> {
+async function printGroup(options: GroupOptions, view: GroupDetailsView): Promise<void> {
   if (options.json === true) return printJson(view)
   const { group, state, epoch, assignor, delivery, from } = view
   await print(`${group}  ${state}  (epoch ${epoch}, ${assignor}, ${delivery}, from ${from})\n\n`)
   if (view.members.length > 0) {
     await printTable(
       ['MEMBER', 'STATE', 'GENERATION', 'PARTITIONS', 'TOPICS'],
-      view.members.map((m) => [m.member, m.state, m.generation, countOf(m.assignment), m.topics.join(',')]),
+      view.members.map((m) => [m.member, m.state, m.generation, countPartitions(m.assignment), m.topics.join(',')]),
     )
     await print('\n')
   }
-  await printTable(...lagTable(view))
+  await printTable(...buildGroupLagTable(view))
 }
 
-export function lagTable(view: GroupShownView): Table {
+export function buildGroupLagTable(view: GroupDetailsView): TableData {
   // Show the PENDING column only if an open transaction has pending offsets.
   const isPending = view.partitions.some(({ pending }) => pending !== null)
   return [
@@ -150,7 +150,7 @@ export function lagTable(view: GroupShownView): Table {
 }
 
 /** Counts the partitions assigned to a member across all topics. */
-function countOf(assignment: GroupShownView['members'][number]['assignment']): number {
+function countPartitions(assignment: GroupDetailsView['members'][number]['assignment']): number {
   return assignment.reduce((sum, { partitions }) => sum + partitions.length, 0)
 }
 
@@ -161,7 +161,7 @@ function countOf(assignment: GroupShownView['members'][number]['assignment']): n
 async function reset(name: string, options: ResetOptions): Promise<void> {
   const { to, topic, partition, dryRun = false } = options
   if (!dryRun) {
-    await confirm(options, name, async () => {
+    await confirmByTypingName(options, name, async () => {
       await reset(name, { ...options, dryRun: true })
       return 'Commit these offsets?'
     })
@@ -172,7 +172,7 @@ async function reset(name: string, options: ResetOptions): Promise<void> {
     ...(topic === undefined ? null : { topic }),
     ...(partition === undefined ? null : { partition }),
   }
-  const done = await new Remote(options).call<GroupResetView>('POST', `${path(name)}/offsets/reset`, body)
+  const done = await new ApiClient(options).call<OffsetResetView>('POST', `${path(name)}/offsets/reset`, body)
   if (options.json === true) return printJson(done)
   await printTable(
     ['TOPIC', 'PARTITION', 'OLD OFFSET', dryRun ? 'NEW OFFSET (DRY RUN)' : 'NEW OFFSET'],

@@ -6,13 +6,13 @@ import { accessSync, constants, writeFileSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { type Command, Option } from 'commander'
 import type { BrokerListView, EventListView } from '../../wire/index.ts'
-import { ageText, bytesText, CommandFailed, Misused, print } from '../output.ts'
-import { KEY_FILE, Remote, type RemoteOptions, SERVER_DEFAULT } from '../remote.ts'
-import { examine } from './doctor.ts'
-import { durationOf } from '../duration.ts'
-import { HiddenNames } from './hidden-names.ts'
+import { formatAge, formatBytes, CommandError, UsageError, print } from '../output.ts'
+import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../remote.ts'
+import { runDiagnostics } from './doctor.ts'
+import { parseDurationOption } from '../duration.ts'
+import { NameHasher } from './hidden-names.ts'
 
-interface BundleOptions extends RemoteOptions {
+interface BundleOptions extends ApiClientOptions {
   output: string
   /** How far back to collect statistics and log events, in milliseconds. */
   since?: number
@@ -20,15 +20,15 @@ interface BundleOptions extends RemoteOptions {
   hashNames?: boolean
 }
 
-interface Part {
+interface BundlePart {
   readonly file: string
   readonly path: string
   readonly holds: string
   /** Filters the response body before it is added to the bundle. */
-  readonly cut?: (text: string) => string
+  readonly filter?: (text: string) => string
 }
 
-const CLUSTER_PARTS: readonly Part[] = [
+const CLUSTER_PARTS: readonly BundlePart[] = [
   { file: 'health.json', path: '/v1/health', holds: 'health findings' },
   { file: 'cluster.json', path: '/v1/cluster', holds: 'controller, voters and feature level' },
   { file: 'moves.json', path: '/v1/reassignments', holds: 'partition reassignments in progress' },
@@ -47,8 +47,8 @@ const CLUSTER_PARTS: readonly Part[] = [
   { file: 'transactions.json', path: '/v1/transactions', holds: 'open transactions' },
 ]
 /** Number of metrics samples to collect. Several are needed to compute rates. */
-const METRICS_PAGES = 3
-const METRICS_EVERY_MS = 5_000
+const METRICS_SAMPLES = 3
+const METRICS_INTERVAL_MS = 5_000
 const LOG_BYTES_MAX = 32 << 20
 /** Upper limit of `--since`, equal to the period for which a broker retains statistics. */
 const SINCE_MS_MAX = 7 * 86_400_000
@@ -66,7 +66,7 @@ export function addDebugCommand(program: Command): void {
     .option(
       '--since <duration>',
       'include only statistics and log events from this recent period, such as 1h (at most 7d)',
-      durationOf,
+      parseDurationOption,
     )
     .option(
       '--log-file <file>',
@@ -78,50 +78,50 @@ export function addDebugCommand(program: Command): void {
         'replace names, addresses and messages with hashes, and write the mapping to a separate file',
       ).conflicts('logFile'),
     )
-    .option('--server <url>', 'URL of any broker in the cluster', SERVER_DEFAULT)
-    .option(...KEY_FILE)
+    .option('--server <url>', 'URL of any broker in the cluster', DEFAULT_SERVER_URL)
+    .option(...KEY_FILE_OPTION)
     .action(bundle)
 }
 
 async function bundle({ output, since, logFile, hashNames, ...options }: BundleOptions): Promise<void> {
-  if (since !== undefined && since > SINCE_MS_MAX) throw new Misused('--since must be at most 7d')
-  const remote = new Remote(options)
+  if (since !== undefined && since > SINCE_MS_MAX) throw new UsageError('--since must be at most 7d')
+  const remote = new ApiClient(options)
   checkWritable(output)
   const from = since === undefined ? '' : new Date(Date.now() - since).toISOString()
-  const hidden = hashNames === true ? new HiddenNames() : null
+  const hidden = hashNames === true ? new NameHasher() : null
   const files: Record<string, string> = {}
   let list = ''
   const add = (file: string, holds: string, text: string): void => {
-    files[file] = hidden === null ? text : file.endsWith('.json') ? hidden.inJson(text) : hidden.inMetrics(text)
+    files[file] = hidden === null ? text : file.endsWith('.json') ? hidden.hashJson(text) : hidden.hashMetrics(text)
     list += `${file}: ${holds}\n`
   }
-  if (logFile !== undefined) add('log.txt', `the end of ${logFile}, unmodified`, await logFrom(logFile, from))
+  if (logFile !== undefined) add('log.txt', `the end of ${logFile}, unmodified`, await readLogSince(logFile, from))
   const { brokers } = await remote.call<BrokerListView>('GET', '/v1/brokers')
   add('brokers.json', 'list of brokers', JSON.stringify(brokers, null, 2))
-  const parts = [...CLUSTER_PARTS, ...statsParts(since), ...brokers.flatMap(({ id }) => partsOf(id, from))]
-  for (const { file, path, holds, cut } of parts) add(file, holds, await textAt(remote, path, cut))
-  for (let page = 1; page <= METRICS_PAGES; page++) {
-    if (page > 1) await Bun.sleep(METRICS_EVERY_MS)
+  const parts = [...CLUSTER_PARTS, ...statsParts(since), ...brokers.flatMap(({ id }) => brokerParts(id, from))]
+  for (const { file, path, holds, filter: filter } of parts) add(file, holds, await fetchPart(remote, path, filter))
+  for (let page = 1; page <= METRICS_SAMPLES; page++) {
+    if (page > 1) await Bun.sleep(METRICS_INTERVAL_MS)
     const holds = `metrics of the contacted broker at ${new Date().toISOString()}`
-    add(`metrics-${page}.txt`, holds, await textAt(remote, '/metrics'))
+    add(`metrics-${page}.txt`, holds, await fetchPart(remote, '/metrics'))
   }
-  add('doctor.json', 'naru doctor results for this host', JSON.stringify(await examine(options), null, 2))
+  add('doctor.json', 'naru doctor results for this host', JSON.stringify(await runDiagnostics(options), null, 2))
   await Bun.Archive.write(output, { 'contents.txt': list, ...files }, { compress: 'gzip' })
   const names = `${output}.names.json`
-  if (hidden !== null) writeFileSync(names, `${JSON.stringify(hidden.texts, null, 2)}\n`, { mode: 0o600 })
-  await print(`${list}\n${output}: ${bytesText(Bun.file(output).size)}\n`)
+  if (hidden !== null) writeFileSync(names, `${JSON.stringify(hidden.originalsByHash, null, 2)}\n`, { mode: 0o600 })
+  await print(`${list}\n${output}: ${formatBytes(Bun.file(output).size)}\n`)
   if (hidden !== null) await print(`${names}: maps the hashes to the original names; do not share this file\n`)
 }
 
 /** Reads the tail of a log file and returns the complete lines after the last one with a timestamp before `from`. */
-async function logFrom(path: string, from: string): Promise<string> {
+async function readLogSince(path: string, from: string): Promise<string> {
   const file = Bun.file(path)
   const startAt = Math.max(0, file.size - LOG_BYTES_MAX)
   const text = await file
     .slice(startAt)
     .text()
     .catch(() => {
-      throw new CommandFailed(`cannot read log file ${path}`)
+      throw new CommandError(`cannot read log file ${path}`)
     })
   const lines = text.split('\n').slice(startAt > 0 ? 1 : 0)
   const lastOld = lines.findLastIndex((line) => (/"time":"([^"]+)"/.exec(line)?.[1] ?? from) < from)
@@ -133,15 +133,15 @@ function checkWritable(file: string): void {
   try {
     accessSync(`${dirname(file)}/`, constants.W_OK)
   } catch {
-    throw new CommandFailed(`cannot write ${file}: the directory does not exist or is not writable`)
+    throw new CommandError(`cannot write ${file}: the directory does not exist or is not writable`)
   }
 }
 
-function statsParts(sinceMs: number | undefined): Part[] {
+function statsParts(sinceMs: number | undefined): BundlePart[] {
   const holds = 'throughput of each broker'
   if (sinceMs !== undefined) {
     return [
-      { file: 'stats.json', path: `/v1/stats?since=${sinceMs}ms`, holds: `${holds} in the last ${ageText(sinceMs)}` },
+      { file: 'stats.json', path: `/v1/stats?since=${sinceMs}ms`, holds: `${holds} in the last ${formatAge(sinceMs)}` },
     ]
   }
   return [
@@ -150,7 +150,7 @@ function statsParts(sinceMs: number | undefined): Part[] {
   ]
 }
 
-function partsOf(broker: number, from: string): Part[] {
+function brokerParts(broker: number, from: string): BundlePart[] {
   return [
     {
       file: `broker-${broker}.json`,
@@ -161,7 +161,7 @@ function partsOf(broker: number, from: string): Part[] {
       file: `events-${broker}.json`,
       path: `/v1/events?broker=${broker}&limit=1000`,
       holds: `recent log events of broker ${broker}`,
-      cut: (text) => {
+      filter: (text) => {
         const page = JSON.parse(text) as EventListView
         return JSON.stringify({ ...page, events: page.events.filter(({ time }) => time >= from) })
       },
@@ -173,11 +173,11 @@ function partsOf(broker: number, from: string): Part[] {
  * Fetches one part of the bundle. If the request fails, returns the error message instead, because it may help the
  * diagnosis. The message is formatted so that `NameHasher` can hash it.
  */
-async function textAt(remote: Remote, path: string, cut = (text: string) => text): Promise<string> {
+async function fetchPart(remote: ApiClient, path: string, cut = (text: string) => text): Promise<string> {
   try {
     return cut(await (await remote.send(path, { method: 'GET' })).text())
   } catch (error) {
-    if (!(error instanceof CommandFailed)) throw error
+    if (!(error instanceof CommandError)) throw error
     const failed = JSON.stringify(error.message)
     return path === '/metrics' ? `# failed=${failed}\n` : `{"failed":${failed}}\n`
   }

@@ -4,14 +4,14 @@
 
 import type { Command } from 'commander'
 import type { HealthReportView } from '../../wire/index.ts'
-import { CommandFailed, EXIT, print, printJson, tableText, tableWidthMax } from '../output.ts'
-import { KEY_FILE, Remote, type RemoteOptions, SERVER_DEFAULT, SERVER_USUAL } from '../remote.ts'
-import { brokerChecks } from './broker-checks.ts'
-import { healthText } from './health.ts'
-import { type Check, folderChecks, machineChecks } from './machine-checks.ts'
-import { settingsChecks } from './settings-checks.ts'
+import { CommandError, EXIT_CODES, print, printJson, formatTable, tableWidthMax } from '../output.ts'
+import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL, LOCAL_BROKER_URL } from '../remote.ts'
+import { runBrokerChecks } from './broker-checks.ts'
+import { formatHealthReport } from './health.ts'
+import { type DoctorCheck, runDataDirectoryChecks, runHostChecks } from './machine-checks.ts'
+import { runSettingsChecks } from './settings-checks.ts'
 
-interface DoctorOptions extends RemoteOptions {
+interface DoctorOptions extends ApiClientOptions {
   json?: boolean
   data?: string
   config?: string
@@ -29,28 +29,32 @@ export function addDoctorCommand(program: Command): void {
       '--config <file>',
       'also check this naru serve config file and the files, port, host names and data directory in it',
     )
-    .option('--server <url>', 'broker URL', SERVER_DEFAULT)
-    .option(...KEY_FILE)
+    .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
+    .option(...KEY_FILE_OPTION)
     .option('--json', 'print JSON')
     .action(doctor)
 }
 
 async function doctor(options: DoctorOptions): Promise<void> {
   const { config, json } = options
-  const settings = config === undefined ? null : await settingsChecks(config)
+  const settings = config === undefined ? null : await runSettingsChecks(config)
   const data = options.data ?? settings?.data ?? null
-  const examined = await examine(options)
-  const checks = [...(settings?.checks ?? []), ...(data === null ? [] : folderChecks(data)), ...examined.checks]
+  const examined = await runDiagnostics(options)
+  const checks = [
+    ...(settings?.checks ?? []),
+    ...(data === null ? [] : runDataDirectoryChecks(data)),
+    ...examined.checks,
+  ]
   if (json === true) await printJson({ ...examined, checks })
-  else await print(`${machineText(checks)}\n${brokersText(examined)}`)
+  else await print(`${formatHostChecks(checks)}\n${formatClusterHealth(examined)}`)
   const { health, server } = examined
   // An unreachable broker at the default address is not a failure, because this host may not run a broker yet.
-  const areBrokersWell = health === null ? server === SERVER_USUAL : health.status === 'ok'
-  if (!areBrokersWell || checks.some(({ state }) => state === 'fail')) process.exitCode = EXIT.unhealthy
+  const areBrokersHealthy = health === null ? server === LOCAL_BROKER_URL : health.status === 'ok'
+  if (!areBrokersHealthy || checks.some(({ state }) => state === 'fail')) process.exitCode = EXIT_CODES.unhealthy
 }
 
-interface Examined {
-  readonly checks: readonly Check[]
+interface Diagnostics {
+  readonly checks: readonly DoctorCheck[]
   readonly server: string
   /** The cluster's health report, or null if the broker was unreachable or returned an error. */
   readonly health: HealthReportView | null
@@ -58,30 +62,30 @@ interface Examined {
 }
 
 /** Runs the host checks and the broker checks, and fetches the cluster's health report. */
-export async function examine(options: RemoteOptions): Promise<Examined> {
-  const remote = new Remote(options)
-  const checks = machineChecks()
+export async function runDiagnostics(options: ApiClientOptions): Promise<Diagnostics> {
+  const remote = new ApiClient(options)
+  const checks = runHostChecks()
   try {
     const health = await remote.call<HealthReportView>('GET', '/v1/health')
     return {
-      checks: [...checks, ...(await brokerChecks(remote, health.broker))],
+      checks: [...checks, ...(await runBrokerChecks(remote, health.broker))],
       server: remote.base,
       health,
       problem: null,
     }
   } catch (error) {
-    if (!(error instanceof CommandFailed)) throw error
+    if (!(error instanceof CommandError)) throw error
     return { checks, server: remote.base, health: null, problem: error.message }
   }
 }
 
-function machineText(checks: readonly Check[]): string {
+function formatHostChecks(checks: readonly DoctorCheck[]): string {
   const rows = checks.map(({ state, check, found, want }) => [state, check, found, want])
   const fixes = checks.filter(({ state }) => state !== 'ok').map(({ check, fix }) => `${check}: ${fix}\n`)
-  const table = tableText(['', 'CHECK', 'FOUND', 'EXPECTED'], rows, tableWidthMax()).join('\n')
+  const table = formatTable(['', 'CHECK', 'FOUND', 'EXPECTED'], rows, tableWidthMax()).join('\n')
   return `Host checks (for a broker started from this shell)\n\n${table}\n${fixes.length > 0 ? '\n' : ''}${fixes.join('')}`
 }
 
-function brokersText({ server, health, problem }: Examined): string {
-  return `Cluster health (reported by ${server})\n\n${health === null ? `${problem}\n` : healthText(health)}`
+function formatClusterHealth({ server, health, problem }: Diagnostics): string {
+  return `Cluster health (reported by ${server})\n\n${health === null ? `${problem}\n` : formatHealthReport(health)}`
 }

@@ -2,13 +2,13 @@
 // findings, so that a script can continue only when the cluster is healthy.
 
 import type { Command } from 'commander'
-import { escaped } from '../../../core/base/index.ts'
+import { escapeControlChars } from '../../../core/base/index.ts'
 import type { FindingView, HealthReportView } from '../../wire/index.ts'
-import { CommandFailed, EXIT, print, printJson, warn } from '../output.ts'
-import { Remote, type RemoteOptions } from '../remote.ts'
-import { durationOf } from '../duration.ts'
+import { CommandError, EXIT_CODES, print, printJson, warn } from '../output.ts'
+import { ApiClient, type ApiClientOptions } from '../remote.ts'
+import { parseDurationOption } from '../duration.ts'
 
-interface HealthOptions extends RemoteOptions {
+interface HealthOptions extends ApiClientOptions {
   json?: boolean
   /** Maximum time to wait for the cluster to become healthy, in milliseconds. */
   wait?: number
@@ -16,12 +16,12 @@ interface HealthOptions extends RemoteOptions {
   clusterOnly?: boolean
 }
 
-const AGAIN_MS = 1_000
+const POLL_INTERVAL_MS = 1_000
 
 /** Registers `naru cluster health`. `sub` creates a subcommand of `naru cluster` with the common options. */
 export function addHealthCommand(sub: (usage: string, description: string) => Command): void {
   sub('health', 'list current problems and how to fix them; exits with code 3 if there are any')
-    .option('--wait <duration>', 'wait up to this long for all problems to clear, for example 5m', durationOf)
+    .option('--wait <duration>', 'wait up to this long for all problems to clear, for example 5m', parseDurationOption)
     .option('--watch', 'keep running, and print the report whenever a problem appears or clears')
     .option('--cluster-only', 'ignore application problems, such as dead queue records or a stuck consumer group')
     .addHelpText(
@@ -32,30 +32,30 @@ export function addHealthCommand(sub: (usage: string, description: string) => Co
 }
 
 async function health(options: HealthOptions): Promise<void> {
-  const remote = new Remote(options)
+  const remote = new ApiClient(options)
   if (options.watch === true) return watch(remote, options)
   const untilMs = performance.now() + (options.wait ?? 0)
-  let report = await reportOf(remote, options)
-  while ((report instanceof CommandFailed || report.status !== 'ok') && performance.now() < untilMs) {
-    await Bun.sleep(AGAIN_MS)
-    report = await reportOf(remote, options)
+  let report = await fetchHealthReport(remote, options)
+  while ((report instanceof CommandError || report.status !== 'ok') && performance.now() < untilMs) {
+    await Bun.sleep(POLL_INTERVAL_MS)
+    report = await fetchHealthReport(remote, options)
   }
-  if (report instanceof CommandFailed) throw report
+  if (report instanceof CommandError) throw report
   if (options.json === true) await printJson(report)
-  else await print(healthText(report))
-  if (report.status !== 'ok') process.exitCode = EXIT.unhealthy
+  else await print(formatHealthReport(report))
+  if (report.status !== 'ok') process.exitCode = EXIT_CODES.unhealthy
 }
 
 /**
  * Fetches the health report. Returns the error if the broker is unreachable or busy, as it is just after a restart.
  * Throws all other errors.
  */
-async function reportOf(remote: Remote, options: HealthOptions): Promise<HealthReportView | CommandFailed> {
+async function fetchHealthReport(remote: ApiClient, options: HealthOptions): Promise<HealthReportView | CommandError> {
   try {
     const report = await remote.call<HealthReportView>('GET', '/v1/health')
     return options.clusterOnly === true ? clusterOnly(report) : report
   } catch (error) {
-    if (error instanceof CommandFailed && error.exitCode === EXIT.tryAgain) return error
+    if (error instanceof CommandError && error.exitCode === EXIT_CODES.tryAgain) return error
     throw error
   }
 }
@@ -64,18 +64,18 @@ async function reportOf(remote: Remote, options: HealthOptions): Promise<HealthR
  * Prints the report whenever the status or the set of findings changes. A change in a finding's numbers alone does not
  * count.
  */
-async function watch(remote: Remote, options: HealthOptions): Promise<never> {
-  for (let before = ''; ; await Bun.sleep(AGAIN_MS)) {
-    const report = await reportOf(remote, options)
-    const isAway = report instanceof CommandFailed
-    const now = isAway
+async function watch(remote: ApiClient, options: HealthOptions): Promise<never> {
+  for (let before = ''; ; await Bun.sleep(POLL_INTERVAL_MS)) {
+    const report = await fetchHealthReport(remote, options)
+    const isUnavailable = report instanceof CommandError
+    const now = isUnavailable
       ? 'away'
       : JSON.stringify([report.status, report.findings.map(({ code, subject }) => [code, subject])])
     if (now === before) continue
     before = now
-    if (isAway) warn(escaped(report.message))
+    if (isUnavailable) warn(escapeControlChars(report.message))
     else if (options.json === true) await printJson(report)
-    else await print(`${new Date().toISOString().slice(0, 19)}Z ${healthText(report)}`)
+    else await print(`${new Date().toISOString().slice(0, 19)}Z ${formatHealthReport(report)}`)
   }
 }
 
@@ -88,13 +88,13 @@ function clusterOnly(report: HealthReportView): HealthReportView {
   return { ...report, status: report.clusterStatus, findings, causes }
 }
 
-export function healthText({ status, findings, causes }: HealthReportView): string {
+export function formatHealthReport({ status, findings, causes }: HealthReportView): string {
   if (status === 'ok') return 'ok: nothing is wrong\n'
   if (findings.length === 0) return `${status}: your API key is not allowed to see the affected topics or groups\n`
-  return `${status}\n${(causes ?? findings).map(causeText).join('')}`
+  return `${status}\n${(causes ?? findings).map(formatCause).join('')}`
 }
 
-function causeText(cause: FindingView & { readonly related?: readonly FindingView[] }): string {
+function formatCause(cause: FindingView & { readonly related?: readonly FindingView[] }): string {
   const { severity, what, since, doNext, code, related = [] } = cause
   const from = since === undefined ? '' : `since ${since.slice(0, 19)}Z `
   const effects = related.map((finding) => `  - ${finding.what}\n`).join('')

@@ -6,43 +6,45 @@
 // therefore have equal hashes within a bundle, but a recipient cannot recover a name by guessing.
 
 /** JSON fields that are not hashed, because their values are fixed terms of the broker or host check results. */
-const PLAIN_MEMBERS = new Set(
+const UNHASHED_FIELDS = new Set(
   'check clusterStatus code drains event found health level scope severity state status version want'.split(' '),
 )
 /** Metric labels that are not hashed, because their values are fixed terms or numbers. */
-const PLAIN_LABELS = new Set(
+const UNHASHED_LABELS = new Set(
   'broker bun by code commit follower how kind le leader level op peer pool reason result route state status version via'.split(
     ' ',
   ),
 )
-const TIME = /^\d{4}-\d\d-\d\dT\d\d:[\d:.]+Z$/
+const ISO_TIME_PATTERN = /^\d{4}-\d\d-\d\dT\d\d:[\d:.]+Z$/
 const HASH_CHARS = 12
 
-export class HiddenNames {
+export class NameHasher {
   readonly #key = crypto.getRandomValues(new Uint8Array(32))
-  readonly #texts = new Map<string, string>()
+  readonly #originalsByHash = new Map<string, string>()
 
   /** Maps each hash to its original string. Only the creator of the bundle should see this mapping. */
-  get texts(): Record<string, string> {
-    return Object.fromEntries(this.#texts)
+  get originalsByHash(): Record<string, string> {
+    return Object.fromEntries(this.#originalsByHash)
   }
 
-  inJson(text: string): string {
-    const hide = (member: string, value: unknown): unknown =>
-      typeof value !== 'string' || PLAIN_MEMBERS.has(member) || TIME.test(value) ? value : this.#hashOf(value)
+  hashJson(text: string): string {
+    const hide = (field: string, value: unknown): unknown =>
+      typeof value !== 'string' || UNHASHED_FIELDS.has(field) || ISO_TIME_PATTERN.test(value)
+        ? value
+        : this.#hashOf(value)
     return JSON.stringify(JSON.parse(text), hide)
   }
 
-  inMetrics(text: string): string {
-    return text.replaceAll(/(\w+)="((?:[^"\\]|\\.)*)"/g, (whole, label: string, value: string) =>
-      PLAIN_LABELS.has(label) ? whole : `${label}="${this.#hashOf(value)}"`,
+  hashMetrics(text: string): string {
+    return text.replaceAll(/(\w+)="((?:[^"\\]|\\.)*)"/g, (match, label: string, value: string) =>
+      UNHASHED_LABELS.has(label) ? match : `${label}="${this.#hashOf(value)}"`,
     )
   }
 
   #hashOf(text: string): string {
     if (text === '') return text
     const hash = new Bun.CryptoHasher('sha256', this.#key).update(text).digest('hex').slice(0, HASH_CHARS)
-    this.#texts.set(hash, text)
+    this.#originalsByHash.set(hash, text)
     return hash
   }
 }

@@ -5,10 +5,10 @@ import { randomBytes } from 'node:crypto'
 import * as fs from 'node:fs'
 import * as os from 'node:os'
 import { dirname, join, resolve } from 'node:path'
-import { descriptorLimit, folderFault } from '../../host/index.ts'
-import { bytesText } from '../output.ts'
+import { descriptorLimit, checkFolderAccess } from '../../host/index.ts'
+import { formatBytes } from '../output.ts'
 
-export interface Check {
+export interface DoctorCheck {
   /** Result of the check. `fail` means that a broker should not run in this condition. */
   readonly state: 'ok' | 'warn' | 'fail'
   readonly check: string
@@ -18,13 +18,13 @@ export interface Check {
 }
 
 const MIB = 1024 * 1024
-const SYNCS = 200
+const FSYNC_SAMPLES = 200
 const WRITTEN_MIB = 256
 const FREE_BYTES_MIN = 2_048 * MIB
 /** The value that `numberOfDFGCompiles` returns if the JIT compiler is disabled. */
 const NO_JIT = 1_000_000
 /** Known file systems by Linux magic number. Those rated `warn` or `fail` have a slow or unreliable fsync. */
-const FILE_SYSTEMS: Readonly<Record<number, { name: string; state: Check['state'] }>> = {
+const FILE_SYSTEMS: Readonly<Record<number, { name: string; state: DoctorCheck['state'] }>> = {
   0xef53: { name: 'ext4', state: 'ok' },
   0x58465342: { name: 'xfs', state: 'ok' },
   0x9123683e: { name: 'btrfs', state: 'ok' },
@@ -35,9 +35,9 @@ const FILE_SYSTEMS: Readonly<Record<number, { name: string; state: Check['state'
   0x4d44: { name: 'FAT', state: 'fail' },
 }
 
-export function machineChecks(): Check[] {
+export function runHostChecks(): DoctorCheck[] {
   const descriptors = descriptorLimit()
-  const isCompiled = numberOfDFGCompiles(machineChecks) !== NO_JIT
+  const isCompiled = numberOfDFGCompiles(runHostChecks) !== NO_JIT
   const memory = Math.min(os.totalmem(), memoryLimit())
   return [
     {
@@ -59,7 +59,7 @@ export function machineChecks(): Check[] {
     {
       state: memory < 512 * MIB ? 'warn' : 'ok',
       check: 'memory',
-      found: bytesText(memory),
+      found: formatBytes(memory),
       want: '512 MiB or more',
       fix: 'give the host or container at least 512 MiB of memory',
     },
@@ -69,16 +69,16 @@ export function machineChecks(): Check[] {
 }
 
 /** Checks swap usage. Returns no checks if the system does not report it. */
-function swapChecks(): Check[] {
-  const told = fs.existsSync('/proc/meminfo') ? fs.readFileSync('/proc/meminfo', 'utf8') : ''
-  const bytesOf = (name: string): number => 1024 * Number(new RegExp(`^${name}: +(\\d+)`, 'm').exec(told)?.[1])
+function swapChecks(): DoctorCheck[] {
+  const meminfo = fs.existsSync('/proc/meminfo') ? fs.readFileSync('/proc/meminfo', 'utf8') : ''
+  const bytesOf = (name: string): number => 1024 * Number(new RegExp(`^${name}: +(\\d+)`, 'm').exec(meminfo)?.[1])
   const usedBytes = bytesOf('SwapTotal') - bytesOf('SwapFree')
   if (Number.isNaN(usedBytes)) return []
   return [
     {
       state: usedBytes > 0 ? 'warn' : 'ok',
       check: 'swap in use',
-      found: bytesText(usedBytes),
+      found: formatBytes(usedBytes),
       want: 'none',
       fix:
         'swapping can stall a broker until the cluster considers it dead. Run sysctl vm.swappiness=1, or set ' +
@@ -91,10 +91,10 @@ function swapChecks(): Check[] {
  * Checks the kernel's clock synchronization flag, which works with any NTP daemon. Returns no checks if systemd is
  * unavailable, as in a container.
  */
-function timeChecks(): Check[] {
+function timeChecks(): DoctorCheck[] {
   if (Bun.which('timedatectl') === null) return []
-  const asked = Bun.spawnSync(['timedatectl', 'show', '--property=NTPSynchronized', '--value'], { timeout: 5_000 })
-  const found = asked.stdout.toString().trim()
+  const result = Bun.spawnSync(['timedatectl', 'show', '--property=NTPSynchronized', '--value'], { timeout: 5_000 })
+  const found = result.stdout.toString().trim()
   if (found !== 'yes' && found !== 'no') return []
   const fix =
     'record timestamps, schedules and token expiry depend on the clock. Run timedatectl set-ntp true, or install ' +
@@ -115,18 +115,18 @@ function memoryLimit(): number {
  * Checks the data directory. Directories created for the check are removed afterwards, because a broker that runs as
  * another user could not use them.
  */
-export function folderChecks(folder: string): Check[] {
-  const made: string[] = []
-  for (let path = resolve(folder); !fs.existsSync(path); path = dirname(path)) made.push(path)
+export function runDataDirectoryChecks(folder: string): DoctorCheck[] {
+  const created: string[] = []
+  for (let path = resolve(folder); !fs.existsSync(path); path = dirname(path)) created.push(path)
   try {
-    return checksOf(folder)
+    return checkDataDirectory(folder)
   } finally {
-    for (const path of made) if (fs.existsSync(path)) fs.rmdirSync(path)
+    for (const path of created) if (fs.existsSync(path)) fs.rmdirSync(path)
   }
 }
 
-function checksOf(folder: string): Check[] {
-  const fault = folderFault(folder)
+function checkDataDirectory(folder: string): DoctorCheck[] {
+  const fault = checkFolderAccess(folder)
   const check = 'data folder'
   if (fault !== null) {
     return [{ state: 'fail', check, found: fault, want: 'writable', fix: `sudo chown "$(id -u)" ${folder}` }]
@@ -162,7 +162,7 @@ function checksOf(folder: string): Check[] {
     {
       state: freeBytes < FREE_BYTES_MIN ? 'warn' : 'ok',
       check: 'free space',
-      found: bytesText(freeBytes),
+      found: formatBytes(freeBytes),
       want: '2 GiB or more',
       fix:
         'free some disk space. When space is low, the broker deletes old records earlier and eventually rejects ' +
@@ -175,7 +175,7 @@ function checksOf(folder: string): Check[] {
 }
 
 /** Calls `use` with a temporary file in `folder` and then deletes the file. */
-function withFile(folder: string, use: (file: number) => void): void {
+function withTempFile(folder: string, use: (file: number) => void): void {
   const path = join(folder, '.doctor')
   const file = fs.openSync(path, 'w', 0o600)
   try {
@@ -187,10 +187,10 @@ function withFile(folder: string, use: (file: number) => void): void {
 }
 
 /** Measures sequential write throughput. The data is random because some file systems compress it. */
-function writeCheck(folder: string): Check {
+function writeCheck(folder: string): DoctorCheck {
   const block = randomBytes(MIB)
   let mibPerS = 0
-  withFile(folder, (file) => {
+  withTempFile(folder, (file) => {
     const beganMs = performance.now()
     for (let i = 0; i < WRITTEN_MIB; i++) fs.writeFileSync(file, block)
     fs.fdatasyncSync(file)
@@ -206,11 +206,11 @@ function writeCheck(folder: string): Check {
 }
 
 /** Measures the latency of writing and syncing 4 KiB, which every acknowledged write must wait for. */
-function syncCheck(folder: string): Check {
+function syncCheck(folder: string): DoctorCheck {
   const times: number[] = []
-  withFile(folder, (file) => {
+  withTempFile(folder, (file) => {
     const block = Buffer.alloc(4_096, 1)
-    for (let i = 0; i < SYNCS; i++) {
+    for (let i = 0; i < FSYNC_SAMPLES; i++) {
       const beganMs = performance.now()
       fs.writeSync(file, block, 0, block.length, i * block.length)
       fs.fdatasyncSync(file)
@@ -218,7 +218,7 @@ function syncCheck(folder: string): Check {
     }
   })
   times.sort((a, b) => a - b)
-  const [median, slow] = [times[SYNCS / 2], times[SYNCS * 0.99 - 1]]
+  const [median, slow] = [times[FSYNC_SAMPLES / 2], times[FSYNC_SAMPLES * 0.99 - 1]]
   return {
     state: slow > 100 ? 'fail' : median > 5 || slow > 20 ? 'warn' : 'ok',
     check: 'sync of 4 KiB',

@@ -2,16 +2,16 @@
 // checks and startup scripts.
 
 import type { Command } from 'commander'
-import { CommandFailed, EXIT } from '../output.ts'
-import { KEY_FILE, Remote, type RemoteOptions, SERVER_DEFAULT } from '../remote.ts'
-import { durationOf } from '../duration.ts'
+import { CommandError, EXIT_CODES } from '../output.ts'
+import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../remote.ts'
+import { parseDurationOption } from '../duration.ts'
 
-interface ReadyOptions extends RemoteOptions {
+interface ReadyOptions extends ApiClientOptions {
   /** How long to keep retrying, in milliseconds. */
   wait: number
 }
 
-const AGAIN_MS = 200
+const RETRY_INTERVAL_MS = 200
 
 export function addReadyCommand(program: Command): void {
   program
@@ -20,23 +20,23 @@ export function addReadyCommand(program: Command): void {
     .option(
       '--wait <duration>',
       'keep retrying for this long, such as 30s; recovery after a power loss can take minutes',
-      durationOf,
+      parseDurationOption,
       0,
     )
-    .option('--server <url>', 'broker URL', SERVER_DEFAULT)
-    .option(...KEY_FILE)
+    .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
+    .option(...KEY_FILE_OPTION)
     .action(async ({ wait, ...options }: ReadyOptions) => {
-      const remote = new Remote(options)
+      const remote = new ApiClient(options)
       const untilMs = performance.now() + wait
       for (;;) {
         try {
           await remote.send('/readyz', { method: 'GET' })
           return
         } catch (error) {
-          const mayCome = error instanceof CommandFailed && error.exitCode === EXIT.tryAgain
-          if (!mayCome || performance.now() >= untilMs) throw error
+          const isRetryable = error instanceof CommandError && error.exitCode === EXIT_CODES.tryAgain
+          if (!isRetryable || performance.now() >= untilMs) throw error
         }
-        await Bun.sleep(AGAIN_MS)
+        await Bun.sleep(RETRY_INTERVAL_MS)
       }
     })
 }

@@ -3,36 +3,36 @@
 
 import { X509Certificate } from 'node:crypto'
 import { lookup } from 'node:dns/promises'
-import { type Config, flagOf } from '../../config.ts'
-import { Certificates, readSecretFile } from '../../host/index.ts'
-import { CommandFailed } from '../output.ts'
-import { passByProxy } from '../remote.ts'
-import { configOf } from '../serve.ts'
-import type { Check } from './machine-checks.ts'
+import { type Config, settingFlagName } from '../../config.ts'
+import { TlsCertificateStore, readSecretFile } from '../../host/index.ts'
+import { CommandError } from '../output.ts'
+import { bypassProxyForLoopback } from '../remote.ts'
+import { loadBrokerConfig } from '../serve.ts'
+import type { DoctorCheck } from './machine-checks.ts'
 
 const SECRET_FILES = ['adminKeyFile', 'clusterSecretFile', 'archiveKeyFile', 'tlsKey'] as const
 const DAY_MS = 86_400_000
 const DAYS_LEFT_MIN = 14
-const ANSWER_MS = 5_000
+const PROBE_TIMEOUT_MS = 5_000
 
 /**
  * Checks the settings. Also returns the configured data directory as `data`, which is null if the settings are invalid.
  */
-export async function settingsChecks(file: string): Promise<{ checks: Check[]; data: string | null }> {
+export async function runSettingsChecks(file: string): Promise<{ checks: DoctorCheck[]; data: string | null }> {
   const settings = { check: 'settings', want: 'valid' }
   let config: Config
   try {
-    config = await configOf({ config: file })
+    config = await loadBrokerConfig({ config: file })
   } catch (error) {
-    if (!(error instanceof CommandFailed)) throw error
+    if (!(error instanceof CommandError)) throw error
     return { checks: [{ state: 'fail', ...settings, found: 'invalid', fix: error.message }], data: null }
   }
-  const checks: Check[] = [
+  const checks: DoctorCheck[] = [
     { state: 'ok', ...settings, found: 'valid', fix: '' },
     ...SECRET_FILES.filter((name) => config[name] !== '').map((name) => secretCheck(name, config[name])),
     ...(config.tlsCert === '' ? [] : [certificateCheck(config)]),
     await portCheck(config),
-    ...(await Promise.all(namesOf(config).map(nameCheck))),
+    ...(await Promise.all(hostNamesToResolve(config).map(dnsCheck))),
   ]
   return { checks, data: config.data }
 }
@@ -41,9 +41,9 @@ export async function settingsChecks(file: string): Promise<{ checks: Check[]; d
  * Checks the permissions of a secret file. A broker rejects a world-readable file, except for its TLS key and the
  * cluster secret.
  */
-function secretCheck(name: (typeof SECRET_FILES)[number], path: string): Check {
+function secretCheck(name: (typeof SECRET_FILES)[number], path: string): DoctorCheck {
   const read = readSecretFile(path)
-  const about = { check: flagOf(name), want: 'not world-readable' }
+  const about = { check: settingFlagName(name), want: 'not world-readable' }
   if (read.kind === 'secret') return { state: 'ok', ...about, found: 'not world-readable', fix: '' }
   if (name === 'clusterSecretFile' && readSecretFile(path, { allowsWorldAccess: true }).kind === 'secret') {
     return { state: 'warn', ...about, found: 'world-readable', fix: read.why }
@@ -51,11 +51,12 @@ function secretCheck(name: (typeof SECRET_FILES)[number], path: string): Check {
   return { state: name === 'tlsKey' ? 'warn' : 'fail', ...about, found: 'world-readable or missing', fix: read.why }
 }
 
-function certificateCheck({ tlsCert, tlsKey, tlsClientCa }: Config): Check {
+function certificateCheck({ tlsCert, tlsKey, tlsClientCa }: Config): DoctorCheck {
   const about = { check: 'certificate', want: `${DAYS_LEFT_MIN} days or more` }
   let served: X509Certificate
   try {
-    const { cert } = new Certificates({ certPath: tlsCert, keyPath: tlsKey, clientCaPath: tlsClientCa }).ofServer
+    const { cert } = new TlsCertificateStore({ certPath: tlsCert, keyPath: tlsKey, clientCaPath: tlsClientCa })
+      .serverTls
     served = new X509Certificate(cert)
   } catch (error) {
     const fix = error instanceof Error ? error.message : String(error)
@@ -78,7 +79,7 @@ function certificateCheck({ tlsCert, tlsKey, tlsClientCa }: Config): Check {
   }
 }
 
-async function portCheck(config: Config): Promise<Check> {
+async function portCheck(config: Config): Promise<DoctorCheck> {
   const { host, port } = config
   const about = {
     check: `port ${port}`,
@@ -104,22 +105,22 @@ async function portCheck(config: Config): Promise<Check> {
 async function isBrokerAt({ host, port, tlsCert }: Config): Promise<boolean> {
   const at = host === '0.0.0.0' ? '127.0.0.1' : host === '::' ? '[::1]' : host.includes(':') ? `[${host}]` : host
   const base = `${tlsCert === '' ? 'http' : 'https'}://${at}:${port}`
-  passByProxy(base)
-  const init = { signal: AbortSignal.timeout(ANSWER_MS), tls: { rejectUnauthorized: false } }
+  bypassProxyForLoopback(base)
+  const init = { signal: AbortSignal.timeout(PROBE_TIMEOUT_MS), tls: { rejectUnauthorized: false } }
   return fetch(`${base}/v1/no-such-path`, init).then(
-    async (answer) => (await answer.text().catch(() => '')).includes('urn:naru:problem:'),
+    async (response) => (await response.text().catch(() => '')).includes('urn:naru:problem:'),
     () => false,
   )
 }
 
 /** Returns the host names in `--join` and `--advertise`. IP addresses are omitted because they need no DNS lookup. */
-function namesOf({ join, advertise }: Config): string[] {
+function hostNamesToResolve({ join, advertise }: Config): string[] {
   const urls = [...join, advertise].filter((url) => url !== '')
   const hosts = urls.map((url) => URL.parse(url.includes('://') ? url : `http://${url}`)?.hostname ?? url)
   return [...new Set(hosts)].filter((host) => !/^(?:[\d.]+|\[.*\])$/.test(host))
 }
 
-async function nameCheck(name: string): Promise<Check> {
+async function dnsCheck(name: string): Promise<DoctorCheck> {
   const found = await lookup(name).catch(() => null)
   return {
     state: found === null ? 'fail' : 'ok',

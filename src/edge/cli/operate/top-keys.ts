@@ -1,14 +1,14 @@
 // The view state of `naru top` and the key bindings that change it. `top.ts` polls the broker and draws the screen.
 
-export type List = 'topics' | 'groups' | 'brokers'
+export type TopListKind = 'topics' | 'groups' | 'brokers'
 
 const SORTS = ['in', 'out', 'bytes'] as const
-export type Sort = (typeof SORTS)[number]
+export type TopSortOrder = (typeof SORTS)[number]
 
-export interface View {
+export interface TopViewState {
   /** The list to show, or null to show all lists. */
-  readonly list: List | null
-  readonly sort: Sort
+  readonly list: TopListKind | null
+  readonly sort: TopSortOrder
   /** Shows only the topics, groups and brokers whose name or ID contains this text. */
   readonly filter: string
   /** True while key presses edit the filter. */
@@ -17,55 +17,62 @@ export interface View {
    * Name of the selected row, which Enter opens. Rows are identified by name because their order changes between
    * refreshes. If no row has this name, the first row is selected.
    */
-  readonly marked: string | null
+  readonly selected: string | null
   /** True if the details of the selected row are shown. */
   readonly isOpen: boolean
 }
 
-export const FIRST_VIEW: View = { list: null, sort: 'in', filter: '', isTyping: false, marked: null, isOpen: false }
-export const KEYS_TEXT = 't topics  g groups  b brokers  s sort  / filter  ↑↓ Enter detail  Esc back  q'
+export const INITIAL_TOP_VIEW: TopViewState = {
+  list: null,
+  sort: 'in',
+  filter: '',
+  isTyping: false,
+  selected: null,
+  isOpen: false,
+}
+export const TOP_KEY_HELP = 't topics  g groups  b brokers  s sort  / filter  ↑↓ Enter detail  Esc back  q'
 
 const ESCAPE = '\x1b'
-const LISTS: Readonly<Record<string, List>> = { t: 'topics', g: 'groups', b: 'brokers' }
-const STEPS: Readonly<Record<string, number>> = { '[A': -1, OA: -1, k: -1, '[B': 1, OB: 1, j: 1 }
-const KEY = new RegExp(`${ESCAPE}(?:\\[[0-9;]*|O)[A-Z~]|[^]`, 'g')
+const LIST_BY_KEY: Readonly<Record<string, TopListKind>> = { t: 'topics', g: 'groups', b: 'brokers' }
+const ROW_STEP_BY_KEY: Readonly<Record<string, number>> = { '[A': -1, OA: -1, k: -1, '[B': 1, OB: 1, j: 1 }
+const KEY_PATTERN = new RegExp(`${ESCAPE}(?:\\[[0-9;]*|O)[A-Z~]|[^]`, 'g')
 /** Maximum length of the filter, equal to the maximum length of a name. */
 const FILTER_CHARS_MAX = 200
 
 /**
  * Splits terminal input into key presses. One read can contain several keys, and an arrow key is several characters.
  */
-export function keysIn(typed: string): string[] {
-  return typed.match(KEY) ?? []
+export function splitKeyPresses(typed: string): string[] {
+  return typed.match(KEY_PATTERN) ?? []
 }
 
 /**
  * Returns the view after a key press, or null if the key quits the command. `names` lists the selectable rows in
  * display order.
  */
-export function viewAfter(view: View, key: string, names: readonly string[]): View | null {
+export function applyKeyPress(view: TopViewState, key: string, names: readonly string[]): TopViewState | null {
   if (key === '\x03') return null
-  if (view.isTyping) return typedInto(view, key)
+  if (view.isTyping) return editFilter(view, key)
   if (key === 'q') return null
   if (key === ESCAPE) {
     if (view.isOpen) return { ...view, isOpen: false }
     if (view.filter !== '') return { ...view, filter: '' }
-    return view.list === null ? null : { ...view, list: null, marked: null }
+    return view.list === null ? null : { ...view, list: null, selected: null }
   }
-  if (key in LISTS) return { ...view, list: LISTS[key], marked: null, isOpen: false }
+  if (key in LIST_BY_KEY) return { ...view, list: LIST_BY_KEY[key], selected: null, isOpen: false }
   if (key === '/') return { ...view, isTyping: true, isOpen: false }
   if (key === 's') return { ...view, sort: SORTS[(SORTS.indexOf(view.sort) + 1) % SORTS.length] }
   if (view.isOpen || names.length === 0) return view
-  const at = markedAt(view, names)
-  if (isEnter(key)) return { ...view, marked: names[at], isOpen: true }
-  return { ...view, marked: names[at + (STEPS[key.replace(ESCAPE, '')] ?? 0)] ?? names[at] }
+  const at = selectedRowIndex(view, names)
+  if (isEnter(key)) return { ...view, selected: names[at], isOpen: true }
+  return { ...view, selected: names[at + (ROW_STEP_BY_KEY[key.replace(ESCAPE, '')] ?? 0)] ?? names[at] }
 }
 
-export function markedAt({ marked }: View, names: readonly string[]): number {
-  return Math.max(0, names.indexOf(marked ?? ''))
+export function selectedRowIndex({ selected: selected }: TopViewState, names: readonly string[]): number {
+  return Math.max(0, names.indexOf(selected ?? ''))
 }
 
-function typedInto(view: View, key: string): View {
+function editFilter(view: TopViewState, key: string): TopViewState {
   if (isEnter(key)) return { ...view, isTyping: false }
   if (key === ESCAPE) return { ...view, filter: '', isTyping: false }
   if (key === '\x7f' || key === '\b') return { ...view, filter: view.filter.slice(0, -1) }

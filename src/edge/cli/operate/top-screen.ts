@@ -1,16 +1,16 @@
 // Fetches the data for `naru top` and renders it as text lines: all lists, one list, or the details of one row.
 
-import { escaped } from '../../../core/base/index.ts'
+import { escapeControlChars } from '../../../core/base/index.ts'
 import type { BrokerListView, HealthReportView, StatsView, TopicListView, TopicView } from '../../wire/index.ts'
 import type { BrokerView } from '../../api/replication/index.ts'
-import type { GroupListView, GroupShownView } from '../../api/groups/index.ts'
-import { lagTable } from '../groups/group.ts'
-import { ageText, bytesText, type Cell, type Table, tableText } from '../output.ts'
-import { partitionsTable } from '../records/topic.ts'
-import type { Remote } from '../remote.ts'
-import { type List, markedAt, type Sort, type View } from './top-keys.ts'
+import type { GroupListView, GroupDetailsView } from '../../api/groups/index.ts'
+import { buildGroupLagTable } from '../groups/group.ts'
+import { formatAge, formatBytes, type TableCell, type TableData, formatTable } from '../output.ts'
+import { buildPartitionsTable } from '../records/topic.ts'
+import type { ApiClient } from '../remote.ts'
+import { type TopListKind, selectedRowIndex, type TopSortOrder, type TopViewState } from './top-keys.ts'
 
-interface Seen {
+interface TopSnapshot {
   readonly health: HealthReportView
   readonly brokers: BrokerListView['brokers']
   readonly stats: StatsView
@@ -18,18 +18,22 @@ interface Seen {
   readonly groups: GroupListView['groups']
 }
 
-export interface Screen {
+export interface TopScreen {
   readonly lines: readonly string[]
   /** Names of the selectable rows, in display order. */
   readonly names: readonly string[]
 }
 
-const ALL: readonly List[] = ['brokers', 'topics', 'groups']
+const ALL_LISTS: readonly TopListKind[] = ['brokers', 'topics', 'groups']
 /** Number of screen lines used by the header, titles and spacing, when showing all lists and when showing one. */
 const [OTHER_LINES, OTHER_LINES_OF_ONE] = [11, 3]
-const MARK = '> '
+const SELECTION_MARKER = '> '
 
-export async function look(remote: Remote, { sort, filter }: View, limit: number): Promise<Seen> {
+export async function fetchTopSnapshot(
+  remote: ApiClient,
+  { sort, filter }: TopViewState,
+  limit: number,
+): Promise<TopSnapshot> {
   const only = `limit=${limit}${filter === '' ? '' : `&q=${filter}`}`
   const [health, { brokers }, stats, { topics }, { groups }] = await Promise.all([
     remote.call<HealthReportView>('GET', '/v1/health'),
@@ -42,59 +46,83 @@ export async function look(remote: Remote, { sort, filter }: View, limit: number
 }
 
 /** Renders all lists without a selection marker, for non-interactive output. */
-export function onceLines(seen: Seen, sort: Sort, width: number): string[] {
-  return [headOf(seen), ...ALL.flatMap((list) => ['', ...tableText(...tableOf(seen, list, sort), width)])]
+export function renderTopSnapshot(snapshot: TopSnapshot, sort: TopSortOrder, width: number): string[] {
+  return [
+    formatHealthLine(snapshot),
+    ...ALL_LISTS.flatMap((list) => ['', ...formatTable(...buildListTable(snapshot, list, sort), width)]),
+  ]
 }
 
 /** Fetches the data for `view` and renders the screen. If all lists are shown, only topics are selectable. */
-export async function screenOf(remote: Remote, view: View, height: number, width: number): Promise<Screen> {
+export async function renderTopScreen(
+  remote: ApiClient,
+  view: TopViewState,
+  height: number,
+  width: number,
+): Promise<TopScreen> {
   const markable = view.list ?? 'topics'
-  if (view.isOpen && view.marked !== null) {
-    const detail = tableText(...(await detailOf(remote, markable, view.marked)), width)
-    return { lines: [`${markable.slice(0, -1)} ${escaped(view.marked)}`, '', ...detail], names: [] }
+  if (view.isOpen && view.selected !== null) {
+    const detail = formatTable(...(await fetchDetailTable(remote, markable, view.selected)), width)
+    return { lines: [`${markable.slice(0, -1)} ${escapeControlChars(view.selected)}`, '', ...detail], names: [] }
   }
   const limit = view.list === null ? Math.floor((height - OTHER_LINES) / 2) : height - OTHER_LINES_OF_ONE
-  const all = await look(remote, view, Math.min(Math.max(3, limit), 100))
+  const all = await fetchTopSnapshot(remote, view, Math.min(Math.max(3, limit), 100))
   const brokers = all.brokers.filter(({ id }) => view.list === null || String(id).includes(view.filter))
-  const seen = { ...all, brokers }
-  const names = tableOf(seen, markable, view.sort)[1].map(([name]) => String(name))
-  const linesOf = (list: List): string[] => {
-    const at = list === markable ? markedAt(view, names) + 1 : -1
-    const lines = tableText(...tableOf(seen, list, view.sort), width - MARK.length)
-    return ['', ...lines.map((line, row) => (row === at ? MARK : ' '.repeat(MARK.length)) + line)]
+  const snapshot = { ...all, brokers }
+  const names = buildListTable(snapshot, markable, view.sort)[1].map(([name]) => String(name))
+  const linesOf = (list: TopListKind): string[] => {
+    const at = list === markable ? selectedRowIndex(view, names) + 1 : -1
+    const lines = formatTable(...buildListTable(snapshot, list, view.sort), width - SELECTION_MARKER.length)
+    return [
+      '',
+      ...lines.map((line, row) => (row === at ? SELECTION_MARKER : ' '.repeat(SELECTION_MARKER.length)) + line),
+    ]
   }
-  return { lines: [headOf(seen), ...(view.list === null ? ALL : [view.list]).flatMap(linesOf)], names }
+  return {
+    lines: [formatHealthLine(snapshot), ...(view.list === null ? ALL_LISTS : [view.list]).flatMap(linesOf)],
+    names,
+  }
 }
 
-function headOf({ health }: Seen): string {
+function formatHealthLine({ health }: TopSnapshot): string {
   const { status } = health
   const findings = health.causes ?? health.findings
-  const what = findings.length === 0 ? '' : `: ${escaped(findings[0].what)}`
+  const what = findings.length === 0 ? '' : `: ${escapeControlChars(findings[0].what)}`
   const more = findings.length > 1 ? ` (and ${findings.length - 1} more: naru cluster health)` : ''
   return `${status}${what}${more}`
 }
 
-function tableOf({ brokers, stats, topics, groups }: Seen, list: List, sort: Sort): Table {
+function buildListTable(
+  { brokers, stats, topics, groups }: TopSnapshot,
+  list: TopListKind,
+  sort: TopSortOrder,
+): TableData {
   if (list === 'groups') {
     return [
       ['GROUP', 'STATE', 'MEMBERS', 'LAG', 'LAG TIME'],
-      groups.map(({ group, state, members, stats: of }) => [group, state, members, of?.lagRecords, ageText(of?.lagMs)]),
+      groups.map(({ group, state, members, stats: of }) => [
+        group,
+        state,
+        members,
+        of?.lagRecords,
+        formatAge(of?.lagMs),
+      ]),
     ]
   }
   if (list === 'topics') {
-    const title = (text: string, by: Sort): string => (by === sort ? `${text} ▾` : text)
+    const title = (text: string, by: TopSortOrder): string => (by === sort ? `${text} ▾` : text)
     return [
       ['TOPIC', title('IN/S', 'in'), title('OUT/S', 'out'), title('SIZE', 'bytes'), 'HEALTH'],
       topics.map(({ topic, stats: of }) => [
         topic,
-        size(of?.inBytesPerS),
-        size(of?.outBytesPerS),
-        size(of?.bytes),
+        formatOptionalBytes(of?.inBytesPerS),
+        formatOptionalBytes(of?.outBytesPerS),
+        formatOptionalBytes(of?.bytes),
         of?.health,
       ]),
     ]
   }
-  const latest = new Map(stats.brokers.map(({ broker, series }) => [broker, latestOf(series)]))
+  const latest = new Map(stats.brokers.map(({ broker, series }) => [broker, latestValues(series)]))
   return [
     ['BROKER', 'STATE', 'LEADS', 'IN/S', 'OUT/S', 'REQ/S', 'P99 ms', 'CPU', 'MEMORY', 'DISK FREE'],
     brokers.map(({ id, state, leads }) => {
@@ -103,22 +131,22 @@ function tableOf({ brokers, stats, topics, groups }: Seen, list: List, sort: Sor
         id,
         state,
         leads,
-        size(now['inBytesPerS']),
-        size(now['outBytesPerS']),
-        whole(now['requestsPerS']),
-        whole(now['produceP99Ms']),
+        formatOptionalBytes(now['inBytesPerS']),
+        formatOptionalBytes(now['outBytesPerS']),
+        roundOptional(now['requestsPerS']),
+        roundOptional(now['produceP99Ms']),
         now['cpuCores']?.toFixed(2),
-        size(now['memoryBytes']),
-        size(now['diskFreeBytes']),
+        formatOptionalBytes(now['memoryBytes']),
+        formatOptionalBytes(now['diskFreeBytes']),
       ]
     }),
   ]
 }
 
-async function detailOf(remote: Remote, list: List, name: string): Promise<Table> {
+async function fetchDetailTable(remote: ApiClient, list: TopListKind, name: string): Promise<TableData> {
   const path = `/v1/${list}/${encodeURIComponent(name)}`
-  if (list === 'topics') return partitionsTable(await remote.call<TopicView>('GET', path))
-  if (list === 'groups') return lagTable(await remote.call<GroupShownView>('GET', path))
+  if (list === 'topics') return buildPartitionsTable(await remote.call<TopicView>('GET', path))
+  if (list === 'groups') return buildGroupLagTable(await remote.call<GroupDetailsView>('GET', path))
   const {
     state,
     address,
@@ -129,7 +157,7 @@ async function detailOf(remote: Remote, list: List, name: string): Promise<Table
     moving,
     process: of,
   } = await remote.call<BrokerView>('GET', path)
-  const told: Record<string, Cell> = {
+  const details: Record<string, TableCell> = {
     address,
     rack,
     drains,
@@ -139,23 +167,25 @@ async function detailOf(remote: Remote, list: List, name: string): Promise<Table
     version: of?.version,
     started: of?.startedAt,
     descriptors: of && `${of.openDescriptors ?? '?'} of ${of.descriptorsMax ?? '?'}`,
-    disk: of && `${of.disk.state}, ${size(of.disk.freeBytes)} of ${size(of.disk.totalBytes)} free`,
+    disk:
+      of &&
+      `${of.disk.state}, ${formatOptionalBytes(of.disk.freeBytes)} of ${formatOptionalBytes(of.disk.totalBytes)} free`,
   }
-  return [['state', state], Object.entries(told)]
+  return [['state', state], Object.entries(details)]
 }
 
 /** Returns the latest non-null value of each series. A broker that has just started has no values. */
-function latestOf(series: StatsView['brokers'][number]['series']): Readonly<Record<string, number>> {
+function latestValues(series: StatsView['brokers'][number]['series']): Readonly<Record<string, number>> {
   const known = Object.entries(series).map(
     ([name, values]) => [name, values.findLast((value) => value !== null)] as const,
   )
   return Object.fromEntries(known.filter((one): one is [string, number] => typeof one[1] === 'number'))
 }
 
-function whole(value: number | undefined): number | undefined {
+function roundOptional(value: number | undefined): number | undefined {
   return value === undefined ? undefined : Math.round(value)
 }
 
-function size(bytes: number | undefined): string | undefined {
-  return bytes === undefined ? undefined : bytesText(Math.round(bytes))
+function formatOptionalBytes(bytes: number | undefined): string | undefined {
+  return bytes === undefined ? undefined : formatBytes(Math.round(bytes))
 }

@@ -3,21 +3,27 @@
 // it prints one snapshot.
 
 import type { Command } from 'commander'
-import { escaped } from '../../../core/base/index.ts'
-import { CommandFailed, EXIT, isTerminal, print, printJson, tableWidthMax } from '../output.ts'
-import { KEY_FILE, Refused, Remote, type RemoteOptions, SERVER_DEFAULT } from '../remote.ts'
-import { FIRST_VIEW, KEYS_TEXT, keysIn, type View, viewAfter } from './top-keys.ts'
-import { look, onceLines, type Screen, screenOf } from './top-screen.ts'
+import { escapeControlChars } from '../../../core/base/index.ts'
+import { CommandError, EXIT_CODES, isTerminal, print, printJson, tableWidthMax } from '../output.ts'
+import {
+  KEY_FILE_OPTION,
+  BrokerResponseError,
+  ApiClient,
+  type ApiClientOptions,
+  DEFAULT_SERVER_URL,
+} from '../remote.ts'
+import { INITIAL_TOP_VIEW, TOP_KEY_HELP, splitKeyPresses, type TopViewState, applyKeyPress } from './top-keys.ts'
+import { fetchTopSnapshot, renderTopSnapshot, type TopScreen, renderTopScreen } from './top-screen.ts'
 
-interface TopOptions extends RemoteOptions {
+interface TopOptions extends ApiClientOptions {
   json?: boolean
   once?: boolean
 }
 
-const EVERY_MS = 2_000
+const REFRESH_INTERVAL_MS = 2_000
 const ROWS_WITHOUT_TERMINAL = 20
-const OTHER_SCREEN = '\x1b[?1049h\x1b[?25l'
-const FIRST_SCREEN = '\x1b[?25h\x1b[?1049l'
+const ENTER_ALTERNATE_SCREEN = '\x1b[?1049h\x1b[?25l'
+const LEAVE_ALTERNATE_SCREEN = '\x1b[?25h\x1b[?1049l'
 
 export function addTopCommand(program: Command): void {
   program
@@ -25,8 +31,8 @@ export function addTopCommand(program: Command): void {
     .description(
       'show live throughput for brokers and the busiest topics, and the consumer groups with the highest lag',
     )
-    .option('--server <url>', 'URL of any broker in the cluster', SERVER_DEFAULT)
-    .option(...KEY_FILE)
+    .option('--server <url>', 'URL of any broker in the cluster', DEFAULT_SERVER_URL)
+    .option(...KEY_FILE_OPTION)
     .option('--once', 'print one snapshot and exit')
     .option('--json', 'print one snapshot as JSON and exit')
     .addHelpText(
@@ -45,59 +51,63 @@ Keys:
 }
 
 async function top(options: TopOptions): Promise<void> {
-  const remote = new Remote(options)
-  const seen = await look(remote, FIRST_VIEW, ROWS_WITHOUT_TERMINAL)
+  const remote = new ApiClient(options)
+  const seen = await fetchTopSnapshot(remote, INITIAL_TOP_VIEW, ROWS_WITHOUT_TERMINAL)
   if (options.json === true) return printJson(seen)
   if (options.once !== true && isTerminal && process.stdin.isTTY) return watch(remote)
-  await print(`${onceLines(seen, FIRST_VIEW.sort, tableWidthMax()).join('\n')}\n`)
+  await print(`${renderTopSnapshot(seen, INITIAL_TOP_VIEW.sort, tableWidthMax()).join('\n')}\n`)
 }
 
 /** Runs the interactive loop. A key press abandons any pending request, so that a hung broker cannot block input. */
-async function watch(remote: Remote): Promise<void> {
-  let view = FIRST_VIEW as View | null
+async function watch(remote: ApiClient): Promise<void> {
+  let view = INITIAL_TOP_VIEW as TopViewState | null
   let names: readonly string[] = []
   let changed = Promise.withResolvers<null>()
   const { stdin, stdout } = process
   stdin.setRawMode(true)
   stdin.resume()
   stdin.on('data', (typed: Buffer) => {
-    for (const key of keysIn(typed.toString())) view &&= viewAfter(view, key, names)
+    for (const key of splitKeyPresses(typed.toString())) view &&= applyKeyPress(view, key, names)
     changed.resolve(null)
   })
-  await print(OTHER_SCREEN)
+  await print(ENTER_ALTERNATE_SCREEN)
   try {
     while (view !== null) {
       changed = Promise.withResolvers()
       // A terminal of unknown size reports 0. The last line is reserved for the key help.
       const [height, width] = [(stdout.rows || 24) - 1, stdout.columns || 80]
-      const foot = footOf(view)
-      const screen = await Promise.race([screenOf(remote, view, height, width).catch(failureScreen), changed.promise])
+      const foot = formatFooter(view)
+      const screen = await Promise.race([
+        renderTopScreen(remote, view, height, width).catch(failureScreen),
+        changed.promise,
+      ])
       if (screen === null) continue
       names = screen.names
       const lines = screen.lines.slice(0, height).map((line) => `\x1b[K${line.slice(0, width)}\r\n`)
       await print(`\x1b[H${lines.join('')}\x1b[J\x1b[${height + 1}H${foot.slice(0, width - 1)}`)
-      const timer = setTimeout(changed.resolve, EVERY_MS, null)
+      const timer = setTimeout(changed.resolve, REFRESH_INTERVAL_MS, null)
       await changed.promise
       clearTimeout(timer)
     }
   } finally {
-    await print(FIRST_SCREEN)
+    await print(LEAVE_ALTERNATE_SCREEN)
     stdin.setRawMode(false)
     stdin.pause()
   }
 }
 
-function footOf({ filter, isTyping }: View): string {
+function formatFooter({ filter, isTyping }: TopViewState): string {
   if (isTyping) return `/${filter}_`
-  return filter === '' ? KEYS_TEXT : `/${filter}  ${KEYS_TEXT}`
+  return filter === '' ? TOP_KEY_HELP : `/${filter}  ${TOP_KEY_HELP}`
 }
 
 /**
  * Shows an expected error instead of exiting, because a restarting broker will return and the open row may be deleted
  * or forbidden. Rethrows other errors.
  */
-function failureScreen(error: unknown): Screen {
-  const mayPass = error instanceof Refused || (error instanceof CommandFailed && error.exitCode === EXIT.tryAgain)
-  if (!mayPass) throw error
-  return { lines: [escaped(error.message), '', 'Retrying every 2 seconds.'], names: [] }
+function failureScreen(error: unknown): TopScreen {
+  const isRecoverable =
+    error instanceof BrokerResponseError || (error instanceof CommandError && error.exitCode === EXIT_CODES.tryAgain)
+  if (!isRecoverable) throw error
+  return { lines: [escapeControlChars(error.message), '', 'Retrying every 2 seconds.'], names: [] }
 }

@@ -3,11 +3,11 @@
 
 import { type Command, Option } from 'commander'
 import type { QueueView } from '../../api/queues/index.ts'
-import { confirm, YES } from '../confirm.ts'
-import { print, printJson, printRecords, printTable, warn, recordsText } from '../output.ts'
-import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
-import { wholeNumber } from '../whole-number.ts'
-import { parseExactly } from '../exact-json.ts'
+import { confirmByTypingName, YES_OPTION } from '../confirm.ts'
+import { print, printJson, printRecords, printTable, warn, formatRecordCount } from '../output.ts'
+import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../remote.ts'
+import { parseNonNegativeIntegerOption } from '../whole-number.ts'
+import { parseJsonLossless } from '../exact-json.ts'
 
 interface QueueCommandOptions {
   server: string
@@ -39,7 +39,7 @@ interface ReceiveOptions extends QueueCommandOptions {
   lease?: string
 }
 
-interface LookOptions extends QueueCommandOptions {
+interface PeekOptions extends QueueCommandOptions {
   state: string
   limit: number
 }
@@ -53,8 +53,8 @@ export function addQueueCommand(program: Command): void {
     group
       .command(usage)
       .description(description)
-      .option('--server <url>', 'broker URL', SERVER_DEFAULT)
-      .option(...KEY_FILE)
+      .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
+      .option(...KEY_FILE_OPTION)
       .option('--json', 'print JSON')
 
   sub('create <topic> <queue>', 'create a queue, or update the given settings of an existing queue')
@@ -63,17 +63,17 @@ export function addQueueCommand(program: Command): void {
     .option(
       '--lease-ms <number>',
       'how long a worker has to acknowledge a record before it is redelivered',
-      wholeNumber,
+      parseNonNegativeIntegerOption,
     )
     .option(
       '--attempts-max <number>',
       'maximum delivery attempts before a record is dead-lettered; 0 means unlimited',
-      wholeNumber,
+      parseNonNegativeIntegerOption,
     )
     .option(
       '--backoff-ms <a,b>',
       'comma-separated retry delays: after the first failed attempt, after the second, and so on',
-      wholeNumbers,
+      parseNonNegativeIntegers,
     )
     .addOption(
       new Option(
@@ -99,26 +99,26 @@ export function addQueueCommand(program: Command): void {
 
   sub('list <topic>', 'list the queues of a topic').action(async (topic: string, options: QueueCommandOptions) => {
     const path = `/v1/topics/${encodeURIComponent(topic)}/queues`
-    const { queues } = await new Remote(options).call<{ queues: QueueView[] }>('GET', path)
+    const { queues } = await new ApiClient(options).call<{ queues: QueueView[] }>('GET', path)
     return options.json === true ? printJson(queues) : printQueues(queues)
   })
 
   sub('describe <topic> <queue>', 'show the settings of a queue and its record counts by state').action(
     async (topic: string, queue: string, options: QueueCommandOptions) =>
-      show(options, await new Remote(options).call<QueueView>('GET', queuePath(topic, queue))),
+      printQueue(options, await new ApiClient(options).call<QueueView>('GET', queuePath(topic, queue))),
   )
 
   sub(
     'receive <topic> <queue>',
     'lease records and print them with their receipts, without acknowledging them (see also naru work)',
   )
-    .option('--limit <number>', 'maximum number of records', wholeNumber, 1)
+    .option('--limit <number>', 'maximum number of records', parseNonNegativeIntegerOption, 1)
     .option('--wait <duration>', 'how long to wait if no record is available', '0s')
     .option('--lease <duration>', 'lease duration (default: the lease duration of the queue)')
     .action(async (topic: string, queue: string, { limit, wait, lease, ...options }: ReceiveOptions) => {
       const query = new URLSearchParams({ limit: String(limit), wait, ...(lease === undefined ? null : { lease }) })
       const init = { method: 'POST', headers: { accept: 'application/x-ndjson' } }
-      const response = await new Remote(options).send(`${queuePath(topic, queue)}/receive?${query}`, init)
+      const response = await new ApiClient(options).send(`${queuePath(topic, queue)}/receive?${query}`, init)
       const full = response.headers.get('naru-full')
       if (full !== null)
         warn(`partition ${full} delivers no new records because it has too many unacknowledged records`)
@@ -131,30 +131,30 @@ export function addQueueCommand(program: Command): void {
         .choices(['dead', 'waiting', 'leased', 'ready'])
         .default('dead'),
     )
-    .option('--limit <number>', 'maximum number of records', wholeNumber, 100)
-    .action(async (topic: string, queue: string, { state, limit, ...options }: LookOptions) => {
+    .option('--limit <number>', 'maximum number of records', parseNonNegativeIntegerOption, 100)
+    .action(async (topic: string, queue: string, { state, limit, ...options }: PeekOptions) => {
       const path = `${queuePath(topic, queue)}/records?state=${state}&limit=${limit}`
-      const response = await new Remote(options).send(path, { method: 'GET' })
-      const { records } = parseExactly(await response.text()) as { records: object[] }
+      const response = await new ApiClient(options).send(path, { method: 'GET' })
+      const { records } = parseJsonLossless(await response.text()) as { records: object[] }
       return printRecords(records.map((record) => `${JSON.stringify(record)}\n`).join(''))
     })
 
   sub('redrive <topic> <queue>', 'return dead records to the queue and reset their attempt counts')
     .option('--from <position>', 'redrive only records appended at or after this position: -N or @time')
     .option('--until <position>', 'redrive only records appended before this position')
-    .option('--limit <number>', 'maximum number of records to redrive', wholeNumber)
+    .option('--limit <number>', 'maximum number of records to redrive', parseNonNegativeIntegerOption)
     .action(async (topic: string, queue: string, options: RedriveOptions) => {
       const { from, until, limit } = options
       const path = `${queuePath(topic, queue)}/redrive`
-      const done = await new Remote(options).call<{ count: number }>('POST', path, { from, until, limit })
-      return options.json === true ? printJson(done) : print(`returned ${recordsText(done.count)} to the queue\n`)
+      const done = await new ApiClient(options).call<{ count: number }>('POST', path, { from, until, limit })
+      return options.json === true ? printJson(done) : print(`returned ${formatRecordCount(done.count)} to the queue\n`)
     })
 
   sub('delete <topic> <queue>', 'delete a queue and its delivery state; the records remain in the topic')
-    .option(...YES)
+    .option(...YES_OPTION)
     .action(async (topic: string, queue: string, options: QueueCommandOptions & { yes?: boolean }) => {
-      await confirm(options, queue, () => `Delete queue ${queue} of topic ${topic}?`)
-      const deleted = await new Remote(options).call('DELETE', queuePath(topic, queue))
+      await confirmByTypingName(options, queue, () => `Delete queue ${queue} of topic ${topic}?`)
+      const deleted = await new ApiClient(options).call('DELETE', queuePath(topic, queue))
       return options.json === true ? printJson(deleted) : print(`deleted ${queue}\n`)
     })
 }
@@ -164,10 +164,10 @@ async function create(topic: string, queue: string, options: CreateOptions): Pro
   const deadLetter = options.deadLetter === false ? null : options.deadLetter
   const settings = { leaseMs, attemptsMax, backoffMs, order, deleteDone, deadLetter, deadLetterExpired }
   const body = { from, tags: tags?.split(','), ...settings }
-  await show(options, await new Remote(options).call<QueueView>('PUT', queuePath(topic, queue), body))
+  await printQueue(options, await new ApiClient(options).call<QueueView>('PUT', queuePath(topic, queue), body))
 }
 
-async function show(options: QueueCommandOptions, view: QueueView): Promise<void> {
+async function printQueue(options: QueueCommandOptions, view: QueueView): Promise<void> {
   if (options.json === true) return printJson(view)
   const { topic, queue, tags, leaseMs, attemptsMax, backoffMs, order } = view
   const attempts = attemptsMax === 0 ? 'unlimited attempts' : `${attemptsMax} attempts`
@@ -188,6 +188,6 @@ function printQueues(queues: readonly QueueView[]): Promise<void> {
   )
 }
 
-function wholeNumbers(text: string): number[] {
-  return text.split(',').map(wholeNumber)
+function parseNonNegativeIntegers(text: string): number[] {
+  return text.split(',').map(parseNonNegativeIntegerOption)
 }

@@ -6,32 +6,32 @@
 
 import { type Command, InvalidArgumentError } from 'commander'
 import { type Job, Worker } from '../../../client/index.ts'
-import { escaped } from '../../../core/base/index.ts'
-import { CommandFailed } from '../output.ts'
-import { KEY_FILE, Remote, type RemoteOptions, SERVER_DEFAULT } from '../remote.ts'
+import { escapeControlChars } from '../../../core/base/index.ts'
+import { CommandError } from '../output.ts'
+import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../remote.ts'
 import { queuePath } from './queue.ts'
 
-interface WorkOptions extends RemoteOptions {
+interface WorkOptions extends ApiClientOptions {
   queue: string
   concurrency: number
 }
 
 /** Number of trailing characters of standard error that are buffered to find its last line. */
-const LAST_CHARS = 4_096
+const STDERR_TAIL_CHARS = 4_096
 /**
  * How long to wait for standard error to close after a command fails. A background process started by the command may
  * keep it open indefinitely.
  */
-const LAST_WORD_MS = 1_000
+const STDERR_DRAIN_TIMEOUT_MS = 1_000
 
 export function addWorkCommand(program: Command): void {
   program
     .command('work <topic> <command...>')
     .description('run a command for each record in a queue; creates the queue if it does not exist')
     .requiredOption('--queue <queue>', 'queue name')
-    .option('--concurrency <number>', 'number of commands to run in parallel', concurrencyOf, 1)
-    .option('--server <url>', 'broker URL', SERVER_DEFAULT)
-    .option(...KEY_FILE)
+    .option('--concurrency <number>', 'number of commands to run in parallel', parseConcurrency, 1)
+    .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
+    .option(...KEY_FILE_OPTION)
     .addHelpText(
       'after',
       `
@@ -48,11 +48,11 @@ Example:
 
 async function work(topic: string, command: string[], options: WorkOptions): Promise<void> {
   const { queue, concurrency } = options
-  const remote = new Remote(options)
+  const remote = new ApiClient(options)
   await remote.call('PUT', queuePath(topic, queue), {})
   const onFailed = (error: unknown, { partition, offset, attempt }: Job): void => {
     const why = error instanceof Error ? error.message : String(error)
-    process.stderr.write(`naru: ${topic}/${partition}/${offset}, attempt ${attempt}: ${escaped(why)}\n`)
+    process.stderr.write(`naru: ${topic}/${partition}/${offset}, attempt ${attempt}: ${escapeControlChars(why)}\n`)
   }
   // Pass the value to the command as stored, without parsing it. Only JSON strings are unquoted.
   const parse = (json: string): string => (json.startsWith('"') ? (JSON.parse(json) as string) : json)
@@ -97,27 +97,27 @@ async function run(command: readonly string[], job: Job, signal: AbortSignal): P
       },
     })
   } catch (error) {
-    throw new CommandFailed(`cannot run ${command[0]}: ${error instanceof Error ? error.message : String(error)}`)
+    throw new CommandError(`cannot run ${command[0]}: ${error instanceof Error ? error.message : String(error)}`)
   }
-  const said = { latest: '' }
-  const ended = passOn(running.stderr, said).catch(() => {})
+  const stderrTail = { latest: '' }
+  const ended = forwardStderr(running.stderr, stderrTail).catch(() => {})
   const code = await running.exited
   if (code === 0) return
-  await Promise.race([ended, Bun.sleep(LAST_WORD_MS)])
-  const last = said.latest.trimEnd().split('\n').at(-1)!.trim()
-  throw new CommandFailed(last === '' ? `exit code ${code}` : last)
+  await Promise.race([ended, Bun.sleep(STDERR_DRAIN_TIMEOUT_MS)])
+  const last = stderrTail.latest.trimEnd().split('\n').at(-1)!.trim()
+  throw new CommandError(last === '' ? `exit code ${code}` : last)
 }
 
 /** Forwards the command's standard error and keeps its tail in `stderrTail.latest`. */
-async function passOn(stream: ReadableStream<Uint8Array>, said: { latest: string }): Promise<void> {
+async function forwardStderr(stream: ReadableStream<Uint8Array>, stderrTail: { latest: string }): Promise<void> {
   const decoder = new TextDecoder()
   for await (const bytes of stream) {
     process.stderr.write(bytes)
-    said.latest = (said.latest + decoder.decode(bytes, { stream: true })).slice(-LAST_CHARS)
+    stderrTail.latest = (stderrTail.latest + decoder.decode(bytes, { stream: true })).slice(-STDERR_TAIL_CHARS)
   }
 }
 
-function concurrencyOf(text: string): number {
+function parseConcurrency(text: string): number {
   const number = Number(text)
   if (!/^[0-9]{1,4}$/.test(text) || number < 1 || number > 1_000)
     throw new InvalidArgumentError('Expected an integer from 1 to 1000.')

@@ -4,9 +4,9 @@
 // lost in the pipe are redelivered. On SIGINT, on completion or when the reader exits, the command commits the records
 // that were read and leaves the group, so that its partitions are reassigned immediately.
 
-import { type OutputPipe, outputPipe } from '../../host/index.ts'
-import { isPrinted, onReaderGone, recordsShown, warnIfHeld } from '../output.ts'
-import { Refused, type Remote } from '../remote.ts'
+import { type OutputPipe, inspectOutputPipe } from '../../host/index.ts'
+import { tryPrint, onStdoutClosed, escapeRecordsForTerminal, warnIfBlockedByTransaction } from '../output.ts'
+import { BrokerResponseError, type ApiClient } from '../remote.ts'
 
 export interface GroupConsumeOptions {
   topic: string
@@ -25,23 +25,23 @@ export interface GroupConsumeOptions {
  * Long-poll durations: the first with `follow`, the second without it, while other members still have to release
  * partitions.
  */
-const WAIT = '30s'
-const SETTLE_WAIT = '1s'
+const FOLLOW_WAIT = '30s'
+const REBALANCE_WAIT = '1s'
 const POLL_RECORDS_MAX = 1_000
-const AGAIN_MS = 250
+const RETRY_INTERVAL_MS = 250
 /** Initial interval between checks of whether the reader has drained the pipe. Correctness does not depend on it. */
-const LOOK_MS = 1
-const LOOK_MS_MAX = 50
+const PIPE_CHECK_INTERVAL_MS = 1
+const PIPE_CHECK_INTERVAL_MS_MAX = 50
 const LINE_FEED = 10
 const STANDARD_OUTPUT = 1
 
-export async function consumeAsMember(remote: Remote, options: GroupConsumeOptions): Promise<void> {
+export async function consumeAsMember(remote: ApiClient, options: GroupConsumeOptions): Promise<void> {
   const interruption = new AbortController()
   const interrupt = (): void => interruption.abort()
   process.on('SIGINT', interrupt)
   process.on('SIGTERM', interrupt)
-  const unwatch = onReaderGone(interrupt)
-  const member = new Member(remote, options, interruption.signal)
+  const unwatch = onStdoutClosed(interrupt)
+  const member = new ConsumingMember(remote, options, interruption.signal)
   try {
     await member.consume()
   } catch (error) {
@@ -55,13 +55,13 @@ export async function consumeAsMember(remote: Remote, options: GroupConsumeOptio
 }
 
 /** A group membership from join to leave. Rejoins if the group removes the member. */
-class Member {
-  readonly #remote: Remote
+class ConsumingMember {
+  readonly #remote: ApiClient
   readonly #options: GroupConsumeOptions
   readonly #signal: AbortSignal
   readonly #path: string
   /** The output pipe, or null if standard output is a file or terminal, in which case written records count as read. */
-  readonly #pipe: OutputPipe | null = outputPipe(STANDARD_OUTPUT)
+  readonly #pipe: OutputPipe | null = inspectOutputPipe(STANDARD_OUTPUT)
   /** Cursor after the records that were read but may not be committed yet. Empty if there are none. */
   #cursor = ''
   /**
@@ -76,9 +76,9 @@ class Member {
    */
   #isSettling = false
   /** True once the user has been warned that the broker is unavailable. */
-  #isAway = false
+  #isBrokerUnavailable = false
 
-  constructor(remote: Remote, options: GroupConsumeOptions, signal: AbortSignal) {
+  constructor(remote: ApiClient, options: GroupConsumeOptions, signal: AbortSignal) {
     this.#remote = remote
     this.#options = options
     this.#signal = signal
@@ -91,14 +91,14 @@ class Member {
       const polled = await this.#poll(Math.min(left, POLL_RECORDS_MAX))
       if (polled === null) continue
       const { lines, headers } = polled
-      this.#isAway = false
-      if (!(await this.#isTaken(lines))) return
+      this.#isBrokerUnavailable = false
+      if (!(await this.#deliver(lines))) return
       this.#isSettling = lines.length === 0
       this.#cursor = headers.get('naru-cursor') ?? ''
       this.#generation = headers.get('naru-generation') ?? ''
-      left -= countOf(lines)
+      left -= countLines(lines)
       const isAtEnd = headers.get('naru-caught-up') === 'true' && headers.get('naru-member-state') === 'stable'
-      if (isAtEnd && !this.#options.follow) return warnIfHeld(headers)
+      if (isAtEnd && !this.#options.follow) return warnIfBlockedByTransaction(headers)
     }
   }
 
@@ -107,23 +107,23 @@ class Member {
    * while its pipe still accepts writes. The last line is therefore written only after the earlier lines have been
    * read. A reader that also reads the last line must have wanted the earlier ones.
    */
-  async #isTaken(lines: Uint8Array): Promise<boolean> {
+  async #deliver(lines: Uint8Array): Promise<boolean> {
     const lastAt = this.#pipe === null ? 0 : lines.lastIndexOf(LINE_FEED, lines.length - 2) + 1
-    return (await this.#isRead(lines.subarray(0, lastAt))) && this.#isRead(lines.subarray(lastAt))
+    return (await this.#writeAndAwaitRead(lines.subarray(0, lastAt))) && this.#writeAndAwaitRead(lines.subarray(lastAt))
   }
 
   /**
    * Writes the lines and, if the output is a pipe, waits until they are read. Returns false if the reader exits or the
    * command is interrupted first.
    */
-  async #isRead(lines: Uint8Array): Promise<boolean> {
+  async #writeAndAwaitRead(lines: Uint8Array): Promise<boolean> {
     if (lines.length === 0) return true
-    if (!(await isPrinted(recordsShown(lines)))) return false
-    for (let lookMs = LOOK_MS; this.#pipe !== null && this.#pipe.unreadBytes > 0; lookMs *= 2) {
+    if (!(await tryPrint(escapeRecordsForTerminal(lines)))) return false
+    for (let delayMs = PIPE_CHECK_INTERVAL_MS; this.#pipe !== null && this.#pipe.unreadBytes > 0; delayMs *= 2) {
       // The reader may have drained the pipe between the two checks.
       if (this.#pipe.isReaderGone) return this.#pipe.unreadBytes === 0
       if (this.#signal.aborted) return false
-      await Bun.sleep(Math.min(lookMs, LOOK_MS_MAX))
+      await Bun.sleep(Math.min(delayMs, PIPE_CHECK_INTERVAL_MS_MAX))
     }
     return true
   }
@@ -159,8 +159,8 @@ class Member {
    */
   async #poll(limit: number): Promise<{ lines: Uint8Array; headers: Headers } | null> {
     const query = new URLSearchParams({ limit: String(limit), commit: this.#cursor })
-    if (this.#options.follow) query.set('wait', WAIT)
-    else if (this.#isSettling) query.set('wait', SETTLE_WAIT)
+    if (this.#options.follow) query.set('wait', FOLLOW_WAIT)
+    else if (this.#isSettling) query.set('wait', REBALANCE_WAIT)
     if (this.#options.format === 'record') query.set('format', 'record')
     if (this.#options.isolation === 'uncommitted') query.set('isolation', 'uncommitted')
     try {
@@ -185,11 +185,11 @@ class Member {
    * error.
    */
   async #waitOrThrow(error: unknown): Promise<null> {
-    const isFinal = error instanceof Refused && !error.isRetryable
+    const isFinal = error instanceof BrokerResponseError && !error.isRetryable
     if (!this.#options.follow || isFinal) throw error
-    if (!this.#isAway) process.stderr.write('naru: the broker is unavailable; retrying\n')
-    this.#isAway = true
-    await Bun.sleep(AGAIN_MS)
+    if (!this.#isBrokerUnavailable) process.stderr.write('naru: the broker is unavailable; retrying\n')
+    this.#isBrokerUnavailable = true
+    await Bun.sleep(RETRY_INTERVAL_MS)
     return null
   }
 
@@ -199,7 +199,7 @@ class Member {
 }
 
 function isRemoved(error: unknown): boolean {
-  return error instanceof Refused && (error.code === 'fenced' || error.code === 'unknown-member')
+  return error instanceof BrokerResponseError && (error.code === 'fenced' || error.code === 'unknown-member')
 }
 
 async function unlessRemoved(call: Promise<unknown>): Promise<void> {
@@ -211,7 +211,7 @@ async function unlessRemoved(call: Promise<unknown>): Promise<void> {
 }
 
 /** Counts records by counting line feeds, since every record ends with one. */
-function countOf(lines: Uint8Array): number {
+function countLines(lines: Uint8Array): number {
   let count = 0
   for (let at = lines.indexOf(LINE_FEED); at >= 0; at = lines.indexOf(LINE_FEED, at + 1)) count++
   return count

@@ -3,12 +3,19 @@
 // implements `--group`. Conflicting options are rejected before any request is sent.
 
 import { type Command, Option } from 'commander'
-import { durationOf } from '../duration.ts'
-import { CommandFailed, EXIT, Misused, printRecords, QUIET, warnIfHeld } from '../output.ts'
-import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
+import { parseDurationOption } from '../duration.ts'
+import {
+  CommandError,
+  EXIT_CODES,
+  UsageError,
+  printRecords,
+  QUIET_OPTION,
+  warnIfBlockedByTransaction,
+} from '../output.ts'
+import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../remote.ts'
 import { consumeAsMember } from './consume-group.ts'
-import { follow } from './follow.ts'
-import { search } from './search.ts'
+import { followTopic } from './follow.ts'
+import { searchTopic } from './search.ts'
 
 interface ConsumeOptions {
   server: string
@@ -64,12 +71,12 @@ export function addConsumeCommand(program: Command): void {
     )
     .option('--member <name>', 'member name in the group (default: generated)')
     .option('--json', 'same as --format record')
-    .option(QUIET[0], 'do not show search progress')
-    .option('--server <url>', 'broker URL', SERVER_DEFAULT)
-    .option(...KEY_FILE)
+    .option(QUIET_OPTION[0], 'do not show search progress')
+    .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
+    .option(...KEY_FILE_OPTION)
     .addOption(
       new Option('--timeout <duration>', 'timeout for each request, such as 10s; cannot be used with --follow')
-        .argParser(durationOf)
+        .argParser(parseDurationOption)
         .conflicts('follow'),
     )
     .addHelpText(
@@ -80,65 +87,65 @@ export function addConsumeCommand(program: Command): void {
     .action(async (topic: string, given: ConsumeOptions & { json?: boolean }, command: Command) => {
       const options = given.json === true ? { ...given, format: 'record' } : given
       try {
-        if (options.search !== undefined) await searchIn(topic, options.search, options)
+        if (options.search !== undefined) await consumeWithSearch(topic, options.search, options)
         else if (options.group === undefined) await consume(topic, options)
         else await consumeInGroup(topic, options.group, options, command.getOptionValueSource('from') === 'cli')
       } catch (error) {
         // The timeout can also expire after the headers arrived, while the body is being read.
         if (!(error instanceof Error) || error.name !== 'TimeoutError') throw error
-        throw new CommandFailed(`reading the response timed out after ${options.timeout} ms`, EXIT.tryAgain)
+        throw new CommandError(`reading the response timed out after ${options.timeout} ms`, EXIT_CODES.tryAgain)
       }
     })
 }
 
 /** Reads page by page until the end of the topic or the record limit is reached. */
 async function consume(topic: string, options: ConsumeOptions): Promise<void> {
-  checkForm(options)
-  checkPlace(options)
-  if (options.member !== undefined) throw new Misused('--member requires --group')
-  const remote = new Remote(options)
+  validateFormatAndIsolation(options)
+  validateStartPosition(options)
+  if (options.member !== undefined) throw new UsageError('--member requires --group')
+  const remote = new ApiClient(options)
   if (options.follow === true) {
-    if (options.until !== undefined) throw new Misused('--until cannot be used with --follow')
-    return follow(topic, remote, { ...options, limit: limitOf(options) })
+    if (options.until !== undefined) throw new UsageError('--until cannot be used with --follow')
+    return followTopic(topic, remote, { ...options, limit: parseLimit(options) })
   }
-  const path = pathOf(topic, options)
-  let left = limitOf(options)
-  let place: Record<string, string> = {
+  const path = recordsPath(topic, options)
+  let left = parseLimit(options)
+  let position: Record<string, string> = {
     from: options.from,
     ...(options.until === undefined ? null : { until: options.until }),
   }
-  const shape = {
+  const formatParams = {
     ...(options.format === 'record' ? { format: 'record' } : null),
     ...(options.tags === undefined ? null : { tags: options.tags }),
     ...(options.isolation === 'uncommitted' ? { isolation: options.isolation } : null),
   }
-  for (let stills = 0; stills < STILLS_MAX;) {
-    const query = new URLSearchParams({ ...place, ...shape, limit: String(Math.min(left, 10_000)) })
-    const response = await remote.send(`${path}?${query}`, ACCEPT)
+  for (let stalledFetches = 0; stalledFetches < STALLED_FETCHES_MAX;) {
+    const query = new URLSearchParams({ ...position, ...formatParams, limit: String(Math.min(left, 10_000)) })
+    const response = await remote.send(`${path}?${query}`, NDJSON_REQUEST)
     left -= await printLines(response)
     const cursor = response.headers.get('naru-cursor')
     if (left <= 0 || cursor === null) return
-    if (response.headers.get('naru-caught-up') === 'true') return warnIfHeld(response.headers)
+    if (response.headers.get('naru-caught-up') === 'true') return warnIfBlockedByTransaction(response.headers)
     // The cursor did not advance, but the broker has not confirmed the end of the topic. Retry with a short wait.
-    const isStill = cursor === place['cursor']
-    if (isStill) stills++
+    const isStalled = cursor === position['cursor']
+    if (isStalled) stalledFetches++
     const until = options.until === undefined ? null : { until: options.until }
-    place = { cursor, ...until, ...(isStill ? { wait: '1s' } : null) }
+    position = { cursor, ...until, ...(isStalled ? { wait: '1s' } : null) }
   }
-  throw new CommandFailed(
+  throw new CommandError(
     'could not read to the end of the topic. A partition may be unavailable (run naru cluster status) or ' +
       'blocked by an open transaction (run naru transaction list).',
   )
 }
 
-function searchIn(topic: string, terms: readonly string[], options: ConsumeOptions): Promise<void> {
-  checkForm(options)
+function consumeWithSearch(topic: string, terms: readonly string[], options: ConsumeOptions): Promise<void> {
+  validateFormatAndIsolation(options)
   for (const name of ['follow', 'partition', 'group', 'member'] as const) {
-    if (options[name] !== undefined) throw new Misused(`--${name} cannot be used with --search`)
+    if (options[name] !== undefined) throw new UsageError(`--${name} cannot be used with --search`)
   }
   const { from, until, tags, isolation } = options
   const query = { isolation, ...(until === undefined ? null : { until }), ...(tags === undefined ? null : { tags }) }
-  return search(topic, new Remote(options), { terms, from, query, limit: limitOf(options) })
+  return searchTopic(topic, new ApiClient(options), { terms, from, query, limit: parseLimit(options) })
 }
 
 /**
@@ -151,11 +158,11 @@ async function consumeInGroup(
   options: ConsumeOptions,
   isFromGiven: boolean,
 ): Promise<void> {
-  checkForm(options)
+  validateFormatAndIsolation(options)
   for (const name of ['until', 'partition'] as const) {
-    if (options[name] !== undefined) throw new Misused(`--${name} cannot be used with --group`)
+    if (options[name] !== undefined) throw new UsageError(`--${name} cannot be used with --group`)
   }
-  await consumeAsMember(new Remote(options), {
+  await consumeAsMember(new ApiClient(options), {
     topic,
     group,
     member: options.member ?? `naru-${crypto.randomUUID().slice(0, 8)}`,
@@ -164,38 +171,38 @@ async function consumeInGroup(
     format: options.format,
     isolation: options.isolation,
     follow: options.follow === true,
-    limit: limitOf(options),
+    limit: parseLimit(options),
   })
 }
 
-function checkForm({ format, isolation }: ConsumeOptions): void {
-  if (format !== 'value' && format !== 'record') throw new Misused('--format must be value or record')
+function validateFormatAndIsolation({ format, isolation }: ConsumeOptions): void {
+  if (format !== 'value' && format !== 'record') throw new UsageError('--format must be value or record')
   if (isolation !== 'committed' && isolation !== 'uncommitted') {
-    throw new Misused('--isolation must be committed or uncommitted')
+    throw new UsageError('--isolation must be committed or uncommitted')
   }
 }
 
-function checkPlace({ from, partition }: ConsumeOptions): void {
+function validateStartPosition({ from, partition }: ConsumeOptions): void {
   if (partition === undefined && /^[0-9]+$/.test(from)) {
-    throw new Misused(`--from ${from} is an offset, so it requires --partition (for example, --partition 0)`)
+    throw new UsageError(`--from ${from} is an offset, so it requires --partition (for example, --partition 0)`)
   }
 }
 
-function limitOf({ limit }: ConsumeOptions): number {
+function parseLimit({ limit }: ConsumeOptions): number {
   if (limit === undefined) return Number.POSITIVE_INFINITY
   if (/^[1-9][0-9]*$/.test(limit)) return Number(limit)
-  throw new Misused('--limit must be a positive integer')
+  throw new UsageError('--limit must be a positive integer')
 }
 
 /**
  * Maximum number of fetches without progress, each waiting one second. This gives a starting or briefly disconnected
  * broker time to recover.
  */
-const STILLS_MAX = 10
+const STALLED_FETCHES_MAX = 10
 const LINE_FEED = 10
-const ACCEPT: RequestInit = { headers: { accept: 'application/x-ndjson' } }
+const NDJSON_REQUEST: RequestInit = { headers: { accept: 'application/x-ndjson' } }
 
-function pathOf(topic: string, { partition }: ConsumeOptions): string {
+function recordsPath(topic: string, { partition }: ConsumeOptions): string {
   const base = `/v1/topics/${encodeURIComponent(topic)}`
   return partition === undefined ? `${base}/records` : `${base}/partitions/${encodeURIComponent(partition)}/records`
 }

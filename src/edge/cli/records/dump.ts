@@ -1,6 +1,6 @@
 // `naru dump FILE`: prints a segment or metadata snapshot batch by batch and verifies every checksum. It needs no
 // broker and opens the file read-only, so it is also safe while a broker runs. It uses the same validation as recovery
-// (`storedFault`), so a broker would treat every reported error as corruption. Exits with code 1 if it finds an error.
+// (`validateStoredBatch`), so a broker would treat every reported error as corruption. Exits with code 1 if it finds an error.
 
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
 import type { Command } from 'commander'
@@ -13,7 +13,7 @@ import {
   BatchCodec,
   codecOf,
   firstTimestampOf,
-  isControl,
+  isControlBatch,
   lastOffsetOf,
   leaderEpochOf,
   metaBytesOf,
@@ -24,10 +24,10 @@ import {
   RecordAttribute,
   recordCountOf,
   RecordReader,
-  storedFault,
+  validateStoredBatch,
 } from '../../../core/record/index.ts'
 import { hostCodec } from '../../host/index.ts'
-import { bytesText, CommandFailed, print, printJson, Progress, QUIET, isTerminal } from '../output.ts'
+import { formatBytes, CommandError, print, printJson, ProgressDisplay, QUIET_OPTION, isTerminal } from '../output.ts'
 
 /** The description of one batch, printed as a line of text or JSON. */
 interface DumpedBatch {
@@ -59,7 +59,7 @@ export function addDumpCommand(program: Command): void {
     .description('print the batches of a segment file and verify their checksums, without a running broker')
     .option('--records', 'also print the records')
     .option('--json', 'print one JSON object per batch')
-    .option(...QUIET)
+    .option(...QUIET_OPTION)
     .addHelpText('after', '\nExample:\n  naru dump data/topics/<topic id>/0/00000000000000000000.log --records')
     .action((path: string, options: { records?: boolean; json?: boolean }) => dump(path, options))
 }
@@ -69,24 +69,24 @@ async function dump(path: string, options: { records?: boolean; json?: boolean }
   try {
     file = openSync(path, 'r')
   } catch (error) {
-    throw new CommandFailed(`cannot open ${path}: ${error instanceof Error ? error.message : String(error)}`)
+    throw new CommandError(`cannot open ${path}: ${error instanceof Error ? error.message : String(error)}`)
   }
-  const progress = new Progress()
+  const progress = new ProgressDisplay()
   const size = fstatSync(file).size
   let batches = 0
   let records = 0
   let faults = 0
-  for (const batch of batchesOf(file, size, options.records === true)) {
+  for (const batch of readBatches(file, size, options.records === true)) {
     batches++
     records += batch.records
     if (batch.fault !== null) faults++
-    await print(options.json === true ? `${JSON.stringify(batch)}\n` : textOf(batch))
-    if (!isTerminal) progress.show(() => `${bytesText(batch.position)} of ${bytesText(size)}`)
+    await print(options.json === true ? `${JSON.stringify(batch)}\n` : formatBatch(batch))
+    if (!isTerminal) progress.show(() => `${formatBytes(batch.position)} of ${formatBytes(size)}`)
   }
   progress.end()
   closeSync(file)
   if (options.json !== true) {
-    await print(`${batches} batches, ${records} records, ${bytesText(size)}, ${faults} errors\n`)
+    await print(`${batches} batches, ${records} records, ${formatBytes(size)}, ${faults} errors\n`)
   } else if (batches === 0) {
     await printJson({ batches: 0 })
   }
@@ -97,22 +97,22 @@ async function dump(path: string, options: { records?: boolean; json?: boolean }
  * Iterates over the batches of a file, one buffer at a time. If an invalid length hides the next batch, reports the
  * rest of the file as one error and stops.
  */
-function* batchesOf(file: number, size: number, withRecords: boolean): Iterable<DumpedBatch> {
+function* readBatches(file: number, size: number, withRecords: boolean): Iterable<DumpedBatch> {
   const window = new Uint8Array(WINDOW_BYTES)
   const reader = new RecordReader()
   for (let position = 0; position < size;) {
     const filled = readSync(file, window, 0, WINDOW_BYTES, position)
     let at = 0
     while (at < filled) {
-      const fault = storedFault(window, at, filled, hostCodec)
+      const fault = validateStoredBatch(window, at, filled, hostCodec)
       // A batch truncated by the buffer is read again from its start. A batch truncated by the end of the file is
       // corrupt.
       if (fault?.kind === 'cut' && at > 0 && position + filled < size) break
       if (fault !== null && (fault.kind === 'cut' || fault.kind === 'structure')) {
-        yield unreadable(position + at, size - position - at, `${fault.kind}: ${fault.detail}`)
+        yield describeUnreadableRange(position + at, size - position - at, `${fault.kind}: ${fault.detail}`)
         return
       }
-      yield batchAt(
+      yield describeBatch(
         window,
         at,
         position + at,
@@ -126,7 +126,7 @@ function* batchesOf(file: number, size: number, withRecords: boolean): Iterable<
   }
 }
 
-function batchAt(
+function describeBatch(
   bytes: Uint8Array,
   at: number,
   position: number,
@@ -147,19 +147,19 @@ function batchAt(
     appendedAt: isoTime(appendedAtOf(bytes, at)),
     firstTimestamp: firstTimestampOf(bytes, at),
     codec: CODEC_NAMES[codecOf(bytes, at)] ?? 'unknown',
-    control: isControl(bytes, at),
+    control: isControlBatch(bytes, at),
     producer:
       producerId === NO_PRODUCER
         ? null
         : { id: producerId, epoch: producerEpochOf(bytes, at), sequence: baseSequenceOf(bytes, at) },
     deleteHorizon: horizon === null ? null : isoTime(horizon),
     fault,
-    ...(withRecords && fault === null ? { values: valuesOf(bytes, at, reader) } : null),
+    ...(withRecords && fault === null ? { values: decodeRecords(bytes, at, reader) } : null),
   }
 }
 
 /** Decodes all keys and values as text for inspection. Binary data does not survive this conversion. */
-function valuesOf(bytes: Uint8Array, at: number, reader: RecordReader): unknown[] {
+function decodeRecords(bytes: Uint8Array, at: number, reader: RecordReader): unknown[] {
   const values: unknown[] = []
   if (!reader.open(bytes, at, hostCodec)) return values
   const decoder = new TextDecoder()
@@ -175,7 +175,7 @@ function valuesOf(bytes: Uint8Array, at: number, reader: RecordReader): unknown[
   return values
 }
 
-function unreadable(position: number, bytes: number, fault: string): DumpedBatch {
+function describeUnreadableRange(position: number, bytes: number, fault: string): DumpedBatch {
   return {
     position,
     baseOffset: -1,
@@ -193,13 +193,13 @@ function unreadable(position: number, bytes: number, fault: string): DumpedBatch
   }
 }
 
-function textOf(batch: DumpedBatch): string {
-  const place = `at ${String(batch.position).padEnd(10)}`
-  if (batch.baseOffset < 0) return `${place} FAULT ${batch.fault}\n`
+function formatBatch(batch: DumpedBatch): string {
+  const prefix = `at ${String(batch.position).padEnd(10)}`
+  if (batch.baseOffset < 0) return `${prefix} FAULT ${batch.fault}\n`
   const producer =
     batch.producer === null ? '' : ` producer ${batch.producer.id}/${batch.producer.epoch}/${batch.producer.sequence}`
   const line =
-    `${place} offsets ${batch.baseOffset}–${batch.lastOffset}  ${batch.records} records  ${bytesText(batch.bytes)}  ` +
+    `${prefix} offsets ${batch.baseOffset}–${batch.lastOffset}  ${batch.records} records  ${formatBytes(batch.bytes)}  ` +
     `epoch ${batch.leaderEpoch}  ${batch.appendedAt}  ${batch.codec}${batch.control ? ' control' : ''}${producer}` +
     `${batch.deleteHorizon === null ? '' : `  tombstones until ${batch.deleteHorizon}`}` +
     `${batch.fault === null ? '' : `  FAULT ${batch.fault}`}\n`

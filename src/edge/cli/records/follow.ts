@@ -6,10 +6,10 @@
 // their precision.
 
 import { type ConsumedRecord, Consumer, NaruError, type RecordBatch } from '../../../client/index.ts'
-import { CommandFailed, Misused, onReaderGone, printRecords, warn } from '../output.ts'
-import type { Remote } from '../remote.ts'
+import { CommandError, UsageError, onStdoutClosed, printRecords, warn } from '../output.ts'
+import type { ApiClient } from '../remote.ts'
 
-export interface Following {
+export interface FollowOptions {
   readonly from: string
   readonly format: string
   readonly tags?: string
@@ -24,11 +24,11 @@ class JsonText {
   constructor(readonly text: string) {}
 }
 
-export async function follow(topic: string, remote: Remote, following: Following): Promise<void> {
-  const { from, format, tags, limit } = following
-  const partition = following.partition === undefined ? null : Number(following.partition)
+export async function followTopic(topic: string, remote: ApiClient, options: FollowOptions): Promise<void> {
+  const { from, format, tags, limit } = options
+  const partition = options.partition === undefined ? null : Number(options.partition)
   if (partition !== null && !(partition >= 0 && Number.isInteger(partition))) {
-    throw new Misused('--partition must be a non-negative integer')
+    throw new UsageError('--partition must be a non-negative integer')
   }
   // Fail immediately on a mistyped broker or topic. After this call succeeds, connection failures are retried.
   await remote.call('GET', `/v1/topics/${encodeURIComponent(topic)}`)
@@ -41,7 +41,7 @@ export async function follow(topic: string, remote: Remote, following: Following
     parse: (json) => new JsonText(json),
     ...(partition === null ? null : { partition }),
     ...(tags === undefined ? null : { tags: tags.split(',') }),
-    isolation: following.isolation === 'uncommitted' ? 'uncommitted' : 'committed',
+    isolation: options.isolation === 'uncommitted' ? 'uncommitted' : 'committed',
     onReset: ({ partition: of, from: gone, to }) =>
       warn(`records ${gone ?? '?'} to ${to ?? '?'} of partition ${of ?? '?'} no longer exist; skipping them`),
     onInterrupted: () => {
@@ -51,23 +51,23 @@ export async function follow(topic: string, remote: Remote, following: Following
     },
   })
   let left = limit
-  const unwatch = onReaderGone(() => consumer.close())
+  const unwatch = onStdoutClosed(() => consumer.close())
   try {
     for await (const { records } of consumer.batches()) {
       isWaiting = false
-      await printRecords(linesOf(records.slice(0, left), format))
+      await printRecords(formatLines(records.slice(0, left), format))
       left -= records.length
       if (left <= 0) return
     }
   } catch (error) {
-    throw error instanceof NaruError ? new CommandFailed(error.problem?.detail ?? error.message) : error
+    throw error instanceof NaruError ? new CommandError(error.problem?.detail ?? error.message) : error
   } finally {
     unwatch()
   }
 }
 
 /** Joins a batch into one string, so that it is printed with a single write. */
-function linesOf(records: RecordBatch['records'], format: string): string {
+function formatLines(records: RecordBatch['records'], format: string): string {
   let lines = ''
   for (const record of records) lines += `${format === 'value' ? valueLine(record) : recordLine(record)}\n`
   return lines

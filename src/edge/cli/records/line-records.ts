@@ -6,19 +6,19 @@ import { readVarint, varintEnd } from '../../../core/base/index.ts'
 import { NO_TIMESTAMP, RecordAttribute, type RecordSpans } from '../../../core/record/index.ts'
 import { hostCodec } from '../../host/index.ts'
 import {
-  type BodyFault,
-  type LinedBody,
-  NdjsonRecords,
-  NdjsonValues,
+  type BodyValidationError,
+  type LineBodyParser,
+  NdjsonRecordParser,
+  NdjsonValueParser,
   type PointerPath,
-  pointerSteps,
+  parseJsonPointer,
   RecordParameters,
-  TextLines,
+  RawLineParser,
 } from '../../wire/index.ts'
-import { Misused } from '../output.ts'
+import { UsageError } from '../output.ts'
 
 /** The options of `naru produce` that control how lines are parsed. */
-export interface LineOptions {
+export interface LineFormatOptions {
   readonly format: string
   readonly keyPointer?: string
   readonly tagPointer?: string
@@ -27,61 +27,64 @@ export interface LineOptions {
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
 /** Feeds chunks of any size to the parser for the input format and passes a copy of each record to a callback. */
-export class LineRecords {
-  readonly #body: LinedBody
+export class LineRecordParser {
+  readonly #body: LineBodyParser
   readonly #recordBytesMax: number
-  readonly #take: (record: ProducerRecord) => void
-  #fault: BodyFault | null = null
+  readonly #onRecord: (record: ProducerRecord) => void
+  #error: BodyValidationError | null = null
 
-  constructor(options: LineOptions, recordBytesMax: number, take: (record: ProducerRecord) => void) {
+  constructor(options: LineFormatOptions, recordBytesMax: number, take: (record: ProducerRecord) => void) {
     this.#recordBytesMax = recordBytesMax
-    this.#take = take
-    this.#body = bodyOf(options, this)
+    this.#onRecord = take
+    this.#body = createLineParser(options, this)
   }
 
   /**
    * Parses a chunk. Returns the error for the first invalid line, or null. Lines before the invalid one have been
    * emitted, and later lines are not.
    */
-  push(bytes: Uint8Array): BodyFault | null {
-    return this.#body.push(bytes) ?? this.#fault
+  push(bytes: Uint8Array): BodyValidationError | null {
+    return this.#body.push(bytes) ?? this.#error
   }
 
   /** Signals the end of the input and parses a final line that has no line break. */
-  end(): BodyFault | null {
-    return this.#body.end() ?? this.#fault
+  end(): BodyValidationError | null {
+    return this.#body.end() ?? this.#error
   }
 
   /** Receives each record from the line parser and checks its size. */
   add(spans: RecordSpans): void {
-    if (this.#fault !== null) return
+    if (this.#error !== null) return
     const { payloadBytes } = spans
-    if (payloadBytes <= this.#recordBytesMax) return this.#take(recordOf(spans))
+    if (payloadBytes <= this.#recordBytesMax) return this.#onRecord(copyRecord(spans))
     const message = `the record is ${payloadBytes} bytes, but the topic allows at most ${this.#recordBytesMax} (recordBytesMax)`
     const { lineCount: line, recordCount: record } = this.#body
-    this.#fault = { code: 'too-large', pointer: '', message, record, line }
+    this.#error = { code: 'too-large', pointer: '', message, record, line }
   }
 }
 
-function bodyOf({ format, keyPointer, tagPointer }: LineOptions, sink: LineRecords): LinedBody {
-  if (format === 'record') return new NdjsonRecords(sink, hostCodec)
+function createLineParser(
+  { format, keyPointer, tagPointer }: LineFormatOptions,
+  sink: LineRecordParser,
+): LineBodyParser {
+  if (format === 'record') return new NdjsonRecordParser(sink, hostCodec)
   const parameters = RecordParameters.of({}) as RecordParameters
-  if (format === 'text') return new TextLines(sink, parameters)
-  return new NdjsonValues(sink, hostCodec, parameters, {
-    key: pathOf(keyPointer, '--key-pointer'),
-    tag: pathOf(tagPointer, '--tag-pointer'),
+  if (format === 'text') return new RawLineParser(sink, parameters)
+  return new NdjsonValueParser(sink, hostCodec, parameters, {
+    key: parsePointerOption(keyPointer, '--key-pointer'),
+    tag: parsePointerOption(tagPointer, '--tag-pointer'),
   })
 }
 
-function pathOf(text: string | undefined, option: string): PointerPath | null {
+function parsePointerOption(text: string | undefined, option: string): PointerPath | null {
   if (text === undefined) return null
-  const steps = pointerSteps(text)
-  if (steps === null) throw new Misused(`${option} must be a JSON Pointer, such as /user/id`)
+  const steps = parseJsonPointer(text)
+  if (steps === null) throw new UsageError(`${option} must be a JSON Pointer, such as /user/id`)
   return { text, steps }
 }
 
 /** Copies the spans out of the parser's memory. */
-function recordOf(spans: RecordSpans): ProducerRecord {
+function copyRecord(spans: RecordSpans): ProducerRecord {
   const { attributes, value, valueStart, valueEnd, key, keyStart, keyEnd, timestamp, tags } = spans
   const record: ProducerRecord = {}
   if (keyStart >= 0) record.key = key.slice(keyStart, keyEnd)
@@ -91,12 +94,12 @@ function recordOf(spans: RecordSpans): ProducerRecord {
   if (timestamp !== NO_TIMESTAMP) record.timestamp = timestamp
   if (tags.length > 0) record.tags = [...tags]
   if (spans.ttlMs > 0) record.ttlMs = spans.ttlMs
-  if (spans.headerCount > 0) record.headers = headersOf(spans)
+  if (spans.headerCount > 0) record.headers = decodeHeaders(spans)
   return record
 }
 
 /** Decodes headers from the stored format: alternating names and values, each prefixed by its varint length. */
-function headersOf({ headers, headersStart, headersEnd, headerCount }: RecordSpans): Record<string, string> {
+function decodeHeaders({ headers, headersStart, headersEnd, headerCount }: RecordSpans): Record<string, string> {
   const texts: string[] = []
   let at = headersStart
   while (texts.length < 2 * headerCount) {

@@ -2,71 +2,71 @@
 // atomically. A request with an unknown outcome ends the command, because a retry could schedule duplicates.
 
 import { limits } from '../../../core/base/index.ts'
-import { CommandFailed, printJson, sumUp, recordsText } from '../output.ts'
-import { Remote } from '../remote.ts'
-import { linesPath, linesType, type UploadOptions } from './produce-upload.ts'
+import { CommandError, printJson, printSummary, formatRecordCount } from '../output.ts'
+import { ApiClient } from '../remote.ts'
+import { produceLinesPath, linesContentType, type UploadOptions } from './produce-upload.ts'
 
 /** Maximum size of a request body. A longer line is sent in its own request. */
-const BYTES_MAX = 256 * 1024
-const LINES_MAX = limits.SCHEDULED_PER_REQUEST_MAX
+const REQUEST_BYTES_MAX = 256 * 1024
+const REQUEST_LINES_MAX = limits.SCHEDULED_PER_REQUEST_MAX
 const LINE_FEED = 0x0a
 
-export interface LaterOptions extends UploadOptions {
+export interface DelayedProduceOptions extends UploadOptions {
   delay?: string
   at?: string
   scheduleId?: string
 }
 
-export async function produceLater(topic: string, options: LaterOptions): Promise<void> {
+export async function produceDelayed(topic: string, options: DelayedProduceOptions): Promise<void> {
   const { delay, at, scheduleId } = options
-  const path = linesPath(topic, options, {
+  const path = produceLinesPath(topic, options, {
     ...(delay === undefined ? null : { delay }),
     ...(at === undefined ? null : { at }),
     ...(scheduleId === undefined ? null : { scheduleId }),
   })
-  const remote = new Remote(options)
-  const headers = { 'content-type': linesType(options) }
+  const remote = new ApiClient(options)
+  const headers = { 'content-type': linesContentType(options) }
   let count = 0
-  for await (const body of parts(Bun.stdin.stream())) {
+  for await (const body of splitIntoRequests(Bun.stdin.stream())) {
     try {
       const init = { method: 'POST', body, headers }
       const response = await remote.send(path, init)
       count += ((await response.json()) as { count: number }).count
     } catch (error) {
-      throw new CommandFailed(
-        `${error instanceof Error ? error.message : String(error)} (${recordsText(count)} scheduled before the ` +
+      throw new CommandError(
+        `${error instanceof Error ? error.message : String(error)} (${formatRecordCount(count)} scheduled before the ` +
           'error)',
       )
     }
   }
   if (options.json === true) return printJson({ done: true, topic, count })
-  sumUp(`${recordsText(count)} scheduled for delivery to ${topic}`)
+  printSummary(`${formatRecordCount(count)} scheduled for delivery to ${topic}`)
 }
 
 /** Splits the input into request bodies of complete lines. */
-async function* parts(input: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array<ArrayBuffer>> {
-  let held = new Uint8Array(0)
+async function* splitIntoRequests(input: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array<ArrayBuffer>> {
+  let buffered = new Uint8Array(0)
   for await (const chunk of input) {
-    const longer = new Uint8Array(held.length + chunk.length)
-    longer.set(held)
-    longer.set(chunk, held.length)
-    held = longer
-    for (let end = endOfPart(held); end > 0; end = endOfPart(held)) {
-      yield held.slice(0, end)
-      held = held.slice(end)
+    const longer = new Uint8Array(buffered.length + chunk.length)
+    longer.set(buffered)
+    longer.set(chunk, buffered.length)
+    buffered = longer
+    for (let end = findRequestEnd(buffered); end > 0; end = findRequestEnd(buffered)) {
+      yield buffered.slice(0, end)
+      buffered = buffered.slice(end)
     }
   }
-  if (held.length > 0) yield held
+  if (buffered.length > 0) yield buffered
 }
 
 /** Returns the end position of the next request body, or 0 if more input is needed to complete it. */
-function endOfPart(bytes: Uint8Array): number {
+function findRequestEnd(bytes: Uint8Array): number {
   let end = 0
   let lines = 0
   for (let at = bytes.indexOf(LINE_FEED); at >= 0; at = bytes.indexOf(LINE_FEED, at + 1)) {
-    if (at >= BYTES_MAX && end > 0) return end
+    if (at >= REQUEST_BYTES_MAX && end > 0) return end
     end = at + 1
-    if (++lines === LINES_MAX) return end
+    if (++lines === REQUEST_LINES_MAX) return end
   }
-  return bytes.length > BYTES_MAX ? end : 0
+  return bytes.length > REQUEST_BYTES_MAX ? end : 0
 }

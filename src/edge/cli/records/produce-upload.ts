@@ -3,13 +3,21 @@
 // command never retries. If it reports an unknown outcome, the user can run it again.
 
 import { fstatSync } from 'node:fs'
-import { bytesText, CommandFailed, paceText, printJson, Progress, sumUp, recordsText } from '../output.ts'
-import { Remote, type RemoteOptions } from '../remote.ts'
+import {
+  formatBytes,
+  CommandError,
+  formatTransferRate,
+  printJson,
+  ProgressDisplay,
+  printSummary,
+  formatRecordCount,
+} from '../output.ts'
+import { ApiClient, type ApiClientOptions } from '../remote.ts'
 
 const STANDARD_INPUT = 0
 
 /** The options of `naru produce` that control how the input is parsed and stored. */
-export interface UploadOptions extends RemoteOptions {
+export interface UploadOptions extends ApiClientOptions {
   format: string
   keyPointer?: string
   tagPointer?: string
@@ -20,14 +28,18 @@ export interface UploadOptions extends RemoteOptions {
 }
 
 /** One line of the streamed response. */
-interface AnswerLine {
+interface ResponseLine {
   count?: number
   done?: boolean
   problem?: { detail?: string; title?: string; outcome?: string }
 }
 
 /** Builds the produce URL path with the query parameters for `options`, plus those in `more`. */
-export function linesPath(topic: string, options: UploadOptions, more: Readonly<Record<string, string>>): string {
+export function produceLinesPath(
+  topic: string,
+  options: UploadOptions,
+  more: Readonly<Record<string, string>>,
+): string {
   const { format, keyPointer, tagPointer, ttl } = options
   const query = new URLSearchParams({
     ...(format === 'text' ? { split: 'lines' } : format === 'record' ? { format } : null),
@@ -39,12 +51,12 @@ export function linesPath(topic: string, options: UploadOptions, more: Readonly<
   return `/v1/topics/${encodeURIComponent(topic)}/records?${query}`
 }
 
-export function linesType({ format }: UploadOptions): string {
+export function linesContentType({ format }: UploadOptions): string {
   return format === 'text' ? 'application/octet-stream' : 'application/x-ndjson'
 }
 
 /** Returns standard input as a request body stream and calls `onBytes` with the size of each chunk. */
-export function countedInput(onBytes: (count: number) => void): ReadableStream<Uint8Array> {
+export function streamStdinWithProgress(onBytes: (count: number) => void): ReadableStream<Uint8Array> {
   return Bun.stdin.stream().pipeThrough(
     new TransformStream<Uint8Array, Uint8Array>({
       transform(chunk, controller) {
@@ -58,67 +70,67 @@ export function countedInput(onBytes: (count: number) => void): ReadableStream<U
 /**
  * Formats the bytes read from standard input and the read rate. If the input is a file, adds the estimated time left.
  */
-export function inputText(readBytes: number, sinceMs: number): string {
+export function formatInputProgress(readBytes: number, sinceMs: number): string {
   const input = fstatSync(STANDARD_INPUT)
   const bytesPerS = readBytes / ((performance.now() - sinceMs) / 1_000)
-  return `${bytesText(readBytes)}  ${paceText(bytesPerS, input.isFile() ? input.size - readBytes : null)}`
+  return `${formatBytes(readBytes)}  ${formatTransferRate(bytesPerS, input.isFile() ? input.size - readBytes : null)}`
 }
 
 /**
  * Uploads standard input. Resolves when the broker reports completion. Throws if the broker reports a problem or the
  * response is interrupted.
  */
-export async function upload(topic: string, key: string, options: UploadOptions): Promise<void> {
-  const progress = new Progress()
+export async function uploadWithIdempotencyKey(topic: string, key: string, options: UploadOptions): Promise<void> {
+  const progress = new ProgressDisplay()
   const started = performance.now()
   let sentBytes = 0
-  let kept = 0
+  let stored = 0
   const line = (): string => {
     const seconds = (performance.now() - started) / 1000
-    return `${kept} records  ${Math.round(kept / seconds)} records/s  ${inputText(sentBytes, started)}`
+    return `${stored} records  ${Math.round(stored / seconds)} records/s  ${formatInputProgress(sentBytes, started)}`
   }
-  const body = countedInput((count) => {
+  const body = streamStdinWithProgress((count) => {
     sentBytes += count
     progress.show(line)
   })
-  const response = await new Remote(options).send(linesPath(topic, options, { acks: options.acks }), {
+  const response = await new ApiClient(options).send(produceLinesPath(topic, options, { acks: options.acks }), {
     method: 'POST',
     body,
     headers: {
-      'content-type': linesType(options),
+      'content-type': linesContentType(options),
       accept: 'application/x-ndjson',
       'idempotency-key': key,
     },
   })
-  let end: AnswerLine | null = null
-  for await (const answer of linesOf(response)) {
-    if (answer.done === true || answer.problem !== undefined) end = answer
-    else kept += answer.count ?? 0
+  let end: ResponseLine | null = null
+  for await (const responseLine of parseResponseLines(response)) {
+    if (responseLine.done === true || responseLine.problem !== undefined) end = responseLine
+    else stored += responseLine.count ?? 0
     progress.show(line)
   }
   progress.end()
   if (end === null)
-    throw new CommandFailed(
-      `the response was interrupted after ${kept} records were stored. Run the command again with the same input ` +
+    throw new CommandError(
+      `the response was interrupted after ${stored} records were stored. Run the command again with the same input ` +
         'and --idempotency-key to store the rest.',
     )
   if (options.json === true) await printJson(end)
   if (end.problem !== undefined) {
-    throw new CommandFailed(
-      `${end.problem.detail ?? end.problem.title ?? 'request rejected'} (${recordsText(kept)} stored)`,
+    throw new CommandError(
+      `${end.problem.detail ?? end.problem.title ?? 'request rejected'} (${formatRecordCount(stored)} stored)`,
     )
   }
-  if (options.json !== true) sumUp(`${recordsText(end.count ?? kept)} stored in ${topic}`)
+  if (options.json !== true) printSummary(`${formatRecordCount(end.count ?? stored)} stored in ${topic}`)
 }
 
 /** Parses an NDJSON response, skipping the blank keep-alive lines. */
-async function* linesOf(response: Response): AsyncIterable<AnswerLine> {
+async function* parseResponseLines(response: Response): AsyncIterable<ResponseLine> {
   let rest = ''
   const decoder = new TextDecoder()
   for await (const chunk of response.body ?? []) {
     const lines = (rest + decoder.decode(chunk, { stream: true })).split('\n')
     rest = lines.pop() ?? ''
-    for (const text of lines) if (text.trim() !== '') yield JSON.parse(text) as AnswerLine
+    for (const text of lines) if (text.trim() !== '') yield JSON.parse(text) as ResponseLine
   }
-  if (rest.trim() !== '') yield JSON.parse(rest) as AnswerLine
+  if (rest.trim() !== '') yield JSON.parse(rest) as ResponseLine
 }

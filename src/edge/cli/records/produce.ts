@@ -4,16 +4,25 @@
 
 import { type Command, Option } from 'commander'
 import { NaruError, Producer } from '../../../client/index.ts'
-import { problemOfFault } from '../../wire/index.ts'
-import { durationOf } from '../duration.ts'
-import { CommandFailed, exitCodeAfter, Misused, printJson, Progress, QUIET, sumUp, recordsText } from '../output.ts'
-import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
-import { LineRecords } from './line-records.ts'
-import { type LaterOptions, produceLater } from './produce-later.ts'
-import { inputText, upload } from './produce-upload.ts'
-import { produceWhole } from './produce-whole.ts'
+import { bodyErrorToProblem } from '../../wire/index.ts'
+import { parseDurationOption } from '../duration.ts'
+import {
+  CommandError,
+  exitCodeForSignal,
+  UsageError,
+  printJson,
+  ProgressDisplay,
+  QUIET_OPTION,
+  printSummary,
+  formatRecordCount,
+} from '../output.ts'
+import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../remote.ts'
+import { LineRecordParser } from './line-records.ts'
+import { type DelayedProduceOptions, produceDelayed } from './produce-later.ts'
+import { formatInputProgress, uploadWithIdempotencyKey } from './produce-upload.ts'
+import { produceInTransaction } from './produce-whole.ts'
 
-interface ProduceOptions extends LaterOptions {
+interface ProduceOptions extends DelayedProduceOptions {
   idempotencyKey?: string
   transaction?: boolean
 }
@@ -25,7 +34,7 @@ const FORMATS = ['text', 'ndjson', 'record']
  */
 const SLICE_BYTES = 8 * 1024
 /** Interval between progress updates, which continue while the input is idle. */
-const PROGRESS_MS = 250
+const PROGRESS_INTERVAL_MS = 250
 
 export function addProduceCommand(program: Command): void {
   program
@@ -48,7 +57,7 @@ export function addProduceCommand(program: Command): void {
       '--schedule-id <id>',
       'ID for a single delayed record; sending the same ID again replaces the pending record',
     )
-    .option('--ttl <duration>', 'time to live; consumers skip the records after it expires', durationOf)
+    .option('--ttl <duration>', 'time to live; consumers skip the records after it expires', parseDurationOption)
     .option(
       '--idempotency-key <key>',
       'make the command safe to retry: running it again with the same key and input stores no duplicates',
@@ -62,10 +71,10 @@ export function addProduceCommand(program: Command): void {
         .choices(['all', '1', '0'])
         .default('all'),
     )
-    .option('--server <url>', 'broker URL', SERVER_DEFAULT)
-    .option(...KEY_FILE)
+    .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
+    .option(...KEY_FILE_OPTION)
     .option('--json', 'print the result as JSON')
-    .option(...QUIET)
+    .option(...QUIET_OPTION)
     .addHelpText(
       'after',
       '\nExamples:\n  tail -f app.log | naru produce log\n  naru produce orders --key-pointer /customer < orders.ndjson',
@@ -74,26 +83,26 @@ export function addProduceCommand(program: Command): void {
 }
 
 async function produce(topic: string, given: ProduceOptions): Promise<void> {
-  const points = given.keyPointer !== undefined || given.tagPointer !== undefined
-  const options = points && given.format === 'text' ? { ...given, format: 'ndjson' } : given
-  if (!FORMATS.includes(options.format)) throw new Misused(`--format must be one of ${FORMATS.join(', ')}`)
-  if (points && options.format === 'record')
-    throw new Misused('--key-pointer and --tag-pointer cannot be used with --format record')
-  const isLater = options.delay !== undefined || options.at !== undefined
-  if (!isLater && options.scheduleId !== undefined) throw new Misused('--schedule-id requires --delay or --at')
-  if (isLater && options.idempotencyKey !== undefined)
-    throw new Misused('--idempotency-key cannot be used with --delay or --at')
-  const isWhole = options.transaction === true
+  const hasPointer = given.keyPointer !== undefined || given.tagPointer !== undefined
+  const options = hasPointer && given.format === 'text' ? { ...given, format: 'ndjson' } : given
+  if (!FORMATS.includes(options.format)) throw new UsageError(`--format must be one of ${FORMATS.join(', ')}`)
+  if (hasPointer && options.format === 'record')
+    throw new UsageError('--key-pointer and --tag-pointer cannot be used with --format record')
+  const isDelayed = options.delay !== undefined || options.at !== undefined
+  if (!isDelayed && options.scheduleId !== undefined) throw new UsageError('--schedule-id requires --delay or --at')
+  if (isDelayed && options.idempotencyKey !== undefined)
+    throw new UsageError('--idempotency-key cannot be used with --delay or --at')
+  const isTransactional = options.transaction === true
   const hasKey = options.idempotencyKey !== undefined
-  if (isWhole && (isLater || hasKey))
-    throw new Misused('--transaction cannot be used with --delay, --at or --idempotency-key')
-  if ((isWhole || isLater) && options.acks !== 'all')
-    throw new Misused('--transaction, --delay and --at require --acks all')
-  if (hasKey && options.acks === '0') throw new Misused('--idempotency-key cannot be used with --acks 0')
-  if (isWhole) return produceWhole(topic, options)
-  if (isLater) return produceLater(topic, options)
-  if (options.idempotencyKey !== undefined) return upload(topic, options.idempotencyKey, options)
-  const producing = new Producing(topic, options, await recordBytesMax(topic, options))
+  if (isTransactional && (isDelayed || hasKey))
+    throw new UsageError('--transaction cannot be used with --delay, --at or --idempotency-key')
+  if ((isTransactional || isDelayed) && options.acks !== 'all')
+    throw new UsageError('--transaction, --delay and --at require --acks all')
+  if (hasKey && options.acks === '0') throw new UsageError('--idempotency-key cannot be used with --acks 0')
+  if (isTransactional) return produceInTransaction(topic, options)
+  if (isDelayed) return produceDelayed(topic, options)
+  if (options.idempotencyKey !== undefined) return uploadWithIdempotencyKey(topic, options.idempotencyKey, options)
+  const producing = new ProduceRun(topic, options, await recordBytesMax(topic, options))
   await producing.run()
 }
 
@@ -102,7 +111,7 @@ async function produce(topic: string, given: ProduceOptions): Promise<void> {
  * records and may create it.
  */
 async function recordBytesMax(topic: string, options: ProduceOptions): Promise<number> {
-  const remote = new Remote(options)
+  const remote = new ApiClient(options)
   const path = `/v1/topics/${encodeURIComponent(topic)}`
   const headers = { 'content-type': 'application/octet-stream' }
   await remote.send(`${path}/records?split=lines`, { method: 'POST', body: '', headers })
@@ -111,7 +120,7 @@ async function recordBytesMax(topic: string, options: ProduceOptions): Promise<n
 }
 
 /** The subset of a stream reader that Bun's type and the standard type have in common. */
-interface Chunks {
+interface ChunkSource {
   read(): Promise<{ done: boolean; value?: Uint8Array | undefined }>
 }
 
@@ -119,35 +128,36 @@ interface Chunks {
  * One run of `naru produce`, which reads, parses and sends the input and reports the result. Sent records are never
  * rolled back, so a failure reports how many were stored and whether others have an unknown outcome.
  */
-class Producing {
+class ProduceRun {
   readonly #topic: string
   readonly #options: ProduceOptions
   readonly #producer: Producer
-  readonly #lines: LineRecords
-  readonly #progress = new Progress()
+  readonly #lines: LineRecordParser
+  readonly #progress = new ProgressDisplay()
   readonly #startedAtMs = performance.now()
   #readBytes = 0
   #failure: string | null = null
   /** True if a batch failed with an unknown outcome. */
   #isUncertain = false
   /** Resolves when the producer has buffer space for the most recent record that had to wait. */
-  #room: Promise<void> | undefined
+  #bufferSpace: Promise<void> | undefined
 
   constructor(topic: string, options: ProduceOptions, recordBytes: number) {
     this.#topic = topic
     this.#options = options
-    const { bases, key } = new Remote(options)
+    const { bases, key } = new ApiClient(options)
     this.#producer = new Producer({
       brokers: bases,
       ...(key && { key }),
       acks: options.acks,
       createTopics: false,
-      onError: (error) => this.#failed(error),
+      onError: (error) => this.#recordSendError(error),
     })
     const { ttl: ttlMs } = options
-    this.#lines = new LineRecords(options, recordBytes, (record) => {
-      const room = this.#producer.add(topic, ttlMs === undefined ? record : { ttlMs, ...record })
-      if (room !== undefined) this.#room = room.catch((error: unknown) => this.#failed(error))
+    this.#lines = new LineRecordParser(options, recordBytes, (record) => {
+      const bufferSpace = this.#producer.add(topic, ttlMs === undefined ? record : { ttlMs, ...record })
+      if (bufferSpace !== undefined)
+        this.#bufferSpace = bufferSpace.catch((error: unknown) => this.#recordSendError(error))
     })
   }
 
@@ -161,64 +171,64 @@ class Producing {
     }
     process.once('SIGINT', stop)
     process.once('SIGTERM', stop)
-    const timer = setInterval(() => this.#show(), PROGRESS_MS)
+    const timer = setInterval(() => this.#showProgress(), PROGRESS_INTERVAL_MS)
     try {
       await this.#read(reader)
-      await this.#producer.flush().catch((error: unknown) => this.#failed(error))
+      await this.#producer.flush().catch((error: unknown) => this.#recordSendError(error))
       await this.#producer.close()
     } finally {
       clearInterval(timer)
       this.#progress.end()
       reader.cancel().catch(() => {})
     }
-    await this.#tell()
-    if (signal !== null) process.exitCode = exitCodeAfter(signal)
+    await this.#reportResult()
+    if (signal !== null) process.exitCode = exitCodeForSignal(signal)
   }
 
   /**
    * Reads until the end of the input or the first failure. Chunks can be arbitrarily large, so they are processed in
    * slices.
    */
-  async #read(reader: Chunks): Promise<void> {
+  async #read(reader: ChunkSource): Promise<void> {
     for (;;) {
       const { done, value } = await reader.read()
       for (let at = 0; value !== undefined && at < value.length; at += SLICE_BYTES) {
-        if (!(await this.#take(value.subarray(at, at + SLICE_BYTES)))) return
+        if (!(await this.#processSlice(value.subarray(at, at + SLICE_BYTES)))) return
       }
       if (done) {
-        this.#check(this.#lines.end())
+        this.#recordParseError(this.#lines.end())
         return
       }
     }
   }
 
   /** Parses and enqueues one slice of input, waiting for buffer space if necessary. Returns false after a failure. */
-  async #take(slice: Uint8Array): Promise<boolean> {
+  async #processSlice(slice: Uint8Array): Promise<boolean> {
     this.#readBytes += slice.length
-    this.#check(this.#lines.push(slice))
-    this.#show()
-    if (this.#room !== undefined) await this.#room
-    this.#room = undefined
+    this.#recordParseError(this.#lines.push(slice))
+    this.#showProgress()
+    if (this.#bufferSpace !== undefined) await this.#bufferSpace
+    this.#bufferSpace = undefined
     return this.#failure === null
   }
 
   /** Records a parse error. Only the first failure is reported, because later ones usually result from it. */
-  #check(fault: ReturnType<LineRecords['push']>): void {
-    if (fault !== null) this.#failure ??= problemOfFault(fault).detail
+  #recordParseError(fault: ReturnType<LineRecordParser['push']>): void {
+    if (fault !== null) this.#failure ??= bodyErrorToProblem(fault).detail
   }
 
-  #failed(error: unknown): void {
+  #recordSendError(error: unknown): void {
     if (!(error instanceof NaruError)) throw error
     this.#failure ??= error.problem?.detail ?? error.message
     if (error.outcome !== 'none') this.#isUncertain = true
   }
 
-  #show(): void {
+  #showProgress(): void {
     this.#progress.show(() => {
       const { recordsAcknowledged, recordsFailed, retries } = this.#producer.metrics
       const rate = Math.round(recordsAcknowledged / ((performance.now() - this.#startedAtMs) / 1000))
       const errors = `${retries === 0 ? '' : `  ${retries} retries`}${recordsFailed === 0 ? '' : `  ${recordsFailed} failed`}`
-      return `${recordsAcknowledged} records  ${rate} records/s  ${inputText(this.#readBytes, this.#startedAtMs)}${errors}`
+      return `${recordsAcknowledged} records  ${rate} records/s  ${formatInputProgress(this.#readBytes, this.#startedAtMs)}${errors}`
     })
   }
 
@@ -226,7 +236,7 @@ class Producing {
    * Prints the result as JSON on standard output or as a summary on standard error. Throws after a failure to set the
    * exit code.
    */
-  async #tell(): Promise<void> {
+  async #reportResult(): Promise<void> {
     const { recordsAcknowledged: count, recordsFailed, requests, retries: repeats } = this.#producer.metrics
     const error = this.#failure
     if (this.#options.json === true) {
@@ -234,11 +244,11 @@ class Producing {
       await printJson(error === null ? result : { ...result, error })
     }
     if (error !== null) {
-      const fate = this.#isUncertain ? 'with unknown outcome' : 'not stored'
-      const failed = recordsFailed === 0 ? '' : `, ${recordsFailed} ${fate}`
-      throw new CommandFailed(`${error} (${recordsText(count)} stored${failed})`)
+      const outcome = this.#isUncertain ? 'with unknown outcome' : 'not stored'
+      const failed = recordsFailed === 0 ? '' : `, ${recordsFailed} ${outcome}`
+      throw new CommandError(`${error} (${formatRecordCount(count)} stored${failed})`)
     }
     if (this.#options.json === true) return
-    sumUp(`${recordsText(count)} ${this.#options.acks === '0' ? 'sent to' : 'stored in'} ${this.#topic}`)
+    printSummary(`${formatRecordCount(count)} ${this.#options.acks === '0' ? 'sent to' : 'stored in'} ${this.#topic}`)
   }
 }

@@ -1,10 +1,10 @@
 // `naru consume --search`: searches a topic on the broker and prints the matches in record format. Each request scans
 // part of the topic, and the next resumes from its cursor.
 
-import { CommandFailed, Misused, printRecords, Progress } from '../output.ts'
-import type { Remote } from '../remote.ts'
+import { CommandError, UsageError, printRecords, ProgressDisplay } from '../output.ts'
+import type { ApiClient } from '../remote.ts'
 
-interface Search {
+interface SearchOptions {
   /** Search terms as given on the command line: `key=…`, `contains=…` or `/pointer=…`. */
   readonly terms: readonly string[]
   readonly from: string
@@ -13,72 +13,76 @@ interface Search {
   readonly limit: number
 }
 
-interface Place {
+interface SearchProgress {
   readonly scannedRecords: number
   readonly leftRecords: number
   readonly cursor: string
 }
 
 /** A response line that reports progress, completion or an error instead of a record. */
-interface Note {
-  readonly progress?: Place
-  readonly done?: Place & { readonly isComplete: boolean }
+interface StatusLine {
+  readonly progress?: SearchProgress
+  readonly done?: SearchProgress & { readonly isComplete: boolean }
   readonly problem?: { readonly detail: string }
 }
 
-const NOTE = /^\{"(?:progress|done|problem)":/
+const STATUS_LINE_PATTERN = /^\{"(?:progress|done|problem)":/
 const MATCHES_MAX = 10_000
 
-export async function search(topic: string, remote: Remote, { terms, from, query, limit }: Search): Promise<void> {
-  const asked = { ...query, ...matchOf(terms) }
-  const progress = new Progress()
-  let place: Record<string, string> = { from }
+export async function searchTopic(
+  topic: string,
+  remote: ApiClient,
+  { terms, from, query, limit }: SearchOptions,
+): Promise<void> {
+  const params = { ...query, ...parseSearchTerms(terms) }
+  const progress = new ProgressDisplay()
+  let position: Record<string, string> = { from }
   for (let left = limit; left > 0;) {
-    const all = new URLSearchParams({ ...asked, ...place, limit: String(Math.min(left, MATCHES_MAX)) })
+    const all = new URLSearchParams({ ...params, ...position, limit: String(Math.min(left, MATCHES_MAX)) })
     const response = await remote.send(`/v1/topics/${encodeURIComponent(topic)}/search?${all}`, { method: 'GET' })
-    let last: Note = {}
-    for await (const lines of wholeLines(response)) {
-      const records = lines.filter((line) => !NOTE.test(line))
+    let last: StatusLine = {}
+    for await (const lines of readCompleteLines(response)) {
+      const records = lines.filter((line) => !STATUS_LINE_PATTERN.test(line))
       left -= records.length
       progress.end()
       await printRecords(records.map((line) => `${line}\n`).join(''))
-      last = JSON.parse(lines.findLast((line) => NOTE.test(line)) ?? '{}') as Note
+      last = JSON.parse(lines.findLast((line) => STATUS_LINE_PATTERN.test(line)) ?? '{}') as StatusLine
       const at = last.progress
       if (at !== undefined) progress.show(() => `${at.leftRecords} records left to search`)
     }
     const { done, problem } = last
-    if (done === undefined) throw new CommandFailed(problem?.detail ?? 'the search response was interrupted')
+    if (done === undefined) throw new CommandError(problem?.detail ?? 'the search response was interrupted')
     if (done.isComplete) return
     if (done.scannedRecords === 0)
-      throw new CommandFailed(
+      throw new CommandError(
         'the search stopped because a partition is unavailable. Run naru cluster health for details.',
       )
-    place = { cursor: done.cursor }
+    position = { cursor: done.cursor }
   }
 }
 
-function matchOf(terms: readonly string[]): Record<string, string> {
+function parseSearchTerms(terms: readonly string[]): Record<string, string> {
   const match: Record<string, string> = {}
   for (const term of terms) {
     const [, name, value] = /^(key|contains|\/[^=]*)=(.*)$/s.exec(term) ?? []
     if (name === undefined)
-      throw new Misused('--search must be key=…, contains=… or a JSON Pointer with a value, such as /user/id=7')
+      throw new UsageError('--search must be key=…, contains=… or a JSON Pointer with a value, such as /user/id=7')
     const more = name.startsWith('/') ? { pointer: name, equals: value } : { [name]: value }
     if (Object.keys(more).some((one) => one in match))
-      throw new Misused('--search accepts at most one key term, one contains term and one JSON Pointer term')
+      throw new UsageError('--search accepts at most one key term, one contains term and one JSON Pointer term')
     Object.assign(match, more)
   }
   return match
 }
 
 /** Yields the complete lines of each response chunk, skipping the blank keep-alive lines. */
-async function* wholeLines(response: Response): AsyncIterable<string[]> {
+async function* readCompleteLines(response: Response): AsyncIterable<string[]> {
   const decoder = new TextDecoder()
   let rest = ''
   for await (const chunk of response.body ?? []) {
     const lines = (rest + decoder.decode(chunk, { stream: true })).split('\n')
     rest = lines.pop() ?? ''
-    const whole = lines.filter((line) => line.trim() !== '')
-    if (whole.length > 0) yield whole
+    const nonBlank = lines.filter((line) => line.trim() !== '')
+    if (nonBlank.length > 0) yield nonBlank
   }
 }

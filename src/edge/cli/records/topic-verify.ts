@@ -2,25 +2,25 @@
 
 import type { TopicVerificationView } from '../../api/replication/index.ts'
 import type { TopicView } from '../../wire/index.ts'
-import { bytesText, CommandFailed, EXIT, printJson, printTable, Progress } from '../output.ts'
-import { Remote } from '../remote.ts'
+import { formatBytes, CommandError, EXIT_CODES, printJson, printTable, ProgressDisplay } from '../output.ts'
+import { ApiClient } from '../remote.ts'
 
 type ReplicaResult = TopicVerificationView['replicas'][number] & { partition: number }
 
-export interface VerifyOptions {
+export interface TopicVerifyOptions {
   server: string
   json?: boolean
   partition?: number
 }
 
-export async function verifyTopic(topic: string, options: VerifyOptions): Promise<void> {
-  const remote = new Remote(options)
+export async function verifyTopic(topic: string, options: TopicVerifyOptions): Promise<void> {
+  const remote = new ApiClient(options)
   const path = `/v1/topics/${encodeURIComponent(topic)}`
   const partitions =
     options.partition === undefined
       ? (await remote.call<TopicView>('GET', path)).partitions.map(({ partition }) => partition)
       : [options.partition]
-  const progress = new Progress()
+  const progress = new ProgressDisplay()
   const results: ReplicaResult[] = []
   for (const partition of partitions) {
     const byBroker = new Map<number, ReplicaResult>()
@@ -42,13 +42,16 @@ export async function verifyTopic(topic: string, options: VerifyOptions): Promis
   const unverified = results.filter(({ state }) => state !== 'ok').length
   if (corrupt > 0) {
     const message = `${corrupt} of ${results.length} replicas are still corrupt. Run \`naru cluster health\` for advice`
-    throw new CommandFailed(message, EXIT.unhealthy)
+    throw new CommandError(message, EXIT_CODES.unhealthy)
   }
   if (unverified === 0) return
   const advice = results.some(({ state }) => state === 'unsupported')
     ? 'Run `naru cluster upgrade` to enable verification across brokers'
     : 'Retry when their brokers are up and in sync'
-  throw new CommandFailed(`${unverified} of ${results.length} replicas were not verified. ${advice}`, EXIT.tryAgain)
+  throw new CommandError(
+    `${unverified} of ${results.length} replicas were not verified. ${advice}`,
+    EXIT_CODES.tryAgain,
+  )
 }
 
 /**
@@ -65,5 +68,5 @@ function rowOf({ partition, broker, state, bytes, repaired, corrupt }: ReplicaRe
   const ranges = corrupt.map(
     ({ offset, nextReadableOffset }) => `${offset}-${Math.max(offset, nextReadableOffset - 1)}`,
   )
-  return [partition, broker, state, bytesText(bytes), repaired, ranges.join(',')]
+  return [partition, broker, state, formatBytes(bytes), repaired, ranges.join(',')]
 }

@@ -7,13 +7,13 @@ import {
   TOPIC_SORTS,
   type TopicListView,
   type TopicView,
-  type TrimmedView,
+  type TrimResponseView,
 } from '../../wire/index.ts'
-import { confirm, YES } from '../confirm.ts'
-import { bytesText, print, printJson, printTable, type Table } from '../output.ts'
-import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
+import { confirmByTypingName, YES_OPTION } from '../confirm.ts'
+import { formatBytes, print, printJson, printTable, type TableData } from '../output.ts'
+import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../remote.ts'
 import { verifyTopic } from './topic-verify.ts'
-import { wholeNumber } from '../whole-number.ts'
+import { parseNonNegativeIntegerOption } from '../whole-number.ts'
 
 interface TopicOptions {
   server: string
@@ -34,18 +34,18 @@ export function addTopicCommand(program: Command): void {
     topic
       .command(usage)
       .description(description)
-      .option('--server <url>', 'broker URL', SERVER_DEFAULT)
-      .option(...KEY_FILE)
+      .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
+      .option(...KEY_FILE_OPTION)
       .option('--json', 'print JSON')
 
   sub('create <topic>', 'create a topic; succeeds if the topic already exists with the same settings')
-    .option('--partitions <count>', 'number of partitions', wholeNumber)
-    .option('--config <key=value...>', 'topic settings, such as retentionMs=86400000', settings, {})
+    .option('--partitions <count>', 'number of partitions', parseNonNegativeIntegerOption)
+    .option('--config <key=value...>', 'topic settings, such as retentionMs=86400000', parseSetting, {})
     .addHelpText('after', '\nExample:\n  naru topic create orders --partitions 4 --config retentionMs=604800000')
     .action(async (name: string, options: TopicOptions & { partitions?: number; config: Record<string, unknown> }) => {
       const { partitions, config } = options
       const body = { ...(partitions === undefined ? null : { partitions }), config }
-      await show(options, await new Remote(options).call<TopicView>('PUT', path(name), body))
+      await printTopic(options, await new ApiClient(options).call<TopicView>('PUT', path(name), body))
     })
 
   sub('list', 'list topics')
@@ -56,7 +56,7 @@ export function addTopicCommand(program: Command): void {
         .default('name'),
     )
     .action(async (options: TopicOptions & { prefix?: string; sort: string }) => {
-      const topics = await listAll(new Remote(options), options.prefix ?? '', options.sort)
+      const topics = await listAll(new ApiClient(options), options.prefix ?? '', options.sort)
       if (options.json === true) await printJson(topics)
       else
         await printTable(
@@ -66,9 +66,9 @@ export function addTopicCommand(program: Command): void {
             partitions,
             replicationFactor,
             stats?.records,
-            sizeText(stats?.bytes),
-            sizeText(stats?.inBytesPerS),
-            sizeText(stats?.outBytesPerS),
+            formatOptionalBytes(stats?.bytes),
+            formatOptionalBytes(stats?.inBytesPerS),
+            formatOptionalBytes(stats?.outBytesPerS),
             stats?.health,
           ]),
         )
@@ -76,12 +76,12 @@ export function addTopicCommand(program: Command): void {
 
   sub('describe <topic>', 'show the partitions, offsets and effective settings of a topic').action(
     async (name: string, options: TopicOptions) =>
-      show(options, await new Remote(options).call<TopicView>('GET', path(name))),
+      printTopic(options, await new ApiClient(options).call<TopicView>('GET', path(name))),
   )
 
   sub('alter <topic>', 'change topic settings; key=null resets a setting to its default')
-    .option('--config <key=value...>', `settings: ${TOPIC_CONFIG_KEYS.join(', ')}`, settings)
-    .option('--replication-factor <n>', 'number of replicas of each partition', wholeNumber)
+    .option('--config <key=value...>', `settings: ${TOPIC_CONFIG_KEYS.join(', ')}`, parseSetting)
+    .option('--replication-factor <n>', 'number of replicas of each partition', parseNonNegativeIntegerOption)
     .addHelpText(
       'after',
       `
@@ -92,40 +92,51 @@ Example (retain at most 1 GB per partition, for at most one day):
     )
     .action(async (name: string, options: TopicOptions & AlterOptions) => {
       const { config, replicationFactor } = options
-      const asked = { ...(config && { config }), ...(replicationFactor && { replicationFactor }) }
-      await show(options, await new Remote(options).call<TopicView>('PATCH', path(name), asked))
+      const body = { ...(config && { config }), ...(replicationFactor && { replicationFactor }) }
+      await printTopic(options, await new ApiClient(options).call<TopicView>('PATCH', path(name), body))
     })
 
   sub(
     'grow <topic>',
     'add partitions to a topic; existing records do not move, but some keys map to a new partition afterwards',
   )
-    .requiredOption('--partitions <count>', 'new total number of partitions', wholeNumber)
+    .requiredOption('--partitions <count>', 'new total number of partitions', parseNonNegativeIntegerOption)
     .action(async (name: string, options: TopicOptions & { partitions: number }) => {
       const body = { count: options.partitions }
-      await show(options, await new Remote(options).call<TopicView>('POST', `${path(name)}/partitions`, body))
+      await printTopic(options, await new ApiClient(options).call<TopicView>('POST', `${path(name)}/partitions`, body))
     })
 
   sub('delete <topic>', 'delete a topic and all its records')
-    .option(...YES)
+    .option(...YES_OPTION)
     .action(async (name: string, options: TopicOptions) => {
-      const remote = new Remote(options)
-      await confirm(options, name, async () => `Delete topic ${name} and ${await contentText(remote, name)}?`)
+      const remote = new ApiClient(options)
+      await confirmByTypingName(
+        options,
+        name,
+        async () => `Delete topic ${name} and ${await describeTopicContents(remote, name)}?`,
+      )
       await remote.call('DELETE', path(name))
       if (options.json === true) await printJson({ deleted: name })
       else await print(`deleted ${name}\n`)
     })
 
   sub('retire <topic>', 'make a partition read-only and delete it after a delay')
-    .requiredOption('--partition <number>', 'partition number', wholeNumber)
-    .requiredOption('--after-ms <ms>', 'how long the partition remains readable before it is deleted', wholeNumber)
+    .requiredOption('--partition <number>', 'partition number', parseNonNegativeIntegerOption)
+    .requiredOption(
+      '--after-ms <ms>',
+      'how long the partition remains readable before it is deleted',
+      parseNonNegativeIntegerOption,
+    )
     .action(async (name: string, options: TopicOptions & { partition: number; afterMs: number }) => {
       const retire = `${path(name)}/partitions/${options.partition}/retire`
-      await show(options, await new Remote(options).call<TopicView>('POST', retire, { afterMs: options.afterMs }))
+      await printTopic(
+        options,
+        await new ApiClient(options).call<TopicView>('POST', retire, { afterMs: options.afterMs }),
+      )
     })
 
   sub('verify <topic>', 'verify the checksums of every replica and repair corrupt batches')
-    .option('--partition <number>', 'verify only this partition', wholeNumber)
+    .option('--partition <number>', 'verify only this partition', parseNonNegativeIntegerOption)
     .addHelpText(
       'after',
       '\nExits with code 3 if corruption remains, and with code 5 if a replica could not be verified.',
@@ -133,29 +144,33 @@ Example (retain at most 1 GB per partition, for at most one day):
     .action(verifyTopic)
 
   sub('trim <topic>', 'delete the records of a partition that are before an offset')
-    .requiredOption('--partition <number>', 'partition number', wholeNumber)
-    .requiredOption('--before <offset>', 'first offset to retain', wholeNumber)
-    .option(...YES)
+    .requiredOption('--partition <number>', 'partition number', parseNonNegativeIntegerOption)
+    .requiredOption('--before <offset>', 'first offset to retain', parseNonNegativeIntegerOption)
+    .option(...YES_OPTION)
     .action(async (name: string, options: TopicOptions & { partition: number; before: number }) => {
       const { partition, before } = options
-      await confirm(options, name, () => `Delete all records of partition ${partition} before offset ${before}?`)
+      await confirmByTypingName(
+        options,
+        name,
+        () => `Delete all records of partition ${partition} before offset ${before}?`,
+      )
       const body = { partition, beforeOffset: before }
-      const answer = await new Remote(options).call<TrimmedView>('POST', `${path(name)}/trim`, body)
-      if (options.json === true) await printJson(answer)
-      else await print(`${name} partition ${options.partition} now starts at offset ${answer.logStartOffset}\n`)
+      const response = await new ApiClient(options).call<TrimResponseView>('POST', `${path(name)}/trim`, body)
+      if (options.json === true) await printJson(response)
+      else await print(`${name} partition ${options.partition} now starts at offset ${response.logStartOffset}\n`)
     })
 }
 
 /** Describes a topic's record count and size for the delete prompt. Throws if the topic does not exist. */
-async function contentText(remote: Remote, name: string): Promise<string> {
+async function describeTopicContents(remote: ApiClient, name: string): Promise<string> {
   await remote.call('GET', path(name))
   const query = new URLSearchParams({ prefix: name, stats: 'true', limit: '1' })
   const stats = (await remote.call<TopicListView>('GET', `/v1/topics?${query}`)).topics[0]?.stats
-  return stats === undefined ? 'all its records' : `its ${stats.records} records (${bytesText(stats.bytes)})`
+  return stats === undefined ? 'all its records' : `its ${stats.records} records (${formatBytes(stats.bytes)})`
 }
 
 /** Fetches every page of the topic list. */
-async function listAll(remote: Remote, prefix: string, sort: string): Promise<TopicListView['topics']> {
+async function listAll(remote: ApiClient, prefix: string, sort: string): Promise<TopicListView['topics']> {
   const topics: TopicListView['topics'] = []
   for (let after = ''; ;) {
     const query = new URLSearchParams({
@@ -176,10 +191,10 @@ async function listAll(remote: Remote, prefix: string, sort: string): Promise<To
  * Prints a topic's partitions and offsets, then its effective settings and their sources (topic, broker default or
  * built-in default).
  */
-async function show(options: TopicOptions, topic: TopicView): Promise<void> {
+async function printTopic(options: TopicOptions, topic: TopicView): Promise<void> {
   if (options.json === true) return printJson(topic)
   await print(`${topic.topic}  (${topic.topicId})\n\n`)
-  await printTable(...partitionsTable(topic))
+  await printTable(...buildPartitionsTable(topic))
   await print('\n')
   await printTable(
     ['SETTING', 'VALUE', 'SOURCE'],
@@ -187,7 +202,7 @@ async function show(options: TopicOptions, topic: TopicView): Promise<void> {
   )
 }
 
-export function partitionsTable({ partitions }: TopicView): Table {
+export function buildPartitionsTable({ partitions }: TopicView): TableData {
   return [
     ['PARTITION', 'STATE', 'LEADER', 'IN SYNC', 'HEALTH', 'START', 'HIGH WATERMARK'],
     partitions.map((p) => [
@@ -202,15 +217,15 @@ export function partitionsTable({ partitions }: TopicView): Table {
   ]
 }
 
-function sizeText(bytes: number | undefined): string | undefined {
-  return bytes === undefined ? undefined : bytesText(Math.round(bytes))
+function formatOptionalBytes(bytes: number | undefined): string | undefined {
+  return bytes === undefined ? undefined : formatBytes(Math.round(bytes))
 }
 
 /**
  * Adds one `key=value` argument to the settings parsed so far. Integers and `null` are converted, and other values
  * remain strings.
  */
-function settings(text: string, before: Record<string, unknown>): Record<string, unknown> {
+function parseSetting(text: string, before: Record<string, unknown>): Record<string, unknown> {
   const equals = text.indexOf('=')
   if (equals < 1) throw new InvalidArgumentError('Expected key=value.')
   const value = text.slice(equals + 1)

@@ -2,11 +2,11 @@
 
 import type { Command } from 'commander'
 import { limits } from '../../../core/base/index.ts'
-import type { CronView, ScheduledListView } from '../../api/schedules/index.ts'
-import { parseExactly } from '../exact-json.ts'
-import { CommandFailed, print, printJson, printTable, warn } from '../output.ts'
-import { KEY_FILE, Remote, SERVER_DEFAULT } from '../remote.ts'
-import { wholeNumber } from '../whole-number.ts'
+import type { CronScheduleResponse, ScheduledListView } from '../../api/schedules/index.ts'
+import { parseJsonLossless } from '../exact-json.ts'
+import { CommandError, print, printJson, printTable, warn } from '../output.ts'
+import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../remote.ts'
+import { parseNonNegativeIntegerOption } from '../whole-number.ts'
 
 interface ScheduleOptions {
   server: string
@@ -23,7 +23,7 @@ interface PutOptions extends ScheduleOptions {
   missed?: string
 }
 
-const pathOf = (name: string): string => `/v1/schedules/${encodeURIComponent(name)}`
+const schedulePath = (name: string): string => `/v1/schedules/${encodeURIComponent(name)}`
 
 export function addScheduleCommand(program: Command): void {
   const group = program.command('schedule').description('manage recurring schedules and list delayed records')
@@ -31,8 +31,8 @@ export function addScheduleCommand(program: Command): void {
     group
       .command(usage)
       .description(description)
-      .option('--server <url>', 'broker URL', SERVER_DEFAULT)
-      .option(...KEY_FILE)
+      .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
+      .option(...KEY_FILE_OPTION)
       .option('--json', 'print JSON')
 
   sub('put <name>', 'create or replace a recurring schedule')
@@ -53,20 +53,20 @@ export function addScheduleCommand(program: Command): void {
     .action(put)
 
   sub('list', 'list recurring schedules').action(async (options: ScheduleOptions) => {
-    const { schedules } = await ask<{ schedules: CronView[] }>(options, 'GET', '/v1/schedules')
+    const { schedules } = await callBroker<{ schedules: CronScheduleResponse[] }>(options, 'GET', '/v1/schedules')
     if (options.json === true) return printJson(schedules)
     return printTable(['SCHEDULE', 'WHEN', 'ZONE', 'TOPIC', 'STATE', 'NEXT'], schedules.map(rowOf))
   })
 
   sub('waiting <topic>', 'list the delayed records that are waiting for delivery to a topic')
-    .option('--limit <number>', 'maximum number of records to list', wholeNumber, 1_000)
+    .option('--limit <number>', 'maximum number of records to list', parseNonNegativeIntegerOption, 1_000)
     .action(async (topic: string, { limit, ...options }: ScheduleOptions & { limit: number }) => {
-      const { waiting, isMore } = await waitingFor(options, topic, limit)
+      const { waiting, isMore } = await listDelayedRecords(options, topic, limit)
       if (isMore) warn(`showing only the first ${waiting.length} delayed records. Increase --limit to see more.`)
       if (options.json === true) return printJson(waiting)
       return printTable(
         ['ID', 'DELIVERY', 'KEY'],
-        waiting.map(({ id, deliverAt, key }) => [id, timeText(deliverAt), key ?? '']),
+        waiting.map(({ id, deliverAt, key }) => [id, formatTime(deliverAt), key ?? '']),
       )
     })
 
@@ -76,13 +76,13 @@ export function addScheduleCommand(program: Command): void {
     ['run', 'deliver the record of a schedule immediately'],
   ] as const) {
     sub(`${verb} <name>`, description).action(async (name: string, options: ScheduleOptions) =>
-      show(options, await ask<CronView>(options, 'POST', `${pathOf(name)}/${verb}`)),
+      printSchedule(options, await callBroker<CronScheduleResponse>(options, 'POST', `${schedulePath(name)}/${verb}`)),
     )
   }
 
   sub('delete <name>', 'delete a schedule; records that it already delivered are not affected').action(
     async (name: string, options: ScheduleOptions) => {
-      const deleted = await new Remote(options).call('DELETE', pathOf(name))
+      const deleted = await new ApiClient(options).call('DELETE', schedulePath(name))
       return options.json === true ? printJson(deleted) : print(`deleted ${name}\n`)
     },
   )
@@ -92,12 +92,12 @@ export function addScheduleCommand(program: Command): void {
  * Calls the broker. With `--json`, parses the response losslessly so that numbers in record values keep their
  * precision.
  */
-function ask<Answer>(options: ScheduleOptions, method: string, path: string, body?: unknown): Promise<Answer> {
-  return new Remote(options).call<Answer>(method, path, body, options.json === true ? parseExactly : JSON.parse)
+function callBroker<Answer>(options: ScheduleOptions, method: string, path: string, body?: unknown): Promise<Answer> {
+  return new ApiClient(options).call<Answer>(method, path, body, options.json === true ? parseJsonLossless : JSON.parse)
 }
 
 /** Fetches pages of delayed records until `limit` is reached or the list ends. */
-async function waitingFor(
+async function listDelayedRecords(
   options: ScheduleOptions,
   topic: string,
   limit: number,
@@ -106,7 +106,7 @@ async function waitingFor(
   for (let after = ''; ;) {
     const left = Math.min(limit - waiting.length, limits.FETCH_RECORDS_DEFAULT)
     const query = new URLSearchParams({ limit: String(left), after })
-    const page = await ask<ScheduledListView>(
+    const page = await callBroker<ScheduledListView>(
       options,
       'GET',
       `/v1/topics/${encodeURIComponent(topic)}/scheduled?${query}`,
@@ -122,30 +122,30 @@ async function put(
   { topic, value, key, cron, every, timeZone, missed, ...options }: PutOptions,
 ): Promise<void> {
   if ((cron === undefined) === (every === undefined))
-    throw new CommandFailed('specify exactly one of --cron and --every')
-  const record = { ...(key === undefined ? null : { key }), value: valueOf(value) }
+    throw new CommandError('specify exactly one of --cron and --every')
+  const record = { ...(key === undefined ? null : { key }), value: parseValueOption(value) }
   const body = { cron, every, timeZone, missed, topic, record }
-  await show(options, await ask<CronView>(options, 'PUT', pathOf(name), body))
+  await printSchedule(options, await callBroker<CronScheduleResponse>(options, 'PUT', schedulePath(name), body))
 }
 
-function valueOf(text: string): unknown {
+function parseValueOption(text: string): unknown {
   try {
-    return parseExactly(text)
+    return parseJsonLossless(text)
   } catch {
     return text
   }
 }
 
-async function show(options: ScheduleOptions, view: CronView): Promise<void> {
+async function printSchedule(options: ScheduleOptions, view: CronScheduleResponse): Promise<void> {
   if (options.json === true) return printJson(view)
   await printTable(['SCHEDULE', 'WHEN', 'ZONE', 'TOPIC', 'STATE', 'NEXT'], [rowOf(view)])
 }
 
-function rowOf({ name, cron, every, timeZone, topic, state, nextTimes }: CronView): string[] {
+function rowOf({ name, cron, every, timeZone, topic, state, nextTimes }: CronScheduleResponse): string[] {
   const [next] = nextTimes
-  return [name, cron ?? `every ${every}`, timeZone, topic, state, next === undefined ? '' : timeText(next)]
+  return [name, cron ?? `every ${every}`, timeZone, topic, state, next === undefined ? '' : formatTime(next)]
 }
 
-function timeText(ms: number): string {
+function formatTime(ms: number): string {
   return new Date(ms).toISOString()
 }

@@ -1,11 +1,11 @@
 // `naru transaction`: lists open transactions with their age, and aborts a hung transaction that blocks consumers.
 
 import { type Command } from 'commander'
-import type { TransactionEndedView, TransactionListView, TransactionView } from '../../api/transactions/index.ts'
+import type { TransactionOutcomeView, TransactionListView, TransactionView } from '../../api/transactions/index.ts'
 import { print, printJson, printTable } from '../output.ts'
-import { KEY_FILE, Remote, type RemoteOptions, SERVER_DEFAULT } from '../remote.ts'
+import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../remote.ts'
 
-interface TransactionOptions extends RemoteOptions {
+interface TransactionOptions extends ApiClientOptions {
   json?: boolean
 }
 
@@ -23,8 +23,8 @@ export function addTransactionCommand(program: Command): void {
     group
       .command(usage)
       .description(description)
-      .option('--server <url>', 'broker URL', SERVER_DEFAULT)
-      .option(...KEY_FILE)
+      .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
+      .option(...KEY_FILE_OPTION)
       .option('--json', 'print JSON')
 
   sub('list', 'list incomplete transactions, oldest first')
@@ -38,7 +38,10 @@ export function addTransactionCommand(program: Command): void {
     'describe <transaction>',
     'show the state of a transaction and the partitions and consumer groups that it includes',
   ).action(async (name: string, options: TransactionOptions) =>
-    show(options, await new Remote(options).call<TransactionView | TransactionEndedView>('GET', path(name))),
+    printTransaction(
+      options,
+      await new ApiClient(options).call<TransactionView | TransactionOutcomeView>('GET', path(name)),
+    ),
   )
 
   sub(
@@ -47,7 +50,7 @@ export function addTransactionCommand(program: Command): void {
   )
     .addHelpText('after', '\nExample:\n  naru transaction abort 3-1007-12')
     .action(async (name: string, options: TransactionOptions) => {
-      const ended = await new Remote(options).call<TransactionEndedView>('POST', `${path(name)}/abort`)
+      const ended = await new ApiClient(options).call<TransactionOutcomeView>('POST', `${path(name)}/abort`)
       const more = ended.visible ? '' : '; the abort marker has not reached all partitions yet'
       return options.json === true ? printJson(ended) : print(`aborted ${name}${more}\n`)
     })
@@ -59,7 +62,7 @@ async function list({ state, olderThan, limit, ...options }: ListOptions): Promi
     ...(state === undefined ? null : { state }),
     ...(olderThan === undefined ? null : { olderThan }),
   })
-  const view = await new Remote(options).call<TransactionListView>('GET', `/v1/transactions?${query}`)
+  const view = await new ApiClient(options).call<TransactionListView>('GET', `/v1/transactions?${query}`)
   if (options.json === true) return printJson(view.transactions)
   await printTable(
     ['TRANSACTION', 'NAME', 'STATE', 'AGE', 'PARTITIONS', 'GROUPS'],
@@ -67,7 +70,7 @@ async function list({ state, olderThan, limit, ...options }: ListOptions): Promi
       one.transaction,
       one.name,
       one.state,
-      secondsText(one.ageMs),
+      formatSeconds(one.ageMs),
       one.partitions.reduce((sum, { partitions }) => sum + partitions.length, 0),
       one.groups.length,
     ]),
@@ -75,12 +78,15 @@ async function list({ state, olderThan, limit, ...options }: ListOptions): Promi
   if (view.isCut) process.stderr.write('naru: the list is truncated. Increase --limit to see more.\n')
 }
 
-async function show(options: TransactionOptions, view: TransactionView | TransactionEndedView): Promise<void> {
+async function printTransaction(
+  options: TransactionOptions,
+  view: TransactionView | TransactionOutcomeView,
+): Promise<void> {
   if (options.json === true) return printJson(view)
   if (!('producerId' in view)) return print(`${view.transaction}  ${view.state}\n`)
   const { transaction, name, state, endedBy, ageMs, timeoutMs, partitions, groups } = view
-  const how = endedBy === null ? `times out after ${secondsText(timeoutMs)}` : `ended by ${endedBy}`
-  await print(`${transaction}  ${state}  (name ${name ?? '-'}, began ${secondsText(ageMs)} ago, ${how})\n\n`)
+  const how = endedBy === null ? `times out after ${formatSeconds(timeoutMs)}` : `ended by ${endedBy}`
+  await print(`${transaction}  ${state}  (name ${name ?? '-'}, began ${formatSeconds(ageMs)} ago, ${how})\n\n`)
   await printTable(
     ['TOPIC', 'PARTITIONS', 'WITHOUT LEADER'],
     partitions.map((at) => [at.topic, at.partitions.join(','), at.withoutLeader?.join(',') ?? '-']),
@@ -93,6 +99,6 @@ async function show(options: TransactionOptions, view: TransactionView | Transac
   )
 }
 
-function secondsText(ms: number): string {
+function formatSeconds(ms: number): string {
   return `${(ms / 1000).toFixed(ms < 10_000 ? 1 : 0)} s`
 }

@@ -2,12 +2,12 @@
 // builds HTML from strings, so a record cannot inject code. The content security policy in `pages.ts` enforces this.
 
 import { render } from 'preact'
-import { lookWhoIAm } from './api/access.ts'
-import { keysGiven } from './api/key.ts'
-import { dress } from './preferences.ts'
-import { App } from './shell/app.tsx'
+import { loadCurrentUser } from './api/access.ts'
+import { apiKeyVersion } from './api/key.ts'
+import { applyTheme } from './preferences.ts'
+import { ConsoleApp } from './shell/app.tsx'
 
-dress()
+applyTheme()
 // Load the current user now and again whenever a key is entered.
-keysGiven.subscribe(() => void lookWhoIAm())
-render(<App />, document.body)
+apiKeyVersion.subscribe(() => void loadCurrentUser())
+render(<ConsoleApp />, document.body)

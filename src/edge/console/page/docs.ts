@@ -20,7 +20,7 @@ async function show(): Promise<void> {
 
 /** Tracks the system colour scheme, because Swagger UI enables its dark mode through a CSS class. */
 const dark = matchMedia('(prefers-color-scheme: dark)')
-const dress = (): boolean => document.documentElement.classList.toggle('dark-mode', dark.matches)
-dark.addEventListener('change', dress)
-dress()
+const applyColorScheme = (): boolean => document.documentElement.classList.toggle('dark-mode', dark.matches)
+dark.addEventListener('change', applyColorScheme)
+applyColorScheme()
 void show()

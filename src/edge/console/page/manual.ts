@@ -2,7 +2,7 @@
 // console.
 
 import MiniSearch from 'minisearch'
-import { dress } from './preferences.ts'
+import { applyTheme } from './preferences.ts'
 
 const RESULTS_MAX = 12
 const EXCERPT_CHARS = 110
@@ -61,7 +61,7 @@ async function showResults(): Promise<void> {
   }
 }
 
-dress()
+applyTheme()
 input.addEventListener('input', () => void showResults())
 input.addEventListener('keydown', ({ key }) => {
   if (key === 'Enter') results.querySelector('a')?.click()

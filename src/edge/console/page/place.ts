@@ -3,7 +3,7 @@
 
 import { computed, signal } from '@preact/signals'
 
-export interface Place {
+export interface ConsoleRoute {
   /** The decoded path segments, which name the screen and its resource. */
   readonly names: readonly string[]
   readonly query: URLSearchParams
@@ -12,41 +12,41 @@ export interface Place {
 const hash = signal(location.hash)
 addEventListener('hashchange', () => (hash.value = location.hash))
 
-export const place = computed((): Place => {
+export const currentRoute = computed((): ConsoleRoute => {
   const [names, query] = hash.value.replace(/^#\/?/, '').split('?')
-  return { names: names.split('/').filter(Boolean).map(decoded), query: new URLSearchParams(query) }
+  return { names: names.split('/').filter(Boolean).map(decodeSegment), query: new URLSearchParams(query) }
 })
 
 type Query = Readonly<Record<string, string | number | null | undefined>>
 
 /** Builds the link to a view, omitting query parameters that are null or empty. */
-export function linkTo(names: readonly (string | number)[], query: Query = {}): string {
-  const members = new URLSearchParams(
+export function buildRouteLink(names: readonly (string | number)[], query: Query = {}): string {
+  const params = new URLSearchParams(
     Object.entries(query).flatMap(([name, value]) =>
       value === null || value === undefined || value === '' ? [] : [[name, String(value)]],
     ),
   )
-  const behind = members.size === 0 ? '' : `?${members}`
-  return `#/${names.map(encodeURIComponent).join('/')}${behind}`
+  const suffix = params.size === 0 ? '' : `?${params}`
+  return `#/${names.map(encodeURIComponent).join('/')}${suffix}`
 }
 
 /** Builds a link to the current view with the given query parameters changed. */
-export function linkWith(query: Query): string {
-  const { names, query: now } = place.value
-  return linkTo(names, { ...Object.fromEntries(now), ...query })
+export function linkWithQuery(query: Query): string {
+  const { names, query: now } = currentRoute.value
+  return buildRouteLink(names, { ...Object.fromEntries(now), ...query })
 }
 
-export function go(link: string): void {
+export function navigateTo(link: string): void {
   location.hash = link
 }
 
 /** Updates the current view's query parameters without adding a history entry, for example while the user types. */
-export function amend(query: Query): void {
-  history.replaceState(null, '', linkWith(query))
+export function replaceRouteQuery(query: Query): void {
+  history.replaceState(null, '', linkWithQuery(query))
   hash.value = location.hash
 }
 
-function decoded(text: string): string {
+function decodeSegment(text: string): string {
   try {
     return decodeURIComponent(text)
   } catch {

@@ -11,13 +11,13 @@ import { type Archive, ArchiveError, type ListedObject } from '../../../core/por
 /** Only the broker's user may read archived records. */
 const FILE_MODE = 0o600
 const FOLDER_MODE = 0o700
-const PAGE = 1_000
+const LIST_PAGE_SIZE = 1_000
 /** Bytes written between syncs. If the logs share the disk, their syncs wait for at most this much archive data. */
 const WRITE_BYTES = 2 * 1024 * 1024
 /** Bytes per read call. This bounds request latency if the thread pool shares a core with the event loop. */
 const READ_BYTES = 256 * 1024
 /** The directory for temporary files, which are never listed as objects. */
-const UNFINISHED = '.unfinished'
+const TEMP_FOLDER = '.unfinished'
 /**
  * A temporary file unchanged for this long is deleted. If its writer is still active, that write fails and is retried.
  */
@@ -31,7 +31,7 @@ export class FolderArchive implements Archive {
    * reads.
    */
   readonly #reads = new Budget('reads of the folder', 1)
-  #tidyAtMs = 0
+  #nextCleanupAtMs = 0
 
   constructor(root: string) {
     this.#root = resolve(root)
@@ -39,11 +39,11 @@ export class FolderArchive implements Archive {
   }
 
   put(name: string, bytes: Uint8Array): Promise<void> {
-    return attempt('write', name, async () => {
+    return withArchiveErrors('write', name, async () => {
       const path = join(this.#root, name)
-      const unfinished = join(this.#root, UNFINISHED, crypto.randomUUID())
+      const unfinished = join(this.#root, TEMP_FOLDER, crypto.randomUUID())
       await makeFolder(dirname(unfinished))
-      await this.#tidy()
+      await this.#removeAbandonedFiles()
       try {
         const file = await fs.open(unfinished, 'w', FILE_MODE)
         try {
@@ -67,26 +67,26 @@ export class FolderArchive implements Archive {
   async read(name: string, start: number, end: number): Promise<Uint8Array> {
     if (!this.#reads.tryTake(1)) await this.#reads.wait(1).taken
     try {
-      return await attempt('read', name, () => this.#read(name, start, end))
+      return await withArchiveErrors('read', name, () => this.#read(name, start, end))
     } finally {
       this.#reads.release(1)
     }
   }
 
   remove(name: string): Promise<void> {
-    return attempt('remove', name, async () => {
+    return withArchiveErrors('remove', name, async () => {
       const path = join(this.#root, name)
       await fs.rm(path, { force: true })
       // Also remove directories that are now empty. A concurrent upload recreates them.
       let folder = dirname(path)
       while (folder !== this.#root && (await removeIfEmpty(folder))) folder = dirname(folder)
       // The caller drops its record of the object now, so the deletion must survive a power failure.
-      await syncFolder(folder).catch(passMissing)
+      await syncFolder(folder).catch(ignoreMissing)
     })
   }
 
   list(prefix: string, after: string): Promise<readonly ListedObject[]> {
-    return attempt('list', prefix, async () => {
+    return withArchiveErrors('list', prefix, async () => {
       const folder = join(this.#root, prefix.slice(0, prefix.lastIndexOf('/') + 1))
       const entries = await fs.readdir(folder, { recursive: true, withFileTypes: true }).catch((error: unknown) => {
         if (codeOf(error) === 'ENOENT') return []
@@ -95,20 +95,20 @@ export class FolderArchive implements Archive {
       const names = entries
         .filter((entry) => entry.isFile())
         .map((entry) => relative(this.#root, join(entry.parentPath, entry.name)).replaceAll('\\', '/'))
-        .filter((name) => name.startsWith(prefix) && name > after && !name.includes(UNFINISHED))
+        .filter((name) => name.startsWith(prefix) && name > after && !name.includes(TEMP_FOLDER))
         .sort()
-        .slice(0, PAGE)
+        .slice(0, LIST_PAGE_SIZE)
       return Promise.all(names.map(async (name) => ({ name, bytes: (await fs.stat(join(this.#root, name))).size })))
     })
   }
 
-  async #tidy(): Promise<void> {
+  async #removeAbandonedFiles(): Promise<void> {
     const nowMs = Date.now()
-    if (nowMs < this.#tidyAtMs) return
-    this.#tidyAtMs = nowMs + ABANDONED_MS
-    const folder = join(this.#root, UNFINISHED)
+    if (nowMs < this.#nextCleanupAtMs) return
+    this.#nextCleanupAtMs = nowMs + ABANDONED_MS
+    const folder = join(this.#root, TEMP_FOLDER)
     for (const name of await fs.readdir(folder)) {
-      const file = await fs.stat(join(folder, name)).catch(passMissing)
+      const file = await fs.stat(join(folder, name)).catch(ignoreMissing)
       if (file !== null && nowMs - file.mtimeMs > ABANDONED_MS) await fs.rm(join(folder, name), { force: true })
     }
   }
@@ -152,7 +152,7 @@ function removeIfEmpty(folder: string): Promise<boolean> {
   )
 }
 
-function passMissing(error: unknown): null {
+function ignoreMissing(error: unknown): null {
   if (codeOf(error) === 'ENOENT') return null
   throw error
 }
@@ -168,7 +168,7 @@ async function syncFolder(folder: string): Promise<void> {
   }
 }
 
-async function attempt<T>(what: string, name: string, run: () => Promise<T>): Promise<T> {
+async function withArchiveErrors<T>(what: string, name: string, run: () => Promise<T>): Promise<T> {
   try {
     return await run()
   } catch (error) {

@@ -4,7 +4,7 @@
 import { type Archive, ArchiveError, type ListedObject } from '../../../core/ports/index.ts'
 import { readSecretFile } from '../secret-file.ts'
 
-const PAGE = 1_000
+const LIST_PAGE_SIZE = 1_000
 /** Stops a listing whose server returns empty truncated pages without end. */
 const EMPTY_PAGES_MAX = 10_000
 const MESSAGE_CHARS_MAX = 300
@@ -25,7 +25,7 @@ const KEY_LINE = /^\s*(?:export\s+)?(AWS_ACCESS_KEY_ID|AWS_SECRET_ACCESS_KEY|AWS
 /**
  * Prefixes of the error codes that mean the storage rejected the request. All other errors are treated as transient.
  */
-const REFUSED = [
+const REJECTION_CODE_PREFIXES = [
   'ERR_S3_',
   'AccessDenied',
   'AccountProblem',
@@ -92,7 +92,7 @@ export class S3Archive implements Archive {
    * until it has keys or a final page.
    */
   async list(prefix: string, after: string): Promise<readonly ListedObject[]> {
-    const options: Bun.S3ListObjectsOptions = { prefix: this.#prefix + prefix, maxKeys: PAGE }
+    const options: Bun.S3ListObjectsOptions = { prefix: this.#prefix + prefix, maxKeys: LIST_PAGE_SIZE }
     if (after !== '') options.startAfter = this.#prefix + after
     for (let pages = 0; pages < EMPTY_PAGES_MAX; pages++) {
       const page = await this.#attempt(prefix, (client) => client.list(options))
@@ -126,7 +126,7 @@ export class S3Archive implements Archive {
     if (archiveKeyFile === '') return where
     const read = readSecretFile(archiveKeyFile)
     if (read.kind === 'unusable') throw new ArchiveError('refused', `--archive-key-file: ${read.why}`)
-    const keys = new Map(read.text.split('\n').flatMap((line) => keyIn(line)))
+    const keys = new Map(read.text.split('\n').flatMap((line) => parseCredentialLine(line)))
     const accessKeyId = keys.get('AWS_ACCESS_KEY_ID')
     const secretAccessKey = keys.get('AWS_SECRET_ACCESS_KEY')
     const sessionToken = keys.get('AWS_SESSION_TOKEN')
@@ -137,7 +137,7 @@ export class S3Archive implements Archive {
   }
 }
 
-function keyIn(line: string): [string, string][] {
+function parseCredentialLine(line: string): [string, string][] {
   const [, name, value] = KEY_LINE.exec(line) ?? []
   return name === undefined ? [] : [[name, value]]
 }
@@ -146,8 +146,11 @@ function keyIn(line: string): [string, string][] {
 function archiveError(error: unknown): ArchiveError {
   if (error instanceof ArchiveError) return error
   const code = error instanceof Error && 'code' in error && typeof error.code === 'string' ? error.code : 'failed'
-  const said = error instanceof Error ? error.message : String(error)
-  const message = `${code}: ${said}`.slice(0, MESSAGE_CHARS_MAX)
+  const detail = error instanceof Error ? error.message : String(error)
+  const message = `${code}: ${detail}`.slice(0, MESSAGE_CHARS_MAX)
   if (code === 'NoSuchKey') return new ArchiveError('not-found', message)
-  return new ArchiveError(REFUSED.some((begin) => code.startsWith(begin)) ? 'refused' : 'unavailable', message)
+  return new ArchiveError(
+    REJECTION_CODE_PREFIXES.some((begin) => code.startsWith(begin)) ? 'refused' : 'unavailable',
+    message,
+  )
 }

@@ -3,18 +3,18 @@
 // follow elapsed time.
 
 import { Cron } from 'croner'
-import type { CronTimes } from '../../../core/ports/index.ts'
+import type { CronEvaluator } from '../../../core/ports/index.ts'
 
 /** Maximum number of cached parsed expressions. Schedules evaluate the same expression repeatedly. */
-const KNOWN_MAX = 1_000
-const known = new Map<string, Cron>()
+const CACHE_ENTRIES_MAX = 1_000
+const parsedCache = new Map<string, Cron>()
 
-export const hostCronTimes: CronTimes = {
+export const hostCronTimes: CronEvaluator = {
   next(expression, timeZone, afterMs) {
-    return parsed(expression, timeZone).nextRun(new Date(afterMs))?.getTime() ?? null
+    return parseCached(expression, timeZone).nextRun(new Date(afterMs))?.getTime() ?? null
   },
 
-  faultOf(expression, timeZone) {
+  validate(expression, timeZone) {
     try {
       new Intl.DateTimeFormat('en', { timeZone })
     } catch {
@@ -22,7 +22,7 @@ export const hostCronTimes: CronTimes = {
     }
     try {
       // An expression that matches only past dates is still valid.
-      if (parsed(expression, timeZone).nextRun(new Date(0)) !== null) return null
+      if (parseCached(expression, timeZone).nextRun(new Date(0)) !== null) return null
       return { of: 'cron', message: 'the expression never matches any date' }
     } catch (error) {
       const why = error instanceof Error ? error.message.replace(/^\w+: /, '') : String(error)
@@ -31,12 +31,12 @@ export const hostCronTimes: CronTimes = {
   },
 }
 
-function parsed(expression: string, timezone: string): Cron {
+function parseCached(expression: string, timezone: string): Cron {
   const key = `${timezone} ${expression}`
-  let cron = known.get(key)
+  let cron = parsedCache.get(key)
   if (cron !== undefined) return cron
   cron = new Cron(expression, { timezone, paused: true, mode: '5-or-6-parts', fixedTimeRule: 'no-wildcard' })
-  if (known.size >= KNOWN_MAX) known.clear()
-  known.set(key, cron)
+  if (parsedCache.size >= CACHE_ENTRIES_MAX) parsedCache.clear()
+  parsedCache.set(key, cron)
   return cron
 }

@@ -7,10 +7,10 @@
 
 import { Budget, limits } from '../../../core/base/index.ts'
 import { Problem } from '../../wire/index.ts'
-import { Deadline, type Deadlines } from './deadlines.ts'
+import { Deadline, type DeadlineList } from './deadlines.ts'
 
 /** How long a request may wait for body memory. */
-const WAIT_MS = 2_000
+const MEMORY_WAIT_MS = 2_000
 /**
  * Maximum size of a small body, however it is transferred. The limit is lowered if needed to fit `SMALL_BODIES_MIN` of
  * them.
@@ -20,14 +20,14 @@ const SMALL_BODIES_MIN = 8
 /** The fraction of the budget that is reserved for small bodies. */
 const SMALL_SHARE = 1 / 8
 
-export class BodyRoom {
+export class BodyMemoryBudget {
   readonly bytesMax: number
   readonly smallBytesMax: number
   /** The budgets for small bodies and for all others. */
   readonly budgets: readonly [small: Budget, large: Budget]
-  readonly #deadlines: Deadlines
+  readonly #deadlines: DeadlineList
 
-  constructor(deadlines: Deadlines, bytesMax: number = limits.PRODUCE_BYTES_MAX) {
+  constructor(deadlines: DeadlineList, bytesMax: number = limits.PRODUCE_BYTES_MAX) {
     this.#deadlines = deadlines
     this.bytesMax = bytesMax
     const smallBytes = Math.floor(bytesMax * SMALL_SHARE)
@@ -46,8 +46,8 @@ export class BodyRoom {
   }
 
   /** Creates an empty reservation for one request. Its `end` method releases everything that it acquired. */
-  share(): RoomShare {
-    return new RoomShare(this)
+  reserve(): BodyMemoryReservation {
+    return new BodyMemoryReservation(this)
   }
 
   /**
@@ -55,11 +55,11 @@ export class BodyRoom {
    * if another body is already waiting to grow. The caller must then release its reservation. A body larger than the
    * entire budget is admitted on its own.
    */
-  enter(budget: Budget, held: number, bytes: number): boolean | Promise<boolean> {
+  acquire(budget: Budget, held: number, bytes: number): boolean | Promise<boolean> {
     if (held > 0 ? budget.tryGrow(held, bytes) : budget.tryTake(bytes)) return true
     const turn = held > 0 ? budget.waitToGrow(held, bytes) : budget.wait(bytes)
     if (turn === null) return false
-    const deadline = new TurnDeadline(turn)
+    const deadline = new WaitDeadline(turn)
     this.#deadlines.add(deadline)
     void turn.taken.then(() => this.#deadlines.delete(deadline))
     return turn.taken
@@ -79,31 +79,31 @@ export class BodyRoom {
 }
 
 /** The body memory that one request has reserved. */
-export class RoomShare {
-  readonly room: BodyRoom
+export class BodyMemoryReservation {
+  readonly memory: BodyMemoryBudget
   #budget: Budget
   #bytes = 0
 
-  constructor(room: BodyRoom) {
-    this.room = room
-    this.#budget = room.budgets[0]
+  constructor(memory: BodyMemoryBudget) {
+    this.memory = memory
+    this.#budget = memory.budgets[0]
   }
 
   /**
    * Reserves `bytes` more. A reservation that outgrows the small-body limit moves to the large budget and may have to
    * wait.
    */
-  enter(bytes: number): boolean | Promise<boolean> {
+  acquire(bytes: number): boolean | Promise<boolean> {
     const total = this.#bytes + bytes
-    const [small, large] = this.room.budgets
-    if (this.#budget === small && total > this.room.smallBytesMax) {
+    const [small, large] = this.memory.budgets
+    if (this.#budget === small && total > this.memory.smallBytesMax) {
       small.release(this.#bytes)
       this.#bytes = 0
       this.#budget = large
       bytes = total
     }
-    const entered = this.room.enter(this.#budget, this.#bytes, bytes)
-    if (typeof entered !== 'boolean') return this.#entered(bytes, entered)
+    const entered = this.memory.acquire(this.#budget, this.#bytes, bytes)
+    if (typeof entered !== 'boolean') return this.#awaitAcquired(bytes, entered)
     if (entered) this.#bytes += bytes
     return entered
   }
@@ -113,7 +113,7 @@ export class RoomShare {
    * limit.
    */
   set(bytes: number): void {
-    const large = this.room.budgets[1]
+    const large = this.memory.budgets[1]
     if (this.#budget !== large) {
       this.#budget.release(this.#bytes)
       this.#bytes = 0
@@ -129,7 +129,7 @@ export class RoomShare {
     this.#bytes = 0
   }
 
-  async #entered(bytes: number, entered: Promise<boolean>): Promise<boolean> {
+  async #awaitAcquired(bytes: number, entered: Promise<boolean>): Promise<boolean> {
     if (!(await entered)) return false
     this.#bytes += bytes
     return true
@@ -137,11 +137,11 @@ export class RoomShare {
 }
 
 /** Cancels a wait for body memory when it times out. */
-class TurnDeadline extends Deadline {
+class WaitDeadline extends Deadline {
   readonly #turn: ReturnType<Budget['wait']>
 
   constructor(turn: ReturnType<Budget['wait']>) {
-    super(performance.now() + WAIT_MS)
+    super(performance.now() + MEMORY_WAIT_MS)
     this.#turn = turn
   }
 

@@ -6,9 +6,9 @@
 
 import { limits } from '../../../core/base/index.ts'
 import { Problem } from '../../wire/index.ts'
-import { problemAnswer } from '../answer.ts'
-import type { RoomShare } from './body-room.ts'
-import { Deadline, type Deadlines } from './deadlines.ts'
+import { problemResponse } from '../answer.ts'
+import type { BodyMemoryReservation } from './body-room.ts'
+import { Deadline, type DeadlineList } from './deadlines.ts'
 
 export interface UploadLimits {
   /** Maximum size of a buffered body. */
@@ -30,29 +30,29 @@ const DRAIN_QUIET_MS = 250
  * Bodies up to the size of one batch reserve all their memory before reading, which is faster. Larger ones reserve it
  * chunk by chunk.
  */
-const AT_ONCE_BYTES = limits.BATCH_BYTES_MAX
+const UPFRONT_RESERVATION_BYTES_MAX = limits.BATCH_BYTES_MAX
 const NO_BYTES = new Uint8Array(0)
 const CLOSE = { connection: 'close' }
 
-const goneProblem = new Problem('malformed', 'The connection closed before the request body was complete')
+const disconnectedProblem = new Problem('malformed', 'The connection closed before the request body was complete')
 
 /** Parses a Content-Length header. Returns -1 if it is absent. */
-export function declaredBytes(contentLength: string | null | undefined): number {
+export function parseContentLength(contentLength: string | null | undefined): number {
   return contentLength === null || contentLength === undefined ? -1 : Number(contentLength)
 }
 
 /** The streamed uploads in progress. */
 interface OpenUploads {
-  readonly all: Set<Upload>
+  readonly all: Set<StreamedUpload>
   isStopping: boolean
 }
 
-export class Bodies {
-  readonly #deadlines: Deadlines
+export class RequestBodyReader {
+  readonly #deadlines: DeadlineList
   readonly #limits: UploadLimits
   readonly #open: OpenUploads = { all: new Set(), isStopping: false }
 
-  constructor(deadlines: Deadlines, limits: UploadLimits) {
+  constructor(deadlines: DeadlineList, limits: UploadLimits) {
     this.#deadlines = deadlines
     this.#limits = limits
   }
@@ -72,7 +72,7 @@ export class Bodies {
   /** Begins shutdown. Idle uploads are ended, and their responses report the records stored so far. */
   stop(): void {
     this.#open.isStopping = true
-    for (const upload of this.#open.all) upload.hurry()
+    for (const upload of this.#open.all) upload.shortenDeadline()
   }
 
   /**
@@ -80,35 +80,37 @@ export class Bodies {
    * response.
    */
   async refuse(request: Request, declared: number, problem: Problem): Promise<Response> {
-    if (request.body === null || declared === 0 || request.bodyUsed) return problemAnswer(problem)
-    return problemAnswer((await this.pieces(request.body).drain()) ? problem : closing(problem))
+    if (request.body === null || declared === 0 || request.bodyUsed) return problemResponse(problem)
+    return problemResponse((await this.openStream(request.body).drain()) ? problem : withConnectionClose(problem))
   }
 
   /**
    * Reads the entire body. `declared` is its Content-Length, or -1. If `share` is given, memory for the body is
    * reserved in it.
    */
-  whole(
+  readAll(
     request: Request,
     declared: number,
     bytesMax: number,
-    share: RoomShare | null = null,
+    share: BodyMemoryReservation | null = null,
   ): Promise<Uint8Array | Problem> | Uint8Array | Problem {
     if (declared > bytesMax) return tooLarge(declared, bytesMax)
-    if (declared >= 0 && (share === null || declared <= AT_ONCE_BYTES)) {
-      const entered = share?.enter(declared) ?? true
-      return entered === true ? this.#buffered(request, declared) : this.#late(request, declared, share!, entered)
+    if (declared >= 0 && (share === null || declared <= UPFRONT_RESERVATION_BYTES_MAX)) {
+      const entered = share?.acquire(declared) ?? true
+      return entered === true
+        ? this.#buffered(request, declared)
+        : this.#readAfterWait(request, declared, share!, entered)
     }
-    return request.body === null ? NO_BYTES : this.#counted(request.body, bytesMax, share)
+    return request.body === null ? NO_BYTES : this.#readChunked(request.body, bytesMax, share)
   }
 
-  async #late(
+  async #readAfterWait(
     request: Request,
     declared: number,
-    share: RoomShare,
+    share: BodyMemoryReservation,
     entered: boolean | Promise<boolean>,
   ): Promise<Uint8Array | Problem> {
-    return (await entered) ? this.#buffered(request, declared) : share.room.refusal()
+    return (await entered) ? this.#buffered(request, declared) : share.memory.refusal()
   }
 
   #buffered(request: Request, declared: number): Promise<Uint8Array | Problem> {
@@ -116,19 +118,19 @@ export class Bodies {
     const wait = new BodyWait(this.#deadlines, performance.now() + bodyMs + (declared / bodyBytesPerS) * 1_000)
     request.arrayBuffer().then(
       (buffer) => wait.end(new Uint8Array(buffer)),
-      () => wait.end(goneProblem),
+      () => wait.end(disconnectedProblem),
     )
     return wait.promise
   }
 
-  async #counted(
+  async #readChunked(
     body: ReadableStream<Uint8Array>,
     bytesMax: number,
-    share: RoomShare | null,
+    share: BodyMemoryReservation | null,
   ): Promise<Uint8Array | Problem> {
     const { bodyMs, bodyBytesPerS } = this.#limits
     const startMs = performance.now()
-    const upload = this.pieces(body)
+    const upload = this.openStream(body)
     const chunks: Uint8Array[] = []
     let bytes = 0
     for (;;) {
@@ -139,21 +141,21 @@ export class Bodies {
       bytes += chunk.length
       if (bytes > bytesMax) {
         const problem = tooLarge(null, bytesMax)
-        return (await upload.drain()) ? problem : closing(problem)
+        return (await upload.drain()) ? problem : withConnectionClose(problem)
       }
-      if (share !== null && !(await share.enter(chunk.length))) {
+      if (share !== null && !(await share.acquire(chunk.length))) {
         // Release the memory for other requests before draining the rest of the body.
         share.end()
-        const problem = share.room.refusal()
-        return (await upload.drain()) ? problem : closing(problem)
+        const problem = share.memory.refusal()
+        return (await upload.drain()) ? problem : withConnectionClose(problem)
       }
       chunks.push(chunk)
     }
   }
 
   /** Opens a body for reading chunk by chunk. */
-  pieces(body: ReadableStream<Uint8Array>): Upload {
-    return new Upload(body.getReader(), this.#deadlines, this.#open)
+  openStream(body: ReadableStream<Uint8Array>): StreamedUpload {
+    return new StreamedUpload(body.getReader(), this.#deadlines, this.#open)
   }
 }
 
@@ -164,11 +166,11 @@ export class Bodies {
 class BodyWait<Arrived = Uint8Array> extends Deadline {
   readonly promise: Promise<Arrived | Problem>
   readonly #resolve: (arrived: Arrived | Problem) => void
-  readonly #deadlines: Deadlines
-  readonly #upload: Upload | null
+  readonly #deadlines: DeadlineList
+  readonly #upload: StreamedUpload | null
 
   /** If `upload` is given, it is aborted when the deadline expires. */
-  constructor(deadlines: Deadlines, atMs: number, upload: Upload | null = null) {
+  constructor(deadlines: DeadlineList, atMs: number, upload: StreamedUpload | null = null) {
     super(atMs)
     const { promise, resolve } = Promise.withResolvers<Arrived | Problem>()
     this.promise = promise
@@ -184,23 +186,23 @@ class BodyWait<Arrived = Uint8Array> extends Deadline {
   }
 
   override expire(): void {
-    this.#resolve(this.#upload === null ? stalled() : this.#upload.giveUp())
+    this.#resolve(this.#upload === null ? stalled() : this.#upload.abort())
   }
 }
 
 /** The subset of a stream reader that an upload uses. */
-interface PieceReader {
+interface ChunkReader {
   read(): Promise<{ done: boolean; value?: Uint8Array | undefined }>
   cancel(): Promise<void>
 }
 
-export class Upload {
-  readonly #reader: PieceReader
-  readonly #deadlines: Deadlines
+export class StreamedUpload {
+  readonly #reader: ChunkReader
+  readonly #deadlines: DeadlineList
   readonly #open: OpenUploads
   #wait: BodyWait<Uint8Array | null> | null = null
 
-  constructor(reader: PieceReader, deadlines: Deadlines, open: OpenUploads) {
+  constructor(reader: ChunkReader, deadlines: DeadlineList, open: OpenUploads) {
     this.#reader = reader
     this.#deadlines = deadlines
     this.#open = open
@@ -214,7 +216,7 @@ export class Upload {
     this.#wait = wait
     this.#reader.read().then(
       ({ done, value }) => this.#arrived(wait, done || value === undefined ? null : value),
-      () => this.#arrived(wait, goneProblem),
+      () => this.#arrived(wait, disconnectedProblem),
     )
     return wait.promise
   }
@@ -222,7 +224,7 @@ export class Upload {
   /**
    * Shortens the deadline of the pending read, because the broker is shutting down or accepts no more from this client.
    */
-  hurry(): void {
+  shortenDeadline(): void {
     if (this.#wait !== null) this.#deadlines.bringForward(this.#wait, performance.now() + STOPPING_QUIET_MS)
   }
 
@@ -238,12 +240,12 @@ export class Upload {
       if (chunk instanceof Problem) return false
       bytes += chunk.length
     }
-    this.giveUp()
+    this.abort()
     return false
   }
 
   /** Cancels the body stream and returns the problem to report. */
-  giveUp(): Problem {
+  abort(): Problem {
     this.#wait = null
     this.#open.all.delete(this)
     this.#reader.cancel().catch(() => {})
@@ -257,7 +259,7 @@ export class Upload {
   }
 }
 
-function closing({ code, detail, numbers, outcome, headers }: Problem): Problem {
+function withConnectionClose({ code, detail, numbers, outcome, headers }: Problem): Problem {
   return new Problem(code, detail, numbers, outcome, { ...headers, ...CLOSE })
 }
 

@@ -4,8 +4,8 @@
 
 export abstract class Deadline {
   atMs: number
-  before: Deadline | null = null
-  behind: Deadline | null = null
+  previous: Deadline | null = null
+  next: Deadline | null = null
 
   constructor(atMs: number) {
     this.atMs = atMs
@@ -19,17 +19,17 @@ class Head extends Deadline {
   override expire(): void {}
 }
 
-export class Deadlines {
+export class DeadlineList {
   readonly #head = new Head(0)
   #timer: ReturnType<typeof setTimeout> | null = null
   #timerAtMs = Number.POSITIVE_INFINITY
 
   add(deadline: Deadline): void {
-    const { behind } = this.#head
-    deadline.before = this.#head
-    deadline.behind = behind
-    if (behind !== null) behind.before = deadline
-    this.#head.behind = deadline
+    const { next: next } = this.#head
+    deadline.previous = this.#head
+    deadline.next = next
+    if (next !== null) next.previous = deadline
+    this.#head.next = deadline
     if (deadline.atMs < this.#timerAtMs) this.#arm(deadline.atMs)
   }
 
@@ -42,12 +42,12 @@ export class Deadlines {
 
   /** Removes a deadline. Does nothing if it has expired or was never added. */
   delete(deadline: Deadline): void {
-    const { before, behind } = deadline
-    if (before === null) return
-    before.behind = behind
-    if (behind !== null) behind.before = before
-    deadline.before = null
-    deadline.behind = null
+    const { previous: previous, next: next } = deadline
+    if (previous === null) return
+    previous.next = next
+    if (next !== null) next.previous = previous
+    deadline.previous = null
+    deadline.next = null
   }
 
   #arm(atMs: number): void {
@@ -62,15 +62,15 @@ export class Deadlines {
     this.#timerAtMs = Number.POSITIVE_INFINITY
     const nowMs = performance.now()
     let nextMs = Number.POSITIVE_INFINITY
-    for (let deadline = this.#head.behind; deadline !== null;) {
-      const { behind, atMs } = deadline
+    for (let deadline = this.#head.next; deadline !== null;) {
+      const { next: next, atMs } = deadline
       if (atMs <= nowMs) {
         this.delete(deadline)
         deadline.expire()
       } else if (atMs < nextMs) {
         nextMs = atMs
       }
-      deadline = behind
+      deadline = next
     }
     if (nextMs < this.#timerAtMs) this.#arm(nextMs)
   }

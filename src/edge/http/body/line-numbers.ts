@@ -1,15 +1,15 @@
 // Maps record indexes of an upload to line numbers, so that an error can report the first line that was not stored.
 // Blank lines make the two diverge, and only the points of divergence are stored.
 
-const KEPT_MAX = 4_096
+const ENTRIES_MAX = 4_096
 
-export class LineNumbers {
+export class RecordLineMap {
   /** The record index and line number at each point where their difference changes. */
   #drifts: { record: number; line: number }[] = []
 
   /** Whether the map uses too much memory, so the upload must wait for its pending records before it continues. */
-  get isLong(): boolean {
-    return this.#drifts.length > KEPT_MAX
+  get isFull(): boolean {
+    return this.#drifts.length > ENTRIES_MAX
   }
 
   note(record: number, line: number): void {

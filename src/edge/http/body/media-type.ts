@@ -3,11 +3,11 @@
 
 import { parse } from 'content-type'
 import { Problem } from '../../wire/index.ts'
-import { LINE_TYPES } from '../negotiation.ts'
+import { NDJSON_MEDIA_TYPES } from '../negotiation.ts'
 
-export type BodyKind = 'raw' | 'form' | 'json' | 'ndjson'
+export type ProduceBodyKind = 'raw' | 'form' | 'json' | 'ndjson'
 
-const KNOWN_MAX = 256
+const CACHE_ENTRIES_MAX = 256
 /** Prefixes of unsupported multi-record media types, each with advice on the format to use instead. */
 const ENVELOPES: readonly (readonly [type: string, sendInstead: string])[] = [
   ['application/vnd.naru.batch', 'Send binary batches to POST /v1/topics/{topic}/partitions/{partition}/batches'],
@@ -27,16 +27,16 @@ const ENVELOPES: readonly (readonly [type: string, sendInstead: string])[] = [
   ],
 ]
 
-export class BodyKinds {
-  readonly #known = new Map<string, BodyKind>()
+export class BodyKindCache {
+  readonly #known = new Map<string, ProduceBodyKind>()
 
-  of(contentType: string | undefined): BodyKind | Problem {
+  of(contentType: string | undefined): ProduceBodyKind | Problem {
     if (contentType === undefined) return 'raw'
     const known = this.#known.get(contentType)
     if (known !== undefined) return known
     const kind = bodyKind(contentType)
     if (kind instanceof Problem) return kind
-    if (this.#known.size >= KNOWN_MAX) this.#known.clear()
+    if (this.#known.size >= CACHE_ENTRIES_MAX) this.#known.clear()
     this.#known.set(contentType, kind)
     return kind
   }
@@ -46,19 +46,19 @@ export function mediaTypeOf(contentType: string): string {
   return parse(contentType, { parameters: false }).type.toLowerCase()
 }
 
-function bodyKind(contentType: string): BodyKind | Problem {
+function bodyKind(contentType: string): ProduceBodyKind | Problem {
   const mediaType = mediaTypeOf(contentType)
-  if (mediaType === 'application/json') return otherCharset(contentType) ?? 'json'
-  if (LINE_TYPES.includes(mediaType)) return otherCharset(contentType) ?? 'ndjson'
+  if (mediaType === 'application/json') return validateJsonCharset(contentType) ?? 'json'
+  if (NDJSON_MEDIA_TYPES.includes(mediaType)) return validateJsonCharset(contentType) ?? 'ndjson'
   if (mediaType === 'application/x-www-form-urlencoded') return 'form'
-  return foreignEnvelope(mediaType) ?? 'raw'
+  return rejectUnsupportedEnvelope(mediaType) ?? 'raw'
 }
 
 /**
  * Rejects unsupported multi-record media types. Stored as one raw value, their records could not be consumed
  * individually.
  */
-function foreignEnvelope(mediaType: string): Problem | null {
+function rejectUnsupportedEnvelope(mediaType: string): Problem | null {
   if (mediaType.startsWith('application/cloudevents'))
     return new Problem(
       'unsupported',
@@ -70,7 +70,7 @@ function foreignEnvelope(mediaType: string): Problem | null {
 }
 
 /** Returns an error if the charset is not compatible with UTF-8, or null otherwise. */
-export function otherCharset(contentType: string): Problem | null {
+export function validateJsonCharset(contentType: string): Problem | null {
   const { charset } = parse(contentType).parameters
   if (charset === undefined || /^(?:us-)?ascii$/i.test(charset) || isUtf8(charset)) return null
   return new Problem(

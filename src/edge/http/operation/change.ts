@@ -3,20 +3,20 @@
 import type { Broker } from '../../../core/broker/index.ts'
 import type { TopicCommand, TopicImage } from '../../../core/cluster/index.ts'
 import type { Caller } from '../../auth/index.ts'
-import { type Problem, problemOf, topicView } from '../../wire/index.ts'
-import { jsonAnswer, problemAnswer } from '../answer.ts'
-import type { ControlPath } from './table.ts'
+import { type Problem, refusalToProblem, topicView } from '../../wire/index.ts'
+import { jsonResponse, problemResponse } from '../answer.ts'
+import type { ControlPathDeps } from './table.ts'
 
-export async function change(path: ControlPath, command: TopicCommand): Promise<Response> {
-  return replyAnswer(path, await path.broker.submit(command))
+export async function submitTopicCommand(path: ControlPathDeps, command: TopicCommand): Promise<Response> {
+  return topicReplyResponse(path, await path.broker.submit(command))
 }
 
 /**
  * Checks that the broker may copy records to `topics` on the caller's behalf. Missing topics also need the create
  * permission, because the first copy creates them. Returns null if allowed.
  */
-export async function copiesRefusal(
-  { broker }: ControlPath,
+export async function authorizeCopyTargets(
+  { broker }: ControlPathDeps,
   caller: Caller,
   topics: readonly string[],
 ): Promise<Problem | null> {
@@ -33,12 +33,15 @@ export async function copiesRefusal(
 }
 
 /** Returns a response that describes the topic's current state. */
-export async function topicAnswer({ broker }: ControlPath, topic: TopicImage, status = 200): Promise<Response> {
+export async function topicResponse({ broker }: ControlPathDeps, topic: TopicImage, status = 200): Promise<Response> {
   const statuses = await broker.statuses(topic)
-  return jsonAnswer(topicView(broker.image, topic, broker.pictureOf(topic), statuses), status)
+  return jsonResponse(topicView(broker.image, topic, broker.metadataRouteOf(topic), statuses), status)
 }
 
-export async function replyAnswer(path: ControlPath, reply: Awaited<ReturnType<Broker['submit']>>): Promise<Response> {
+export async function topicReplyResponse(
+  path: ControlPathDeps,
+  reply: Awaited<ReturnType<Broker['submit']>>,
+): Promise<Response> {
   switch (reply.kind) {
     case 'created':
     case 'exists':
@@ -46,14 +49,14 @@ export async function replyAnswer(path: ControlPath, reply: Awaited<ReturnType<B
     case 'grown':
     case 'retiring': {
       const topic = path.broker.image.topicById(reply.topic.id)
-      if (topic === null) return problemAnswer(problemOf({ kind: 'unknown-topic', name: reply.topic.name }))
-      return topicAnswer(path, topic, reply.kind === 'created' ? 201 : 200)
+      if (topic === null) return problemResponse(refusalToProblem({ kind: 'unknown-topic', name: reply.topic.name }))
+      return topicResponse(path, topic, reply.kind === 'created' ? 201 : 200)
     }
     case 'deleted':
-      return jsonAnswer({ topic: reply.topic.name, topicId: reply.topic.id })
+      return jsonResponse({ topic: reply.topic.name, topicId: reply.topic.id })
     case 'producer-ids':
-      return jsonAnswer({ producerId: reply.firstId, producerEpoch: 0 }, 201)
+      return jsonResponse({ producerId: reply.firstId, producerEpoch: 0 }, 201)
     default:
-      return problemAnswer(problemOf(reply))
+      return problemResponse(refusalToProblem(reply))
   }
 }

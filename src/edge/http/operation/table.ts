@@ -4,31 +4,31 @@
 import type { z } from '@hono/zod-openapi'
 import type { Broker } from '../../../core/broker/index.ts'
 import type { LimitsView, ProblemCode } from '../../wire/index.ts'
-import type { Caller, Gate } from '../../auth/index.ts'
-import type { Connection, HeaderBag } from '../call.ts'
-import type { Monitor } from '../monitor.ts'
-import type { Query } from '../query.ts'
-import type { Address, Leader, Method, Needs, RouteLabel } from '../address.ts'
+import type { Caller, RequestAuthenticator } from '../../auth/index.ts'
+import type { Connection, RequestHeaderMap } from '../call.ts'
+import type { ProcessMonitor } from '../monitor.ts'
+import type { QueryParams } from '../query.ts'
+import type { RouteParams, RouteTarget, HttpMethod, RoutePermissions, RouteLabel } from '../address.ts'
 
 /** The dependencies shared by all control operation handlers. */
-export interface ControlPath {
+export interface ControlPathDeps {
   readonly broker: Broker
-  readonly gate: Gate
+  readonly authenticator: RequestAuthenticator
   readonly clusterId: string
   readonly nodeId: number
   readonly version: string
   readonly limits: LimitsView
-  readonly monitor: Monitor
+  readonly monitor: ProcessMonitor
   /** Forwards a client's request to the broker at `address`. */
-  askOther(request: Request, caller: Caller, address: string): Promise<Response>
+  forwardToBroker(request: Request, caller: Caller, address: string): Promise<Response>
   metrics(accept: string | undefined): Promise<{ readonly contentType: string; readonly text: string }>
 }
 
 export interface ControlCall {
-  readonly address: Address
+  readonly address: RouteParams
   readonly caller: Caller
-  readonly query: Query
-  readonly headers: HeaderBag
+  readonly query: QueryParams
+  readonly headers: RequestHeaderMap
   readonly body: Uint8Array
   /** Used by long-polling operations to detect a disconnect and to disable the connection's idle timeout. */
   readonly request: Request
@@ -42,13 +42,13 @@ export interface QueryParameter {
   readonly isRequired?: true
 }
 
-export interface Operation {
+export interface ControlOperation {
   readonly id: string
-  readonly method: Method
+  readonly method: HttpMethod
   /** The path template, with `{name}` for each parameter. */
   readonly path: string
-  readonly leader: Leader
-  readonly needs: Needs
+  readonly leader: RouteTarget
+  readonly needs: RoutePermissions
   /** The route label in metrics. Defaults to `control`. */
   readonly label?: RouteLabel
   readonly tag: string
@@ -56,7 +56,7 @@ export interface Operation {
   readonly query?: readonly QueryParameter[]
   readonly body?: { shape: z.ZodType; isOptional: boolean }
   /** The possible responses, by status code. */
-  readonly answers: Readonly<Record<number, { about: string; shape?: z.ZodType; mediaType?: string }>>
+  readonly responses: Readonly<Record<number, { about: string; shape?: z.ZodType; mediaType?: string }>>
   readonly problems: readonly ProblemCode[]
-  run(path: ControlPath, call: ControlCall): Response | Promise<Response>
+  run(path: ControlPathDeps, call: ControlCall): Response | Promise<Response>
 }

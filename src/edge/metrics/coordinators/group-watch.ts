@@ -9,10 +9,10 @@ type Sample = readonly [MetricLabels, number]
 
 const STATES = ['empty', 'assigning', 'reconciling', 'stable'] as const
 
-export function watchGroups(registry: MetricsRegistry, broker: Broker): void {
+export function registerGroupMetrics(registry: MetricsRegistry, broker: Broker): void {
   const { groups } = broker
   const { lag, traffic } = groups
-  registry.beforeEachPage(() => lag.measure())
+  registry.beforeScrape(() => lag.measure())
   registry.total('naru_group_rebalances_total', () => traffic.rebalances)
   registry.total('naru_group_commits_total', () => traffic.commits)
   registry.total('naru_group_fenced_total', () => traffic.fenced)
@@ -35,7 +35,7 @@ export function watchGroups(registry: MetricsRegistry, broker: Broker): void {
  */
 function groupsByState(groups: Broker['groups']): Sample[] {
   const counts = new Map<string, number>(STATES.map((state) => [state, 0]))
-  for (const { state } of groups.present()) counts.set(state, (counts.get(state) ?? 0) + 1)
+  for (const { state } of groups.localGroups()) counts.set(state, (counts.get(state) ?? 0) + 1)
   return [...counts].map(([state, count]) => [{ state }, count])
 }
 
@@ -50,10 +50,10 @@ function lagSeconds(broker: Broker): Sample[] {
     oldest.set(group, Math.min(appendedAt, oldest.get(group) ?? Infinity))
   }
   const samples: Sample[] = []
-  for (const { name } of broker.groups.present()) {
-    const behind = lag.isTracked(name) ? lag.of(name) : null
+  for (const { name } of broker.groups.localGroups()) {
+    const groupLag = lag.isTracked(name) ? lag.of(name) : null
     const since = oldest.get(name)
-    if (behind === null || (behind.records > 0 && since === undefined)) continue
+    if (groupLag === null || (groupLag.records > 0 && since === undefined)) continue
     samples.push([{ group: name }, since === undefined ? 0 : Math.max(0, broker.nowMs() - since) / 1_000])
   }
   return samples
@@ -61,7 +61,7 @@ function lagSeconds(broker: Broker): Sample[] {
 
 function membersByGroup(groups: Broker['groups']): Sample[] {
   const samples: Sample[] = []
-  for (const { name, members } of groups.present()) {
+  for (const { name, members } of groups.localGroups()) {
     if (groups.lag.isTracked(name)) samples.push([{ group: name }, members.size])
   }
   return samples
@@ -69,6 +69,6 @@ function membersByGroup(groups: Broker['groups']): Sample[] {
 
 function untrackedCount(groups: Broker['groups']): number {
   let count = 0
-  for (const { name } of groups.present()) if (!groups.lag.isTracked(name)) count++
+  for (const { name } of groups.localGroups()) if (!groups.lag.isTracked(name)) count++
   return count
 }

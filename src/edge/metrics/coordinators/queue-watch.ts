@@ -6,25 +6,25 @@ import type { MetricLabels } from '../../../core/ports/index.ts'
 import type { MetricsRegistry } from '../registry.ts'
 
 /** Maximum number of partitions to measure per scrape. Each needs an end offset from its leader. */
-const PARTITIONS_MAX = 1_000
+const MEASURED_PARTITIONS_MAX = 1_000
 const STATES = ['ready', 'leased', 'waiting', 'dead'] as const
 
 type Sample = readonly [MetricLabels, number]
 
-export function watchQueues(registry: MetricsRegistry, broker: Broker, namesMax: number): void {
+export function registerQueueMetrics(registry: MetricsRegistry, broker: Broker, namesMax: number): void {
   const { queues } = broker
   let samples: readonly Sample[] = []
   let ages: readonly Sample[] = []
-  registry.beforeEachPage(async () => {
-    const measured = await queues.measure(PARTITIONS_MAX)
+  registry.beforeScrape(async () => {
+    const measured = await queues.measure(MEASURED_PARTITIONS_MAX)
     const hasDead = ({ places }: (typeof measured)[number]): boolean => places.some(({ held }) => held.dead > 0)
     // Queues with dead records come first, because an alert depends on their series.
-    const shown = [...measured.filter(hasDead), ...measured.filter((one) => !hasDead(one))].slice(0, namesMax)
+    const reported = [...measured.filter(hasDead), ...measured.filter((one) => !hasDead(one))].slice(0, namesMax)
     const nowMs = broker.nowMs()
-    ages = shown.map(({ topic, queue, oldestAt }): Sample => {
+    ages = reported.map(({ topic, queue, oldestAt }): Sample => {
       return [{ topic, queue }, oldestAt === null ? 0 : Math.max(0, nowMs - oldestAt) / 1_000]
     })
-    samples = shown.flatMap(({ topic, queue, places }) => {
+    samples = reported.flatMap(({ topic, queue, places }) => {
       const counts = { backlog: 0, ready: 0, leased: 0, waiting: 0, dead: 0 }
       for (const { backlog, held } of places) {
         counts.backlog += backlog ?? 0

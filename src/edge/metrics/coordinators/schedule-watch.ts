@@ -3,7 +3,7 @@
 import type { Broker } from '../../../core/broker/index.ts'
 import type { MetricsRegistry } from '../registry.ts'
 
-export function watchSchedules(registry: MetricsRegistry, { schedules }: Broker): void {
+export function registerScheduleMetrics(registry: MetricsRegistry, { schedules }: Broker): void {
   const { traffic } = schedules
   registry.gauge('naru_schedule_pending', () => schedules.count)
   registry.gauge('naru_schedule_overdue', () => schedules.dueCount)

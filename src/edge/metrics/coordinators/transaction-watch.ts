@@ -4,9 +4,9 @@ import type { Broker } from '../../../core/broker/index.ts'
 import type { MetricsRegistry } from '../registry.ts'
 
 /** The states in which a transaction blocks consumers that read only committed records. */
-const STATES = ['open', 'committing', 'aborting'] as const
+const INCOMPLETE_STATES = ['open', 'committing', 'aborting'] as const
 
-export function watchTransactions(registry: MetricsRegistry, broker: Broker): void {
+export function registerTransactionMetrics(registry: MetricsRegistry, broker: Broker): void {
   const { traffic } = broker.transactions
   registry.total('naru_transaction_ends_total', () => traffic.commits, { how: 'commit' })
   registry.total('naru_transaction_ends_total', () => traffic.aborts, { how: 'abort' })
@@ -14,7 +14,7 @@ export function watchTransactions(registry: MetricsRegistry, broker: Broker): vo
   const counts = new Map<string, number>()
   let oldestMs = 0
   // Computes both metrics in one pass, because a coordinator retains many completed transactions.
-  registry.beforeEachPage(async () => {
+  registry.beforeScrape(async () => {
     counts.clear()
     oldestMs = 0
     const nowMs = broker.nowMs()
@@ -24,6 +24,6 @@ export function watchTransactions(registry: MetricsRegistry, broker: Broker): vo
       oldestMs = Math.max(oldestMs, nowMs - startedAt)
     }
   })
-  for (const state of STATES) registry.gauge('naru_transactions', () => counts.get(state) ?? 0, { state })
+  for (const state of INCOMPLETE_STATES) registry.gauge('naru_transactions', () => counts.get(state) ?? 0, { state })
   registry.gauge('naru_transactions_oldest_seconds', () => oldestMs / 1000)
 }

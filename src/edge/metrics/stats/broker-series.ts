@@ -1,10 +1,10 @@
 // Computes the rates, gauges and percentiles for a broker's built-in charts. They are derived from the metrics, so that
 // the charts agree with external dashboards.
 
-import type { CATALOGUE } from '../catalogue.ts'
+import type { METRIC_CATALOGUE } from '../catalogue.ts'
 import type { MetricsRegistry } from '../registry.ts'
 
-type Name = keyof typeof CATALOGUE
+type Name = keyof typeof METRIC_CATALOGUE
 
 interface Source {
   readonly kind: 'rate' | 'gauge' | 'p99'
@@ -36,10 +36,10 @@ const SOURCES = {
   waitingReads: { kind: 'gauge', metric: 'naru_fetch_waiting' },
 } as const satisfies Readonly<Record<string, Source>>
 
-export const BROKER_SERIES = Object.keys(SOURCES)
+export const BROKER_SERIES_NAMES = Object.keys(SOURCES)
 const sources: readonly Source[] = Object.values(SOURCES)
 
-export class BrokerSeries {
+export class BrokerStatsSampler {
   readonly #registry: MetricsRegistry
   readonly #totals = new Float64Array(sources.length)
   /** The cumulative bucket counts of each source at the previous sample. */
@@ -65,7 +65,7 @@ export class BrokerSeries {
       for (const [{ le, route }, count] of samples) {
         if (le !== undefined && routes?.test(route) !== false) now.set(le, (now.get(le) ?? 0) + count)
       }
-      return quantile(0.99, before, now)
+      return estimateHistogramQuantile(0.99, before, now)
     }
     // A gauge that is unavailable on this platform has no samples.
     const sum =
@@ -81,7 +81,11 @@ export class BrokerSeries {
  * Estimates a quantile of the observations made between two snapshots of a histogram, using Prometheus's interpolation.
  * Returns NaN if there were no observations.
  */
-export function quantile(q: number, before: ReadonlyMap<string, number>, now: ReadonlyMap<string, number>): number {
+export function estimateHistogramQuantile(
+  q: number,
+  before: ReadonlyMap<string, number>,
+  now: ReadonlyMap<string, number>,
+): number {
   const counts = [...now].map(([le, count]) => [Number(le.replace('+Inf', 'Infinity')), count - (before.get(le) ?? 0)])
   counts.sort((a, b) => a[0] - b[0])
   const rank = q * (counts.at(-1)?.[1] ?? 0)

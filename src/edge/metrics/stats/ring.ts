@@ -5,13 +5,13 @@
 /**
  * A time range of several series. The samples are at `fromMs`, `fromMs + stepMs` and so on. NaN marks a missing sample.
  */
-export interface SeriesPart {
+export interface TimeSeriesRange {
   readonly fromMs: number
   readonly stepMs: number
   readonly series: Readonly<Record<string, readonly number[]>>
 }
 
-export class Ring {
+export class TimeSeriesRing {
   readonly stepMs: number
   readonly #steps: number
   readonly #names: readonly string[]
@@ -53,7 +53,7 @@ export class Ring {
   }
 
   /** Returns the stored samples from time `ms` onward. */
-  since(ms: number): SeriesPart {
+  since(ms: number): TimeSeriesRange {
     const first = Math.max(this.#first, Math.ceil(ms / this.stepMs))
     const series: Record<string, number[]> = {}
     for (const [i, name] of this.#names.entries()) {
@@ -67,14 +67,14 @@ export class Ring {
 }
 
 /** Stores the same series at several resolutions. The coarser rings hold averages and reach further back in time. */
-export class Rings {
-  readonly #rings: readonly Ring[]
+export class MultiResolutionTimeSeries {
+  readonly #rings: readonly TimeSeriesRing[]
   /** Running sums and counts for the current interval of each ring except the first. */
   readonly #sums: readonly { step: number; readonly sums: Float64Array; readonly counts: Float64Array }[]
 
   /** Each `stepMs` in `sizes` must be a multiple of the previous one. */
   constructor(names: readonly string[], sizes: readonly { readonly stepMs: number; readonly steps: number }[]) {
-    this.#rings = sizes.map(({ stepMs, steps }) => new Ring(names, stepMs, steps))
+    this.#rings = sizes.map(({ stepMs, steps }) => new TimeSeriesRing(names, stepMs, steps))
     this.#sums = sizes.slice(1).map(() => {
       return { step: -1, sums: new Float64Array(names.length), counts: new Float64Array(names.length) }
     })
@@ -82,30 +82,30 @@ export class Rings {
 
   put(atMs: number, values: ArrayLike<number>): void {
     this.#rings[0].put(atMs, values)
-    for (const [i, under] of this.#sums.entries()) {
+    for (const [i, accumulator] of this.#sums.entries()) {
       const ring = this.#rings[i + 1]
       const step = Math.floor(atMs / ring.stepMs)
-      if (step !== under.step) {
-        if (under.step >= 0) {
+      if (step !== accumulator.step) {
+        if (accumulator.step >= 0) {
           ring.put(
-            under.step * ring.stepMs,
-            under.sums.map((sum, at) => sum / under.counts[at]),
+            accumulator.step * ring.stepMs,
+            accumulator.sums.map((sum, at) => sum / accumulator.counts[at]),
           )
         }
-        under.step = step
-        under.sums.fill(0)
-        under.counts.fill(0)
+        accumulator.step = step
+        accumulator.sums.fill(0)
+        accumulator.counts.fill(0)
       }
       for (let at = 0; at < values.length; at++) {
         if (Number.isNaN(values[at])) continue
-        under.sums[at] += values[at]
-        under.counts[at]++
+        accumulator.sums[at] += values[at]
+        accumulator.counts[at]++
       }
     }
   }
 
   /** Returns the samples from time `ms` onward, at the finest resolution that reaches back that far. */
-  since(ms: number, nowMs: number): SeriesPart {
+  since(ms: number, nowMs: number): TimeSeriesRange {
     const ring = this.#rings.find(({ spanMs }) => nowMs - ms <= spanMs) ?? this.#rings.at(-1)!
     return ring.since(ms)
   }

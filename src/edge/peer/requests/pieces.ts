@@ -2,9 +2,9 @@
 // request, so neither broker buffers more than one chunk for a slow reader.
 
 /** Maximum size of a body chunk. It is well below the limit for a peer message. */
-export const PIECE_BYTES_MAX = 1 << 20
+export const BODY_CHUNK_BYTES_MAX = 1 << 20
 
-export type Body = Uint8Array | ReadableStream<Uint8Array>
+export type ForwardedBody = Uint8Array | ReadableStream<Uint8Array>
 
 /** The subset of a stream reader that this module uses. */
 interface Reader {
@@ -13,14 +13,14 @@ interface Reader {
 }
 
 /** Splits an outgoing body into chunks. */
-export class Source {
+export class OutgoingBodyChunks {
   readonly #reader: Reader | null
   #rest: Uint8Array
 
-  constructor(body: Body) {
-    const isWhole = body instanceof Uint8Array
-    this.#reader = isWhole ? null : body.getReader()
-    this.#rest = isWhole ? body : new Uint8Array(0)
+  constructor(body: ForwardedBody) {
+    const isBuffer = body instanceof Uint8Array
+    this.#reader = isBuffer ? null : body.getReader()
+    this.#rest = isBuffer ? body : new Uint8Array(0)
   }
 
   /** Returns the next chunk, or null at the end of the body. */
@@ -30,8 +30,8 @@ export class Source {
       if (read?.value === undefined) return null
       this.#rest = read.value
     }
-    const piece = this.#rest.subarray(0, PIECE_BYTES_MAX)
-    this.#rest = this.#rest.subarray(PIECE_BYTES_MAX)
+    const piece = this.#rest.subarray(0, BODY_CHUNK_BYTES_MAX)
+    this.#rest = this.#rest.subarray(BODY_CHUNK_BYTES_MAX)
     return piece
   }
 
@@ -42,27 +42,27 @@ export class Source {
 }
 
 /** Exposes the chunks received from another broker as a `ReadableStream`. */
-export class Pieces {
+export class IncomingBodyChunks {
   readonly readable: ReadableStream<Uint8Array>
   #controller!: ReadableStreamDefaultController<Uint8Array>
   /** True while a chunk is expected, so that it is not requested twice. */
-  #isDue = true
-  #isOver = false
+  #isChunkExpected = true
+  #isFinished = false
 
   /** `requestNext` requests the next chunk from the sender. `onCancel` is called if the reader cancels the stream. */
-  constructor(ask: () => void, onCancel: () => void) {
+  constructor(requestNext: () => void, onCancel: () => void) {
     this.readable = new ReadableStream<Uint8Array>(
       {
         start: (controller) => {
           this.#controller = controller
         },
         pull: () => {
-          if (this.#isDue || this.#isOver) return
-          this.#isDue = true
-          ask()
+          if (this.#isChunkExpected || this.#isFinished) return
+          this.#isChunkExpected = true
+          requestNext()
         },
         cancel: () => {
-          this.#isOver = true
+          this.#isFinished = true
           onCancel()
         },
       },
@@ -71,17 +71,17 @@ export class Pieces {
   }
 
   put(bytes: Uint8Array, more: boolean): void {
-    if (this.#isOver) return
-    this.#isDue = false
+    if (this.#isFinished) return
+    this.#isChunkExpected = false
     if (bytes.length > 0) this.#controller.enqueue(bytes)
     if (more) return
-    this.#isOver = true
+    this.#isFinished = true
     this.#controller.close()
   }
 
   fail(error: Error): void {
-    if (this.#isOver) return
-    this.#isOver = true
+    if (this.#isFinished) return
+    this.#isFinished = true
     this.#controller.error(error)
   }
 }

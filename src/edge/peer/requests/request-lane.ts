@@ -2,18 +2,23 @@
 // unencrypted on the network. Loopback and TLS addresses use ordinary HTTP, which is simpler.
 
 import type { Peer, PeerListener } from '../../../core/ports/index.ts'
-import { isSafeAddress } from '../trust/hello.ts'
+import { isTlsOrLoopback } from '../trust/hello.ts'
 import type { PeerTransport } from '../peer-transport.ts'
-import { Answering } from './answering.ts'
-import { Asking } from './asking.ts'
-import { type Head, headBytes, readRequestMessage, type RequestSender } from './request-message.ts'
+import { ForwardedRequestServer } from './answering.ts'
+import { ForwardedRequestClient } from './asking.ts'
+import {
+  type ForwardingHeader,
+  encodeForwardingHeader,
+  decodeForwardingMessage,
+  type ForwardingMessageSender,
+} from './request-message.ts'
 
-const FULL_LOOK_MS = 5
+const SEND_RETRY_INTERVAL_MS = 5
 
-export class RequestLane implements PeerListener, RequestSender {
+export class ForwardedRequestChannel implements PeerListener, ForwardingMessageSender {
   readonly #transport: PeerTransport
-  readonly #asking = new Asking(this)
-  readonly #answering = new Answering(this)
+  readonly #client = new ForwardedRequestClient(this)
+  readonly #server = new ForwardedRequestServer(this)
 
   constructor(transport: PeerTransport) {
     this.#transport = transport
@@ -22,7 +27,7 @@ export class RequestLane implements PeerListener, RequestSender {
 
   /** Starts serving the requests that other brokers forward. */
   open(handler: (request: Request) => Response | Promise<Response>): void {
-    this.#answering.handler = handler
+    this.#server.handler = handler
   }
 
   /**
@@ -30,8 +35,8 @@ export class RequestLane implements PeerListener, RequestSender {
    * caller uses HTTP.
    */
   fetch(url: URL, init: RequestInit): Promise<Response> | null {
-    if (isSafeAddress(url.href)) return null
-    return this.#asking.fetch(this.#transport.nodeAt(url.origin) ?? 0, url.pathname + url.search, init)
+    if (isTlsOrLoopback(url.href)) return null
+    return this.#client.fetch(this.#transport.nodeAt(url.origin) ?? 0, url.pathname + url.search, init)
   }
 
   isUp(nodeId: number): boolean {
@@ -39,26 +44,27 @@ export class RequestLane implements PeerListener, RequestSender {
   }
 
   onMessage(from: Peer, message: Uint8Array): void {
-    const { head, bytes } = readRequestMessage(message)
-    const isAnswer = head.kind === 'took' || head.kind === 'answer' || head.kind === 'piece' || head.kind === 'broke'
-    if (isAnswer) this.#asking.onMessage(from, head, bytes)
-    else this.#answering.onMessage(from, head, bytes)
+    const { head, bytes } = decodeForwardingMessage(message)
+    const isFromServer =
+      head.kind === 'took' || head.kind === 'answer' || head.kind === 'piece' || head.kind === 'broke'
+    if (isFromServer) this.#client.onMessage(from, head, bytes)
+    else this.#server.onMessage(from, head, bytes)
   }
 
   onDown({ nodeId }: Peer): void {
-    this.#asking.onDown(nodeId)
-    this.#answering.onDown(nodeId)
+    this.#client.onDown(nodeId)
+    this.#server.onDown(nodeId)
   }
 
-  async send(to: number, head: Head, bytes: Uint8Array): Promise<void> {
-    const parts = [headBytes(head), bytes]
+  async send(to: number, head: ForwardingHeader, bytes: Uint8Array): Promise<void> {
+    const parts = [encodeForwardingHeader(head), bytes]
     while (!this.#transport.send(to, 'bulk', 'request', parts)) {
       if (!this.isUp(to)) throw new Error(`the connection to node ${to} was lost`)
-      await Bun.sleep(FULL_LOOK_MS)
+      await Bun.sleep(SEND_RETRY_INTERVAL_MS)
     }
   }
 
-  tell(to: number, head: Head): void {
+  sendHeader(to: number, head: ForwardingHeader): void {
     // The error can be ignored, because both brokers abort their in-flight requests when the link is lost.
     this.send(to, head, new Uint8Array(0)).catch(() => {})
   }

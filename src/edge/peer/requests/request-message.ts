@@ -2,14 +2,14 @@
 // bytes.
 
 import { z } from 'zod'
-import { PeerMessageRefused } from '../../../core/ports/index.ts'
+import { InvalidPeerMessageError } from '../../../core/ports/index.ts'
 
 const Id = z.int().min(0)
 const Headers = z.array(z.tuple([z.string(), z.string()])).max(256)
 const METHODS = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'] as const
 
 /** Schema of the JSON header. If `more` is true, further body chunks follow, each after the receiver requests it. */
-const HeadShape = z.discriminatedUnion('kind', [
+const ForwardingHeaderSchema = z.discriminatedUnion('kind', [
   // Sent by the forwarding broker: `ask` starts a request, `body` carries a request chunk, `next` requests the next
   // response chunk, and `gone` cancels the request.
   z.strictObject({
@@ -37,22 +37,22 @@ const HeadShape = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('broke'), id: Id }),
 ])
 
-export type Head = z.output<typeof HeadShape>
-export type HeadOf<Kind extends Head['kind']> = Extract<Head, { kind: Kind }>
-export type AskedMethod = (typeof METHODS)[number]
+export type ForwardingHeader = z.output<typeof ForwardingHeaderSchema>
+export type ForwardingHeaderOfKind<Kind extends ForwardingHeader['kind']> = Extract<ForwardingHeader, { kind: Kind }>
+export type ForwardedMethod = (typeof METHODS)[number]
 
 /** The part of the peer link that request forwarding needs. */
-export interface RequestSender {
+export interface ForwardingMessageSender {
   isUp(nodeId: number): boolean
   /** Sends a message, waiting while the channel's buffer is full. Rejects if the link is lost. */
-  send(to: number, head: Head, bytes: Uint8Array): Promise<void>
+  send(to: number, head: ForwardingHeader, bytes: Uint8Array): Promise<void>
   /** Sends a header without a body and ignores failures. */
-  tell(to: number, head: Head): void
+  sendHeader(to: number, head: ForwardingHeader): void
 }
 
 const LENGTH_BYTES = 4
 
-export function headBytes(head: Head): Uint8Array {
+export function encodeForwardingHeader(head: ForwardingHeader): Uint8Array {
   const json = Buffer.from(JSON.stringify(head))
   const bytes = Buffer.allocUnsafe(LENGTH_BYTES + json.length)
   bytes.writeUInt32LE(json.length)
@@ -61,18 +61,21 @@ export function headBytes(head: Head): Uint8Array {
 }
 
 /**
- * Decodes a message into its header and body bytes. Throws `PeerMessageRefused` if the header is missing or malformed.
+ * Decodes a message into its header and body bytes. Throws `InvalidPeerMessageError` if the header is missing or malformed.
  */
-export function readRequestMessage(message: Uint8Array): { readonly head: Head; readonly bytes: Uint8Array } {
+export function decodeForwardingMessage(message: Uint8Array): {
+  readonly head: ForwardingHeader
+  readonly bytes: Uint8Array
+} {
   const all = Buffer.from(message.buffer, message.byteOffset, message.length)
   const end = all.length < LENGTH_BYTES ? Infinity : LENGTH_BYTES + all.readUInt32LE()
-  if (end > all.length) throw new PeerMessageRefused('a forwarded request has no header')
-  const head = HeadShape.safeParse(jsonOf(all.subarray(LENGTH_BYTES, end).toString()))
-  if (!head.success) throw new PeerMessageRefused('the header of a forwarded request is malformed')
+  if (end > all.length) throw new InvalidPeerMessageError('a forwarded request has no header')
+  const head = ForwardingHeaderSchema.safeParse(parseJsonOrNull(all.subarray(LENGTH_BYTES, end).toString()))
+  if (!head.success) throw new InvalidPeerMessageError('the header of a forwarded request is malformed')
   return { head: head.data, bytes: message.subarray(end) }
 }
 
-function jsonOf(text: string): unknown {
+function parseJsonOrNull(text: string): unknown {
   try {
     return JSON.parse(text)
   } catch {

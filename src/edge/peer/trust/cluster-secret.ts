@@ -4,12 +4,12 @@
 
 import { isWorldAccessible, readSecretFile } from '../../host/index.ts'
 
-const CHARS_MIN = 16
+const SECRET_CHARS_MIN = 16
 const LINES_MAX = 2
 const WRAPPED_BASE64 = /^(?:(?:[A-Za-z\d+/]{64}|[A-Za-z\d+/]{76})\r?\n)+[A-Za-z\d+/=]{1,76}$/
 /** Minimum length of a secret that counts as random. It matches the output of `openssl rand -hex 16`. */
-const DRAWN_CHARS_MIN = 32
-const DRAWN_DISTINCT_MIN = 10
+const RANDOM_SECRET_CHARS_MIN = 32
+const RANDOM_SECRET_DISTINCT_CHARS_MIN = 10
 
 export class ClusterSecrets {
   readonly #path: string
@@ -23,7 +23,7 @@ export class ClusterSecrets {
   constructor(path: string, isExposed: boolean) {
     this.#path = path
     this.#isExposed = isExposed
-    this.#secrets = read(path, isExposed)
+    this.#secrets = readSecrets(path, isExposed)
   }
 
   get isWorldAccessible(): boolean {
@@ -31,7 +31,7 @@ export class ClusterSecrets {
   }
 
   /** The accepted secrets. This broker authenticates with the first. */
-  get now(): readonly string[] {
+  get current(): readonly string[] {
     return this.#secrets
   }
 
@@ -39,30 +39,32 @@ export class ClusterSecrets {
    * Reloads the file and returns true if the secrets changed. If the file is unusable, throws and keeps the previous
    * secrets.
    */
-  renew(): boolean {
-    const secrets = read(this.#path, this.#isExposed)
+  reload(): boolean {
+    const secrets = readSecrets(this.#path, this.#isExposed)
     const isSame = secrets.join('\n') === this.#secrets.join('\n')
     // A mistake during a rotation must not turn the old and the new secret into a third one.
     if (!isSame && secrets[0].includes('\n') && !isWrapped(secrets[0])) {
-      throw new Error(`${this.#path} must have one or ${LINES_MAX} lines of at least ${CHARS_MIN} characters each`)
+      throw new Error(
+        `${this.#path} must have one or ${LINES_MAX} lines of at least ${SECRET_CHARS_MIN} characters each`,
+      )
     }
     this.#secrets = secrets
     return !isSame
   }
 }
 
-function read(path: string, isExposed: boolean): readonly string[] {
+function readSecrets(path: string, isExposed: boolean): readonly string[] {
   const file = readSecretFile(path, { allowsWorldAccess: true })
   if (file.kind === 'unusable') throw new Error(file.why)
   const secrets = parseSecrets(file.text)
-  if (secrets[0].length < CHARS_MIN) {
+  if (secrets[0].length < SECRET_CHARS_MIN) {
     throw new Error(
-      `${path} contains a secret of ${secrets[0].length} characters, but at least ${CHARS_MIN} are required`,
+      `${path} contains a secret of ${secrets[0].length} characters, but at least ${SECRET_CHARS_MIN} are required`,
     )
   }
   // The last line of a wrapped secret may be too short to count as a secret of its own.
-  const usable = isExposed && isWrapped(file.text) ? secrets.filter(isDrawn) : secrets
-  if (isExposed && (usable.length === 0 || !usable.every(isDrawn))) {
+  const usable = isExposed && isWrapped(file.text) ? secrets.filter(looksRandom) : secrets
+  if (isExposed && (usable.length === 0 || !usable.every(looksRandom))) {
     throw new Error(`without --tls-cert the secret must be random. Generate one: openssl rand -hex 32 > ${path}`)
   }
   return usable
@@ -75,7 +77,7 @@ function read(path: string, isExposed: boolean): readonly string[] {
  */
 function parseSecrets(text: string): string[] {
   const lines = text.split(/\s*\n\s*/)
-  if (lines.length > LINES_MAX || lines.some(({ length }) => length < CHARS_MIN)) return [text]
+  if (lines.length > LINES_MAX || lines.some(({ length }) => length < SECRET_CHARS_MIN)) return [text]
   return isWrapped(text) ? [...lines, text] : lines
 }
 
@@ -84,6 +86,6 @@ function isWrapped(text: string): boolean {
   return WRAPPED_BASE64.test(text) && /[^\da-f\s]/i.test(text)
 }
 
-function isDrawn(secret: string): boolean {
-  return secret.length >= DRAWN_CHARS_MIN && new Set(secret).size >= DRAWN_DISTINCT_MIN
+function looksRandom(secret: string): boolean {
+  return secret.length >= RANDOM_SECRET_CHARS_MIN && new Set(secret).size >= RANDOM_SECRET_DISTINCT_CHARS_MIN
 }

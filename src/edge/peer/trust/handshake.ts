@@ -21,22 +21,22 @@
 import { createHmac, timingSafeEqual } from 'node:crypto'
 import { isRecoveryOf } from '../../../core/base/index.ts'
 import {
-  ChallengeShape,
-  type Hello,
-  type HelloLane,
-  HelloShape,
+  PeerChallengeSchema,
+  type PeerHello,
+  type RequestedChannel,
+  PeerHelloSchema,
   type KnownPeer,
-  OLD_PEER_VERSION,
-  PEER_VERSION,
+  LEGACY_PEER_PROTOCOL_VERSION,
+  PEER_PROTOCOL_VERSION,
   type PeerIdentity,
-  readMessage,
-  WelcomeShape,
+  parseHandshakeMessage,
+  PeerWelcomeSchema,
 } from './hello.ts'
-import { CloseCode, type Refused } from '../refused.ts'
-import { Exchange, type Seal } from './seal.ts'
+import { PeerCloseCode, type PeerCloseReason } from '../refused.ts'
+import { EphemeralKeyExchange, type FrameCipher } from './seal.ts'
 
 /** The state machine for one side of a peer handshake. */
-export interface Handshake {
+export interface PeerHandshake {
   /**
    * True if further input, including a close reason, can be trusted to come from a peer that has the secret. Always
    * false on a network without TLS, where a close reason can be forged.
@@ -47,44 +47,45 @@ export interface Handshake {
 
 export type HandshakeStep =
   | { kind: 'send'; text: string }
-  | { kind: 'refuse'; refused: Refused }
+  | { kind: 'refuse'; refused: PeerCloseReason }
   | {
       kind: 'done'
-      lane: HelloLane
+      lane: RequestedChannel
       peer: PeerIdentity
       peers: readonly KnownPeer[]
       text: string | null
-      seal: Seal | null
+      seal: FrameCipher | null
     }
 
 /** The message that the dialer sends after it has verified the acceptor's proof. */
 const READY = 'ready'
 
-const UNSEALED = 'peer connections over a network must be encrypted: enable TLS or run the same version of naru'
+const UNENCRYPTED_REASON =
+  'peer connections over a network must be encrypted: enable TLS or run the same version of naru'
 const EMPTY_FOLDER = 'the broker has an empty data folder and has not joined the cluster yet'
 const SECRETS_DIFFER = 'the cluster secrets differ: give every broker the same --cluster-secret-file'
 
-export class Dialing implements Handshake {
+export class DialerHandshake implements PeerHandshake {
   readonly hello: string
   readonly #self: PeerIdentity
   readonly #secrets: readonly string[]
   /** The first secret, unless a version 1 acceptor has proved another. */
   #secret: string
-  readonly #lane: HelloLane
+  readonly #lane: RequestedChannel
   #peer: PeerIdentity | null = null
   #isProven = false
   /** The challenge to which this dialer has responded. It is needed to verify the acceptor's proof. */
   #challenge: string | null = null
   /** The key exchange for frame encryption. Null if the connection is loopback or uses TLS. */
-  readonly #exchange: Exchange | null
-  #seal: Seal | null = null
+  readonly #exchange: EphemeralKeyExchange | null
+  #cipher: FrameCipher | null = null
 
   constructor(
     self: PeerIdentity,
     secrets: readonly string[],
-    lane: HelloLane,
+    lane: RequestedChannel,
     nonce: string,
-    exchange: Exchange | null = null,
+    exchange: EphemeralKeyExchange | null = null,
   ) {
     this.#exchange = exchange
     this.#self = self
@@ -92,7 +93,7 @@ export class Dialing implements Handshake {
     this.#secret = secrets[0]
     this.#lane = lane
     const key = exchange === null ? {} : { key: exchange.publicKey }
-    const versions = [PEER_VERSION, OLD_PEER_VERSION]
+    const versions = [PEER_PROTOCOL_VERSION, LEGACY_PEER_PROTOCOL_VERSION]
     this.hello = JSON.stringify({ kind: 'hello', versions, lane, ...self, nonce, ...key })
   }
 
@@ -101,79 +102,81 @@ export class Dialing implements Handshake {
   }
 
   receive(text: string): HandshakeStep {
-    if (this.#peer !== null) return this.#welcomed(text, this.#peer)
-    if (this.#challenge !== null) return this.#proved(text, this.#challenge, READY)
+    if (this.#peer !== null) return this.#handleWelcome(text, this.#peer)
+    if (this.#challenge !== null) return this.#verifyProof(text, this.#challenge, READY)
     const [proof, plain] = splitAtLine(text)
-    if (readMessage(ChallengeShape, plain) === null) {
-      return refuse(CloseCode.malformed, 'the handshake challenge is malformed')
+    if (parseHandshakeMessage(PeerChallengeSchema, plain) === null) {
+      return refuse(PeerCloseCode.malformed, 'the handshake challenge is malformed')
     }
     this.#secret =
-      this.#secrets.find((one) => isSame(proof, proofOf(one, 'acceptor', this.hello, plain))) ?? this.#secret
-    const answer = proofOf(this.#secret, 'dialer', this.hello, plain)
-    if (proof !== '') return this.#proved(proof, plain, answer)
+      this.#secrets.find((one) => constantTimeEquals(proof, computeProof(one, 'acceptor', this.hello, plain))) ??
+      this.#secret
+    const reply = computeProof(this.#secret, 'dialer', this.hello, plain)
+    if (proof !== '') return this.#verifyProof(proof, plain, reply)
     this.#challenge = plain
-    return { kind: 'send', text: answer }
+    return { kind: 'send', text: reply }
   }
 
-  #proved(proof: string, plain: string, answer: string): HandshakeStep {
-    if (!isSame(proof, proofOf(this.#secret, 'acceptor', this.hello, plain))) {
-      return refuse(CloseCode.secret, SECRETS_DIFFER)
+  #verifyProof(proof: string, plain: string, reply: string): HandshakeStep {
+    if (!constantTimeEquals(proof, computeProof(this.#secret, 'acceptor', this.hello, plain))) {
+      return refuse(PeerCloseCode.secret, SECRETS_DIFFER)
     }
     this.#isProven = true
-    const challenge = readMessage(ChallengeShape, plain)!
+    const challenge = parseHandshakeMessage(PeerChallengeSchema, plain)!
     if (this.#exchange !== null) {
       const transcript = `${this.hello}\n${plain}`
-      this.#seal = this.#exchange.sealWith(challenge.key ?? '', this.#secret, transcript, 'dialer')
-      if (this.#seal === null) return refuse(CloseCode.insecure, UNSEALED)
+      this.#cipher = this.#exchange.deriveCipher(challenge.key ?? '', this.#secret, transcript, 'dialer')
+      if (this.#cipher === null) return refuse(PeerCloseCode.insecure, UNENCRYPTED_REASON)
     }
     const { clusterId } = this.#self
     const isNew = clusterId === null && this.#lane === 'introduce'
     if (!isNew && challenge.clusterId !== clusterId) {
-      if (challenge.clusterId === null) return refuse(CloseCode.empty, EMPTY_FOLDER)
-      if (isRecoveryOf(challenge.clusterId, clusterId)) return refuse(CloseCode.identity, leftBehind(this.#self.nodeId))
+      if (challenge.clusterId === null) return refuse(PeerCloseCode.empty, EMPTY_FOLDER)
+      if (isRecoveryOf(challenge.clusterId, clusterId))
+        return refuse(PeerCloseCode.identity, removedBrokerReason(this.#self.nodeId))
       const reason = isRecoveryOf(clusterId, challenge.clusterId)
-        ? leftBehind(challenge.nodeId)
-        : otherCluster(challenge.clusterId, clusterId)
-      return { kind: 'refuse', refused: { code: CloseCode.identity, reason, isOtherCluster: true } }
+        ? removedBrokerReason(challenge.nodeId)
+        : clusterMismatchReason(challenge.clusterId, clusterId)
+      return { kind: 'refuse', refused: { code: PeerCloseCode.identity, reason, isOtherCluster: true } }
     }
     this.#peer = identityOf(challenge)
-    return { kind: 'send', text: answer }
+    return { kind: 'send', text: reply }
   }
 
-  #welcomed(text: string, peer: PeerIdentity): HandshakeStep {
-    const opened = this.#seal === null ? text : openedText(this.#seal, text)
-    const welcome = opened === null ? null : readMessage(WelcomeShape, opened)
-    if (welcome === null) return refuse(CloseCode.malformed, 'the handshake welcome is malformed')
-    return { kind: 'done', lane: this.#lane, peer, peers: welcome.peers, text: null, seal: this.#seal }
+  #handleWelcome(text: string, peer: PeerIdentity): HandshakeStep {
+    const opened = this.#cipher === null ? text : decryptText(this.#cipher, text)
+    const welcome = opened === null ? null : parseHandshakeMessage(PeerWelcomeSchema, opened)
+    if (welcome === null) return refuse(PeerCloseCode.malformed, 'the handshake welcome is malformed')
+    return { kind: 'done', lane: this.#lane, peer, peers: welcome.peers, text: null, seal: this.#cipher }
   }
 }
 
-export interface AcceptingWorld {
+export interface AcceptorHandshakeDeps {
   readonly self: PeerIdentity
   /** The accepted secrets. The first is used if this broker must send its proof first, as in version 1. */
   readonly secrets: readonly string[]
   /** True if the connection crosses a network without TLS, and therefore requires frame encryption. */
   readonly isExposed: boolean
   /** Returns true if the version 1 handshake must be accepted, because the cluster may contain older brokers. */
-  speaksOld(): boolean
+  acceptsLegacyHandshake(): boolean
   /** Validates the identity of an authenticated dialer. Returns the reason for rejecting it, or null to accept it. */
-  refusalOf(hello: Hello): Refused | null
+  validateHello(hello: PeerHello): PeerCloseReason | null
   peers(): readonly KnownPeer[]
   /** Called when the dialer has proved the secret, before its identity is checked. */
-  onProven?(hello: Hello): void
+  onProven?(hello: PeerHello): void
 }
 
-export class Accepting implements Handshake {
-  readonly #world: AcceptingWorld
+export class AcceptorHandshake implements PeerHandshake {
+  readonly #deps: AcceptorHandshakeDeps
   readonly #nonce: string
-  #plain = ''
-  #greeting: { hello: Hello; text: string } | null = null
+  #challengeText = ''
+  #greeting: { hello: PeerHello; text: string } | null = null
   #isProven = false
-  #exchange: Exchange | null = null
-  #seal: Seal | null = null
+  #exchange: EphemeralKeyExchange | null = null
+  #cipher: FrameCipher | null = null
 
-  constructor(world: AcceptingWorld, nonce: string) {
-    this.#world = world
+  constructor(deps: AcceptorHandshakeDeps, nonce: string) {
+    this.#deps = deps
     this.#nonce = nonce
   }
 
@@ -182,69 +185,72 @@ export class Accepting implements Handshake {
   }
 
   receive(text: string): HandshakeStep {
-    if (this.#greeting === null) return this.#greeted(text)
-    return this.#isProven ? this.#judged(this.#greeting.hello) : this.#proved(text, this.#greeting)
+    if (this.#greeting === null) return this.#handleHello(text)
+    return this.#isProven ? this.#acceptOrReject(this.#greeting.hello) : this.#verifyProof(text, this.#greeting)
   }
 
-  #greeted(text: string): HandshakeStep {
-    const hello = readMessage(HelloShape, text)
-    if (hello === null) return refuse(CloseCode.malformed, 'the handshake hello is malformed')
-    const isCurrent = hello.versions.includes(PEER_VERSION)
-    if (!isCurrent && !(hello.versions.includes(OLD_PEER_VERSION) && this.#world.speaksOld())) {
+  #handleHello(text: string): HandshakeStep {
+    const hello = parseHandshakeMessage(PeerHelloSchema, text)
+    if (hello === null) return refuse(PeerCloseCode.malformed, 'the handshake hello is malformed')
+    const isCurrent = hello.versions.includes(PEER_PROTOCOL_VERSION)
+    if (!isCurrent && !(hello.versions.includes(LEGACY_PEER_PROTOCOL_VERSION) && this.#deps.acceptsLegacyHandshake())) {
       const offered = hello.versions.slice(0, 4).join(', ')
       const remedy = 'run the same version of naru'
       return refuse(
-        CloseCode.version,
-        `peer protocol ${PEER_VERSION} is required, but ${offered} was offered: ${remedy}`,
+        PeerCloseCode.version,
+        `peer protocol ${PEER_PROTOCOL_VERSION} is required, but ${offered} was offered: ${remedy}`,
       )
     }
-    if (hello.key !== undefined) this.#exchange = new Exchange()
-    else if (this.#world.isExposed) return refuse(CloseCode.insecure, UNSEALED)
+    if (hello.key !== undefined) this.#exchange = new EphemeralKeyExchange()
+    else if (this.#deps.isExposed) return refuse(PeerCloseCode.insecure, UNENCRYPTED_REASON)
     const key = this.#exchange === null ? {} : { key: this.#exchange.publicKey }
-    this.#plain = JSON.stringify({ kind: 'challenge', ...this.#world.self, nonce: this.#nonce, ...key })
+    this.#challengeText = JSON.stringify({ kind: 'challenge', ...this.#deps.self, nonce: this.#nonce, ...key })
     this.#greeting = { hello, text }
     // A version 1 broker reads a file of several lines as one secret.
-    const { secrets } = this.#world
+    const { secrets } = this.#deps
     const oldSecret = secrets.find((one) => one.includes('\n')) ?? secrets[0]
-    const proof = isCurrent ? null : proofOf(oldSecret, 'acceptor', text, this.#plain)
-    return { kind: 'send', text: proof === null ? this.#plain : `${proof}\n${this.#plain}` }
+    const proof = isCurrent ? null : computeProof(oldSecret, 'acceptor', text, this.#challengeText)
+    return { kind: 'send', text: proof === null ? this.#challengeText : `${proof}\n${this.#challengeText}` }
   }
 
-  #proved(proof: string, { hello, text }: { hello: Hello; text: string }): HandshakeStep {
-    const secret = this.#world.secrets.find((one) => isSame(proof, proofOf(one, 'dialer', text, this.#plain)))
-    if (secret === undefined) return refuse(CloseCode.secret, SECRETS_DIFFER)
+  #verifyProof(proof: string, { hello, text }: { hello: PeerHello; text: string }): HandshakeStep {
+    const secret = this.#deps.secrets.find((one) =>
+      constantTimeEquals(proof, computeProof(one, 'dialer', text, this.#challengeText)),
+    )
+    if (secret === undefined) return refuse(PeerCloseCode.secret, SECRETS_DIFFER)
     this.#isProven = true
-    this.#world.onProven?.(hello)
+    this.#deps.onProven?.(hello)
     if (this.#exchange !== null) {
-      this.#seal = this.#exchange.sealWith(hello.key!, secret, `${text}\n${this.#plain}`, 'acceptor')
-      if (this.#seal === null) return refuse(CloseCode.malformed, 'the public key in the handshake is invalid')
+      this.#cipher = this.#exchange.deriveCipher(hello.key!, secret, `${text}\n${this.#challengeText}`, 'acceptor')
+      if (this.#cipher === null) return refuse(PeerCloseCode.malformed, 'the public key in the handshake is invalid')
     }
-    if (!hello.versions.includes(PEER_VERSION)) return this.#judged(hello)
-    return { kind: 'send', text: proofOf(secret, 'acceptor', text, this.#plain) }
+    if (!hello.versions.includes(PEER_PROTOCOL_VERSION)) return this.#acceptOrReject(hello)
+    return { kind: 'send', text: computeProof(secret, 'acceptor', text, this.#challengeText) }
   }
 
-  #judged(hello: Hello): HandshakeStep {
-    const { self } = this.#world
+  #acceptOrReject(hello: PeerHello): HandshakeStep {
+    const { self } = this.#deps
     const isNew = hello.clusterId === null && hello.lane === 'introduce'
     if (!isNew && hello.clusterId !== self.clusterId) {
-      return refuse(CloseCode.identity, otherCluster(self.clusterId, hello.clusterId))
+      return refuse(PeerCloseCode.identity, clusterMismatchReason(self.clusterId, hello.clusterId))
     }
-    if (!isNew && hello.directoryId === null) return refuse(CloseCode.malformed, 'the handshake names no data folder')
-    const refused = this.#world.refusalOf(hello)
+    if (!isNew && hello.directoryId === null)
+      return refuse(PeerCloseCode.malformed, 'the handshake names no data folder')
+    const refused = this.#deps.validateHello(hello)
     if (refused !== null) return { kind: 'refuse', refused }
-    const welcome = JSON.stringify({ kind: 'welcome', peers: this.#world.peers() })
-    const text = this.#seal === null ? welcome : sealedText(this.#seal, welcome)
-    return { kind: 'done', lane: hello.lane, peer: identityOf(hello), peers: [], text, seal: this.#seal }
+    const welcome = JSON.stringify({ kind: 'welcome', peers: this.#deps.peers() })
+    const text = this.#cipher === null ? welcome : encryptText(this.#cipher, welcome)
+    return { kind: 'done', lane: hello.lane, peer: identityOf(hello), peers: [], text, seal: this.#cipher }
   }
 }
 
-function sealedText(seal: Seal, text: string): string {
-  return seal.close(Buffer.from(text)).toBase64()
+function encryptText(seal: FrameCipher, text: string): string {
+  return seal.encrypt(Buffer.from(text)).toBase64()
 }
 
 /** Decrypts a base64 handshake message. Returns null if it fails authentication. */
-function openedText(seal: Seal, text: string): string | null {
-  const opened = seal.open(Buffer.from(text, 'base64'))
+function decryptText(seal: FrameCipher, text: string): string | null {
+  const opened = seal.decrypt(Buffer.from(text, 'base64'))
   return opened === null ? null : Buffer.from(opened).toString()
 }
 
@@ -252,12 +258,12 @@ function refuse(code: number, reason: string): HandshakeStep {
   return { kind: 'refuse', refused: { code, reason } }
 }
 
-function leftBehind(nodeId: number): string {
+function removedBrokerReason(nodeId: number): string {
   return `broker ${nodeId} was removed by naru cluster recover-quorum: stop it and run naru rejoin --as-new on its data folder`
 }
 
-function otherCluster(there: string | null, own: string | null): string {
-  return `the peer is in cluster ${there}, this data folder in another cluster, ${own}`
+function clusterMismatchReason(peerClusterId: string | null, own: string | null): string {
+  return `the peer is in cluster ${peerClusterId}, this data folder in another cluster, ${own}`
 }
 
 function identityOf({ clusterId, nodeId, directoryId, address, processId, seedsDigest }: PeerIdentity): PeerIdentity {
@@ -271,11 +277,11 @@ function identityOf({ clusterId, nodeId, directoryId, address, processId, seedsD
   }
 }
 
-function proofOf(secret: string, side: 'dialer' | 'acceptor', hello: string, challenge: string): string {
+function computeProof(secret: string, side: 'dialer' | 'acceptor', hello: string, challenge: string): string {
   return createHmac('sha256', secret).update(`naru peer ${side}\n${hello}\n${challenge}`).digest('hex')
 }
 
-function isSame(given: string, wanted: string): boolean {
+function constantTimeEquals(given: string, wanted: string): boolean {
   const a = Buffer.from(given)
   const b = Buffer.from(wanted)
   return a.length === b.length && timingSafeEqual(a, b)

@@ -6,11 +6,11 @@ import { z } from 'zod'
  * The current handshake version. The dialer sends its proof first, so a client without the secret cannot obtain a proof
  * for offline guessing.
  */
-export const PEER_VERSION = 2
+export const PEER_PROTOCOL_VERSION = 2
 /**
  * The handshake version of older brokers. It is accepted while the cluster's feature level is one that they support.
  */
-export const OLD_PEER_VERSION = 1
+export const LEGACY_PEER_PROTOCOL_VERSION = 1
 
 /**
  * The identity that a broker presents in a handshake. A broker that has not joined has no cluster id or directory id,
@@ -42,11 +42,11 @@ const NodeId = z.int().min(1).max(1_000_000)
 const Nonce = z.string().min(32).max(128)
 const ProcessId = z.string().max(64).optional()
 /** An X25519 public key. If it is present, the channel will be encrypted. */
-const LaneKey = z
+const ChannelPublicKey = z
   .string()
   .regex(/^[A-Za-z0-9_-]{43}$/)
   .optional()
-const who = {
+const identityFields = {
   clusterId: Id,
   nodeId: NodeId,
   directoryId: Id,
@@ -54,23 +54,23 @@ const who = {
   nonce: Nonce,
   processId: ProcessId,
   seedsDigest: z.string().max(64).optional(),
-  key: LaneKey,
+  key: ChannelPublicKey,
 }
 
-export const HelloShape = z.object({
+export const PeerHelloSchema = z.object({
   kind: z.literal('hello'),
   versions: z.array(z.int()).max(64),
   lane: z.enum(['control', 'bulk', 'introduce']),
-  ...who,
+  ...identityFields,
 })
-export const ChallengeShape = z.object({ kind: z.literal('challenge'), ...who })
-export const WelcomeShape = z.object({
+export const PeerChallengeSchema = z.object({ kind: z.literal('challenge'), ...identityFields })
+export const PeerWelcomeSchema = z.object({
   kind: z.literal('welcome'),
   peers: z.array(z.object({ nodeId: NodeId, address: Address })).max(1_000),
 })
 
-export type Hello = z.output<typeof HelloShape>
-export type HelloLane = Hello['lane']
+export type PeerHello = z.output<typeof PeerHelloSchema>
+export type RequestedChannel = PeerHello['lane']
 
 /**
  * Returns true if `address` is an HTTP or HTTPS URL. Every peer address from outside this process must pass this check.
@@ -88,13 +88,13 @@ export function isLoopback(host: string): boolean {
 }
 
 /** Returns true if `address` uses TLS or is loopback. Channels to any other address use frame encryption. */
-export function isSafeAddress(address: string): boolean {
+export function isTlsOrLoopback(address: string): boolean {
   const url = new URL(address)
   return url.protocol === 'https:' || isLoopback(url.hostname)
 }
 
 /** Parses a JSON handshake message. Returns null if it is not valid JSON or does not match the schema. */
-export function readMessage<Shape extends z.ZodType>(shape: Shape, text: string): z.output<Shape> | null {
+export function parseHandshakeMessage<Shape extends z.ZodType>(shape: Shape, text: string): z.output<Shape> | null {
   try {
     const parsed = shape.safeParse(JSON.parse(text))
     return parsed.success ? parsed.data : null

@@ -14,7 +14,7 @@ import {
   hkdfSync,
   type KeyObject,
 } from 'node:crypto'
-import { FRAME_BYTES_MAX } from '../frames.ts'
+import { PEER_FRAME_BYTES_MAX } from '../frames.ts'
 
 const CIPHER = 'aes-256-gcm'
 const KEY_BYTES = 32
@@ -24,12 +24,12 @@ const TAG_BYTES = 16
 /**
  * Shared buffer for encrypted frames. Reuse is safe because a socket copies each frame before the next is encrypted.
  */
-const buffer = new Uint8Array(FRAME_BYTES_MAX + TAG_BYTES)
+const buffer = new Uint8Array(PEER_FRAME_BYTES_MAX + TAG_BYTES)
 
-export type Side = 'dialer' | 'acceptor'
+export type HandshakeRole = 'dialer' | 'acceptor'
 
 /** One side of an ephemeral X25519 key exchange. Each channel gets a new key pair. */
-export class Exchange {
+export class EphemeralKeyExchange {
   readonly #privateKey: KeyObject
   /** The public key, which is sent unencrypted in the handshake. */
   readonly publicKey: string
@@ -44,7 +44,7 @@ export class Exchange {
    * Derives the channel's cipher from the peer's public key, the cluster secret and the handshake transcript. Returns
    * null if the peer's key is invalid.
    */
-  sealWith(otherKey: string, clusterSecret: string, transcript: string, side: Side): Seal | null {
+  deriveCipher(otherKey: string, clusterSecret: string, transcript: string, side: HandshakeRole): FrameCipher | null {
     let shared: Buffer
     try {
       const publicKey = createPublicKey({ key: { kty: 'OKP', crv: 'X25519', x: otherKey }, format: 'jwk' })
@@ -53,19 +53,19 @@ export class Exchange {
       return null
     }
     const salt = createHash('sha256').update(transcript).digest()
-    const keyOf = (sender: Side): Uint8Array => {
+    const deriveKey = (sender: HandshakeRole): Uint8Array => {
       const secret = Buffer.concat([shared, Buffer.from(clusterSecret)])
       return new Uint8Array(hkdfSync('sha256', secret, salt, `naru/lane ${sender}`, KEY_BYTES))
     }
-    return new Seal(keyOf(side), keyOf(side === 'dialer' ? 'acceptor' : 'dialer'))
+    return new FrameCipher(deriveKey(side), deriveKey(side === 'dialer' ? 'acceptor' : 'dialer'))
   }
 }
 
-export class Seal {
+export class FrameCipher {
   readonly #ownKey: Uint8Array
   readonly #otherKey: Uint8Array
-  readonly #sent = new FrameNumber()
-  readonly #received = new FrameNumber()
+  readonly #sent = new NonceCounter()
+  readonly #received = new NonceCounter()
 
   constructor(ownKey: Uint8Array, otherKey: Uint8Array) {
     this.#ownKey = ownKey
@@ -73,7 +73,7 @@ export class Seal {
   }
 
   /** Encrypts the next outgoing frame. The result is valid only until the next frame is encrypted on any channel. */
-  close(frame: Uint8Array): Uint8Array {
+  encrypt(frame: Uint8Array): Uint8Array {
     const cipher = createCipheriv(CIPHER, this.#ownKey, this.#sent.next())
     buffer.set(cipher.update(frame))
     cipher.final()
@@ -82,7 +82,7 @@ export class Seal {
   }
 
   /** Decrypts the next incoming frame. Returns null if the frame was modified or is out of sequence. */
-  open(sealed: Uint8Array): Uint8Array | null {
+  decrypt(sealed: Uint8Array): Uint8Array | null {
     if (sealed.length < TAG_BYTES) return null
     const decipher = createDecipheriv(CIPHER, this.#otherKey, this.#received.next())
     const end = sealed.length - TAG_BYTES
@@ -98,7 +98,7 @@ export class Seal {
 }
 
 /** A frame counter that is used as the AES-GCM nonce. */
-class FrameNumber {
+class NonceCounter {
   readonly #bytes = Buffer.alloc(NONCE_BYTES)
   #count = 0
 

@@ -4,7 +4,7 @@
 
 import { limits } from '../../../core/base/index.ts'
 
-export class Credit {
+export class SubscriptionCredit {
   #records: number
   #bytes: number
 
@@ -14,7 +14,7 @@ export class Credit {
   }
 
   /** True if another chunk may be sent. */
-  get isLeft(): boolean {
+  get isAvailable(): boolean {
     return this.#records > 0 && this.#bytes > 0
   }
 

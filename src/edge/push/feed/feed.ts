@@ -3,33 +3,33 @@
 // own reader at that position, and rejoins when it has caught up. The feed yields between groups of members, so that
 // ten thousand members do not block the event loop.
 
-import type { Step, UnitReader } from './unit-reader.ts'
+import type { ChunkReaderStep, ChunkReader } from './unit-reader.ts'
 
 export interface FeedMember {
   /**
    * Delivers a step to the member. Returns false if the member cannot accept it now, in which case the member leaves
    * the feed and reads independently.
    */
-  take(step: Step): boolean
-  goOn(reader: UnitReader): void
+  offer(step: ChunkReaderStep): boolean
+  continueWithOwnReader(reader: ChunkReader): void
   fail(error: unknown): void
 }
 
-const OFFERS_PER_TURN = 256
+const OFFERS_PER_TICK = 256
 
-export class Feed {
+export class SharedFeed {
   readonly #members = new Set<FeedMember>()
-  readonly #reader: UnitReader
-  readonly #turn: () => Promise<void>
-  readonly #onEnd: (feed: Feed) => void
-  #isResting = false
+  readonly #reader: ChunkReader
+  readonly #yieldToEventLoop: () => Promise<void>
+  readonly #onEnd: (feed: SharedFeed) => void
+  #isIdle = false
   #hasEnded = false
-  #rested: { promise: Promise<void>; resolve: () => void } | null = null
+  #idleSignal: { promise: Promise<void>; resolve: () => void } | null = null
 
   /** `reader` must be caught up. The feed takes ownership of it. */
-  constructor(reader: UnitReader, turn: () => Promise<void>, onEnd: (feed: Feed) => void) {
+  constructor(reader: ChunkReader, turn: () => Promise<void>, onEnd: (feed: SharedFeed) => void) {
     this.#reader = reader
-    this.#turn = turn
+    this.#yieldToEventLoop = turn
     this.#onEnd = onEnd
   }
 
@@ -39,19 +39,19 @@ export class Feed {
 
   /** The cursor shared by all members, or null unless the feed is waiting for records. */
   get cursor(): string | null {
-    return this.#isResting ? this.#reader.cursor : null
+    return this.#isIdle ? this.#reader.cursor : null
   }
 
   /** True if the feed is waiting for records at the end of every partition. */
   get isAtEnd(): boolean {
-    return this.#isResting && this.#reader.isCaughtUp
+    return this.#isIdle && this.#reader.isCaughtUp
   }
 
   /**
    * Returns true if the feed is waiting at the same positions as `reader`, so that the reader's subscription can join.
    */
-  isAt(reader: UnitReader): boolean {
-    return this.#isResting && this.#reader.isAt(reader)
+  isAt(reader: ChunkReader): boolean {
+    return this.#isIdle && this.#reader.isAt(reader)
   }
 
   /** Adds a member, which must be at the feed's position. */
@@ -68,10 +68,10 @@ export class Feed {
   }
 
   /** Resolves when the feed next waits for records, or has ended. */
-  rested(): Promise<void> {
+  whenIdle(): Promise<void> {
     if (this.#hasEnded) return Promise.resolve()
-    this.#rested ??= Promise.withResolvers<void>()
-    return this.#rested.promise
+    this.#idleSignal ??= Promise.withResolvers<void>()
+    return this.#idleSignal.promise
   }
 
   /** Reads until the last member has left, or the broker stops. */
@@ -81,7 +81,7 @@ export class Feed {
         const next = this.#reader.next()
         const step = next instanceof Promise ? await next : next
         if (step !== null) await this.#offer(step)
-        else if ((await this.#rest()) !== 'advanced') break
+        else if ((await this.#waitForRecords()) !== 'advanced') break
       }
     } catch (error) {
       for (const member of this.#members) member.fail(error)
@@ -90,40 +90,40 @@ export class Feed {
   }
 
   /** Waits for new records. Members can join only during this wait. */
-  async #rest(): Promise<string> {
-    this.#isResting = true
-    this.#tellRested()
+  async #waitForRecords(): Promise<string> {
+    this.#isIdle = true
+    this.#notifyIdle()
     const wake = await this.#reader.wait()
-    this.#isResting = false
+    this.#isIdle = false
     return wake
   }
 
   /** Offers a step to every member, yielding to the event loop after each `OFFERS_PER_TICK` members. */
-  async #offer(step: Step): Promise<void> {
+  async #offer(step: ChunkReaderStep): Promise<void> {
     let offers = 0
     for (const member of this.#members) {
-      if (!member.take(step)) {
+      if (!member.offer(step)) {
         this.#members.delete(member)
-        member.goOn(this.#reader.fork())
+        member.continueWithOwnReader(this.#reader.fork())
       }
-      if (++offers % OFFERS_PER_TURN === 0) await this.#turn()
+      if (++offers % OFFERS_PER_TICK === 0) await this.#yieldToEventLoop()
     }
     if (this.#members.size === 0) this.#end()
     // Yield so that other connections are served. Records that arrive in the meantime are batched into the next chunk.
-    await this.#turn()
+    await this.#yieldToEventLoop()
   }
 
   #end(): void {
     if (this.#hasEnded) return
     this.#hasEnded = true
-    this.#isResting = false
+    this.#isIdle = false
     this.#reader.close()
     this.#onEnd(this)
-    this.#tellRested()
+    this.#notifyIdle()
   }
 
-  #tellRested(): void {
-    this.#rested?.resolve()
-    this.#rested = null
+  #notifyIdle(): void {
+    this.#idleSignal?.resolve()
+    this.#idleSignal = null
   }
 }

@@ -1,14 +1,14 @@
 // The registry of shared feeds, keyed by the partitions and the filter that each feed reads.
 
-import { Feed, type FeedMember } from './feed.ts'
-import type { UnitReader } from './unit-reader.ts'
+import { SharedFeed, type FeedMember } from './feed.ts'
+import type { ChunkReader } from './unit-reader.ts'
 
-export class Feeds {
-  readonly #feeds = new Map<string, Feed>()
-  readonly #turn: () => Promise<void>
+export class SharedFeedRegistry {
+  readonly #feeds = new Map<string, SharedFeed>()
+  readonly #yieldToEventLoop: () => Promise<void>
 
   constructor(turn: () => Promise<void>) {
-    this.#turn = turn
+    this.#yieldToEventLoop = turn
   }
 
   /** Number of active feeds. */
@@ -21,7 +21,7 @@ export class Feeds {
    * and the feed takes ownership of it. If the existing feed is at another position, returns a promise instead; the
    * caller can retry when it resolves.
    */
-  join(member: FeedMember, reader: UnitReader): Feed | Promise<void> {
+  join(member: FeedMember, reader: ChunkReader): SharedFeed | Promise<void> {
     const { key } = reader
     const known = this.#feeds.get(key)
     if (known !== undefined) {
@@ -32,9 +32,9 @@ export class Feeds {
       }
       // If both are at the end but their positions differ, the reader includes a newly added partition, so a new feed
       // replaces this one.
-      if (!known.isAtEnd) return known.rested()
+      if (!known.isAtEnd) return known.whenIdle()
     }
-    const feed = new Feed(reader, this.#turn, (ended) => {
+    const feed = new SharedFeed(reader, this.#yieldToEventLoop, (ended) => {
       if (this.#feeds.get(key) === ended) this.#feeds.delete(key)
     })
     this.#feeds.set(key, feed)

@@ -6,35 +6,35 @@
 // has been deleted, the reader ends.
 
 import type { Lent, TopicId } from '../../../core/base/index.ts'
-import type { FetchPosition, Jump, Place, Wake } from '../../../core/contracts/index.ts'
-import type { FetchSession, Taken } from '../../../core/fetch/index.ts'
+import type { FetchPosition, OffsetJump, PartitionReader, WakeReason } from '../../../core/contracts/index.ts'
+import type { FetchSession, FetchReadOutcome } from '../../../core/fetch/index.ts'
 import { hasTtl } from '../../../core/record/index.ts'
 import {
   ByteWriter,
-  cursorOf,
+  fetchSessionCursor,
   type InflatedBatch,
   type Problem,
-  problemOf,
-  type RecordsWriter,
-  type ResetView,
-  resetView,
+  refusalToProblem,
+  type RecordsJsonWriter,
+  type OffsetResetView,
+  toOffsetResetView,
 } from '../../wire/index.ts'
-import { type Move, UnitCache } from './unit-cache.ts'
-import { frameHead, frameTail, Unit } from './unit.ts'
+import { type PositionAdvance, ChunkCache } from './unit-cache.ts'
+import { recordsFramePrefix, recordsFrameSuffix, RecordChunk } from './unit.ts'
 
 /** Target size of one read. A read returns complete batches up to this size, or a single larger batch. */
 const READ_BYTES = 128 * 1024
 /** Target size of a chunk. No more batches are added once it is reached. */
-const UNIT_BYTES = 256 * 1024
+const CHUNK_TARGET_BYTES = 256 * 1024
 /** Maximum stored bytes scanned for one chunk, so that a filter with few matches does not block the event loop. */
 const SCAN_BYTES_MAX = 2 * 1024 * 1024
 /** Maximum bytes decompressed for one chunk. This takes a few milliseconds. */
 const INFLATED_BYTES_MAX = 1024 * 1024
-const DRAFTS_KEPT_MAX = 16
+const POOLED_BUFFERS_MAX = 16
 
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
-export interface Reset extends ResetView {
+export interface OffsetResetStep extends OffsetResetView {
   readonly kind: 'reset'
   readonly cursor: string
 }
@@ -42,15 +42,15 @@ export interface Reset extends ResetView {
 /**
  * The final step of a reader. Either the topic was deleted, or an offset is unreadable and the reader may not skip it.
  */
-export interface Gone {
+export interface UnreadableStep {
   readonly kind: 'gone'
   readonly problem: Problem
 }
 
-export type Step = Unit | Reset | Gone
+export type ChunkReaderStep = RecordChunk | OffsetResetStep | UnreadableStep
 
 /** A chunk that is being built. */
-interface Draft {
+interface ChunkDraft {
   /** The frame written so far. Its records start at `headBytes`. */
   out: ByteWriter
   headBytes: number
@@ -65,21 +65,21 @@ interface Draft {
 }
 
 /** The encoder, cache and output buffers that all chunk readers share. Encoding is synchronous, so sharing is safe. */
-export class Drafts {
-  readonly records: RecordsWriter
+export class ChunkDraftPool {
+  readonly records: RecordsJsonWriter
   /** Maximum size of a chunk. Only a chunk with a single oversized record exceeds it. */
-  readonly unitBytesMax: number
-  readonly units = new UnitCache()
-  readonly #outs: ByteWriter[] = []
+  readonly chunkBytesMax: number
+  readonly chunkCache = new ChunkCache()
+  readonly #freeBuffers: ByteWriter[] = []
 
-  constructor(records: RecordsWriter, unitBytesMax: number) {
+  constructor(records: RecordsJsonWriter, chunkBytesMax: number) {
     this.records = records
-    this.unitBytesMax = unitBytesMax
+    this.chunkBytesMax = chunkBytesMax
   }
 
   /** Returns an empty draft, reusing a pooled output buffer if one is available. */
-  take(): Draft {
-    const out = this.#outs.pop() ?? new ByteWriter(UNIT_BYTES)
+  acquire(): ChunkDraft {
+    const out = this.#freeBuffers.pop() ?? new ByteWriter(CHUNK_TARGET_BYTES)
     out.clear()
     return {
       out,
@@ -95,8 +95,9 @@ export class Drafts {
   }
 
   /** Returns the output buffer of a finished draft to the pool. */
-  give({ out }: Draft): void {
-    if (this.#outs.length < DRAFTS_KEPT_MAX && out.bytes.length <= 2 * this.unitBytesMax) this.#outs.push(out)
+  release({ out }: ChunkDraft): void {
+    if (this.#freeBuffers.length < POOLED_BUFFERS_MAX && out.bytes.length <= 2 * this.chunkBytesMax)
+      this.#freeBuffers.push(out)
   }
 }
 
@@ -110,31 +111,31 @@ interface LargeBatch {
   inflated: InflatedBatch | null
 }
 
-export class UnitReader {
+export class ChunkReader {
   /** Identifies the partitions and the filter. Readers with the same key can share chunks. */
   readonly key: string
   /** Name of the subscription for which frames are encoded. Frames for other subscriptions are derived from them. */
   readonly #sub: string
-  readonly #drafts: Drafts
+  readonly #drafts: ChunkDraftPool
   readonly #session: FetchSession
   readonly #tags: ReadonlySet<string> | null
   /** If true, the reader skips unreadable offsets and continues at the nearest readable record. */
-  readonly #jumps: boolean
-  readonly #untold: Jump[] = []
+  readonly #skipsUnreadable: boolean
+  readonly #unreportedJumps: OffsetJump[] = []
   /** The offset of each position before the latest step. */
-  #before: number[] = []
+  #previousOffsets: number[] = []
   #cursor: string | null = null
   /** Cache key of the chunk being built, made from the reader's key and the start cursor. */
-  #place = ''
+  #cacheKey = ''
   #large: LargeBatch | null = null
 
   constructor(
-    drafts: Drafts,
+    drafts: ChunkDraftPool,
     session: FetchSession,
     tags: ReadonlySet<string> | null,
     { key, sub, jumps = true }: { key: string; sub: string; jumps?: boolean },
   ) {
-    this.#jumps = jumps
+    this.#skipsUnreadable = jumps
     this.key = key
     this.#sub = sub
     this.#drafts = drafts
@@ -144,7 +145,7 @@ export class UnitReader {
 
   /** The cursor after the latest step. */
   get cursor(): string {
-    this.#cursor ??= cursorOf(this.#session)
+    this.#cursor ??= fetchSessionCursor(this.#session)
     return this.#cursor
   }
 
@@ -154,23 +155,23 @@ export class UnitReader {
   }
 
   /** Returns the next step, or null if there is currently nothing to read. */
-  next(): Step | null | Promise<Step | null> {
-    this.#session.look()
-    this.#before = this.#session.positions.map(({ offset }) => offset)
-    const step = this.#stepOver()
+  next(): ChunkReaderStep | null | Promise<ChunkReaderStep | null> {
+    this.#session.refreshPartitions()
+    this.#previousOffsets = this.#session.positions.map(({ offset }) => offset)
+    const step = this.#nextResetOrEnd()
     if (step !== null || this.#session.ready() === null) return step
-    this.#place = this.key + this.cursor
-    return this.#madeBefore() ?? this.#gather(this.#drafts.take())
+    this.#cacheKey = this.key + this.cursor
+    return this.#takeFromCache() ?? this.#gather(this.#drafts.acquire())
   }
 
   /** Resolves when more records may be available. */
-  wait(): Promise<Wake> {
+  wait(): Promise<WakeReason> {
     return this.#session.wait(Number.POSITIVE_INFINITY)
   }
 
   /** Yields to the event loop, so that other connections are served before this reader continues. */
-  nextTurn(): Promise<void> {
-    return this.#session.nextTurn()
+  yieldToEventLoop(): Promise<void> {
+    return this.#session.yieldToEventLoop()
   }
 
   cancelWait(): void {
@@ -183,15 +184,19 @@ export class UnitReader {
   }
 
   /** Creates another reader at the position before the latest step. */
-  fork(): UnitReader {
-    const session = this.#session.fork(this.#before)
-    return new UnitReader(this.#drafts, session, this.#tags, { key: this.key, sub: this.#sub, jumps: this.#jumps })
+  fork(): ChunkReader {
+    const session = this.#session.fork(this.#previousOffsets)
+    return new ChunkReader(this.#drafts, session, this.#tags, {
+      key: this.key,
+      sub: this.#sub,
+      jumps: this.#skipsUnreadable,
+    })
   }
 
   /** Returns true if both readers are at the same offset in every partition. */
-  isAt({ positions: theirs }: UnitReader): boolean {
+  isAt({ positions: theirs }: ChunkReader): boolean {
     const mine = this.positions
-    return mine.length === theirs.length && mine.every((position, i) => isSame(position, theirs[i], theirs))
+    return mine.length === theirs.length && mine.every((position, i) => isSamePosition(position, theirs[i], theirs))
   }
 
   get positions(): readonly FetchPosition[] {
@@ -202,26 +207,29 @@ export class UnitReader {
    * Advances past the cached chunk for the current position and returns it. Returns null if there is no usable cached
    * chunk.
    */
-  #madeBefore(): Unit | null {
-    const made = this.#drafts.units.get(this.#place)
-    if (made === undefined || !made.moves.every((move) => isPossible(move, this.positions[move.index]))) return null
-    for (const { index, to } of made.moves) {
-      this.#session.advance(this.positions[index], { nextOffset: to, damagedUntil: -1 })
+  #takeFromCache(): RecordChunk | null {
+    const cached = this.#drafts.chunkCache.get(this.#cacheKey)
+    if (cached === undefined || !cached.moves.every((move) => canApplyAdvance(move, this.positions[move.index])))
+      return null
+    for (const { index, to } of cached.moves) {
+      this.#session.advance(this.positions[index], { nextOffset: to, corruptUntilOffset: -1 })
     }
-    this.#cursor = made.unit.cursor
+    this.#cursor = cached.chunk.cursor
     this.#large = null
-    return made.unit.asCaughtUp(this.#session.isAtEnd)
+    return cached.chunk.asCaughtUp(this.#session.isAtEnd)
   }
 
   /** Adds batches from successive partitions until the chunk is full or no more data is available. */
-  #gather(draft: Draft): Step | null | Promise<Step | null> {
+  #gather(draft: ChunkDraft): ChunkReaderStep | null | Promise<ChunkReaderStep | null> {
     while (!draft.isFull) {
       const large = this.#large
       if (large !== null && large.inflated === null) return this.#gatherInflated(draft, large)
       const position = large?.position ?? this.#session.ready()
       if (position === null || (draft.topicId !== null && draft.topicId !== position.topic.id)) break
-      const taken = this.#session.read(position, READ_BYTES, (bytes): undefined => this.#take(draft, position, bytes))
-      if (taken instanceof Promise) return this.#gatherLate(draft, taken)
+      const taken = this.#session.read(position, READ_BYTES, (bytes): undefined =>
+        this.#appendBatches(draft, position, bytes),
+      )
+      if (taken instanceof Promise) return this.#gatherAfterRead(draft, taken)
       if (taken !== 'batches') this.#large = null
       if (taken === 'nothing') break
     }
@@ -229,25 +237,25 @@ export class UnitReader {
   }
 
   /** Decompresses a large batch off the event loop, then continues building the chunk. */
-  async #gatherInflated(draft: Draft, large: LargeBatch): Promise<Step | null> {
+  async #gatherInflated(draft: ChunkDraft, large: LargeBatch): Promise<ChunkReaderStep | null> {
     large.inflated = await this.#drafts.records.inflate(large.batch)
     return this.#gather(draft)
   }
 
-  async #gatherLate(draft: Draft, late: Promise<Taken>): Promise<Step | null> {
+  async #gatherAfterRead(draft: ChunkDraft, late: Promise<FetchReadOutcome>): Promise<ChunkReaderStep | null> {
     const taken = await late
     if (taken !== 'batches') this.#large = null
     return taken === 'nothing' ? this.#finish(draft) : this.#gather(draft)
   }
 
-  #take(draft: Draft, position: FetchPosition, bytes: Lent<Uint8Array>): undefined {
-    const { topic, place } = position
-    const { records, unitBytesMax } = this.#drafts
+  #appendBatches(draft: ChunkDraft, position: FetchPosition, bytes: Lent<Uint8Array>): undefined {
+    const { topic, reader: place } = position
+    const { records, chunkBytesMax: chunkBytesMax } = this.#drafts
     const { out, recordCount } = draft
     if (draft.topicId === null) {
       draft.topicId = topic.id
       draft.topic = topic.name
-      out.text(frameHead(this.#sub, topic.name))
+      out.text(recordsFramePrefix(this.#sub, topic.name))
       draft.headBytes = out.length
     }
     const written = records.write(out, bytes, {
@@ -257,14 +265,14 @@ export class UnitReader {
       fromOffset: position.offset,
       untilOffset: position.untilOffset,
       recordsMax: Number.POSITIVE_INFINITY,
-      bytesMax: draft.headBytes + unitBytesMax - out.length,
+      bytesMax: draft.headBytes + chunkBytesMax - out.length,
       recordsBefore: recordCount,
       wantedTags: this.#tags,
       inflatedBytesMax: INFLATED_BYTES_MAX - draft.inflatedBytes,
       inflated: this.#large?.position === position ? this.#large.inflated : null,
     })
     // If a frame ends in the middle of a large batch, the batch is retained for the next frame.
-    if (written.large !== null) this.#large = { position, batch: written.large, inflated: null }
+    if (written.largeBatch !== null) this.#large = { position, batch: written.largeBatch, inflated: null }
     else if (!written.isFull) this.#large = null
     draft.inflatedBytes += written.inflatedBytes
     draft.recordCount += written.recordCount
@@ -273,35 +281,36 @@ export class UnitReader {
     this.#session.advance(position, written)
     draft.isFull =
       written.isFull ||
-      out.length >= draft.headBytes + UNIT_BYTES ||
+      out.length >= draft.headBytes + CHUNK_TARGET_BYTES ||
       draft.scannedBytes >= SCAN_BYTES_MAX ||
       draft.inflatedBytes >= INFLATED_BYTES_MAX
   }
 
   /** Completes the frame and returns the chunk. A chunk with no matching records still advances the cursor. */
-  #finish(draft: Draft): Step | null {
+  #finish(draft: ChunkDraft): ChunkReaderStep | null {
     const { out, topic, recordCount, scannedBytes } = draft
     if (scannedBytes === 0) {
-      this.#drafts.give(draft)
-      return this.#stepOver()
+      this.#drafts.release(draft)
+      return this.#nextResetOrEnd()
     }
     this.#cursor = null
     const { cursor } = this
     const isCaughtUp = this.#session.isAtEnd
     const recordsBytes = out.length - draft.headBytes
-    out.text(frameTail(cursor, isCaughtUp))
+    out.text(recordsFrameSuffix(cursor, isCaughtUp))
     const frame = recordCount === 0 ? '' : decoder.decode(out.view())
-    this.#drafts.give(draft)
-    const unit = new Unit({ topic, sub: this.#sub, frame, recordsBytes, recordCount, cursor, isCaughtUp })
-    if (recordCount > 0 && !draft.hasTtl) this.#drafts.units.put(this.key, this.#place, { unit, moves: this.#moves() })
+    this.#drafts.release(draft)
+    const unit = new RecordChunk({ topic, sub: this.#sub, frame, recordsBytes, recordCount, cursor, isCaughtUp })
+    if (recordCount > 0 && !draft.hasTtl)
+      this.#drafts.chunkCache.put(this.key, this.#cacheKey, { chunk: unit, moves: this.#listAdvances() })
     return unit
   }
 
   /** Lists how far the chunk advanced each position, for the cache entry. */
-  #moves(): Move[] {
-    const moves: Move[] = []
-    for (const [index, { place, offset: to }] of this.positions.entries()) {
-      const from = this.#before[index] ?? 0
+  #listAdvances(): PositionAdvance[] {
+    const moves: PositionAdvance[] = []
+    for (const [index, { reader: place, offset: to }] of this.positions.entries()) {
+      const from = this.#previousOffsets[index] ?? 0
       if (to > from) moves.push({ index, place, from, to })
     }
     return moves
@@ -311,13 +320,13 @@ export class UnitReader {
    * Returns the next unreported offset reset, or a `gone` step if a partition cannot be read. Returns null if there is
    * neither.
    */
-  #stepOver(): Reset | Gone | null {
-    if (this.#jumps && this.#session.stepOver()) this.#cursor = null
-    this.#untold.push(...this.#session.takeJumps())
-    const jump = this.#untold.shift()
-    if (jump !== undefined) return { kind: 'reset', ...resetView(jump), cursor: this.cursor }
+  #nextResetOrEnd(): OffsetResetStep | UnreadableStep | null {
+    if (this.#skipsUnreadable && this.#session.skipUnreadable()) this.#cursor = null
+    this.#unreportedJumps.push(...this.#session.takeJumps())
+    const jump = this.#unreportedJumps.shift()
+    if (jump !== undefined) return { kind: 'reset', ...toOffsetResetView(jump), cursor: this.cursor }
     for (const { problem } of this.#session.positions) {
-      if (problem !== null) return { kind: 'gone', problem: problemOf(problem) }
+      if (problem !== null) return { kind: 'gone', problem: refusalToProblem(problem) }
     }
     return null
   }
@@ -327,19 +336,21 @@ export class UnitReader {
  * Returns true if the other reader is at the same offset in the partition of `mine`. Both lists have the same order
  * unless partitions were added, so `theirs` is tried first.
  */
-function isSame(mine: FetchPosition, theirs: FetchPosition, all: readonly FetchPosition[]): boolean {
-  const same = isOfOne(mine.place, theirs.place) ? theirs : all.find(({ place }) => isOfOne(mine.place, place))
+function isSamePosition(mine: FetchPosition, theirs: FetchPosition, all: readonly FetchPosition[]): boolean {
+  const same = isSamePartition(mine.reader, theirs.reader)
+    ? theirs
+    : all.find(({ reader: place }) => isSamePartition(mine.reader, place))
   return same !== undefined && same.offset === mine.offset && same.problem === null && mine.problem === null
 }
 
 /** Compares partitions by topic id and number, because each session has its own handle for a remote partition. */
-function isOfOne(mine: Place, theirs: Place): boolean {
+function isSamePartition(mine: PartitionReader, theirs: PartitionReader): boolean {
   return mine.topicId === theirs.topicId && mine.partition === theirs.partition
 }
 
 /** Returns true if an advance recorded by another session can be applied to this position. */
-function isPossible({ place: moved, from, to }: Move, position: FetchPosition | undefined): boolean {
+function canApplyAdvance({ place: moved, from, to }: PositionAdvance, position: FetchPosition | undefined): boolean {
   if (position === undefined || position.offset !== from || position.problem !== null) return false
-  const { place } = position
-  return isOfOne(moved, place) && !place.isRemoved && from >= place.startOffset && to <= place.highWatermark
+  const { reader: place } = position
+  return isSamePartition(moved, place) && !place.isRemoved && from >= place.startOffset && to <= place.highWatermark
 }

@@ -4,9 +4,9 @@
 import { assert } from '../../../core/base/index.ts'
 
 const encoder = new TextEncoder()
-const FRAMES_KEPT_MAX = 16
+const CACHED_FRAMES_MAX = 16
 
-export interface UnitContent {
+export interface RecordChunkContent {
   readonly topic: string
   /** Name of the subscription for which `frame` was encoded. */
   readonly sub: string
@@ -19,19 +19,19 @@ export interface UnitContent {
   readonly isCaughtUp: boolean
 }
 
-export class Unit {
+export class RecordChunk {
   readonly kind = 'unit'
-  readonly #content: UnitContent
+  readonly #content: RecordChunkContent
   readonly #tail: string
   #records: string | null = null
   #frames: Map<string, string> | null = null
   #event: Uint8Array | null = null
   /** Cached copy of this chunk with the opposite value of `isCaughtUp`. */
-  #other: Unit | null = null
+  #toggledCopy: RecordChunk | null = null
 
-  constructor(content: UnitContent) {
+  constructor(content: RecordChunkContent) {
     this.#content = content
-    this.#tail = frameTail(content.cursor, content.isCaughtUp)
+    this.#tail = recordsFrameSuffix(content.cursor, content.isCaughtUp)
   }
 
   get topic(): string {
@@ -47,18 +47,18 @@ export class Unit {
   }
 
   /** Estimated memory use of the chunk with one frame. */
-  get heldBytes(): number {
+  get memoryBytes(): number {
     return 2 * this.#content.recordsBytes + 512
   }
 
   /** Returns a version of this chunk with the given `caughtUp` flag. */
-  asCaughtUp(isCaughtUp: boolean): Unit {
+  asCaughtUp(isCaughtUp: boolean): RecordChunk {
     if (isCaughtUp === this.#content.isCaughtUp) return this
-    if (this.#other === null) {
-      const frame = this.#head(this.#content.sub) + this.#text + frameTail(this.cursor, isCaughtUp)
-      this.#other = new Unit({ ...this.#content, isCaughtUp, frame })
+    if (this.#toggledCopy === null) {
+      const frame = this.#head(this.#content.sub) + this.#recordsText + recordsFrameSuffix(this.cursor, isCaughtUp)
+      this.#toggledCopy = new RecordChunk({ ...this.#content, isCaughtUp, frame })
     }
-    return this.#other
+    return this.#toggledCopy
   }
 
   /** Returns the WebSocket frame for the subscription named `sub`. */
@@ -66,39 +66,39 @@ export class Unit {
     if (sub === this.#content.sub) return this.#content.frame
     const known = this.#frames?.get(sub)
     if (known !== undefined) return known
-    const frame = this.#head(sub) + this.#text + this.#tail
+    const frame = this.#head(sub) + this.#recordsText + this.#tail
     this.#frames ??= new Map()
-    if (this.#frames.size < FRAMES_KEPT_MAX) this.#frames.set(sub, frame)
+    if (this.#frames.size < CACHED_FRAMES_MAX) this.#frames.set(sub, frame)
     return frame
   }
 
   /** Returns the UTF-8 size of one of this chunk's frames. All text outside the records is ASCII. */
   bytesOf(frame: string): number {
-    return frame.length - this.#text.length + this.#content.recordsBytes
+    return frame.length - this.#recordsText.length + this.#content.recordsBytes
   }
 
   /** The chunk encoded as a Server-Sent Event. */
   get event(): Uint8Array {
     this.#event ??= encoder.encode(
       `id: ${this.cursor}\nevent: records\ndata: ` +
-        `{"type":"records","topic":"${this.topic}","records":[${this.#text}${this.#tail}\n\n`,
+        `{"type":"records","topic":"${this.topic}","records":[${this.#recordsText}${this.#tail}\n\n`,
     )
     return this.#event
   }
 
   /** The partition and offset of the first record, parsed from the start of its JSON text. */
-  get firstPlace(): { partition: number; offset: number } {
-    const match = /^\{"partition":(\d+),"offset":(\d+),/.exec(this.#text)
+  get firstRecordPosition(): { partition: number; offset: number } {
+    const match = /^\{"partition":(\d+),"offset":(\d+),/.exec(this.#recordsText)
     assert(match !== null, 'a record tells its partition and offset first')
     return { partition: Number(match[1]), offset: Number(match[2]) }
   }
 
   #head(sub: string): string {
-    return frameHead(sub, this.topic)
+    return recordsFramePrefix(sub, this.topic)
   }
 
   /** The JSON text of the records, without the frame's prefix and suffix. */
-  get #text(): string {
+  get #recordsText(): string {
     const { sub, frame } = this.#content
     this.#records ??= frame.slice(this.#head(sub).length, frame.length - this.#tail.length)
     return this.#records
@@ -106,10 +106,10 @@ export class Unit {
 }
 
 /** Returns the text of a `records` frame up to its first record. The text is ASCII. */
-export function frameHead(sub: string, topic: string): string {
+export function recordsFramePrefix(sub: string, topic: string): string {
   return `{"op":"records","sub":${JSON.stringify(sub)},"topic":"${topic}","records":[`
 }
 
-export function frameTail(cursor: string, isCaughtUp: boolean): string {
+export function recordsFrameSuffix(cursor: string, isCaughtUp: boolean): string {
   return `],"cursor":"${cursor}","caughtUp":${isCaughtUp}}`
 }

@@ -6,16 +6,16 @@ import type { TopicId } from '../../../core/base/index.ts'
 import type { CursorEntry, FetchPosition } from '../../../core/contracts/index.ts'
 import type { Assignment, OffsetCommit } from '../../../core/groups/index.ts'
 
-export interface MemberPlace {
+export interface MemberPartition {
   readonly topic: string
   readonly partition: number
 }
 
-export interface AssignedPlace extends MemberPlace {
+export interface AssignedPartitionOffset extends MemberPartition {
   readonly nextOffset: number
 }
 
-interface Hold {
+interface PartitionProgress {
   readonly key: string
   readonly topicId: TopicId
   readonly topic: string
@@ -27,113 +27,118 @@ interface Hold {
    * The offset after the last record that was sent. The client has uncommitted records while `committedOffset` is
    * lower.
    */
-  workOffset: number
+  deliveredOffset: number
   committedOffset: number
   isRevoked: boolean
 }
 
-export class MemberHolds {
-  #holds = new Map<string, Hold>()
+export class AssignedPartitions {
+  #partitions = new Map<string, PartitionProgress>()
   /** Last committed offset of each released partition, so that a repeated commit can be ignored. */
-  readonly #left = new Map<string, number>()
+  readonly #releasedOffsets = new Map<string, number>()
 
   /** True if any record has been sent but not committed. */
-  get hasWork(): boolean {
-    for (const hold of this.#holds.values()) if (isWork(hold)) return true
+  get hasUncommittedRecords(): boolean {
+    for (const progress of this.#partitions.values()) if (hasUncommitted(progress)) return true
     return false
   }
 
   /** True if all records sent from the revoked partitions have been committed. */
-  get isRevokedDone(): boolean {
-    for (const hold of this.#holds.values()) if (hold.isRevoked && isWork(hold)) return false
+  get isRevokedFullyCommitted(): boolean {
+    for (const progress of this.#partitions.values()) if (progress.isRevoked && hasUncommitted(progress)) return false
     return true
   }
 
   /** The partitions that the client still owns, including revoked ones that it has not released. */
   get owned(): Assignment {
-    return [...this.#holds.values()].map(({ topicId, partition }) => ({ topicId, partitions: [partition] }))
+    return [...this.#partitions.values()].map(({ topicId, partition }) => ({ topicId, partitions: [partition] }))
   }
 
   /**
    * Adopts the positions of a new fetch session and advances them past the records already sent. Returns the partitions
    * that were added and removed.
    */
-  adopt(positions: readonly FetchPosition[]): { assigned: AssignedPlace[]; gone: MemberPlace[] } {
-    const before = this.#holds
-    const assigned: AssignedPlace[] = []
-    this.#holds = new Map()
+  adopt(positions: readonly FetchPosition[]): { assigned: AssignedPartitionOffset[]; gone: MemberPartition[] } {
+    const before = this.#partitions
+    const assigned: AssignedPartitionOffset[] = []
+    this.#partitions = new Map()
     for (const position of positions) {
-      const { topic, place, offset } = position
-      const key = keyOf(topic.id, place.partition)
+      const { topic, reader: place, offset } = position
+      const key = partitionKey(topic.id, place.partition)
       const known = before.get(key)
       before.delete(key)
       if (known === undefined) assigned.push({ topic: topic.name, partition: place.partition, nextOffset: offset })
-      const hold = known ?? holdOf(key, position)
-      hold.position = position
+      const progress = known ?? createProgress(key, position)
+      progress.position = position
       // The client was already notified of this reset when the member first read past it.
-      if (known !== undefined && position.offset <= hold.sentOffset) position.jump = null
-      position.offset = Math.max(position.offset, hold.sentOffset)
-      this.#holds.set(key, hold)
-      this.#left.delete(key)
+      if (known !== undefined && position.offset <= progress.sentOffset) position.jump = null
+      position.offset = Math.max(position.offset, progress.sentOffset)
+      this.#partitions.set(key, progress)
+      this.#releasedOffsets.delete(key)
     }
-    for (const hold of before.values()) this.#left.set(hold.key, hold.committedOffset)
-    return { assigned, gone: [...before.values()].map(placeOf) }
+    for (const progress of before.values()) this.#releasedOffsets.set(progress.key, progress.committedOffset)
+    return { assigned, gone: [...before.values()].map(toMemberPartition) }
   }
 
   /** Marks partitions as revoked, and returns those that were not already marked. */
-  revoke(assignment: Assignment): MemberPlace[] {
-    const places: MemberPlace[] = []
+  revoke(assignment: Assignment): MemberPartition[] {
+    const places: MemberPartition[] = []
     for (const { topicId, partitions } of assignment) {
       for (const partition of partitions) {
-        const hold = this.#holds.get(keyOf(topicId, partition))
-        if (hold === undefined || hold.isRevoked) continue
-        hold.isRevoked = true
-        places.push(placeOf(hold))
+        const progress = this.#partitions.get(partitionKey(topicId, partition))
+        if (progress === undefined || progress.isRevoked) continue
+        progress.isRevoked = true
+        places.push(toMemberPartition(progress))
       }
     }
     return places
   }
 
   /** Removes the revoked partitions after the client has released them. */
-  letGo(): void {
-    for (const hold of this.#holds.values()) {
-      if (!hold.isRevoked) continue
-      this.#holds.delete(hold.key)
-      this.#left.set(hold.key, hold.committedOffset)
+  releaseRevoked(): void {
+    for (const progress of this.#partitions.values()) {
+      if (!progress.isRevoked) continue
+      this.#partitions.delete(progress.key)
+      this.#releasedOffsets.set(progress.key, progress.committedOffset)
     }
   }
 
   /** Marks all records before the session's positions as sent. */
-  sent(): void {
-    for (const hold of this.#holds.values()) hold.workOffset = hold.sentOffset = hold.position.offset
+  markSent(): void {
+    for (const progress of this.#partitions.values())
+      progress.deliveredOffset = progress.sentOffset = progress.position.offset
   }
 
   /** Records that the session advanced without any record to send. */
-  passed(): void {
-    for (const hold of this.#holds.values()) hold.sentOffset = hold.position.offset
+  markSkipped(): void {
+    for (const progress of this.#partitions.values()) progress.sentOffset = progress.position.offset
   }
 
   /**
    * Marks all records before the session's positions as sent and committed, so that the client need not commit them.
    */
-  settled(): void {
-    for (const hold of this.#holds.values()) hold.committedOffset = hold.sentOffset = hold.position.offset
+  markSentAndCommitted(): void {
+    for (const progress of this.#partitions.values())
+      progress.committedOffset = progress.sentOffset = progress.position.offset
   }
 
   /** Moves the session back to the first record that was not sent. */
   rewind(): void {
-    for (const hold of this.#holds.values()) hold.position.offset = hold.sentOffset
+    for (const progress of this.#partitions.values()) progress.position.offset = progress.sentOffset
   }
 
   /** Returns the entries that are beyond the committed offset of their partition. */
-  fresh(entries: readonly CursorEntry[]): OffsetCommit[] {
+  filterUncommitted(entries: readonly CursorEntry[]): OffsetCommit[] {
     const offsets: OffsetCommit[] = []
     for (const { topicId, partition, offset, epoch } of entries) {
-      const hold = topicId === null ? this.#only(partition) : this.#holds.get(keyOf(topicId, partition))
-      const id = hold?.topicId ?? topicId
+      const progress =
+        topicId === null
+          ? this.#findByPartitionNumber(partition)
+          : this.#partitions.get(partitionKey(topicId, partition))
+      const id = progress?.topicId ?? topicId
       // Skip the entry if its topic is unknown or has been deleted.
-      if (id === null || hold?.position.place.isRemoved === true) continue
-      const known = hold?.committedOffset ?? this.#left.get(keyOf(id, partition)) ?? -1
+      if (id === null || progress?.position.reader.isRemoved === true) continue
+      const known = progress?.committedOffset ?? this.#releasedOffsets.get(partitionKey(id, partition)) ?? -1
       if (offset > known) offsets.push({ topicId: id, partition, nextOffset: offset, leaderEpoch: epoch })
     }
     return offsets
@@ -143,14 +148,14 @@ export class MemberHolds {
    * Records a successful commit. Returns true if it is beyond the records sent, in which case the reader must seek
    * forward.
    */
-  committed(offsets: readonly OffsetCommit[]): boolean {
+  recordCommit(offsets: readonly OffsetCommit[]): boolean {
     let isMoved = false
     for (const { topicId, partition, nextOffset } of offsets) {
-      const hold = this.#holds.get(keyOf(topicId, partition))
-      if (hold === undefined) continue
-      hold.committedOffset = Math.max(hold.committedOffset, nextOffset)
-      isMoved ||= nextOffset > hold.sentOffset
-      hold.sentOffset = Math.max(hold.sentOffset, nextOffset)
+      const progress = this.#partitions.get(partitionKey(topicId, partition))
+      if (progress === undefined) continue
+      progress.committedOffset = Math.max(progress.committedOffset, nextOffset)
+      isMoved ||= nextOffset > progress.sentOffset
+      progress.sentOffset = Math.max(progress.sentOffset, nextOffset)
     }
     return isMoved
   }
@@ -158,26 +163,34 @@ export class MemberHolds {
   /**
    * Finds a partition by number alone. A hand-written cursor has no topic id, and refers to the member's only topic.
    */
-  #only(partition: number): Hold | undefined {
-    for (const hold of this.#holds.values()) if (hold.partition === partition) return hold
+  #findByPartitionNumber(partition: number): PartitionProgress | undefined {
+    for (const progress of this.#partitions.values()) if (progress.partition === partition) return progress
     return undefined
   }
 }
 
-function isWork({ position, committedOffset, workOffset }: Hold): boolean {
-  return committedOffset < workOffset && !position.place.isRemoved
+function hasUncommitted({ position, committedOffset, deliveredOffset: deliveredOffset }: PartitionProgress): boolean {
+  return committedOffset < deliveredOffset && !position.reader.isRemoved
 }
 
-function holdOf(key: string, position: FetchPosition): Hold {
-  const { topic, place, offset } = position
+function createProgress(key: string, position: FetchPosition): PartitionProgress {
+  const { topic, reader: place, offset } = position
   const places = { topicId: topic.id, topic: topic.name, partition: place.partition }
-  return { key, ...places, position, sentOffset: offset, workOffset: offset, committedOffset: offset, isRevoked: false }
+  return {
+    key,
+    ...places,
+    position,
+    sentOffset: offset,
+    deliveredOffset: offset,
+    committedOffset: offset,
+    isRevoked: false,
+  }
 }
 
-function placeOf({ topic, partition }: Hold): MemberPlace {
+function toMemberPartition({ topic, partition }: PartitionProgress): MemberPartition {
   return { topic, partition }
 }
 
-function keyOf(topicId: TopicId, partition: number): string {
+function partitionKey(topicId: TopicId, partition: number): string {
   return `${topicId}/${partition}`
 }

@@ -1,10 +1,15 @@
 // Converts a `subscribe` operation that names a consumer group to a join command.
 
-import type { Asker, Join, StartFrom } from '../../../core/groups/index.ts'
+import type { CallerIdentity, JoinCommand, GroupStartPolicy } from '../../../core/groups/index.ts'
 import type { SubscribeOp } from '../schemas/push-ops.ts'
 
 /** Builds the join command. `asker` identifies the principal that will own the member. */
-export function joinOf(op: SubscribeOp, group: string, member: string, asker: Asker): Omit<Join, 'kind'> {
+export function buildJoinCommand(
+  op: SubscribeOp,
+  group: string,
+  member: string,
+  asker: CallerIdentity,
+): Omit<JoinCommand, 'kind'> {
   const { topics, from, tags, delivery, assignor, sessionMs, pollMs, rebalanceMs, static: place } = op
   return {
     group,
@@ -12,7 +17,7 @@ export function joinOf(op: SubscribeOp, group: string, member: string, asker: As
     ...asker,
     topics,
     // The operation has been validated, so `from` is `earliest`, `latest` or `none`.
-    ...(from === undefined ? null : { from: from as StartFrom }),
+    ...(from === undefined ? null : { from: from as GroupStartPolicy }),
     ...(tags === undefined ? null : { tags: [...new Set(tags)].sort() }),
     ...(delivery === undefined ? null : { delivery }),
     ...(assignor === undefined ? null : { assignor }),

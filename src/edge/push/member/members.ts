@@ -2,7 +2,7 @@
 // actions of the previous socket, including leaving, do not affect the group.
 
 /** The part of a group member that the registry needs. */
-export interface NamedMember {
+export interface RegisteredMember {
   readonly group: string
   readonly member: string
   readonly isOpen: boolean
@@ -10,8 +10,8 @@ export interface NamedMember {
   replaced(): void
 }
 
-export class Members {
-  readonly #byName = new Map<string, NamedMember>()
+export class PushMemberRegistry {
+  readonly #byName = new Map<string, RegisteredMember>()
 
   /** Number of sockets that are group members or are joining. */
   get count(): number {
@@ -22,25 +22,25 @@ export class Members {
    * Registers a member and returns the previous holder of its name, or null. Call it before the join, so that a
    * previous holder that closes in the meantime does not leave the group under the shared name.
    */
-  add(member: NamedMember): NamedMember | null {
-    const name = nameOf(member)
+  add(member: RegisteredMember): RegisteredMember | null {
+    const name = memberKey(member)
     const earlier = this.#byName.get(name) ?? null
     this.#byName.set(name, member)
     return earlier
   }
 
   /** Undoes `add` after a failed join, and restores the previous holder if it is still open. */
-  giveBack(member: NamedMember, earlier: NamedMember | null): void {
-    if (this.delete(member) && earlier?.isOpen === true) this.#byName.set(nameOf(earlier), earlier)
+  restorePrevious(member: RegisteredMember, earlier: RegisteredMember | null): void {
+    if (this.delete(member) && earlier?.isOpen === true) this.#byName.set(memberKey(earlier), earlier)
   }
 
   /** Unregisters a member. Returns false if another socket now holds its name. */
-  delete(member: NamedMember): boolean {
-    const name = nameOf(member)
+  delete(member: RegisteredMember): boolean {
+    const name = memberKey(member)
     return this.#byName.get(name) === member && this.#byName.delete(name)
   }
 }
 
-function nameOf({ group, member }: NamedMember): string {
+function memberKey({ group, member }: RegisteredMember): string {
   return `${group}/${member}`
 }

@@ -3,12 +3,12 @@
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 import { Problem, TopicName } from '../../wire/index.ts'
-import { GroupName, memberTimes } from '../../api/groups/index.ts'
+import { GroupNameSchema, memberTimeoutFields } from '../../api/groups/index.ts'
 
-const Times = z.int().min(0)
+const DurationMsSchema = z.int().min(0)
 
 /** The `subscribe` fields that join a group. The group coordinator validates the names and timeouts. */
-export const memberFields = {
+export const groupSubscribeFields = {
   group: z
     .string()
     .optional()
@@ -31,12 +31,12 @@ export const memberFields = {
       'Partition assignment strategy. With `leader`, one member computes the assignment. Must be the same for all ' +
         'members.',
     ),
-  sessionMs: Times.optional(),
-  pollMs: Times.optional().describe(
+  sessionMs: DurationMsSchema.optional(),
+  pollMs: DurationMsSchema.optional().describe(
     'A member with uncommitted records is removed if it neither commits nor grants credit for this many ' +
       'milliseconds.',
   ),
-  rebalanceMs: Times.optional().describe(
+  rebalanceMs: DurationMsSchema.optional().describe(
     'Rebalance timeout in milliseconds. A member that has not released its revoked partitions within this time is ' +
       'removed.',
   ),
@@ -50,11 +50,11 @@ export const memberFields = {
 }
 
 /** The group fields as they appear in the API documentation, including all bounds. */
-export const memberShape = {
-  group: GroupName.describe(
+export const documentedGroupSubscribeFields = {
+  group: GroupNameSchema.describe(
     'Consumer group to join. The connection is a member for as long as the subscription is open.',
   ),
-  member: GroupName.describe('Member name in the group. A later join with the same name replaces this member.'),
+  member: GroupNameSchema.describe('Member name in the group. A later join with the same name replaces this member.'),
   from: z
     .enum(['earliest', 'latest', 'none'])
     .optional()
@@ -62,18 +62,18 @@ export const memberShape = {
       'Start position for partitions without a committed offset. `none` returns the error `no-position` instead. ' +
         'Must be the same for all members.',
     ),
-  delivery: memberFields.delivery,
-  assignor: memberFields.assignor,
-  sessionMs: memberTimes.sessionMs,
-  pollMs: memberTimes.pollMs,
-  rebalanceMs: memberTimes.rebalanceMs,
-  static: GroupName.optional().describe(
+  delivery: groupSubscribeFields.delivery,
+  assignor: groupSubscribeFields.assignor,
+  sessionMs: memberTimeoutFields.sessionMs,
+  pollMs: memberTimeoutFields.pollMs,
+  rebalanceMs: memberTimeoutFields.rebalanceMs,
+  static: GroupNameSchema.optional().describe(
     'Static membership id. A member that joins with the same id within the session timeout inherits the ' +
       'partitions without a rebalance.',
   ),
 }
 
-export const commitOffsets = z
+export const CommitOffsetsSchema = z
   .array(
     z.strictObject({
       topic: TopicName,
@@ -84,22 +84,22 @@ export const commitOffsets = z
   .max(limits.FETCH_PARTITIONS_MAX)
   .describe('Offsets to commit, one per partition.')
 
-const OffsetGiven = z.strictObject({
+const OffsetInputSchema = z.strictObject({
   topic: z.string(),
   partition: z.int().min(0),
   nextOffset: z.int().min(0).max(Number.MAX_SAFE_INTEGER).describe('Offset of the next record to consume.'),
 })
 
-export const commitFields = {
+export const commitOpFields = {
   cursor: z.string().optional().describe('Cursor from a `records` message. Commits all records up to that position.'),
   offsets: z
-    .array(OffsetGiven)
+    .array(OffsetInputSchema)
     .max(limits.FETCH_PARTITIONS_MAX)
     .optional()
     .describe('Offsets to commit, one per partition.'),
 }
 
-interface MemberGiven {
+interface SubscribeInput {
   group?: string | undefined
   member?: string | undefined
   from?: string | undefined
@@ -108,15 +108,15 @@ interface MemberGiven {
   replica?: string | undefined
 }
 
-const OF_MEMBERS = ['member', 'delivery', 'assignor', 'sessionMs', 'pollMs', 'rebalanceMs', 'static'] as const
-const STARTS: ReadonlySet<string> = new Set(['earliest', 'latest', 'none'])
+const GROUP_ONLY_FIELDS = ['member', 'delivery', 'assignor', 'sessionMs', 'pollMs', 'rebalanceMs', 'static'] as const
+const GROUP_START_POSITIONS: ReadonlySet<string> = new Set(['earliest', 'latest', 'none'])
 
 /**
  * Checks a `subscribe` operation for missing or conflicting group fields. Returns the error, or null if it is valid.
  */
-export function subscribeFault(op: MemberGiven): Problem | null {
+export function validateSubscribeOp(op: SubscribeInput): Problem | null {
   if (op.group === undefined) {
-    const foreign = OF_MEMBERS.find((field) => field in op)
+    const foreign = GROUP_ONLY_FIELDS.find((field) => field in op)
     return foreign === undefined ? null : Problem.at(`/${foreign}`, 'can only be used together with group')
   }
   if (op.member === undefined) return Problem.at('/member', 'is required when group is set')
@@ -126,13 +126,19 @@ export function subscribeFault(op: MemberGiven): Problem | null {
     return Problem.at('/partition', 'cannot be used with group, because the group assigns the partitions')
   if (op.replica !== undefined)
     return Problem.at('/replica', 'cannot be used with group, because group members read from partition leaders')
-  if (op.from !== undefined && !STARTS.has(op.from)) {
+  if (op.from !== undefined && !GROUP_START_POSITIONS.has(op.from)) {
     return Problem.at('/from', 'must be earliest, latest or none when group is set')
   }
   return null
 }
 
-export function commitFault({ cursor, offsets }: { cursor?: string | undefined; offsets?: unknown }): Problem | null {
+export function validateCommitOp({
+  cursor,
+  offsets,
+}: {
+  cursor?: string | undefined
+  offsets?: unknown
+}): Problem | null {
   if (cursor !== undefined || offsets !== undefined) return null
   return Problem.at('/cursor', 'a commit requires cursor or offsets')
 }

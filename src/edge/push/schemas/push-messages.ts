@@ -4,14 +4,14 @@
 
 import { z } from '@hono/zod-openapi'
 import {
-  ProblemShape,
-  LaterShape,
-  PartitionResultShape,
-  RecordShape,
-  resetMembers,
+  ProblemSchema,
+  DelayedRecordSchema,
+  PartitionResultSchema,
+  FetchedRecordSchema,
+  offsetResetFields,
   TopicName,
 } from '../../wire/index.ts'
-import { ReceivedRecordShape, ReceivedShape } from '../../api/queues/index.ts'
+import { ReceivedRecordSchema, QueueReceiveResponseSchema } from '../../api/queues/index.ts'
 
 const Offset = z.int().min(0)
 const Cursor = z.string().describe('Current position of the subscription. Store it to resume after a disconnect.')
@@ -21,16 +21,16 @@ const Sub = z
 const Milliseconds = z.int().min(0)
 const Generation = z.int().min(0).describe('Generation of the member. It changes with each change to its assignment.')
 
-const place = { topic: TopicName, partition: z.int().min(0).describe('Partition number, starting at 0.') }
+const partitionFields = { topic: TopicName, partition: z.int().min(0).describe('Partition number, starting at 0.') }
 
 const records = {
   topic: TopicName,
-  records: z.array(RecordShape).min(1).describe('The records, in offset order within each partition.'),
+  records: z.array(FetchedRecordSchema).min(1).describe('The records, in offset order within each partition.'),
   cursor: Cursor,
   caughtUp: z.boolean().describe('True if the subscription has reached the high watermark of every partition.'),
 }
 
-const reset = { ...resetMembers, cursor: Cursor }
+const reset = { ...offsetResetFields, cursor: Cursor }
 
 const drain = {
   afterMs: Milliseconds.describe(
@@ -38,7 +38,7 @@ const drain = {
   ),
 }
 
-export const ServerMessageShape = z
+export const ServerMessageSchema = z
   .discriminatedUnion('op', [
     z.strictObject({
       op: z.literal('welcome'),
@@ -73,7 +73,7 @@ export const ServerMessageShape = z
       op: z.literal('assigned'),
       sub: Sub,
       partitions: z
-        .array(z.strictObject({ ...place, nextOffset: Offset.describe('Offset at which reading starts.') }))
+        .array(z.strictObject({ ...partitionFields, nextOffset: Offset.describe('Offset at which reading starts.') }))
         .min(1)
         .describe('The newly assigned partitions.'),
       generation: Generation,
@@ -81,7 +81,7 @@ export const ServerMessageShape = z
     z.strictObject({
       op: z.literal('revoked'),
       sub: Sub,
-      partitions: z.array(z.strictObject(place)).min(1).describe('The revoked partitions.'),
+      partitions: z.array(z.strictObject(partitionFields)).min(1).describe('The revoked partitions.'),
       generation: Generation,
     }),
     z.strictObject({
@@ -95,11 +95,11 @@ export const ServerMessageShape = z
         .optional()
         .describe('Present if this is the stored result of an earlier message with the same `idempotencyKey`.'),
       partitions: z
-        .array(PartitionResultShape)
+        .array(PartitionResultSchema)
         .optional()
         .describe('Offsets assigned in each partition. Omitted with `acks=0`.'),
       scheduled: z
-        .array(LaterShape)
+        .array(DelayedRecordSchema)
         .optional()
         .describe('Id and delivery time of each delayed record, in request order.'),
       cursor: Cursor.optional(),
@@ -107,8 +107,8 @@ export const ServerMessageShape = z
     z.strictObject({
       op: z.literal('delivery'),
       sub: Sub,
-      records: z.array(ReceivedRecordShape).describe('The leased records. An empty list is a keep-alive.'),
-      full: ReceivedShape.shape.full,
+      records: z.array(ReceivedRecordSchema).describe('The leased records. An empty list is a keep-alive.'),
+      full: QueueReceiveResponseSchema.shape.full,
     }),
     z.strictObject({
       op: z.literal('ok'),
@@ -121,7 +121,7 @@ export const ServerMessageShape = z
         'Id of the affected subscription. It is paused at `offset` after `record-too-large`, and has ended ' +
           'otherwise.',
       ),
-      problem: ProblemShape,
+      problem: ProblemSchema,
     }),
     z.strictObject({ op: z.literal('reset'), sub: Sub, ...reset }),
     z.strictObject({ op: z.literal('drain'), ...drain }),
@@ -136,12 +136,12 @@ function eventType<Name extends string>(name: Name): z.ZodLiteral<Name> {
   return z.literal(name).describe('Type of the event, which is also its name.')
 }
 
-export const EventShape = z
+export const ServerSentEventSchema = z
   .discriminatedUnion('type', [
     z.strictObject({ type: eventType('position'), cursor: Cursor }),
     z.strictObject({ type: eventType('records'), ...records }),
     z.strictObject({ type: eventType('reset'), ...reset }),
-    z.strictObject({ type: eventType('problem'), problem: ProblemShape }),
+    z.strictObject({ type: eventType('problem'), problem: ProblemSchema }),
     z.strictObject({ type: eventType('drain'), ...drain }),
   ])
   .openapi('Event', { description: 'The data of a server-sent event. `type` is also the event name.' })

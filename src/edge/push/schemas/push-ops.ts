@@ -6,30 +6,36 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
-import { jsonWords, skipJsonName, skipJsonSpace, skipJsonString, skipJsonValue } from '../../../core/record/index.ts'
 import {
-  isJsonString,
+  createJsonWordView,
+  skipJsonName,
+  skipJsonSpace,
+  skipJsonString,
+  skipJsonValue,
+} from '../../../core/record/index.ts'
+import {
+  jsonStringEquals,
   checkJsonSize,
   nearestName,
   Problem,
-  RecordInShape,
-  heldAgainst,
-  CursorText,
-  NamedCursorText,
-  StartInPartitionText,
-  StartText,
+  ProduceRecordSchema,
+  validateWithSchema,
+  CursorTextSchema,
+  ResponseCursorSchema,
+  PartitionStartPositionSchema,
+  StartPositionTextSchema,
   TopicName,
 } from '../../wire/index.ts'
 import {
-  commitFault,
-  commitFields,
-  commitOffsets,
-  memberFields,
-  memberShape,
-  subscribeFault,
+  validateCommitOp,
+  commitOpFields,
+  CommitOffsetsSchema,
+  groupSubscribeFields,
+  documentedGroupSubscribeFields,
+  validateSubscribeOp,
 } from './push-group-ops.ts'
-import { queueOps } from '../../api/queues/index.ts'
-import { TransactionText } from '../../api/transactions/index.ts'
+import { queueSocketMessageSchemas } from '../../api/queues/index.ts'
+import { TransactionIdSchema } from '../../api/transactions/index.ts'
 
 /**
  * An operation id. It is restricted to printable ASCII, so that its length in bytes equals its length in characters.
@@ -102,7 +108,7 @@ const SubscribeOp = z.strictObject({
       'Initial flow control credit. The broker sends records while both values are above 0. If omitted, it sends ' +
         'as fast as the client reads.',
     ),
-  ...memberFields,
+  ...groupSubscribeFields,
 })
 const CreditOp = z.strictObject({
   op: z.literal('credit'),
@@ -111,7 +117,7 @@ const CreditOp = z.strictObject({
   records: Amount.describe('Number of records to add to the credit.'),
   bytes: Amount.describe('Number of bytes to add to the credit.'),
 })
-const produceMembers = {
+const produceFields = {
   op: z.literal('produce'),
   id: Id,
   topic: Topic,
@@ -130,30 +136,30 @@ const produceMembers = {
     .describe('Unique key that makes the message safe to retry without duplicates.'),
 }
 const ProduceOp = z.strictObject({
-  ...produceMembers,
-  records: z.array(RecordInShape).describe('The records to produce.'),
+  ...produceFields,
+  records: z.array(ProduceRecordSchema).describe('The records to produce.'),
 })
 /** The schema for parsing a `produce` operation. Its records are extracted beforehand and are not validated here. */
-const ProduceHead = z.strictObject({ ...produceMembers, records: z.unknown().optional() })
-const CommitOp = z.strictObject({ op: z.literal('commit'), id: Id, sub: Sub, ...commitFields })
+const ProduceOpWithoutRecords = z.strictObject({ ...produceFields, records: z.unknown().optional() })
+const CommitOp = z.strictObject({ op: z.literal('commit'), id: Id, sub: Sub, ...commitOpFields })
 const ReleaseOp = z.strictObject({ op: z.literal('release'), id: Id, sub: Sub })
 const UnsubscribeOp = z.strictObject({ op: z.literal('unsubscribe'), id: Id, sub: Sub })
-/** The operations of a queue receiver. See `queueOps`. */
-const { receive: ReceiveOp, ack: AckOp, nack: NackOp, extend: ExtendOp } = queueOps(Id)
+/** The operations of a queue receiver. See `queueSocketMessageSchemas`. */
+const { receive: ReceiveOp, ack: AckOp, nack: NackOp, extend: ExtendOp } = queueSocketMessageSchemas(Id)
 const PingOp = z.strictObject({ op: z.literal('ping'), id: Id })
 
-const Subscribing = {
+const subscribeFields = {
   op: z.literal('subscribe'),
   id: SubscribeOp.shape.id,
   tags: SubscribeOp.shape.tags,
   isolation: SubscribeOp.shape.isolation,
   credit: SubscribeOp.shape.credit,
 }
-const Reading = { ...Subscribing, replica: SubscribeOp.shape.replica }
+const readFields = { ...subscribeFields, replica: SubscribeOp.shape.replica }
 const Topics = z.array(TopicName).min(1).max(limits.FETCH_TOPICS_MAX).describe('Names of the topics to read.')
 const OneTopic = z.array(TopicName).min(1).max(1).describe('Name of the topic to read, as a list with one entry.')
 const Partition = z.int().min(0).describe('Read only this partition. `topics` must then have exactly one topic.')
-const Producing = {
+const documentedProduceFields = {
   op: z.literal('produce'),
   id: Id,
   topic: TopicName,
@@ -165,44 +171,44 @@ const Producing = {
  * The documented schemas of the client operations, keyed by message name. An operation with mutually exclusive fields
  * has one message per variant, so that the broker accepts every combination that the documentation allows.
  */
-export const clientOpShapes = {
+export const clientOpSchemas = {
   hello: HelloOp,
   subscribe: z.strictObject({
-    ...Reading,
+    ...readFields,
     topics: Topics,
-    from: StartText.optional().describe(
+    from: StartPositionTextSchema.optional().describe(
       'Start position: `earliest` (default), `latest`, `-N` for the last N records of each partition, or `@` ' +
         'followed by a time.',
     ),
   }),
   subscribePartition: z.strictObject({
-    ...Reading,
+    ...readFields,
     topics: OneTopic,
     partition: Partition,
-    from: StartInPartitionText.optional().describe(
+    from: PartitionStartPositionSchema.optional().describe(
       'Start position: `earliest` (default), `latest`, `-N` for the last N records, `@` followed by a time, or an ' +
         'offset if `partition` is set.',
     ),
   }),
   resume: z.strictObject({
-    ...Reading,
+    ...readFields,
     topics: Topics,
-    cursor: NamedCursorText.describe('Cursor to resume from. Cannot be combined with `from`.'),
+    cursor: ResponseCursorSchema.describe('Cursor to resume from. Cannot be combined with `from`.'),
   }),
   resumePartition: z.strictObject({
-    ...Reading,
+    ...readFields,
     topics: OneTopic,
     partition: Partition.optional(),
-    cursor: CursorText.describe('Cursor to resume from, or partition.offset pairs such as 0.42_1.17.'),
+    cursor: CursorTextSchema.describe('Cursor to resume from, or partition.offset pairs such as 0.42_1.17.'),
   }),
   join: z.strictObject({
-    ...Subscribing,
+    ...subscribeFields,
     topics: z.array(TopicName).min(1).max(limits.GROUP_TOPICS_MAX).describe('Names of the topics to subscribe to.'),
-    ...memberShape,
+    ...documentedGroupSubscribeFields,
   }),
   credit: CreditOp,
   produce: z.strictObject({
-    ...Producing,
+    ...documentedProduceFields,
     acks: z
       .enum(['all', '1'])
       .default('all')
@@ -210,25 +216,25 @@ export const clientOpShapes = {
     idempotencyKey: ProduceOp.shape.idempotencyKey,
   }),
   produceInTransaction: z.strictObject({
-    ...Producing,
-    transaction: TransactionText.describe(
+    ...documentedProduceFields,
+    transaction: TransactionIdSchema.describe(
       'Transaction id from `POST /v1/transactions`. The records become visible when the transaction commits.',
     ),
     acks: z.literal('all').default('all').describe('Must be `all` in a transaction.'),
     idempotencyKey: ProduceOp.shape.idempotencyKey,
   }),
   produceUnawaited: z.strictObject({
-    ...Producing,
+    ...documentedProduceFields,
     acks: z.literal('0').describe('Set to `0` to get a response without waiting for the records to be stored.'),
   }),
   commit: z.strictObject({
     op: z.literal('commit'),
     id: Id,
     sub: Sub,
-    cursor: NamedCursorText.describe('Cursor from a `records` message. Commits all records up to that position.'),
-    offsets: commitOffsets.optional(),
+    cursor: ResponseCursorSchema.describe('Cursor from a `records` message. Commits all records up to that position.'),
+    offsets: CommitOffsetsSchema.optional(),
   }),
-  commitOffsets: z.strictObject({ op: z.literal('commit'), id: Id, sub: Sub, offsets: commitOffsets }),
+  commitOffsets: z.strictObject({ op: z.literal('commit'), id: Id, sub: Sub, offsets: CommitOffsetsSchema }),
   release: ReleaseOp,
   unsubscribe: UnsubscribeOp,
   receive: ReceiveOp,
@@ -240,32 +246,32 @@ export const clientOpShapes = {
 
 export type SubscribeOp = z.output<typeof SubscribeOp>
 /** A parsed `produce` operation. `records` holds the unparsed bytes of a JSON array. */
-export type ProduceOp = Omit<z.output<typeof ProduceHead>, 'records'> & { records: Uint8Array }
+export type ProduceOp = Omit<z.output<typeof ProduceOpWithoutRecords>, 'records'> & { records: Uint8Array }
 /** An operation that starts receiving from a queue. */
 export type ReceiveOp = z.output<typeof ReceiveOp>
 /** An operation that acknowledges, rejects or extends the lease of received records. */
-export type SettleOp = z.output<typeof AckOp | typeof NackOp | typeof ExtendOp>
+export type QueueSettleOp = z.output<typeof AckOp | typeof NackOp | typeof ExtendOp>
 export type ClientOp =
   | ReceiveOp
-  | SettleOp
+  | QueueSettleOp
   | z.output<typeof SubscribeOp | typeof CreditOp | typeof CommitOp | typeof ReleaseOp>
   | z.output<typeof UnsubscribeOp | typeof PingOp>
   | z.output<typeof HelloOp>
   | ProduceOp
 
 /** A frame that failed validation. `id` and `sub` are null if the frame did not contain valid values for them. */
-export interface RefusedOp {
+export interface InvalidClientOp {
   op: 'refused'
   id: string | null
   sub: string | null
   problem: Problem
 }
 
-const shapes = {
+const opSchemas = {
   hello: HelloOp,
   subscribe: SubscribeOp,
   credit: CreditOp,
-  produce: ProduceHead,
+  produce: ProduceOpWithoutRecords,
   commit: CommitOp,
   release: ReleaseOp,
   unsubscribe: UnsubscribeOp,
@@ -285,20 +291,20 @@ const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
 
 /** Parses and validates one frame. Returns null if it is not a JSON object. */
-export function readOp(text: string): ClientOp | RefusedOp | null {
+export function parseClientOp(text: string): ClientOp | InvalidClientOp | null {
   // The substring may also occur in a value, which only costs an unnecessary scan.
-  const apart = text.includes('"produce"') ? partedFrame(text) : null
-  const head = apart?.head ?? text
+  const split = text.includes('"produce"') ? splitRecordsFromFrame(text) : null
+  const head = split?.head ?? text
   const tooLarge = checkJsonSize(head)
   // The id is unknown, because the message was not parsed.
   if (tooLarge !== null) return { op: 'refused', id: null, sub: null, problem: tooLarge }
-  const value = objectOf(head)
+  const value = parseJsonObject(head)
   if (value === null) return null
-  const op = checkedOp(value, apart)
+  const op = validateOp(value, split)
   return op instanceof Problem ? { op: 'refused', id: idOf(value['id']), sub: idOf(value['sub']), problem: op } : op
 }
 
-function objectOf(text: string): Record<string, unknown> | null {
+function parseJsonObject(text: string): Record<string, unknown> | null {
   try {
     const value: unknown = JSON.parse(text)
     return typeof value === 'object' && value !== null && !Array.isArray(value)
@@ -309,26 +315,29 @@ function objectOf(text: string): Record<string, unknown> | null {
   }
 }
 
-function checkedOp(value: Record<string, unknown>, apart: PartedFrame | null): ClientOp | Problem {
+function validateOp(value: Record<string, unknown>, split: SplitFrame | null): ClientOp | Problem {
   const { op } = value
   if (typeof op !== 'string') return Problem.at('/op', 'must be the name of an operation, such as "subscribe"')
-  if (!Object.hasOwn(shapes, op)) return unknownOp(op)
-  const checked = heldAgainst(shapes[op as keyof typeof shapes], value)
+  if (!Object.hasOwn(opSchemas, op)) return unknownOp(op)
+  const checked = validateWithSchema(opSchemas[op as keyof typeof opSchemas], value)
   if (checked instanceof Problem) return checked
   switch (checked.op) {
     case 'commit':
-      return commitFault(checked) ?? checked
+      return validateCommitOp(checked) ?? checked
     case 'subscribe':
-      return subscribeFault(checked) ?? checked
+      return validateSubscribeOp(checked) ?? checked
     case 'produce':
-      return producing(checked, apart)
+      return validateProduceOp(checked, split)
     default:
       return checked
   }
 }
 
-function producing(head: z.output<typeof ProduceHead>, apart: PartedFrame | null): ProduceOp | Problem {
-  const records = apart?.records ?? null
+function validateProduceOp(
+  head: z.output<typeof ProduceOpWithoutRecords>,
+  split: SplitFrame | null,
+): ProduceOp | Problem {
+  const records = split?.records ?? null
   if (records === null || records[0] !== OPEN_ARRAY) {
     return Problem.at('/records', `must be an array of records, nested at most ${limits.JSON_DEPTH_MAX} levels deep`)
   }
@@ -343,9 +352,9 @@ function producing(head: z.output<typeof ProduceHead>, apart: PartedFrame | null
 
 function unknownOp(op: string): Problem {
   const pointer = '/op'
-  const nearest = nearestName(op, Object.keys(shapes))
+  const nearest = nearestName(op, Object.keys(opSchemas))
   const hint =
-    nearest === null ? `the supported operations are ${Object.keys(shapes).join(', ')}` : `did you mean ${nearest}?`
+    nearest === null ? `the supported operations are ${Object.keys(opSchemas).join(', ')}` : `did you mean ${nearest}?`
   return Problem.at(pointer, `unknown op: ${hint}`)
 }
 
@@ -353,7 +362,7 @@ function idOf(value: unknown): string | null {
   return Id.safeParse(value).data ?? null
 }
 
-interface PartedFrame {
+interface SplitFrame {
   /** The frame's JSON text without the `records` field. */
   head: string
   records: Uint8Array
@@ -363,9 +372,9 @@ interface PartedFrame {
  * Splits a frame into its `records` bytes and the remaining JSON. Returns null if it is not a JSON object with a
  * `records` field. If the field is repeated, the last one wins, as in `JSON.parse`.
  */
-function partedFrame(text: string): PartedFrame | null {
+function splitRecordsFromFrame(text: string): SplitFrame | null {
   const bytes = encoder.encode(text)
-  const words = jsonWords(bytes)
+  const words = createJsonWordView(bytes)
   const end = bytes.length
   let records: Uint8Array | null = null
   const others: string[] = []
@@ -382,7 +391,7 @@ function partedFrame(text: string): PartedFrame | null {
     if (nameEnd < 0 || valueStart < 0) return null
     const valueEnd = skipJsonValue(bytes, valueStart, end, words)
     if (valueEnd < 0) return null
-    if (isJsonString(bytes, at, nameEnd, 'records')) {
+    if (jsonStringEquals(bytes, at, nameEnd, 'records')) {
       records = bytes.slice(skipJsonSpace(bytes, valueStart, end), valueEnd)
       if (from >= 0) others.push(decoder.decode(bytes.subarray(from, to)))
       from = -1

@@ -5,35 +5,35 @@ import type { Caller } from '../../auth/index.ts'
 import type { ClientOp } from '../schemas/push-ops.ts'
 import type { Problem } from '../../wire/index.ts'
 
-type Row<Name extends ClientOp['op']> = (caller: Caller, op: Extract<ClientOp, { op: Name }>) => Problem | null
+type OpAuthorizer<Name extends ClientOp['op']> = (caller: Caller, op: Extract<ClientOp, { op: Name }>) => Problem | null
 
-const nothing = (): null => null
+const alwaysAllow = (): null => null
 
 /**
  * The authorization check for each operation. Commits, releases and acknowledgements refer to a subscription that was
  * authorized when it was created. A commit can also name topics, which requires `describe` because the response reveals
  * whether they exist.
  */
-const rows: { readonly [Name in ClientOp['op']]: Row<Name> } = {
-  hello: nothing,
-  ping: nothing,
-  credit: nothing,
+const authorizers: { readonly [Name in ClientOp['op']]: OpAuthorizer<Name> } = {
+  hello: alwaysAllow,
+  ping: alwaysAllow,
+  credit: alwaysAllow,
   commit: (caller, { offsets = [] }) =>
     caller.topicsRefusal(
       'describe',
       offsets.map(({ topic }) => topic),
     ),
-  release: nothing,
-  unsubscribe: nothing,
+  release: alwaysAllow,
+  unsubscribe: alwaysAllow,
   subscribe: (caller, { topics, group }) =>
     (group === undefined ? null : caller.groupRefusal('consume', group)) ?? caller.topicsRefusal('read', topics),
   receive: (caller, { topic, queue }) => caller.topicsRefusal('read', [topic]) ?? caller.groupRefusal('consume', queue),
-  ack: nothing,
-  nack: nothing,
-  extend: nothing,
+  ack: alwaysAllow,
+  nack: alwaysAllow,
+  extend: alwaysAllow,
   produce: (caller, { topic }) => caller.topicsRefusal('write', [topic]),
 }
 
-export function refusalOfOp(caller: Caller, op: ClientOp): Problem | null {
-  return caller.standing.isFree ? null : (rows[op.op] as Row<ClientOp['op']>)(caller, op)
+export function authorizeClientOp(caller: Caller, op: ClientOp): Problem | null {
+  return caller.permissions.isFree ? null : (authorizers[op.op] as OpAuthorizer<ClientOp['op']>)(caller, op)
 }

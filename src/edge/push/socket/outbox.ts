@@ -2,10 +2,10 @@
 // buffers a message, no further chunk is sent until the buffer drains, so a slow reader has at most one chunk in
 // memory.
 
-import type { Flushed, Flushes } from '../flushes.ts'
+import type { Flushable, SocketFlushScheduler } from '../flushes.ts'
 
 /** The subset of Bun's server WebSocket that push connections use. */
-export interface RawSocket {
+export interface RawClientSocket {
   /** IP address of the client, or of its proxy. */
   readonly remoteAddress: string
   /** Returns the number of bytes sent, -1 if the message was buffered, or 0 if it was dropped. */
@@ -18,19 +18,19 @@ export interface RawSocket {
 }
 
 /** The queue is flushed immediately at this size, because batching it with later messages would save little. */
-const FLUSH_CHARS = 64 * 1024
+const FLUSH_THRESHOLD_CHARS = 64 * 1024
 
-export class Outbox implements Flushed {
+export class SocketSendQueue implements Flushable {
   /** True while Bun is buffering outgoing data for this socket. */
   isStalled = false
-  readonly #raw: RawSocket
-  readonly #flushes: Flushes
+  readonly #raw: RawClientSocket
+  readonly #flushes: SocketFlushScheduler
   readonly #onStalled: () => void
   readonly #onDropped: () => void
   #texts: string[] = []
   #chars = 0
 
-  constructor(raw: RawSocket, flushes: Flushes, onStalled: () => void, onDropped: () => void) {
+  constructor(raw: RawClientSocket, flushes: SocketFlushScheduler, onStalled: () => void, onDropped: () => void) {
     this.#raw = raw
     this.#flushes = flushes
     this.#onStalled = onStalled
@@ -41,8 +41,8 @@ export class Outbox implements Flushed {
   send(text: string): void {
     this.#texts.push(text)
     this.#chars += text.length
-    if (this.#chars >= FLUSH_CHARS) this.flush()
-    else if (this.#texts.length === 1) this.#flushes.soon(this)
+    if (this.#chars >= FLUSH_THRESHOLD_CHARS) this.flush()
+    else if (this.#texts.length === 1) this.#flushes.schedule(this)
   }
 
   /** Sends the queued messages, in one system call if possible. */

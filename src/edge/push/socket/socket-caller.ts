@@ -3,94 +3,94 @@
 
 import { limits } from '../../../core/base/index.ts'
 import type { Caller } from '../../auth/index.ts'
-import type { Join } from '../../../core/groups/index.ts'
+import type { JoinCommand } from '../../../core/groups/index.ts'
 import { Problem } from '../../wire/index.ts'
 import type { SubscribeOp } from '../schemas/push-ops.ts'
 import type { PushContext } from '../context.ts'
-import { errorMessage, welcomeMessage } from '../messages.ts'
-import { joinOf } from '../member/member-join.ts'
-import { Pace } from '../pace.ts'
+import { encodeErrorMessage, encodeWelcomeMessage } from '../messages.ts'
+import { buildJoinCommand } from '../member/member-join.ts'
+import { PushQuotaThrottle } from '../pace.ts'
 
 export class SocketCaller {
   readonly #context: PushContext
   /** Called when the caller's permissions may have changed, or when quota throttling ends. */
-  readonly #judge: () => void
+  readonly #onAccessChanged: () => void
   readonly #address: string
-  #now: Caller
+  #current: Caller
   #unwatch: () => void
   #isEnded = false
-  readonly #pace: Pace
+  readonly #throttle: PushQuotaThrottle
 
-  constructor(context: PushContext, caller: Caller, address: string, judge: () => void) {
+  constructor(context: PushContext, caller: Caller, address: string, onAccessChanged: () => void) {
     this.#address = address
-    this.#pace = new Pace(caller.allowance, context, judge)
+    this.#throttle = new PushQuotaThrottle(caller.allowance, context, onAccessChanged)
     this.#context = context
-    this.#judge = judge
-    this.#now = caller
-    this.#unwatch = context.gate.watch(caller, judge)
+    this.#onAccessChanged = onAccessChanged
+    this.#current = caller
+    this.#unwatch = context.gate.watch(caller, onAccessChanged)
   }
 
-  get now(): Caller {
-    return this.#now
+  get current(): Caller {
+    return this.#current
   }
 
   /** Records a denied operation in the audit log and returns the error message for the client. */
-  refused(id: string | null, op: string, problem: Problem): string {
+  auditDenial(id: string | null, op: string, problem: Problem): string {
     const { resource = {} } = problem.numbers as { resource?: Readonly<Record<string, string>> }
-    this.#context.audit?.refused({
-      principal: this.#now.principal,
+    this.#context.audit?.logRejection({
+      principal: this.#current.principal,
       address: this.#address,
       action: `socket ${op}`,
       resource,
       status: problem.status,
       code: problem.code,
     })
-    return errorMessage({ id }, problem)
+    return encodeErrorMessage({ id }, problem)
   }
 
   /** Builds a join command for a member that this caller will own. */
-  joinOf(op: SubscribeOp, group: string, member: string): Omit<Join, 'kind'> {
-    return joinOf(op, group, member, this.#now.askerAt(this.#context.broker.image.featureLevel))
+  buildJoin(op: SubscribeOp, group: string, member: string): Omit<JoinCommand, 'kind'> {
+    return buildJoinCommand(op, group, member, this.#current.memberOwnerAt(this.#context.broker.image.featureLevel))
   }
 
   /** True while sending is paused because the caller has exceeded its quota. */
-  get isHeld(): boolean {
-    return this.#pace.isHeld
+  get isThrottled(): boolean {
+    return this.#throttle.isThrottled
   }
 
   /** Charges an outgoing message to the caller's quota and returns it unchanged. */
-  paid(text: string): string {
-    this.#pace.spend(text.length)
+  chargeQuota(text: string): string {
+    this.#throttle.spend(text.length)
     return text
   }
 
   welcome(): string {
     const { nodeId, heartbeatMs } = this.#context
-    return welcomeMessage(nodeId, limits.SOCKET_FRAME_BYTES_MAX, heartbeatMs, this.#now.standing.expiresAt)
+    return encodeWelcomeMessage(nodeId, limits.SOCKET_FRAME_BYTES_MAX, heartbeatMs, this.#current.permissions.expiresAt)
   }
 
   /**
    * Replaces the socket's credential and returns a new welcome message. If the token is rejected, returns an error
    * message and keeps the previous credential.
    */
-  async show(id: string | null, token: string): Promise<string> {
+  async reauthenticate(id: string | null, token: string): Promise<string> {
     const { gate } = this.#context
-    const caller = await gate.admitLate(`Bearer ${token}`)
-    if (caller instanceof Problem) return this.refused(id, 'hello', caller)
-    const { principal, isAnonymous } = this.#now
+    const caller = await gate.authenticateWithRefresh(`Bearer ${token}`)
+    if (caller instanceof Problem) return this.auditDenial(id, 'hello', caller)
+    const { principal, isAnonymous } = this.#current
     if (caller.principal !== principal && !isAnonymous) {
       const problem = new Problem(
         'not-allowed',
         `This connection is authenticated as ${principal}. Open a new connection to use another principal.`,
         { principal },
       )
-      return this.refused(id, 'hello', problem)
+      return this.auditDenial(id, 'hello', problem)
     }
     if (!this.#isEnded) {
       this.#unwatch()
-      this.#now = caller.metered(this.#now.allowance)
-      this.#unwatch = gate.watch(this.#now, this.#judge)
-      this.#judge()
+      this.#current = caller.withQuota(this.#current.allowance)
+      this.#unwatch = gate.watch(this.#current, this.#onAccessChanged)
+      this.#onAccessChanged()
     }
     return this.welcome()
   }

@@ -2,25 +2,28 @@
 
 import { limits } from '../../../core/base/index.ts'
 import type { FetchStart } from '../../../core/contracts/index.ts'
-import { Problem, readCursor, readStart } from '../../wire/index.ts'
+import { Problem, readCursor, parseStartParameter } from '../../wire/index.ts'
 import type { ReceiveOp, SubscribeOp } from '../schemas/push-ops.ts'
-import { Credit } from '../feed/credit.ts'
+import { SubscriptionCredit } from '../feed/credit.ts'
 import type { PushRequest } from '../opening.ts'
-import type { Unit } from '../feed/unit.ts'
+import type { RecordChunk } from '../feed/unit.ts'
 
 const EARLIEST: FetchStart = { kind: 'earliest' }
 
 /**
  * Returns the initial credit of a subscription, or null if it does not use credit and is limited only by backpressure.
  */
-export function creditOf({ credit }: SubscribeOp): Credit | null {
-  return credit === undefined ? null : new Credit(credit.records, credit.bytes)
+export function createInitialCredit({ credit }: SubscribeOp): SubscriptionCredit | null {
+  return credit === undefined ? null : new SubscriptionCredit(credit.records, credit.bytes)
 }
 
 /**
  * Checks whether a new subscription can be added to the `open` ones of a socket. Returns the error, or null if it can.
  */
-export function subscribeFault(op: SubscribeOp | ReceiveOp, open: ReadonlyMap<string, unknown>): Problem | null {
+export function validateNewSubscription(
+  op: SubscribeOp | ReceiveOp,
+  open: ReadonlyMap<string, unknown>,
+): Problem | null {
   if (open.has(op.id)) return Problem.at('/id', 'a subscription with this id is already open on this connection')
   if (open.size >= limits.SOCKET_SUBSCRIPTIONS_MAX) {
     const subscriptionsMax = limits.SOCKET_SUBSCRIPTIONS_MAX
@@ -38,10 +41,10 @@ export function subscribeFault(op: SubscribeOp | ReceiveOp, open: ReadonlyMap<st
 }
 
 /** Converts a `subscribe` operation without a group to a read request. Returns an error if its fields conflict. */
-export function requestOf(op: SubscribeOp, nowMs: number): PushRequest | Problem {
+export function toPushRequest(op: SubscribeOp, nowMs: number): PushRequest | Problem {
   const { topics, partition = null } = op
   if (partition !== null && topics.length > 1) return Problem.at('/partition', 'can only be used with a single topic')
-  const start = startOf(op, nowMs)
+  const start = parseStartPosition(op, nowMs)
   if (start instanceof Problem) return start
   const tags = op.tags === undefined ? null : new Set(op.tags)
   const mode = { isNearest: op.replica === 'nearest', isUncommitted: op.isolation === 'uncommitted' }
@@ -49,8 +52,9 @@ export function requestOf(op: SubscribeOp, nowMs: number): PushRequest | Problem
 }
 
 /** Parses the start position of a subscription. Returns an error if it is invalid or ambiguous. */
-function startOf({ topics, partition, cursor, from }: SubscribeOp, nowMs: number): FetchStart | Problem {
-  if (cursor === undefined) return from === undefined ? EARLIEST : readStart(from, nowMs, partition !== undefined)
+function parseStartPosition({ topics, partition, cursor, from }: SubscribeOp, nowMs: number): FetchStart | Problem {
+  if (cursor === undefined)
+    return from === undefined ? EARLIEST : parseStartParameter(from, nowMs, partition !== undefined)
   if (from !== undefined) return Problem.at('/from', 'cursor and from cannot be used together')
   const entries = readCursor(cursor)
   if (entries instanceof Problem) return entries
@@ -63,11 +67,11 @@ function startOf({ topics, partition, cursor, from }: SubscribeOp, nowMs: number
   return { kind: 'cursor', entries }
 }
 
-export function noSuchMember(sub: string): Problem {
+export function unknownMemberSubscriptionError(sub: string): Problem {
   return Problem.at('/sub', `this connection has no group subscription with id ${JSON.stringify(sub)}`)
 }
 
-export function noSuchSubscription(sub: string): Problem {
+export function unknownSubscriptionError(sub: string): Problem {
   return Problem.at('/sub', `this connection has no subscription with id ${JSON.stringify(sub)}`)
 }
 
@@ -75,13 +79,13 @@ export function noSuchSubscription(sub: string): Problem {
  * Builds the error for a record that does not fit in a frame. It includes the cursor after the record, so that the
  * client can resume there.
  */
-export function tooLargeForFrame(unit: Unit, bytes: number): Problem {
-  const { partition, offset } = unit.firstPlace
+export function recordTooLargeForFrameError(chunk: RecordChunk, bytes: number): Problem {
+  const { partition, offset } = chunk.firstRecordPosition
   const frameBytesMax = limits.SOCKET_FRAME_BYTES_MAX
   return new Problem(
     'record-too-large',
     `The record at offset ${offset} of partition ${partition} needs a frame of ${bytes} bytes, which exceeds the ` +
       'frame limit. Fetch it over HTTP, then subscribe again from nextCursor.',
-    { topic: unit.topic, partition, offset, bytes, frameBytesMax, nextCursor: unit.cursor },
+    { topic: chunk.topic, partition, offset, bytes, frameBytesMax, nextCursor: chunk.cursor },
   )
 }

@@ -6,67 +6,73 @@ import { type ProduceOutcome, type ProduceRequest, ProduceSession } from '../../
 import type { ProduceRefusal } from '../../../core/contracts/index.ts'
 import type { Caller } from '../../auth/index.ts'
 import {
-  type BodyFault,
+  type BodyValidationError,
   ByteWriter,
-  heldTransaction,
-  keptMembers,
-  partialProblem,
+  parseOwnedTransactionId,
+  produceResultFields,
+  partialProduceProblem,
   Problem,
-  problemOf,
-  problemOfFault,
+  refusalToProblem,
+  bodyErrorToProblem,
   readJsonBody,
-  requestKeyOf,
-  SizeCheck,
+  hashIdempotencyKey,
+  RecordSizeCheckSink,
 } from '../../wire/index.ts'
-import { keepLater, writeKept } from '../../api/schedules/index.ts'
+import { scheduleDelayedRecords, writeScheduledResponse } from '../../api/schedules/index.ts'
 import type { ProduceOp } from '../schemas/push-ops.ts'
-import { errorMessage } from '../messages.ts'
+import { encodeErrorMessage } from '../messages.ts'
 
 /**
  * Body parameters for the idempotency fingerprint. They match the HTTP defaults for JSON, so that a request can be
  * retried over either transport.
  */
-const MEANING = JSON.stringify(['json', 'none', null, null, null])
+const JSON_BODY_FINGERPRINT = JSON.stringify(['json', 'none', null, null, null])
 
 /**
  * Appends the records of a `produce` operation. Returns or resolves once their order is fixed, so that the next
  * operation can append after them. Calls `respond` once, when the outcome is known.
  */
-export function produceOver(
+export function handleSocketProduce(
   broker: Broker,
   caller: Caller,
   op: ProduceOp,
-  answer: (text: string) => void,
+  respond: (text: string) => void,
   onFailure: (error: unknown) => void,
 ): void | Promise<void> {
-  const over = caller.allowance?.refusal('produceBytes') ?? null
-  if (over !== null) return answer(errorMessage(op, over))
+  const quotaError = caller.allowance?.refusal('produceBytes') ?? null
+  if (quotaError !== null) return respond(encodeErrorMessage(op, quotaError))
   caller.allowance?.take('produceBytes', op.records.length)
-  const request = requestOf(broker, caller, op)
-  if (request instanceof Problem) return answer(errorMessage(op, request))
+  const request = toProduceRequest(broker, caller, op)
+  if (request instanceof Problem) return respond(encodeErrorMessage(op, request))
   if (broker.image.topicNamed(op.topic) === null) {
-    const check = new SizeCheck()
+    const check = new RecordSizeCheckSink()
     const fault = readJsonBody(op.records, check, broker.codec)
-    if (fault !== null) return answerFault(broker, op, request, fault, answer, onFailure)
-    if (check.problem !== null) return answer(errorMessage({ id: op.id }, check.problem))
+    if (fault !== null) return handleBodyError(broker, op, request, fault, respond, onFailure)
+    if (check.problem !== null) return respond(encodeErrorMessage({ id: op.id }, check.problem))
   }
   const opened = broker.openProduce(request)
-  if (opened instanceof Promise) return opened.then((late) => append(broker, op, request, late, answer, onFailure))
-  return append(broker, op, request, opened, answer, onFailure)
+  if (opened instanceof Promise) return opened.then((late) => append(broker, op, request, late, respond, onFailure))
+  return append(broker, op, request, opened, respond, onFailure)
 }
 
-function requestOf(
+function toProduceRequest(
   broker: Broker,
   caller: Caller,
   { topic, partition, acks, transaction: name, idempotencyKey, records }: ProduceOp,
 ): ProduceRequest | Problem {
   const { codec } = broker
-  const transaction = name === undefined ? null : heldTransaction(name, caller)
+  const transaction = name === undefined ? null : parseOwnedTransactionId(name, caller)
   if (transaction instanceof Problem) return transaction
   const key =
     idempotencyKey === undefined
       ? null
-      : requestKeyOf({ topic, transaction }, caller.idempotencyScope, idempotencyKey, MEANING, codec)
+      : hashIdempotencyKey(
+          { topic, transaction },
+          caller.idempotencyScope,
+          idempotencyKey,
+          JSON_BODY_FINGERPRINT,
+          codec,
+        )
   if (key !== null) key.bodySeed = codec.xxHash64(records, key.bodySeed)
   return {
     topic,
@@ -87,11 +93,11 @@ function append(
   op: ProduceOp,
   request: ProduceRequest,
   session: ProduceSession | ProduceRefusal,
-  answer: (text: string) => void,
+  respond: (text: string) => void,
   onFailure: (error: unknown) => void,
 ): void | Promise<void> {
   const { id } = op
-  if (!(session instanceof ProduceSession)) return answer(errorMessage({ id }, problemOf(session)))
+  if (!(session instanceof ProduceSession)) return respond(encodeErrorMessage({ id }, refusalToProblem(session)))
   let fault: ReturnType<typeof readJsonBody> | undefined
   try {
     fault = readJsonBody(op.records, session, broker.codec)
@@ -99,53 +105,53 @@ function append(
     // Abandon the session on an exception too, because retries with the same idempotency key wait for it to end.
     if (fault !== null) session.abandon()
   }
-  if (fault !== null) return answerFault(broker, op, request, fault, answer, onFailure)
+  if (fault !== null) return handleBodyError(broker, op, request, fault, respond, onFailure)
   const taken = op.acks === '0' ? session.recordCount : null
-  session.finish().then((outcome) => answer(outcomeMessage(broker, id, outcome, taken)), onFailure)
+  session.finish().then((outcome) => respond(encodeProduceOutcome(broker, id, outcome, taken)), onFailure)
 }
 
-function answerFault(
+function handleBodyError(
   broker: Broker,
   op: ProduceOp,
   request: ProduceRequest,
-  fault: BodyFault,
-  answer: (text: string) => void,
+  fault: BodyValidationError,
+  respond: (text: string) => void,
   onFailure: (error: unknown) => void,
 ): void | Promise<void> {
-  if (fault.code === 'later') return produceLater(broker, op, request).then(answer, onFailure)
-  answer(errorMessage({ id: op.id }, problemOfFault({ ...fault, pointer: `/records${fault.pointer}` })))
+  if (fault.code === 'later') return produceDelayed(broker, op, request).then(respond, onFailure)
+  respond(encodeErrorMessage({ id: op.id }, bodyErrorToProblem({ ...fault, pointer: `/records${fault.pointer}` })))
 }
 
 /** Schedules records that specify their own delivery time, and returns the response message. */
-async function produceLater(
+async function produceDelayed(
   broker: Broker,
   { id, topic, records }: ProduceOp,
   request: ProduceRequest,
 ): Promise<string> {
-  const kept = await keepLater(
+  const kept = await scheduleDelayedRecords(
     broker,
     request,
     null,
     records,
     (sink) => readJsonBody(records, sink, broker.codec) ?? 'records',
   )
-  if (kept instanceof Problem) return errorMessage({ id }, kept)
+  if (kept instanceof Problem) return encodeErrorMessage({ id }, kept)
   const created = kept.created ? ',"created":true' : ''
   const head = `{"op":"produced","id":${JSON.stringify(id)},"topic":"${topic}"${created}`
   const out = new ByteWriter()
-  writeKept(out, `${head},"count":${kept.count}${kept.replayed ? ',"replayed":true' : ''}`, kept)
+  writeScheduledResponse(out, `${head},"count":${kept.count}${kept.replayed ? ',"replayed":true' : ''}`, kept)
   return new TextDecoder().decode(out.view())
 }
 
-function outcomeMessage(broker: Broker, id: string, outcome: ProduceOutcome, taken: number | null): string {
+function encodeProduceOutcome(broker: Broker, id: string, outcome: ProduceOutcome, taken: number | null): string {
   const { refusal, topic, created, replayed } = outcome
   if (refusal !== null) {
     const kept = refusal.kind === 'key-conflict' ? 0 : outcome.count
     const first = { record: outcome.firstUnaccepted, line: null }
-    return errorMessage({ id }, partialProblem(broker, problemOf(refusal), outcome, kept, first))
+    return encodeErrorMessage({ id }, partialProduceProblem(broker, refusalToProblem(refusal), outcome, kept, first))
   }
   const head = `{"op":"produced","id":${JSON.stringify(id)},"topic":"${topic.name}"${created ? ',"created":true' : ''}`
   if (taken !== null) return `${head},"count":${taken}}`
   const repeated = replayed ? ',"replayed":true' : ''
-  return `${head},"count":${outcome.count}${repeated},${keptMembers(broker, outcome)}}`
+  return `${head},"count":${outcome.count}${repeated},${produceResultFields(broker, outcome)}}`
 }

@@ -12,7 +12,7 @@ const BUFFER_BYTES_MAX = 4 * limits.SOCKET_FRAME_BYTES_MAX
  * Returns the WebSocket settings. A socket that receives nothing, not even a pong, for `idleS` seconds is closed. Bun
  * requires at least 8.
  */
-export function socketSettings(idleS: number) {
+export function createWebSocketSettings(idleS: number) {
   return {
     maxPayloadLength: limits.SOCKET_FRAME_BYTES_MAX,
     backpressureLimit: BUFFER_BYTES_MAX,

@@ -7,66 +7,66 @@
 // while too many bytes of operations are in flight or too many responses are unread.
 
 import { limits } from '../../../core/base/index.ts'
-import type { Join } from '../../../core/groups/index.ts'
+import type { JoinCommand } from '../../../core/groups/index.ts'
 import type { Caller } from '../../auth/index.ts'
 import {
   type ClientOp,
-  readOp,
+  parseClientOp,
   type ReceiveOp,
-  type RefusedOp,
-  type SettleOp,
+  type InvalidClientOp,
+  type QueueSettleOp,
   type SubscribeOp,
 } from '../schemas/push-ops.ts'
-import { cursorOf, Problem, problemOf, servedByOf } from '../../wire/index.ts'
-import { openPush, type PushRequest, subscriptionOn } from '../opening.ts'
-import type { Pushing } from '../subscription.ts'
-import type { Reset } from '../feed/unit-reader.ts'
-import type { Unit } from '../feed/unit.ts'
-import type { AssignedPlace, MemberPlace } from '../member/member-holds.ts'
-import { Member, type MemberOutlet } from '../member.ts'
+import { fetchSessionCursor, Problem, refusalToProblem, servingBrokerIds } from '../../wire/index.ts'
+import { openPushSession, type PushRequest, createSubscription } from '../opening.ts'
+import type { ActiveSubscription } from '../subscription.ts'
+import type { OffsetResetStep } from '../feed/unit-reader.ts'
+import type { RecordChunk } from '../feed/unit.ts'
+import type { AssignedPartitionOffset, MemberPartition } from '../member/member-holds.ts'
+import { PushGroupMember, type MemberOutlet } from '../member.ts'
 import {
-  answerMessage,
-  assignedMessage,
-  deliveryMessage,
-  drainMessage,
-  errorMessage,
-  joinedMessage,
-  positionMessage,
-  resetMessage,
-  revokedMessage,
-  subscribedMessage,
+  encodeReplyMessage,
+  encodeAssignedMessage,
+  encodeDeliveryMessage,
+  encodeDrainMessage,
+  encodeErrorMessage,
+  encodeJoinedMessage,
+  encodePositionMessage,
+  encodeResetMessage,
+  encodeRevokedMessage,
+  encodeSubscribedMessage,
 } from '../messages.ts'
 import type { PushContext } from '../context.ts'
-import { type DeliveryOutlet, Receiving } from '../queue/receiving.ts'
-import { Outbox, type RawSocket } from './outbox.ts'
+import { type DeliveryOutlet, PushQueueReceiver } from '../queue/receiving.ts'
+import { SocketSendQueue, type RawClientSocket } from './outbox.ts'
 import type { SlowReader } from '../slow-readers.ts'
 import { SocketCaller } from './socket-caller.ts'
-import { refusalOfOp } from './op-needs.ts'
-import { CloseCode, DRAINED_BYTES, UNREAD_BYTES_MAX } from './socket-bounds.ts'
+import { authorizeClientOp } from './op-needs.ts'
+import { PushCloseCode, SOCKET_DRAINED_BYTES_MAX, UNREAD_RESPONSE_BYTES_MAX } from './socket-bounds.ts'
 import {
-  creditOf,
-  noSuchMember,
-  noSuchSubscription,
-  requestOf,
-  subscribeFault,
-  tooLargeForFrame,
+  createInitialCredit,
+  unknownMemberSubscriptionError,
+  unknownSubscriptionError,
+  toPushRequest,
+  validateNewSubscription,
+  recordTooLargeForFrameError,
 } from './socket-ops.ts'
-import { produceOver } from './socket-produce.ts'
+import { handleSocketProduce } from './socket-produce.ts'
 
 export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
-  readonly way = 'ws'
+  readonly transport = 'ws'
   readonly #context: PushContext
   readonly #caller: SocketCaller
-  readonly #raw: RawSocket
-  readonly #outbox: Outbox
-  readonly #subscriptions = new Map<string, Pushing>()
+  readonly #raw: RawClientSocket
+  readonly #sendQueue: SocketSendQueue
+  readonly #subscriptions = new Map<string, ActiveSubscription>()
   /** The operation that opened each subscription. It is authorized again when the caller's permissions change. */
-  readonly #asked = new WeakMap<Pushing, SubscribeOp | ReceiveOp>()
+  readonly #openingOps = new WeakMap<ActiveSubscription, SubscribeOp | ReceiveOp>()
   /** Resolves when the latest asynchronous operation finishes. Null if none is in progress. */
-  #ahead: Promise<void> | null = null
+  #pendingOperation: Promise<void> | null = null
   /** Total size of the operations that have been received but have no response yet. */
-  #underWayBytes = 0
-  #underWayCount = 0
+  #inFlightBytes = 0
+  #inFlightCount = 0
   #isPaused = false
   #isDraining = false
   #isClosed = false
@@ -76,15 +76,15 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
   #stalledAtMs = 0
   #stalledBytes = 0
 
-  constructor(context: PushContext, caller: Caller, raw: RawSocket) {
+  constructor(context: PushContext, caller: Caller, raw: RawClientSocket) {
     this.#context = context
-    this.#caller = new SocketCaller(context, caller, raw.remoteAddress, () => this.judge())
+    this.#caller = new SocketCaller(context, caller, raw.remoteAddress, () => this.reauthorize())
     this.#raw = raw
-    this.#outbox = new Outbox(
+    this.#sendQueue = new SocketSendQueue(
       raw,
       context.flushes,
       () => this.#onStalled(),
-      () => this.letGo(),
+      () => this.disconnect(),
     )
     this.#send(this.#caller.welcome())
   }
@@ -94,19 +94,20 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
   }
 
   /** Handles an incoming frame. `text` is null for a binary frame. */
-  message(text: string | null): void {
+  onMessage(text: string | null): void {
     if (this.#isClosed) return
-    const op = text === null ? null : readOp(text)
+    const op = text === null ? null : parseClientOp(text)
     if (op === null || text === null)
-      return this.#close(CloseCode.badFrame, 'each frame must be a text frame with one JSON object')
-    if (this.#isDraining) return this.#send(errorMessage({ id: op.id ?? null }, problemOf({ kind: 'closing' })))
-    if (this.#ahead === null) {
+      return this.#close(PushCloseCode.badFrame, 'each frame must be a text frame with one JSON object')
+    if (this.#isDraining)
+      return this.#send(encodeErrorMessage({ id: op.id ?? null }, refusalToProblem({ kind: 'closing' })))
+    if (this.#pendingOperation === null) {
       const done = this.#perform(op, text.length)
-      if (done instanceof Promise) this.#await(done, 0)
+      if (done instanceof Promise) this.#blockLaterOperations(done, 0)
     } else {
-      this.#begin(text.length)
-      this.#await(
-        this.#ahead.then(() => this.#perform(op, text.length)),
+      this.#beginOperation(text.length)
+      this.#blockLaterOperations(
+        this.#pendingOperation.then(() => this.#perform(op, text.length)),
         text.length,
       )
     }
@@ -116,35 +117,37 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
    * Rechecks the caller's permissions. Closes the socket if the credential is no longer valid, ends the subscriptions
    * that are no longer allowed, and resumes the others.
    */
-  judge(): void {
-    const { ended } = this.#caller.now.standing
+  reauthorize(): void {
+    const { ended } = this.#caller.current.permissions
     // A broker that is cut off from its cluster cannot verify keys, so it uses a close code that makes the client
     // retry.
-    if (ended !== null) return this.#close(ended.body().retryable ? CloseCode.slow : CloseCode.credential, ended.code)
+    if (ended !== null)
+      return this.#close(ended.body().retryable ? PushCloseCode.slow : PushCloseCode.credential, ended.code)
     for (const subscription of [...this.#subscriptions.values()]) {
-      const denied = refusalOfOp(this.#caller.now, this.#asked.get(subscription)!)
+      const denied = authorizeClientOp(this.#caller.current, this.#openingOps.get(subscription)!)
       if (denied === null) subscription.resume()
       else this.sendEnd(subscription, denied)
     }
   }
 
   /** Resumes the subscriptions if the send buffer has drained. Called when Bun has sent some buffered data. */
-  drained(): void {
-    if (this.#isClosed || !this.#outbox.isStalled || this.#raw.getBufferedAmount() > DRAINED_BYTES) return
-    this.#outbox.isStalled = false
+  onDrained(): void {
+    if (this.#isClosed || !this.#sendQueue.isStalled || this.#raw.getBufferedAmount() > SOCKET_DRAINED_BYTES_MAX) return
+    this.#sendQueue.isStalled = false
     this.#context.slow.delete(this)
-    this.#mindReading()
+    this.#updateBackpressure()
     for (const subscription of this.#subscriptions.values()) subscription.resume()
   }
 
   /** Releases the socket's subscriptions and resources. Called when either side closes the connection. */
-  closed(): void {
+  onClosed(): void {
     if (this.#isClosed) return
     this.#isClosed = true
     this.#caller.end()
-    this.#outbox.clear()
+    this.#sendQueue.clear()
     this.#context.slow.delete(this)
-    for (const subscription of this.#subscriptions.values()) void this.#drop(subscription, !this.#isDraining)
+    for (const subscription of this.#subscriptions.values())
+      void this.#closeSubscription(subscription, !this.#isDraining)
     this.#subscriptions.clear()
   }
 
@@ -154,89 +157,89 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
    */
   drain(afterMs: number): void {
     this.#isDraining = true
-    this.#send(drainMessage(afterMs))
-    if (this.#underWayCount === 0) this.restart()
+    this.#send(encodeDrainMessage(afterMs))
+    if (this.#inFlightCount === 0) this.closeForRestart()
   }
 
   /** Closes the socket with code 1012, on which clients reconnect immediately. */
-  restart(): void {
-    this.#close(CloseCode.restart, 'the broker is restarting')
+  closeForRestart(): void {
+    this.#close(PushCloseCode.restart, 'the broker is restarting')
   }
 
   /** Closes the socket if the client has read none of the buffered data for `slowMs`. */
-  lookAgain(nowMs: number): void {
+  checkTimeout(nowMs: number): void {
     const buffered = this.#raw.getBufferedAmount()
     if (buffered < this.#stalledBytes) {
       this.#stalledAtMs = nowMs
       this.#stalledBytes = buffered
     } else if (nowMs - this.#stalledAtMs >= this.#context.slowMs) {
-      this.letGo()
+      this.disconnect()
     }
   }
 
-  letGo(): void {
-    this.#close(CloseCode.slow, 'client too slow: reconnect and resume from the last cursor')
+  disconnect(): void {
+    this.#close(PushCloseCode.slow, 'client too slow: reconnect and resume from the last cursor')
   }
 
   // --- Subscription output ---
 
   get isWritable(): boolean {
-    return !this.#outbox.isStalled && !this.#isClosed && !this.#isDraining && !this.#caller.isHeld
+    return !this.#sendQueue.isStalled && !this.#isClosed && !this.#isDraining && !this.#caller.isThrottled
   }
 
   /**
    * Sends a chunk and returns its size in bytes. If it does not fit in a frame, sends an error instead and returns -1,
    * which pauses the subscription.
    */
-  sendUnit({ name }: Pushing, unit: Unit): number {
-    const frame = unit.frame(name)
-    const bytes = unit.bytesOf(frame)
+  sendChunk({ name }: ActiveSubscription, chunk: RecordChunk): number {
+    const frame = chunk.frame(name)
+    const bytes = chunk.bytesOf(frame)
     if (bytes > limits.SOCKET_FRAME_BYTES_MAX) {
-      this.#send(errorMessage({ sub: name }, tooLargeForFrame(unit, bytes)))
+      this.#send(encodeErrorMessage({ sub: name }, recordTooLargeForFrameError(chunk, bytes)))
       return -1
     }
-    this.#send(this.#caller.paid(frame))
+    this.#send(this.#caller.chargeQuota(frame))
     return bytes
   }
 
-  sendPosition({ name }: Pushing, cursor: string): void {
-    this.#send(positionMessage(name, cursor))
+  sendPosition({ name }: ActiveSubscription, cursor: string): void {
+    this.#send(encodePositionMessage(name, cursor))
   }
 
-  sendDelivery({ name }: Pushing, records: string, full: readonly number[]): void {
-    this.#send(this.#caller.paid(deliveryMessage(name, records, full)))
+  sendDelivery({ name }: ActiveSubscription, records: string, full: readonly number[]): void {
+    this.#send(this.#caller.chargeQuota(encodeDeliveryMessage(name, records, full)))
   }
 
-  sendReset({ name }: Pushing, reset: Reset): void {
-    this.#send(resetMessage(name, reset))
+  sendReset({ name }: ActiveSubscription, reset: OffsetResetStep): void {
+    this.#send(encodeResetMessage(name, reset))
   }
 
-  sendAssigned({ name }: Pushing, places: readonly AssignedPlace[], generation: number): void {
-    this.#send(assignedMessage(name, places, generation))
+  sendAssigned({ name }: ActiveSubscription, partitions: readonly AssignedPartitionOffset[], generation: number): void {
+    this.#send(encodeAssignedMessage(name, partitions, generation))
   }
 
-  sendRevoked({ name }: Pushing, places: readonly MemberPlace[], generation: number): void {
-    this.#send(revokedMessage(name, places, generation))
+  sendRevoked({ name }: ActiveSubscription, partitions: readonly MemberPartition[], generation: number): void {
+    this.#send(encodeRevokedMessage(name, partitions, generation))
   }
 
   /** Ends one subscription with an error. The socket and its other subscriptions stay open. */
-  sendEnd(subscription: Pushing, problem: Problem): void {
-    this.#send(errorMessage({ sub: subscription.name }, problem))
+  sendEnd(subscription: ActiveSubscription, problem: Problem): void {
+    this.#send(encodeErrorMessage({ sub: subscription.name }, problem))
     this.#subscriptions.delete(subscription.name)
-    void this.#drop(subscription)
+    void this.#closeSubscription(subscription)
   }
 
   /**
    * Closes the socket because the group has removed the member. A client that overlooked a mere error message would
    * keep processing records.
    */
-  fenced(member: Member, problem: Problem): void {
+  fenced(member: PushGroupMember, problem: Problem): void {
     this.#context.members.delete(member)
-    this.#send(errorMessage({ sub: member.name }, problem))
-    this.#close(CloseCode.fenced, 'no longer a member of the group')
+    this.#send(encodeErrorMessage({ sub: member.name }, problem))
+    this.#close(PushCloseCode.fenced, 'no longer a member of the group')
   }
 
-  failed(subscription: Pushing, error: unknown): void {
+  failed(subscription: ActiveSubscription, error: unknown): void {
     this.#context.onFailure(error)
     this.sendEnd(subscription, new Problem('internal', 'An unexpected error occurred. See the broker log for details.'))
   }
@@ -244,17 +247,17 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
   // --- Client operations ---
 
   /** Authorizes and runs one operation. Returns a promise if the next operation must wait for it. */
-  #perform(op: ClientOp | RefusedOp, bytes: number): void | Promise<void> {
+  #perform(op: ClientOp | InvalidClientOp, bytes: number): void | Promise<void> {
     if (this.#isClosed) return
-    if (op.op === 'refused') return this.#send(errorMessage(op, op.problem))
-    const denied = refusalOfOp(this.#caller.now, op)
-    if (denied !== null) return this.#send(this.#caller.refused(op.id ?? null, op.op, denied))
+    if (op.op === 'refused') return this.#send(encodeErrorMessage(op, op.problem))
+    const denied = authorizeClientOp(this.#caller.current, op)
+    if (denied !== null) return this.#send(this.#caller.auditDenial(op.id ?? null, op.op, denied))
     switch (op.op) {
       case 'hello':
         if (op.token === undefined) return this.#send(this.#caller.welcome())
-        return this.#caller.show(op.id ?? null, op.token).then((answer) => this.#send(answer))
+        return this.#caller.reauthenticate(op.id ?? null, op.token).then((answer) => this.#send(answer))
       case 'ping':
-        return this.#send(answerMessage('pong', op.id))
+        return this.#send(encodeReplyMessage('pong', op.id))
       case 'subscribe':
         return this.#subscribe(op)
       case 'credit':
@@ -268,21 +271,21 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
       case 'receive':
         return this.#receive(op)
       case 'produce': {
-        this.#begin(bytes)
+        this.#beginOperation(bytes)
         const answer = (text: string): void => {
           this.#send(text)
-          this.#end(bytes)
+          this.#endOperation(bytes)
         }
         const fail = (error: unknown): void => {
           this.#context.onFailure(error)
           answer(
-            errorMessage(
+            encodeErrorMessage(
               op,
               new Problem('internal', 'An unexpected error occurred. See the broker log for details.', {}, 'unknown'),
             ),
           )
         }
-        return produceOver(this.#context.broker, this.#caller.now, op, answer, fail)?.catch(fail)
+        return handleSocketProduce(this.#context.broker, this.#caller.current, op, answer, fail)?.catch(fail)
       }
       default:
         return this.#settle(op)
@@ -291,55 +294,55 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
 
   async #subscribe(op: SubscribeOp): Promise<void> {
     const { id, group, member } = op
-    if (group !== undefined && member !== undefined) return this.#join(op, this.#caller.joinOf(op, group, member))
-    const asked = subscribeFault(op, this.#subscriptions) ?? requestOf(op, this.#context.broker.nowMs())
-    const opened = asked instanceof Problem ? asked : await openPush(this.#context.broker, asked)
-    if (opened instanceof Problem) return this.#send(errorMessage({ id }, opened))
+    if (group !== undefined && member !== undefined) return this.#join(op, this.#caller.buildJoin(op, group, member))
+    const request = validateNewSubscription(op, this.#subscriptions) ?? toPushRequest(op, this.#context.broker.nowMs())
+    const opened = request instanceof Problem ? request : await openPushSession(this.#context.broker, request)
+    if (opened instanceof Problem) return this.#send(encodeErrorMessage({ id }, opened))
     if (this.#isClosed) return opened.session.close()
-    const credit = creditOf(op)
-    const subscription = subscriptionOn(this.#context, this, { name: id, credit }, asked as PushRequest, opened)
+    const credit = createInitialCredit(op)
+    const subscription = createSubscription(this.#context, this, { name: id, credit }, request as PushRequest, opened)
     this.#add(subscription, op)
-    this.#send(subscribedMessage(id, cursorOf(opened.session), servedByOf(opened.session)))
+    this.#send(encodeSubscribedMessage(id, fetchSessionCursor(opened.session), servingBrokerIds(opened.session)))
     for (const reset of opened.resets) this.sendReset(subscription, reset)
     subscription.resume()
   }
 
   /** Joins a consumer group. If another socket has the same member name, it is fenced after the join succeeds. */
-  async #join(op: SubscribeOp, join: Omit<Join, 'kind'>): Promise<void> {
-    const fault = subscribeFault(op, this.#subscriptions)
-    if (fault !== null) return this.#send(errorMessage({ id: op.id }, fault))
+  async #join(op: SubscribeOp, join: Omit<JoinCommand, 'kind'>): Promise<void> {
+    const fault = validateNewSubscription(op, this.#subscriptions)
+    if (fault !== null) return this.#send(encodeErrorMessage({ id: op.id }, fault))
     const { members } = this.#context
-    const member = new Member(
+    const member = new PushGroupMember(
       op.id,
       join,
-      { credit: creditOf(op), isUncommitted: op.isolation === 'uncommitted' },
+      { credit: createInitialCredit(op), isUncommitted: op.isolation === 'uncommitted' },
       this,
       this.#context,
     )
     const earlier = members.add(member)
     const generation = await member.join()
     if (generation instanceof Problem) {
-      members.giveBack(member, earlier)
-      return this.#send(errorMessage({ id: op.id }, generation))
+      members.restorePrevious(member, earlier)
+      return this.#send(encodeErrorMessage({ id: op.id }, generation))
     }
-    if (this.#isClosed) return this.#drop(member)
+    if (this.#isClosed) return this.#closeSubscription(member)
     earlier?.replaced()
     this.#add(member, op)
-    this.#send(joinedMessage(op.id, generation))
+    this.#send(encodeJoinedMessage(op.id, generation))
     member.start()
   }
 
   #receive(op: ReceiveOp): void {
-    const receiving = new Receiving(op, this.#context, this, this.#caller.now)
-    const fault = subscribeFault(op, this.#subscriptions) ?? receiving.elsewhere
-    if (fault !== null) return this.#send(errorMessage({ id: op.id }, fault))
+    const receiving = new PushQueueReceiver(op, this.#context, this, this.#caller.current)
+    const fault = validateNewSubscription(op, this.#subscriptions) ?? receiving.remoteCoordinatorError
+    if (fault !== null) return this.#send(encodeErrorMessage({ id: op.id }, fault))
     this.#add(receiving, op)
-    this.#send(answerMessage('ok', op.id))
+    this.#send(encodeReplyMessage('ok', op.id))
     receiving.resume()
   }
 
-  #add(subscription: Pushing, op: SubscribeOp | ReceiveOp): void {
-    this.#asked.set(subscription, op)
+  #add(subscription: ActiveSubscription, op: SubscribeOp | ReceiveOp): void {
+    this.#openingOps.set(subscription, op)
     this.#subscriptions.set(subscription.name, subscription)
     this.#context.pulse.add(subscription)
   }
@@ -347,34 +350,36 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
   /** Adds credit to a subscription. The client gets a response only if the operation fails. */
   #grant(op: Extract<ClientOp, { op: 'credit' }>): void {
     const subscription = this.#subscriptions.get(op.sub)
-    const place = { id: op.id ?? null, sub: op.sub }
-    if (subscription === undefined) return this.#send(errorMessage(place, noSuchSubscription(op.sub)))
+    const target = { id: op.id ?? null, sub: op.sub }
+    if (subscription === undefined) return this.#send(encodeErrorMessage(target, unknownSubscriptionError(op.sub)))
     if (subscription.grant(op.records, op.bytes)) return
-    const message = `the subscription was opened without credit, or its credit would exceed ${limits.CREDIT_MAX}`
-    this.#send(errorMessage(place, Problem.at('/records', message)))
+    const onMessage = `the subscription was opened without credit, or its credit would exceed ${limits.CREDIT_MAX}`
+    this.#send(encodeErrorMessage(target, Problem.at('/records', onMessage)))
   }
 
-  #settle(op: SettleOp): void {
+  #settle(op: QueueSettleOp): void {
     const receiving = this.#subscriptions.get(op.sub)
-    if (!(receiving instanceof Receiving)) return this.#send(errorMessage(op, noSuchSubscription(op.sub)))
-    this.#answerLater(op, receiving.settle(op))
+    if (!(receiving instanceof PushQueueReceiver))
+      return this.#send(encodeErrorMessage(op, unknownSubscriptionError(op.sub)))
+    this.#respondWhenDone(op, receiving.settle(op))
   }
 
   #commit(op: Extract<ClientOp, { op: 'commit' }>): void {
     const member = this.#subscriptions.get(op.sub)
-    if (!(member instanceof Member)) return this.#send(errorMessage(op, noSuchMember(op.sub)))
-    this.#answerLater(op, member.commit(op, this.#caller.now))
+    if (!(member instanceof PushGroupMember))
+      return this.#send(encodeErrorMessage(op, unknownMemberSubscriptionError(op.sub)))
+    this.#respondWhenDone(op, member.commit(op, this.#caller.current))
   }
 
   /**
    * Sends the response when `done` settles. The operation's order is already fixed, so later operations do not wait for
    * it.
    */
-  #answerLater(op: { readonly id: string; readonly sub: string }, done: Promise<Problem | null>): void {
-    this.#begin(0)
+  #respondWhenDone(op: { readonly id: string; readonly sub: string }, done: Promise<Problem | null>): void {
+    this.#beginOperation(0)
     const answer = (problem: Problem | null): void => {
-      this.#send(problem === null ? answerMessage('ok', op.id) : errorMessage(op, problem))
-      this.#end(0)
+      this.#send(problem === null ? encodeReplyMessage('ok', op.id) : encodeErrorMessage(op, problem))
+      this.#endOperation(0)
     }
     done.then(answer, (error: unknown) => {
       this.#context.onFailure(error)
@@ -388,66 +393,68 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
    */
   async #release(op: Extract<ClientOp, { op: 'release' }>): Promise<void> {
     const member = this.#subscriptions.get(op.sub)
-    if (!(member instanceof Member)) return this.#send(errorMessage(op, noSuchMember(op.sub)))
+    if (!(member instanceof PushGroupMember))
+      return this.#send(encodeErrorMessage(op, unknownMemberSubscriptionError(op.sub)))
     await member.release()
-    this.#send(answerMessage('ok', op.id))
+    this.#send(encodeReplyMessage('ok', op.id))
   }
 
   async #unsubscribe(op: Extract<ClientOp, { op: 'unsubscribe' }>): Promise<void> {
     const subscription = this.#subscriptions.get(op.sub)
-    if (subscription === undefined) return this.#send(errorMessage(op, noSuchSubscription(op.sub)))
+    if (subscription === undefined) return this.#send(encodeErrorMessage(op, unknownSubscriptionError(op.sub)))
     this.#subscriptions.delete(op.sub)
-    await this.#drop(subscription)
-    this.#send(answerMessage('ok', op.id))
+    await this.#closeSubscription(subscription)
+    this.#send(encodeReplyMessage('ok', op.id))
   }
 
   /** Closes a subscription. If it is a group member, it also leaves the group. */
-  async #drop(subscription: Pushing, isLost = false): Promise<void> {
+  async #closeSubscription(subscription: ActiveSubscription, isLost = false): Promise<void> {
     this.#context.pulse.delete(subscription)
     subscription.close(isLost)
     // During a broker shutdown, members keep their partitions so that their clients can resume after the restart.
-    if (!(subscription instanceof Member) || !this.#context.members.delete(subscription) || this.#isDraining) return
+    if (!(subscription instanceof PushGroupMember) || !this.#context.members.delete(subscription) || this.#isDraining)
+      return
     await subscription.leave().catch((error: unknown) => this.#context.onFailure(error))
   }
 
   // --- Ordering and backpressure ---
 
   /** Makes later operations wait for `done`, so that operations run in order. */
-  #await(done: Promise<void>, bytes: number): void {
+  #blockLaterOperations(done: Promise<void>, bytes: number): void {
     const settled = done.catch((error: unknown) => {
       this.#context.onFailure(error)
       this.#close(1011, 'internal broker error')
     })
     const ahead = settled.then(() => {
-      if (bytes > 0) this.#end(bytes)
-      if (this.#ahead === ahead) this.#ahead = null
+      if (bytes > 0) this.#endOperation(bytes)
+      if (this.#pendingOperation === ahead) this.#pendingOperation = null
     })
-    this.#ahead = ahead
+    this.#pendingOperation = ahead
   }
 
   /** Counts an operation as in flight until its response is sent. */
-  #begin(bytes: number): void {
-    this.#underWayCount++
-    this.#underWayBytes += bytes
-    this.#mindReading()
+  #beginOperation(bytes: number): void {
+    this.#inFlightCount++
+    this.#inFlightBytes += bytes
+    this.#updateBackpressure()
   }
 
-  #end(bytes: number): void {
-    this.#underWayCount--
-    this.#underWayBytes -= bytes
-    this.#mindReading()
-    if (this.#isDraining && this.#underWayCount === 0) this.restart()
+  #endOperation(bytes: number): void {
+    this.#inFlightCount--
+    this.#inFlightBytes -= bytes
+    this.#updateBackpressure()
+    if (this.#isDraining && this.#inFlightCount === 0) this.closeForRestart()
   }
 
   /**
    * Pauses reading from the socket while in-flight operations or unread responses use too much memory, and resumes it
    * afterwards.
    */
-  #mindReading(): void {
+  #updateBackpressure(): void {
     if (this.#isClosed) return
     const isFull =
-      this.#underWayBytes > limits.SOCKET_PRODUCE_BYTES_MAX ||
-      (this.#outbox.isStalled && this.#raw.getBufferedAmount() > UNREAD_BYTES_MAX + this.#stalledBytes)
+      this.#inFlightBytes > limits.SOCKET_PRODUCE_BYTES_MAX ||
+      (this.#sendQueue.isStalled && this.#raw.getBufferedAmount() > UNREAD_RESPONSE_BYTES_MAX + this.#stalledBytes)
     if (isFull === this.#isPaused) return
     this.#isPaused = isFull
     if (isFull) this.#raw.pause()
@@ -463,15 +470,15 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
 
   #send(text: string): void {
     if (this.#isClosed) return
-    this.#outbox.send(text)
-    if (this.#outbox.isStalled) this.#mindReading()
+    this.#sendQueue.send(text)
+    if (this.#sendQueue.isStalled) this.#updateBackpressure()
   }
 
   #close(code: number, reason: string): void {
     if (this.#isClosed) return
-    this.#outbox.flush()
+    this.#sendQueue.flush()
     if (this.#isClosed) return
-    this.closed()
+    this.onClosed()
     this.#raw.close(code, reason)
   }
 }

@@ -8,7 +8,7 @@ const JSON_PROTOCOL = 'naru.v1.json'
  * Returns the subprotocol for the response, or an error if none of the offered ones is supported. Returns an empty
  * string, which means JSON, if the client offered none.
  */
-export function subprotocolOf(offered: string | undefined): string | Problem {
+export function negotiateSubprotocol(offered: string | undefined): string | Problem {
   if (offered === undefined) return ''
   // A `bearer.` entry is a credential and has already been checked during authentication.
   const names = offered

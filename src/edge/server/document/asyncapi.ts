@@ -4,9 +4,9 @@
 // send.
 
 import { OpenAPIHono, z } from '@hono/zod-openapi'
-import { clientOpShapes, EventShape, ServerMessageShape } from '../../push/index.ts'
-import { PUSH_INTRODUCTION, pushTags, SOCKET_PROTOCOL } from './reference/introductions.ts'
-import { brokerMessages, clientMessages, type MessageReferences, streamEvents } from './reference/messages.ts'
+import { clientOpSchemas, ServerSentEventSchema, ServerMessageSchema } from '../../push/index.ts'
+import { PUSH_INTRODUCTION, asyncApiTags, WEBSOCKET_PROTOCOL_DESCRIPTION } from './reference/introductions.ts'
+import { brokerMessageDocs, clientMessageDocs, type MessageDocsByName, streamEventDocs } from './reference/messages.ts'
 
 type Schema = Readonly<Record<string, unknown>>
 
@@ -20,7 +20,7 @@ interface Variant extends Schema {
 }
 
 /** The ways to authenticate if the cluster requires it. */
-const SECURITY = {
+const SECURITY_SCHEMES = {
   key: {
     type: 'http',
     scheme: 'bearer',
@@ -36,15 +36,15 @@ const SECURITY = {
   },
 }
 
-const EVENTS =
+const EVENT_STREAM_DESCRIPTION =
   'A stream of server-sent events. The id of an event is a cursor. When EventSource reconnects, it sends the last id ' +
   'in the `Last-Event-ID` header, and the stream resumes there.'
 
-export function asyncApiText(): string {
+export function generateAsyncApiDocument(): string {
   const { ClientOps, ServerMessage, Event, ...schemas } = componentSchemas()
-  const said = messagesOf(ClientOps, 'op', clientMessages(), Object.keys(clientOpShapes))
-  const heard = messagesOf(ServerMessage, 'op', brokerMessages())
-  const events = messagesOf(Event, 'type', streamEvents())
+  const said = buildMessages(ClientOps, 'op', clientMessageDocs(), Object.keys(clientOpSchemas))
+  const heard = buildMessages(ServerMessage, 'op', brokerMessageDocs())
+  const events = buildMessages(Event, 'type', streamEventDocs())
   const document = {
     asyncapi: '3.0.0',
     info: {
@@ -63,13 +63,23 @@ export function asyncApiText(): string {
       http: { host: 'localhost:7070', protocol: 'http', description: 'HTTP endpoint of a broker.' },
     },
     channels: {
-      said: channel('/v1/ws', 'socket', `Messages from the client to the broker.\n\n${SOCKET_PROTOCOL}`, said),
-      heard: channel('/v1/ws', 'socket', `Messages from the broker to the client.\n\n${SOCKET_PROTOCOL}`, heard),
+      said: channel(
+        '/v1/ws',
+        'socket',
+        `Messages from the client to the broker.\n\n${WEBSOCKET_PROTOCOL_DESCRIPTION}`,
+        said,
+      ),
+      heard: channel(
+        '/v1/ws',
+        'socket',
+        `Messages from the broker to the client.\n\n${WEBSOCKET_PROTOCOL_DESCRIPTION}`,
+        heard,
+      ),
       topicEvents: {
-        ...channel('/v1/topics/{topic}/records/stream', 'http', EVENTS, events),
+        ...channel('/v1/topics/{topic}/records/stream', 'http', EVENT_STREAM_DESCRIPTION, events),
         parameters: { topic: { description: 'Name of the topic.' } },
       },
-      topicsEvents: channel('/v1/records/stream', 'http', EVENTS, events),
+      topicsEvents: channel('/v1/records/stream', 'http', EVENT_STREAM_DESCRIPTION, events),
     },
     operations: {
       take: operation('receive', 'said', ['key'], {
@@ -100,9 +110,9 @@ export function asyncApiText(): string {
       }),
     },
     components: {
-      tags: Object.fromEntries(pushTags().map((tag) => [tag.name, tag])),
+      tags: Object.fromEntries(asyncApiTags().map((tag) => [tag.name, tag])),
       schemas,
-      securitySchemes: SECURITY,
+      securitySchemes: SECURITY_SCHEMES,
     },
   }
   return `${JSON.stringify(document, null, 2)}\n`
@@ -114,9 +124,9 @@ export function asyncApiText(): string {
 function componentSchemas(): Record<string, Schema> {
   const app = new OpenAPIHono()
   for (const [name, shape] of Object.entries({
-    ClientOps: z.union(Object.values(clientOpShapes)),
-    ServerMessage: ServerMessageShape,
-    Event: EventShape,
+    ClientOps: z.union(Object.values(clientOpSchemas)),
+    ServerMessage: ServerMessageSchema,
+    Event: ServerSentEventSchema,
   }))
     app.openAPIRegistry.register(name, shape)
   const { components } = app.getOpenAPI31Document({ openapi: '3.1.0', info: { title: '', version: '' } })
@@ -130,10 +140,10 @@ function tagOf({ properties }: Variant, tag: string): string {
 }
 
 /** Returns a message for each variant of a union. Messages are named by their `tag` field unless `names` is given. */
-function messagesOf(
+function buildMessages(
   union: Union,
   tag: 'op' | 'type',
-  references: MessageReferences,
+  references: MessageDocsByName,
   names?: readonly string[],
 ): Record<string, object> {
   const variants = union.oneOf ?? union.anyOf ?? []
@@ -158,10 +168,10 @@ function channel(address: string, server: string, description: string, messages:
 function operation(
   action: 'receive' | 'send',
   channelName: string,
-  shown: readonly (keyof typeof SECURITY)[],
+  schemeNames: readonly (keyof typeof SECURITY_SCHEMES)[],
   { tag, summary, description }: { tag: string; summary: string; description: string },
 ): object {
-  const security = shown.map((name) => ({ $ref: `#/components/securitySchemes/${name}` }))
+  const security = schemeNames.map((name) => ({ $ref: `#/components/securitySchemes/${name}` }))
   return {
     action,
     summary,

@@ -12,7 +12,7 @@ const METHODS = new Set(['get', 'head', 'post', 'put', 'patch', 'delete'])
  * Keywords that constrain values rather than types. They are removed because some generators check them incorrectly,
  * and the broker validates all of them anyway.
  */
-const DROPPED = new Set([
+const DROPPED_KEYWORDS = new Set([
   'not',
   'pattern',
   'propertyNames',
@@ -35,9 +35,9 @@ const DROPPED = new Set([
  * Explicit number formats. Without them, the Java, Go and Rust generators use 32 bits, which is too small for a
  * timestamp in milliseconds.
  */
-const FORMATS: Readonly<Record<string, string>> = { integer: 'int64', number: 'double' }
+const NUMBER_FORMATS: Readonly<Record<string, string>> = { integer: 'int64', number: 'double' }
 
-export function clientDocumentText(fullText: string): string {
+export function generateClientOpenApiDocument(fullText: string): string {
   // Rename the `NewKey` schema, because in Go that name collides with the generated constructor of `Key`.
   const renamed = fullText.replaceAll(/(?<="|schemas\/)NewKey(?=")/g, 'KeyMade')
   const full = JSON.parse(renamed) as Record<'info' | 'servers', Json> & {
@@ -45,11 +45,11 @@ export function clientDocumentText(fullText: string): string {
     components: Json
   }
   const schemas = full.components['schemas'] as Record<string, Json>
-  const simple = new Simplifier(schemas)
+  const simple = new SchemaSimplifier(schemas)
   const paths: Record<string, Json> = {}
   for (const [path, operations] of Object.entries(full.paths)) {
     const kept = Object.entries(operations).flatMap(([method, operation]) => {
-      const made = METHODS.has(method) ? operationOf(operation as Json, simple) : null
+      const made = METHODS.has(method) ? simplifyOperation(operation as Json, simple) : null
       return made === null ? [] : [[method, made] as const]
     })
     if (kept.length > 0) paths[path] = Object.fromEntries(kept)
@@ -78,7 +78,7 @@ export function clientDocumentText(fullText: string): string {
 }
 
 /** Simplifies one operation. Returns null if its request or response is neither JSON nor binary, such as a stream. */
-function operationOf(operation: Json, simple: Simplifier): Json | null {
+function simplifyOperation(operation: Json, simple: SchemaSimplifier): Json | null {
   const {
     operationId,
     summary,
@@ -96,17 +96,17 @@ function operationOf(operation: Json, simple: Simplifier): Json | null {
     requestBody?: Json
     responses: Record<string, Json>
   }
-  const body = requestBody === undefined ? undefined : contentOf(requestBody, simple)
+  const body = requestBody === undefined ? undefined : simplifyContent(requestBody, simple)
   if (body === null) return null
-  const answers: Json = {}
+  const simpleResponses: Json = {}
   for (const [status, response] of Object.entries(responses)) {
     if (!status.startsWith('2')) continue
-    const content = contentOf(response, simple)
+    const content = simplifyContent(response, simple)
     if (content === null) return null
-    answers[status] = { description: response['description'], ...content }
+    simpleResponses[status] = { description: response['description'], ...content }
   }
   const problem = { schema: { $ref: '#/components/schemas/Problem' } }
-  answers['default'] = {
+  simpleResponses['default'] = {
     description: 'The request failed. The body describes the error.',
     content: { 'application/problem+json': problem },
   }
@@ -117,26 +117,26 @@ function operationOf(operation: Json, simple: Simplifier): Json | null {
     tags,
     parameters: parameters.map((one) => ({ ...one, schema: simple.schema(one['schema'] as Json) })),
     ...(body === undefined ? null : { requestBody: { required: requestBody!['required'] ?? false, ...body } }),
-    responses: answers,
+    responses: simpleResponses,
   }
 }
 
-function contentOf({ content }: Json, simple: Simplifier): Json | null {
+function simplifyContent({ content }: Json, simple: SchemaSimplifier): Json | null {
   const types = content as Record<string, Json> | undefined
   if (types === undefined) return {}
   const json = types[JSON_TYPE]
   // Describe a raw value as binary, even if it can also be arbitrary JSON.
-  const isBytes = types[BYTES_TYPE] !== undefined && (json === undefined || isAnything(json))
+  const isBytes = types[BYTES_TYPE] !== undefined && (json === undefined || acceptsAnyValue(json))
   const type = isBytes ? BYTES_TYPE : JSON_TYPE
   if (types[type] === undefined) return null
   return { content: { [type]: { schema: simple.schema(types[type]['schema'] as Json) } } }
 }
 
-function isAnything({ schema }: Json): boolean {
+function acceptsAnyValue({ schema }: Json): boolean {
   return Object.keys(schema as Json).every((key) => key === 'description' || key === 'nullable')
 }
 
-class Simplifier {
+class SchemaSimplifier {
   readonly #schemas: Readonly<Record<string, Json>>
 
   constructor(schemas: Readonly<Record<string, Json>>) {
@@ -147,18 +147,18 @@ class Simplifier {
     if (typeof schema['$ref'] === 'string') return { $ref: schema['$ref'] }
     const union = (schema['anyOf'] ?? schema['oneOf']) as Json[] | undefined
     const about = schema['description'] === undefined ? null : { description: schema['description'] }
-    if (union !== undefined) return { ...this.#union(union), ...about }
-    if (schema['allOf'] !== undefined) return { ...this.#merged(schema['allOf'] as Json[], true), ...about }
+    if (union !== undefined) return { ...this.#simplifyUnion(union), ...about }
+    if (schema['allOf'] !== undefined) return { ...this.#mergeObjects(schema['allOf'] as Json[], true), ...about }
     const simple: Json = {}
     for (const [key, value] of Object.entries(schema)) {
-      if (DROPPED.has(key)) continue
+      if (DROPPED_KEYWORDS.has(key)) continue
       if (key === 'properties') simple[key] = this.#properties(value as Record<string, Json>)
       else if (key === 'items') simple[key] = this.schema(value as Json)
       else if (key === 'additionalProperties')
         simple[key] = typeof value === 'object' ? this.schema(value as Json) : value
       else simple[key] = value
     }
-    return withoutNull(simple)
+    return convertNullable(simple)
   }
 
   #properties(properties: Readonly<Record<string, Json>>): Json {
@@ -169,7 +169,7 @@ class Simplifier {
    * Reduces a union to one type. Object branches are merged into one object with all their fields. If objects are mixed
    * with other types, the first branch is used.
    */
-  #union(branches: readonly Json[]): Json {
+  #simplifyUnion(branches: readonly Json[]): Json {
     const others = branches.filter(({ type }) => type !== 'null')
     const nullable = others.length < branches.length ? { nullable: true } : null
     if (others.length === 1) {
@@ -177,21 +177,22 @@ class Simplifier {
       // OpenAPI 3.0 does not allow other keywords next to `$ref`.
       return nullable !== null && '$ref' in only ? { allOf: [only], ...nullable } : { ...only, ...nullable }
     }
-    const types = new Set(others.map((one) => typeOf(this.#resolved(one))))
-    if (types.size === 1 && types.has('object')) return { ...this.#merged(others, false), ...nullable }
+    const types = new Set(others.map((one) => typeOf(this.#resolveReference(one))))
+    if (types.size === 1 && types.has('object')) return { ...this.#mergeObjects(others, false), ...nullable }
     const [type] = types
-    if (types.size === 1 && type !== 'array') return { ...typed(type), ...nullable }
+    if (types.size === 1 && type !== 'array') return { ...typeWithFormat(type), ...nullable }
     if (types.has('object')) return { ...this.schema(others[0]), ...nullable }
     return { ...nullable }
   }
 
-  #merged(parts: readonly Json[], isAll: boolean): Json {
+  #mergeObjects(parts: readonly Json[], isAll: boolean): Json {
     const properties: Json = {}
     let required: string[] | null = null
-    for (const part of parts.map((one) => this.#resolved(one))) {
+    for (const part of parts.map((one) => this.#resolveReference(one))) {
       const simple = this.schema(part)
       for (const [name, member] of Object.entries((simple['properties'] as Json | undefined) ?? {})) {
-        properties[name] = properties[name] === undefined ? member : either(properties[name] as Json, member as Json)
+        properties[name] =
+          properties[name] === undefined ? member : mergeField(properties[name] as Json, member as Json)
       }
       const named = (simple['required'] as string[] | undefined) ?? []
       if (required === null) required = named
@@ -200,7 +201,7 @@ class Simplifier {
     return { type: 'object', properties, ...(required !== null && required.length > 0 && { required }) }
   }
 
-  #resolved(schema: Json): Json {
+  #resolveReference(schema: Json): Json {
     const reference = schema['$ref']
     return typeof reference === 'string' ? this.#schemas[reference.slice(reference.lastIndexOf('/') + 1)] : schema
   }
@@ -211,8 +212,8 @@ function typeOf({ type = 'union', const: only, enum: values = [only] }: Json): u
   return type === 'number' && (values as unknown[]).every(Number.isInteger) ? 'integer' : type
 }
 
-function typed(type: unknown): Json {
-  const format = FORMATS[String(type)]
+function typeWithFormat(type: unknown): Json {
+  const format = NUMBER_FORMATS[String(type)]
   return format === undefined ? { type } : { type, format }
 }
 
@@ -220,22 +221,24 @@ function typed(type: unknown): Json {
  * Merges two definitions of the same field. If they have the same type but different constraints, only the type is
  * retained.
  */
-function either(a: Json, b: Json): Json {
+function mergeField(a: Json, b: Json): Json {
   if (JSON.stringify(a) === JSON.stringify(b)) return a
-  return a['type'] === b['type'] && typeof a['type'] === 'string' && a['type'] !== 'object' ? typed(a['type']) : a
+  return a['type'] === b['type'] && typeof a['type'] === 'string' && a['type'] !== 'object'
+    ? typeWithFormat(a['type'])
+    : a
 }
 
 /**
  * Converts the OpenAPI 3.1 `null` type and enum value to the `nullable` keyword of 3.0. The literal `true` is reduced
  * to its type.
  */
-function withoutNull(schema: Json): Json {
+function convertNullable(schema: Json): Json {
   const { type, enum: values, ...rest } = schema as { type?: string | string[]; enum?: unknown[] }
   const types = Array.isArray(type) ? type.filter((one) => one !== 'null') : type === undefined ? [] : [type]
   const isNullable = Array.isArray(type) && types.length < type.length
   const kept = values?.filter((value) => value !== null && value !== true)
   return {
-    ...(types.length === 1 && typed(types[0])),
+    ...(types.length === 1 && typeWithFormat(types[0])),
     ...rest,
     ...(kept !== undefined && kept.length > 0 && { enum: kept }),
     ...(isNullable && { nullable: true }),

@@ -5,38 +5,38 @@
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 import {
-  durationText,
-  FetchedShape,
+  durationTextSchema,
+  FetchResponseSchema,
   type ProblemCode,
-  ProduceBodyShape,
-  ProducedLineShape,
-  ProducedShape,
-  SearchLineShape,
-  TopicsText,
+  ProduceBodySchema,
+  ProducedLineSchema,
+  ProduceResponseSchema,
+  SearchLineSchema,
+  TopicNameListSchema,
 } from '../../wire/index.ts'
-import { EventShape } from '../../push/index.ts'
-import { GroupPolledShape } from '../../api/groups/index.ts'
-import { HeldRecordsShape, ReceivedShape } from '../../api/queues/index.ts'
-import { ProducedTopicsShape, TopicsBodyShape } from '../../api/transactions/index.ts'
+import { ServerSentEventSchema } from '../../push/index.ts'
+import { GroupPollResponseSchema } from '../../api/groups/index.ts'
+import { UnacknowledgedRecordsSchema, QueueReceiveResponseSchema } from '../../api/queues/index.ts'
+import { AtomicProduceResponseSchema, AtomicProduceRequestSchema } from '../../api/transactions/index.ts'
 import {
-  acknowledgement,
-  recordParameters,
-  keyHeader,
-  laterParameters,
-  partitionHeaders,
-  place,
-  ofRecords,
-  ofPartition,
-  whereEventsBegin,
-  eventHeaders,
-  ofPoll,
-  ofQueueLook,
-  ofReceive,
-  ofSearch,
+  produceAckParameters,
+  recordFieldParameters,
+  idempotencyKeyHeader,
+  delayedDeliveryParameters,
+  partitionProduceHeaders,
+  fetchRangeParameters,
+  recordFetchParameters,
+  toPartitionParameters,
+  eventStreamParameters,
+  eventStreamHeaders,
+  groupPollParameters,
+  queuePeekParameters,
+  queueReceiveParameters,
+  searchParameters,
 } from './data-parameters.ts'
-import type { QueryParameter, Method } from '../../http/index.ts'
+import type { QueryParameter, HttpMethod } from '../../http/index.ts'
 
-export type DataId =
+export type DataOperationId =
   | 'produce'
   | 'produceToPartition'
   | 'produceBatches'
@@ -54,8 +54,8 @@ export type DataId =
   | 'search'
 
 export interface DataOperation {
-  readonly id: DataId
-  readonly method: Method
+  readonly id: DataOperationId
+  readonly method: HttpMethod
   readonly path: string
   readonly tag: string
   readonly summary: string
@@ -75,23 +75,23 @@ const Line = z.unknown().openapi({
   description: 'One line of newline-delimited JSON: a record value, or a complete record with `format=record`.',
 })
 const produceBodies = {
-  'application/json': ProduceBodyShape,
+  'application/json': ProduceBodySchema,
   'application/x-ndjson': Lines,
   'application/octet-stream': Binary,
 }
 
-const takenAnswer = {
+const acceptedResponse = {
   about: 'The batches were accepted with `acks=0` and may not be stored yet.',
-  content: { 'application/json': ProducedShape },
+  content: { 'application/json': ProduceResponseSchema },
 }
-const producedAnswers = {
+const produceResponses = {
   200: {
     about: 'The records were stored.',
-    content: { 'application/json': ProducedShape, 'application/x-ndjson': ProducedLineShape },
+    content: { 'application/json': ProduceResponseSchema, 'application/x-ndjson': ProducedLineSchema },
   },
   202: {
     about: 'The records were scheduled for later delivery, or accepted with `acks=0` and may not be stored yet.',
-    content: { 'application/json': ProducedShape },
+    content: { 'application/json': ProduceResponseSchema },
   },
 }
 
@@ -127,12 +127,12 @@ const produceProblems: readonly ProblemCode[] = [
   'outcome-unknown',
 ]
 
-const eventAnswers = {
+const eventStreamResponses = {
   200: {
     about:
       'A stream of server-sent events. On a retryable error, the broker sends a `problem` event and closes the ' +
       'stream.',
-    content: { 'text/event-stream': EventShape },
+    content: { 'text/event-stream': ServerSentEventSchema },
   },
 }
 
@@ -145,10 +145,10 @@ const streamProblems: readonly ProblemCode[] = [
   'limit-reached',
 ]
 
-const fetchedAnswers = {
+const fetchResponses = {
   200: {
     about: 'The records, which may be none, and the cursor for the next fetch.',
-    content: { 'application/json': FetchedShape, 'application/x-ndjson': Line },
+    content: { 'application/json': FetchResponseSchema, 'application/x-ndjson': Line },
   },
 }
 
@@ -196,10 +196,10 @@ export const dataOperations: readonly DataOperation[] = [
     path: '/v1/topics/{topic}/records',
     tag: 'records',
     summary: 'Produce records to a topic',
-    query: [...acknowledgement, ...laterParameters, ...recordParameters],
-    headers: [keyHeader],
+    query: [...produceAckParameters, ...delayedDeliveryParameters, ...recordFieldParameters],
+    headers: [idempotencyKeyHeader],
     bodies: produceBodies,
-    answers: producedAnswers,
+    answers: produceResponses,
     problems: produceProblems,
   },
   {
@@ -208,10 +208,10 @@ export const dataOperations: readonly DataOperation[] = [
     path: '/v1/topics/{topic}/partitions/{partition}/records',
     tag: 'records',
     summary: 'Produce records to a partition',
-    query: [...acknowledgement, ...laterParameters, ...recordParameters],
-    headers: [keyHeader, ...partitionHeaders],
+    query: [...produceAckParameters, ...delayedDeliveryParameters, ...recordFieldParameters],
+    headers: [idempotencyKeyHeader, ...partitionProduceHeaders],
     bodies: produceBodies,
-    answers: producedAnswers,
+    answers: produceResponses,
     problems: produceProblems,
   },
   {
@@ -220,12 +220,12 @@ export const dataOperations: readonly DataOperation[] = [
     path: '/v1/topics/{topic}/partitions/{partition}/batches',
     tag: 'records',
     summary: 'Produce binary record batches to a partition',
-    query: acknowledgement,
-    headers: partitionHeaders,
+    query: produceAckParameters,
+    headers: partitionProduceHeaders,
     bodies: { 'application/vnd.naru.batch': Binary },
     answers: {
-      200: { about: 'The batches were stored.', content: { 'application/json': ProducedShape } },
-      202: takenAnswer,
+      200: { about: 'The batches were stored.', content: { 'application/json': ProduceResponseSchema } },
+      202: acceptedResponse,
     },
     problems: [...produceProblems, 'bad-batch'],
   },
@@ -239,12 +239,14 @@ export const dataOperations: readonly DataOperation[] = [
       {
         name: 'timeout',
         about: 'How long to wait for all partitions to store the records. The transaction is aborted after this time.',
-        shape: durationText(limits.TRANSACTION_MS_MAX).default('15s'),
+        shape: durationTextSchema(limits.TRANSACTION_MS_MAX).default('15s'),
       },
     ],
-    headers: [keyHeader],
-    bodies: { 'application/json': TopicsBodyShape },
-    answers: { 200: { about: 'The transaction was committed.', content: { 'application/json': ProducedTopicsShape } } },
+    headers: [idempotencyKeyHeader],
+    bodies: { 'application/json': AtomicProduceRequestSchema },
+    answers: {
+      200: { about: 'The transaction was committed.', content: { 'application/json': AtomicProduceResponseSchema } },
+    },
     problems: [
       ...produceProblems,
       ...(['unsupported', 'transaction-pending', 'transaction-ended', 'not-coordinator', 'partition-offline'] as const),
@@ -258,9 +260,9 @@ export const dataOperations: readonly DataOperation[] = [
     path: '/v1/topics/{topic}/records',
     tag: 'records',
     summary: 'Fetch records from a topic',
-    query: ofRecords,
+    query: recordFetchParameters,
     headers: [],
-    answers: fetchedAnswers,
+    answers: fetchResponses,
     problems: fetchProblems,
   },
   {
@@ -269,9 +271,9 @@ export const dataOperations: readonly DataOperation[] = [
     path: '/v1/topics/{topic}/partitions/{partition}/records',
     tag: 'records',
     summary: 'Fetch records from a partition',
-    query: ofPartition(ofRecords),
+    query: toPartitionParameters(recordFetchParameters),
     headers: [],
-    answers: fetchedAnswers,
+    answers: fetchResponses,
     problems: fetchProblems,
   },
   {
@@ -281,11 +283,16 @@ export const dataOperations: readonly DataOperation[] = [
     tag: 'records',
     summary: 'Fetch records from several topics',
     query: [
-      { name: 'topics', about: 'Comma-separated names of the topics to read.', shape: TopicsText, isRequired: true },
-      ...ofRecords,
+      {
+        name: 'topics',
+        about: 'Comma-separated names of the topics to read.',
+        shape: TopicNameListSchema,
+        isRequired: true,
+      },
+      ...recordFetchParameters,
     ],
     headers: [],
-    answers: fetchedAnswers,
+    answers: fetchResponses,
     problems: fetchProblems,
   },
   {
@@ -294,9 +301,9 @@ export const dataOperations: readonly DataOperation[] = [
     path: '/v1/topics/{topic}/records/stream',
     tag: 'records',
     summary: 'Stream records from a topic as server-sent events',
-    query: whereEventsBegin,
-    headers: eventHeaders,
-    answers: eventAnswers,
+    query: eventStreamParameters,
+    headers: eventStreamHeaders,
+    answers: eventStreamResponses,
     problems: streamProblems,
   },
   {
@@ -306,11 +313,16 @@ export const dataOperations: readonly DataOperation[] = [
     tag: 'records',
     summary: 'Stream records from several topics as server-sent events',
     query: [
-      { name: 'topics', about: 'Comma-separated names of the topics to read.', shape: TopicsText, isRequired: true },
-      ...whereEventsBegin,
+      {
+        name: 'topics',
+        about: 'Comma-separated names of the topics to read.',
+        shape: TopicNameListSchema,
+        isRequired: true,
+      },
+      ...eventStreamParameters,
     ],
-    headers: eventHeaders,
-    answers: eventAnswers,
+    headers: eventStreamHeaders,
+    answers: eventStreamResponses,
     problems: streamProblems,
   },
   {
@@ -319,12 +331,12 @@ export const dataOperations: readonly DataOperation[] = [
     path: '/v1/topics/{topic}/search',
     tag: 'records',
     summary: 'Search a topic for matching records',
-    query: ofSearch,
+    query: searchParameters,
     headers: [],
     answers: {
       200: {
         about: 'Newline-delimited JSON with the matching records, progress lines and a final `done` or `problem` line.',
-        content: { 'application/x-ndjson': SearchLineShape },
+        content: { 'application/x-ndjson': SearchLineSchema },
       },
     },
     problems: [...fetchProblems, 'busy'],
@@ -335,7 +347,7 @@ export const dataOperations: readonly DataOperation[] = [
     path: '/v1/topics/{topic}/partitions/{partition}/batches',
     tag: 'records',
     summary: 'Fetch binary record batches from a partition',
-    query: ofPartition(place),
+    query: toPartitionParameters(fetchRangeParameters),
     headers: [],
     answers: {
       200: { about: 'Zero or more complete batches.', content: { 'application/vnd.naru.batch': Binary } },
@@ -372,12 +384,12 @@ export const dataOperations: readonly DataOperation[] = [
     path: '/v1/groups/{group}/members/{member}/poll',
     tag: 'groups',
     summary: 'Poll a group member: heartbeat, commit and fetch in one request',
-    query: ofPoll,
+    query: groupPollParameters,
     headers: [],
     answers: {
       200: {
         about: 'The records, which may be none, and the state of the member.',
-        content: { 'application/json': GroupPolledShape, 'application/x-ndjson': Line },
+        content: { 'application/json': GroupPollResponseSchema, 'application/x-ndjson': Line },
       },
     },
     problems: pollProblems,
@@ -388,14 +400,14 @@ export const dataOperations: readonly DataOperation[] = [
     path: '/v1/topics/{topic}/queues/{queue}/receive',
     tag: 'queues',
     summary: 'Receive records from a queue',
-    query: ofReceive,
+    query: queueReceiveParameters,
     headers: [],
     answers: {
       200: {
         about:
           'The leased records, which may be none. An NDJSON response has one record per line and reports `full` in ' +
           'the `Naru-Full` header.',
-        content: { 'application/json': ReceivedShape, 'application/x-ndjson': Line },
+        content: { 'application/json': QueueReceiveResponseSchema, 'application/x-ndjson': Line },
       },
     },
     problems: [...queueProblems, 'not-acceptable', 'busy', 'disk-low', 'outcome-unknown'],
@@ -406,12 +418,12 @@ export const dataOperations: readonly DataOperation[] = [
     path: '/v1/topics/{topic}/queues/{queue}/records',
     tag: 'queues',
     summary: 'Inspect the dead or unacknowledged records of a queue',
-    query: ofQueueLook,
+    query: queuePeekParameters,
     headers: [],
     answers: {
       200: {
         about: 'The matching records with the lowest offsets in each partition.',
-        content: { 'application/json': HeldRecordsShape },
+        content: { 'application/json': UnacknowledgedRecordsSchema },
       },
     },
     problems: [...queueProblems, 'busy'],

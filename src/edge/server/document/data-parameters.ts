@@ -3,26 +3,26 @@
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 import {
-  CursorText,
-  durationText,
-  NamedCursorText,
-  sizeText,
-  StartInPartitionText,
-  StartText,
-  TagsText,
-  TimeText,
-  TimestampShape,
-  UntilText,
+  CursorTextSchema,
+  durationTextSchema,
+  ResponseCursorSchema,
+  sizeTextSchema,
+  PartitionStartPositionSchema,
+  StartPositionTextSchema,
+  TagListTextSchema,
+  TimeTextSchema,
+  TimestampSchema,
+  UntilPositionSchema,
 } from '../../wire/index.ts'
-import { HELD_STATES } from '../../api/queues/index.ts'
+import { UNACKNOWLEDGED_STATES } from '../../api/queues/index.ts'
 import type { QueryParameter } from '../../http/index.ts'
 
 const Tag = z.string().min(1).max(limits.TAG_BYTES_MAX)
-const Wait = durationText(limits.FETCH_WAIT_MS_MAX)
-const Size = sizeText(limits.FETCH_BYTES_MAX)
+const Wait = durationTextSchema(limits.FETCH_WAIT_MS_MAX)
+const Size = sizeTextSchema(limits.FETCH_BYTES_MAX)
 const UINT32_MAX = 0xffff_ffff
 
-export const acknowledgement: readonly QueryParameter[] = [
+export const produceAckParameters: readonly QueryParameter[] = [
   {
     name: 'acks',
     about: 'Acknowledgement to wait for: `all` for every in-sync replica, `1` for the leader only, `0` for none.',
@@ -33,7 +33,7 @@ export const acknowledgement: readonly QueryParameter[] = [
     about:
       'How long to wait for the acknowledgement, such as 30s. After this time the request fails with ' +
       '`outcome-unknown`.',
-    shape: durationText(limits.PRODUCE_TIMEOUT_MS_MAX),
+    shape: durationTextSchema(limits.PRODUCE_TIMEOUT_MS_MAX),
   },
   {
     name: 'transaction',
@@ -42,18 +42,18 @@ export const acknowledgement: readonly QueryParameter[] = [
   },
 ]
 
-export const laterParameters: readonly QueryParameter[] = [
+export const delayedDeliveryParameters: readonly QueryParameter[] = [
   {
     name: 'delay',
     about:
       'Deliver the records after this delay, such as 10m (at most one year). JSON records can set `delayMs` ' +
       'instead.',
-    shape: durationText(limits.SCHEDULE_MS_MAX),
+    shape: durationTextSchema(limits.SCHEDULE_MS_MAX),
   },
   {
     name: 'at',
     about: 'Deliver the records at this time, such as @2026-12-24T08:00:00Z. JSON records can set `deliverAt` instead.',
-    shape: TimeText,
+    shape: TimeTextSchema,
   },
   {
     name: 'scheduleId',
@@ -65,13 +65,13 @@ export const laterParameters: readonly QueryParameter[] = [
   },
 ]
 
-export const recordParameters: readonly QueryParameter[] = [
+export const recordFieldParameters: readonly QueryParameter[] = [
   {
     name: 'ttl',
     about:
       'Time to live of the records, such as 10m, counted from when they are appended. Expired records are not ' +
       'returned to consumers. JSON records can set `ttlMs` instead.',
-    shape: durationText(limits.TTL_MS_MAX, 1),
+    shape: durationTextSchema(limits.TTL_MS_MAX, 1),
   },
   {
     name: 'key',
@@ -82,7 +82,7 @@ export const recordParameters: readonly QueryParameter[] = [
     name: 'tags',
     about:
       'Comma-separated tags of the record. Not allowed with `application/json`, where each record has a `tags` field.',
-    shape: TagsText,
+    shape: TagListTextSchema,
   },
   {
     name: 'tag',
@@ -94,7 +94,7 @@ export const recordParameters: readonly QueryParameter[] = [
   {
     name: 'timestamp',
     about: 'Timestamp of the record in Unix milliseconds. Not allowed with `application/json`.',
-    shape: TimestampShape,
+    shape: TimestampSchema,
   },
   {
     name: 'tombstone',
@@ -127,7 +127,7 @@ export const recordParameters: readonly QueryParameter[] = [
   },
 ]
 
-export const keyHeader: QueryParameter = {
+export const idempotencyKeyHeader: QueryParameter = {
   name: 'Idempotency-Key',
   about:
     'Unique key that makes the request safe to retry. A retry with the same key and body returns the original ' +
@@ -135,7 +135,7 @@ export const keyHeader: QueryParameter = {
   shape: z.string().min(1).max(limits.IDEMPOTENCY_KEY_CHARS_MAX),
 }
 
-export const partitionHeaders: readonly QueryParameter[] = [
+export const partitionProduceHeaders: readonly QueryParameter[] = [
   {
     name: 'If-Match',
     about:
@@ -172,25 +172,25 @@ const isolation: QueryParameter = {
   shape: z.enum(['committed', 'uncommitted']).default('committed'),
 }
 
-export const place: readonly QueryParameter[] = [
+export const fetchRangeParameters: readonly QueryParameter[] = [
   {
     name: 'cursor',
     about:
       'Position to resume from: the cursor of an earlier response, or partition.offset pairs such as 0.42_1.17. ' +
       'Cannot be combined with `from`.',
-    shape: CursorText,
+    shape: CursorTextSchema,
   },
   {
     name: 'from',
     about:
       'Start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@` followed by a ' +
       'time, or an offset when reading one partition.',
-    shape: StartText.default('earliest'),
+    shape: StartPositionTextSchema.default('earliest'),
   },
   {
     name: 'until',
     about: 'End position: `latest`, `@` followed by a time, or a cursor. Reading stops there.',
-    shape: UntilText,
+    shape: UntilPositionSchema,
   },
   {
     name: 'clamp',
@@ -222,14 +222,18 @@ export const place: readonly QueryParameter[] = [
   isolation,
 ]
 
-export const ofRecords: readonly QueryParameter[] = [
-  ...place,
+export const recordFetchParameters: readonly QueryParameter[] = [
+  ...fetchRangeParameters,
   {
     name: 'limit',
     about: 'Maximum number of records to return.',
     shape: z.int().min(1).max(limits.FETCH_RECORDS_MAX).default(limits.FETCH_RECORDS_DEFAULT),
   },
-  { name: 'tags', about: 'Return only records that have at least one of these comma-separated tags.', shape: TagsText },
+  {
+    name: 'tags',
+    about: 'Return only records that have at least one of these comma-separated tags.',
+    shape: TagListTextSchema,
+  },
   {
     name: 'tag',
     about:
@@ -261,11 +265,13 @@ export const ofRecords: readonly QueryParameter[] = [
 ]
 
 /** Adapts `query` for a single-partition route, on which `from` can also be a plain offset. */
-export function ofPartition(query: readonly QueryParameter[]): readonly QueryParameter[] {
-  return query.map((one) => (one.name === 'from' ? { ...one, shape: StartInPartitionText.default('earliest') } : one))
+export function toPartitionParameters(query: readonly QueryParameter[]): readonly QueryParameter[] {
+  return query.map((one) =>
+    one.name === 'from' ? { ...one, shape: PartitionStartPositionSchema.default('earliest') } : one,
+  )
 }
 
-export const ofSearch: readonly QueryParameter[] = [
+export const searchParameters: readonly QueryParameter[] = [
   { name: 'key', about: 'Match records with exactly this key.', shape: z.string() },
   { name: 'contains', about: 'Match records whose stored value contains this text.', shape: z.string().min(1) },
   {
@@ -287,37 +293,39 @@ export const ofSearch: readonly QueryParameter[] = [
     about: 'Maximum number of matching records to return.',
     shape: z.int().min(1).max(10_000).default(100),
   },
-  ...ofRecords.filter(({ name }) => ['cursor', 'from', 'until', 'isolation', 'tags', 'tag', 'preview'].includes(name)),
+  ...recordFetchParameters.filter(({ name }) =>
+    ['cursor', 'from', 'until', 'isolation', 'tags', 'tag', 'preview'].includes(name),
+  ),
 ]
 
-export const whereEventsBegin: readonly QueryParameter[] = [
-  ...place.filter(({ name }) => ['cursor', 'from', 'replica', 'isolation'].includes(name)),
+export const eventStreamParameters: readonly QueryParameter[] = [
+  ...fetchRangeParameters.filter(({ name }) => ['cursor', 'from', 'replica', 'isolation'].includes(name)),
   {
     name: 'lastEventId',
     about:
       'Alternative to the `Last-Event-ID` header for EventSource polyfills that cannot set headers. An empty value ' +
       'is ignored.',
-    shape: z.union([CursorText, z.literal('')]),
+    shape: z.union([CursorTextSchema, z.literal('')]),
   },
   { name: '_', about: 'Ignored. EventSource polyfills add this parameter to bypass caches.', shape: z.string() },
-  ...ofRecords.filter(({ name }) => name === 'tags' || name === 'tag'),
+  ...recordFetchParameters.filter(({ name }) => name === 'tags' || name === 'tag'),
 ]
 
-export const eventHeaders: readonly QueryParameter[] = [
+export const eventStreamHeaders: readonly QueryParameter[] = [
   {
     name: 'Last-Event-ID',
     about: 'Id of the last event received. Browsers send it when they reconnect. It overrides `cursor` and `from`.',
-    shape: CursorText,
+    shape: CursorTextSchema,
   },
 ]
 
-export const ofPoll: readonly QueryParameter[] = [
+export const groupPollParameters: readonly QueryParameter[] = [
   {
     name: 'commit',
     about:
       'Cursor from an earlier poll. Commits the offsets of all records up to that cursor. An empty or outdated ' +
       'cursor commits nothing.',
-    shape: z.literal('').or(NamedCursorText),
+    shape: z.literal('').or(ResponseCursorSchema),
   },
   {
     name: 'generation',
@@ -331,12 +339,12 @@ export const ofPoll: readonly QueryParameter[] = [
       'transaction. Cannot be combined with `commit`.',
     shape: z.string(),
   },
-  ...ofRecords.filter(({ name }) => ['limit', 'maxBytes', 'wait', 'isolation', 'format'].includes(name)),
+  ...recordFetchParameters.filter(({ name }) => ['limit', 'maxBytes', 'wait', 'isolation', 'format'].includes(name)),
 ]
 
-const queueAmounts: readonly QueryParameter[] = ofRecords.filter(({ name }) => name === 'maxBytes')
+const queueSizeParameters: readonly QueryParameter[] = recordFetchParameters.filter(({ name }) => name === 'maxBytes')
 
-export const ofReceive: readonly QueryParameter[] = [
+export const queueReceiveParameters: readonly QueryParameter[] = [
   {
     name: 'limit',
     about: 'Maximum number of records to receive.',
@@ -345,23 +353,23 @@ export const ofReceive: readonly QueryParameter[] = [
   {
     name: 'lease',
     about: 'How long the records stay leased to this receiver, at least 1s. Defaults to `leaseMs` of the queue.',
-    shape: durationText(limits.QUEUE_LEASE_MS_MAX, limits.QUEUE_LEASE_MS_MIN),
+    shape: durationTextSchema(limits.QUEUE_LEASE_MS_MAX, limits.QUEUE_LEASE_MS_MIN),
   },
   {
     name: 'ack',
     about: '`later` leases the records until you acknowledge them. `now` acknowledges them on delivery (at most once).',
     shape: z.enum(['later', 'now']).default('later'),
   },
-  ...ofRecords.filter(({ name }) => name === 'wait'),
-  ...queueAmounts,
+  ...recordFetchParameters.filter(({ name }) => name === 'wait'),
+  ...queueSizeParameters,
 ]
 
-export const ofQueueLook: readonly QueryParameter[] = [
-  { name: 'state', about: 'State of the records to return.', shape: z.enum(HELD_STATES).default('dead') },
+export const queuePeekParameters: readonly QueryParameter[] = [
+  { name: 'state', about: 'State of the records to return.', shape: z.enum(UNACKNOWLEDGED_STATES).default('dead') },
   {
     name: 'limit',
     about: 'Maximum number of records to return.',
     shape: z.int().min(1).max(limits.QUEUE_RECORDS_MAX).default(100),
   },
-  ...queueAmounts,
+  ...queueSizeParameters,
 ]

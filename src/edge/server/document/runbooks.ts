@@ -1,25 +1,25 @@
 // Serves /docs/runbooks, with one page for each alert and health finding, written for the on-call operator. The texts
 // come from the catalogue of health findings.
 
-import { FINDINGS, type FindingKind, TRENDS } from '../../../core/health/index.ts'
+import { FINDING_CATALOGUE, type FindingKind, TREND_CATALOGUE } from '../../../core/health/index.ts'
 import { manualPageResponse } from '../../console/index.ts'
 
 const ROOT = '/docs/runbooks'
 const PLACEHOLDER_NOTE =
   'Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
-const kinds: Readonly<Record<string, FindingKind>> = { ...FINDINGS, ...TRENDS }
+const kinds: Readonly<Record<string, FindingKind>> = { ...FINDING_CATALOGUE, ...TREND_CATALOGUE }
 
 export const runbookPaths: readonly string[] = [ROOT, ...Object.keys(kinds).map((code) => `${ROOT}/${code}`)]
 
 /** Renders the runbook page at `path`, which must be one of `runbookPaths`. */
-export function runbookAnswer(path: string): Response {
+export function runbookResponse(path: string): Response {
   const code = path.slice(ROOT.length + 1)
   return code === '' ? listPage() : runbookPage(code, kinds[code])
 }
 
 function listPage(): Response {
   const rows = Object.entries(kinds).map(([code, { severity, means }]) => {
-    return `<h2><a href="runbooks/${code}">${code}</a> (${severity})</h2><p>${marked(means)}</p>`
+    return `<h2><a href="runbooks/${code}">${code}</a> (${severity})</h2><p>${renderInlineCode(means)}</p>`
   })
   return page(
     ROOT,
@@ -35,7 +35,7 @@ function runbookPage(code: string, { severity, means, doNext, prevent }: Finding
     ['How to fix it', /[A-Z]{5}/.test(doNext) ? `${doNext} ${PLACEHOLDER_NOTE}` : doNext],
     ['How to prevent it', prevent],
   ]
-  const text = parts.map(([title, said]) => `<h2>${title}</h2><p>${marked(said)}</p>`).join('')
+  const text = parts.map(([title, said]) => `<h2>${title}</h2><p>${renderInlineCode(said)}</p>`).join('')
   return page(`${ROOT}/${code}`, code, `<p>${severity} · <a href="../runbooks">All runbooks</a></p>${text}`)
 }
 
@@ -44,6 +44,6 @@ function page(path: string, title: string, html: string): Response {
 }
 
 /** Escapes a catalogue text and renders the parts in backticks as code. */
-function marked(text: string): string {
+function renderInlineCode(text: string): string {
   return Bun.escapeHTML(text).replaceAll(/`([^`]+)`/g, '<code>$1</code>')
 }

@@ -3,143 +3,162 @@
 // is checked again asynchronously.
 
 import { ADMIN_PRINCIPAL } from '../../../core/cluster/index.ts'
-import type { Audit, Gate, Quotas, Strangers } from '../../auth/index.ts'
+import type { AuditLog, RequestAuthenticator, QuotaRegistry, AuthFailureThrottle } from '../../auth/index.ts'
 import { Problem } from '../../wire/index.ts'
-import { type RouteLabel, type Call, PASSED_ON } from '../../http/index.ts'
-import { REQUEST_ID } from '../request-log.ts'
-import type { Found } from '../route.ts'
-import { type Admission, authorise, authoriseLate, keyIn, type Shown } from './authorise.ts'
+import { type RouteLabel, type RequestCall, FORWARDED_HEADER } from '../../http/index.ts'
+import { REQUEST_ID_HEADER } from '../request-log.ts'
+import type { RouteMatch } from '../route.ts'
+import {
+  type AdmissionResult,
+  authorizeRequest,
+  authorizeAfterRefresh,
+  extractCredential,
+  type AuthRequestInfo,
+} from './authorise.ts'
 
-export interface AdmissionRules {
-  readonly gate: Gate
+export interface AdmissionDeps {
+  readonly gate: RequestAuthenticator
   /** Null if no quotas are enforced. */
-  readonly quotas?: Quotas | null
-  readonly strangers?: Strangers | null
+  readonly quotas?: QuotaRegistry | null
+  readonly strangers?: AuthFailureThrottle | null
   /** Null if audit logging is disabled. */
-  readonly audit?: Audit | null
+  readonly audit?: AuditLog | null
 }
 
 /**
  * Administrative actions that are written to the audit log. Routine operations on records, members and transactions are
  * not.
  */
-const AUDITED: ReadonlySet<string> = new Set(['create', 'alter', 'delete', 'operate', 'access'])
-const REFUSED: ReadonlySet<number> = new Set([401, 403, 429])
-const PRODUCES: ReadonlySet<RouteLabel> = new Set(['produce', 'produceToPartition', 'produceBatches', 'produceTopics'])
-const LASTS = /(?:^|&)(?:wait|follow|split)=/
-const RESOURCES = ['topic', 'partition', 'group', 'member', 'queue', 'broker', 'key'] as const
+const AUDITED_ACTIONS: ReadonlySet<string> = new Set(['create', 'alter', 'delete', 'operate', 'access'])
+const DENIAL_STATUSES: ReadonlySet<number> = new Set([401, 403, 429])
+const PRODUCE_ROUTES: ReadonlySet<RouteLabel> = new Set([
+  'produce',
+  'produceToPartition',
+  'produceBatches',
+  'produceTopics',
+])
+const LONG_RUNNING_QUERY_PATTERN = /(?:^|&)(?:wait|follow|split)=/
+const RESOURCE_FIELDS = ['topic', 'partition', 'group', 'member', 'queue', 'broker', 'key'] as const
 
-export class Admissions {
-  readonly #rules: Required<AdmissionRules>
-  readonly #isAlone: () => boolean
+export class AdmissionController {
+  readonly #deps: Required<AdmissionDeps>
+  readonly #isStandalone: () => boolean
 
   /** `isStandalone` returns true if no other broker could have newer metadata. */
-  constructor({ gate, quotas = null, strangers = null, audit = null }: AdmissionRules, isAlone: () => boolean) {
-    this.#rules = { gate, quotas, strangers, audit }
-    this.#isAlone = isAlone
+  constructor({ gate, quotas = null, strangers = null, audit = null }: AdmissionDeps, isStandalone: () => boolean) {
+    this.#deps = { gate, quotas, strangers, audit }
+    this.#isStandalone = isStandalone
   }
 
-  now(found: Found | null, shown: Shown): Admission {
-    const admission = authorise(this.#rules.gate, found, shown)
-    return this.#rules.quotas === null ? admission : this.#metered(admission, found, shown)
+  admitSync(found: RouteMatch | null, requestInfo: AuthRequestInfo): AdmissionResult {
+    const admission = authorizeRequest(this.#deps.gate, found, requestInfo)
+    return this.#deps.quotas === null ? admission : this.#applyQuotas(admission, found, requestInfo)
   }
 
   /**
    * Repeats the admission asynchronously for a request that `admitSync` rejected. Throttles addresses that send many
    * invalid credentials.
    */
-  async late(found: Found | null, shown: Shown): Promise<Admission> {
-    const { gate, strangers } = this.#rules
-    const key = shown.headers[PASSED_ON] === undefined ? keyIn(shown.headers) : undefined
-    if (strangers === null || typeof key !== 'string' || !(gate.admit(key) instanceof Problem)) {
-      return this.#metered(await authoriseLate(gate, found, shown, this.#isAlone()), found, shown)
+  async admitAsync(found: RouteMatch | null, requestInfo: AuthRequestInfo): Promise<AdmissionResult> {
+    const { gate, strangers } = this.#deps
+    const key = requestInfo.headers[FORWARDED_HEADER] === undefined ? extractCredential(requestInfo.headers) : undefined
+    if (strangers === null || typeof key !== 'string' || !(gate.authenticate(key) instanceof Problem)) {
+      return this.#applyQuotas(
+        await authorizeAfterRefresh(gate, found, requestInfo, this.#isStandalone()),
+        found,
+        requestInfo,
+      )
     }
-    const address = addressOf(shown)
+    const address = clientAddressOf(requestInfo)
     const waitMs = strangers.waitMs(address)
-    if (waitMs > 0) return { caller: gate.nobody, denied: tooManyTries(waitMs) }
-    const admission = await authoriseLate(gate, found, shown, this.#isAlone())
-    if (admission.denied?.code === 'token-invalid') strangers.failed(address, key)
-    return this.#metered(admission, found, shown)
+    if (waitMs > 0) return { caller: gate.unauthorizedCaller, denied: tooManyAttemptsProblem(waitMs) }
+    const admission = await authorizeAfterRefresh(gate, found, requestInfo, this.#isStandalone())
+    if (admission.denied?.code === 'token-invalid') strangers.recordFailure(address, key)
+    return this.#applyQuotas(admission, found, requestInfo)
   }
 
   /**
    * Writes the audit log entry for a completed request, if it needs one. `code` is the error code, or null on success.
    */
-  answered(
-    found: Found | null,
-    { request, headers, caller, connection }: Call,
+  auditResponse(
+    found: RouteMatch | null,
+    { request, headers, caller, connection }: RequestCall,
     response: Response,
     code: string | null,
   ): void {
-    const { audit } = this.#rules
-    if (audit === null || headers[PASSED_ON] !== undefined) return
+    const { audit } = this.#deps
+    if (audit === null || headers[FORWARDED_HEADER] !== undefined) return
     const { status } = response
-    const isRefused = REFUSED.has(status)
+    const isRefused = DENIAL_STATUSES.has(status)
     if (!isRefused && !(request.method !== 'GET' && status < 400 && isAudited(found))) return
     const made = response.headers.get('location')
-    const requestId = response.headers.get(REQUEST_ID)
+    const requestId = response.headers.get(REQUEST_ID_HEADER)
     const audited = {
       principal: caller.principal,
-      address: addressOf({ request, connection }),
+      address: clientAddressOf({ request, connection }),
       action: found?.route.operation?.id ?? found?.route.path ?? 'unknown',
       resource: { ...resourceOf(found), ...(made !== null && { made }) },
       status,
       ...(code !== null && { code }),
       ...(requestId !== null && { requestId }),
     }
-    if (isRefused) audit.refused(audited)
-    else audit.changed(audited)
+    if (isRefused) audit.logRejection(audited)
+    else audit.logChange(audited)
   }
 
   /**
    * Applies the caller's quotas. Forwarded requests were already counted by the first broker. The admin key is exempt,
    * so that an operator can always regain access.
    */
-  #metered({ caller, denied }: Admission, found: Found | null, shown: Shown): Admission {
-    const { quotas, gate } = this.#rules
-    const isUncounted = caller === gate.nobody || caller.principal === ADMIN_PRINCIPAL
-    if (quotas === null || isUncounted || shown.headers[PASSED_ON] !== undefined) return { caller, denied }
-    const { quota, isFree } = caller.standing
+  #applyQuotas(
+    { caller, denied }: AdmissionResult,
+    found: RouteMatch | null,
+    requestInfo: AuthRequestInfo,
+  ): AdmissionResult {
+    const { quotas, gate } = this.#deps
+    const isUncounted = caller === gate.unauthorizedCaller || caller.principal === ADMIN_PRINCIPAL
+    if (quotas === null || isUncounted || requestInfo.headers[FORWARDED_HEADER] !== undefined) return { caller, denied }
+    const { quota, isFree } = caller.permissions
     // Check this before looking up the client address, which requires a system call.
-    if (!quotas.counts(quota, isFree)) return { caller, denied }
-    const who = caller.isAnonymous ? `${caller.principal} ${addressOf(shown)}` : caller.principal
+    if (!quotas.needsTracking(quota, isFree)) return { caller, denied }
+    const who = caller.isAnonymous ? `${caller.principal} ${clientAddressOf(requestInfo)}` : caller.principal
     const allowance = quotas.of(who, quota)
-    const sends = PRODUCES.has(found?.route.label ?? 'control')
+    const sends = PRODUCE_ROUTES.has(found?.route.label ?? 'control')
     const over =
       denied ??
       allowance.refusal('requests') ??
       (sends ? allowance.refusal('produceBytes') : null) ??
-      (!isFree && mayLast(found, shown.queryText) ? allowance.waitingRefusal() : null)
+      (!isFree && isLongRunningRequest(found, requestInfo.queryText) ? allowance.waitingRefusal() : null)
     if (over === null) allowance.take('requests', 1)
-    return { caller: caller.metered(allowance), denied: over }
+    return { caller: caller.withQuota(allowance), denied: over }
   }
 }
 
 /** Returns true for a long poll or a stream, whose duration the client controls. */
-export function mayLast(found: Found | null, queryText: string): boolean {
-  return found?.route.isStream === true || (queryText !== '' && LASTS.test(queryText))
+export function isLongRunningRequest(found: RouteMatch | null, queryText: string): boolean {
+  return found?.route.isStream === true || (queryText !== '' && LONG_RUNNING_QUERY_PATTERN.test(queryText))
 }
 
-function isAudited(found: Found | null): boolean {
+function isAudited(found: RouteMatch | null): boolean {
   const needs = found?.route.needs ?? 'open'
-  return typeof needs !== 'string' && needs.some(([action]) => AUDITED.has(action))
+  return typeof needs !== 'string' && needs.some(([action]) => AUDITED_ACTIONS.has(action))
 }
 
-function resourceOf(found: Found | null): Record<string, string | number> {
+function resourceOf(found: RouteMatch | null): Record<string, string | number> {
   const named: Record<string, string | number> = {}
   if (found === null || found.address instanceof Problem) return named
-  for (const name of RESOURCES) {
+  for (const name of RESOURCE_FIELDS) {
     const value = found.address[name]
     if (value !== null && value !== '' && !(name === 'broker' && value === 0)) named[name] = value
   }
   return named
 }
 
-function addressOf({ request, connection }: Pick<Shown, 'request' | 'connection'>): string {
+function clientAddressOf({ request, connection }: Pick<AuthRequestInfo, 'request' | 'connection'>): string {
   return connection?.requestIP(request)?.address ?? ''
 }
 
-function tooManyTries(waitMs: number): Problem {
+function tooManyAttemptsProblem(waitMs: number): Problem {
   const detail =
     'Too many requests with invalid credentials came from this address. Retry after the time in Retry-After.'
   const headers = { 'retry-after': String(Math.ceil(waitMs / 1_000)) }

@@ -3,12 +3,12 @@
 // Authentication is in edge/auth.
 
 import { Problem } from '../../wire/index.ts'
-import { pathStart } from '../router.ts'
-import type { HeaderBag } from '../../http/index.ts'
-import type { Hosts } from './hosts.ts'
+import { urlPathStartIndex } from '../router.ts'
+import type { RequestHeaderMap } from '../../http/index.ts'
+import type { HostAllowlist } from './hosts.ts'
 
-export interface DoorRules {
-  readonly hosts: Hosts
+export interface HostOriginGuardOptions {
+  readonly hosts: HostAllowlist
   /** Origins, in addition to the broker's own, whose pages may send state-changing requests. `*` allows all origins. */
   readonly allowedOrigins: readonly string[]
   /** The listener's URL scheme. Together with the Host header, it forms the broker's own origin. */
@@ -17,55 +17,55 @@ export interface DoorRules {
    * Returns true if this request can succeed only with a valid credential. A DNS rebinding page has none, so any Host
    * is then safe.
    */
-  readonly needsCredential?: (headers: HeaderBag) => boolean
+  readonly needsCredential?: (headers: RequestHeaderMap) => boolean
 }
 
 const SAFE_METHODS: ReadonlySet<string> = new Set(['GET', 'HEAD'])
 const PROBE_PATH = /^\/(?:healthz|readyz)(?:$|\?)/
 const SOCKET_PATH = '/v1/ws'
 
-export class Door {
-  readonly #hosts: Hosts
-  readonly #allowed: ReadonlySet<string>
+export class HostOriginGuard {
+  readonly #hosts: HostAllowlist
+  readonly #allowedOrigins: ReadonlySet<string>
   readonly #scheme: string
-  readonly #needsCredential: (headers: HeaderBag) => boolean
+  readonly #needsCredential: (headers: RequestHeaderMap) => boolean
 
-  constructor({ hosts, allowedOrigins, scheme, needsCredential = () => false }: DoorRules) {
+  constructor({ hosts, allowedOrigins, scheme, needsCredential = () => false }: HostOriginGuardOptions) {
     this.#needsCredential = needsCredential
     this.#hosts = hosts
-    this.#allowed = new Set(allowedOrigins)
+    this.#allowedOrigins = new Set(allowedOrigins)
     this.#scheme = scheme
   }
 
   /** Checks the Host and Origin of a client request. Returns null if the request is allowed. */
-  refusalOf(request: Request, headers: HeaderBag): Problem | null {
+  checkRequest(request: Request, headers: RequestHeaderMap): Problem | null {
     const { host, origin } = headers
-    const verdict = this.#hosts.judge(host)
-    if (verdict === 'malformed') return refusedHost(host!, verdict)
+    const verdict = this.#hosts.classify(host)
+    if (verdict === 'malformed') return hostProblem(host!, verdict)
     if (verdict === 'foreign' && !isProbe(request.url) && !this.#needsCredential(headers))
-      return refusedHost(host!, verdict)
-    if (origin !== undefined) return this.#isFromOurPage(request, headers, origin) ? null : foreignPage()
+      return hostProblem(host!, verdict)
+    if (origin !== undefined) return this.#isOriginAllowed(request, headers, origin) ? null : forbiddenOriginProblem()
     const site = headers['sec-fetch-site']
-    return site === undefined || this.#mayDoUnnamed(request, headers, site) ? null : foreignPage()
+    return site === undefined || this.#isAllowedWithoutOrigin(request, headers, site) ? null : forbiddenOriginProblem()
   }
 
   /** Checks a request from another broker. Brokers never send an Origin header, so any request with one is rejected. */
-  peerRefusalOf(request: Request, headers: HeaderBag): Problem | null {
+  checkPeerRequest(request: Request, headers: RequestHeaderMap): Problem | null {
     // Browsers send an Origin with every WebSocket request, and a peer must prove the cluster secret, so a peer may use
     // any host name.
     const isUpgrade = headers['upgrade'] !== undefined && headers['origin'] === undefined
-    if (isUpgrade && this.#hosts.judge(headers['host']) === 'foreign') return null
-    return this.refusalOf(request, headers) ?? (headers['origin'] === undefined ? null : foreignPage())
+    if (isUpgrade && this.#hosts.classify(headers['host']) === 'foreign') return null
+    return this.checkRequest(request, headers) ?? (headers['origin'] === undefined ? null : forbiddenOriginProblem())
   }
 
   /** Returns true if pages from `origin` may send state-changing requests and read the responses. */
-  trusts(origin: string, host: string | undefined): boolean {
-    return this.#allowed.has(origin) || this.#allowed.has('*') || origin === `${this.#scheme}://${host}`
+  isTrustedOrigin(origin: string, host: string | undefined): boolean {
+    return this.#allowedOrigins.has(origin) || this.#allowedOrigins.has('*') || origin === `${this.#scheme}://${host}`
   }
 
-  #isFromOurPage(request: Request, { host }: HeaderBag, origin: string): boolean {
+  #isOriginAllowed(request: Request, { host }: RequestHeaderMap, origin: string): boolean {
     // An untrusted page cannot read the response to a GET request, but it could read from and write to a WebSocket.
-    return this.trusts(origin, host) || (SAFE_METHODS.has(request.method) && !isSocket(request.url))
+    return this.isTrustedOrigin(origin, host) || (SAFE_METHODS.has(request.method) && !isWebSocketUrl(request.url))
   }
 
   /**
@@ -73,8 +73,8 @@ export class Door {
    * embedded resource. A page could detect which resources exist from whether an embed loads, so cross-site embeds are
    * rejected before any lookup.
    */
-  #mayDoUnnamed({ method }: Request, headers: HeaderBag, site: string): boolean {
-    if ((site !== 'cross-site' && site !== 'same-site') || this.#allowed.has('*')) return true
+  #isAllowedWithoutOrigin({ method }: Request, headers: RequestHeaderMap, site: string): boolean {
+    if ((site !== 'cross-site' && site !== 'same-site') || this.#allowedOrigins.has('*')) return true
     if (!SAFE_METHODS.has(method)) return false
     if (site === 'same-site') return true
     return (
@@ -84,7 +84,7 @@ export class Door {
   }
 }
 
-function refusedHost(host: string, verdict: 'foreign' | 'malformed'): Problem {
+function hostProblem(host: string, verdict: 'foreign' | 'malformed'): Problem {
   const close = { connection: 'close' }
   if (verdict === 'malformed')
     return new Problem(
@@ -99,7 +99,7 @@ function refusedHost(host: string, verdict: 'foreign' | 'malformed'): Problem {
   return new Problem('forbidden-host', detail, { host: name }, 'none', close)
 }
 
-function foreignPage(): Problem {
+function forbiddenOriginProblem(): Problem {
   return new Problem(
     'forbidden-origin',
     'Requests from this origin are not allowed. To allow them, add the origin to --allow-origins.',
@@ -107,10 +107,10 @@ function foreignPage(): Problem {
 }
 
 function isProbe(url: string): boolean {
-  return PROBE_PATH.test(url.slice(pathStart(url)))
+  return PROBE_PATH.test(url.slice(urlPathStartIndex(url)))
 }
 
-function isSocket(url: string): boolean {
-  const start = pathStart(url)
+function isWebSocketUrl(url: string): boolean {
+  const start = urlPathStartIndex(url)
   return url.startsWith(SOCKET_PATH, start) && /^(?:$|\?)/.test(url.slice(start + SOCKET_PATH.length))
 }

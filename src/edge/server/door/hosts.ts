@@ -9,20 +9,20 @@
 import { hostname } from 'node:os'
 import type { Config } from '../../config.ts'
 
-export type HostVerdict = 'ours' | 'foreign' | 'malformed'
+export type HostCheckResult = 'ours' | 'foreign' | 'malformed'
 
 /** Characters allowed in a Host header. Duplicate headers arrive joined by a comma, which this pattern rejects. */
-const PLAIN = /^[A-Za-z0-9._~:[\]-]*$/
-const KNOWN_MAX = 256
+const HOST_HEADER_PATTERN = /^[A-Za-z0-9._~:[\]-]*$/
+const CACHED_HOSTS_MAX = 256
 
-export class Hosts {
+export class HostAllowlist {
   readonly #names = new Set(['localhost'])
   /** Allowed host name suffixes. Each starts with a dot. */
   readonly #suffixes = ['.localhost']
   /** Allowed host name prefixes. Each ends with a dot. */
   readonly #prefixes: string[] = []
   /** Cache of accepted Host header values, exactly as sent. Clients repeat the same few values. */
-  readonly #known = new Set<string>()
+  readonly #acceptedCache = new Set<string>()
 
   /**
    * `entries` are lower-case host names. An entry that starts with `*.` or ends with `.*` matches all names with that
@@ -36,23 +36,23 @@ export class Hosts {
     }
   }
 
-  static of({ hosts, advertise, host }: Config): Hosts {
+  static fromConfig({ hosts, advertise, host }: Config): HostAllowlist {
     const named = [...hosts.map((entry) => entry.toLowerCase()), host.toLowerCase(), hostname().toLowerCase()]
-    return new Hosts(advertise === '' ? named : [...named, new URL(advertise).hostname])
+    return new HostAllowlist(advertise === '' ? named : [...named, new URL(advertise).hostname])
   }
 
   /**
    * Classifies a Host header. A missing header is accepted, because HTTP/1.0 does not require one and browsers always
    * send it.
    */
-  judge(host: string | undefined): HostVerdict {
-    if (host === undefined || host === '' || this.#known.has(host)) return 'ours'
-    if (!PLAIN.test(host) || !URL.canParse(`http://${host}`)) return 'malformed'
+  classify(host: string | undefined): HostCheckResult {
+    if (host === undefined || host === '' || this.#acceptedCache.has(host)) return 'ours'
+    if (!HOST_HEADER_PATTERN.test(host) || !URL.canParse(`http://${host}`)) return 'malformed'
     const name = new URL(`http://${host}`).hostname
     // A name without a dot, such as that of a container or a Kubernetes service, is resolved by the local network only.
-    if (name.includes('.') && !this.#isOurs(name.replace(/\.$/, ''))) return 'foreign'
-    if (this.#known.size >= KNOWN_MAX) this.#known.clear()
-    this.#known.add(host)
+    if (name.includes('.') && !this.#isAllowedName(name.replace(/\.$/, ''))) return 'foreign'
+    if (this.#acceptedCache.size >= CACHED_HOSTS_MAX) this.#acceptedCache.clear()
+    this.#acceptedCache.add(host)
     return 'ours'
   }
 
@@ -60,7 +60,7 @@ export class Hosts {
    * Returns true if `name` is an IP address or an allowed name. It must be normalized as in a URL: lower case, dotted
    * IPv4 and bracketed IPv6.
    */
-  #isOurs(name: string): boolean {
+  #isAllowedName(name: string): boolean {
     if (name.startsWith('[') || /^[0-9]+(?:\.[0-9]+){3}$/.test(name) || this.#names.has(name)) return true
     return (
       this.#suffixes.some((suffix) => name.endsWith(suffix)) || this.#prefixes.some((prefix) => name.startsWith(prefix))

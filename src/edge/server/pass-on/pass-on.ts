@@ -8,37 +8,42 @@
 
 import type { Broker } from '../../../core/broker/index.ts'
 import type { Caller } from '../../auth/index.ts'
-import { Problem, problemOf } from '../../wire/index.ts'
-import { problemOfGroup } from '../../api/groups/index.ts'
-import { problemOfQueue } from '../../api/queues/index.ts'
-import { problemOfSchedule } from '../../api/schedules/index.ts'
+import { Problem, refusalToProblem } from '../../wire/index.ts'
+import { groupRefusalToProblem } from '../../api/groups/index.ts'
+import { queueRefusalToProblem } from '../../api/queues/index.ts'
+import { scheduleRefusalToProblem } from '../../api/schedules/index.ts'
 import {
-  type Address,
-  type Leader,
-  problemAnswer,
-  problemIn,
-  type Call,
-  type HeaderBag,
-  PASSED_ON,
-  TOPIC_CREATED,
+  type RouteParams,
+  type RouteTarget,
+  problemResponse,
+  problemOfResponse,
+  type RequestCall,
+  type RequestHeaderMap,
+  FORWARDED_HEADER,
+  FORWARDED_TOPIC_CREATED,
 } from '../../http/index.ts'
-import { withoutTicket } from '../door/authorise.ts'
+import { removeTicketParam } from '../door/authorise.ts'
 import type { Route } from '../route.ts'
-import { Passage, type PassageContext } from './passage.ts'
+import { ForwardedRequest, type ForwardedRequestDeps } from './passage.ts'
 
 const GROUPS_TOPIC = '__groups'
 const QUEUES_TOPIC = '__queues'
 const SCHEDULES_TOPIC = '__schedules'
 
 /** Kinds of routes that the receiving broker handles by contacting the partition leaders. */
-const THROUGH_PLACES: ReadonlySet<Leader> = new Set<Leader>(['topic', 'partition', 'topics', 'topic-view'])
+const REMOTE_PARTITION_ROUTES: ReadonlySet<RouteTarget> = new Set<RouteTarget>([
+  'topic',
+  'partition',
+  'topics',
+  'topic-view',
+])
 
-export class PassOn {
+export class RequestForwarder {
   readonly #broker: Broker
-  readonly #context: PassageContext
-  readonly #underWay = new Set<Passage>()
+  readonly #context: ForwardedRequestDeps
+  readonly #inFlight = new Set<ForwardedRequest>()
 
-  constructor(broker: Broker, context: PassageContext) {
+  constructor(broker: Broker, context: ForwardedRequestDeps) {
     this.#broker = broker
     this.#context = context
   }
@@ -48,55 +53,73 @@ export class PassOn {
    * reflect every change that any broker acknowledged before the request, such as a topic just created through another
    * broker.
    */
-  answer(route: Route, address: Address, call: Call): Call | Promise<Response | Call> {
+  forwardIfRemote(
+    route: Route,
+    address: RouteParams,
+    call: RequestCall,
+  ): RequestCall | Promise<Response | RequestCall> {
     const { leader } = route
     if (leader === 'any') return call
-    if (leader === 'group') return this.#ofGroup(route, address, call)
-    if (leader === 'queue') return this.#ofQueue(route, address, call)
-    if (leader === 'scheduled') return this.#ofScheduled(address, call)
-    if (leader === 'schedule') return this.#ofSchedule(route, address, call)
+    if (leader === 'group') return this.#routeGroup(route, address, call)
+    if (leader === 'queue') return this.#routeQueue(route, address, call)
+    if (leader === 'scheduled') return this.#routeDelayedRecords(address, call)
+    if (leader === 'schedule') return this.#routeSchedule(route, address, call)
     const topics = topicsOf(leader, address, call)
     if (topics === null) return call
     // Fast path for almost every produce and fetch request, with no asynchronous step.
-    if (!isOfMetadata(route) && this.#isThroughPlaces(route) && this.#knows(topics)) return call
-    return this.#ofTopics(route, address, call, topics)
+    if (!isMetadataRoute(route) && this.#usesRemotePartitions(route) && this.#hasTopics(topics)) return call
+    return this.#routeTopics(route, address, call, topics)
   }
 
-  async #ofTopics(route: Route, address: Address, call: Call, topics: readonly string[]): Promise<Response | Call> {
+  async #routeTopics(
+    route: Route,
+    address: RouteParams,
+    call: RequestCall,
+    topics: readonly string[],
+  ): Promise<Response | RequestCall> {
     const broker = this.#broker
-    const isTold = isOfMetadata(route)
-    if (isTold || !this.#knows(topics)) {
+    const isMetadataRead = isMetadataRoute(route)
+    if (isMetadataRead || !this.#hasTopics(topics)) {
       const refusal = await broker.member.catchUp()
-      if (refusal !== null) return problemAnswer(problemOf(refusal))
+      if (refusal !== null) return problemResponse(refusalToProblem(refusal))
     }
     // The handler creates a missing topic after it has validated the body.
-    if (this.#isThroughPlaces(route)) return call
-    let asked = call
-    if (route.createsTopic === true && broker.autoCreates && !this.#knows(topics)) {
+    if (this.#usesRemotePartitions(route)) return call
+    let localCall = call
+    if (route.createsTopic === true && broker.autoCreates && !this.#hasTopics(topics)) {
       // If the topic is rejected for another reason, the produce handler reports the error.
       const made = await broker.submit({ kind: 'create-topic', name: address.topic, isAuto: true })
-      if (made.kind === 'no-controller' || made.kind === 'unknown-outcome') return problemAnswer(problemOf(made))
-      if (made.kind === 'created') asked = { ...call, headers: { ...call.headers, [PASSED_ON]: TOPIC_CREATED } }
+      if (made.kind === 'no-controller' || made.kind === 'unknown-outcome')
+        return problemResponse(refusalToProblem(made))
+      if (made.kind === 'created')
+        localCall = { ...call, headers: { ...call.headers, [FORWARDED_HEADER]: FORWARDED_TOPIC_CREATED } }
     }
-    const other = broker.elsewhere(topics, address.partition)
-    if (other === null) return asked
-    if (other.kind !== 'not-leader' || other.leader === null) return isTold ? asked : problemAnswer(problemOf(other))
-    if (call.headers[PASSED_ON] !== undefined) return problemAnswer(problemOf(other))
+    const other = broker.checkLocalLeadership(topics, address.partition)
+    if (other === null) return localCall
+    if (other.kind !== 'not-leader' || other.leader === null)
+      return isMetadataRead ? localCall : problemResponse(refusalToProblem(other))
+    if (call.headers[FORWARDED_HEADER] !== undefined) return problemResponse(refusalToProblem(other))
     const { address: url } = other.leader
     const { partition } = address
-    return this.#send(asked, url, () => leaderUrl(broker.elsewhere(topics, partition)) === url)
+    return this.#send(localCall, url, () => leaderUrl(broker.checkLocalLeadership(topics, partition)) === url)
   }
 
   /**
    * Post-processes a local response. An `unknown-topic` error is checked against the latest metadata. Any other
    * response gets a `Naru-Leader` header if one other broker leads all requested partitions.
    */
-  answered(route: Route, address: Address, call: Call, response: Response): Response | Promise<Response> {
-    const topics = this.#isThroughPlaces(route) ? topicsOf(route.leader, address, call) : null
+  finalizeLocalResponse(
+    route: Route,
+    address: RouteParams,
+    call: RequestCall,
+    response: Response,
+  ): Response | Promise<Response> {
+    const topics = this.#usesRemotePartitions(route) ? topicsOf(route.leader, address, call) : null
     if (topics === null) return response
-    const problem = problemIn(response)
-    if (problem?.code === 'unknown-topic' && problem.outcome === 'none') return this.#denied(topics, response)
-    const other = this.#broker.elsewhere(topics, address.partition)
+    const problem = problemOfResponse(response)
+    if (problem?.code === 'unknown-topic' && problem.outcome === 'none')
+      return this.#confirmUnknownTopic(topics, response)
+    const other = this.#broker.checkLocalLeadership(topics, address.partition)
     if (other?.kind === 'not-leader' && other.leader !== null) response.headers.set('naru-leader', other.leader.address)
     return response
   }
@@ -105,80 +128,81 @@ export class PassOn {
    * Confirms an `unknown-topic` error against the latest metadata, because clients do not retry it. A lagging broker
    * may have resolved the name to a topic that has since been deleted and recreated.
    */
-  async #denied(topics: readonly string[], response: Response): Promise<Response> {
+  async #confirmUnknownTopic(topics: readonly string[], response: Response): Promise<Response> {
     const broker = this.#broker
     const refusal = await broker.member.catchUp()
-    if (refusal !== null) return problemAnswer(problemOf(refusal))
-    if (!this.#knows(topics)) return response
-    return problemAnswer(
+    if (refusal !== null) return problemResponse(refusalToProblem(refusal))
+    if (!this.#hasTopics(topics)) return response
+    return problemResponse(
       new Problem('no-leader', 'The topic was just recreated. The request had no effect. Retry shortly.'),
     )
   }
 
-  #knows(topics: readonly string[]): boolean {
+  #hasTopics(topics: readonly string[]): boolean {
     return topics.every((topic) => this.#broker.image.topicNamed(topic) !== null)
   }
 
   /**
    * Returns true if the route's handler contacts the leader of each partition, so that the request is not forwarded.
    */
-  #isThroughPlaces({ leader }: Route): boolean {
-    return this.#broker.spansBrokers && THROUGH_PLACES.has(leader)
+  #usesRemotePartitions({ leader }: Route): boolean {
+    return this.#broker.spansBrokers && REMOTE_PARTITION_ROUTES.has(leader)
   }
 
   /**
    * Routes a group request to its coordinator, the leader of the group's partition of `__groups`. The first request
    * that can create a group also creates that topic.
    */
-  async #ofGroup({ method }: Route, { group }: Address, call: Call): Promise<Response | Call> {
+  async #routeGroup({ method }: Route, { group }: RouteParams, call: RequestCall): Promise<Response | RequestCall> {
     const broker = this.#broker
     const { groups, image } = broker
     if (image.topicNamed(GROUPS_TOPIC) === null) {
       const refusal = await broker.member.catchUp()
-      if (refusal !== null) return problemAnswer(problemOf(refusal))
-      const unmade = method === 'PUT' ? await groups.make() : null
-      if (unmade !== null) return problemAnswer(problemOfGroup(unmade, broker.image))
+      if (refusal !== null) return problemResponse(refusalToProblem(refusal))
+      const createError = method === 'PUT' ? await groups.ensureTopic() : null
+      if (createError !== null) return problemResponse(groupRefusalToProblem(createError, broker.image))
     }
     // A request to list groups is handled locally, and its handler queries the other coordinators.
-    const other = group === '' ? null : groups.elsewhere(group)
+    const other = group === '' ? null : groups.remoteCoordinator(group)
     if (other === null) return call
     const { leader } = other
-    if (leader === null || call.headers[PASSED_ON] !== undefined)
-      return problemAnswer(problemOfGroup(other, broker.image))
+    if (leader === null || call.headers[FORWARDED_HEADER] !== undefined)
+      return problemResponse(groupRefusalToProblem(other, broker.image))
     const { address } = leader
-    return this.#send(call, address, () => groups.elsewhere(group)?.leader?.address === address)
+    return this.#send(call, address, () => groups.remoteCoordinator(group)?.leader?.address === address)
   }
 
   /**
    * Routes a queue request to its coordinator, the leader of the queue's partition of `__queues`. The first request
    * that creates a queue also creates that topic.
    */
-  async #ofQueue({ method }: Route, address: Address, call: Call): Promise<Response | Call> {
+  async #routeQueue({ method }: Route, address: RouteParams, call: RequestCall): Promise<Response | RequestCall> {
     const broker = this.#broker
     const { queues } = broker
     const { topic, queue } = address
     if (broker.image.topicNamed(topic) === null || broker.image.topicNamed(QUEUES_TOPIC) === null) {
       const refusal = await broker.member.catchUp()
-      if (refusal !== null) return problemAnswer(problemOf(refusal))
-      const isMaking = method === 'PUT' && broker.image.topicNamed(topic) !== null
-      const unmade = isMaking ? await queues.make() : null
-      if (unmade !== null) return problemAnswer(problemOfQueue(unmade, topic))
+      if (refusal !== null) return problemResponse(refusalToProblem(refusal))
+      const isCreating = method === 'PUT' && broker.image.topicNamed(topic) !== null
+      const createError = isCreating ? await queues.ensureTopic() : null
+      if (createError !== null) return problemResponse(queueRefusalToProblem(createError, topic))
     }
     // A request to list queues is handled locally, and its handler queries the other coordinators.
-    const other = queue === '' ? null : queues.elsewhere(address)
+    const other = queue === '' ? null : queues.remoteCoordinator(address)
     if (other === null) return call
     const { leader } = other
-    if (leader === null || call.headers[PASSED_ON] !== undefined) return problemAnswer(problemOfQueue(other, topic))
-    return this.#send(call, leader.address, () => queues.elsewhere(address)?.leader?.address === leader.address)
+    if (leader === null || call.headers[FORWARDED_HEADER] !== undefined)
+      return problemResponse(queueRefusalToProblem(other, topic))
+    return this.#send(call, leader.address, () => queues.remoteCoordinator(address)?.leader?.address === leader.address)
   }
 
   /** Routes a request about a topic's delayed records to the leader of the corresponding partition of `__schedules`. */
-  async #ofScheduled({ topic }: Address, call: Call): Promise<Response | Call> {
+  async #routeDelayedRecords({ topic }: RouteParams, call: RequestCall): Promise<Response | RequestCall> {
     const broker = this.#broker
     const { schedules } = broker
     if (broker.image.topicNamed(topic) === null || broker.image.topicNamed(SCHEDULES_TOPIC) === null) {
       const refusal = await broker.member.catchUp()
-      if (refusal !== null) return problemAnswer(problemOf(refusal))
+      if (refusal !== null) return problemResponse(refusalToProblem(refusal))
     }
     const find = (): ReturnType<typeof schedules.elsewhere> => {
       const image = broker.image.topicNamed(topic)
@@ -187,7 +211,8 @@ export class PassOn {
     const other = find()
     if (other === null) return call
     const { leader } = other
-    if (leader === null || call.headers[PASSED_ON] !== undefined) return problemAnswer(problemOfSchedule(other, topic))
+    if (leader === null || call.headers[FORWARDED_HEADER] !== undefined)
+      return problemResponse(scheduleRefusalToProblem(other, topic))
     return this.#send(call, leader.address, () => find()?.leader?.address === leader.address)
   }
 
@@ -195,31 +220,36 @@ export class PassOn {
    * Routes a request about a recurring schedule to the leader of its partition of `__schedules`. The first request that
    * creates a schedule also creates that topic.
    */
-  async #ofSchedule({ method }: Route, { schedule }: Address, call: Call): Promise<Response | Call> {
+  async #routeSchedule(
+    { method }: Route,
+    { schedule }: RouteParams,
+    call: RequestCall,
+  ): Promise<Response | RequestCall> {
     const broker = this.#broker
     const { crons } = broker.schedules
     if (broker.image.topicNamed(SCHEDULES_TOPIC) === null) {
       const refusal = await broker.member.catchUp()
-      if (refusal !== null) return problemAnswer(problemOf(refusal))
-      const unmade = method === 'PUT' ? await broker.schedules.make() : null
-      if (unmade !== null) return problemAnswer(problemOfSchedule(unmade, ''))
+      if (refusal !== null) return problemResponse(refusalToProblem(refusal))
+      const createError = method === 'PUT' ? await broker.schedules.make() : null
+      if (createError !== null) return problemResponse(scheduleRefusalToProblem(createError, ''))
     }
     // A request to list schedules is handled locally, and its handler queries the other coordinators.
-    const other = schedule === '' ? null : crons.elsewhere(schedule)
+    const other = schedule === '' ? null : crons.remoteCoordinator(schedule)
     if (other === null) return call
     const { leader } = other
-    if (leader === null || call.headers[PASSED_ON] !== undefined) return problemAnswer(problemOfSchedule(other, ''))
-    return this.#send(call, leader.address, () => crons.elsewhere(schedule)?.leader?.address === leader.address)
+    if (leader === null || call.headers[FORWARDED_HEADER] !== undefined)
+      return problemResponse(scheduleRefusalToProblem(other, ''))
+    return this.#send(call, leader.address, () => crons.remoteCoordinator(schedule)?.leader?.address === leader.address)
   }
 
   /**
    * Sends a client's request to the broker at `address`. Used by handlers that merge the responses of several brokers.
    */
-  ask(request: Request, caller: Caller, address: string): Promise<Response> {
+  queryBroker(request: Request, caller: Caller, address: string): Promise<Response> {
     const { pathname, search } = new URL(request.url)
-    const headers = request.headers.toJSON() as HeaderBag
+    const headers = request.headers.toJSON() as RequestHeaderMap
     // The forwarding signature identifies the caller, so the other broker does not need the ticket.
-    const queryText = withoutTicket(search.slice(1))
+    const queryText = removeTicketParam(search.slice(1))
     const call = { request, caller, headers, path: pathname, queryText, connection: null, span: null }
     return this.#send(call, address, () => true)
   }
@@ -229,21 +259,21 @@ export class PassOn {
    * streams.
    */
   stop(drainMs: number): void {
-    for (const passage of this.#underWay) passage.stop(drainMs)
+    for (const forwarded of this.#inFlight) forwarded.stop(drainMs)
   }
 
-  #send(call: Call, address: string, isLed: () => boolean): Promise<Response> {
-    const passage = new Passage(this.#context, call, address, isLed)
-    this.#underWay.add(passage)
-    return passage.run(() => this.#underWay.delete(passage))
+  #send(call: RequestCall, address: string, isStillLeader: () => boolean): Promise<Response> {
+    const forwarded = new ForwardedRequest(this.#context, call, address, isStillLeader)
+    this.#inFlight.add(forwarded)
+    return forwarded.run(() => this.#inFlight.delete(forwarded))
   }
 }
 
-function isOfMetadata({ leader }: Route): boolean {
+function isMetadataRoute({ leader }: Route): boolean {
   return leader === 'metadata' || leader === 'topic-view'
 }
 
-function leaderUrl(other: ReturnType<Broker['elsewhere']>): string | null {
+function leaderUrl(other: ReturnType<Broker['checkLocalLeadership']>): string | null {
   return other?.kind === 'not-leader' ? (other.leader?.address ?? null) : null
 }
 
@@ -251,7 +281,7 @@ function leaderUrl(other: ReturnType<Broker['elsewhere']>): string | null {
  * Returns the topics that a request refers to. Returns null if the `topics` parameter is missing, which the handler
  * rejects.
  */
-function topicsOf(leader: Leader, { topic }: Address, { queryText }: Call): readonly string[] | null {
+function topicsOf(leader: RouteTarget, { topic }: RouteParams, { queryText }: RequestCall): readonly string[] | null {
   switch (leader) {
     case 'metadata':
       return []

@@ -5,40 +5,40 @@
 // A request is never sent twice. If it fails before it is sent, it had no effect. If it fails later, its outcome is
 // unknown.
 
-import type { Gate } from '../../auth/index.ts'
-import { durationMs, Problem } from '../../wire/index.ts'
+import type { RequestAuthenticator } from '../../auth/index.ts'
+import { parseDurationMs, Problem } from '../../wire/index.ts'
 import {
-  problemAnswer,
-  type BodyRoom,
-  type Bodies,
-  declaredBytes,
+  problemResponse,
+  type BodyMemoryBudget,
+  type RequestBodyReader,
+  parseContentLength,
   Deadline,
-  type Deadlines,
-  type Call,
-  liftIdleLimit,
-  setIdleLimit,
-  traceparentOf,
-  PASSED_ON,
+  type DeadlineList,
+  type RequestCall,
+  disableIdleTimeout,
+  restoreIdleTimeout,
+  formatTraceparent,
+  FORWARDED_HEADER,
 } from '../../http/index.ts'
-import { Relay } from './relay.ts'
+import { ResponseRelay } from './relay.ts'
 
 /**
  * Sends a request to another broker over the peer channel. Returns null if the caller should use plain HTTP instead.
  */
-export type AskPeer = (url: URL, init: RequestInit) => Promise<Response> | null
+export type PeerRequestSender = (url: URL, init: RequestInit) => Promise<Response> | null
 
-export interface PassageContext {
-  readonly bodies: Bodies
-  readonly room: BodyRoom
-  readonly deadlines: Deadlines
-  readonly gate: Gate
+export interface ForwardedRequestDeps {
+  readonly bodies: RequestBodyReader
+  readonly room: BodyMemoryBudget
+  readonly deadlines: DeadlineList
+  readonly gate: RequestAuthenticator
   /** Returns the client certificate to present to other brokers and the settings for verifying theirs. */
   readonly tlsOfClient: (() => Bun.TLSOptions | undefined) | undefined
-  readonly askPeer: AskPeer | undefined
+  readonly askPeer: PeerRequestSender | undefined
 }
 
 /** Error codes that can only occur before any byte of the request is sent. */
-const NEVER_SENT = new Set([
+const NOT_SENT_ERROR_CODES = new Set([
   'ConnectionRefused',
   'FailedToOpenSocket',
   'DEPTH_ZERO_SELF_SIGNED_CERT',
@@ -51,7 +51,7 @@ const NEVER_SENT = new Set([
  * Request headers that are not forwarded: hop-by-hop headers, headers that this broker has already checked, and
  * credentials.
  */
-const OWN_HEADERS = [
+const STRIPPED_REQUEST_HEADERS = [
   'host',
   'connection',
   'origin',
@@ -66,41 +66,41 @@ const OWN_HEADERS = [
   'proxy-connection',
   'sec-websocket-protocol',
 ]
-const ANSWER_HEADERS = ['connection', 'transfer-encoding', 'keep-alive']
+const STRIPPED_RESPONSE_HEADERS = ['connection', 'transfer-encoding', 'keep-alive']
 /** How long to wait for the leader's response to a read or a write, in addition to any long-poll time. */
-const READ_MS = 5_000
-const WRITE_MS = 15_000
+const READ_TIMEOUT_MS = 5_000
+const WRITE_TIMEOUT_MS = 15_000
 /** Interval between checks that the target broker is still the leader. */
-const LOOK_MS = 500
+const LEADER_CHECK_INTERVAL_MS = 500
 /** How long an in-flight write may continue during shutdown before its outcome is reported as unknown. */
-const STOPPING_MS = 1_000
+const SHUTDOWN_GRACE_MS = 1_000
 /** Idle timeout of a streaming response. A healthy stream sends a heartbeat at least every 15 s. */
-const SILENCE_MS = 40_000
+const STREAM_IDLE_TIMEOUT_MS = 40_000
 
 /**
  * A request in flight to another broker. A failure is reported either as having had no effect or as having an unknown
  * outcome.
  */
-export class Passage extends Deadline {
-  readonly #context: PassageContext
-  readonly #call: Call
+export class ForwardedRequest extends Deadline {
+  readonly #context: ForwardedRequestDeps
+  readonly #call: RequestCall
   readonly #address: string
   readonly #abort = new AbortController()
   readonly #isWrite: boolean
-  #relay: Relay | null = null
+  #relay: ResponseRelay | null = null
   /** The reason for abandoning the request, if it is more specific than a broken connection. */
   #refusal: Problem | null = null
   #isSent = false
-  readonly #isLed: () => boolean
+  readonly #isStillLeader: () => boolean
   /** The time at which the request is abandoned. */
   #untilMs = Number.POSITIVE_INFINITY
 
   /**
    * `isStillLeader` returns true if the local metadata still lists the broker at `address` as the responsible leader.
    */
-  constructor(context: PassageContext, call: Call, address: string, isLed: () => boolean) {
+  constructor(context: ForwardedRequestDeps, call: RequestCall, address: string, isStillLeader: () => boolean) {
     super(Number.POSITIVE_INFINITY)
-    this.#isLed = isLed
+    this.#isStillLeader = isStillLeader
     this.#context = context
     this.#call = call
     this.#address = address
@@ -110,21 +110,21 @@ export class Passage extends Deadline {
   /** Forwards the request. `onEnd` is called once, after the response has been sent completely or has failed. */
   async run(onEnd: () => void): Promise<Response> {
     const { request, headers } = this.#call
-    const share = this.#context.room.share()
-    let isAnswered = false
+    const share = this.#context.room.reserve()
+    let hasResponse = false
     try {
-      const body = await this.#body(share)
+      const body = await this.#readBody(share)
       if (body instanceof Problem) {
-        return await this.#context.bodies.refuse(request, declaredBytes(headers['content-length']), body)
+        return await this.#context.bodies.refuse(request, parseContentLength(headers['content-length']), body)
       }
-      const answer = await this.#ask(body)
-      isAnswered = true
-      return this.#answered(answer, onEnd)
+      const response = await this.#send(body)
+      hasResponse = true
+      return this.#relayResponse(response, onEnd)
     } catch (error) {
-      return problemAnswer(this.#refusal ?? this.#broken(error))
+      return problemResponse(this.#refusal ?? this.#connectionProblem(error))
     } finally {
       share.end()
-      if (!isAnswered || this.#relay === null) {
+      if (!hasResponse || this.#relay === null) {
         this.#end(onEnd)
       }
     }
@@ -133,9 +133,9 @@ export class Passage extends Deadline {
   /** Winds down the request because this broker will stop within `drainMs`. */
   stop(drainMs: number): void {
     if (this.#relay !== null) this.#relay.stop(drainMs)
-    else if (this.#isWrite) this.#arm(STOPPING_MS)
+    else if (this.#isWrite) this.#arm(SHUTDOWN_GRACE_MS)
     else
-      this.#giveUp(
+      this.#abandon(
         new Problem(
           'shutting-down',
           'The broker is shutting down. The request had no effect. Retry on another broker or after the restart.',
@@ -145,28 +145,28 @@ export class Passage extends Deadline {
 
   override expire(): void {
     // Stop waiting for a broker that has lost leadership. It is probably paused or partitioned and will not respond.
-    const isWaited = this.#relay !== null || this.#isLed()
+    const isWaited = this.#relay !== null || this.#isStillLeader()
     if (performance.now() < this.#untilMs && isWaited) return this.#armUntil(this.#untilMs)
     if (this.#relay !== null) this.#relay.fail(new Error('the leader stopped responding'))
-    else this.#giveUp(this.#isWrite && this.#isSent ? this.#unknown() : this.#unreached())
+    else this.#abandon(this.#isWrite && this.#isSent ? this.#unknownOutcomeProblem() : this.#unreachableProblem())
     this.#abort.abort()
   }
 
   /** Returns the complete body if it is small enough to buffer, otherwise a stream that forwards it in chunks. */
-  #body(
-    share: ReturnType<BodyRoom['share']>,
+  #readBody(
+    share: ReturnType<BodyMemoryBudget['reserve']>,
   ): Promise<Uint8Array | Problem> | Uint8Array | Problem | ReadableStream<Uint8Array> | null {
     const { bodies } = this.#context
     const { request, headers } = this.#call
     if (!this.#isWrite || request.body === null) return null
-    const declared = declaredBytes(headers['content-length'])
-    if (declared < 0 || declared > bodies.requestBytesMax) return this.#pieces(request.body, declared)
-    return bodies.whole(request, declared, bodies.requestBytesMax, share)
+    const declared = parseContentLength(headers['content-length'])
+    if (declared < 0 || declared > bodies.requestBytesMax) return this.#streamBody(request.body, declared)
+    return bodies.readAll(request, declared, bodies.requestBytesMax, share)
   }
 
-  #pieces(body: ReadableStream<Uint8Array>, declared: number): ReadableStream<Uint8Array> {
+  #streamBody(body: ReadableStream<Uint8Array>, declared: number): ReadableStream<Uint8Array> {
     const { bodies } = this.#context
-    const upload = bodies.pieces(body)
+    const upload = bodies.openStream(body)
     const idleMs = declared < 0 ? bodies.uploadIdleMs : bodies.bodyMs
     return new ReadableStream<Uint8Array>({
       pull: async (controller) => {
@@ -179,31 +179,34 @@ export class Passage extends Deadline {
           return
         }
         // The leader must now consume the chunk or respond before the deadline.
-        this.#arm(piece === null ? this.#patienceMs() : bodies.uploadIdleMs)
+        this.#arm(piece === null ? this.#responseTimeoutMs() : bodies.uploadIdleMs)
         if (piece === null) controller.close()
         else controller.enqueue(piece)
       },
     })
   }
 
-  async #ask(body: Uint8Array | ReadableStream<Uint8Array> | null): Promise<Response> {
+  async #send(body: Uint8Array | ReadableStream<Uint8Array> | null): Promise<Response> {
     const { request, caller, path, queryText } = this.#call
     const headers = new Headers(request.headers)
     const ofConnection = headers.get('connection')?.match(/[\w-]+/g) ?? []
-    for (const name of [...OWN_HEADERS, ...ofConnection]) headers.delete(name)
+    for (const name of [...STRIPPED_REQUEST_HEADERS, ...ofConnection]) headers.delete(name)
     const url = new URL(path, this.#address)
     url.search = queryText
     const passed = { method: request.method, target: url.pathname + url.search }
-    headers.set(PASSED_ON, this.#call.headers[PASSED_ON] ?? this.#context.gate.markOf(caller, passed))
+    headers.set(
+      FORWARDED_HEADER,
+      this.#call.headers[FORWARDED_HEADER] ?? this.#context.gate.signForwarded(caller, passed),
+    )
     const { span } = this.#call
     if (span !== null) {
-      headers.set('traceparent', traceparentOf(span))
-      span.passedOnTo = this.#address
+      headers.set('traceparent', formatTraceparent(span))
+      span.forwardedTo = this.#address
     }
     const tls = this.#context.tlsOfClient?.()
     // From here on, the leader's response timeout replaces the idle timeout of the client connection.
-    liftIdleLimit(this.#call)
-    if (!(body instanceof ReadableStream)) this.#arm(this.#patienceMs())
+    disableIdleTimeout(this.#call)
+    if (!(body instanceof ReadableStream)) this.#arm(this.#responseTimeoutMs())
     request.signal.addEventListener('abort', () => this.#abort.abort())
     this.#isSent = true
     const init = {
@@ -219,58 +222,58 @@ export class Passage extends Deadline {
     return this.#context.askPeer?.(url, init as RequestInit) ?? fetch(url, init as RequestInit)
   }
 
-  #answered(answer: Response, onEnd: () => void): Response {
-    const headers = new Headers(answer.headers)
-    for (const name of ANSWER_HEADERS) headers.delete(name)
+  #relayResponse(response: Response, onEnd: () => void): Response {
+    const headers = new Headers(response.headers)
+    for (const name of STRIPPED_RESPONSE_HEADERS) headers.delete(name)
     headers.set('naru-leader', this.#address)
     this.#disarm()
-    if (answer.body === null) return new Response(null, { status: answer.status, headers })
-    this.#relay = new Relay(answer.body, headers.get('content-type') ?? '', {
-      waits: () => this.#arm(SILENCE_MS),
-      goesOn: () => this.#disarm(),
-      ended: () => {
+    if (response.body === null) return new Response(null, { status: response.status, headers })
+    this.#relay = new ResponseRelay(response.body, headers.get('content-type') ?? '', {
+      onWait: () => this.#arm(STREAM_IDLE_TIMEOUT_MS),
+      onChunk: () => this.#disarm(),
+      onEnd: () => {
         this.#abort.abort()
         this.#end(onEnd)
       },
     })
-    return new Response(this.#relay.readable, { status: answer.status, headers })
+    return new Response(this.#relay.readable, { status: response.status, headers })
   }
 
   /**
    * Returns the response timeout: the `timeout` parameter if present, otherwise the `wait` parameter plus the default
    * timeout.
    */
-  #patienceMs(): number {
+  #responseTimeoutMs(): number {
     const query = new URLSearchParams(this.#call.queryText)
-    const timeoutMs = durationMs(query.get('timeout') ?? '')
+    const timeoutMs = parseDurationMs(query.get('timeout') ?? '')
     if (timeoutMs !== null) return timeoutMs
-    return (durationMs(query.get('wait') ?? '') ?? 0) + (this.#isWrite ? WRITE_MS : READ_MS)
+    return (parseDurationMs(query.get('wait') ?? '') ?? 0) + (this.#isWrite ? WRITE_TIMEOUT_MS : READ_TIMEOUT_MS)
   }
 
   #end(onEnd: () => void): void {
     this.#disarm()
-    setIdleLimit(this.#call)
+    restoreIdleTimeout(this.#call)
     onEnd()
   }
 
-  #giveUp(problem: Problem): void {
+  #abandon(problem: Problem): void {
     this.#refusal ??= problem
     this.#abort.abort()
   }
 
-  #broken(error: unknown): Problem {
-    const isUnsent = error instanceof Error && 'code' in error && NEVER_SENT.has(String(error.code))
-    return this.#isWrite && !isUnsent ? this.#unknown() : this.#unreached()
+  #connectionProblem(error: unknown): Problem {
+    const isUnsent = error instanceof Error && 'code' in error && NOT_SENT_ERROR_CODES.has(String(error.code))
+    return this.#isWrite && !isUnsent ? this.#unknownOutcomeProblem() : this.#unreachableProblem()
   }
 
-  #unknown(): Problem {
+  #unknownOutcomeProblem(): Problem {
     const detail =
       `The request was forwarded to the leader at ${this.#address}, which did not send a complete response. It may ` +
       'or may not have taken effect.'
     return new Problem('outcome-unknown', detail, {}, 'unknown', { 'naru-leader': this.#address })
   }
 
-  #unreached(): Problem {
+  #unreachableProblem(): Problem {
     const detail = `The leader at ${this.#address} is unreachable. The request had no effect. Retry shortly.`
     return new Problem('not-leader', detail, {}, 'none', { 'naru-leader': this.#address })
   }
@@ -282,7 +285,7 @@ export class Passage extends Deadline {
   #armUntil(untilMs: number): void {
     this.#disarm()
     this.#untilMs = untilMs
-    this.atMs = Math.min(untilMs, performance.now() + LOOK_MS)
+    this.atMs = Math.min(untilMs, performance.now() + LEADER_CHECK_INTERVAL_MS)
     this.#context.deadlines.add(this)
   }
 

@@ -2,36 +2,36 @@
 // ends at a line or event boundary, and an event stream client receives a `drain` event so that it reconnects to
 // another broker.
 
-export interface RelayListener {
+export interface ResponseRelayListener {
   /** Called when the relay starts waiting for the next chunk. */
-  waits(): void
+  onWait(): void
   /** Called when a chunk or the end of the body arrives. */
-  goesOn(): void
+  onChunk(): void
   /** Called once when the relay ends. */
-  ended(): void
+  onEnd(): void
 }
 
 const LINE_FEED = 0x0a
 const encoder = new TextEncoder()
 
-export class Relay {
+export class ResponseRelay {
   readonly readable: ReadableStream<Uint8Array>
   readonly #reader: { read(): Promise<{ done: boolean; value?: Uint8Array | undefined }> }
-  readonly #listener: RelayListener
+  readonly #listener: ResponseRelayListener
   /**
    * Number of line feeds that terminate a line (1) or an event (2). 0 for any other body, which is relayed to its end.
    */
-  readonly #feedsAtEnd: number
+  readonly #terminatorLineFeeds: number
   #controller!: ReadableStreamDefaultController<Uint8Array>
-  #feeds = 0
+  #trailingLineFeeds = 0
   #isStopping = false
   #drainMs = 0
   #hasEnded = false
 
-  constructor(body: ReadableStream<Uint8Array>, contentType: string, listener: RelayListener) {
+  constructor(body: ReadableStream<Uint8Array>, contentType: string, listener: ResponseRelayListener) {
     this.#reader = body.getReader()
     this.#listener = listener
-    this.#feedsAtEnd = contentType === 'text/event-stream' ? 2 : contentType === 'application/x-ndjson' ? 1 : 0
+    this.#terminatorLineFeeds = contentType === 'text/event-stream' ? 2 : contentType === 'application/x-ndjson' ? 1 : 0
     this.readable = new ReadableStream<Uint8Array>({
       start: (controller) => {
         this.#controller = controller
@@ -42,9 +42,9 @@ export class Relay {
   }
 
   stop(drainMs: number): void {
-    this.#isStopping = this.#feedsAtEnd > 0
+    this.#isStopping = this.#terminatorLineFeeds > 0
     this.#drainMs = drainMs
-    this.#endIfWhole()
+    this.#endIfAtBoundary()
   }
 
   fail(error: Error): void {
@@ -54,30 +54,30 @@ export class Relay {
   }
 
   async #pull(): Promise<void> {
-    this.#listener.waits()
+    this.#listener.onWait()
     try {
       const { done, value } = await this.#reader.read()
       if (this.#hasEnded) return
-      this.#listener.goesOn()
+      this.#listener.onChunk()
       if (done || value === undefined) return this.#close()
       this.#controller.enqueue(value)
-      this.#count(value)
-      this.#endIfWhole()
+      this.#countTrailingLineFeeds(value)
+      this.#endIfAtBoundary()
     } catch (error) {
       this.fail(error instanceof Error ? error : new Error(String(error)))
     }
   }
 
   /** Updates the count of consecutive line feeds at the end of the relayed data. */
-  #count(piece: Uint8Array): void {
+  #countTrailingLineFeeds(piece: Uint8Array): void {
     let trailing = 0
     while (trailing < piece.length && trailing < 2 && piece[piece.length - 1 - trailing] === LINE_FEED) trailing++
-    this.#feeds = trailing === piece.length ? this.#feeds + trailing : trailing
+    this.#trailingLineFeeds = trailing === piece.length ? this.#trailingLineFeeds + trailing : trailing
   }
 
-  #endIfWhole(): void {
-    if (!this.#isStopping || this.#hasEnded || this.#feeds < this.#feedsAtEnd) return
-    if (this.#feedsAtEnd === 2) {
+  #endIfAtBoundary(): void {
+    if (!this.#isStopping || this.#hasEnded || this.#trailingLineFeeds < this.#terminatorLineFeeds) return
+    if (this.#terminatorLineFeeds === 2) {
       const data = JSON.stringify({ type: 'drain', afterMs: this.#drainMs })
       this.#controller.enqueue(encoder.encode(`event: drain\ndata: ${data}\n\n`))
     }
@@ -92,6 +92,6 @@ export class Relay {
   #end(): void {
     if (this.#hasEnded) return
     this.#hasEnded = true
-    this.#listener.ended()
+    this.#listener.onEnd()
   }
 }

@@ -4,15 +4,15 @@
 
 import type { Counter, Events, Meter } from '../../../core/ports/index.ts'
 
-const WAITING_MAX = 2_048
+const BUFFERED_SPANS_MAX = 2_048
 /** Maximum number of spans per export request. Serializing them takes one to two milliseconds. */
-const AT_ONCE = 512
-const EVERY_MS = 1_000
-const PATIENCE_MS = 5_000
+const BATCH_SPANS_MAX = 512
+const EXPORT_INTERVAL_MS = 1_000
+const EXPORT_TIMEOUT_MS = 5_000
 /** A shorter timeout for the final export, so that an unresponsive collector does not delay shutdown. */
-const LAST_PATIENCE_MS = 1_000
+const SHUTDOWN_EXPORT_TIMEOUT_MS = 1_000
 
-export interface SpanExportOptions {
+export interface SpanExporterOptions {
   /** Base URL of the collector, such as `http://localhost:4318`. The exporter appends `/v1/traces`. */
   readonly endpoint: string
   /** The collector's name in the log. `endpoint` is not logged, because it may contain a password. */
@@ -24,69 +24,69 @@ export interface SpanExportOptions {
   readonly meter: Meter
 }
 
-export class SpanExport {
-  readonly #options: SpanExportOptions
+export class SpanExporter {
+  readonly #options: SpanExporterOptions
   readonly #address: string
   readonly #lost: Counter
-  #waiting: object[] = []
+  #buffered: object[] = []
   #timer: Timer | null = null
   #sending: Promise<void> | null = null
   /** True while exports are failing, so that the warning is logged only once per outage. */
-  #isRefused = false
+  #isFailing = false
   #isClosed = false
 
-  constructor(options: SpanExportOptions) {
+  constructor(options: SpanExporterOptions) {
     this.#options = options
     this.#address = `${options.endpoint.replace(/\/+$/, '')}/v1/traces`
     this.#lost = options.meter.counter('naru_traces_lost_total')
   }
 
   add(span: object): void {
-    if (this.#waiting.length >= WAITING_MAX) return this.#lost.add(1)
-    this.#waiting.push(span)
+    if (this.#buffered.length >= BUFFERED_SPANS_MAX) return this.#lost.add(1)
+    this.#buffered.push(span)
     if (this.#sending !== null) return
-    if (this.#waiting.length >= AT_ONCE) this.#send()
-    else this.#timer ??= setTimeout(() => this.#send(), EVERY_MS).unref()
+    if (this.#buffered.length >= BATCH_SPANS_MAX) this.#send()
+    else this.#timer ??= setTimeout(() => this.#send(), EXPORT_INTERVAL_MS).unref()
   }
 
   /** Sends the remaining spans with a short timeout. */
   async close(): Promise<void> {
     this.#isClosed = true
-    await Promise.race([this.#sending, Bun.sleep(LAST_PATIENCE_MS)])
+    await Promise.race([this.#sending, Bun.sleep(SHUTDOWN_EXPORT_TIMEOUT_MS)])
     if (this.#timer !== null) clearTimeout(this.#timer)
-    if (this.#waiting.length > 0) await this.#post(this.#waiting.splice(0), LAST_PATIENCE_MS)
+    if (this.#buffered.length > 0) await this.#post(this.#buffered.splice(0), SHUTDOWN_EXPORT_TIMEOUT_MS)
   }
 
   #send(): void {
     if (this.#timer !== null) clearTimeout(this.#timer)
     this.#timer = null
-    this.#sending = this.#post(this.#waiting.splice(0, AT_ONCE), PATIENCE_MS).finally(() => {
+    this.#sending = this.#post(this.#buffered.splice(0, BATCH_SPANS_MAX), EXPORT_TIMEOUT_MS).finally(() => {
       this.#sending = null
-      if (this.#waiting.length > 0 && !this.#isClosed) this.#send()
+      if (this.#buffered.length > 0 && !this.#isClosed) this.#send()
     })
   }
 
-  async #post(spans: readonly object[], patienceMs: number): Promise<void> {
+  async #post(spans: readonly object[], timeoutMs: number): Promise<void> {
     let why: string
     try {
-      const answer = await fetch(this.#address, {
+      const response = await fetch(this.#address, {
         method: 'POST',
         headers: { 'content-type': 'application/json' },
         body: JSON.stringify(this.#message(spans)),
-        signal: AbortSignal.timeout(patienceMs),
+        signal: AbortSignal.timeout(timeoutMs),
       })
-      await answer.body?.cancel()
-      if (answer.ok) {
-        this.#isRefused = false
+      await response.body?.cancel()
+      if (response.ok) {
+        this.#isFailing = false
         return
       }
-      why = `status ${answer.status}`
+      why = `status ${response.status}`
     } catch (error) {
       why = error instanceof Error ? error.message : String(error)
     }
     this.#lost.add(spans.length)
-    if (!this.#isRefused) this.#options.events.warn('traces-lost', { collector: this.#options.collector, why })
-    this.#isRefused = true
+    if (!this.#isFailing) this.#options.events.warn('traces-lost', { collector: this.#options.collector, why })
+    this.#isFailing = true
   }
 
   #message(spans: readonly object[]): object {

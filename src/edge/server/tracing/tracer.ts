@@ -6,13 +6,20 @@
 // follow the OpenTelemetry semantic conventions for messaging and HTTP. They are confined to this file, because the
 // messaging conventions may still change.
 
-import { type HeaderBag, type RouteLabel, PASSED_ON, Span, isKept, readTraceparent } from '../../http/index.ts'
-import type { Found } from '../route.ts'
+import {
+  type RequestHeaderMap,
+  type RouteLabel,
+  FORWARDED_HEADER,
+  RequestSpan,
+  isValidTracestate,
+  readTraceparent,
+} from '../../http/index.ts'
+import type { RouteMatch } from '../route.ts'
 import { Problem } from '../../wire/index.ts'
-import type { SpanExport } from './span-export.ts'
+import type { SpanExporter } from './span-export.ts'
 
-const KINDS = { server: 2, client: 3, producer: 4, consumer: 5 } as const
-const FAILED = { code: 2 }
+const SPAN_KINDS = { server: 2, client: 3, producer: 4, consumer: 5 } as const
+const ERROR_STATUS = { code: 2 }
 
 const OPERATIONS: Readonly<Partial<Record<RouteLabel, 'send' | 'receive' | 'settle'>>> = {
   produce: 'send',
@@ -30,10 +37,10 @@ const OPERATIONS: Readonly<Partial<Record<RouteLabel, 'send' | 'receive' | 'sett
 }
 
 /** The outcome of a traced request. */
-export interface Answered {
+export interface TracedRequestOutcome {
   readonly method: string
   /** The matched route, or null if no route matched. */
-  readonly found: Found | null
+  readonly found: RouteMatch | null
   readonly status: number
   /** The error code of the response, or null on success. */
   readonly code: string | null
@@ -42,73 +49,77 @@ export interface Answered {
 }
 
 export class Tracer {
-  readonly #export: Pick<SpanExport, 'add'>
+  readonly #exporter: Pick<SpanExporter, 'add'>
   readonly #ratio: number
 
   /** `ratio` is the sampling ratio for requests without a `traceparent` header. */
-  constructor(spans: Pick<SpanExport, 'add'>, ratio: number) {
-    this.#export = spans
+  constructor(spans: Pick<SpanExporter, 'add'>, ratio: number) {
+    this.#exporter = spans
     this.#ratio = ratio
   }
 
   /** Starts a span for a request. Returns null if the request is not sampled. */
-  begin(headers: HeaderBag): Span | null {
+  begin(headers: RequestHeaderMap): RequestSpan | null {
     const context = readTraceparent(headers['traceparent'] ?? '')
     if (context !== null) {
       if (!context.isSampled) return null
       const state = headers['tracestate']
-      return new Span(context.traceId, context.spanId, isKept(state) ? state : undefined)
+      return new RequestSpan(context.traceId, context.spanId, isValidTracestate(state) ? state : undefined)
     }
     // For a forwarded request, the forwarding broker has already made the sampling decision.
-    const isMine = this.#ratio > 0 && headers[PASSED_ON] === undefined
-    return isMine && Math.random() < this.#ratio ? new Span() : null
+    const canSample = this.#ratio > 0 && headers[FORWARDED_HEADER] === undefined
+    return canSample && Math.random() < this.#ratio ? new RequestSpan() : null
   }
 
-  end(span: Span, answered: Answered): void {
-    const { status, code, startedMs } = answered
+  end(span: RequestSpan, outcome: TracedRequestOutcome): void {
+    const { status, code, startedMs } = outcome
     const endMs = Date.now()
     const { traceId, spanId, parentSpanId, traceState } = span
-    this.#export.add({
+    this.#exporter.add({
       traceId,
       spanId,
       ...(parentSpanId !== null && { parentSpanId }),
       ...(traceState && { traceState }),
-      ...described(span, answered),
-      startTimeUnixNano: nanos(endMs - (performance.now() - startedMs)),
-      endTimeUnixNano: nanos(endMs),
-      ...((status >= 500 || code === 'internal') && { status: FAILED }),
+      ...describeSpan(span, outcome),
+      startTimeUnixNano: toNanosString(endMs - (performance.now() - startedMs)),
+      endTimeUnixNano: toNanosString(endMs),
+      ...((status >= 500 || code === 'internal') && { status: ERROR_STATUS }),
     })
   }
 }
 
-function described({ passedOnTo }: Span, { method, found, status, code }: Answered): object {
+function describeSpan(
+  { forwardedTo: forwardedTo }: RequestSpan,
+  { method, found, status, code }: TracedRequestOutcome,
+): object {
   const operation = found === null ? undefined : OPERATIONS[found.route.label]
   const address = found === null || found.address instanceof Problem ? null : found.address
   const attributes = [
-    text('http.request.method', method),
+    stringAttribute('http.request.method', method),
     { key: 'http.response.status_code', value: { intValue: String(status) } },
   ]
-  if (found !== null) attributes.push(text('http.route', found.route.path))
-  if (code !== null) attributes.push(text('error.type', code))
-  if (passedOnTo !== null) attributes.push(text('server.address', passedOnTo))
+  if (found !== null) attributes.push(stringAttribute('http.route', found.route.path))
+  if (code !== null) attributes.push(stringAttribute('error.type', code))
+  if (forwardedTo !== null) attributes.push(stringAttribute('server.address', forwardedTo))
   if (operation === undefined) {
-    return { name: found === null ? method : `${method} ${found.route.path}`, kind: KINDS.server, attributes }
+    return { name: found === null ? method : `${method} ${found.route.path}`, kind: SPAN_KINDS.server, attributes }
   }
-  attributes.push(text('messaging.system', 'naru'), text('messaging.operation.type', operation))
+  attributes.push(stringAttribute('messaging.system', 'naru'), stringAttribute('messaging.operation.type', operation))
   const { topic = '', partition = null, group = '', queue = '' } = address ?? {}
-  if (topic !== '') attributes.push(text('messaging.destination.name', topic))
-  if (partition !== null) attributes.push(text('messaging.destination.partition.id', String(partition)))
-  if (group !== '' || queue !== '') attributes.push(text('messaging.consumer.group.name', group || queue))
-  const verb = passedOnTo === null ? operation : 'forward'
-  const kind = passedOnTo !== null ? KINDS.client : operation === 'send' ? KINDS.producer : KINDS.consumer
+  if (topic !== '') attributes.push(stringAttribute('messaging.destination.name', topic))
+  if (partition !== null) attributes.push(stringAttribute('messaging.destination.partition.id', String(partition)))
+  if (group !== '' || queue !== '') attributes.push(stringAttribute('messaging.consumer.group.name', group || queue))
+  const verb = forwardedTo === null ? operation : 'forward'
+  const kind =
+    forwardedTo !== null ? SPAN_KINDS.client : operation === 'send' ? SPAN_KINDS.producer : SPAN_KINDS.consumer
   return { name: `${verb} ${topic || group}`.trimEnd(), kind, attributes }
 }
 
-function text(key: string, stringValue: string): { key: string; value: object } {
+function stringAttribute(key: string, stringValue: string): { key: string; value: object } {
   return { key, value: { stringValue } }
 }
 
 /** Formats a time as nanoseconds, rounded to microseconds because a JavaScript number cannot hold more precision. */
-function nanos(ms: number): string {
+function toNanosString(ms: number): string {
   return `${Math.round(ms * 1_000)}000`
 }

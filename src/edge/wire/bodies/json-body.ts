@@ -3,11 +3,11 @@
 // atomicity must discard them.
 
 import type { Codec } from '../../../core/ports/index.ts'
-import { jsonWords, skipJsonSpace, skipJsonString, skipJsonValue } from '../../../core/record/index.ts'
-import { isJsonString, jsonStringOf } from '../json/json-text.ts'
-import { plainBytes } from '../json/plain-bytes.ts'
-import { bodyFault, type BodyFault, jsonFault } from '../problems/body-fault.ts'
-import { RecordEnvelope } from './record-envelope.ts'
+import { createJsonWordView, skipJsonSpace, skipJsonString, skipJsonValue } from '../../../core/record/index.ts'
+import { jsonStringEquals, parseJsonStringSpan } from '../json/json-text.ts'
+import { asPlainUint8Array } from '../json/plain-bytes.ts'
+import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-fault.ts'
+import { JsonRecordParser } from './record-envelope.ts'
 import type { RecordSink } from './record-sink.ts'
 
 const QUOTE = 0x22
@@ -19,33 +19,33 @@ const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
 
 /** Passes every record in the body to `sink`. Returns the first error, or null on success. */
-export function readJsonBody(body: Uint8Array, sink: RecordSink, codec: Codec): BodyFault | null {
-  const bytes = plainBytes(body)
-  if (!codec.isUtf8(bytes)) return bodyFault('malformed', '', 'the body is not valid UTF-8')
-  return new JsonBody(bytes, sink).read()
+export function readJsonBody(body: Uint8Array, sink: RecordSink, codec: Codec): BodyValidationError | null {
+  const bytes = asPlainUint8Array(body)
+  if (!codec.isUtf8(bytes)) return createBodyError('malformed', '', 'the body is not valid UTF-8')
+  return new JsonBodyParser(bytes, sink).read()
 }
 
 /** A single-pass parser for one body. The scanner returns a negative position to indicate where the JSON is invalid. */
-class JsonBody {
+class JsonBodyParser {
   readonly #bytes: Uint8Array
   readonly #words: Int32Array
   readonly #sink: RecordSink
-  readonly #envelope = new RecordEnvelope()
+  readonly #envelope = new JsonRecordParser()
 
   constructor(bytes: Uint8Array, sink: RecordSink) {
     this.#bytes = bytes
-    this.#words = jsonWords(bytes)
+    this.#words = createJsonWordView(bytes)
     this.#sink = sink
-    this.#envelope.use(bytes, this.#words)
+    this.#envelope.setInput(bytes, this.#words)
     this.#envelope.mayHoldBreaks = bytes.includes(0x0a) || bytes.includes(0x0d)
   }
 
-  read(): BodyFault | null {
+  read(): BodyValidationError | null {
     const bytes = this.#bytes
     const at = skipJsonSpace(bytes, 0, bytes.length)
-    if (at === bytes.length) return bodyFault('malformed', '', 'the body is empty')
+    if (at === bytes.length) return createBodyError('malformed', '', 'the body is empty')
     if (bytes[at] === OPEN_ARRAY) return this.#readArray(at, '')
-    if (bytes[at] !== OPEN_OBJECT) return this.#scalarFault(at)
+    if (bytes[at] !== OPEN_OBJECT) return this.#scalarError(at)
     const records = this.#recordsAt(at)
     return records < 0 ? this.#readOne(at) : this.#readEnveloped(records)
   }
@@ -60,27 +60,27 @@ class JsonBody {
     at = skipJsonSpace(bytes, at + 1, end)
     if (at === end || bytes[at] !== QUOTE) return -1
     const nameEnd = skipJsonString(bytes, at, end, this.#words)
-    if (nameEnd < 0 || !isJsonString(bytes, at, nameEnd, 'records')) return -1
+    if (nameEnd < 0 || !jsonStringEquals(bytes, at, nameEnd, 'records')) return -1
     at = skipJsonSpace(bytes, nameEnd, end)
     if (at === end || bytes[at] !== COLON) return -1
     return skipJsonSpace(bytes, at + 1, end)
   }
 
   /** Parses a body that consists of a single record. */
-  #readOne(at: number): BodyFault | null {
-    const behind = this.#envelope.read(at, this.#bytes.length)
-    if (behind < 0) return this.#envelope.fault
-    return this.#envelope.handTo(this.#sink, this.#bytes, at, behind) ?? this.#endFault(behind)
+  #readOne(at: number): BodyValidationError | null {
+    const after = this.#envelope.read(at, this.#bytes.length)
+    if (after < 0) return this.#envelope.fault
+    return this.#envelope.emitTo(this.#sink, this.#bytes, at, after) ?? this.#validateEnd(after)
   }
 
   /** Parses a `{"records": …}` body. `at` is the start of the field's value. */
-  #readEnveloped(at: number): BodyFault | null {
+  #readEnveloped(at: number): BodyValidationError | null {
     const bytes = this.#bytes
     const end = bytes.length
     if (at < end && bytes[at] !== OPEN_ARRAY) {
-      const behind = skipJsonValue(bytes, at, end, this.#words)
-      if (behind < 0) return jsonFault(bytes, 0, end, -1 - behind)
-      return bodyFault('invalid', '/records', 'must be an array')
+      const after = skipJsonValue(bytes, at, end, this.#words)
+      if (after < 0) return jsonSyntaxError(bytes, 0, end, -1 - after)
+      return createBodyError('invalid', '/records', 'must be an array')
     }
     return this.#readArray(at, '/records')
   }
@@ -89,66 +89,66 @@ class JsonBody {
    * Parses the array of records whose opening bracket is at `at`. `prefix` is its JSON Pointer, which is empty for a
    * top-level array.
    */
-  #readArray(at: number, prefix: string): BodyFault | null {
+  #readArray(at: number, prefix: string): BodyValidationError | null {
     const bytes = this.#bytes
     const end = bytes.length
     const envelope = this.#envelope
     let count = 0
     at = skipJsonSpace(bytes, at + 1, end)
-    if (at < end && bytes[at] === CLOSE_ARRAY) return this.#closeFault(at + 1, prefix, 0)
+    if (at < end && bytes[at] === CLOSE_ARRAY) return this.#validateAfterArray(at + 1, prefix, 0)
     for (;;) {
-      const behind = envelope.read(at, end)
-      if (behind < 0) return this.#recordFault(envelope.fault!, prefix, count)
-      const fault = envelope.handTo(this.#sink, bytes, at, behind)
-      if (fault !== null) return this.#recordFault(fault, prefix, count)
+      const after = envelope.read(at, end)
+      if (after < 0) return this.#recordError(envelope.fault!, prefix, count)
+      const fault = envelope.emitTo(this.#sink, bytes, at, after)
+      if (fault !== null) return this.#recordError(fault, prefix, count)
       count++
-      at = skipJsonSpace(bytes, behind, end)
-      if (at === end) return jsonFault(bytes, 0, end, end, count)
-      if (bytes[at] === CLOSE_ARRAY) return this.#closeFault(at + 1, prefix, count)
-      if (bytes[at] !== COMMA) return jsonFault(bytes, 0, end, at, count)
+      at = skipJsonSpace(bytes, after, end)
+      if (at === end) return jsonSyntaxError(bytes, 0, end, end, count)
+      if (bytes[at] === CLOSE_ARRAY) return this.#validateAfterArray(at + 1, prefix, count)
+      if (bytes[at] !== COMMA) return jsonSyntaxError(bytes, 0, end, at, count)
       at = skipJsonSpace(bytes, at + 1, end)
     }
   }
 
   /** Validates the text after the array, which must end the body or the enclosing object. */
-  #closeFault(at: number, prefix: string, count: number): BodyFault | null {
-    if (prefix === '') return this.#endFault(at, count)
+  #validateAfterArray(at: number, prefix: string, count: number): BodyValidationError | null {
+    if (prefix === '') return this.#validateEnd(at, count)
     const bytes = this.#bytes
     const end = bytes.length
     at = skipJsonSpace(bytes, at, end)
-    if (at < end && bytes[at] === CLOSE_OBJECT) return this.#endFault(at + 1, count)
-    if (at === end || bytes[at] !== COMMA) return jsonFault(bytes, 0, end, at, count)
+    if (at < end && bytes[at] === CLOSE_OBJECT) return this.#validateEnd(at + 1, count)
+    if (at === end || bytes[at] !== COMMA) return jsonSyntaxError(bytes, 0, end, at, count)
     at = skipJsonSpace(bytes, at + 1, end)
-    if (at === end || bytes[at] !== QUOTE) return jsonFault(bytes, 0, end, at, count)
+    if (at === end || bytes[at] !== QUOTE) return jsonSyntaxError(bytes, 0, end, at, count)
     const nameEnd = skipJsonString(bytes, at, end, this.#words)
-    if (nameEnd < 0) return jsonFault(bytes, 0, end, -1 - nameEnd, count)
-    const name = jsonStringOf(bytes, at, nameEnd)
+    if (nameEnd < 0) return jsonSyntaxError(bytes, 0, end, -1 - nameEnd, count)
+    const name = parseJsonStringSpan(bytes, at, nameEnd)
     const message =
       name === 'records' ? 'the records field appears twice' : 'unknown field: only records is allowed at the top level'
-    return bodyFault('invalid', `/${name}`, message, count)
+    return createBodyError('invalid', `/${name}`, message, count)
   }
 
   /** Validates that only whitespace remains. */
-  #endFault(at: number, count = 1): BodyFault | null {
+  #validateEnd(at: number, count = 1): BodyValidationError | null {
     const end = this.#bytes.length
     at = skipJsonSpace(this.#bytes, at, end)
-    return at === end ? null : jsonFault(this.#bytes, 0, end, at, count)
+    return at === end ? null : jsonSyntaxError(this.#bytes, 0, end, at, count)
   }
 
   /** Adds the record index to a record's error, and makes its pointer relative to the body's root. */
-  #recordFault(fault: BodyFault, prefix: string, count: number): BodyFault {
+  #recordError(fault: BodyValidationError, prefix: string, count: number): BodyValidationError {
     if (fault.code === 'malformed') return { ...fault, record: count }
     return { ...fault, pointer: `${prefix}/${count}${fault.pointer}`, record: count }
   }
 
   /** Returns the error for a body that is neither an object nor an array. */
-  #scalarFault(at: number): BodyFault {
+  #scalarError(at: number): BodyValidationError {
     const bytes = this.#bytes
-    const behind = skipJsonValue(bytes, at, bytes.length, this.#words)
-    if (behind < 0) return jsonFault(bytes, 0, bytes.length, -1 - behind)
+    const after = skipJsonValue(bytes, at, bytes.length, this.#words)
+    if (after < 0) return jsonSyntaxError(bytes, 0, bytes.length, -1 - after)
     return (
-      this.#endFault(behind, 0) ??
-      bodyFault(
+      this.#validateEnd(after, 0) ??
+      createBodyError(
         'invalid',
         '',
         'the body must be {"records": […]}, an array of records, or one record such as {"value": 1}',

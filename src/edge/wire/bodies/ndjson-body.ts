@@ -9,19 +9,19 @@ import {
   RecordSpans,
   skipJsonSpace,
   skipJsonValue,
-  skipPlainText,
-  surrogateFault,
+  skipUnescapedJsonText,
+  validateSurrogatePairs,
 } from '../../../core/record/index.ts'
 import { ByteWriter } from '../json/byte-writer.ts'
 import { PointerSearch } from '../json/json-pointer.ts'
-import { jsonStringOf, textOf } from '../json/json-text.ts'
-import { withoutBreaks } from '../json/line-breaks.ts'
-import { bodyFault, type BodyFault, jsonFault } from '../problems/body-fault.ts'
-import { LinedBody } from './lined-body.ts'
-import { RecordEnvelope } from './record-envelope.ts'
+import { parseJsonStringSpan, decodeUtf8Span } from '../json/json-text.ts'
+import { removeJsonLineBreaks } from '../json/line-breaks.ts'
+import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-fault.ts'
+import { LineBodyParser } from './lined-body.ts'
+import { JsonRecordParser } from './record-envelope.ts'
 import type { RecordParameters } from './record-parameters.ts'
 import type { RecordSink } from './record-sink.ts'
-import { TagTexts } from './tag-texts.ts'
+import { TagListCache } from './tag-texts.ts'
 
 const QUOTE = 0x22
 const MINUS = 0x2d
@@ -29,12 +29,12 @@ const ZERO = 0x30
 const NINE = 0x39
 const SMALL_N = 0x6e
 const CARRIAGE_RETURN = 0x0d
-const NOT_ONE = 'each line must contain exactly one JSON value'
-const NOT_UTF8 = bodyFault('malformed', '', 'the line is not valid UTF-8')
+const NOT_ONE_VALUE_MESSAGE = 'each line must contain exactly one JSON value'
+const NOT_UTF8 = createBodyError('malformed', '', 'the line is not valid UTF-8')
 
 /** Parses NDJSON in which each line is a record (`format=record`). */
-export class NdjsonRecords extends LinedBody {
-  readonly #envelope = new RecordEnvelope()
+export class NdjsonRecordParser extends LineBodyParser {
+  readonly #envelope = new JsonRecordParser()
   readonly #sink: RecordSink
   readonly #codec: Codec
   #bytes: Uint8Array = new Uint8Array(0)
@@ -46,33 +46,33 @@ export class NdjsonRecords extends LinedBody {
     this.#codec = codec
   }
 
-  protected override use(bytes: Uint8Array, words: Int32Array): void {
+  protected override setBuffer(bytes: Uint8Array, words: Int32Array): void {
     this.#bytes = bytes
     this.#words = words
   }
 
-  protected override isSound(bytes: Uint8Array, start: number, end: number): boolean {
+  protected override prevalidate(bytes: Uint8Array, start: number, end: number): boolean {
     const lines = bytes.subarray(start, end)
     this.#envelope.mayHoldBreaks = lines.includes(CARRIAGE_RETURN)
     return this.#codec.isUtf8(lines)
   }
 
-  protected override readLine(start: number, end: number, isSound: boolean): BodyFault | null {
+  protected override readLine(start: number, end: number, isSound: boolean): BodyValidationError | null {
     const bytes = this.#bytes
     const at = skipJsonSpace(bytes, start, end)
     if (at === end) return null
     if (!isSound && !this.#codec.isUtf8(bytes.subarray(start, end))) return NOT_UTF8
-    this.#envelope.use(bytes, this.#words, start)
-    const behind = this.#envelope.read(at, end)
-    if (behind < 0) return this.#envelope.fault
-    if (skipJsonSpace(bytes, behind, end) !== end) return bodyFault('malformed', '', NOT_ONE)
-    const fault = this.#envelope.handTo(this.#sink, bytes, at, behind)
+    this.#envelope.setInput(bytes, this.#words, start)
+    const after = this.#envelope.read(at, end)
+    if (after < 0) return this.#envelope.fault
+    if (skipJsonSpace(bytes, after, end) !== end) return createBodyError('malformed', '', NOT_ONE_VALUE_MESSAGE)
+    const fault = this.#envelope.emitTo(this.#sink, bytes, at, after)
     if (fault === null) this.recordCount++
     return fault
   }
 }
 
-export interface ValuePointers {
+export interface KeyAndTagPointers {
   /** The parsed JSON Pointers that select the key and the tag, or null if not used. */
   key: PointerPath | null
   tag: PointerPath | null
@@ -87,7 +87,7 @@ export interface PointerPath {
  * Parses NDJSON in which each line is a record value. The request's key, tags, timestamp and headers apply to every
  * record.
  */
-export class NdjsonValues extends LinedBody {
+export class NdjsonValueParser extends LineBodyParser {
   readonly #record = new RecordSpans()
   readonly #sink: RecordSink
   readonly #codec: Codec
@@ -95,13 +95,13 @@ export class NdjsonValues extends LinedBody {
   readonly #search: PointerSearch | null
   readonly #keyPath: PointerPath | null
   readonly #tagPath: PointerPath | null
-  readonly #tags = new TagTexts()
-  readonly #own = new ByteWriter()
+  readonly #tags = new TagListCache()
+  readonly #scratch = new ByteWriter()
   #bytes: Uint8Array = new Uint8Array(0)
   #words: Int32Array = new Int32Array(0)
   #mayHoldBreaks = false
 
-  constructor(sink: RecordSink, codec: Codec, parameters: RecordParameters, pointers: ValuePointers) {
+  constructor(sink: RecordSink, codec: Codec, parameters: RecordParameters, pointers: KeyAndTagPointers) {
     super()
     this.#sink = sink
     this.#codec = codec
@@ -113,56 +113,57 @@ export class NdjsonValues extends LinedBody {
     this.#search = paths.length === 0 ? null : new PointerSearch(paths)
   }
 
-  protected override use(bytes: Uint8Array, words: Int32Array): void {
+  protected override setBuffer(bytes: Uint8Array, words: Int32Array): void {
     this.#bytes = bytes
     this.#words = words
   }
 
-  protected override isSound(bytes: Uint8Array, start: number, end: number): boolean {
+  protected override prevalidate(bytes: Uint8Array, start: number, end: number): boolean {
     const lines = bytes.subarray(start, end)
     this.#mayHoldBreaks = lines.includes(CARRIAGE_RETURN)
     return this.#codec.isUtf8(lines)
   }
 
-  protected override readLine(start: number, end: number, isSound: boolean): BodyFault | null {
+  protected override readLine(start: number, end: number, isSound: boolean): BodyValidationError | null {
     const bytes = this.#bytes
     const at = skipJsonSpace(bytes, start, end)
     if (at === end) return null
     if (!isSound && !this.#codec.isUtf8(bytes.subarray(start, end))) return NOT_UTF8
     const search = this.#search
-    const behind =
+    const after =
       search === null ? skipJsonValue(bytes, at, end, this.#words) : search.search(bytes, at, end, this.#words)
-    if (behind < 0) return jsonFault(bytes, start, end, -1 - behind)
-    if (behind !== end && skipJsonSpace(bytes, behind, end) !== end) return bodyFault('malformed', '', NOT_ONE)
+    if (after < 0) return jsonSyntaxError(bytes, start, end, -1 - after)
+    if (after !== end && skipJsonSpace(bytes, after, end) !== end)
+      return createBodyError('malformed', '', NOT_ONE_VALUE_MESSAGE)
     const record = this.#record
-    this.#own.length = 0
+    this.#scratch.length = 0
     if (search !== null) this.#parameters.fill(record)
     record.attributes = RecordAttribute.json
     record.value = bytes
     record.valueStart = at
-    record.valueEnd = behind
+    record.valueEnd = after
     if (search !== null) {
-      const fault = this.#takePointed(search)
+      const fault = this.#extractKeyAndTag(search)
       if (fault !== null) return fault
     }
-    if (this.#mayHoldBreaks) withoutBreaks(record, this.#own)
-    this.#sink.add(record, bytes, at, behind)
+    if (this.#mayHoldBreaks) removeJsonLineBreaks(record, this.#scratch)
+    this.#sink.add(record, bytes, at, after)
     this.recordCount++
     return null
   }
 
   /** Sets the record's key and tag from the selected fields. An error reports the pointer given in the request. */
-  #takePointed(search: PointerSearch): BodyFault | null {
+  #extractKeyAndTag(search: PointerSearch): BodyValidationError | null {
     const keyPath = this.#keyPath
     if (keyPath !== null) {
       const fault = this.#takeKey(search.startOf(0), search.endOf(0))
-      if (fault !== null) return bodyFault('invalid', keyPath.text, fault)
+      if (fault !== null) return createBodyError('invalid', keyPath.text, fault)
     }
     const tagPath = this.#tagPath
     if (tagPath === null) return null
     const pointer = keyPath === null ? 0 : 1
     const fault = this.#takeTag(search.startOf(pointer), search.endOf(pointer))
-    return fault === null ? null : bodyFault('invalid', tagPath.text, fault)
+    return fault === null ? null : createBodyError('invalid', tagPath.text, fault)
   }
 
   /**
@@ -179,14 +180,14 @@ export class NdjsonValues extends LinedBody {
     if (bytes[start] === QUOTE) {
       record.keyStart = start + 1
       record.keyEnd = end - 1
-      if (skipPlainText(bytes, start + 1, end, this.#words) !== end - 1) {
-        const key = jsonStringOf(bytes, start, end)
-        const fault = surrogateFault(key)
+      if (skipUnescapedJsonText(bytes, start + 1, end, this.#words) !== end - 1) {
+        const key = parseJsonStringSpan(bytes, start, end)
+        const fault = validateSurrogatePairs(key)
         if (fault !== null) return fault
-        record.keyStart = this.#own.length
-        this.#own.text(key)
-        record.key = this.#own.bytes
-        record.keyEnd = this.#own.length
+        record.keyStart = this.#scratch.length
+        this.#scratch.text(key)
+        record.key = this.#scratch.bytes
+        record.keyEnd = this.#scratch.length
       }
     } else if (!isNumberAt(bytes, start)) {
       return 'the key must be a string or a number'
@@ -199,8 +200,8 @@ export class NdjsonValues extends LinedBody {
     const bytes = this.#bytes
     if (start < 0 || bytes[start] === SMALL_N) return null
     let tag: string
-    if (bytes[start] === QUOTE) tag = jsonStringOf(bytes, start, end)
-    else if (isNumberAt(bytes, start)) tag = textOf(bytes, start, end)
+    if (bytes[start] === QUOTE) tag = parseJsonStringSpan(bytes, start, end)
+    else if (isNumberAt(bytes, start)) tag = decodeUtf8Span(bytes, start, end)
     else return 'the tag must be a string or a number'
     if (tag === '') return null
     const tags = this.#tags.of(tag)

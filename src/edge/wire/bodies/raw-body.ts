@@ -2,13 +2,13 @@
 // labels every body as a form, so a form body that is a JSON object or array is treated as JSON.
 
 import type { Codec } from '../../../core/ports/index.ts'
-import { isJson, jsonWords, RecordAttribute, RecordSpans, skipJsonSpace } from '../../../core/record/index.ts'
+import { isJson, createJsonWordView, RecordAttribute, RecordSpans, skipJsonSpace } from '../../../core/record/index.ts'
 import { ByteWriter } from '../json/byte-writer.ts'
 import { PointerSearch } from '../json/json-pointer.ts'
-import { withoutBreaks } from '../json/line-breaks.ts'
-import { plainBytes } from '../json/plain-bytes.ts'
-import { bodyFault, type BodyFault } from '../problems/body-fault.ts'
-import { LinedBody } from './lined-body.ts'
+import { removeJsonLineBreaks } from '../json/line-breaks.ts'
+import { asPlainUint8Array } from '../json/plain-bytes.ts'
+import { createBodyError, type BodyValidationError } from '../problems/body-fault.ts'
+import { LineBodyParser } from './lined-body.ts'
 import type { RecordParameters } from './record-parameters.ts'
 import type { RecordSink } from './record-sink.ts'
 
@@ -16,11 +16,15 @@ const OPEN_ARRAY = 0x5b
 const OPEN_OBJECT = 0x7b
 
 /** Stores the entire body, unchanged, as the value of one record. */
-export function readRawBody(body: Uint8Array, parameters: RecordParameters, sink: RecordSink): BodyFault | null {
+export function readRawBody(
+  body: Uint8Array,
+  parameters: RecordParameters,
+  sink: RecordSink,
+): BodyValidationError | null {
   if (parameters.isTombstone && body.length > 0) {
-    return bodyFault('invalid', '/tombstone', 'a tombstone has no value, so the body must be empty')
+    return createBodyError('invalid', '/tombstone', 'a tombstone has no value, so the body must be empty')
   }
-  const bytes = plainBytes(body)
+  const bytes = asPlainUint8Array(body)
   const record = new RecordSpans()
   parameters.fill(record)
   record.value = bytes
@@ -38,20 +42,20 @@ export function readFormBody(
   parameters: RecordParameters,
   sink: RecordSink,
   codec: Codec,
-): BodyFault | { as: 'raw' | 'json' } {
-  const bytes = plainBytes(body)
+): BodyValidationError | { as: 'raw' | 'json' } {
+  const bytes = asPlainUint8Array(body)
   const at = skipJsonSpace(bytes, 0, bytes.length)
   const first = at < bytes.length ? bytes[at] : 0
   const isJsonLike = (first === OPEN_OBJECT || first === OPEN_ARRAY) && !parameters.isTombstone
-  const words = jsonWords(bytes)
+  const words = createJsonWordView(bytes)
   if (!isJsonLike || !codec.isUtf8(bytes) || !isJson(bytes, at, bytes.length, words)) {
     return readRawBody(bytes, parameters, sink) ?? { as: 'raw' }
   }
   const search = new PointerSearch([['records']])
-  const behind = search.search(bytes, at, bytes.length, words)
+  const after = search.search(bytes, at, bytes.length, words)
   if (first === OPEN_OBJECT && search.startOf(0) >= 0 && bytes[search.startOf(0)] === OPEN_ARRAY) {
     const line = `curl --json '{"records": […]}'`
-    return bodyFault(
+    return createBodyError(
       'unsupported-media',
       '/records',
       `a body of records requires Content-Type: application/json. Use ${line} instead of curl -d.`,
@@ -62,14 +66,14 @@ export function readFormBody(
   record.attributes = RecordAttribute.json
   record.value = bytes
   record.valueStart = at
-  record.valueEnd = behind
-  withoutBreaks(record, new ByteWriter())
+  record.valueEnd = after
+  removeJsonLineBreaks(record, new ByteWriter())
   sink.add(record, bytes, 0, bytes.length)
   return { as: 'json' }
 }
 
 /** Parses a body in which each line is a raw record value. Empty lines are skipped. */
-export class TextLines extends LinedBody {
+export class RawLineParser extends LineBodyParser {
   readonly #record = new RecordSpans()
   readonly #sink: RecordSink
 
@@ -79,11 +83,11 @@ export class TextLines extends LinedBody {
     parameters.fill(this.#record)
   }
 
-  protected override use(bytes: Uint8Array): void {
+  protected override setBuffer(bytes: Uint8Array): void {
     this.#record.value = bytes
   }
 
-  protected override isSound(): boolean {
+  protected override prevalidate(): boolean {
     return true
   }
 

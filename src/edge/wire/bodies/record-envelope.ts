@@ -7,217 +7,223 @@
 //
 // `read` fills `record`. Its spans point into the input or a scratch buffer, and are valid until the next `read`.
 
-import { isName, limits } from '../../../core/base/index.ts'
-import { RecordAttribute, RecordSpans, surrogateFault, timestampFault, ttlFault } from '../../../core/record/index.ts'
+import { isValidResourceName, limits } from '../../../core/base/index.ts'
+import {
+  RecordAttribute,
+  RecordSpans,
+  validateSurrogatePairs,
+  validateRecordTimestamp,
+  validateRecordTtl,
+} from '../../../core/record/index.ts'
 import { ByteWriter } from '../json/byte-writer.ts'
-import { jsonOf, jsonStringOf, textOf } from '../json/json-text.ts'
-import { withoutBreaks } from '../json/line-breaks.ts'
-import { bodyFault, type BodyFault } from '../problems/body-fault.ts'
-import { Field, FIELD_NAMES, type FieldNumber } from './record-fields.ts'
-import { readHeaders } from './record-headers.ts'
-import { RecordMembers } from './record-members.ts'
-import type { LaterMembers, RecordSink } from './record-sink.ts'
-import { TagTexts } from './tag-texts.ts'
+import { parseJsonSpan, parseJsonStringSpan, decodeUtf8Span } from '../json/json-text.ts'
+import { removeJsonLineBreaks } from '../json/line-breaks.ts'
+import { createBodyError, type BodyValidationError } from '../problems/body-fault.ts'
+import { RecordField, RECORD_FIELD_NAMES, type RecordFieldNumber } from './record-fields.ts'
+import { readJsonRecordHeaders } from './record-headers.ts'
+import { RecordFieldScanner } from './record-members.ts'
+import type { RecordDelayFields, RecordSink } from './record-sink.ts'
+import { TagListCache } from './tag-texts.ts'
 
 const QUOTE = 0x22
 const ZERO = 0x30
 /** Integers with up to this many digits are represented exactly. */
 const DIGITS_MAX = 15
 /** Bit masks of fields. Almost all records match one of the first two. */
-const VALUE_ONLY = 1 << Field.value
-const KEY_AND_VALUE = VALUE_ONLY | (1 << Field.key)
-const KEYS = (1 << Field.key) | (1 << Field.keyBase64)
-const VALUES = VALUE_ONLY | (1 << Field.valueBase64) | (1 << Field.tombstone)
-const LATER = (1 << Field.delayMs) | (1 << Field.deliverAt) | (1 << Field.scheduleId)
+const VALUE_ONLY = 1 << RecordField.value
+const KEY_AND_VALUE = VALUE_ONLY | (1 << RecordField.key)
+const KEYS = (1 << RecordField.key) | (1 << RecordField.keyBase64)
+const VALUES = VALUE_ONLY | (1 << RecordField.valueBase64) | (1 << RecordField.tombstone)
+const DELAY_FIELDS = (1 << RecordField.delayMs) | (1 << RecordField.deliverAt) | (1 << RecordField.scheduleId)
 
-export class RecordEnvelope {
+export class JsonRecordParser {
   readonly record = new RecordSpans()
   /** The error from the last failed `read`, with a pointer relative to the record. */
-  fault: BodyFault | null = null
+  fault: BodyValidationError | null = null
   /** The caller may set this to false if the input has no line breaks, to skip scanning for them. */
   mayHoldBreaks = true
   #bytes: Uint8Array = new Uint8Array(0)
   #words: Int32Array = new Int32Array(0)
-  readonly #members = new RecordMembers()
+  readonly #fields = new RecordFieldScanner()
   /** Scratch buffer for decoded data. It starts empty because few records need it. */
-  readonly #own = new ByteWriter(0)
-  readonly #tags = new TagTexts()
+  readonly #scratch = new ByteWriter(0)
+  readonly #tags = new TagListCache()
 
   /** Sets whether records may have `topic` and `partition` fields. */
   set namesTopic(namesTopic: boolean) {
-    this.#members.namesTopic = namesTopic
+    this.#fields.namesTopic = namesTopic
   }
 
   /** The topic of the last parsed record, or null if it is missing or not a string. */
   get topic(): string | null {
-    const value = this.#members.has(Field.topic) ? this.#jsonOf(Field.topic) : null
+    const value = this.#fields.has(RecordField.topic) ? this.#jsonOf(RecordField.topic) : null
     return typeof value === 'string' ? value : null
   }
 
   /** The partition of the last parsed record. Null if it is absent, and negative if it is invalid. */
   get partition(): number | null {
-    if (!this.#members.has(Field.partition)) return null
-    const value = this.#jsonOf(Field.partition)
+    if (!this.#fields.has(RecordField.partition)) return null
+    const value = this.#jsonOf(RecordField.partition)
     return Number.isSafeInteger(value) ? Number(value) : -1
   }
 
   /** Whether the last parsed record has `delayMs`, `deliverAt` or `scheduleId`. */
-  get isLater(): boolean {
-    return (this.#members.seen & LATER) !== 0
+  get isDelayed(): boolean {
+    return (this.#fields.seen & DELAY_FIELDS) !== 0
   }
 
   /** Passes the last parsed record to `sink`. `start…end` is its text in `source`. Returns an error or null. */
-  handTo(sink: RecordSink, source: Uint8Array, start: number, end: number): BodyFault | null {
-    if (!this.isLater) {
+  emitTo(sink: RecordSink, source: Uint8Array, start: number, end: number): BodyValidationError | null {
+    if (!this.isDelayed) {
       sink.add(this.record, source, start, end)
       return null
     }
-    if (sink.addLater === undefined) {
-      const field = FIELD_NAMES[31 - Math.clz32(this.#members.seen & LATER)]
-      return bodyFault(
+    if (sink.addDelayed === undefined) {
+      const field = RECORD_FIELD_NAMES[31 - Math.clz32(this.#fields.seen & DELAY_FIELDS)]
+      return createBodyError(
         'later',
         `/${field}`,
         'delayed records are accepted only in a JSON body sent to POST /v1/topics/{topic}/records',
       )
     }
-    const later = this.#later()
+    const later = this.#readDelayFields()
     if ('code' in later) return later
-    sink.addLater(this.record, later)
+    sink.addDelayed(this.record, later)
     return null
   }
 
-  #later(): LaterMembers | BodyFault {
-    const [delayMs, deliverAt] = [Field.delayMs, Field.deliverAt].map((field) => {
-      if (!this.#members.has(field)) return null
+  #readDelayFields(): RecordDelayFields | BodyValidationError {
+    const [delayMs, deliverAt] = [RecordField.delayMs, RecordField.deliverAt].map((field) => {
+      if (!this.#fields.has(field)) return null
       const value = this.#jsonOf(field)
       return Number.isSafeInteger(value) && Number(value) >= 0 ? Number(value) : Number.NaN
     })
-    const scheduleId = this.#members.has(Field.scheduleId) ? this.#jsonOf(Field.scheduleId) : null
+    const scheduleId = this.#fields.has(RecordField.scheduleId) ? this.#jsonOf(RecordField.scheduleId) : null
     if (Number.isNaN(delayMs))
-      return bodyFault('invalid', '/delayMs', 'must be a non-negative integer number of milliseconds')
-    if (Number.isNaN(deliverAt)) return bodyFault('invalid', '/deliverAt', 'must be a Unix time in milliseconds')
+      return createBodyError('invalid', '/delayMs', 'must be a non-negative integer number of milliseconds')
+    if (Number.isNaN(deliverAt)) return createBodyError('invalid', '/deliverAt', 'must be a Unix time in milliseconds')
     if (delayMs !== null && deliverAt !== null) {
-      return bodyFault('invalid', '/deliverAt', 'delayMs and deliverAt cannot be used together')
+      return createBodyError('invalid', '/deliverAt', 'delayMs and deliverAt cannot be used together')
     }
-    if (scheduleId !== null && (typeof scheduleId !== 'string' || !isName(scheduleId))) {
-      return bodyFault('invalid', '/scheduleId', 'must have 1 to 249 characters from A-Z a-z 0-9 . _ -')
+    if (scheduleId !== null && (typeof scheduleId !== 'string' || !isValidResourceName(scheduleId))) {
+      return createBodyError('invalid', '/scheduleId', 'must have 1 to 249 characters from A-Z a-z 0-9 . _ -')
     }
     return { delayMs, deliverAt, scheduleId }
   }
 
-  #jsonOf(field: FieldNumber): unknown {
-    return parseScalar(this.#bytes, this.#members.startOf(field), this.#members.endOf(field))
+  #jsonOf(field: RecordFieldNumber): unknown {
+    return parseScalar(this.#bytes, this.#fields.startOf(field), this.#fields.endOf(field))
   }
 
   /** Sets the input. `words` is a 32-bit view of `bytes`. Error positions are relative to `origin`. */
-  use(bytes: Uint8Array, words: Int32Array, origin = 0): void {
+  setInput(bytes: Uint8Array, words: Int32Array, origin = 0): void {
     this.#bytes = bytes
     this.#words = words
-    this.#members.use(bytes, words, origin)
+    this.#fields.setInput(bytes, words, origin)
   }
 
   /** Parses the record that starts at `at`. Returns the position after it, or -1 after setting `fault`. */
   read(at: number, end: number): number {
-    const behind = this.#members.find(at, end)
-    if (behind < 0) {
-      this.fault = this.#members.fault
+    const after = this.#fields.find(at, end)
+    if (after < 0) {
+      this.fault = this.#fields.fault
       return -1
     }
-    this.#own.length = 0
+    this.#scratch.length = 0
     this.record.clear()
-    const { seen } = this.#members
+    const { seen } = this.#fields
     if (seen === VALUE_ONLY || seen === KEY_AND_VALUE) {
       this.#takeValue()
-      return seen === VALUE_ONLY || this.#takeKey() ? behind : -1
+      return seen === VALUE_ONLY || this.#takeKey() ? after : -1
     }
-    return this.#takeAll() ? behind : -1
+    return this.#takeAll() ? after : -1
   }
 
   /** The general path, for records with more than a key and a value. Checks for mutually exclusive fields first. */
   #takeAll(): boolean {
-    const seen = this.#members.seen
+    const seen = this.#fields.seen
     if ((seen & KEYS) === KEYS) return this.#refuse('keyBase64', 'key and keyBase64 cannot be used together')
     const values = seen & VALUES
     if (values === 0) {
       return this.#refuse('value', 'a record requires value (which may be null), valueBase64 or tombstone')
     }
     if ((values & (values - 1)) !== 0) {
-      const last = FIELD_NAMES[31 - Math.clz32(values)]
+      const last = RECORD_FIELD_NAMES[31 - Math.clz32(values)]
       return this.#refuse(last, 'only one of value, valueBase64 and tombstone is allowed')
     }
-    if (this.#members.has(Field.key) && !this.#takeKey()) return false
-    if (this.#members.has(Field.keyBase64) && !this.#takeKeyBase64()) return false
-    if (this.#members.has(Field.value)) this.#takeValue()
-    if (this.#members.has(Field.valueBase64) && !this.#takeValueBase64()) return false
-    if (this.#members.has(Field.tombstone) && !this.#takeTombstone()) return false
-    if (this.#members.has(Field.tags) && !this.#takeTags()) return false
-    if (this.#members.has(Field.timestamp) && !this.#takeTimestamp()) return false
-    if (this.#members.has(Field.ttlMs) && !this.#takeTtl()) return false
-    return !this.#members.has(Field.headers) || this.#takeHeaders()
+    if (this.#fields.has(RecordField.key) && !this.#takeKey()) return false
+    if (this.#fields.has(RecordField.keyBase64) && !this.#takeKeyBase64()) return false
+    if (this.#fields.has(RecordField.value)) this.#takeValue()
+    if (this.#fields.has(RecordField.valueBase64) && !this.#takeValueBase64()) return false
+    if (this.#fields.has(RecordField.tombstone) && !this.#takeTombstone()) return false
+    if (this.#fields.has(RecordField.tags) && !this.#takeTags()) return false
+    if (this.#fields.has(RecordField.timestamp) && !this.#takeTimestamp()) return false
+    if (this.#fields.has(RecordField.ttlMs) && !this.#takeTtl()) return false
+    return !this.#fields.has(RecordField.headers) || this.#takeHeaders()
   }
 
   #takeValue(): void {
     const record = this.record
     const bytes = this.#bytes
-    const start = this.#members.startOf(Field.value)
-    const end = this.#members.endOf(Field.value)
+    const start = this.#fields.startOf(RecordField.value)
+    const end = this.#fields.endOf(RecordField.value)
     record.attributes = RecordAttribute.json
     record.value = bytes
     record.valueStart = start
     record.valueEnd = end
-    if (this.mayHoldBreaks) withoutBreaks(record, this.#own)
+    if (this.mayHoldBreaks) removeJsonLineBreaks(record, this.#scratch)
   }
 
   #takeKey(): boolean {
     const record = this.record
     const bytes = this.#bytes
-    const start = this.#members.startOf(Field.key)
-    const end = this.#members.endOf(Field.key)
+    const start = this.#fields.startOf(RecordField.key)
+    const end = this.#fields.endOf(RecordField.key)
     if (bytes[start] !== QUOTE) return this.#refuse('key', 'must be a string; use keyBase64 for a binary key')
-    if (this.#members.isPlain(Field.key)) {
+    if (this.#fields.isPlain(RecordField.key)) {
       record.key = bytes
       record.keyStart = start + 1
       record.keyEnd = end - 1
     } else {
-      const key = jsonStringOf(bytes, start, end)
-      const fault = surrogateFault(key)
+      const key = parseJsonStringSpan(bytes, start, end)
+      const fault = validateSurrogatePairs(key)
       if (fault !== null) return this.#refuse('key', fault)
-      record.keyStart = this.#own.length
-      this.#own.text(key)
-      record.key = this.#own.bytes
-      record.keyEnd = this.#own.length
+      record.keyStart = this.#scratch.length
+      this.#scratch.text(key)
+      record.key = this.#scratch.bytes
+      record.keyEnd = this.#scratch.length
     }
     return this.#checkKeyBytes('key')
   }
 
   #takeKeyBase64(): boolean {
     const record = this.record
-    const start = this.#own.length
-    if (!this.#decodeBase64(Field.keyBase64)) return false
-    record.key = this.#own.bytes
+    const start = this.#scratch.length
+    if (!this.#decodeBase64(RecordField.keyBase64)) return false
+    record.key = this.#scratch.bytes
     record.keyStart = start
-    record.keyEnd = this.#own.length
+    record.keyEnd = this.#scratch.length
     return this.#checkKeyBytes('keyBase64')
   }
 
   #checkKeyBytes(field: string): boolean {
     if (this.record.keyEnd - this.record.keyStart <= limits.KEY_BYTES_MAX) return true
-    this.fault = bodyFault('too-large', `/${field}`, `the key exceeds the limit of ${limits.KEY_BYTES_MAX} bytes`)
+    this.fault = createBodyError('too-large', `/${field}`, `the key exceeds the limit of ${limits.KEY_BYTES_MAX} bytes`)
     return false
   }
 
   #takeValueBase64(): boolean {
     const record = this.record
-    const start = this.#own.length
-    if (!this.#decodeBase64(Field.valueBase64)) return false
-    record.value = this.#own.bytes
+    const start = this.#scratch.length
+    if (!this.#decodeBase64(RecordField.valueBase64)) return false
+    record.value = this.#scratch.bytes
     record.valueStart = start
-    record.valueEnd = this.#own.length
+    record.valueEnd = this.#scratch.length
     return true
   }
 
   #takeTombstone(): boolean {
-    if (this.#sourceOf(Field.tombstone) !== 'true') {
+    if (this.#sourceOf(RecordField.tombstone) !== 'true') {
       return this.#refuse('tombstone', 'must be true; omit it if the record has a value')
     }
     if (this.record.keyStart < 0) return this.#refuse('tombstone', 'a tombstone requires a key')
@@ -226,45 +232,53 @@ export class RecordEnvelope {
   }
 
   #takeTags(): boolean {
-    const tags = this.#tags.read(this.#bytes, this.#members.startOf(Field.tags), this.#members.endOf(Field.tags))
+    const tags = this.#tags.read(
+      this.#bytes,
+      this.#fields.startOf(RecordField.tags),
+      this.#fields.endOf(RecordField.tags),
+    )
     if (Array.isArray(tags)) {
       this.record.tags = tags
       return true
     }
-    this.fault = tags as BodyFault
+    this.fault = tags as BodyValidationError
     return false
   }
 
   #takeTimestamp(): boolean {
-    const ms = numberAt(this.#bytes, this.#members.startOf(Field.timestamp), this.#members.endOf(Field.timestamp))
-    const fault = timestampFault(ms)
+    const ms = numberAt(
+      this.#bytes,
+      this.#fields.startOf(RecordField.timestamp),
+      this.#fields.endOf(RecordField.timestamp),
+    )
+    const fault = validateRecordTimestamp(ms)
     if (fault !== null) return this.#refuse('timestamp', fault)
     this.record.timestamp = ms
     return true
   }
 
   #takeTtl(): boolean {
-    const ttlMs = numberAt(this.#bytes, this.#members.startOf(Field.ttlMs), this.#members.endOf(Field.ttlMs))
-    const fault = ttlFault(ttlMs)
+    const ttlMs = numberAt(this.#bytes, this.#fields.startOf(RecordField.ttlMs), this.#fields.endOf(RecordField.ttlMs))
+    const fault = validateRecordTtl(ttlMs)
     if (fault !== null) return this.#refuse('ttlMs', fault)
     this.record.ttlMs = ttlMs
     return true
   }
 
   #takeHeaders(): boolean {
-    const start = this.#members.startOf(Field.headers)
-    const end = this.#members.endOf(Field.headers)
-    this.fault = readHeaders(this.#bytes, start, end, this.#words, this.record, this.#own)
+    const start = this.#fields.startOf(RecordField.headers)
+    const end = this.#fields.endOf(RecordField.headers)
+    this.fault = readJsonRecordHeaders(this.#bytes, start, end, this.#words, this.record, this.#scratch)
     return this.fault === null
   }
 
   /** Decodes standard base64, with or without padding. Rejects whitespace, which the decoder would ignore. */
-  #decodeBase64(field: FieldNumber): boolean {
-    const start = this.#members.startOf(field)
-    const end = this.#members.endOf(field)
+  #decodeBase64(field: RecordFieldNumber): boolean {
+    const start = this.#fields.startOf(field)
+    const end = this.#fields.endOf(field)
     if (this.#bytes[start] === QUOTE) {
-      const text = jsonStringOf(this.#bytes, start, end)
-      const own = this.#own
+      const text = parseJsonStringSpan(this.#bytes, start, end)
+      const own = this.#scratch
       own.reserve(text.length)
       try {
         if (!/\s/.test(text)) {
@@ -273,15 +287,15 @@ export class RecordEnvelope {
         }
       } catch {}
     }
-    return this.#refuse(FIELD_NAMES[field], 'must be valid base64 (RFC 4648, standard alphabet)')
+    return this.#refuse(RECORD_FIELD_NAMES[field], 'must be valid base64 (RFC 4648, standard alphabet)')
   }
 
-  #sourceOf(field: FieldNumber): string {
-    return textOf(this.#bytes, this.#members.startOf(field), this.#members.endOf(field))
+  #sourceOf(field: RecordFieldNumber): string {
+    return decodeUtf8Span(this.#bytes, this.#fields.startOf(field), this.#fields.endOf(field))
   }
 
   #refuse(field: string, message: string): false {
-    this.fault = bodyFault('invalid', `/${field}`, message)
+    this.fault = createBodyError('invalid', `/${field}`, message)
     return false
   }
 }
@@ -303,7 +317,7 @@ function numberAt(bytes: Uint8Array, start: number, end: number): number {
  * be huge.
  */
 function parseScalar(bytes: Uint8Array, start: number, end: number): unknown {
-  return '[{'.includes(String.fromCharCode(bytes[start])) ? undefined : jsonOf(bytes, start, end)
+  return '[{'.includes(String.fromCharCode(bytes[start])) ? undefined : parseJsonSpan(bytes, start, end)
 }
 
 function numberOf(bytes: Uint8Array, start: number, end: number): number {

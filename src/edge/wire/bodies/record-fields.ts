@@ -1,10 +1,10 @@
 // The fields that a produced record may have, and the errors for unknown fields.
 
-import { bodyFault, type BodyFault, pointerStep } from '../problems/body-fault.ts'
+import { createBodyError, type BodyValidationError, jsonPointerSegment } from '../problems/body-fault.ts'
 import { nearestName } from '../problems/nearest-name.ts'
 
 /** Field numbers, which are also the bit positions in a parser's mask of seen fields. */
-export const Field = {
+export const RecordField = {
   key: 0,
   keyBase64: 1,
   value: 2,
@@ -23,9 +23,9 @@ export const Field = {
   partition: 13,
 } as const
 
-export type FieldNumber = (typeof Field)[keyof typeof Field]
+export type RecordFieldNumber = (typeof RecordField)[keyof typeof RecordField]
 
-export const FIELD_NAMES = Object.keys(Field) as readonly (keyof typeof Field)[]
+export const RECORD_FIELD_NAMES = Object.keys(RecordField) as readonly (keyof typeof RecordField)[]
 
 /**
  * Fields that only fetched records have. Users often resend a fetched record unchanged, so these get a specific error
@@ -33,23 +33,23 @@ export const FIELD_NAMES = Object.keys(Field) as readonly (keyof typeof Field)[]
  */
 const SET_BY_BROKER = new Set(['topic', 'partition', 'offset', 'appendedAt'])
 
-const OF_ANY_BODY = FIELD_NAMES.slice(0, Field.topic)
+const COMMON_FIELD_NAMES = RECORD_FIELD_NAMES.slice(0, RecordField.topic)
 
 /**
  * Returns the number of a field, or -1 if it is unknown. `topic` and `partition` are accepted only if `namesTopic` is
  * set.
  */
-export function fieldNamed(name: string, namesTopic: boolean): number {
-  return (namesTopic ? FIELD_NAMES : OF_ANY_BODY).indexOf(name as keyof typeof Field)
+export function findRecordField(name: string, namesTopic: boolean): number {
+  return (namesTopic ? RECORD_FIELD_NAMES : COMMON_FIELD_NAMES).indexOf(name as keyof typeof RecordField)
 }
 
 /** Returns the error for an unknown field, with the closest known name as a suggestion. */
-export function unknownFieldFault(name: string): BodyFault {
-  const pointer = pointerStep(name)
+export function unknownFieldError(name: string): BodyValidationError {
+  const pointer = jsonPointerSegment(name)
   if (SET_BY_BROKER.has(name)) {
-    return bodyFault('invalid', pointer, `${name} is set by the broker and must be omitted`)
+    return createBodyError('invalid', pointer, `${name} is set by the broker and must be omitted`)
   }
-  const near = nearestName(name, OF_ANY_BODY)
-  const hint = near === null ? `the fields of a record are ${OF_ANY_BODY.join(', ')}` : `did you mean ${near}?`
-  return bodyFault('invalid', pointer, `unknown field: ${hint}`)
+  const near = nearestName(name, COMMON_FIELD_NAMES)
+  const hint = near === null ? `the fields of a record are ${COMMON_FIELD_NAMES.join(', ')}` : `did you mean ${near}?`
+  return createBodyError('invalid', pointer, `unknown field: ${hint}`)
 }

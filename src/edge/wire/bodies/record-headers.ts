@@ -8,12 +8,12 @@ import {
   skipJsonSpace,
   skipJsonString,
   skipJsonValue,
-  skipPlainText,
-  surrogateFault,
+  skipUnescapedJsonText,
+  validateSurrogatePairs,
 } from '../../../core/record/index.ts'
 import type { ByteWriter } from '../json/byte-writer.ts'
-import { jsonOf } from '../json/json-text.ts'
-import { bodyFault, type BodyFault, pointerStep } from '../problems/body-fault.ts'
+import { parseJsonSpan } from '../json/json-text.ts'
+import { createBodyError, type BodyValidationError, jsonPointerSegment } from '../problems/body-fault.ts'
 
 const QUOTE = 0x22
 const OPEN_OBJECT = 0x7b
@@ -30,22 +30,23 @@ const JSON_BYTES_MAX = 8 * limits.RECORD_HEADERS_BYTES_MAX
 const encoder = new TextEncoder()
 
 /** Encodes headers from syntax-checked JSON. `words` is a 32-bit view of `bytes`. Returns an error or null. */
-export function readHeaders(
+export function readJsonRecordHeaders(
   bytes: Uint8Array,
   start: number,
   end: number,
   words: Int32Array,
   record: RecordSpans,
   into: ByteWriter,
-): BodyFault | null {
-  if (bytes[start] !== OPEN_OBJECT) return bodyFault('invalid', '/headers', 'must be an object with string values')
+): BodyValidationError | null {
+  if (bytes[start] !== OPEN_OBJECT)
+    return createBodyError('invalid', '/headers', 'must be an object with string values')
   const from = into.length
   const count = copyPlainHeaders(bytes, start, end, words, into)
   if (count >= 0) return setHeaders(record, into, from, count)
   into.length = from
-  if (hasTooManyHeaders(bytes, start, end, words)) return tooManyFault()
-  if (end - start > JSON_BYTES_MAX) return tooLongFault()
-  const headers = jsonOf(bytes, start, end) as Record<string, unknown>
+  if (hasTooManyHeaders(bytes, start, end, words)) return tooManyHeadersError()
+  if (end - start > JSON_BYTES_MAX) return headersTooLargeError()
+  const headers = parseJsonSpan(bytes, start, end) as Record<string, unknown>
   return encodeHeaders(Object.entries(headers), record, into)
 }
 
@@ -54,31 +55,31 @@ export function encodeHeaders(
   headers: Iterable<readonly [string, unknown]>,
   record: RecordSpans,
   into: ByteWriter,
-): BodyFault | null {
+): BodyValidationError | null {
   const from = into.length
   let count = 0
   for (const [name, value] of headers) {
-    const pointer = `/headers${pointerStep(name)}`
-    if (typeof value !== 'string') return bodyFault('invalid', pointer, 'a header value must be a string')
-    if (name === '') return bodyFault('invalid', pointer, 'a header name must not be empty')
-    const fault = surrogateFault(name) ?? surrogateFault(value)
-    if (fault !== null) return bodyFault('invalid', pointer, fault)
+    const pointer = `/headers${jsonPointerSegment(name)}`
+    if (typeof value !== 'string') return createBodyError('invalid', pointer, 'a header value must be a string')
+    if (name === '') return createBodyError('invalid', pointer, 'a header name must not be empty')
+    const fault = validateSurrogatePairs(name) ?? validateSurrogatePairs(value)
+    if (fault !== null) return createBodyError('invalid', pointer, fault)
     for (const text of [name, value]) {
       const utf8 = encoder.encode(text)
       into.reserve(utf8.length + 5)
       into.length = writeVarint(into.bytes, into.length, utf8.length)
       into.copy(utf8, 0, utf8.length)
     }
-    if (into.length - from > limits.RECORD_HEADERS_BYTES_MAX) return tooLongFault()
+    if (into.length - from > limits.RECORD_HEADERS_BYTES_MAX) return headersTooLargeError()
     count++
   }
   return setHeaders(record, into, from, count)
 }
 
 /** Checks the limits and sets the record's header span to the bytes written after `from`. */
-function setHeaders(record: RecordSpans, into: ByteWriter, from: number, count: number): BodyFault | null {
-  if (count > limits.RECORD_HEADERS_MAX) return tooManyFault()
-  if (into.length - from > limits.RECORD_HEADERS_BYTES_MAX) return tooLongFault()
+function setHeaders(record: RecordSpans, into: ByteWriter, from: number, count: number): BodyValidationError | null {
+  if (count > limits.RECORD_HEADERS_MAX) return tooManyHeadersError()
+  if (into.length - from > limits.RECORD_HEADERS_BYTES_MAX) return headersTooLargeError()
   record.headers = into.bytes
   record.headersStart = from
   record.headersEnd = into.length
@@ -93,7 +94,7 @@ function hasTooManyHeaders(bytes: Uint8Array, start: number, end: number, words:
   for (let at = skipJsonSpace(bytes, start + 1, scanEnd); at < scanEnd && bytes[at] === QUOTE;) {
     const valueStart = skipJsonName(bytes, at, scanEnd, words)
     if (valueStart < 0) return false
-    names.add(jsonOf(bytes, at, skipJsonString(bytes, at, scanEnd, words)))
+    names.add(parseJsonSpan(bytes, at, skipJsonString(bytes, at, scanEnd, words)))
     if (names.size > limits.RECORD_HEADERS_MAX) return true
     const valueEnd = skipJsonValue(bytes, valueStart, scanEnd, words)
     if (valueEnd < 0) return false
@@ -102,12 +103,12 @@ function hasTooManyHeaders(bytes: Uint8Array, start: number, end: number, words:
   return false
 }
 
-function tooManyFault(): BodyFault {
-  return bodyFault('too-large', '/headers', `a record can have at most ${limits.RECORD_HEADERS_MAX} headers`)
+function tooManyHeadersError(): BodyValidationError {
+  return createBodyError('too-large', '/headers', `a record can have at most ${limits.RECORD_HEADERS_MAX} headers`)
 }
 
-function tooLongFault(): BodyFault {
-  return bodyFault(
+function headersTooLargeError(): BodyValidationError {
+  return createBodyError(
     'too-large',
     '/headers',
     `the encoded headers exceed the limit of ${limits.RECORD_HEADERS_BYTES_MAX} bytes`,
@@ -127,7 +128,7 @@ function copyPlainHeaders(bytes: Uint8Array, start: number, end: number, words: 
   while (bytes[at] !== CLOSE_OBJECT) {
     if (count === COMPARED_MAX) return -1
     const nameStart = at + 1
-    at = skipPlainText(bytes, nameStart, end, words)
+    at = skipUnescapedJsonText(bytes, nameStart, end, words)
     if (bytes[at] !== QUOTE || at === nameStart) return -1
     if (hasName(into.bytes, from, into.length, bytes, nameStart, at)) return -1
     copyText(into, bytes, nameStart, at)
@@ -135,7 +136,7 @@ function copyPlainHeaders(bytes: Uint8Array, start: number, end: number, words: 
     at = skipJsonSpace(bytes, skipJsonSpace(bytes, at + 1, end) + 1, end)
     if (bytes[at] !== QUOTE) return -1
     const valueStart = at + 1
-    at = skipPlainText(bytes, valueStart, end, words)
+    at = skipUnescapedJsonText(bytes, valueStart, end, words)
     if (bytes[at] !== QUOTE) return -1
     copyText(into, bytes, valueStart, at)
     count++

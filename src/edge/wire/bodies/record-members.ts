@@ -6,11 +6,17 @@ import {
   skipJsonSpace,
   skipJsonString,
   skipJsonValue,
-  skipPlainText,
+  skipUnescapedJsonText,
 } from '../../../core/record/index.ts'
-import { jsonStringOf } from '../json/json-text.ts'
-import { bodyFault, type BodyFault, jsonFault } from '../problems/body-fault.ts'
-import { Field, FIELD_NAMES, fieldNamed, type FieldNumber, unknownFieldFault } from './record-fields.ts'
+import { parseJsonStringSpan } from '../json/json-text.ts'
+import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-fault.ts'
+import {
+  RecordField,
+  RECORD_FIELD_NAMES,
+  findRecordField,
+  type RecordFieldNumber,
+  unknownFieldError,
+} from './record-fields.ts'
 
 const SPACE_MAX = 0x20
 const QUOTE = 0x22
@@ -19,14 +25,14 @@ const COLON = 0x3a
 const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
 /** Slot size in `NAMES`, which stores each field's quoted name. `NAME_BYTES` has their lengths. */
-const NAME_ROOM = 16
-const NAMES = new Uint8Array(FIELD_NAMES.length * NAME_ROOM)
-const NAME_BYTES = new Int32Array(FIELD_NAMES.length)
-for (const [field, name] of FIELD_NAMES.entries()) {
-  NAME_BYTES[field] = new TextEncoder().encodeInto(`"${name}"`, NAMES.subarray(field * NAME_ROOM)).written
+const NAME_SLOT_BYTES = 16
+const NAMES = new Uint8Array(RECORD_FIELD_NAMES.length * NAME_SLOT_BYTES)
+const NAME_BYTES = new Int32Array(RECORD_FIELD_NAMES.length)
+for (const [field, name] of RECORD_FIELD_NAMES.entries()) {
+  NAME_BYTES[field] = new TextEncoder().encodeInto(`"${name}"`, NAMES.subarray(field * NAME_SLOT_BYTES)).written
 }
 
-export class RecordMembers {
+export class RecordFieldScanner {
   /** Bit mask of the fields that were found. */
   seen = 0
   /** Bit mask of the fields whose value is a string without escapes. */
@@ -34,42 +40,42 @@ export class RecordMembers {
   /** Whether `topic` and `partition` fields are allowed. Set by the caller. */
   namesTopic = false
   /** The error from the last failed `find`, with a pointer relative to the record. */
-  fault: BodyFault | null = null
+  fault: BodyValidationError | null = null
   #bytes: Uint8Array = new Uint8Array(0)
   #words: Int32Array = new Int32Array(0)
   #origin = 0
-  readonly #places = new Int32Array(FIELD_NAMES.length * 2)
+  readonly #spans = new Int32Array(RECORD_FIELD_NAMES.length * 2)
 
   /** Sets the input. `words` is a 32-bit view of `bytes`. Error positions are relative to `origin`. */
-  use(bytes: Uint8Array, words: Int32Array, origin: number): void {
+  setInput(bytes: Uint8Array, words: Int32Array, origin: number): void {
     this.#bytes = bytes
     this.#words = words
     this.#origin = origin
   }
 
-  has(field: FieldNumber): boolean {
+  has(field: RecordFieldNumber): boolean {
     return (this.seen & (1 << field)) !== 0
   }
 
-  isPlain(field: FieldNumber): boolean {
+  isPlain(field: RecordFieldNumber): boolean {
     return (this.plain & (1 << field)) !== 0
   }
 
   /** Returns the start position of a found field's value. */
-  startOf(field: FieldNumber): number {
-    return this.#places[field * 2]
+  startOf(field: RecordFieldNumber): number {
+    return this.#spans[field * 2]
   }
 
-  endOf(field: FieldNumber): number {
-    return this.#places[field * 2 + 1]
+  endOf(field: RecordFieldNumber): number {
+    return this.#spans[field * 2 + 1]
   }
 
   /** Scans the record that begins at `start`. Returns the position after it, or -1 after setting `fault`. */
   find(start: number, end: number): number {
     this.plain = 0
     this.seen = 0
-    if (start >= end || this.#bytes[start] !== OPEN_OBJECT) return this.#refuseKind(start, end)
-    const at = this.#findUsual(start, end)
+    if (start >= end || this.#bytes[start] !== OPEN_OBJECT) return this.#rejectNonObject(start, end)
+    const at = this.#scanCommonPrefix(start, end)
     if (at < 0) return -1
     if (this.seen === 0) {
       const inner = skipJsonSpace(this.#bytes, at + 1, end)
@@ -83,9 +89,9 @@ export class RecordMembers {
    * Fast path for records that start with `{"key":"…","value":…`, or either field, without spaces. Returns the position
    * after the matched fields, `at` if none match, or -1 on an error.
    */
-  #findUsual(at: number, end: number): number {
+  #scanCommonPrefix(at: number, end: number): number {
     const bytes = this.#bytes
-    const places = this.#places
+    const places = this.#spans
     if (at + 16 > end) return at
     let seen = 0
     if (
@@ -97,11 +103,11 @@ export class RecordMembers {
       bytes[at + 6] === COLON &&
       bytes[at + 7] === QUOTE
     ) {
-      const stop = skipPlainText(bytes, at + 8, end, this.#words)
+      const stop = skipUnescapedJsonText(bytes, at + 8, end, this.#words)
       if (stop === end || bytes[stop] !== QUOTE) return at
-      places[Field.key * 2] = at + 7
-      places[Field.key * 2 + 1] = stop + 1
-      seen = 1 << Field.key
+      places[RecordField.key * 2] = at + 7
+      places[RecordField.key * 2 + 1] = stop + 1
+      seen = 1 << RecordField.key
       this.plain = seen
       at = stop + 1
       if (at + 10 > end || bytes[at] !== COMMA) {
@@ -120,12 +126,12 @@ export class RecordMembers {
       bytes[at + 8] === COLON &&
       bytes[at + 9] > SPACE_MAX
     ) {
-      const behind = skipJsonValue(bytes, at + 9, end, this.#words)
-      if (behind < 0) return this.#refuseJson(end, -1 - behind)
-      places[Field.value * 2] = at + 9
-      places[Field.value * 2 + 1] = behind
-      seen |= 1 << Field.value
-      at = behind
+      const after = skipJsonValue(bytes, at + 9, end, this.#words)
+      if (after < 0) return this.#refuseJson(end, -1 - after)
+      places[RecordField.value * 2] = at + 9
+      places[RecordField.value * 2 + 1] = after
+      seen |= 1 << RecordField.value
+      at = after
     }
     this.seen = seen
     return at
@@ -143,7 +149,7 @@ export class RecordMembers {
   /** Scans the remaining fields. `at` must be the start of a field name. */
   #findMore(at: number, end: number): number {
     const bytes = this.#bytes
-    const places = this.#places
+    const places = this.#spans
     let seen = this.seen
     let plain = this.plain
     for (;;) {
@@ -162,7 +168,7 @@ export class RecordMembers {
       places[field * 2] = at
       plain &= ~(1 << field)
       if (at < end && bytes[at] === QUOTE) {
-        at = skipPlainText(bytes, at + 1, end, this.#words)
+        at = skipUnescapedJsonText(bytes, at + 1, end, this.#words)
         if (at < end && bytes[at] === QUOTE) {
           at++
           plain |= 1 << field
@@ -190,24 +196,24 @@ export class RecordMembers {
   /**
    * Slow path for a field name that has escapes, is followed by a space, is near the end of the input, or is unknown.
    */
-  #fieldOf(start: number, behindColon: number): number {
-    const end = skipJsonString(this.#bytes, start, behindColon, this.#words)
-    const name = jsonStringOf(this.#bytes, start, end)
-    const field = fieldNamed(name, this.namesTopic)
-    if (field < 0) this.fault = unknownFieldFault(name)
+  #fieldOf(start: number, afterColon: number): number {
+    const end = skipJsonString(this.#bytes, start, afterColon, this.#words)
+    const name = parseJsonStringSpan(this.#bytes, start, end)
+    const field = findRecordField(name, this.namesTopic)
+    if (field < 0) this.fault = unknownFieldError(name)
     return field
   }
 
   #refuseJson(end: number, position: number): -1 {
-    this.fault = jsonFault(this.#bytes, this.#origin, end, position)
+    this.fault = jsonSyntaxError(this.#bytes, this.#origin, end, position)
     return -1
   }
 
   /** Sets the error for a record that is not a JSON object. */
-  #refuseKind(start: number, end: number): -1 {
-    const behind = skipJsonValue(this.#bytes, start, end, this.#words)
-    if (behind < 0) return this.#refuseJson(end, -1 - behind)
-    this.fault = bodyFault('invalid', '', 'a record must be an object, such as {"value": 1}')
+  #rejectNonObject(start: number, end: number): -1 {
+    const after = skipJsonValue(this.#bytes, start, end, this.#words)
+    if (after < 0) return this.#refuseJson(end, -1 - after)
+    this.fault = createBodyError('invalid', '', 'a record must be an object, such as {"value": 1}')
     return -1
   }
 }
@@ -216,27 +222,27 @@ export class RecordMembers {
 function fieldAt(bytes: Uint8Array, at: number): number {
   switch (bytes[at + 1]) {
     case 0x6b:
-      return nameAt(bytes, at, bytes[at + 4] === QUOTE ? Field.key : Field.keyBase64)
+      return nameAt(bytes, at, bytes[at + 4] === QUOTE ? RecordField.key : RecordField.keyBase64)
     case 0x76:
-      return nameAt(bytes, at, bytes[at + 6] === QUOTE ? Field.value : Field.valueBase64)
+      return nameAt(bytes, at, bytes[at + 6] === QUOTE ? RecordField.value : RecordField.valueBase64)
     case 0x74:
-      if (bytes[at + 2] === 0x61) return nameAt(bytes, at, Field.tags)
-      if (bytes[at + 2] === 0x74) return nameAt(bytes, at, Field.ttlMs)
-      return nameAt(bytes, at, bytes[at + 2] === 0x69 ? Field.timestamp : Field.tombstone)
+      if (bytes[at + 2] === 0x61) return nameAt(bytes, at, RecordField.tags)
+      if (bytes[at + 2] === 0x74) return nameAt(bytes, at, RecordField.ttlMs)
+      return nameAt(bytes, at, bytes[at + 2] === 0x69 ? RecordField.timestamp : RecordField.tombstone)
     case 0x68:
-      return nameAt(bytes, at, Field.headers)
+      return nameAt(bytes, at, RecordField.headers)
     case 0x64:
-      return nameAt(bytes, at, bytes[at + 4] === 0x61 ? Field.delayMs : Field.deliverAt)
+      return nameAt(bytes, at, bytes[at + 4] === 0x61 ? RecordField.delayMs : RecordField.deliverAt)
     case 0x73:
-      return nameAt(bytes, at, Field.scheduleId)
+      return nameAt(bytes, at, RecordField.scheduleId)
     default:
       return -1
   }
 }
 
 /** Returns `field` if its quoted name starts at `at`, and otherwise -1. */
-function nameAt(bytes: Uint8Array, at: number, field: FieldNumber): number {
-  const from = field * NAME_ROOM
+function nameAt(bytes: Uint8Array, at: number, field: RecordFieldNumber): number {
+  const from = field * NAME_SLOT_BYTES
   const nameBytes = NAME_BYTES[field]
   for (let i = 0; i < nameBytes; i++) if (bytes[at + i] !== NAMES[from + i]) return -1
   return field

@@ -2,12 +2,12 @@
 // only values. They are validated once and then copied into each record.
 
 import { limits } from '../../../core/base/index.ts'
-import { RecordAttribute, RecordSpans, tagFault, timestampFault } from '../../../core/record/index.ts'
+import { RecordAttribute, RecordSpans, validateRecordTag, validateRecordTimestamp } from '../../../core/record/index.ts'
 import { ByteWriter } from '../json/byte-writer.ts'
-import { bodyFault, type BodyFault } from '../problems/body-fault.ts'
+import { createBodyError, type BodyValidationError } from '../problems/body-fault.ts'
 import { encodeHeaders } from './record-headers.ts'
 
-export interface GivenParameters {
+export interface RecordParameterInput {
   readonly key?: string | undefined
   readonly tags?: readonly string[] | undefined
   readonly timestamp?: number | undefined
@@ -25,29 +25,29 @@ export class RecordParameters {
     this.#template = template
   }
 
-  static of(given: GivenParameters): RecordParameters | BodyFault {
+  static of(given: RecordParameterInput): RecordParameters | BodyValidationError {
     const template = new RecordSpans()
     if (given.key !== undefined) {
       template.key = encoder.encode(given.key)
       template.keyStart = 0
       template.keyEnd = template.key.length
       if (template.keyEnd > limits.KEY_BYTES_MAX) {
-        return bodyFault('too-large', '/key', `the key exceeds the limit of ${limits.KEY_BYTES_MAX} bytes`)
+        return createBodyError('too-large', '/key', `the key exceeds the limit of ${limits.KEY_BYTES_MAX} bytes`)
       }
     }
     if (given.tags !== undefined) {
       if (given.tags.length > limits.BATCH_TAGS_MAX) {
-        return bodyFault('too-large', '/tags', `a record can have at most ${limits.BATCH_TAGS_MAX} tags`)
+        return createBodyError('too-large', '/tags', `a record can have at most ${limits.BATCH_TAGS_MAX} tags`)
       }
       for (const [i, tag] of given.tags.entries()) {
-        const fault = tagFault(tag)
-        if (fault !== null) return bodyFault('invalid', `/tags/${i}`, fault)
+        const fault = validateRecordTag(tag)
+        if (fault !== null) return createBodyError('invalid', `/tags/${i}`, fault)
       }
       template.tags = given.tags
     }
     if (given.timestamp !== undefined) {
-      const fault = timestampFault(given.timestamp)
-      if (fault !== null) return bodyFault('invalid', '/timestamp', fault)
+      const fault = validateRecordTimestamp(given.timestamp)
+      if (fault !== null) return createBodyError('invalid', '/timestamp', fault)
       template.timestamp = given.timestamp
     }
     if (given.headers !== undefined) {
@@ -55,7 +55,7 @@ export class RecordParameters {
       if (fault !== null) return fault
     }
     if (given.isTombstone === true) {
-      if (given.key === undefined) return bodyFault('invalid', '/tombstone', 'a tombstone requires a key')
+      if (given.key === undefined) return createBodyError('invalid', '/tombstone', 'a tombstone requires a key')
       template.attributes = RecordAttribute.tombstone
     }
     return new RecordParameters(template)

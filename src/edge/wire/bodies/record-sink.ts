@@ -8,11 +8,11 @@ export interface RecordSink {
    */
   add(record: RecordSpans, source: Uint8Array, start: number, end: number): void
   /** Receives a delayed record. If a sink omits this method, delayed records are rejected. */
-  addLater?(record: RecordSpans, later: LaterMembers): void
+  addDelayed?(record: RecordSpans, later: RecordDelayFields): void
 }
 
 /** The scheduling fields of a delayed record. Absent fields are null. */
-export interface LaterMembers {
+export interface RecordDelayFields {
   readonly delayMs: number | null
   readonly deliverAt: number | null
   readonly scheduleId: string | null

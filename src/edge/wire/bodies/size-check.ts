@@ -5,10 +5,10 @@
 import { limits } from '../../../core/base/index.ts'
 import type { RecordSpans } from '../../../core/record/index.ts'
 import type { Problem } from '../problems/problem.ts'
-import { problemOf } from '../refusal.ts'
+import { refusalToProblem } from '../refusal.ts'
 import type { RecordSink } from './record-sink.ts'
 
-export class SizeCheck implements RecordSink {
+export class RecordSizeCheckSink implements RecordSink {
   /** The error for the first oversized record, or null if there is none. */
   problem: Problem | null = null
   #count = 0
@@ -16,6 +16,6 @@ export class SizeCheck implements RecordSink {
   add({ payloadBytes: bytes }: RecordSpans): void {
     const bytesMax = limits.RECORD_BYTES_MAX
     const record = this.#count++
-    if (bytes > bytesMax) this.problem ??= problemOf({ kind: 'record-too-large', bytes, bytesMax, record })
+    if (bytes > bytesMax) this.problem ??= refusalToProblem({ kind: 'record-too-large', bytes, bytesMax, record })
   }
 }

@@ -2,16 +2,16 @@
 // are first compared with the most recent ones, then looked up as text, and parsed only on a miss.
 
 import { limits } from '../../../core/base/index.ts'
-import { tagFault } from '../../../core/record/index.ts'
-import { textOf } from '../json/json-text.ts'
-import { bodyFault, type BodyFault } from '../problems/body-fault.ts'
+import { validateRecordTag } from '../../../core/record/index.ts'
+import { decodeUtf8Span } from '../json/json-text.ts'
+import { createBodyError, type BodyValidationError } from '../problems/body-fault.ts'
 
 /**
  * Maximum size of the JSON text to parse. An escape takes six bytes per stored byte, and the rest allows for
  * whitespace.
  */
 const JSON_BYTES_MAX = 8 * limits.BATCH_TAGS_MAX * limits.TAG_BYTES_MAX
-const KNOWN_MAX = 256
+const CACHE_ENTRIES_MAX = 256
 /** The number of recent tag lists that are compared by their bytes. */
 const RECENT_MAX = 8
 
@@ -20,28 +20,28 @@ interface Recent {
   readonly tags: readonly string[]
 }
 
-export class TagTexts {
-  readonly #known = new Map<string, readonly string[]>()
+export class TagListCache {
+  readonly #cache = new Map<string, readonly string[]>()
   readonly #recent: Recent[] = []
   #oldest = 0
 
   /** Parses and validates a `tags` field from syntax-checked JSON. */
-  read(bytes: Uint8Array, start: number, end: number): readonly string[] | BodyFault {
+  read(bytes: Uint8Array, start: number, end: number): readonly string[] | BodyValidationError {
     for (let i = 0; i < this.#recent.length; i++) {
       const { source, tags } = this.#recent[i]
-      if (source.length === end - start && isAt(source, bytes, start)) return tags
+      if (source.length === end - start && matchesAt(source, bytes, start)) return tags
     }
     if (end - start > JSON_BYTES_MAX) {
       const limit = `${limits.BATCH_TAGS_MAX} tags of ${limits.TAG_BYTES_MAX} bytes each`
-      return bodyFault('too-large', '/tags', `a record can have at most ${limit}`)
+      return createBodyError('too-large', '/tags', `a record can have at most ${limit}`)
     }
-    const text = textOf(bytes, start, end)
-    let tags = this.#known.get(text)
+    const text = decodeUtf8Span(bytes, start, end)
+    let tags = this.#cache.get(text)
     if (tags === undefined) {
       const parsed: unknown = JSON.parse(text)
-      const fault = tagsFault(parsed)
+      const fault = validateTags(parsed)
       if (fault !== null) return fault
-      tags = this.#keep(text, parsed as string[])
+      tags = this.#addToCache(text, parsed as string[])
     }
     this.#recent[this.#oldest] = { source: bytes.slice(start, end), tags }
     this.#oldest = (this.#oldest + 1) % RECENT_MAX
@@ -50,29 +50,29 @@ export class TagTexts {
 
   /** Returns a list that contains the single tag, or an error message if the tag is invalid. */
   of(tag: string): readonly string[] | string {
-    return this.#known.get(tag) ?? tagFault(tag) ?? this.#keep(tag, [tag])
+    return this.#cache.get(tag) ?? validateRecordTag(tag) ?? this.#addToCache(tag, [tag])
   }
 
-  #keep(text: string, tags: readonly string[]): readonly string[] {
-    if (this.#known.size === KNOWN_MAX) this.#known.clear()
-    this.#known.set(text, tags)
+  #addToCache(text: string, tags: readonly string[]): readonly string[] {
+    if (this.#cache.size === CACHE_ENTRIES_MAX) this.#cache.clear()
+    this.#cache.set(text, tags)
     return tags
   }
 }
 
-function isAt(source: Uint8Array, bytes: Uint8Array, start: number): boolean {
+function matchesAt(source: Uint8Array, bytes: Uint8Array, start: number): boolean {
   for (let i = 0; i < source.length; i++) if (source[i] !== bytes[start + i]) return false
   return true
 }
 
-function tagsFault(tags: unknown): BodyFault | null {
-  if (!Array.isArray(tags)) return bodyFault('invalid', '/tags', 'must be an array of strings')
+function validateTags(tags: unknown): BodyValidationError | null {
+  if (!Array.isArray(tags)) return createBodyError('invalid', '/tags', 'must be an array of strings')
   if (tags.length > limits.BATCH_TAGS_MAX) {
-    return bodyFault('too-large', '/tags', `a record can have at most ${limits.BATCH_TAGS_MAX} tags`)
+    return createBodyError('too-large', '/tags', `a record can have at most ${limits.BATCH_TAGS_MAX} tags`)
   }
   for (const [i, tag] of tags.entries()) {
-    const fault = typeof tag === 'string' ? tagFault(tag) : 'a tag must be a string'
-    if (fault !== null) return bodyFault('invalid', `/tags/${i}`, fault)
+    const fault = typeof tag === 'string' ? validateRecordTag(tag) : 'a tag must be a string'
+    if (fault !== null) return createBodyError('invalid', `/tags/${i}`, fault)
   }
   return null
 }

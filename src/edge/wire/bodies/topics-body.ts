@@ -3,16 +3,16 @@
 
 import type { Codec } from '../../../core/ports/index.ts'
 import {
-  jsonWords,
+  createJsonWordView,
   type RecordSpans,
   skipJsonSpace,
   skipJsonString,
   skipJsonValue,
 } from '../../../core/record/index.ts'
-import { jsonStringOf } from '../json/json-text.ts'
-import { plainBytes } from '../json/plain-bytes.ts'
-import { bodyFault, type BodyFault, jsonFault } from '../problems/body-fault.ts'
-import { RecordEnvelope } from './record-envelope.ts'
+import { parseJsonStringSpan } from '../json/json-text.ts'
+import { asPlainUint8Array } from '../json/plain-bytes.ts'
+import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-fault.ts'
+import { JsonRecordParser } from './record-envelope.ts'
 
 const COMMA = 0x2c
 const COLON = 0x3a
@@ -23,10 +23,15 @@ const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
 
 /** Receives one record. Its spans are valid only during the call. */
-export type TakeRecord = (topic: string, partition: number | null, record: RecordSpans, source: Uint8Array) => void
+export type TopicRecordCallback = (
+  topic: string,
+  partition: number | null,
+  record: RecordSpans,
+  source: Uint8Array,
+) => void
 
 /** A syntax-checked multi-topic body and the positions of its fields. */
-export interface TopicsBody {
+export interface MultiTopicBody {
   readonly bytes: Uint8Array
   readonly words: Int32Array
   readonly recordsAt: number
@@ -35,17 +40,18 @@ export interface TopicsBody {
 }
 
 /** Checks the body's JSON syntax and locates its top-level fields. Does not validate the records. */
-export function openTopicsBody(body: Uint8Array, codec: Codec): TopicsBody | BodyFault {
-  const bytes = plainBytes(body)
-  if (!codec.isUtf8(bytes)) return bodyFault('malformed', '', 'the body is not valid UTF-8')
-  const words = jsonWords(bytes)
+export function scanMultiTopicBody(body: Uint8Array, codec: Codec): MultiTopicBody | BodyValidationError {
+  const bytes = asPlainUint8Array(body)
+  if (!codec.isUtf8(bytes)) return createBodyError('malformed', '', 'the body is not valid UTF-8')
+  const words = createJsonWordView(bytes)
   const end = bytes.length
-  const malformed = (position: number): BodyFault => jsonFault(bytes, 0, end, position)
+  const malformed = (position: number): BodyValidationError => jsonSyntaxError(bytes, 0, end, position)
   let at = skipJsonSpace(bytes, 0, end)
-  if (at === end) return bodyFault('malformed', '', 'the body is empty')
+  if (at === end) return createBodyError('malformed', '', 'the body is empty')
   if (bytes[at] !== OPEN_OBJECT)
-    return bodyFault('invalid', '', 'the body must be an object of the form {"records": […]}')
-  if (bytes[skipJsonSpace(bytes, at + 1, end)] === CLOSE_OBJECT) return bodyFault('invalid', '/records', 'is required')
+    return createBodyError('invalid', '', 'the body must be an object of the form {"records": […]}')
+  if (bytes[skipJsonSpace(bytes, at + 1, end)] === CLOSE_OBJECT)
+    return createBodyError('invalid', '/records', 'is required')
   let recordsAt = -1
   let offsets: Uint8Array | null = null
   do {
@@ -54,7 +60,7 @@ export function openTopicsBody(body: Uint8Array, codec: Codec): TopicsBody | Bod
     const nameAt = at
     at = skipJsonString(bytes, at, end, words)
     if (at < 0) return malformed(-1 - at)
-    const name = jsonStringOf(bytes, nameAt, at)
+    const name = parseJsonStringSpan(bytes, nameAt, at)
     at = skipJsonSpace(bytes, at, end)
     if (at === end || bytes[at] !== COLON) return malformed(at)
     at = skipJsonSpace(bytes, at + 1, end)
@@ -63,37 +69,46 @@ export function openTopicsBody(body: Uint8Array, codec: Codec): TopicsBody | Bod
     if (at < 0) return malformed(-1 - at)
     if (name === 'records') recordsAt = valueAt
     else if (name === 'offsets') offsets = bytes.subarray(valueAt, at)
-    else return bodyFault('invalid', `/${name}`, 'unknown field: only records and offsets are allowed at the top level')
+    else
+      return createBodyError(
+        'invalid',
+        `/${name}`,
+        'unknown field: only records and offsets are allowed at the top level',
+      )
     at = skipJsonSpace(bytes, at, end)
   } while (at < end && bytes[at] === COMMA)
   if (at === end || bytes[at] !== CLOSE_OBJECT) return malformed(at)
   at = skipJsonSpace(bytes, at + 1, end)
   if (at < end) return malformed(at)
-  if (recordsAt < 0) return bodyFault('invalid', '/records', 'is required')
-  if (bytes[recordsAt] !== OPEN_ARRAY) return bodyFault('invalid', '/records', 'must be an array')
+  if (recordsAt < 0) return createBodyError('invalid', '/records', 'is required')
+  if (bytes[recordsAt] !== OPEN_ARRAY) return createBodyError('invalid', '/records', 'must be an array')
   return { bytes, words, recordsAt, offsets }
 }
 
 /** Passes each record to `take`. Returns the error of the first invalid record, or null. */
-export function readTopicsRecords({ bytes, words, recordsAt }: TopicsBody, take: TakeRecord): BodyFault | null {
-  const envelope = new RecordEnvelope()
-  envelope.use(bytes, words)
+export function readMultiTopicRecords(
+  { bytes, words, recordsAt }: MultiTopicBody,
+  take: TopicRecordCallback,
+): BodyValidationError | null {
+  const envelope = new JsonRecordParser()
+  envelope.setInput(bytes, words)
   envelope.namesTopic = true
   const end = bytes.length
   let at = skipJsonSpace(bytes, recordsAt + 1, end)
   for (let count = 0; bytes[at] !== CLOSE_ARRAY; count++) {
-    const refuse = (fault: BodyFault): BodyFault => {
+    const refuse = (fault: BodyValidationError): BodyValidationError => {
       return { ...fault, pointer: `/records/${count}${fault.pointer}`, record: count }
     }
-    const behind = envelope.read(at, end)
-    if (behind < 0) return refuse(envelope.fault!)
-    if (envelope.isLater) return refuse(bodyFault('later', '', 'records in a transaction cannot be delayed'))
+    const after = envelope.read(at, end)
+    if (after < 0) return refuse(envelope.fault!)
+    if (envelope.isDelayed) return refuse(createBodyError('later', '', 'records in a transaction cannot be delayed'))
     const { topic, partition } = envelope
-    if (topic === null) return refuse(bodyFault('invalid', '/topic', 'is required for every record in this request'))
+    if (topic === null)
+      return refuse(createBodyError('invalid', '/topic', 'is required for every record in this request'))
     if (partition !== null && partition < 0)
-      return refuse(bodyFault('invalid', '/partition', 'must be a non-negative integer'))
-    take(topic, partition, envelope.record, bytes.subarray(at, behind))
-    at = skipJsonSpace(bytes, behind, end)
+      return refuse(createBodyError('invalid', '/partition', 'must be a non-negative integer'))
+    take(topic, partition, envelope.record, bytes.subarray(at, after))
+    at = skipJsonSpace(bytes, after, end)
     if (bytes[at] === COMMA) at = skipJsonSpace(bytes, at + 1, end)
   }
   return null

@@ -6,10 +6,10 @@ const NINE = 0x39
 const MINUS = 0x2d
 const HALF = 100_000_000
 /** Lookup table of the digit pairs 00 to 99, so that each division yields two digits. */
-const PAIRS = new Uint8Array(200)
+const DIGIT_PAIRS = new Uint8Array(200)
 for (let pair = 0; pair < 100; pair++) {
-  PAIRS[pair * 2] = ZERO + Math.floor(pair / 10)
-  PAIRS[pair * 2 + 1] = ZERO + (pair % 10)
+  DIGIT_PAIRS[pair * 2] = ZERO + Math.floor(pair / 10)
+  DIGIT_PAIRS[pair * 2 + 1] = ZERO + (pair % 10)
 }
 
 /** Writes an integer within ±2^53 and returns the position after it. `bytes` must have space for 17 bytes. */
@@ -32,8 +32,8 @@ function writeDigits(bytes: Uint8Array, at: number, value: number, digits: numbe
     const next = (rest / 100) | 0
     const pair = (rest - next * 100) << 1
     i -= 2
-    bytes[i] = PAIRS[pair]
-    bytes[i + 1] = PAIRS[pair + 1]
+    bytes[i] = DIGIT_PAIRS[pair]
+    bytes[i + 1] = DIGIT_PAIRS[pair + 1]
     rest = next
   }
   if (i > at) bytes[at] = ZERO + rest
@@ -50,7 +50,7 @@ function digitCount(value: number): number {
  * A decimal number inside a template that is reused for each record. If its digit count is unchanged, it is updated in
  * place without moving the text after it. Most updates only increment the last digit.
  */
-export class PlacedNumber {
+export class InPlaceDecimal {
   #start = 0
   #end = 0
   #value = 0
@@ -59,7 +59,7 @@ export class PlacedNumber {
   #max = -1
 
   /** Writes the value at a new position and returns the position after it. */
-  place(bytes: Uint8Array, at: number, value: number): number {
+  writeAt(bytes: Uint8Array, at: number, value: number): number {
     this.#start = at
     this.#end = writeDecimal(bytes, at, value)
     this.#value = value

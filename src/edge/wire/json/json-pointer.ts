@@ -3,8 +3,14 @@
 // error.
 
 import { limits } from '../../../core/base/index.ts'
-import { isPlainText, skipJsonName, skipJsonSpace, skipJsonString, skipJsonValue } from '../../../core/record/index.ts'
-import { jsonStringOf } from './json-text.ts'
+import {
+  isUnescapedJsonByte,
+  skipJsonName,
+  skipJsonSpace,
+  skipJsonString,
+  skipJsonValue,
+} from '../../../core/record/index.ts'
+import { parseJsonStringSpan } from './json-text.ts'
 
 const COMMA = 0x2c
 const QUOTE = 0x22
@@ -19,7 +25,7 @@ const INDEX = /^(?:0|[1-9][0-9]{0,8})$/
 const encoder = new TextEncoder()
 
 /** Parses a JSON Pointer into its reference tokens. Returns null if it is invalid. */
-export function pointerSteps(pointer: string): string[] | null {
+export function parseJsonPointer(pointer: string): string[] | null {
   if (pointer === '') return []
   if (!pointer.startsWith('/') || /~(?![01])/.test(pointer) || !pointer.isWellFormed()) return null
   const steps = pointer.slice(1).split('/')
@@ -27,11 +33,11 @@ export function pointerSteps(pointer: string): string[] | null {
 }
 
 /** A node in the trie of pointers. Each reference token leads to a child node. */
-class Place {
+class PointerNode {
   /** The span of the matched value, or -1 if none was found. */
   start = -1
   end = -1
-  readonly below: Place[] = []
+  readonly children: PointerNode[] = []
   readonly name: string
   readonly utf8: Uint8Array
   /** The token as an array index, or -1 if it is not a valid index. */
@@ -45,34 +51,34 @@ class Place {
 
   clear(): void {
     this.start = -1
-    for (const place of this.below) place.clear()
+    for (const node of this.children) node.clear()
   }
 
-  named(bytes: Uint8Array, start: number, end: number): Place | null {
-    for (let i = 0; i < this.below.length; i++) {
-      const place = this.below[i]
-      if (place.utf8.length === end - start && isAt(place.utf8, bytes, start)) return place
+  findChild(bytes: Uint8Array, start: number, end: number): PointerNode | null {
+    for (let i = 0; i < this.children.length; i++) {
+      const node = this.children[i]
+      if (node.utf8.length === end - start && matchesAt(node.utf8, bytes, start)) return node
     }
     return null
   }
 }
 
-function isAt(utf8: Uint8Array, bytes: Uint8Array, start: number): boolean {
+function matchesAt(utf8: Uint8Array, bytes: Uint8Array, start: number): boolean {
   for (let i = 0; i < utf8.length; i++) if (utf8[i] !== bytes[start + i]) return false
   return true
 }
 
 /** Evaluates several JSON Pointers in one pass over a value. An instance can be reused for any number of values. */
 export class PointerSearch {
-  readonly #root = new Place('')
-  readonly #targets: Place[]
+  readonly #root = new PointerNode('')
+  readonly #targets: PointerNode[]
   #bytes: Uint8Array = new Uint8Array(0)
   #words: Int32Array = new Int32Array(0)
   #end = 0
 
   /** `pointers` has the tokens of each pointer. `startOf` and `endOf` use the same indexes. */
   constructor(pointers: readonly (readonly string[])[]) {
-    this.#targets = pointers.map((steps) => this.#placeOf(steps))
+    this.#targets = pointers.map((steps) => this.#insertPath(steps))
   }
 
   /**
@@ -96,28 +102,28 @@ export class PointerSearch {
     return this.#targets[i].end
   }
 
-  #placeOf(steps: readonly string[]): Place {
-    let place = this.#root
+  #insertPath(steps: readonly string[]): PointerNode {
+    let node = this.#root
     for (const step of steps) {
-      let next = place.below.find((below) => below.name === step)
-      if (next === undefined) place.below.push((next = new Place(step)))
-      place = next
+      let next = node.children.find((below) => below.name === step)
+      if (next === undefined) node.children.push((next = new PointerNode(step)))
+      node = next
     }
-    return place
+    return node
   }
 
-  #walk(place: Place, at: number, depthMax: number): number {
+  #walk(node: PointerNode, at: number, depthMax: number): number {
     const start = at
     const byte = at < this.#end ? this.#bytes[at] : 0
-    if (place.below.length > 0 && byte === OPEN_OBJECT) at = this.#walkObject(place, at, depthMax)
-    else if (place.below.length > 0 && byte === OPEN_ARRAY) at = this.#walkArray(place, at, depthMax)
+    if (node.children.length > 0 && byte === OPEN_OBJECT) at = this.#walkObject(node, at, depthMax)
+    else if (node.children.length > 0 && byte === OPEN_ARRAY) at = this.#walkArray(node, at, depthMax)
     else at = skipJsonValue(this.#bytes, at, this.#end, this.#words, depthMax)
-    place.start = start
-    place.end = at
+    node.start = start
+    node.end = at
     return at
   }
 
-  #walkObject(place: Place, at: number, depthMax: number): number {
+  #walkObject(node: PointerNode, at: number, depthMax: number): number {
     const bytes = this.#bytes
     const words = this.#words
     const end = this.#end
@@ -125,17 +131,17 @@ export class PointerSearch {
     if (at < end && bytes[at] === CLOSE_OBJECT) return at + 1
     for (;;) {
       const name = at
-      let below: Place | null
+      let below: PointerNode | null
       // Fast path for the common case: a name without escapes that is directly followed by the colon.
       let stop = at < end && bytes[at] === QUOTE ? at + 1 : end
-      while (stop < end && isPlainText(bytes[stop])) stop++
+      while (stop < end && isUnescapedJsonByte(bytes[stop])) stop++
       if (stop + 1 < end && bytes[stop] === QUOTE && bytes[stop + 1] === COLON) {
-        below = place.named(bytes, name + 1, stop)
+        below = node.findChild(bytes, name + 1, stop)
         at = stop + 2
       } else {
         at = skipJsonName(bytes, at, end, words)
         if (at < 0) return at
-        below = this.#placeNamed(place, name, at)
+        below = this.#findChildSlow(node, name, at)
       }
       if (at < end && bytes[at] <= SPACE_MAX) at = skipJsonSpace(bytes, at, end)
       if (below !== null) {
@@ -160,20 +166,20 @@ export class PointerSearch {
    * Slow path for a name with escapes or trailing spaces. `start` is its opening quote, and `end` is just after the
    * colon.
    */
-  #placeNamed(place: Place, start: number, end: number): Place | null {
+  #findChildSlow(node: PointerNode, start: number, end: number): PointerNode | null {
     const bytes = this.#bytes
     const quoteEnd = bytes.lastIndexOf(QUOTE, end - 1) + 1
-    const name = jsonStringOf(bytes, start, quoteEnd)
-    return place.below.find((below) => below.name === name) ?? null
+    const name = parseJsonStringSpan(bytes, start, quoteEnd)
+    return node.children.find((below) => below.name === name) ?? null
   }
 
-  #walkArray(place: Place, at: number, depthMax: number): number {
+  #walkArray(node: PointerNode, at: number, depthMax: number): number {
     const bytes = this.#bytes
     const end = this.#end
     at = skipJsonSpace(bytes, at + 1, end)
     if (at < end && bytes[at] === CLOSE_ARRAY) return at + 1
     for (let index = 0; ; index++) {
-      const below = place.below.find((candidate) => candidate.index === index)
+      const below = node.children.find((candidate) => candidate.index === index)
       if (below === undefined) at = skipJsonValue(bytes, at, end, this.#words, depthMax - 1)
       else at = this.#walk(below, at, depthMax - 1)
       if (at < 0) return at

@@ -2,7 +2,7 @@
 // as base64.
 
 import type { Codec } from '../../../core/ports/index.ts'
-import { skipPlainText } from '../../../core/record/index.ts'
+import { skipUnescapedJsonText } from '../../../core/record/index.ts'
 import type { ByteWriter } from './byte-writer.ts'
 
 const QUOTE = 0x22
@@ -11,21 +11,21 @@ const BACKSLASH = 0x5c
 const HIGH_BITS = 0x80808080
 const HEX = '0123456789abcdef'
 /** The letter after the backslash, for each byte that has a short escape. */
-const SHORT = new Uint8Array(0x60)
-SHORT[0x08] = 0x62
-SHORT[0x09] = 0x74
-SHORT[0x0a] = 0x6e
-SHORT[0x0c] = 0x66
-SHORT[0x0d] = 0x72
-SHORT[QUOTE] = QUOTE
-SHORT[BACKSLASH] = BACKSLASH
+const SHORT_ESCAPES = new Uint8Array(0x60)
+SHORT_ESCAPES[0x08] = 0x62
+SHORT_ESCAPES[0x09] = 0x74
+SHORT_ESCAPES[0x0a] = 0x6e
+SHORT_ESCAPES[0x0c] = 0x66
+SHORT_ESCAPES[0x0d] = 0x72
+SHORT_ESCAPES[QUOTE] = QUOTE
+SHORT_ESCAPES[BACKSLASH] = BACKSLASH
 
 /**
  * Writes a span as JSON string content, followed by the closing quote. The caller writes the opening quote. Returns
- * false, with nothing written, if the span is not UTF-8. `words` is a 32-bit view of `bytes` (see `jsonWords`), used to
+ * false, with nothing written, if the span is not UTF-8. `words` is a 32-bit view of `bytes` (see `createJsonWordView`), used to
  * scan four bytes at a time. UTF-8 validation runs only once, from the first non-ASCII byte.
  */
-export function writeText(
+export function writeJsonStringContent(
   out: ByteWriter,
   bytes: Uint8Array,
   start: number,
@@ -37,7 +37,7 @@ export function writeText(
   let isAscii = true
   let at = start
   for (;;) {
-    const plainEnd = isAscii ? skipPlainAscii(bytes, at, end, words) : skipPlainText(bytes, at, end, words)
+    const plainEnd = isAscii ? skipPlainAscii(bytes, at, end, words) : skipUnescapedJsonText(bytes, at, end, words)
     out.copy(bytes, at, plainEnd)
     at = plainEnd
     if (at === end) break
@@ -56,7 +56,7 @@ export function writeText(
 
 function writeEscape(out: ByteWriter, byte: number): void {
   out.reserve(2)
-  const letter = SHORT[byte]
+  const letter = SHORT_ESCAPES[byte]
   if (letter === 0) {
     out.text(`\\u00${HEX[byte >> 4]}${HEX[byte & 15]}`)
     return

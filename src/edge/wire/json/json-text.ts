@@ -1,7 +1,7 @@
 // Decodes strings and other values from syntax-checked JSON. Used only by the few callers that need a value instead of
 // its bytes.
 
-import { jsonWords, skipJsonSpace, skipJsonValue } from '../../../core/record/index.ts'
+import { createJsonWordView, skipJsonSpace, skipJsonValue } from '../../../core/record/index.ts'
 
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 const ZERO = 0x30
@@ -11,17 +11,17 @@ const COMMA = 0x2c
 const ESCAPE_BYTES = 6
 
 /** Decodes a span of UTF-8 bytes. */
-export function textOf(bytes: Uint8Array, start: number, end: number): string {
+export function decodeUtf8Span(bytes: Uint8Array, start: number, end: number): string {
   return decoder.decode(bytes.subarray(start, end))
 }
 
 /** Parses a span like `JSON.parse`, with a fast path for positive integers that avoids creating a string. */
-export function jsonOf(bytes: Uint8Array, start: number, end: number): unknown {
-  return digitsOf(bytes, start, end) ?? JSON.parse(textOf(bytes, start, end))
+export function parseJsonSpan(bytes: Uint8Array, start: number, end: number): unknown {
+  return parseSmallInteger(bytes, start, end) ?? JSON.parse(decodeUtf8Span(bytes, start, end))
 }
 
 /** Parses up to 15 digits without a leading zero. Returns null for any other input. */
-function digitsOf(bytes: Uint8Array, start: number, end: number): number | null {
+function parseSmallInteger(bytes: Uint8Array, start: number, end: number): number | null {
   if (end - start > 15 || end === start || bytes[start] === ZERO) return null
   let value = 0
   for (let at = start; at < end; at++) {
@@ -33,23 +33,23 @@ function digitsOf(bytes: Uint8Array, start: number, end: number): number | null 
 }
 
 /** Parses a JSON string, given as a span that includes its quotes. */
-export function jsonStringOf(bytes: Uint8Array, start: number, end: number): string {
-  return jsonOf(bytes, start, end) as string
+export function parseJsonStringSpan(bytes: Uint8Array, start: number, end: number): string {
+  return parseJsonSpan(bytes, start, end) as string
 }
 
 /**
  * Yields the source text of each element of the first array. The JSON comes from a broker, so no depth limit applies.
  */
-export function* jsonItemsIn(bytes: Uint8Array): Iterable<string> {
-  const words = jsonWords(bytes)
+export function* iterateJsonArray(bytes: Uint8Array): Iterable<string> {
+  const words = createJsonWordView(bytes)
   const end = bytes.length
   for (let at = bytes.indexOf(OPEN_ARRAY); ;) {
     const start = skipJsonSpace(bytes, at + 1, end)
-    const behind = skipJsonValue(bytes, start, end, words, Infinity)
+    const after = skipJsonValue(bytes, start, end, words, Infinity)
     // The array is empty.
-    if (behind < 0) return
-    yield textOf(bytes, start, behind)
-    at = skipJsonSpace(bytes, behind, end)
+    if (after < 0) return
+    yield decodeUtf8Span(bytes, start, after)
+    at = skipJsonSpace(bytes, after, end)
     if (bytes[at] !== COMMA) return
   }
 }
@@ -57,10 +57,12 @@ export function* jsonItemsIn(bytes: Uint8Array): Iterable<string> {
 /**
  * Whether a quoted span equals the ASCII string `text`. Only a longer span can contain escapes, so only that is parsed.
  */
-export function isJsonString(bytes: Uint8Array, start: number, end: number, text: string): boolean {
+export function jsonStringEquals(bytes: Uint8Array, start: number, end: number, text: string): boolean {
   const length = end - start - 2
   if (length !== text.length) {
-    return length > text.length && length <= text.length * ESCAPE_BYTES && jsonStringOf(bytes, start, end) === text
+    return (
+      length > text.length && length <= text.length * ESCAPE_BYTES && parseJsonStringSpan(bytes, start, end) === text
+    )
   }
   for (let i = 0; i < length; i++) if (bytes[start + 1 + i] !== text.charCodeAt(i)) return false
   return true

@@ -11,21 +11,21 @@ const CARRIAGE_RETURN = 0x0d
  * Removes line breaks from a record's JSON value. They can occur only between tokens, so the meaning is unchanged. If
  * there are any, the value is copied into `scratch` and the record is updated to point there.
  */
-export function withoutBreaks(record: RecordSpans, own: ByteWriter): void {
+export function removeJsonLineBreaks(record: RecordSpans, scratch: ByteWriter): void {
   const { value, valueStart, valueEnd } = record
   let at = valueStart
   while (at < valueEnd && value[at] !== LINE_FEED && value[at] !== CARRIAGE_RETURN) at++
   if (at === valueEnd) return
-  own.reserve(valueEnd - valueStart)
-  const start = own.length
-  own.copy(value, valueStart, at)
-  let to = own.length
+  scratch.reserve(valueEnd - valueStart)
+  const start = scratch.length
+  scratch.copy(value, valueStart, at)
+  let to = scratch.length
   for (; at < valueEnd; at++) {
     const byte = value[at]
-    if (byte !== LINE_FEED && byte !== CARRIAGE_RETURN) own.bytes[to++] = byte
+    if (byte !== LINE_FEED && byte !== CARRIAGE_RETURN) scratch.bytes[to++] = byte
   }
-  own.length = to
-  record.value = own.bytes
+  scratch.length = to
+  record.value = scratch.bytes
   record.valueStart = start
   record.valueEnd = to
 }

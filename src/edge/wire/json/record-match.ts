@@ -1,20 +1,20 @@
 // Matches stored records against a search: by key, by a substring of the value, or by the value at a JSON Pointer. All
 // given conditions must hold.
 
-import { pointerSteps, PointerSearch } from './json-pointer.ts'
-import { jsonOf } from './json-text.ts'
+import { parseJsonPointer, PointerSearch } from './json-pointer.ts'
+import { parseJsonSpan } from './json-text.ts'
 import { Problem } from '../problems/problem.ts'
 import { RecordAttribute, type RecordSpans } from '../../../core/record/index.ts'
 
 /** The conditions of a record search. Undefined conditions are ignored. */
-export interface MatchAsk {
+export interface RecordSearchCriteria {
   readonly key?: string | undefined
   readonly contains?: string | undefined
   readonly pointer?: string | undefined
   readonly equals?: string | undefined
 }
 
-export class RecordMatch {
+export class RecordMatcher {
   readonly #key: Buffer | null
   readonly #contains: Buffer | null
   readonly #pointer: PointerSearch | null
@@ -24,7 +24,7 @@ export class RecordMatch {
   /** The position of the latest substring match in `#bytes`. */
   #foundAt = -1
 
-  private constructor({ key, contains, equals }: MatchAsk, steps: readonly string[] | null) {
+  private constructor({ key, contains, equals }: RecordSearchCriteria, steps: readonly string[] | null) {
     this.#key = key === undefined ? null : Buffer.from(key)
     this.#contains = contains === undefined ? null : Buffer.from(contains)
     this.#pointer = steps === null ? null : new PointerSearch([steps])
@@ -32,28 +32,28 @@ export class RecordMatch {
   }
 
   /** Validates the conditions and creates a matcher. Returns null if there are none. */
-  static of(ask: MatchAsk): RecordMatch | Problem | null {
-    const { key, contains, pointer, equals } = ask
+  static of(criteria: RecordSearchCriteria): RecordMatcher | Problem | null {
+    const { key, contains, pointer, equals } = criteria
     if ((pointer === undefined) !== (equals === undefined)) {
       return new Problem('malformed', 'The pointer and equals parameters must be used together', {
         parameter: 'pointer',
       })
     }
-    const steps = pointer === undefined ? null : pointerSteps(pointer)
+    const steps = pointer === undefined ? null : parseJsonPointer(pointer)
     if (pointer !== undefined && steps === null) {
       return new Problem('malformed', 'pointer must be a JSON Pointer, such as /user/id', { parameter: 'pointer' })
     }
     if (contains === '') return new Problem('malformed', 'contains must not be empty', { parameter: 'contains' })
-    return key === undefined && contains === undefined && steps === null ? null : new RecordMatch(ask, steps)
+    return key === undefined && contains === undefined && steps === null ? null : new RecordMatcher(criteria, steps)
   }
 
   /** Resets the cached search state for a new batch, which may reuse the previous batch's memory. */
-  begin(): void {
+  beginBatch(): void {
     this.#bytes = null
   }
 
-  /** Whether the record matches. `words` is a 32-bit view of `record.value` (see `jsonWords`). */
-  isIn(record: RecordSpans, words: Int32Array): boolean {
+  /** Whether the record matches. `words` is a 32-bit view of `record.value` (see `createJsonWordView`). */
+  matches(record: RecordSpans, words: Int32Array): boolean {
     return this.#hasKey(record) && this.#hasBytes(record) && this.#hasValue(record, words)
   }
 
@@ -91,7 +91,7 @@ export class RecordMatch {
     if ((attributes & RecordAttribute.json) === 0) return false
     if (pointer.search(value, valueStart, valueEnd, words) < 0 || pointer.startOf(0) < 0) return false
     const [start, end] = [pointer.startOf(0), pointer.endOf(0)]
-    if (value[start] === 0x22) return jsonOf(value, start, end) === this.#equals
+    if (value[start] === 0x22) return parseJsonSpan(value, start, end) === this.#equals
     return Buffer.from(value.buffer, value.byteOffset + start, end - start).toString() === this.#equals
   }
 }

@@ -6,7 +6,7 @@
 //
 // It starts with the comma that separates records. The first record of a response, and NDJSON lines, skip that byte.
 
-import { PlacedNumber } from './decimal.ts'
+import { InPlaceDecimal } from './decimal.ts'
 
 const encoder = new TextEncoder()
 const TIMESTAMP = encoder.encode(',"timestamp":')
@@ -15,7 +15,7 @@ const VALUE_NEXT = encoder.encode(',"value":')
 const KEY_NEXT = encoder.encode(',"key":"')
 const DIGITS_MAX = 17
 
-export class RecordPrefix {
+export class RecordJsonPrefix {
   bytes = new Uint8Array(512)
   length = 0
   /** The length without the trailing `,"value":` or `,"key":"`. */
@@ -23,9 +23,9 @@ export class RecordPrefix {
   #head = ''
   #headEnd = 0
   #isWritten = false
-  readonly #offset = new PlacedNumber()
-  readonly #timestamp = new PlacedNumber()
-  readonly #appendedAt = new PlacedNumber()
+  readonly #offset = new InPlaceDecimal()
+  readonly #timestamp = new InPlaceDecimal()
+  readonly #appendedAt = new InPlaceDecimal()
   #hasKey = false
 
   /** Sets the topic and partition for the following records. If `topic` is null, the field is omitted. */
@@ -55,11 +55,11 @@ export class RecordPrefix {
 
   #write(offset: number, timestamp: number, appendedAt: number, hasKey: boolean): void {
     const { bytes } = this
-    let at = this.#offset.place(bytes, this.#headEnd, offset)
+    let at = this.#offset.writeAt(bytes, this.#headEnd, offset)
     bytes.set(TIMESTAMP, at)
-    at = this.#timestamp.place(bytes, at + TIMESTAMP.length, timestamp)
+    at = this.#timestamp.writeAt(bytes, at + TIMESTAMP.length, timestamp)
     bytes.set(APPENDED_AT, at)
-    this.bareLength = this.#appendedAt.place(bytes, at + APPENDED_AT.length, appendedAt)
+    this.bareLength = this.#appendedAt.writeAt(bytes, at + APPENDED_AT.length, appendedAt)
     const next = hasKey ? KEY_NEXT : VALUE_NEXT
     bytes.set(next, this.bareLength)
     this.length = this.bareLength + next.length

@@ -18,11 +18,11 @@ import {
   batchBytesOf,
   BatchCodec,
   codecOf,
-  findMeta,
-  inflateRecordsLater,
-  isControl,
-  isInflatedLater,
-  jsonWords,
+  findMetaEntry,
+  inflateRecordsAsync,
+  isControlBatch,
+  needsAsyncInflate,
+  createJsonWordView,
   lastOffsetOf,
   metaBytesOf,
   MetaType,
@@ -35,12 +35,12 @@ import {
   ttlMsOf,
 } from '../../../core/record/index.ts'
 import { type ByteWriter, copyBytes } from './byte-writer.ts'
-import { skipPlainAscii, writeText } from './json-string.ts'
-import type { RecordMatch } from './record-match.ts'
-import { RecordPrefix } from './record-prefix.ts'
-import { TagMembers } from './tag-members.ts'
+import { skipPlainAscii, writeJsonStringContent } from './json-string.ts'
+import type { RecordMatcher } from './record-match.ts'
+import { RecordJsonPrefix } from './record-prefix.ts'
+import { TagFieldEncoder } from './tag-members.ts'
 
-export interface WriteOptions {
+export interface RecordsWriteOptions {
   form: 'records' | 'ndjson-records' | 'ndjson-values'
   /** The topic to include in each record, or null to omit the field. */
   topic: string | null
@@ -64,11 +64,11 @@ export interface WriteOptions {
    * Returns extra JSON fields for a record, each preceded by a comma, or null to skip the record. The fields are not
    * written in `ndjson-values`.
    */
-  besides?: (offset: number) => Uint8Array | null
+  extraFields?: (offset: number) => Uint8Array | null
   /** Values larger than this are replaced by their size and a prefix. Does not apply to `ndjson-values`. */
   previewBytes?: number
   /** Only records that match this search are written. Null or absent disables the filter. */
-  match?: RecordMatch | null
+  match?: RecordMatcher | null
   /** The result of `inflate` for one of the batches, if it has already been decompressed. */
   inflated?: InflatedBatch | null
 }
@@ -80,7 +80,7 @@ export interface InflatedBatch {
   readonly records: Uint8Array | null
 }
 
-export interface Written {
+export interface RecordsWriteResult {
   /** The offset at which to resume, after all written and skipped records. */
   nextOffset: number
   recordCount: number
@@ -89,12 +89,12 @@ export interface Written {
   /** Bytes decompressed, including those of skipped records. This measures work that the stored size does not show. */
   inflatedBytes: number
   /** If the batch at `nextOffset` is corrupt, its exclusive end offset. Otherwise -1. */
-  damagedUntil: number
+  corruptUntilOffset: number
   /**
    * A copy of the batch at `nextOffset`, if it is too large to decompress synchronously. The caller passes it to
    * `inflate`, and the result to the next `write`.
    */
-  large: Uint8Array | null
+  largeBatch: Uint8Array | null
 }
 
 const encoder = new TextEncoder()
@@ -119,17 +119,17 @@ const LINE_FEED = 0x0a
 /**
  * Encodes stored batches as JSON. It reuses its buffers, so one instance serves any number of responses, one at a time.
  */
-export class RecordsWriter {
+export class RecordsJsonWriter {
   readonly #codec: Codec
   readonly #reader = new RecordReader()
-  readonly #prefix = new RecordPrefix()
-  readonly #tagMembers = new TagMembers()
+  readonly #prefix = new RecordJsonPrefix()
+  readonly #tagFields = new TagFieldEncoder()
   /** The buffer that contains the current record's value, and its 32-bit view. Most records of a batch share it. */
   #bytes: Uint8Array = new Uint8Array(0)
   #words: Int32Array = new Int32Array(0)
   #out!: ByteWriter
-  #options!: WriteOptions
-  #besides: Uint8Array | null = null
+  #options!: RecordsWriteOptions
+  #extraFields: Uint8Array | null = null
   /** The encoded `ttlMs` field for the records of the current batch, or null if it has no TTL. */
   #ttl: Uint8Array | null = null
   #lengthMax = 0
@@ -138,9 +138,9 @@ export class RecordsWriter {
   #nextOffset = 0
   #isFull = false
   /** Set if a record's headers are not UTF-8. Producers cannot store such headers, so this indicates corruption. */
-  #isDamaged = false
+  #isCorrupt = false
   #inflatedBytes = 0
-  #large: Uint8Array | null = null
+  #largeBatch: Uint8Array | null = null
 
   constructor(codec: Codec) {
     this.#codec = codec
@@ -148,7 +148,7 @@ export class RecordsWriter {
 
   /** Decompresses a batch off the event loop. */
   async inflate(batch: Uint8Array): Promise<InflatedBatch> {
-    const records = await inflateRecordsLater(batch, 0, this.#codec)
+    const records = await inflateRecordsAsync(batch, 0, this.#codec)
     return { baseOffset: baseOffsetOf(batch, 0), records: records instanceof Uint8Array ? records : null }
   }
 
@@ -156,7 +156,7 @@ export class RecordsWriter {
    * Appends the selected records to `out`. `batches` must be complete batches in offset order, as returned by a
    * partition read.
    */
-  write(out: ByteWriter, batches: Uint8Array, options: WriteOptions): Written {
+  write(out: ByteWriter, batches: Uint8Array, options: RecordsWriteOptions): RecordsWriteResult {
     this.#out = out
     this.#options = options
     this.#lengthMax = out.length + options.bytesMax
@@ -164,29 +164,29 @@ export class RecordsWriter {
     this.#recordCount = 0
     this.#nextOffset = options.fromOffset
     this.#isFull = false
-    this.#isDamaged = false
+    this.#isCorrupt = false
     this.#inflatedBytes = 0
-    this.#large = null
+    this.#largeBatch = null
     this.#prefix.begin(options.topic, options.partition)
-    let damagedUntil = -1
+    let corruptUntilOffset = -1
     for (let at = 0; at < batches.length && !this.#isFull; at += batchBytesOf(batches, at)) {
       if (baseOffsetOf(batches, at) >= options.untilOffset || this.#inflatedBytes >= options.inflatedBytesMax) break
-      const behind = lastOffsetOf(batches, at) + 1
-      if (behind <= this.#nextOffset) continue
-      if (!isControl(batches, at) && !this.#writeBatch(batches, at)) {
-        damagedUntil = behind
+      const batchEndOffset = lastOffsetOf(batches, at) + 1
+      if (batchEndOffset <= this.#nextOffset) continue
+      if (!isControlBatch(batches, at) && !this.#writeBatch(batches, at)) {
+        corruptUntilOffset = batchEndOffset
         break
       }
-      if (this.#large !== null) break
-      if (!this.#isFull) this.#nextOffset = Math.min(behind, options.untilOffset)
+      if (this.#largeBatch !== null) break
+      if (!this.#isFull) this.#nextOffset = Math.min(batchEndOffset, options.untilOffset)
     }
     return {
       nextOffset: this.#nextOffset,
       recordCount: this.#recordCount,
       isFull: this.#isFull,
       inflatedBytes: this.#inflatedBytes,
-      damagedUntil,
-      large: this.#large,
+      corruptUntilOffset,
+      largeBatch: this.#largeBatch,
     }
   }
 
@@ -195,7 +195,15 @@ export class RecordsWriter {
    * remain in the output.
    */
   #writeBatch(batches: Uint8Array, at: number): boolean {
-    const { fromOffset, untilOffset, wantedTags, form, recordsMax, besides, match = null } = this.#options
+    const {
+      fromOffset,
+      untilOffset,
+      wantedTags,
+      form,
+      recordsMax,
+      extraFields: extraFields,
+      match = null,
+    } = this.#options
     const tags = tagsOf(batches, at)
     let wanted: TagMask | null = null
     if (wantedTags !== null) {
@@ -204,10 +212,10 @@ export class RecordsWriter {
       if (wanted.low === 0 && wanted.high === 0) return true
     }
     const reader = this.#reader
-    if (isInflatedLater(batches, at)) {
+    if (needsAsyncInflate(batches, at)) {
       const { inflated } = this.#options
       if (inflated?.baseOffset !== baseOffsetOf(batches, at)) {
-        this.#large = batches.slice(at, at + batchBytesOf(batches, at))
+        this.#largeBatch = batches.slice(at, at + batchBytesOf(batches, at))
         return true
       }
       if (inflated.records === null || !reader.open(batches, at, this.#codec, inflated.records)) return false
@@ -216,27 +224,28 @@ export class RecordsWriter {
       if (!reader.open(batches, at, this.#codec)) return false
     }
     reader.skipTo(fromOffset)
-    match?.begin()
+    match?.beginBatch()
     const ttlMs = ttlMsOf(batches, at)
     this.#ttl = ttlMs === 0 ? null : encoder.encode(`,"ttlMs":${ttlMs}`)
     const appendedAt = appendedAtOf(batches, at)
     for (let record = reader.next(); record !== null; record = reader.next()) {
       if (record.offset >= untilOffset) break
-      this.#besides = besides?.(record.offset) ?? null
+      this.#extraFields = extraFields?.(record.offset) ?? null
       if (match !== null && record.value !== this.#bytes) this.#useBytes(record.value)
       const isLeftOut =
-        (besides !== undefined && this.#besides === null) || (match !== null && !match.isIn(record, this.#words))
+        (extraFields !== undefined && this.#extraFields === null) ||
+        (match !== null && !match.matches(record, this.#words))
       if (!isLeftOut && (wanted === null || tags!.matches(reader.ordinal, wanted))) {
         if (this.#recordCount >= recordsMax) return this.#stopBefore(record.offset)
         const before = this.#out.length
         if (record.value !== this.#bytes) this.#useBytes(record.value)
         if (form === 'ndjson-values') this.#writeValueLine(record)
-        else this.#writeRecord(record, appendedAt, tags === null ? null : this.#tagMembers.of(tags, reader.ordinal))
+        else this.#writeRecord(record, appendedAt, tags === null ? null : this.#tagFields.of(tags, reader.ordinal))
         if (this.#out.length > this.#lengthMax && this.#recordCount + this.#options.recordsBefore > 0) {
           this.#out.length = before
           return this.#stopBefore(record.offset)
         }
-        if (this.#isDamaged) {
+        if (this.#isCorrupt) {
           this.#out.length = before
           return false
         }
@@ -256,7 +265,7 @@ export class RecordsWriter {
 
   #useBytes(bytes: Uint8Array): void {
     this.#bytes = bytes
-    this.#words = jsonWords(bytes)
+    this.#words = createJsonWordView(bytes)
   }
 
   // --- records ---
@@ -266,23 +275,23 @@ export class RecordsWriter {
     const isLine = this.#options.form === 'ndjson-records'
     const isFirst = isLine || this.#recordCount + this.#options.recordsBefore === 0
     const hasKey = record.keyStart >= 0
-    const isCut = record.valueEnd - record.valueStart > this.#previewBytes
-    const isJson = (record.attributes & RecordAttribute.json) !== 0 && !isCut
+    const isTruncated = record.valueEnd - record.valueStart > this.#previewBytes
+    const isJson = (record.attributes & RecordAttribute.json) !== 0 && !isTruncated
     const prefix = this.#prefix
     prefix.set(record.offset, record.timestamp, appendedAt, hasKey)
-    const isPlain = record.headerCount === 0 && tags === null && this.#besides === null && this.#ttl === null
+    const isPlain = record.headerCount === 0 && tags === null && this.#extraFields === null && this.#ttl === null
     if (isJson && isPlain && !isLine) {
       if (this.#writePlainRecord(record, isFirst ? 1 : 0)) return
     }
     out.copy(prefix.bytes, isFirst ? 1 : 0, isJson || hasKey ? prefix.length : prefix.bareLength)
     if (hasKey) this.#writeKey(record, isJson)
     if (isJson) out.copy(record.value, record.valueStart, record.valueEnd)
-    else if (isCut) this.#writePreview(record)
+    else if (isTruncated) this.#writePreview(record)
     else this.#writeOtherValue(record)
     if (record.headerCount > 0) this.#writeHeaders(record)
     if (tags !== null) out.append(tags)
     if (this.#ttl !== null) out.append(this.#ttl)
-    if (this.#besides !== null) out.append(this.#besides)
+    if (this.#extraFields !== null) out.append(this.#extraFields)
     out.reserve(2)
     out.bytes[out.length++] = CLOSE_OBJECT
     if (isLine) out.bytes[out.length++] = LINE_FEED
@@ -315,7 +324,7 @@ export class RecordsWriter {
   #writeKey(record: RecordSpans, isJson: boolean): void {
     const out = this.#out
     const { key, keyStart, keyEnd } = record
-    if (!writeText(out, key, keyStart, keyEnd, this.#words, this.#codec)) {
+    if (!writeJsonStringContent(out, key, keyStart, keyEnd, this.#words, this.#codec)) {
       out.length -= KEY.length
       out.append(KEY_BASE64)
       this.#writeBase64(key, keyStart, keyEnd)
@@ -331,7 +340,7 @@ export class RecordsWriter {
       return
     }
     out.append(TEXT_VALUE)
-    if (writeText(out, value, valueStart, valueEnd, this.#words, this.#codec)) return
+    if (writeJsonStringContent(out, value, valueStart, valueEnd, this.#words, this.#codec)) return
     out.length -= TEXT_VALUE.length
     out.append(VALUE_BASE64)
     this.#writeBase64(value, valueStart, valueEnd)
@@ -345,7 +354,7 @@ export class RecordsWriter {
     // Do not split a UTF-8 character. Continuation bytes have the form 10xxxxxx.
     while (end > valueStart && (value[end] & 0xc0) === 0x80) end--
     out.append(PREVIEW)
-    if (writeText(out, value, valueStart, end, this.#words, this.#codec)) return
+    if (writeJsonStringContent(out, value, valueStart, end, this.#words, this.#codec)) return
     out.length -= PREVIEW.length
     out.append(PREVIEW_BASE64)
     this.#writeBase64(value, valueStart, valueStart + this.#previewBytes)
@@ -360,7 +369,7 @@ export class RecordsWriter {
   #writeHeaders(record: RecordSpans): void {
     const out = this.#out
     const { headers, headersEnd } = record
-    const words = headers === this.#bytes ? this.#words : jsonWords(headers)
+    const words = headers === this.#bytes ? this.#words : createJsonWordView(headers)
     out.append(HEADERS)
     let at = record.headersStart
     for (let part = 0; part < record.headerCount * 2; part++) {
@@ -370,7 +379,7 @@ export class RecordsWriter {
       out.reserve(2)
       if (part > 0) out.bytes[out.length++] = (part & 1) === 1 ? COLON : COMMA
       out.bytes[out.length++] = QUOTE
-      if (!writeText(out, headers, start, at, words, this.#codec)) this.#isDamaged = true
+      if (!writeJsonStringContent(out, headers, start, at, words, this.#codec)) this.#isCorrupt = true
     }
     out.byte(CLOSE_OBJECT)
   }
@@ -386,7 +395,7 @@ export class RecordsWriter {
       out.append(NULL)
     } else {
       out.byte(QUOTE)
-      if (!writeText(out, value, valueStart, valueEnd, this.#words, this.#codec)) {
+      if (!writeJsonStringContent(out, value, valueStart, valueEnd, this.#words, this.#codec)) {
         out.length--
         out.append(BASE64_LINE)
         this.#writeBase64(value, valueStart, valueEnd)
@@ -402,6 +411,6 @@ function tagsOf(batches: Uint8Array, at: number): TagReader | null {
   const metaBytes = metaBytesOf(batches, at)
   if (metaBytes === 0) return null
   const metaStart = at + BATCH_HEADER_BYTES
-  const tags = findMeta(batches, metaStart, metaStart + metaBytes, MetaType.tags)
+  const tags = findMetaEntry(batches, metaStart, metaStart + metaBytes, MetaType.tags)
   return tags < 0 ? null : new TagReader(batches, tags)
 }

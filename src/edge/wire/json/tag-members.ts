@@ -4,11 +4,11 @@
 import type { TagReader } from '../../../core/record/index.ts'
 
 const encoder = new TextEncoder()
-const KNOWN_MAX = 1024
+const CACHE_ENTRIES_MAX = 1024
 
-export class TagMembers {
+export class TagFieldEncoder {
   #reader: TagReader | null = null
-  readonly #members = new Map<number, Uint8Array>()
+  readonly #cache = new Map<number, Uint8Array>()
   #lastBits = 0
   #last: Uint8Array | null = null
 
@@ -17,14 +17,14 @@ export class TagMembers {
    * dictionary are rare and not cached.
    */
   of(reader: TagReader, ordinal: number): Uint8Array | null {
-    if (reader.highBits(ordinal) !== 0) return memberOf(reader, ordinal)
+    if (reader.highBits(ordinal) !== 0) return encodeTagsField(reader, ordinal)
     const bits = reader.lowBits(ordinal)
     if (reader === this.#reader && bits === this.#lastBits) return this.#last
-    if (reader !== this.#reader || this.#members.size === KNOWN_MAX) this.#members.clear()
+    if (reader !== this.#reader || this.#cache.size === CACHE_ENTRIES_MAX) this.#cache.clear()
     let member: Uint8Array | null = null
     if (bits !== 0) {
-      member = this.#members.get(bits) ?? memberOf(reader, ordinal)
-      this.#members.set(bits, member)
+      member = this.#cache.get(bits) ?? encodeTagsField(reader, ordinal)
+      this.#cache.set(bits, member)
     }
     this.#reader = reader
     this.#lastBits = bits
@@ -33,6 +33,6 @@ export class TagMembers {
   }
 }
 
-function memberOf(reader: TagReader, ordinal: number): Uint8Array {
+function encodeTagsField(reader: TagReader, ordinal: number): Uint8Array {
   return encoder.encode(`,"tags":${JSON.stringify(reader.tagsOf(ordinal))}`)
 }

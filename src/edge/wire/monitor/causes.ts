@@ -1,10 +1,10 @@
 // Groups health findings by root cause, so that a stopped broker is reported once and not once per affected topic.
 
-import { type FindingCode, type FindingKind, FINDINGS } from '../../../core/health/index.ts'
+import { type FindingCode, type FindingKind, FINDING_CATALOGUE } from '../../../core/health/index.ts'
 import type { CauseView, FindingView } from './health-schema.ts'
 
 /** A newer broker may report codes that are not in this catalogue. */
-const kinds: Readonly<Record<string, FindingKind | undefined>> = FINDINGS
+const kinds: Readonly<Record<string, FindingKind | undefined>> = FINDING_CATALOGUE
 
 /** Headlines for codes whose findings are merged if no other finding explains them. */
 const MERGED_HEADLINES: Readonly<Partial<Record<FindingCode, string>>> = {
@@ -17,7 +17,7 @@ const MERGED_HEADLINES: Readonly<Partial<Record<FindingCode, string>>> = {
 
 /** Returns the root causes in the order of `findings`. Every finding is a cause or is listed under at least one. */
 export function groupByCause(findings: readonly FindingView[]): CauseView[] {
-  const roots = new Map(findings.map((finding) => [finding, rootsOf(finding, findings)]))
+  const roots = new Map(findings.map((finding) => [finding, findRootCauses(finding, findings)]))
   const unexplained = findings.filter((finding) => roots.get(finding)!.includes(finding))
   const byCode = Map.groupBy(unexplained, ({ code }) => code)
   return unexplained.flatMap((finding) => {
@@ -31,14 +31,14 @@ export function groupByCause(findings: readonly FindingView[]): CauseView[] {
   })
 }
 
-export function scopeOf(code: FindingCode): CauseView['scope'] {
+export function findingScope(code: FindingCode): CauseView['scope'] {
   return kinds[code]?.scope ?? 'cluster'
 }
 
 /** Follows the chain of causes to its roots. A finding without a cause is its own root. */
-function rootsOf(finding: FindingView, findings: readonly FindingView[]): FindingView[] {
+function findRootCauses(finding: FindingView, findings: readonly FindingView[]): FindingView[] {
   const causes = directCauses(finding, findings)
-  return causes.length === 0 ? [finding] : causes.flatMap((cause) => rootsOf(cause, findings))
+  return causes.length === 0 ? [finding] : causes.flatMap((cause) => findRootCauses(cause, findings))
 }
 
 function directCauses(finding: FindingView, findings: readonly FindingView[]): FindingView[] {
@@ -64,6 +64,6 @@ function stopsReplication({ code, subject }: FindingView, topic: string | undefi
 function toCause(finding: FindingView, related: FindingView[]): CauseView {
   const { code, subject, since, what, doNext, runbook } = finding
   const severity = related.some((other) => other.severity === 'critical') ? 'critical' : finding.severity
-  const scope = scopeOf(code)
+  const scope = findingScope(code)
   return { code, severity, scope, subject, ...(since === undefined ? null : { since }), what, doNext, runbook, related }
 }

@@ -1,9 +1,9 @@
 // The schemas of the health report.
 
 import { z } from '@hono/zod-openapi'
-import { type FindingCode, FINDINGS } from '../../../core/health/index.ts'
+import { type FindingCode, FINDING_CATALOGUE } from '../../../core/health/index.ts'
 
-const codes = Object.keys(FINDINGS) as [FindingCode, ...FindingCode[]]
+const codes = Object.keys(FINDING_CATALOGUE) as [FindingCode, ...FindingCode[]]
 const statuses = ['ok', 'degraded', 'failing'] as const
 
 const findingFields = {
@@ -43,7 +43,7 @@ const findingFields = {
   runbook: z.string().describe('URL path of the runbook page for this code. Every broker serves it.'),
 }
 
-const FindingShape = z
+const FindingSchema = z
   .object({
     ...findingFields,
     waitingForBrokers: z
@@ -56,7 +56,7 @@ const FindingShape = z
   })
   .openapi('Finding')
 
-const CauseShape = z
+const CauseSchema = z
   .object({
     ...findingFields,
     severity: findingFields.severity.describe('Highest severity among this cause and its related findings.'),
@@ -67,12 +67,12 @@ const CauseShape = z
           'dead records in a queue.',
       ),
     related: z
-      .array(FindingShape)
+      .array(FindingSchema)
       .describe('Findings grouped under this cause, such as the topics affected by a stopped broker.'),
   })
   .openapi('HealthCause')
 
-export const HealthReportShape = z
+export const HealthReportSchema = z
   .object({
     status: z
       .enum(statuses)
@@ -87,12 +87,12 @@ export const HealthReportShape = z
           'brokers omit this field.',
       ),
     findings: z
-      .array(FindingShape)
+      .array(FindingSchema)
       .describe(
         'All findings as a flat list: stopped brokers first, then critical findings, then warnings, each oldest first.',
       ),
     causes: z
-      .array(CauseShape)
+      .array(CauseSchema)
       .optional()
       .describe('The same findings grouped by root cause, for display. Older brokers omit this field.'),
     broker: z.int().describe('ID of the broker that produced this report.'),
@@ -101,6 +101,6 @@ export const HealthReportShape = z
   })
   .openapi('HealthReport')
 
-export type FindingView = z.output<typeof FindingShape>
-export type CauseView = z.output<typeof CauseShape>
-export type HealthReportView = z.output<typeof HealthReportShape>
+export type FindingView = z.output<typeof FindingSchema>
+export type CauseView = z.output<typeof CauseSchema>
+export type HealthReportView = z.output<typeof HealthReportSchema>

@@ -1,26 +1,26 @@
 // Builds the API's health report from the findings that the core detects.
 
-import { type Finding, FINDINGS } from '../../../core/health/index.ts'
-import { transactionText } from '../transaction-handle.ts'
-import { groupByCause, scopeOf } from './causes.ts'
+import { type Finding, FINDING_CATALOGUE } from '../../../core/health/index.ts'
+import { formatShortTransactionId } from '../transaction-handle.ts'
+import { groupByCause, findingScope } from './causes.ts'
 import type { FindingView, HealthReportView } from './health-schema.ts'
 
-export { type FindingView, HealthReportShape, type HealthReportView } from './health-schema.ts'
+export { type FindingView, HealthReportSchema, type HealthReportView } from './health-schema.ts'
 
 export function findingView({ code, subject, what, doNext, sinceMs, waitingForBrokers }: Finding): FindingView {
   const { partitions, transaction, ...plain } = subject
   const about = {
     ...plain,
     ...(partitions === undefined ? null : { partitions: [...partitions] }),
-    ...(transaction === undefined ? null : { transaction: transactionText(transaction) }),
+    ...(transaction === undefined ? null : { transaction: formatShortTransactionId(transaction) }),
   }
   return {
     code,
-    severity: FINDINGS[code].severity,
+    severity: FINDING_CATALOGUE[code].severity,
     subject: about,
     ...(sinceMs === undefined ? null : { since: new Date(sinceMs).toISOString() }),
     what,
-    doNext: adviceAbout(about, doNext ?? FINDINGS[code].doNext),
+    doNext: fillRemedyPlaceholders(about, doNext ?? FINDING_CATALOGUE[code].doNext),
     runbook: `/docs/runbooks/${code}`,
     ...(waitingForBrokers === undefined ? null : { waitingForBrokers: [...waitingForBrokers] }),
   }
@@ -30,7 +30,7 @@ export function findingView({ code, subject, what, doNext, sinceMs, waitingForBr
  * Replaces the placeholders in a remedy with the finding's subject, so that its commands can be pasted as is. See
  * `FindingKind.doNext`.
  */
-function adviceAbout(subject: FindingView['subject'], doNext: string): string {
+function fillRemedyPlaceholders(subject: FindingView['subject'], doNext: string): string {
   const { broker, topic, partitions, offset, group, queue, transaction } = subject
   const names = {
     BROKER: broker,
@@ -41,8 +41,8 @@ function adviceAbout(subject: FindingView['subject'], doNext: string): string {
     QUEUE: queue,
     TRANSACTION: transaction,
   }
-  return doNext.replaceAll(/BROKER|TOPIC|PARTITION|OFFSET|GROUP|QUEUE|TRANSACTION/g, (place) =>
-    String(names[place as keyof typeof names] ?? place),
+  return doNext.replaceAll(/BROKER|TOPIC|PARTITION|OFFSET|GROUP|QUEUE|TRANSACTION/g, (placeholder) =>
+    String(names[placeholder as keyof typeof names] ?? placeholder),
   )
 }
 
@@ -52,7 +52,7 @@ function adviceAbout(subject: FindingView['subject'], doNext: string): string {
  */
 export function healthReport(
   findings: readonly FindingView[],
-  told: Pick<HealthReportView, 'broker' | 'version' | 'now'>,
+  reporter: Pick<HealthReportView, 'broker' | 'version' | 'now'>,
   isVisible: (finding: FindingView) => boolean = () => true,
 ): HealthReportView {
   const rank = (one: FindingView): number => (one.code === 'broker-down' ? 0 : one.severity === 'critical' ? 1 : 2)
@@ -60,10 +60,10 @@ export function healthReport(
   const visible = findings.filter(isVisible).sort((a, b) => rank(a) - rank(b) || sinceMs(a) - sinceMs(b))
   return {
     status: statusOf(findings),
-    clusterStatus: statusOf(findings.filter(({ code }) => scopeOf(code) === 'cluster')),
+    clusterStatus: statusOf(findings.filter(({ code }) => findingScope(code) === 'cluster')),
     findings: visible,
     causes: groupByCause(visible),
-    ...told,
+    ...reporter,
   }
 }
 

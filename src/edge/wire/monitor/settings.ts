@@ -2,7 +2,7 @@
 
 import { z } from '@hono/zod-openapi'
 
-const SettingShape = z
+const SettingSchema = z
   .object({
     name: z.string().describe('Name of the setting in the configuration file.'),
     flag: z.string().describe('Command-line flag of the setting.'),
@@ -19,7 +19,7 @@ const SettingShape = z
   })
   .openapi('BrokerSetting')
 
-export const SettingsShape = z
+export const BrokerSettingsSchema = z
   .object({
     broker: z.int().describe('Node id of the broker.'),
     build: z
@@ -30,8 +30,8 @@ export const SettingsShape = z
         platform: z.string().describe('Operating system and CPU architecture.'),
       })
       .describe('Build information of the executable.'),
-    settings: z.array(SettingShape).describe('Every server setting with its effective value.'),
+    settings: z.array(SettingSchema).describe('Every server setting with its effective value.'),
   })
   .openapi('BrokerSettings')
 
-export type SettingsView = z.output<typeof SettingsShape>
+export type SettingsView = z.output<typeof BrokerSettingsSchema>

@@ -2,7 +2,7 @@
 
 import { z } from '@hono/zod-openapi'
 
-export const StatsShape = z
+export const StatsSchema = z
   .object({
     stepMs: z.int().describe('Interval between consecutive values, in milliseconds.'),
     brokers: z
@@ -27,7 +27,7 @@ export const StatsShape = z
 
 export const EVENT_LEVELS = ['info', 'warn', 'error'] as const
 
-export const EventListShape = z
+export const EventListSchema = z
   .object({
     broker: z.int().describe('Id of the broker that logged the events.'),
     events: z
@@ -47,5 +47,5 @@ export const EventListShape = z
   })
   .openapi('EventList')
 
-export type StatsView = z.output<typeof StatsShape>
-export type EventListView = z.output<typeof EventListShape>
+export type StatsView = z.output<typeof StatsSchema>
+export type EventListView = z.output<typeof EventListSchema>

@@ -2,7 +2,7 @@
 
 import { z } from '@hono/zod-openapi'
 import type { TopicStats } from '../../../core/replicas/index.ts'
-import { healthOf, type TopicImage } from '../../../core/cluster/index.ts'
+import { partitionHealth, type TopicImage } from '../../../core/cluster/index.ts'
 import { TopicName } from '../shapes/topics.ts'
 
 /** Topic health values, ordered from worst to best. */
@@ -11,7 +11,7 @@ const HEALTH = ['offline', 'damaged', 'under-min-isr', 'under-replicated', 'ok']
 /** The sort orders of the topic list. `name` is ascending, and all others are descending. */
 export const TOPIC_SORTS = ['name', 'records', 'bytes', 'in', 'out'] as const
 
-const TopicStatsShape = z
+const TopicStatsSchema = z
   .object({
     records: z
       .int()
@@ -33,7 +33,7 @@ const TopicStatsShape = z
   .openapi('TopicStats')
   .describe('Size, throughput and health of a topic. Included with `stats=true`.')
 
-export const TopicListShape = z
+export const TopicListSchema = z
   .object({
     topics: z
       .array(
@@ -42,7 +42,7 @@ export const TopicListShape = z
           topicId: z.string().describe('Unique id of the topic.'),
           partitions: z.int().describe('Number of partitions.'),
           replicationFactor: z.int().describe('Target number of replicas per partition.'),
-          stats: TopicStatsShape.optional(),
+          stats: TopicStatsSchema.optional(),
         }),
       )
       .describe('The topics on this page.'),
@@ -57,12 +57,12 @@ export const TopicListShape = z
   })
   .openapi('TopicList')
 
-export type TopicListView = z.output<typeof TopicListShape>
-export type TopicStatsView = z.output<typeof TopicStatsShape>
+export type TopicListView = z.output<typeof TopicListSchema>
+export type TopicStatsView = z.output<typeof TopicStatsSchema>
 
 export function topicStatsView(topic: TopicImage, stats: TopicStats): TopicStatsView {
   const { records, bytes, lastAppendedAt, isDamaged, rates } = stats
-  const found = new Set<(typeof HEALTH)[number]>(topic.partitions.map((one) => healthOf(topic, one)))
+  const found = new Set<(typeof HEALTH)[number]>(topic.partitions.map((one) => partitionHealth(topic, one)))
   if (isDamaged) found.add('damaged')
   return {
     records,
@@ -77,7 +77,7 @@ export function topicStatsView(topic: TopicImage, stats: TopicStats): TopicStats
 }
 
 /** Combines the statistics that two brokers reported for the same topic. */
-export function mergedTopicStats(a: TopicStatsView, b: TopicStatsView): TopicStatsView {
+export function mergeTopicStats(a: TopicStatsView, b: TopicStatsView): TopicStatsView {
   return {
     records: a.records + b.records,
     bytes: a.bytes + b.bytes,

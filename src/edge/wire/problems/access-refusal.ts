@@ -1,10 +1,10 @@
 // Converts rejected changes to API keys or the access mode into problems for the client.
 
-import type { AccessReply, AccessWhy } from '../../../core/cluster/index.ts'
+import type { AccessReply, AccessRefusalReason } from '../../../core/cluster/index.ts'
 import type { ProblemCode } from './problem-code.ts'
 import { Problem } from './problem.ts'
 
-const told: Readonly<Record<AccessWhy, readonly [ProblemCode, string]>> = {
+const PROBLEM_BY_REASON: Readonly<Record<AccessRefusalReason, readonly [ProblemCode, string]>> = {
   'not-allowed': [
     'not-allowed',
     'Your credentials no longer have the `access` permission, which is required to change keys or the access mode',
@@ -27,7 +27,7 @@ const told: Readonly<Record<AccessWhy, readonly [ProblemCode, string]>> = {
   ],
 }
 
-export function problemOfAccess({ why }: Extract<AccessReply, { kind: 'access-refused' }>): Problem {
-  const [code, detail] = told[why]
+export function accessRefusalToProblem({ why }: Extract<AccessReply, { kind: 'access-refused' }>): Problem {
+  const [code, detail] = PROBLEM_BY_REASON[why]
   return new Problem(code, detail)
 }

@@ -4,7 +4,7 @@
 import { limits } from '../../../core/base/index.ts'
 import { skipJsonString } from '../../../core/record/index.ts'
 
-export interface BodyFault {
+export interface BodyValidationError {
   /**
    * The kind of error.
    *
@@ -25,9 +25,14 @@ export interface BodyFault {
   readonly line: number | null
 }
 
-export type FaultCode = BodyFault['code']
+export type BodyErrorCode = BodyValidationError['code']
 
-export function bodyFault(code: FaultCode, pointer: string, message: string, record = 0): BodyFault {
+export function createBodyError(
+  code: BodyErrorCode,
+  pointer: string,
+  message: string,
+  record = 0,
+): BodyValidationError {
   return { code, pointer, message, record, line: null }
 }
 
@@ -35,11 +40,17 @@ export function bodyFault(code: FaultCode, pointer: string, message: string, rec
  * Creates a JSON syntax error. `position` is the error position from `skipJsonValue`, and the message reports it
  * relative to `start`.
  */
-export function jsonFault(bytes: Uint8Array, start: number, end: number, position: number, record = 0): BodyFault {
-  return bodyFault('malformed', '', `invalid JSON: ${jsonFaultText(bytes, start, end, position)}`, record)
+export function jsonSyntaxError(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  position: number,
+  record = 0,
+): BodyValidationError {
+  return createBodyError('malformed', '', `invalid JSON: ${describeJsonError(bytes, start, end, position)}`, record)
 }
 
-function jsonFaultText(bytes: Uint8Array, start: number, end: number, position: number): string {
+function describeJsonError(bytes: Uint8Array, start: number, end: number, position: number): string {
   if (position >= end) return 'unexpected end of input'
   const where = `at byte ${position - start}`
   const byte = bytes[position]
@@ -56,10 +67,10 @@ function isTooDeep(bytes: Uint8Array, start: number, end: number, position: numb
   for (let at = start; at < position; at++) {
     const byte = bytes[at]
     if (byte === 0x22) {
-      const behind = skipJsonString(bytes, at, end)
+      const after = skipJsonString(bytes, at, end)
       // The bracket is inside an invalid string.
-      if (behind < 0) return false
-      at = behind - 1
+      if (after < 0) return false
+      at = after - 1
     } else if (byte === 0x5b || byte === 0x7b) depth++
     else if (byte === 0x5d || byte === 0x7d) depth--
   }
@@ -67,6 +78,6 @@ function isTooDeep(bytes: Uint8Array, start: number, end: number, position: numb
 }
 
 /** Escapes a field name as one segment of a JSON Pointer (RFC 6901). */
-export function pointerStep(name: string): string {
+export function jsonPointerSegment(name: string): string {
   return `/${name.replaceAll('~', '~0').replaceAll('/', '~1')}`
 }

@@ -2,7 +2,7 @@
 // clients switch on codes. Add new codes here, and the generated documents and tests pick them up. A title describes
 // the code in general, and a problem's `detail` describes the occurrence.
 
-interface CodeFacts {
+interface ProblemCodeInfo {
   readonly status: number
   readonly title: string
   readonly retryable: boolean
@@ -612,7 +612,7 @@ export const problemCodes = {
       ' taken effect.',
     remedy: 'Retry. To avoid duplicate records, produce with an `Idempotency-Key` or a producer id and sequence.',
   },
-} as const satisfies Record<string, CodeFacts>
+} as const satisfies Record<string, ProblemCodeInfo>
 
 export type ProblemCode = keyof typeof problemCodes
 

@@ -8,33 +8,33 @@ import { type ProblemCode, problemCodes } from './problem-code.ts'
  * The effect of a failed request. `none`: nothing was applied. `partial`: the problem reports the applied part.
  * `unknown`: it may have been applied.
  */
-export type Outcome = 'none' | 'partial' | 'unknown'
+export type RequestOutcome = 'none' | 'partial' | 'unknown'
 
 export const LISTED_ERRORS_MAX = 20
 
-export interface PointedError {
+export interface FieldValidationError {
   /** A JSON Pointer to the invalid value in the body. */
   pointer: string
   message: string
 }
 
 /** The extension fields of a problem, such as offsets, limits, epochs and names. */
-export type ProblemNumbers = Readonly<Record<string, unknown>>
+export type ProblemExtensions = Readonly<Record<string, unknown>>
 
 const RETRY_AFTER_S = '1'
 
 export class Problem {
   readonly code: ProblemCode
   readonly detail: string
-  readonly outcome: Outcome
-  readonly numbers: ProblemNumbers
+  readonly outcome: RequestOutcome
+  readonly numbers: ProblemExtensions
   readonly headers: Readonly<Record<string, string>>
 
   constructor(
     code: ProblemCode,
     detail: string,
-    numbers: ProblemNumbers = {},
-    outcome: Outcome = code === 'outcome-unknown' ? 'unknown' : 'none',
+    numbers: ProblemExtensions = {},
+    outcome: RequestOutcome = code === 'outcome-unknown' ? 'unknown' : 'none',
     headers: Readonly<Record<string, string>> = {},
   ) {
     this.code = code
@@ -53,7 +53,7 @@ export class Problem {
    * Creates a problem for a body that fails validation. `detail` has the first error, and `errors` has up to
    * `LISTED_ERRORS_MAX`.
    */
-  static ofErrors(errors: readonly PointedError[], code: 'invalid' | 'unsupported' = 'invalid'): Problem {
+  static ofErrors(errors: readonly FieldValidationError[], code: 'invalid' | 'unsupported' = 'invalid'): Problem {
     const first = errors[0]
     const where = first.pointer === '' ? '' : `${first.pointer}: `
     const more =
@@ -68,7 +68,7 @@ export class Problem {
   }
 
   /** Returns a copy with additional extension fields, and optionally a different outcome. */
-  with(numbers: ProblemNumbers, outcome: Outcome = this.outcome): Problem {
+  with(numbers: ProblemExtensions, outcome: RequestOutcome = this.outcome): Problem {
     return new Problem(this.code, this.detail, { ...this.numbers, ...numbers }, outcome, this.headers)
   }
 

@@ -2,16 +2,16 @@
 // their errors.
 
 import { z } from '@hono/zod-openapi'
-import { ACTIONS, GRANTS_MAX, PATTERNS_MAX, QUOTA_MAX } from '../../../core/access/index.ts'
+import { ACTIONS, GRANTS_MAX, GRANT_PATTERNS_MAX, QUOTA_MAX } from '../../../core/access/index.ts'
 import { limits } from '../../../core/base/index.ts'
 import { TopicName } from './topics.ts'
 
 const Patterns = z
   .array(z.string().regex(/^(?:[A-Za-z0-9._-]{1,249}\*?|\*)$/, 'must be a name, a prefix followed by *, or * alone'))
-  .max(PATTERNS_MAX)
+  .max(GRANT_PATTERNS_MAX)
   .describe('Topics that the grant applies to: exact names, prefixes followed by `*`, or `*` for all.')
 
-const GrantShape = z
+const GrantSchema = z
   .strictObject({
     actions: z
       .array(z.enum(ACTIONS))
@@ -37,7 +37,7 @@ const GrantShape = z
     example: { actions: ['read', 'write'], topics: ['orders', 'logs.*'] },
   })
 
-const Grants = z.array(GrantShape).max(GRANTS_MAX).describe('The grants. An action is allowed if any grant allows it.')
+const Grants = z.array(GrantSchema).max(GRANTS_MAX).describe('The grants. An action is allowed if any grant allows it.')
 const KeyName = z
   .string()
   .min(1)
@@ -50,13 +50,15 @@ const ExpiresAt = z
   .nullable()
   .describe('Expiry time of the credential in Unix milliseconds. Null if it never expires.')
 
-const most = (about: string) => z.int().min(1).max(QUOTA_MAX).optional().describe(about)
-const QuotaShape = z
+const quotaLimit = (about: string) => z.int().min(1).max(QUOTA_MAX).optional().describe(about)
+const QuotaSchema = z
   .strictObject({
-    requestsPerS: most("Maximum requests per second. Bursts of up to two seconds' worth are allowed."),
-    produceBytesPerS: most('Maximum bytes produced per second. Streaming uploads are throttled to this rate.'),
-    fetchBytesPerS: most('Maximum bytes fetched per second. Streams and subscriptions are throttled to this rate.'),
-    waiting: most('Maximum number of concurrent WebSockets, streams and long-polling requests.'),
+    requestsPerS: quotaLimit("Maximum requests per second. Bursts of up to two seconds' worth are allowed."),
+    produceBytesPerS: quotaLimit('Maximum bytes produced per second. Streaming uploads are throttled to this rate.'),
+    fetchBytesPerS: quotaLimit(
+      'Maximum bytes fetched per second. Streams and subscriptions are throttled to this rate.',
+    ),
+    waiting: quotaLimit('Maximum number of concurrent WebSockets, streams and long-polling requests.'),
   })
   .openapi('Quota', {
     description:
@@ -64,20 +66,20 @@ const QuotaShape = z
       '/v1/limits`.',
   })
 
-export const KeyCreateShape = z
-  .strictObject({ name: KeyName, grants: Grants, expiresAt: ExpiresAt.optional(), quota: QuotaShape.optional() })
+export const KeyCreateSchema = z
+  .strictObject({ name: KeyName, grants: Grants, expiresAt: ExpiresAt.optional(), quota: QuotaSchema.optional() })
   .openapi('KeyCreate')
 
-export const KeyAlterShape = z
+export const KeyAlterSchema = z
   .strictObject({
     name: KeyName.optional(),
     grants: Grants.optional(),
     expiresAt: ExpiresAt.optional(),
-    quota: QuotaShape.optional().describe('New quota of the key. It replaces the entire previous quota.'),
+    quota: QuotaSchema.optional().describe('New quota of the key. It replaces the entire previous quota.'),
   })
   .openapi('KeyAlter')
 
-export const KeyRotateShape = z
+export const KeyRotateSchema = z
   .strictObject({
     overlapMs: z
       .int()
@@ -89,19 +91,19 @@ export const KeyRotateShape = z
   })
   .openapi('KeyRotate')
 
-export const KeyShape = z
+export const ApiKeySchema = z
   .object({
     id: z.string().describe('Public id of the key.'),
     name: z.string().describe('Human-readable name that identifies the owner or purpose of the key.'),
-    grants: z.array(GrantShape).describe('The permissions of the key.'),
+    grants: z.array(GrantSchema).describe('The permissions of the key.'),
     expiresAt: ExpiresAt,
     createdAt: z.int().describe('Time when the key was created, in Unix milliseconds.'),
     createdBy: z.string().describe('Principal that created the key.'),
-    quota: QuotaShape.optional(),
+    quota: QuotaSchema.optional(),
   })
   .openapi('Key')
 
-export const NewKeyShape = KeyShape.extend({
+export const NewKeySchema = ApiKeySchema.extend({
   key: z
     .string()
     .describe(
@@ -110,9 +112,9 @@ export const NewKeyShape = KeyShape.extend({
     ),
 }).openapi('NewKey')
 
-export const KeyListShape = z
+export const KeyListSchema = z
   .object({
-    keys: z.array(KeyShape).describe('The keys on this page, ordered by id.'),
+    keys: z.array(ApiKeySchema).describe('The keys on this page, ordered by id.'),
     after: z
       .string()
       .nullable()
@@ -120,7 +122,7 @@ export const KeyListShape = z
   })
   .openapi('KeyList')
 
-export const KeyRemovedShape = z.object({ id: z.string().describe('Public id of the key.') }).openapi('KeyRemoved')
+export const KeyRemovedSchema = z.object({ id: z.string().describe('Public id of the key.') }).openapi('KeyRemoved')
 
 const Mode = z
   .enum(['open', 'required'])
@@ -129,33 +131,33 @@ const Mode = z
       'checked against the grants of its caller.',
   )
 
-export const AccessPutShape = z
+export const AccessPutSchema = z
   .strictObject({
     mode: Mode.optional(),
     anonymous: z.strictObject({ grants: Grants }).optional().describe('Permissions of requests without credentials.'),
   })
   .openapi('AccessPut')
 
-export const AccessShape = z
+export const AccessSchema = z
   .object({
     mode: Mode,
     anonymous: z
-      .object({ grants: z.array(GrantShape).describe('The grants that apply to requests without credentials.') })
+      .object({ grants: z.array(GrantSchema).describe('The grants that apply to requests without credentials.') })
       .describe('Permissions of requests without credentials.'),
   })
   .openapi('Access')
 
-export const WhoAmIShape = z
+export const WhoAmISchema = z
   .object({
     principal: z.string().describe('Identity of the caller, such as `key:<id>`.'),
     access: Mode,
-    grants: z.array(GrantShape).describe('The effective permissions of the caller.'),
+    grants: z.array(GrantSchema).describe('The effective permissions of the caller.'),
     expiresAt: ExpiresAt,
-    quota: QuotaShape.optional().describe('Quota set on the key of the caller, if it has one.'),
+    quota: QuotaSchema.optional().describe('Quota set on the key of the caller, if it has one.'),
   })
   .openapi('WhoAmI')
 
-export const AccessAskShape = z
+export const AccessCheckRequestSchema = z
   .strictObject({
     principal: z
       .string()
@@ -173,7 +175,7 @@ export const AccessAskShape = z
   })
   .openapi('AccessAsk', { example: { action: 'write', topic: 'orders' } })
 
-export const AccessToldShape = z
+export const AccessCheckResponseSchema = z
   .object({
     allowed: z.boolean().describe('True if the action is allowed.'),
     because: z.string().describe('Human-readable reason for the decision.'),
@@ -182,7 +184,7 @@ export const AccessToldShape = z
 
 const Topics = z.array(TopicName).min(1).max(limits.FETCH_TOPICS_MAX)
 
-export const TicketAskShape = z
+export const TicketRequestSchema = z
   .strictObject({
     topics: Topics.describe('Topics that the ticket allows reading.'),
     ttlMs: z
@@ -195,7 +197,7 @@ export const TicketAskShape = z
   })
   .openapi('TicketAsk')
 
-export const TicketShape = z
+export const TicketSchema = z
   .object({
     ticket: z
       .string()
@@ -207,6 +209,6 @@ export const TicketShape = z
   })
   .openapi('Ticket')
 
-export type KeyView = z.infer<typeof KeyShape>
-export type AccessView = z.infer<typeof AccessShape>
-export type WhoAmIView = z.infer<typeof WhoAmIShape>
+export type KeyView = z.infer<typeof ApiKeySchema>
+export type AccessView = z.infer<typeof AccessSchema>
+export type WhoAmIView = z.infer<typeof WhoAmISchema>

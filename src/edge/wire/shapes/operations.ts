@@ -4,10 +4,10 @@
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 
-export const HealthShape = z.object({ status: z.literal('ok').describe('Always `ok`.') }).openapi('Health')
-export const ReadyShape = z.object({ status: z.literal('ready').describe('Always `ready`.') }).openapi('Ready')
+export const HealthSchema = z.object({ status: z.literal('ok').describe('Always `ok`.') }).openapi('Health')
+export const ReadySchema = z.object({ status: z.literal('ready').describe('Always `ready`.') }).openapi('Ready')
 
-export const LimitsShape = z
+export const LimitsSchema = z
   .record(z.string(), z.number())
   .openapi('Limits', { description: 'The limits of the broker by name. Each name includes its unit.' })
 
@@ -15,7 +15,7 @@ const BrokerState = z
   .enum(['live', 'fenced'])
   .describe('State of the broker. A `fenced` broker is unreachable, starting or stopping, and leads no partitions.')
 
-export const BrokerListShape = z
+export const BrokerListSchema = z
   .object({
     brokers: z
       .array(
@@ -36,13 +36,13 @@ export const BrokerListShape = z
   })
   .openapi('BrokerList')
 
-export const VotersShape = z
+export const VotersSchema = z
   .object({ voters: z.array(z.int()).describe('Ids of the brokers in the controller quorum.') })
   .openapi('Voters')
 
 const FeatureLevel = z.int().min(0)
 
-export const UpgradeRequestShape = z
+export const UpgradeRequestSchema = z
   .strictObject({
     level: FeatureLevel.max(Number.MAX_SAFE_INTEGER)
       .optional()
@@ -51,7 +51,7 @@ export const UpgradeRequestShape = z
   })
   .openapi('UpgradeRequest')
 
-export const UpgradeShape = z
+export const UpgradeSchema = z
   .object({
     featureLevel: FeatureLevel.describe('Feature level after the request.'),
     was: FeatureLevel.describe('Feature level before the request.'),
@@ -59,7 +59,7 @@ export const UpgradeShape = z
   })
   .openapi('Upgrade')
 
-export const ClusterShape = z
+export const ClusterSchema = z
   .object({
     clusterId: z.string().describe('Unique id of the cluster.'),
     controller: z
@@ -95,10 +95,10 @@ export const ClusterShape = z
   })
   .openapi('Cluster')
 
-export type BrokerListView = z.output<typeof BrokerListShape>
-export type ClusterView = z.output<typeof ClusterShape>
-export type UpgradeView = z.output<typeof UpgradeShape>
-export type VotersView = z.output<typeof VotersShape>
+export type BrokerListView = z.output<typeof BrokerListSchema>
+export type ClusterView = z.output<typeof ClusterSchema>
+export type UpgradeView = z.output<typeof UpgradeSchema>
+export type VotersView = z.output<typeof VotersSchema>
 export type LimitsView = Readonly<Record<string, number>>
 
 /** Returns `limits` with camel-case names (`BATCH_BYTES_MAX` becomes `batchBytesMax`), merged with `more`. */

@@ -4,7 +4,7 @@
 import { z } from '@hono/zod-openapi'
 import { allProblemCodes } from '../problems/problem-code.ts'
 
-export const ProblemShape = z
+export const ProblemSchema = z
   .looseObject({
     type: z
       .string()

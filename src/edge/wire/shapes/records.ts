@@ -3,23 +3,23 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
-import { SECONDS_MAX, SECONDS_MIN } from '../../../core/record/index.ts'
-import { ProblemShape } from './problem-shape.ts'
-import { Base64Text, NameText } from './text-patterns.ts'
+import { TIMESTAMP_IN_SECONDS_MAX, TIMESTAMP_IN_SECONDS_MIN } from '../../../core/record/index.ts'
+import { ProblemSchema } from './problem-shape.ts'
+import { Base64TextSchema, ResourceNameSchema } from './text-patterns.ts'
 import { PartitionNumber, TopicName } from './topics.ts'
 
-const OffsetShape = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
+const OffsetSchema = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 const Milliseconds = z.int().describe('Time in Unix milliseconds.')
 /**
  * A record timestamp in milliseconds. Values between the two ranges are rejected, because they look like current times
  * in seconds.
  */
-export const TimestampShape = z.union([
+export const TimestampSchema = z.union([
   z
     .int()
     .min(0)
-    .max(SECONDS_MIN - 1),
-  z.int().min(SECONDS_MAX).max(limits.TIMESTAMP_MS_MAX),
+    .max(TIMESTAMP_IN_SECONDS_MIN - 1),
+  z.int().min(TIMESTAMP_IN_SECONDS_MAX).max(limits.TIMESTAMP_MS_MAX),
 ])
 const Headers = z.record(z.string(), z.string()).describe('Headers of the record, as string names and values.')
 const Tags = z.array(z.string().min(1).max(limits.TAG_BYTES_MAX)).max(limits.BATCH_TAGS_MAX)
@@ -29,14 +29,14 @@ const Ttl = z.int().min(1).max(limits.TTL_MS_MAX)
 /** Any JSON value. Without the refinement, `unknown` would be documented as an optional field. */
 const Json = z.unknown().refine((value) => value !== undefined)
 
-const given = {
+const commonFields = {
   key: z.string().optional().describe('Key of the record. Records with the same key go to the same partition.'),
-  keyBase64: Base64Text.optional().describe('Binary key of the record in base64. Use it instead of `key`.'),
+  keyBase64: Base64TextSchema.optional().describe('Binary key of the record in base64. Use it instead of `key`.'),
   headers: Headers.optional(),
   tags: Tags.optional().describe(
     'Tags of the record. Consumers can filter by tag without the broker reading the value.',
   ),
-  timestamp: TimestampShape.optional().describe(
+  timestamp: TimestampSchema.optional().describe(
     'Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.',
   ),
   ttlMs: Ttl.optional().describe(
@@ -45,7 +45,7 @@ const given = {
   ),
 }
 
-const later = {
+const delayFields = {
   delayMs: z
     .int()
     .min(0)
@@ -56,31 +56,31 @@ const later = {
     .max(Number.MAX_SAFE_INTEGER)
     .optional()
     .describe('Deliver the record to the topic at this time, in Unix milliseconds. Cannot be combined with `delayMs`.'),
-  scheduleId: NameText.optional().describe(
+  scheduleId: ResourceNameSchema.optional().describe(
     'Id for a delayed record, with which it can be replaced or cancelled before delivery.',
   ),
 }
 
-export const RecordInShape = sentRecord('RecordIn', { ...given, ...later })
+export const ProduceRecordSchema = produceRecordSchema('RecordIn', { ...commonFields, ...delayFields })
 /**
  * A record without scheduling fields, for operations that do not delay records or that set the delay for the entire
  * request.
  */
-export const RecordNowShape = sentRecord('RecordNow', given)
+export const ImmediateRecordSchema = produceRecordSchema('RecordNow', commonFields)
 
 /**
  * A record of an atomic produce request. It cannot be an intersection with `RecordNow`, because that schema rejects
  * additional fields.
  */
-export const TopicRecordShape = sentRecord('TopicRecord', {
+export const TopicRecordSchema = produceRecordSchema('TopicRecord', {
   topic: TopicName,
   partition: PartitionNumber.optional().describe(
     'Partition to write to. If omitted, the broker chooses it from the key.',
   ),
-  ...given,
+  ...commonFields,
 })
 
-function sentRecord(name: string, members: z.ZodRawShape) {
+function produceRecordSchema(name: string, members: z.ZodRawShape) {
   return z
     .union([
       z.strictObject({
@@ -88,7 +88,7 @@ function sentRecord(name: string, members: z.ZodRawShape) {
         ...members,
       }),
       z.strictObject({
-        valueBase64: Base64Text.describe('Binary value of the record in base64. Use it instead of `value`.'),
+        valueBase64: Base64TextSchema.describe('Binary value of the record in base64. Use it instead of `value`.'),
         ...members,
       }),
       z.strictObject({
@@ -104,26 +104,26 @@ function sentRecord(name: string, members: z.ZodRawShape) {
     })
 }
 
-export const ProduceBodyShape = z
+export const ProduceBodySchema = z
   .union([
-    z.strictObject({ records: z.array(RecordInShape).describe('The records to produce.') }),
-    z.array(RecordInShape),
-    RecordInShape,
+    z.strictObject({ records: z.array(ProduceRecordSchema).describe('The records to produce.') }),
+    z.array(ProduceRecordSchema),
+    ProduceRecordSchema,
   ])
   .openapi('ProduceBody')
 
-export const PartitionResultShape = z
+export const PartitionResultSchema = z
   .object({
     partition: z.int().describe('Partition that the records were appended to.'),
-    baseOffset: OffsetShape.describe('Offset of the first appended record.'),
-    lastOffset: OffsetShape.describe('Offset of the last appended record.'),
+    baseOffset: OffsetSchema.describe('Offset of the first appended record.'),
+    lastOffset: OffsetSchema.describe('Offset of the last appended record.'),
     count: z.int().describe('Number of records appended to the partition.'),
     appendedAt: Milliseconds.describe('Time when the broker appended the records, in Unix milliseconds.'),
   })
   .openapi('PartitionResult')
 
 /** The id and delivery time of a delayed record. */
-export const LaterShape = z.object({
+export const DelayedRecordSchema = z.object({
   id: z
     .string()
     .describe('Id of the delayed record: the `scheduleId` from the producer, or an id that the broker generated.')
@@ -132,7 +132,7 @@ export const LaterShape = z.object({
   deliverAt: Milliseconds.describe('Time when the record is due for delivery, in Unix milliseconds.'),
 })
 
-export const ProducedShape = z
+export const ProduceResponseSchema = z
   .object({
     topic: TopicName,
     count: z.int().describe('Number of records accepted.'),
@@ -141,43 +141,46 @@ export const ProducedShape = z
       .describe('How the broker interpreted the body: as raw bytes, as JSON values or as complete records.'),
     created: z.literal(true).optional().describe('Present if this request created the topic.'),
     partitions: z
-      .array(PartitionResultShape)
+      .array(PartitionResultSchema)
       .optional()
       .describe('Offsets assigned in each partition. Omitted with `acks=0`.'),
     scheduled: z
-      .array(LaterShape)
+      .array(DelayedRecordSchema)
       .optional()
       .describe('Id and delivery time of each delayed record, in request order.'),
     cursor: z.string().optional().describe('Position after the last stored record in each partition that was written.'),
   })
   .openapi('Produced')
 
-export const ProducedLineShape = z
+export const ProducedLineSchema = z
   .union([
-    PartitionResultShape.extend({
+    PartitionResultSchema.extend({
       firstRecord: z.int().describe('Zero-based index in the upload of the first record of this result.'),
     }),
-    z.object({ done: z.literal(true).describe('Marks the last line of a successful upload.'), ...ProducedShape.shape }),
-    z.object({ problem: ProblemShape }),
+    z.object({
+      done: z.literal(true).describe('Marks the last line of a successful upload.'),
+      ...ProduceResponseSchema.shape,
+    }),
+    z.object({ problem: ProblemSchema }),
   ])
   .openapi('ProducedLine', {
     description: 'One line of the NDJSON response to a streaming upload. The last line has `done` or `problem`.',
   })
 
-export const RecordShape = z
+export const FetchedRecordSchema = z
   .object({
     topic: TopicName.optional().describe('Topic of the record. Present when the request reads more than one topic.'),
     partition: z.int().describe('Partition of the record.'),
-    offset: OffsetShape.describe('Offset of the record in its partition.'),
+    offset: OffsetSchema.describe('Offset of the record in its partition.'),
     timestamp: Milliseconds.describe(
       'Timestamp of the record in Unix milliseconds: the value set by the producer, or else the time when the ' +
         'broker received it.',
     ),
     appendedAt: Milliseconds.describe('Time when the broker appended the record, in Unix milliseconds.'),
     key: z.string().optional().describe('Key of the record, if it has one that is valid UTF-8.'),
-    keyBase64: Base64Text.optional().describe('Key of the record in base64, if it is binary.'),
+    keyBase64: Base64TextSchema.optional().describe('Key of the record in base64, if it is binary.'),
     value: z.unknown().optional().describe('Value of the record, if it is JSON or text.'),
-    valueBase64: Base64Text.optional().describe('Value of the record in base64, if it is binary.'),
+    valueBase64: Base64TextSchema.optional().describe('Value of the record in base64, if it is binary.'),
     valueBytes: z
       .int()
       .optional()
@@ -186,7 +189,7 @@ export const RecordShape = z
       .string()
       .optional()
       .describe('Beginning of a value that `preview` truncated. For a JSON value, this is its source text.'),
-    valuePreviewBase64: Base64Text.optional().describe(
+    valuePreviewBase64: Base64TextSchema.optional().describe(
       'Beginning of a binary value that `preview` truncated, in base64.',
     ),
     tombstone: z.literal(true).optional().describe('Present if the record is a tombstone, which has no value.'),
@@ -196,7 +199,7 @@ export const RecordShape = z
   })
   .openapi('Record')
 
-const SearchPlaceShape = z.object({
+const SearchProgressSchema = z.object({
   matches: z.int().describe('Number of matching records found so far.'),
   scannedRecords: z.int().describe('Number of records scanned so far.'),
   leftRecords: z.int().describe('Number of records that remain to be searched.'),
@@ -204,18 +207,18 @@ const SearchPlaceShape = z.object({
   cursor: z.string().describe('Position from which to continue the search.'),
 })
 
-export const SearchLineShape = z
+export const SearchLineSchema = z
   .union([
-    RecordShape,
-    z.object({ progress: SearchPlaceShape.describe('Progress of a search that is still running.') }),
+    FetchedRecordSchema,
+    z.object({ progress: SearchProgressSchema.describe('Progress of a search that is still running.') }),
     z.object({
-      done: SearchPlaceShape.extend({
+      done: SearchProgressSchema.extend({
         isComplete: z
           .boolean()
           .describe('True if the search reached the end. If false, repeat the request with `cursor`.'),
       }).describe('Final totals of the search request.'),
     }),
-    z.object({ problem: ProblemShape }),
+    z.object({ problem: ProblemSchema }),
   ])
   .openapi('SearchLine', {
     description:
@@ -223,16 +226,16 @@ export const SearchLineShape = z
   })
 
 /** The fields of an offset reset, which reports where reading continues if the requested records are unavailable. */
-export const resetMembers = {
+export const offsetResetFields = {
   topic: TopicName.describe('Topic whose position was reset.'),
   partition: z
     .int()
     .nullable()
     .describe('Partition whose position was reset. Null if the reset applies to the entire topic.'),
-  from: OffsetShape.nullable().describe(
+  from: OffsetSchema.nullable().describe(
     'Offset that the consumer requested. Null if the reset applies to the entire topic.',
   ),
-  to: OffsetShape.nullable().describe(
+  to: OffsetSchema.nullable().describe(
     'Offset at which reading continues. Null if the reset applies to the entire topic.',
   ),
   reason: z
@@ -240,17 +243,17 @@ export const resetMembers = {
     .describe('Error code that explains why the requested offset could not be read.'),
 }
 
-export const ResetsShape = z
-  .array(z.strictObject(resetMembers))
+export const ResetsSchema = z
+  .array(z.strictObject(offsetResetFields))
   .min(1)
   .describe(
     'Positions that the broker moved to the nearest readable record because the requested offset was unavailable. ' +
       'Each reset is reported once.',
   )
 
-export const FetchedShape = z
+export const FetchResponseSchema = z
   .object({
-    records: z.array(RecordShape).describe('The fetched records, in offset order within each partition.'),
+    records: z.array(FetchedRecordSchema).describe('The fetched records, in offset order within each partition.'),
     cursor: z.string().describe('Position after the returned records. Pass it as `cursor` in the next fetch.'),
     caughtUp: z
       .boolean()
@@ -263,9 +266,9 @@ export const FetchedShape = z
         z.object({
           topic: TopicName.optional(),
           partition: z.int().describe('Partition number, starting at 0.'),
-          nextOffset: OffsetShape.describe('Offset of the next record to read.'),
-          highWatermark: OffsetShape.describe('Offset after the last committed record of the partition.'),
-          logStartOffset: OffsetShape.describe('Offset of the oldest retained record.'),
+          nextOffset: OffsetSchema.describe('Offset of the next record to read.'),
+          highWatermark: OffsetSchema.describe('Offset after the last committed record of the partition.'),
+          logStartOffset: OffsetSchema.describe('Offset of the oldest retained record.'),
           servedBy: z
             .int()
             .optional()
@@ -277,15 +280,15 @@ export const FetchedShape = z
               'Present if an open transaction blocks the partition. Records from its first offset onward become ' +
                 'readable when it ends.',
             ),
-          problem: ProblemShape.optional(),
+          problem: ProblemSchema.optional(),
         }),
       )
       .describe('Position in each partition that was read.'),
-    resets: ResetsShape.optional(),
+    resets: ResetsSchema.optional(),
   })
   .openapi('Fetched')
 
-export const ProducerShape = z
+export const ProducerSchema = z
   .object({
     producerId: z.int().describe('Value for the `Producer-Id` header.'),
     producerEpoch: z.int().describe('Value for the `Producer-Epoch` header.'),

@@ -4,7 +4,7 @@
 import { z } from '@hono/zod-openapi'
 import { checkJsonSize } from '../json/json-size.ts'
 import { nearestName } from '../problems/nearest-name.ts'
-import { LISTED_ERRORS_MAX, type PointedError, Problem } from '../problems/problem.ts'
+import { LISTED_ERRORS_MAX, type FieldValidationError, Problem } from '../problems/problem.ts'
 
 /** For a body with more entries than this, validation stops at the first errors. */
 const FULLY_VALIDATED_ENTRIES_MAX = 1_000
@@ -12,7 +12,10 @@ const FULLY_VALIDATED_ENTRIES_MAX = 1_000
 const decoder = new TextDecoder('utf-8', { fatal: true })
 
 /** Parses and validates a JSON body. Returns the value, or a problem that lists the first errors. */
-export function readShape<Shape extends z.ZodType>(shape: Shape, body: Uint8Array): z.output<Shape> | Problem {
+export function parseJsonWithSchema<Shape extends z.ZodType>(
+  shape: Shape,
+  body: Uint8Array,
+): z.output<Shape> | Problem {
   let value: unknown
   try {
     const text = decoder.decode(body)
@@ -25,24 +28,24 @@ export function readShape<Shape extends z.ZodType>(shape: Shape, body: Uint8Arra
       `The body is not valid JSON: ${error instanceof Error ? error.message : String(error)}`,
     )
   }
-  return heldAgainst(shape, value)
+  return validateWithSchema(shape, value)
 }
 
 /** Validates an already parsed value. Returns the value, or a problem that lists the first errors. */
-export function heldAgainst<Shape extends z.ZodType>(shape: Shape, value: unknown): z.output<Shape> | Problem {
+export function validateWithSchema<Shape extends z.ZodType>(shape: Shape, value: unknown): z.output<Shape> | Problem {
   const { prototype, entries } = inspect(value)
   if (prototype !== null) return Problem.at(prototype, 'unknown field')
   const context: z.core.ParseContextInternal<z.core.$ZodIssue> = { abortEarly: entries > FULLY_VALIDATED_ENTRIES_MAX }
   const result = shape.safeParse(value, context)
   if (result.success) return result.data
   const issues = result.error.issues.slice(0, LISTED_ERRORS_MAX)
-  return Problem.ofErrors(issues.flatMap((issue) => pointed(issue, shape, value)))
+  return Problem.ofErrors(issues.flatMap((issue) => toFieldErrors(issue, shape, value)))
 }
 
 /** Counts the entries of a body, and returns the pointer of any `__proto__` field, which zod would silently ignore. */
 function inspect(body: unknown): { prototype: string | null; entries: number } {
   let entries = 0
-  const left: Below[] = typeof body === 'object' && body !== null ? [{ value: body, name: '', in: null }] : []
+  const left: JsonNode[] = typeof body === 'object' && body !== null ? [{ value: body, name: '', in: null }] : []
   for (let next = left.pop(); next !== undefined; next = left.pop()) {
     const value = next.value as Readonly<Record<string, unknown>>
     for (const name of Array.isArray(value) ? value.keys() : Object.keys(value)) {
@@ -56,31 +59,31 @@ function inspect(body: unknown): { prototype: string | null; entries: number } {
 }
 
 /** An object or array in a body, with a link to its parent. */
-interface Below {
+interface JsonNode {
   readonly value: object
   readonly name: string | number
-  readonly in: Below | null
+  readonly in: JsonNode | null
 }
 
-function pointerTo(below: Below): string {
+function pointerTo(below: JsonNode): string {
   let pointer = ''
-  for (let at = below; at.in !== null; at = at.in) pointer = `/${stepOf(String(at.name))}${pointer}`
+  for (let at = below; at.in !== null; at = at.in) pointer = `/${escapePointerSegment(String(at.name))}${pointer}`
   return pointer
 }
 
-function stepOf(name: string): string {
+function escapePointerSegment(name: string): string {
   return name.replaceAll('~', '~0').replaceAll('/', '~1')
 }
 
-function pointed(issue: z.core.$ZodIssue, shape: z.ZodType, body: unknown): PointedError[] {
-  const at = issue.path.map((step) => `/${stepOf(String(step))}`).join('')
+function toFieldErrors(issue: z.core.$ZodIssue, shape: z.ZodType, body: unknown): FieldValidationError[] {
+  const at = issue.path.map((step) => `/${escapePointerSegment(String(step))}`).join('')
   if (issue.code !== 'unrecognized_keys') {
     const isRequired = issue.code !== 'custom' && isMissing(body, issue.path)
     return [{ pointer: at, message: isRequired ? 'this field is required' : issue.message }]
   }
   const known = fieldNamesAt(shape, issue.path)
   return issue.keys.slice(0, LISTED_ERRORS_MAX).map((key) => {
-    const pointer = `${at}/${stepOf(key)}`
+    const pointer = `${at}/${escapePointerSegment(key)}`
     if (known.length === 0) return { pointer, message: 'unknown field' }
     const nearest = nearestName(key, known)
     const hint = nearest === null ? `the accepted fields are ${known.join(', ')}` : `did you mean ${nearest}?`

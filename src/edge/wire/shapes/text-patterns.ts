@@ -26,15 +26,15 @@ const SIZE_UNITS = [
 ] as const
 
 /** Returns a pattern for the integers from `min` to `max` without leading zeros. `min` must be 0 or a power of ten. */
-function wholeFrom(min: number, max: number): string {
+function integerRangePattern(min: number, max: number): string {
   const digits = String(max)
-  const behindFirst = Math.max(0, String(min).length - 1)
+  const digitsAfterFirst = Math.max(0, String(min).length - 1)
   const branches = [digits]
   if (digits.length > 1 && min === 0) branches.push('0')
-  if (digits.length > 2 && behindFirst <= digits.length - 2) {
-    branches.push(`[1-9][0-9]{${behindFirst},${digits.length - 2}}`)
+  if (digits.length > 2 && digitsAfterFirst <= digits.length - 2) {
+    branches.push(`[1-9][0-9]{${digitsAfterFirst},${digits.length - 2}}`)
   }
-  if (digits.length === 2 && behindFirst === 0) branches.push('[1-9]')
+  if (digits.length === 2 && digitsAfterFirst === 0) branches.push('[1-9]')
   // Match numbers of the same length as `max` that share a prefix with it and have a smaller digit at the next
   // position.
   for (let at = 0; at < digits.length; at++) {
@@ -47,22 +47,22 @@ function wholeFrom(min: number, max: number): string {
   return `(${branches.join('|')})`
 }
 
-function amountFrom(min: number, max: number, units: readonly (readonly [string, number])[]): string {
+function amountPattern(min: number, max: number, units: readonly (readonly [string, number])[]): string {
   const amounts = units.flatMap(([unit, size]) => {
     const [least, most] = [Math.ceil(min / size), Math.floor(max / size)]
-    return least > most ? [] : [`${wholeFrom(least, most)}${unit}`]
+    return least > most ? [] : [`${integerRangePattern(least, most)}${unit}`]
   })
   return `(${amounts.join('|')})`
 }
 
 /** Returns the schema for a duration from `minMs` to `maxMs`. `minMs` must be 0 or a power of ten. */
-export function durationText(maxMs: number, minMs = 0): z.ZodString {
+export function durationTextSchema(maxMs: number, minMs = 0): z.ZodString {
   const least = minMs === 0 ? '' : `, and at least ${minMs}ms`
-  return whole(amountFrom(minMs, maxMs, UNITS), `a duration with a unit, such as 30s, 5m or 2h${least}`)
+  return fullMatch(amountPattern(minMs, maxMs, UNITS), `a duration with a unit, such as 30s, 5m or 2h${least}`)
 }
 
-export function sizeText(maxBytes: number): z.ZodString {
-  return whole(amountFrom(0, maxBytes, SIZE_UNITS))
+export function sizeTextSchema(maxBytes: number): z.ZodString {
+  return fullMatch(amountPattern(0, maxBytes, SIZE_UNITS))
 }
 
 const TIME = [
@@ -74,30 +74,30 @@ const TIME = [
 ].join('|')
 
 const TOPIC_ID = '[a-z2-7]{20}'
-const PLACE = `${wholeFrom(0, limits.PARTITIONS_PER_TOPIC_MAX - 1)}\\.${SAFE}(-${SAFE})?(\\.${SAFE})?`
-const NAMED_PLACES = `${TOPIC_ID}(_${PLACE})+`
-const NAMED_CURSOR = `${NAMED_PLACES}(_${NAMED_PLACES})*`
-const CURSOR = `(${NAMED_CURSOR}|${PLACE}(_${PLACE})*)`
+const POSITION = `${integerRangePattern(0, limits.PARTITIONS_PER_TOPIC_MAX - 1)}\\.${SAFE}(-${SAFE})?(\\.${SAFE})?`
+const TOPIC_POSITIONS = `${TOPIC_ID}(_${POSITION})+`
+const NAMED_CURSOR = `${TOPIC_POSITIONS}(_${TOPIC_POSITIONS})*`
+const CURSOR = `(${NAMED_CURSOR}|${POSITION}(_${POSITION})*)`
 
-export const CursorText = whole(CURSOR)
+export const CursorTextSchema = fullMatch(CURSOR)
 /** The name of a topic, group, queue or any other resource that clients name. */
-export const NameText = whole(NAME, 'a name of 1 to 249 characters from A-Z a-z 0-9 . _ -')
+export const ResourceNameSchema = fullMatch(NAME, 'a name of 1 to 249 characters from A-Z a-z 0-9 . _ -')
 /** A cursor as returned in a response, which includes topic ids. */
-export const NamedCursorText = whole(NAMED_CURSOR)
-export const StartText = whole(`(earliest|latest|-${SAFE}|@(${TIME}))`)
+export const ResponseCursorSchema = fullMatch(NAMED_CURSOR)
+export const StartPositionTextSchema = fullMatch(`(earliest|latest|-${SAFE}|@(${TIME}))`)
 /** A start position on a single-partition route, which also accepts a plain offset. */
-export const StartInPartitionText = whole(`(earliest|latest|-?${SAFE}|@(${TIME}))`)
+export const PartitionStartPositionSchema = fullMatch(`(earliest|latest|-?${SAFE}|@(${TIME}))`)
 /** A time, for which the `@` prefix is optional. */
-export const TimeText = whole(`@?(${TIME})`)
-export const UntilText = whole(`(latest|@(${TIME})|${CURSOR})`)
-export const TopicsText = whole(`${NAME}(,${NAME}){0,${limits.FETCH_TOPICS_MAX - 1}}`)
-export const TagsText = whole(
+export const TimeTextSchema = fullMatch(`@?(${TIME})`)
+export const UntilPositionSchema = fullMatch(`(latest|@(${TIME})|${CURSOR})`)
+export const TopicNameListSchema = fullMatch(`${NAME}(,${NAME}){0,${limits.FETCH_TOPICS_MAX - 1}}`)
+export const TagListTextSchema = fullMatch(
   `[^,]{1,${limits.TAG_BYTES_MAX}}(,[^,]{1,${limits.TAG_BYTES_MAX}}){0,${limits.BATCH_TAGS_MAX - 1}}`,
 )
 /** Base64 in the standard alphabet, with or without padding. */
-export const Base64Text = whole('([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}(==)?|[A-Za-z0-9+/]{3}=?)?')
+export const Base64TextSchema = fullMatch('([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}(==)?|[A-Za-z0-9+/]{3}=?)?')
 
 /** Returns a schema for strings that match `source` entirely. `form` describes the format in the validation error. */
-function whole(source: string, form?: string): z.ZodString {
+function fullMatch(source: string, form?: string): z.ZodString {
   return z.string().regex(new RegExp(`^${source}$`), form && `must be ${form}`)
 }

@@ -7,40 +7,40 @@ import type { PartitionStatus } from '../../../core/partition/index.ts'
 import type { TopicRoute } from '../../../core/replicas/index.ts'
 import {
   type ClusterImage,
-  healthOf,
+  partitionHealth,
   type PartitionImage,
   TOPIC_CONFIG_KEYS,
   TOPIC_SETTINGS,
   type TopicConfigKey,
   type TopicImage,
 } from '../../../core/cluster/index.ts'
-import { NameText } from './text-patterns.ts'
+import { ResourceNameSchema } from './text-patterns.ts'
 
 export { TOPIC_CONFIG_KEYS }
 
-export const TopicName = NameText.openapi({ example: 'orders' }).describe('Name of the topic.')
+export const TopicName = ResourceNameSchema.openapi({ example: 'orders' }).describe('Name of the topic.')
 
 export const PartitionNumber = z.int().min(0).max(Number.MAX_SAFE_INTEGER).describe('Partition number, starting at 0.')
-const OffsetShape = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
+const OffsetSchema = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 const count = z.int().min(1).max(limits.PARTITIONS_PER_TOPIC_MAX)
 
 /** Accepts any values. The core validates them all together and reports the allowed range of each. */
-const GivenConfig = z.record(z.string(), z.unknown())
+const UnvalidatedConfig = z.record(z.string(), z.unknown())
 
 export const TopicCreate = z.strictObject({
   partitions: z.int().optional(),
   replicationFactor: z.int().optional(),
-  config: GivenConfig.optional(),
+  config: UnvalidatedConfig.optional(),
 })
 
 export const TopicAlter = z
-  .strictObject({ config: GivenConfig.optional(), replicationFactor: z.int().optional() })
+  .strictObject({ config: UnvalidatedConfig.optional(), replicationFactor: z.int().optional() })
   .refine((given) => Object.keys(given).length > 0, { error: 'config or replicationFactor is required' })
 export const PartitionsAdd = z.strictObject({ count: z.int() })
 export const TopicTrim = z
   .strictObject({
     partition: PartitionNumber,
-    beforeOffset: OffsetShape.describe('New log start offset. Records below this offset are deleted.'),
+    beforeOffset: OffsetSchema.describe('New log start offset. Records below this offset are deleted.'),
   })
   .openapi('TopicTrim', {
     description:
@@ -59,15 +59,15 @@ export const PartitionRetire = z
 
 // --- schemas for the API document: the same bodies, with every setting listed ---
 
-const TopicConfigShape = z.strictObject(settingShapes((shape) => shape.optional())).openapi('TopicConfigPatch', {
+const TopicConfigSchema = z.strictObject(settingShapes((shape) => shape.optional())).openapi('TopicConfigPatch', {
   description: 'Settings of the topic. Omitted settings use the defaults of the broker.',
 })
 
-export const PartitionsAddShape = z
+export const PartitionsAddSchema = z
   .strictObject({ count: count.describe('Total number of partitions that the topic should have.') })
   .openapi('PartitionsAdd')
 
-export const TopicCreateShape = z
+export const TopicCreateSchema = z
   .strictObject({
     partitions: count.optional().describe('Number of partitions. Defaults to the setting of the broker.'),
     replicationFactor: z
@@ -76,11 +76,11 @@ export const TopicCreateShape = z
       .max(7)
       .optional()
       .describe('Number of replicas per partition. Defaults to the setting of the broker.'),
-    config: TopicConfigShape.optional(),
+    config: TopicConfigSchema.optional(),
   })
   .openapi('TopicCreate')
 
-export const TopicAlterShape = z
+export const TopicAlterSchema = z
   .strictObject({
     config: z
       .strictObject(settingShapes((shape) => shape.nullable().optional()))
@@ -119,25 +119,27 @@ function settingShape(key: TopicConfigKey): z.ZodType {
 }
 
 /** An offset that is null if it is unavailable from the partition leader, which is its only source. */
-const Known = OffsetShape.nullable()
+const NullableOffset = OffsetSchema.nullable()
 
-export const PartitionShape = z
+export const PartitionSchema = z
   .object({
     topic: TopicName,
     partition: z.int().describe('Partition number, starting at 0.'),
     state: z
       .enum(['active', 'retiring'])
       .describe('State of the partition. A `retiring` partition accepts no new records and will be removed.'),
-    logStartOffset: Known.describe('Offset of the oldest retained record. Null if the leader is unavailable.'),
-    localStartOffset: Known.describe(
+    logStartOffset: NullableOffset.describe('Offset of the oldest retained record. Null if the leader is unavailable.'),
+    localStartOffset: NullableOffset.describe(
       'Offset of the oldest record on the local disk of the leader. Older records are read from the archive. ' +
         'Null if the leader is unavailable.',
     ),
-    highWatermark: Known.describe(
+    highWatermark: NullableOffset.describe(
       'Offset after the last committed record. Null if the leader is unavailable or has not yet confirmed the commit point.',
     ),
-    logEndOffset: Known.describe('Offset that the next appended record will get. Null if the leader is unavailable.'),
-    lastStableOffset: Known.describe(
+    logEndOffset: NullableOffset.describe(
+      'Offset that the next appended record will get. Null if the leader is unavailable.',
+    ),
+    lastStableOffset: NullableOffset.describe(
       'Offset up to which consumers can read with committed isolation. It is below the high watermark while a ' +
         'transaction is open. Null if the high watermark is null.',
     ),
@@ -181,13 +183,13 @@ export const PartitionShape = z
   })
   .openapi('Partition')
 
-export const TopicShape = z
+export const TopicSchema = z
   .object({
     topic: TopicName,
     topicId: z.string().describe('Unique id of the topic. A topic that is recreated with the same name gets a new id.'),
     createdAt: z.iso.datetime().describe('Time when the topic was created.'),
     replicationFactor: z.int().describe('Target number of replicas per partition.'),
-    partitions: z.array(PartitionShape).describe('The partitions of the topic.'),
+    partitions: z.array(PartitionSchema).describe('The partitions of the topic.'),
     config: z
       .record(
         z.enum(TOPIC_CONFIG_KEYS as [TopicConfigKey, ...TopicConfigKey[]]),
@@ -204,23 +206,23 @@ export const TopicShape = z
   })
   .openapi('Topic')
 
-export const TopicDeletedShape = z
+export const TopicDeletedSchema = z
   .object({
     topic: TopicName,
     topicId: z.string().describe('Unique id of the topic. A topic that is recreated with the same name gets a new id.'),
   })
   .openapi('TopicDeleted')
-export const TrimmedShape = z
+export const TrimResponseSchema = z
   .object({
     topic: TopicName,
     partition: z.int().describe('Partition number, starting at 0.'),
-    logStartOffset: OffsetShape.describe('Offset of the oldest record that remains.'),
+    logStartOffset: OffsetSchema.describe('Offset of the oldest record that remains.'),
   })
   .openapi('Trimmed')
 
-export type PartitionView = z.output<typeof PartitionShape>
-export type TopicView = z.output<typeof TopicShape>
-export type TrimmedView = z.output<typeof TrimmedShape>
+export type PartitionView = z.output<typeof PartitionSchema>
+export type TopicView = z.output<typeof TopicSchema>
+export type TrimResponseView = z.output<typeof TrimResponseSchema>
 
 /** Builds the API view of a partition. `status` is null if the leader is unavailable. */
 export function partitionView(
@@ -251,7 +253,7 @@ export function partitionView(
     removing: [...removing],
     isr: [...isr],
     elr: [...elr],
-    health: isDamaged ? 'damaged' : healthOf(topic, image),
+    health: isDamaged ? 'damaged' : partitionHealth(topic, image),
     damaged: isDamaged,
   }
 }
@@ -259,10 +261,10 @@ export function partitionView(
 export function topicView(
   cluster: ClusterImage,
   topic: TopicImage,
-  picture: TopicRoute,
+  route: TopicRoute,
   statuses: ReadonlyMap<number, PartitionStatus>,
 ): TopicView {
-  const { resolved } = picture
+  const { resolved } = route
   const config = Object.fromEntries(
     TOPIC_CONFIG_KEYS.map((key) => [key, { value: resolved.config[key], source: resolved.sources[key] }]),
   ) as TopicView['config']

@@ -5,24 +5,27 @@ import { PartitionSet } from '../../../../src/core/groups/machine/partition-set.
 import { rangeAssignment } from '../../../../src/core/groups/machine/assign/range.ts'
 import { type AssignorMember, stickyAssignment } from '../../../../src/core/groups/machine/assign/sticky.ts'
 import type { Assignment } from '../../../../src/core/groups/index.ts'
-import { topicId } from './group-rig.ts'
+import { topicIdFromLetter } from './group-rig.ts'
 
-type Division = ReadonlyMap<string, Assignment>
+type AssignmentsByMember = ReadonlyMap<string, Assignment>
 
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, i) => i)
-const topicOf = (letter: string, partitions: number) => ({ id: topicId(letter), partitions: numbers(partitions) })
+const topicOf = (letter: string, partitions: number) => ({
+  id: topicIdFromLetter(letter),
+  partitions: numbers(partitions),
+})
 const load = (part: Assignment): number => part.reduce((sum, { partitions }) => sum + partitions.length, 0)
-const loads = (division: Division): number[] => [...division.values()].map(load)
+const loads = (division: AssignmentsByMember): number[] => [...division.values()].map(load)
 
-function* pairs(part: Assignment): Iterable<string> {
+function* partitionKeys(part: Assignment): Iterable<string> {
   for (const { topicId: id, partitions } of part) for (const partition of partitions) yield `${id}/${partition}`
 }
 
 /** Maps each partition to its member. Fails if a partition is assigned to two members. */
-function ownersOf(division: Division): Map<string, string> {
+function ownersOf(division: AssignmentsByMember): Map<string, string> {
   const owners = new Map<string, string>()
   for (const [member, part] of division) {
-    for (const pair of pairs(part)) {
+    for (const pair of partitionKeys(part)) {
       expect(owners.has(pair)).toBe(false)
       owners.set(pair, member)
     }
@@ -30,7 +33,7 @@ function ownersOf(division: Division): Map<string, string> {
   return owners
 }
 
-function expectWhole(members: readonly AssignorMember[], division: Division): void {
+function expectCompleteAssignment(members: readonly AssignorMember[], division: AssignmentsByMember): void {
   expect([...division.keys()].sort()).toEqual(members.map(({ member }) => member).sort())
   const owners = ownersOf(division)
   const topics = new Map(members.flatMap(({ topics: of }) => of.map((topic) => [topic.id, topic])))
@@ -47,46 +50,49 @@ function expectWhole(members: readonly AssignorMember[], division: Division): vo
 
 // Generators for topics, subscriptions and previous assignments.
 
-interface Shape {
+interface SubscriptionLayout {
   topics: number[]
   /** One bit mask per member, with a bit set for each subscribed topic. */
   subscriptions: number[]
 }
 
-const LETTERS = 'opqrst'
+const TOPIC_LETTERS = 'opqrst'
 
 /** Builds the members with their previous assignments, which may include partitions and topics that no longer exist. */
 function membersOf(
-  { topics, subscriptions }: Shape,
+  { topics, subscriptions }: SubscriptionLayout,
   before: ReadonlyMap<string, Assignment> = new Map(),
 ): AssignorMember[] {
   return subscriptions.map((bits, i) => ({
     member: `m${i}`,
-    topics: topics.flatMap((partitions, t) => ((bits >> t) & 1 ? [topicOf(LETTERS[t], partitions)] : [])),
+    topics: topics.flatMap((partitions, t) => ((bits >> t) & 1 ? [topicOf(TOPIC_LETTERS[t], partitions)] : [])),
     previous: before.get(`m${i}`) ?? [],
   }))
 }
 
-const uneven = fc.record({
+const mixedSubscriptions = fc.record({
   topics: fc.array(fc.integer({ min: 1, max: 9 }), { minLength: 1, maxLength: 5 }),
   subscriptions: fc.array(fc.integer({ min: 1, max: 31 }), { minLength: 1, maxLength: 7 }),
 })
-const alike = fc
+const identicalSubscriptions = fc
   .record({
     topics: fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1, maxLength: 4 }),
     members: fc.integer({ min: 1, max: 12 }),
   })
-  .map(({ topics, members }): Shape => ({ topics, subscriptions: Array.from({ length: members }, () => 31) }))
+  .map(({ topics, members }): SubscriptionLayout => ({
+    topics,
+    subscriptions: Array.from({ length: members }, () => 31),
+  }))
 
 /** Returns a pseudo-random assignment in which each partition has at most one owner. */
-function scattered(shape: Shape, seed: number): Map<string, Assignment> {
+function randomAssignment(shape: SubscriptionLayout, seed: number): Map<string, Assignment> {
   const sets = shape.subscriptions.map(() => new PartitionSet())
   let state = seed
   shape.topics.forEach((partitions, t) => {
     for (let partition = 0; partition < partitions; partition++) {
       state = (Math.imul(state, 1_103_515_245) + 12_345) >>> 0
       const member = (state >>> 8) % (sets.length + 1)
-      if (member < sets.length) sets[member].add(topicId(LETTERS[t]), partition)
+      if (member < sets.length) sets[member].add(topicIdFromLetter(TOPIC_LETTERS[t]), partition)
     }
   })
   return new Map(sets.map((set, i) => [`m${i}`, set.toAssignment()]))
@@ -98,7 +104,7 @@ function scattered(shape: Shape, seed: number): Map<string, Assignment> {
  * Returns the minimum sum of squared member loads over all possible assignments, by exhaustive search. The partitions
  * of a topic are treated as interchangeable.
  */
-function leastSquares({ topics, subscriptions }: Shape): number {
+function leastSquares({ topics, subscriptions }: SubscriptionLayout): number {
   let reached = new Set([subscriptions.map(() => 0).join()])
   topics.forEach((partitions, t) => {
     const able = subscriptions.flatMap((bits, i) => ((bits >> t) & 1 ? [i] : []))
@@ -132,10 +138,10 @@ function fewestMoves(kept: readonly number[], partitions: number): number {
   return moves
 }
 
-function movesBetween(before: Division, after: Division): number {
+function movesBetween(before: AssignmentsByMember, after: AssignmentsByMember): number {
   const owners = ownersOf(after)
   let moves = 0
-  for (const [member, part] of before) for (const pair of pairs(part)) if (owners.get(pair) !== member) moves++
+  for (const [member, part] of before) for (const pair of partitionKeys(part)) if (owners.get(pair) !== member) moves++
   return moves
 }
 
@@ -147,9 +153,9 @@ describe('sticky assignor', () => {
     })
     fc.assert(
       fc.property(small, fc.nat(), (shape, seed) => {
-        const members = membersOf(shape, scattered(shape, seed))
+        const members = membersOf(shape, randomAssignment(shape, seed))
         const division = stickyAssignment(members)
-        expectWhole(members, division)
+        expectCompleteAssignment(members, division)
         const squares = loads(division).reduce((sum, count) => sum + count ** 2, 0)
         expect(squares).toBe(leastSquares(shape))
       }),
@@ -159,8 +165,8 @@ describe('sticky assignor', () => {
 
   test('moves no partition if members and topics are unchanged', () => {
     fc.assert(
-      fc.property(uneven, fc.nat(), (shape, seed) => {
-        const division = stickyAssignment(membersOf(shape, scattered(shape, seed)))
+      fc.property(mixedSubscriptions, fc.nat(), (shape, seed) => {
+        const division = stickyAssignment(membersOf(shape, randomAssignment(shape, seed)))
         expect(stickyAssignment(membersOf(shape, division))).toEqual(division)
       }),
       { numRuns: 300 },
@@ -169,8 +175,8 @@ describe('sticky assignor', () => {
 
   test('moves the minimum number of partitions if all members have the same subscription', () => {
     fc.assert(
-      fc.property(alike, fc.nat(), (shape, seed) => {
-        const before = scattered(shape, seed)
+      fc.property(identicalSubscriptions, fc.nat(), (shape, seed) => {
+        const before = randomAssignment(shape, seed)
         const division = stickyAssignment(membersOf(shape, before))
         const total = shape.topics.reduce((sum, partitions) => sum + partitions, 0)
         expect(Math.max(...loads(division)) - Math.min(...loads(division))).toBeLessThanOrEqual(1)
@@ -182,9 +188,9 @@ describe('sticky assignor', () => {
 
   test('limits the partition moves in proportion to the share of a member that joins or leaves', () => {
     fc.assert(
-      fc.property(uneven, fc.nat(), (shape, seed) => {
-        const before = stickyAssignment(membersOf(shape, scattered(shape, seed)))
-        const fewer: Shape = { ...shape, subscriptions: shape.subscriptions.slice(0, -1) }
+      fc.property(mixedSubscriptions, fc.nat(), (shape, seed) => {
+        const before = stickyAssignment(membersOf(shape, randomAssignment(shape, seed)))
+        const fewer: SubscriptionLayout = { ...shape, subscriptions: shape.subscriptions.slice(0, -1) }
         const kept = new Map([...before].slice(0, -1))
         if (kept.size === 0) return
         const after = stickyAssignment(membersOf(fewer, kept))
@@ -199,7 +205,7 @@ describe('sticky assignor', () => {
   })
 
   test('gives partitions that two members claim to the member that is listed first', () => {
-    const claim = [{ topicId: topicId('o'), partitions: [0, 1] }]
+    const claim = [{ topicId: topicIdFromLetter('o'), partitions: [0, 1] }]
     const topics = [topicOf('o', 4)]
     const division = stickyAssignment([
       { member: 'later', topics, previous: claim },
@@ -210,7 +216,7 @@ describe('sticky assignor', () => {
 
   test('balances 10,000 partitions over 1,000 members and moves only 9 when another member joins', () => {
     const topics = numbers(10).map((i) => ({
-      id: LETTERS[0].repeat(19).concat(String.fromCodePoint(97 + i)) as TopicId,
+      id: TOPIC_LETTERS[0].repeat(19).concat(String.fromCodePoint(97 + i)) as TopicId,
       partitions: numbers(1_000),
     }))
     const member = (i: number): AssignorMember => ({ member: `m${i}`, topics, previous: [] })
@@ -224,16 +230,17 @@ describe('sticky assignor', () => {
 describe('range assignor', () => {
   test('splits each topic into contiguous ranges of nearly equal size, in order of member name', () => {
     fc.assert(
-      fc.property(uneven, (shape) => {
+      fc.property(mixedSubscriptions, (shape) => {
         const members = membersOf(shape)
         const division = rangeAssignment(members)
-        expectWhole(members, division)
+        expectCompleteAssignment(members, division)
         for (const [t, partitions] of shape.topics.entries()) {
           const runs = members
-            .filter(({ topics }) => topics.some(({ id }) => id === topicId(LETTERS[t])))
+            .filter(({ topics }) => topics.some(({ id }) => id === topicIdFromLetter(TOPIC_LETTERS[t])))
             .map(
               ({ member }) =>
-                division.get(member)!.find(({ topicId: id }) => id === topicId(LETTERS[t]))?.partitions ?? [],
+                division.get(member)!.find(({ topicId: id }) => id === topicIdFromLetter(TOPIC_LETTERS[t]))
+                  ?.partitions ?? [],
             )
           if (runs.length === 0) continue
           expect(runs.flat()).toEqual(numbers(partitions))

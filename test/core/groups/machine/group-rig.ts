@@ -9,24 +9,24 @@ import {
   GroupMachine,
   type GroupMachineOptions,
   type GroupRecord,
-  groupRecords,
+  groupRecordCodec,
   type GroupReply,
-  type GroupTopics,
+  type GroupTopicLookup,
   type GroupView,
-  type Join,
+  type JoinCommand,
   type MemberView,
   type OffsetCommit,
 } from '../../../../src/core/groups/index.ts'
 import type { StoredRecord, TimerChange } from '../../../../src/core/machine/index.ts'
 
-export const topicId = (letter: string): TopicId => letter.repeat(20) as TopicId
+export const topicIdFromLetter = (letter: string): TopicId => letter.repeat(20) as TopicId
 
-class RigTopics implements GroupTopics {
+class FakeGroupTopics implements GroupTopicLookup {
   readonly named = new Map<string, { id: TopicId; partitions: number[]; isOpening?: boolean }>()
   readonly deleted = new Set<TopicId>()
   end = 1_000
 
-  create(name: string, partitions: number, id: TopicId = topicId(name[0])): TopicId {
+  create(name: string, partitions: number, id: TopicId = topicIdFromLetter(name[0])): TopicId {
     this.named.set(name, { id, partitions: Array.from({ length: partitions }, (_, i) => i) })
     return id
   }
@@ -62,22 +62,22 @@ class RigTopics implements GroupTopics {
   }
 }
 
-interface Due {
+interface PendingTimer {
   at: number
   order: number
   command: GroupCommand
 }
 
-export const START = 1_790_000_000_000
+export const START_TIME_MS = 1_790_000_000_000
 
-export class GroupRig {
-  readonly topics = new RigTopics()
+export class GroupMachineRig {
+  readonly topics = new FakeGroupTopics()
   readonly log: StoredRecord[] = []
   readonly lines: string[] = []
   machine: GroupMachine
   nowMs = 0
   readonly #options: Partial<GroupMachineOptions>
-  readonly #timers = new Map<string, Due>()
+  readonly #timers = new Map<string, PendingTimer>()
   #order = 0
 
   constructor(options: Partial<GroupMachineOptions> = {}) {
@@ -88,7 +88,7 @@ export class GroupRig {
   // Commands.
 
   ask(command: GroupCommand): GroupReply {
-    const { records, reply, timers = [] } = this.machine.decide(command, START + this.nowMs)
+    const { records, reply, timers = [] } = this.machine.decide(command, START_TIME_MS + this.nowMs)
     let bytes = 0
     for (const record of records) bytes += this.#keep(record)
     expect(bytes).toBeLessThanOrEqual(limits.BATCH_BYTES_MAX / 2)
@@ -103,7 +103,7 @@ export class GroupRig {
     return reply as Extract<GroupReply, { kind: Kind }>
   }
 
-  join(member: string, more: Partial<Join> = {}) {
+  join(member: string, more: Partial<JoinCommand> = {}) {
     return this.get({ kind: 'join', group: 'g', member, topics: ['orders'], ...more }, 'joined')
   }
 
@@ -128,7 +128,7 @@ export class GroupRig {
   pass(ms: number): void {
     const end = this.nowMs + ms
     for (;;) {
-      let next: [string, Due] | null = null
+      let next: [string, PendingTimer] | null = null
       for (const entry of this.#timers) {
         const isNearer = next === null || entry[1].at < next[1].at
         if (isNearer || (entry[1].at === next![1].at && entry[1].order < next![1].order)) next = entry
@@ -160,7 +160,7 @@ export class GroupRig {
   reload(): void {
     this.#timers.clear()
     this.machine = this.#create()
-    for (const stored of this.log) this.#set(this.machine.apply(groupRecords.decode(stored)))
+    for (const stored of this.log) this.#set(this.machine.apply(groupRecordCodec.decode(stored)))
   }
 
   // State inspection.
@@ -174,7 +174,7 @@ export class GroupRig {
   }
 
   /** Returns the committed offsets of one topic, keyed by partition. */
-  committed(id = topicId('o')): Record<number, number> {
+  committed(id = topicIdFromLetter('o')): Record<number, number> {
     const { offsets } = this.get({ kind: 'describe', group: 'g' }, 'described')
     return Object.fromEntries(offsets.filter((o) => o.topicId === id).map((o) => [o.partition, o.nextOffset]))
   }
@@ -184,7 +184,7 @@ export class GroupRig {
     act()
     this.settle()
     const group = this.group()
-    const members = [...group.members.values()].map(memberText).join('   ')
+    const members = [...group.members.values()].map(formatMember).join('   ')
     const seconds = `${this.nowMs / 1000} s`.padStart(5)
     this.lines.push(`${seconds}  ${what.padEnd(30)}${group.state.padEnd(13)}${members}`.trimEnd())
   }
@@ -205,9 +205,9 @@ export class GroupRig {
   }
 
   #keep(record: GroupRecord): number {
-    const stored = groupRecords.encode(record)
+    const stored = groupRecordCodec.encode(record)
     this.log.push(stored)
-    const decoded = groupRecords.decode(stored)
+    const decoded = groupRecordCodec.decode(stored)
     expect(decoded).toEqual(record)
     this.#set(this.machine.apply(decoded))
     return stored.key!.length + (stored.value?.length ?? 0)
@@ -226,7 +226,7 @@ export class GroupRig {
  * Formats a member for the transcript. `a@3 [0 1] -[2 3] +[4]` is member `a` at generation 3, which owns partitions 0
  * and 1, must revoke 2 and 3, and waits for 4.
  */
-function memberText({ member, generation, state, assignment, revoke, target }: MemberView): string {
+function formatMember({ member, generation, state, assignment, revoke, target }: MemberView): string {
   const numbers = (of: MemberView['assignment']): number[] => of.flatMap(({ partitions }) => partitions)
   const held = numbers(assignment)
   const awaited = numbers(target).filter((partition) => !held.includes(partition))

@@ -1,15 +1,15 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../../fast-check.ts'
 import { limits, type TopicId } from '../../../../src/core/base/index.ts'
-import { type GroupCommand, groupRecords, type GroupReply } from '../../../../src/core/groups/index.ts'
-import { UnreadableRecord } from '../../../../src/core/machine/index.ts'
-import { GroupRig, topicId } from './group-rig.ts'
+import { type GroupCommand, groupRecordCodec, type GroupReply } from '../../../../src/core/groups/index.ts'
+import { UnreadableRecordError } from '../../../../src/core/machine/index.ts'
+import { GroupMachineRig, topicIdFromLetter } from './group-rig.ts'
 
-const ORDERS = topicId('o')
+const ORDERS = topicIdFromLetter('o')
 
 describe('group rebalance that exceeds the batch size limit', () => {
   test('splits the rebalance into several batches and completes it automatically', () => {
-    const rig = new GroupRig({ planted: { draftBytesMax: 3_000 } })
+    const rig = new GroupMachineRig({ planted: { draftBytesMax: 3_000 } })
     rig.topics.create('orders', 60)
     for (let i = 0; i < 20; i++) {
       rig.join(`m${i}`)
@@ -27,7 +27,7 @@ describe('group rebalance that exceeds the batch size limit', () => {
   })
 
   test('resumes a split rebalance after the state machine is reloaded', () => {
-    const rig = new GroupRig({ planted: { draftBytesMax: 3_000 } })
+    const rig = new GroupMachineRig({ planted: { draftBytesMax: 3_000 } })
     rig.topics.create('orders', 60)
     for (let i = 0; i < 20; i++) {
       rig.join(`m${i}`)
@@ -42,7 +42,7 @@ describe('group rebalance that exceeds the batch size limit', () => {
   })
 
   test('stays within the batch limit with the longest names and the maximum numbers of topics and partitions', () => {
-    const rig = new GroupRig()
+    const rig = new GroupMachineRig()
     const topics: string[] = []
     for (let i = 0; i < limits.GROUP_TOPICS_MAX; i++) {
       const name = `${i}`.padStart(249, 't')
@@ -82,7 +82,7 @@ describe('group rebalance that exceeds the batch size limit', () => {
 
 describe('group record format', () => {
   test('stores member and group records in the released format', () => {
-    const rig = new GroupRig({ knowsBegun: () => false })
+    const rig = new GroupMachineRig({ knowsBegun: () => false })
     rig.topics.create('orders', 4)
     rig.join('a', { static: 'first', tags: ['x'] })
     rig.join('b', { sessionMs: 10_000 })
@@ -120,7 +120,7 @@ describe('group record format', () => {
       value: value === null ? null : new TextEncoder().encode(value),
     })
     const good = '{"nextOffset":1,"leaderEpoch":null,"metadata":null,"committedAt":1}'
-    expect(groupRecords.decode(text(`offset/g/${ORDERS}/1`, good))).toEqual({
+    expect(groupRecordCodec.decode(text(`offset/g/${ORDERS}/1`, good))).toEqual({
       kind: 'offset',
       group: 'g',
       topicId: ORDERS,
@@ -142,9 +142,9 @@ describe('group record format', () => {
       ['group/g', good],
       ['group/a b', null],
     ] as const) {
-      expect(() => groupRecords.decode(text(key, value))).toThrow(UnreadableRecord)
+      expect(() => groupRecordCodec.decode(text(key, value))).toThrow(UnreadableRecordError)
     }
-    expect(() => groupRecords.decode({ key: null, value: text('', good).value })).toThrow(UnreadableRecord)
+    expect(() => groupRecordCodec.decode({ key: null, value: text('', good).value })).toThrow(UnreadableRecordError)
   })
 })
 
@@ -152,7 +152,7 @@ describe('group record format', () => {
 
 const member = fc.constantFrom('a', 'b', 'c', 'd')
 const partition = fc.integer({ min: 0, max: 5 })
-type Step = (rig: GroupRig) => unknown
+type Step = (rig: GroupMachineRig) => unknown
 
 const steps: fc.Arbitrary<Step> = fc.oneof(
   fc.record({ member, topics: fc.subarray(['orders', 'payments'], { minLength: 1 }), isStatic: fc.boolean() }).map(
@@ -215,7 +215,7 @@ const steps: fc.Arbitrary<Step> = fc.oneof(
 test('random group commands never give a partition two owners or lower a generation, and the compacted log restores the same state', () => {
   fc.assert(
     fc.property(fc.array(steps, { maxLength: 60, size: 'max' }), (asked) => {
-      const rig = new GroupRig()
+      const rig = new GroupMachineRig()
       rig.topics.create('orders', 6)
       rig.topics.create('payments', 2)
       const generations = new Map<string, number>()
@@ -235,7 +235,7 @@ test('random group commands never give a partition two owners or lower a generat
           expect(generation).toBeGreaterThanOrEqual(generations.get(name) ?? 1)
           // An unchanged generation implies the same owned partitions, including those being revoked.
           if (known?.generation === generation) {
-            expect(heldOf(assignment, revoke)).toEqual(heldOf(known.assignment, known.revoke))
+            expect(sortedPartitionKeys(assignment, revoke)).toEqual(sortedPartitionKeys(known.assignment, known.revoke))
           }
           generations.set(name, generation)
         }
@@ -246,9 +246,9 @@ test('random group commands never give a partition two owners or lower a generat
       rig.compact()
       rig.reload()
       expect(rig.machine.view()).toEqual(live)
-      expect(sorted(rig.ask({ kind: 'describe', group: 'g' }))).toEqual(sorted(offsets))
+      expect(normalizeReply(rig.ask({ kind: 'describe', group: 'g' }))).toEqual(normalizeReply(offsets))
       // A state machine restored from a snapshot has the same state.
-      const records = [...rig.machine.snapshot()].map((record) => groupRecords.encode(record))
+      const records = [...rig.machine.snapshot()].map((record) => groupRecordCodec.encode(record))
       rig.log.splice(0, Infinity, ...records)
       rig.reload()
       expect(rig.machine.view()).toEqual(live)
@@ -260,14 +260,14 @@ test('random group commands never give a partition two owners or lower a generat
   )
 })
 
-type Lists = readonly { readonly topicId: TopicId; readonly partitions: readonly number[] }[]
+type PartitionLists = readonly { readonly topicId: TopicId; readonly partitions: readonly number[] }[]
 
-function heldOf(...lists: readonly Lists[]): string[] {
+function sortedPartitionKeys(...lists: readonly PartitionLists[]): string[] {
   const all = lists.flat().flatMap(({ topicId: id, partitions }) => partitions.map((each) => `${id}/${each}`))
   return all.sort()
 }
 
-function sorted(reply: GroupReply): unknown {
+function normalizeReply(reply: GroupReply): unknown {
   if (reply.kind !== 'described') return reply
   const [offsets, pending] = [reply.offsets, reply.pending].map((list) => list.map((one) => JSON.stringify(one)).sort())
   return { ...reply, offsets, pending }

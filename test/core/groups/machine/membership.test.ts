@@ -1,20 +1,20 @@
 import { describe, expect, test } from 'bun:test'
-import { GroupRig, topicId } from './group-rig.ts'
+import { GroupMachineRig, topicIdFromLetter } from './group-rig.ts'
 
-const ORDERS = topicId('o')
+const ORDERS = topicIdFromLetter('o')
 
-function rigOf(partitions = 4): GroupRig {
-  const rig = new GroupRig()
+function createRigWithOrders(partitions = 4): GroupMachineRig {
+  const rig = new GroupMachineRig()
   rig.topics.create('orders', partitions)
   return rig
 }
 
-const at = (partition: number, nextOffset: number) => ({ topicId: ORDERS, partition, nextOffset })
-const list = (...partitions: number[]) => [{ topicId: ORDERS, partitions }]
+const offsetAt = (partition: number, nextOffset: number) => ({ topicId: ORDERS, partition, nextOffset })
+const ordersPartitions = (...partitions: number[]) => [{ topicId: ORDERS, partitions }]
 
 describe('joining a group', () => {
   test('a repeated identical join returns the same reply and writes no record', () => {
-    const rig = rigOf()
+    const rig = createRigWithOrders()
     const first = rig.join('a', { from: 'latest', tags: ['x', 'y'] })
     const { length } = rig.log
     expect(rig.join('a')).toEqual(first)
@@ -23,27 +23,27 @@ describe('joining a group', () => {
   })
 
   test('a join with takeOver fences the previous process and reports that it was replaced', () => {
-    const rig = rigOf()
+    const rig = createRigWithOrders()
     const before = rig.join('a').member
     rig.poll('a')
     const after = rig.join('a', { takeOver: true }).member
-    expect(after).toMatchObject({ assignment: list(0, 1, 2, 3), generation: before.generation + 1 })
+    expect(after).toMatchObject({ assignment: ordersPartitions(0, 1, 2, 3), generation: before.generation + 1 })
     const late = { group: 'g', member: 'a', generation: before.generation }
     const refusal = { kind: 'fenced', currentGeneration: after.generation, isReplaced: true }
     expect(rig.ask({ kind: 'heartbeat', ...late, owned: null, waitMs: 0 })).toMatchObject(refusal)
-    expect(rig.ask({ kind: 'commit', ...late, offsets: [at(0, 0)] })).toMatchObject(refusal)
+    expect(rig.ask({ kind: 'commit', ...late, offsets: [offsetAt(0, 0)] })).toMatchObject(refusal)
     expect(rig.ask({ kind: 'leave', ...late })).toMatchObject(refusal)
     expect(rig.ask({ kind: 'leave', ...late, generation: after.generation })).toEqual({ kind: 'left' })
   })
 
   test("a rejoin replaces the member's topics and session timeout", () => {
-    const rig = rigOf()
+    const rig = createRigWithOrders()
     rig.topics.create('payments', 2)
     rig.join('a')
     rig.join('a', { topics: ['payments'], sessionMs: 10_000 })
     expect(rig.member('a').state).toBe('revoking')
     rig.poll('a')
-    expect(rig.member('a').assignment).toEqual([{ topicId: topicId('p'), partitions: [0, 1] }])
+    expect(rig.member('a').assignment).toEqual([{ topicId: topicIdFromLetter('p'), partitions: [0, 1] }])
     rig.pass(9_999)
     expect(rig.group().members.size).toBe(1)
     rig.pass(1)
@@ -51,17 +51,17 @@ describe('joining a group', () => {
   })
 
   test('assigns the partitions of a subscribed topic once that topic is created', () => {
-    const rig = new GroupRig()
+    const rig = new GroupMachineRig()
     expect(rig.join('a').member).toMatchObject({ assignment: [], state: 'stable' })
     rig.topics.create('orders', 2)
     rig.ask({ kind: 'refresh', group: 'g' })
-    expect(rig.member('a').assignment).toEqual(list(0, 1))
+    expect(rig.member('a').assignment).toEqual(ordersPartitions(0, 1))
   })
 })
 
 describe('partition revocation', () => {
-  function revoking(): GroupRig {
-    const rig = rigOf()
+  function revoking(): GroupMachineRig {
+    const rig = createRigWithOrders()
     rig.join('a')
     rig.join('b')
     return rig
@@ -69,26 +69,32 @@ describe('partition revocation', () => {
 
   test('reassigns revoked partitions only after a heartbeat reports that the member owns none of them', () => {
     const rig = revoking()
-    const told = rig.heartbeat('a', { generation: 1, owned: list(0, 1, 2, 3) })
-    expect(told).toMatchObject({ member: { state: 'revoking', assignment: list(0, 1), revoke: list(2, 3) } })
-    rig.heartbeat('a', { generation: 1, owned: list(0, 3) })
+    const told = rig.heartbeat('a', { generation: 1, owned: ordersPartitions(0, 1, 2, 3) })
+    expect(told).toMatchObject({
+      member: { state: 'revoking', assignment: ordersPartitions(0, 1), revoke: ordersPartitions(2, 3) },
+    })
+    rig.heartbeat('a', { generation: 1, owned: ordersPartitions(0, 3) })
     rig.heartbeat('a', { generation: 1 })
     expect(rig.member('b').assignment).toEqual([])
-    rig.heartbeat('a', { generation: 1, owned: list(0, 1) })
-    expect(rig.member('b').assignment).toEqual(list(2, 3))
+    rig.heartbeat('a', { generation: 1, owned: ordersPartitions(0, 1) })
+    expect(rig.member('b').assignment).toEqual(ordersPartitions(2, 3))
   })
 
   test('does not complete a revocation while a poll still lists a revoked partition as owned', () => {
     const rig = revoking()
-    const poll = (owned: ReturnType<typeof list>) =>
+    const poll = (owned: ReturnType<typeof ordersPartitions>) =>
       rig.ask({ kind: 'poll', group: 'g', member: 'a', generation: null, commit: [], owned, waitMs: 0 })
-    expect(poll(list(0, 1, 2))).toMatchObject({ member: { state: 'revoking', revoke: list(2, 3) } })
-    expect(poll(list(0, 1))).toMatchObject({ member: { state: 'stable', assignment: list(0, 1) } })
-    expect(rig.member('b').assignment).toEqual(list(2, 3))
+    expect(poll(ordersPartitions(0, 1, 2))).toMatchObject({
+      member: { state: 'revoking', revoke: ordersPartitions(2, 3) },
+    })
+    expect(poll(ordersPartitions(0, 1))).toMatchObject({
+      member: { state: 'stable', assignment: ordersPartitions(0, 1) },
+    })
+    expect(rig.member('b').assignment).toEqual(ordersPartitions(2, 3))
   })
 
   test('a request with a generation from before the partition was assigned does not complete its revocation', () => {
-    const rig = rigOf()
+    const rig = createRigWithOrders()
     rig.join('a')
     rig.join('b')
     rig.poll('a')
@@ -106,8 +112,8 @@ describe('partition revocation', () => {
 
   test('accepts commits for partitions being revoked, including in the poll that completes the revocation', () => {
     const rig = revoking()
-    expect(rig.commit('a', [at(3, 7)], 1)).toEqual({ kind: 'committed' })
-    expect(rig.poll('a', [at(0, 1), at(2, 5)], 1)).toMatchObject({
+    expect(rig.commit('a', [offsetAt(3, 7)], 1)).toEqual({ kind: 'committed' })
+    expect(rig.poll('a', [offsetAt(0, 1), offsetAt(2, 5)], 1)).toMatchObject({
       kind: 'polled',
       positions: [
         { partition: 0, nextOffset: 1 },
@@ -120,14 +126,17 @@ describe('partition revocation', () => {
         { partition: 3, nextOffset: 7 },
       ],
     })
-    expect(rig.commit('a', [at(3, 8)])).toMatchObject({ kind: 'not-held', partition: 3 })
+    expect(rig.commit('a', [offsetAt(3, 8)])).toMatchObject({ kind: 'not-held', partition: 3 })
   })
 
   test("a retried poll succeeds without overwriting the offsets of the partition's new owner", () => {
     const rig = revoking()
-    rig.poll('a', [at(0, 4), at(2, 5)], 1)
-    rig.poll('b', [at(2, 9)])
-    expect(rig.poll('a', [at(0, 4), at(2, 5)])).toMatchObject({ kind: 'polled', member: { assignment: list(0, 1) } })
+    rig.poll('a', [offsetAt(0, 4), offsetAt(2, 5)], 1)
+    rig.poll('b', [offsetAt(2, 9)])
+    expect(rig.poll('a', [offsetAt(0, 4), offsetAt(2, 5)])).toMatchObject({
+      kind: 'polled',
+      member: { assignment: ordersPartitions(0, 1) },
+    })
     expect(rig.committed()).toEqual({ 0: 4, 2: 9 })
   })
 
@@ -136,18 +145,18 @@ describe('partition revocation', () => {
     rig.leave('b')
     expect(rig.member('a')).toMatchObject({
       state: 'revoking',
-      assignment: list(0, 1),
-      revoke: list(2, 3),
-      target: list(0, 1, 2, 3),
+      assignment: ordersPartitions(0, 1),
+      revoke: ordersPartitions(2, 3),
+      target: ordersPartitions(0, 1, 2, 3),
     })
     rig.poll('a')
-    expect(rig.member('a')).toMatchObject({ state: 'stable', assignment: list(0, 1, 2, 3) })
+    expect(rig.member('a')).toMatchObject({ state: 'stable', assignment: ordersPartitions(0, 1, 2, 3) })
   })
 })
 
 describe('group member timeouts', () => {
   test('a parked poll keeps the session alive, and the session timeout restarts when the poll returns', () => {
-    const rig = rigOf()
+    const rig = createRigWithOrders()
     rig.join('a', { sessionMs: 10_000 })
     rig.ask({ kind: 'poll', group: 'g', member: 'a', generation: null, commit: [], waitMs: 60_000 })
     rig.pass(69_999)
@@ -160,9 +169,9 @@ describe('group member timeouts', () => {
   })
 
   test('heartbeats reset the poll timeout only while the member has committed all available records', () => {
-    const rig = rigOf(1)
+    const rig = createRigWithOrders(1)
     rig.join('a', { pollMs: 30_000 })
-    rig.commit('a', [at(0, 1_000)])
+    rig.commit('a', [offsetAt(0, 1_000)])
     const beat = (seconds: number): void => {
       for (let i = 0; i < seconds; i += 5) {
         rig.pass(5_000)
@@ -179,7 +188,7 @@ describe('group member timeouts', () => {
   })
 
   test("a join by another member does not extend a member's session", () => {
-    const rig = rigOf()
+    const rig = createRigWithOrders()
     rig.join('a', { sessionMs: 30_000 })
     rig.pass(20_000)
     rig.join('b')
@@ -190,20 +199,20 @@ describe('group member timeouts', () => {
   })
 
   test('runs a single rebalance if many sessions expire at the same time', () => {
-    const rig = rigOf()
+    const rig = createRigWithOrders()
     for (let i = 0; i < 100; i++) rig.join(`m${i}`, { sessionMs: 30_000 })
     rig.join('last', { sessionMs: 40_000 })
     const { epoch } = rig.group()
     const { length } = rig.log
     rig.pass(30_000)
-    expect(rig.member('last').assignment).toEqual(list(0, 1, 2, 3))
+    expect(rig.member('last').assignment).toEqual(ordersPartitions(0, 1, 2, 3))
     expect(rig.group().epoch).toBe(epoch + 100)
     // Two records for each expired member, and two for the rebalance.
     expect(rig.log.length - length).toBe(202)
   })
 
   test('restarts every session timeout after the state machine is reloaded', () => {
-    const rig = rigOf()
+    const rig = createRigWithOrders()
     rig.join('a')
     rig.pass(40_000)
     rig.reload()
@@ -214,7 +223,7 @@ describe('group member timeouts', () => {
   })
 
   test('restarts the revocation timeout after the state machine is reloaded', () => {
-    const rig = rigOf()
+    const rig = createRigWithOrders()
     rig.join('a', { sessionMs: 200_000, rebalanceMs: 20_000 })
     rig.join('b', { sessionMs: 200_000 })
     rig.pass(15_000)
@@ -223,6 +232,6 @@ describe('group member timeouts', () => {
     expect(rig.group().members.size).toBe(2)
     rig.pass(1)
     expect([...rig.group().members.keys()]).toEqual(['b'])
-    expect(rig.member('b').assignment).toEqual(list(0, 1, 2, 3))
+    expect(rig.member('b').assignment).toEqual(ordersPartitions(0, 1, 2, 3))
   })
 })

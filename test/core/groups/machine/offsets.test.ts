@@ -1,47 +1,47 @@
 import { describe, expect, test } from 'bun:test'
-import { GroupRig, START, topicId } from './group-rig.ts'
+import { GroupMachineRig, START_TIME_MS, topicIdFromLetter } from './group-rig.ts'
 
-const ORDERS = topicId('o')
+const ORDERS = topicIdFromLetter('o')
 
-function rigOf(partitions = 4): GroupRig {
-  const rig = new GroupRig()
+function createRigWithOrders(partitions = 4): GroupMachineRig {
+  const rig = new GroupMachineRig()
   rig.topics.create('orders', partitions)
   return rig
 }
 
-const at = (partition: number, nextOffset: number) => ({ topicId: ORDERS, partition, nextOffset })
-const list = (...partitions: number[]) => [{ topicId: ORDERS, partitions }]
+const offsetAt = (partition: number, nextOffset: number) => ({ topicId: ORDERS, partition, nextOffset })
+const ordersPartitions = (...partitions: number[]) => [{ topicId: ORDERS, partitions }]
 
 const DAY_MS = 86_400_000
 
 describe('committing group offsets', () => {
   test('a poll only advances the committed offset, while an explicit commit can also rewind it', () => {
-    const rig = rigOf()
+    const rig = createRigWithOrders()
     rig.join('a')
-    rig.commit('a', [at(0, 10)])
+    rig.commit('a', [offsetAt(0, 10)])
     const { length } = rig.log
-    rig.poll('a', [at(0, 9)])
+    rig.poll('a', [offsetAt(0, 9)])
     expect(rig.log.length).toBe(length)
-    rig.commit('a', [at(0, 3)])
+    rig.commit('a', [offsetAt(0, 3)])
     expect(rig.committed()).toEqual({ 0: 3 })
   })
 
   test('stores one record per partition, keyed by group, topic and partition', () => {
-    const rig = rigOf()
+    const rig = createRigWithOrders()
     rig.join('a')
     const { length } = rig.log
-    rig.commit('a', [at(0, 10), { ...at(3, 4), leaderEpoch: 2, metadata: 'é' }])
+    rig.commit('a', [offsetAt(0, 10), { ...offsetAt(3, 4), leaderEpoch: 2, metadata: 'é' }])
     const stored = rig.log
       .slice(length)
       .map(({ key, value }) => [Buffer.from(key!).toString(), Buffer.from(value!).toString()])
     expect(stored).toEqual([
-      [`offset/g/${ORDERS}/0`, `{"nextOffset":10,"leaderEpoch":null,"metadata":null,"committedAt":${START}}`],
-      [`offset/g/${ORDERS}/3`, `{"nextOffset":4,"leaderEpoch":2,"metadata":"é","committedAt":${START}}`],
+      [`offset/g/${ORDERS}/0`, `{"nextOffset":10,"leaderEpoch":null,"metadata":null,"committedAt":${START_TIME_MS}}`],
+      [`offset/g/${ORDERS}/3`, `{"nextOffset":4,"leaderEpoch":2,"metadata":"é","committedAt":${START_TIME_MS}}`],
     ])
   })
 
   test('with at-most-once delivery, accepts only the first of two claims from the same offset', () => {
-    const rig = rigOf()
+    const rig = createRigWithOrders()
     rig.join('a', { delivery: 'at-most-once' })
     const claim = (from: number, nextOffset: number) =>
       rig.ask({
@@ -49,7 +49,7 @@ describe('committing group offsets', () => {
         group: 'g',
         member: 'a',
         generation: 1,
-        claims: [{ ...at(0, nextOffset), from }],
+        claims: [{ ...offsetAt(0, nextOffset), from }],
       }).kind
     expect([claim(3, 10), claim(3, 8), claim(10, 15), claim(10, 20)]).toEqual([
       'claimed',
@@ -62,7 +62,7 @@ describe('committing group offsets', () => {
   })
 
   test('from=latest commits the end offsets at the first join, but not for partitions added later', () => {
-    const rig = rigOf()
+    const rig = createRigWithOrders()
     const end = rig.topics.end
     rig.join('a', { from: 'latest' })
     const pinned = rig.committed()
@@ -79,16 +79,16 @@ describe('committing group offsets', () => {
   })
 
   test('from=latest commits no offsets for a topic created after the first join, even if another member joins', () => {
-    const rig = rigOf()
+    const rig = createRigWithOrders()
     rig.join('a', { from: 'latest', topics: ['new'] })
     rig.topics.create('new', 2)
     rig.ask({ kind: 'refresh', group: 'g' })
     rig.join('b', { from: 'latest', topics: ['new'] })
-    expect(rig.committed(topicId('n'))).toEqual({})
+    expect(rig.committed(topicIdFromLetter('n'))).toEqual({})
   })
 
   test('from=latest commits the end offsets of many partitions over several join attempts', () => {
-    const rig = rigOf()
+    const rig = createRigWithOrders()
     const names = Array.from({ length: 5 }, (_, i) => `${'abcde'[i]}x`)
     for (const name of names) rig.topics.create(name, 900)
     const join = { kind: 'join' as const, group: 'g', member: 'm', topics: names, from: 'latest' as const }
@@ -97,21 +97,21 @@ describe('committing group offsets', () => {
   })
 
   test('rejects a from=latest join while a topic is opening, and rejects commits with an invalid offset or epoch', () => {
-    const rig = rigOf()
+    const rig = createRigWithOrders()
     rig.topics.create('late', 2)
     rig.topics.named.set('late', { ...rig.topics.named.get('late')!, isOpening: true })
     const join = { kind: 'join' as const, group: 'g', member: 'm', topics: ['late'], from: 'latest' as const }
     expect(rig.ask(join)).toEqual({ kind: 'topic-opening', group: 'g', topic: 'late' })
     rig.join('a')
     for (const bad of [{ nextOffset: -1 }, { nextOffset: 0.5 }, { leaderEpoch: -1 }, { leaderEpoch: Number.NaN }]) {
-      expect(rig.commit('a', [{ ...at(0, 1), ...bad }]).kind).toBe('invalid-offset')
+      expect(rig.commit('a', [{ ...offsetAt(0, 1), ...bad }]).kind).toBe('invalid-offset')
     }
   })
 
   test('a commit without a member creates an empty group whose offsets apply to the first member', () => {
-    const rig = rigOf()
-    expect(rig.commit(null, [at(0, 10)])).toEqual({ kind: 'committed' })
-    expect(rig.group()).toMatchObject({ state: 'empty', emptySince: START })
+    const rig = createRigWithOrders()
+    expect(rig.commit(null, [offsetAt(0, 10)])).toEqual({ kind: 'committed' })
+    expect(rig.group()).toMatchObject({ state: 'empty', emptySince: START_TIME_MS })
     rig.join('a')
     expect(rig.poll('a')).toMatchObject({ positions: [{ nextOffset: 10 }, { nextOffset: null }, {}, {}] })
   })
@@ -119,36 +119,39 @@ describe('committing group offsets', () => {
 
 describe("changes to a group's topics", () => {
   test('distributes added partitions without moving the existing ones', () => {
-    const rig = rigOf(4)
+    const rig = createRigWithOrders(4)
     rig.join('a')
     rig.join('b')
     rig.poll('a')
     rig.topics.create('orders', 6)
     rig.ask({ kind: 'refresh', group: 'g' })
-    expect([rig.member('a').assignment, rig.member('b').assignment]).toEqual([list(0, 1, 4), list(2, 3, 5)])
+    expect([rig.member('a').assignment, rig.member('b').assignment]).toEqual([
+      ordersPartitions(0, 1, 4),
+      ordersPartitions(2, 3, 5),
+    ])
     const { length } = rig.log
     rig.ask({ kind: 'refresh', group: 'g' })
     expect(rig.log.length).toBe(length)
   })
 
   test('discards the committed offsets if a topic is deleted and recreated', () => {
-    const rig = rigOf(2)
+    const rig = createRigWithOrders(2)
     rig.join('a')
-    rig.commit('a', [at(0, 10), at(1, 10)])
+    rig.commit('a', [offsetAt(0, 10), offsetAt(1, 10)])
     rig.topics.delete('orders')
-    rig.topics.create('orders', 2, topicId('n'))
+    rig.topics.create('orders', 2, topicIdFromLetter('n'))
     rig.ask({ kind: 'refresh', group: 'g' })
     rig.settle()
     expect(rig.committed()).toEqual({})
     expect(rig.member('a')).toMatchObject({ state: 'revoking', assignment: [] })
     rig.poll('a')
-    expect(rig.member('a').assignment).toEqual([{ topicId: topicId('n'), partitions: [0, 1] }])
+    expect(rig.member('a').assignment).toEqual([{ topicId: topicIdFromLetter('n'), partitions: [0, 1] }])
   })
 
   test('retains the offsets of a topic that is unknown to this broker but not deleted', () => {
-    const rig = rigOf(2)
+    const rig = createRigWithOrders(2)
     rig.join('a')
-    rig.commit('a', [at(0, 10)])
+    rig.commit('a', [offsetAt(0, 10)])
     rig.topics.named.clear()
     rig.ask({ kind: 'refresh', group: 'g' })
     rig.settle()
@@ -158,12 +161,12 @@ describe("changes to a group's topics", () => {
 
 describe('group expiry and deletion', () => {
   test('expires offsets seven days after the last member left or the last commit, whichever is later', () => {
-    const rig = rigOf()
+    const rig = createRigWithOrders()
     rig.join('a')
-    rig.commit('a', [at(0, 10)])
+    rig.commit('a', [offsetAt(0, 10)])
     rig.leave('a')
     rig.pass(5 * DAY_MS)
-    rig.commit(null, [at(0, 20)])
+    rig.commit(null, [offsetAt(0, 20)])
     rig.pass(3 * DAY_MS)
     rig.reload()
     rig.pass(4 * DAY_MS - 1)
@@ -176,7 +179,7 @@ describe('group expiry and deletion', () => {
   })
 
   test('expires a group without offsets one hour after its last member left, unless a member rejoins', () => {
-    const rig = rigOf()
+    const rig = createRigWithOrders()
     rig.join('a')
     rig.leave('a')
     rig.pass(3_599_999)
@@ -190,15 +193,15 @@ describe('group expiry and deletion', () => {
   })
 
   test('deletes a group in several steps if its offsets do not fit one batch', () => {
-    const rig = rigOf(0)
+    const rig = createRigWithOrders(0)
     rig.topics.named.set('orders', { id: ORDERS, partitions: Array.from({ length: 2_500 }, (_, i) => i) })
     rig.commit(
       null,
-      Array.from({ length: 1_500 }, (_, i) => at(i, 1)),
+      Array.from({ length: 1_500 }, (_, i) => offsetAt(i, 1)),
     )
     rig.commit(
       null,
-      Array.from({ length: 1_000 }, (_, i) => at(1_500 + i, 1)),
+      Array.from({ length: 1_000 }, (_, i) => offsetAt(1_500 + i, 1)),
     )
     expect(rig.ask({ kind: 'delete-group', group: 'g' })).toEqual({ kind: 'deleting', offsetsLeft: 500 })
     expect(rig.ask({ kind: 'delete-group', group: 'g' })).toEqual({ kind: 'deleted' })

@@ -3,14 +3,14 @@
 
 import { beforeEach, describe, expect, test } from 'bun:test'
 import { limits } from '../../../../src/core/base/index.ts'
-import type { GroupCommand, GroupReply, Join, OffsetCommit } from '../../../../src/core/groups/index.ts'
-import { GroupRig, topicId } from './group-rig.ts'
+import type { GroupCommand, GroupReply, JoinCommand, OffsetCommit } from '../../../../src/core/groups/index.ts'
+import { GroupMachineRig, topicIdFromLetter } from './group-rig.ts'
 
-const ORDERS = topicId('o')
-let rig: GroupRig
+const ORDERS = topicIdFromLetter('o')
+let rig: GroupMachineRig
 
 beforeEach(() => {
-  rig = new GroupRig()
+  rig = new GroupMachineRig()
   rig.topics.create('orders', 4)
   rig.topics.create('payments', 2)
   rig.join('a')
@@ -18,7 +18,7 @@ beforeEach(() => {
   rig.poll('a')
 })
 
-const at = (partition: number, nextOffset: number, more: Partial<OffsetCommit> = {}): OffsetCommit => ({
+const offsetAt = (partition: number, nextOffset: number, more: Partial<OffsetCommit> = {}): OffsetCommit => ({
   topicId: ORDERS,
   partition,
   nextOffset,
@@ -50,7 +50,13 @@ const poll = (member: string, offsets: OffsetCommit[], generation: number | null
   commit: offsets,
   waitMs: 0,
 })
-const join = (more: Partial<Join>): Join => ({ kind: 'join', group: 'g', member: 'c', topics: ['orders'], ...more })
+const join = (more: Partial<JoinCommand>): JoinCommand => ({
+  kind: 'join',
+  group: 'g',
+  member: 'c',
+  topics: ['orders'],
+  ...more,
+})
 
 describe('validation of the group and the member', () => {
   test('rejects commands for a nonexistent group with unknown-group', () => {
@@ -59,14 +65,14 @@ describe('validation of the group and the member', () => {
     expectRefusal({ kind: 'describe', group }, unknown)
     expectRefusal({ kind: 'leave', group, member: 'a' }, unknown)
     expectRefusal({ ...poll('a', []), group }, unknown)
-    expectRefusal({ ...commit('a', [at(0, 1)]), group }, unknown)
+    expectRefusal({ ...commit('a', [offsetAt(0, 1)]), group }, unknown)
     expectRefusal({ kind: 'delete-group', group }, unknown)
   })
 
   test('rejects commands from a nonexistent member with unknown-member', () => {
     const unknown = { kind: 'unknown-member', group: 'g', member: 'x' } as const
-    expectRefusal(poll('x', [at(0, 1)]), unknown)
-    expectRefusal(commit('x', [at(0, 1)]), unknown)
+    expectRefusal(poll('x', [offsetAt(0, 1)]), unknown)
+    expectRefusal(commit('x', [offsetAt(0, 1)]), unknown)
     expectRefusal({ kind: 'touch', group: 'g', member: 'x' }, unknown)
     expectRefusal({ kind: 'leave', group: 'g', member: 'x' }, unknown)
   })
@@ -88,14 +94,14 @@ describe('validation of the group and the member', () => {
     const { generation } = rig.member('b')
     rig.leave('a')
     const { generation: currentGeneration } = rig.member('b')
-    expectRefusal(commit('b', [at(0, 5)], generation), {
+    expectRefusal(commit('b', [offsetAt(0, 5)], generation), {
       kind: 'fenced',
       group: 'g',
       member: 'b',
       generation,
       currentGeneration,
     })
-    expect(rig.commit('b', [at(2, 5)], generation)).toEqual({ kind: 'committed' })
+    expect(rig.commit('b', [offsetAt(2, 5)], generation)).toEqual({ kind: 'committed' })
   })
 
   test("fences a heartbeat that lists another member's partition as owned", () => {
@@ -108,47 +114,51 @@ describe('validation of the group and the member', () => {
   })
 
   test('rejects memberless commits and group deletion while the group has members', () => {
-    expectRefusal(commit(null, [at(0, 5)]), { kind: 'group-not-empty', group: 'g', members: 2 })
+    expectRefusal(commit(null, [offsetAt(0, 5)]), { kind: 'group-not-empty', group: 'g', members: 2 })
     expectRefusal({ kind: 'delete-group', group: 'g' }, { kind: 'group-not-empty', group: 'g', members: 2 })
   })
 })
 
 describe('validation of committed offsets', () => {
   test('rejects an entire commit that includes an unassigned partition, an unsubscribed topic or an unknown partition', () => {
-    expectRefusal(commit('a', [at(0, 5), at(2, 5)]), {
+    expectRefusal(commit('a', [offsetAt(0, 5), offsetAt(2, 5)]), {
       kind: 'not-held',
       group: 'g',
       member: 'a',
       topicId: ORDERS,
       partition: 2,
     })
-    const foreign = { topicId: topicId('p'), partition: 0, nextOffset: 1 }
-    expectRefusal(poll('a', [at(0, 5), foreign]), { kind: 'foreign-topic', group: 'g', topicId: topicId('p') })
+    const foreign = { topicId: topicIdFromLetter('p'), partition: 0, nextOffset: 1 }
+    expectRefusal(poll('a', [offsetAt(0, 5), foreign]), {
+      kind: 'foreign-topic',
+      group: 'g',
+      topicId: topicIdFromLetter('p'),
+    })
     rig.leave('a')
     rig.leave('b')
-    expectRefusal(commit(null, [at(4, 5)]), { kind: 'unknown-partition', topicId: ORDERS, partition: 4 })
+    expectRefusal(commit(null, [offsetAt(4, 5)]), { kind: 'unknown-partition', topicId: ORDERS, partition: 4 })
   })
 
   test('rejects a committed offset beyond the log end', () => {
-    expectRefusal(commit('a', [at(0, 5), at(1, 1_001)]), {
+    expectRefusal(commit('a', [offsetAt(0, 5), offsetAt(1, 1_001)]), {
       kind: 'beyond-end',
       topicId: ORDERS,
       partition: 1,
       nextOffset: 1_001,
       endOffset: 1_000,
     })
-    expect(rig.commit('a', [at(1, 1_000)])).toEqual({ kind: 'committed' })
+    expect(rig.commit('a', [offsetAt(1, 1_000)])).toEqual({ kind: 'committed' })
   })
 
   test('rejects a commit with oversized metadata or too many offsets', () => {
     const bytesMax = limits.COMMIT_METADATA_BYTES_MAX
-    expect(rig.commit('a', [at(0, 5, { metadata: 'é'.repeat(bytesMax / 2) })])).toEqual({ kind: 'committed' })
-    expectRefusal(commit('a', [at(0, 6, { metadata: 'é'.repeat(bytesMax / 2).concat('.') })]), {
+    expect(rig.commit('a', [offsetAt(0, 5, { metadata: 'é'.repeat(bytesMax / 2) })])).toEqual({ kind: 'committed' })
+    expectRefusal(commit('a', [offsetAt(0, 6, { metadata: 'é'.repeat(bytesMax / 2).concat('.') })]), {
       kind: 'metadata-too-large',
       bytes: bytesMax + 1,
       bytesMax,
     })
-    const many = Array.from({ length: limits.COMMIT_OFFSETS_MAX + 1 }, () => at(0, 5))
+    const many = Array.from({ length: limits.COMMIT_OFFSETS_MAX + 1 }, () => offsetAt(0, 5))
     expectRefusal(commit('a', many), {
       kind: 'too-many-offsets',
       given: limits.COMMIT_OFFSETS_MAX + 1,
@@ -160,7 +170,7 @@ describe('validation of committed offsets', () => {
 describe('validation of join requests', () => {
   test('rejects a join with an invalid name, an out-of-range session timeout or no topics', () => {
     expectRefusal(join({ group: 'a/b' }), { kind: 'invalid-name', field: 'group', name: 'a/b' })
-    expectRefusal({ ...commit(null, [at(0, 1)]), group: 'a/b' } as GroupCommand, {
+    expectRefusal({ ...commit(null, [offsetAt(0, 1)]), group: 'a/b' } as GroupCommand, {
       kind: 'invalid-name',
       field: 'group',
       name: 'a/b',
@@ -194,7 +204,7 @@ describe('validation of join requests', () => {
     for (let i = 2; i < limits.GROUP_MEMBERS_MAX; i++) rig.join(`m${i}`)
     expectRefusal(join({}), { kind: 'too-many-members', group: 'g', membersMax: limits.GROUP_MEMBERS_MAX })
     expect(rig.join('a').member.member).toBe('a')
-    const full = new GroupRig({ groupCount: () => limits.GROUPS_MAX })
+    const full = new GroupMachineRig({ groupCount: () => limits.GROUPS_MAX })
     expect(full.ask(join({}))).toEqual({ kind: 'too-many-groups', groupsMax: limits.GROUPS_MAX })
   })
 })
@@ -216,7 +226,7 @@ describe('assignment plan from the group leader', () => {
   })
 
   beforeEach(() => {
-    rig = new GroupRig()
+    rig = new GroupMachineRig()
     rig.topics.create('orders', 4)
     rig.topics.create('payments', 2)
     rig.join('a', { assignor: 'leader' })
@@ -249,7 +259,7 @@ describe('assignment plan from the group leader', () => {
         [{ topicId: ORDERS, partitions: [0, 1, 2] }],
         [
           { topicId: ORDERS, partitions: [3] },
-          { topicId: topicId('p'), partitions: [0, 1] },
+          { topicId: topicIdFromLetter('p'), partitions: [0, 1] },
         ],
       ])
       expect(rig.ask(put('a', { a: [0, 1] })).kind).toBe('stale-plan')

@@ -3,10 +3,10 @@
 
 import { describe, expect, test } from 'bun:test'
 import type { Assignor } from '../../../../src/core/groups/index.ts'
-import { GroupRig } from './group-rig.ts'
+import { GroupMachineRig } from './group-rig.ts'
 
-function twoAndFour(assignor: Assignor = 'sticky'): GroupRig {
-  const rig = new GroupRig()
+function createTwoMemberGroup(assignor: Assignor = 'sticky'): GroupMachineRig {
+  const rig = new GroupMachineRig()
   rig.topics.create('orders', 4)
   rig.tell('a joins', () => rig.join('a', { assignor }))
   rig.tell('b joins', () => rig.join('b'))
@@ -14,18 +14,18 @@ function twoAndFour(assignor: Assignor = 'sticky'): GroupRig {
   return rig
 }
 
-const A_JOINS_THEN_B = `
+const TWO_MEMBER_TRANSCRIPT = `
   0 s  a joins                       stable       a@1 [0 1 2 3]
   0 s  b joins                       reconciling  a@1 [0 1] -[2 3]   b@2 [] +[2 3]
   0 s  a polls                       stable       a@3 [0 1]   b@4 [2 3]`
 
 describe('rebalance when a third consumer joins', () => {
   test('the sticky assignor moves one partition from the first member and leaves the second unchanged', () => {
-    const rig = twoAndFour()
+    const rig = createTwoMemberGroup()
     rig.tell('c joins', () => rig.join('c'))
     rig.tell('b polls', () => rig.poll('b'))
     rig.tell('a polls', () => rig.poll('a'))
-    expect(rig.story()).toBe(`${A_JOINS_THEN_B}
+    expect(rig.story()).toBe(`${TWO_MEMBER_TRANSCRIPT}
   0 s  c joins                       reconciling  a@3 [0] -[1]   b@4 [2 3]   c@5 [] +[1]
   0 s  b polls                       reconciling  a@3 [0] -[1]   b@4 [2 3]   c@5 [] +[1]
   0 s  a polls                       stable       a@6 [0]   b@4 [2 3]   c@7 [1]
@@ -33,11 +33,11 @@ describe('rebalance when a third consumer joins', () => {
   })
 
   test('the range assignor gives each member a contiguous range in name order', () => {
-    const rig = twoAndFour('range')
+    const rig = createTwoMemberGroup('range')
     rig.tell('c joins', () => rig.join('c'))
     rig.tell('a polls', () => rig.poll('a'))
     rig.tell('b polls', () => rig.poll('b'))
-    expect(rig.story()).toBe(`${A_JOINS_THEN_B}
+    expect(rig.story()).toBe(`${TWO_MEMBER_TRANSCRIPT}
   0 s  c joins                       reconciling  a@3 [0 1]   b@4 [2] -[3]   c@5 [] +[3]
   0 s  a polls                       reconciling  a@3 [0 1]   b@4 [2] -[3]   c@5 [] +[3]
   0 s  b polls                       stable       a@3 [0 1]   b@6 [2]   c@7 [3]
@@ -45,7 +45,7 @@ describe('rebalance when a third consumer joins', () => {
   })
 
   test('removes a member that misses the revocation timeout and reassigns its partitions', () => {
-    const rig = twoAndFour()
+    const rig = createTwoMemberGroup()
     rig.tell('c joins', () => rig.join('c', { sessionMs: 100_000 }))
     for (const at of [20, 40, 59]) {
       rig.pass(at * 1_000 - rig.nowMs)
@@ -54,7 +54,7 @@ describe('rebalance when a third consumer joins', () => {
     rig.tell('all live, a drops nothing', () => {})
     rig.pass(1_000)
     rig.tell('a had 60 s', () => {})
-    expect(rig.story()).toBe(`${A_JOINS_THEN_B}
+    expect(rig.story()).toBe(`${TWO_MEMBER_TRANSCRIPT}
   0 s  c joins                       reconciling  a@3 [0] -[1]   b@4 [2 3]   c@5 [] +[1]
  59 s  all live, a drops nothing     reconciling  a@3 [0] -[1]   b@4 [2 3]   c@5 [] +[1]
  60 s  a had 60 s                    stable       b@4 [2 3]   c@6 [0 1]
@@ -65,16 +65,16 @@ describe('rebalance when a third consumer joins', () => {
 describe('rebalance when one of two consumers leaves', () => {
   for (const assignor of ['sticky', 'range'] as const) {
     test(`the ${assignor} assignor immediately gives all partitions to the remaining member`, () => {
-      const rig = twoAndFour(assignor)
+      const rig = createTwoMemberGroup(assignor)
       rig.tell('a leaves', () => rig.leave('a'))
-      expect(rig.story()).toBe(`${A_JOINS_THEN_B}
+      expect(rig.story()).toBe(`${TWO_MEMBER_TRANSCRIPT}
   0 s  a leaves                      stable       b@5 [0 1 2 3]
 `)
     })
   }
 
   test('a static member retains its partitions if it returns before its session expires', () => {
-    const rig = new GroupRig()
+    const rig = new GroupMachineRig()
     rig.topics.create('orders', 4)
     rig.tell('a1 joins as a', () => rig.join('a1', { static: 'a' }))
     rig.tell('b joins', () => rig.join('b'))
@@ -109,7 +109,7 @@ describe('rebalance when one of two consumers leaves', () => {
 describe('rebalance when one of two consumers stops responding', () => {
   for (const assignor of ['sticky', 'range'] as const) {
     test(`the ${assignor} assignor reassigns all partitions after the session expires, and the expired member must rejoin`, () => {
-      const rig = twoAndFour(assignor)
+      const rig = createTwoMemberGroup(assignor)
       for (let i = 0; i < 4; i++) {
         rig.pass(10_000)
         rig.poll('b')
@@ -121,7 +121,7 @@ describe('rebalance when one of two consumers stops responding', () => {
       rig.tell('a joins again', () => rig.join('a'))
       rig.tell('b polls', () => rig.poll('b'))
       const [back, kept] = assignor === 'sticky' ? ['2 3', '0 1'] : ['0 1', '2 3']
-      expect(rig.story()).toBe(`${A_JOINS_THEN_B}
+      expect(rig.story()).toBe(`${TWO_MEMBER_TRANSCRIPT}
  40 s  b polls, as it did all along  stable       a@3 [0 1]   b@4 [2 3]
  45 s  a was silent for 45 s         stable       b@5 [0 1 2 3]
  45 s  a polls, and is refused       stable       b@5 [0 1 2 3]
@@ -132,7 +132,7 @@ describe('rebalance when one of two consumers stops responding', () => {
   }
 
   test('removes a member that sends heartbeats but makes no progress within pollMs', () => {
-    const rig = twoAndFour()
+    const rig = createTwoMemberGroup()
     rig.join('a', { pollMs: 60_000 })
     for (let second = 10; second <= 60; second += 10) {
       rig.pass(10_000)
@@ -140,14 +140,14 @@ describe('rebalance when one of two consumers stops responding', () => {
       rig.poll('b')
     }
     rig.tell('a heartbeats for 60 s', () => {})
-    expect(rig.story()).toBe(`${A_JOINS_THEN_B}
+    expect(rig.story()).toBe(`${TWO_MEMBER_TRANSCRIPT}
  60 s  a heartbeats for 60 s         stable       b@5 [0 1 2 3]
 `)
   })
 })
 
 describe('rebalance with the leader assignor', () => {
-  const plan = (rig: GroupRig, parts: Record<string, number[]>, member = 'a') =>
+  const plan = (rig: GroupMachineRig, parts: Record<string, number[]>, member = 'a') =>
     rig.ask({
       kind: 'put-plan',
       group: 'g',
@@ -160,7 +160,7 @@ describe('rebalance with the leader assignor', () => {
     })
 
   test("applies the leader's plans as members join and leave, and elects a new leader if its session expires", () => {
-    const rig = new GroupRig()
+    const rig = new GroupMachineRig()
     rig.topics.create('orders', 4)
     rig.tell('a joins', () => rig.join('a', { assignor: 'leader' }))
     rig.tell('a plans', () => plan(rig, { a: [0, 1, 2, 3] }))
@@ -194,7 +194,7 @@ describe('rebalance with the leader assignor', () => {
   })
 
   test("falls back to the sticky assignor if the leader's plan is late or invalid", () => {
-    const rig = new GroupRig()
+    const rig = new GroupMachineRig()
     rig.topics.create('orders', 4)
     rig.tell('a joins', () => rig.join('a', { assignor: 'leader', sessionMs: 100_000 }))
     rig.pass(60_000)

@@ -2,20 +2,20 @@
 // first delivered in offset order.
 
 import { expect, test } from 'bun:test'
-import type { Receipt } from '../../../../src/core/queues/index.ts'
+import type { DeliveryReceipt } from '../../../../src/core/queues/index.ts'
 import { fc } from '../../../fast-check.ts'
-import { ALL_DEAD, NAME, QueueRig } from './queue-rig.ts'
+import { ALL_DEAD_RECORDS, TEST_QUEUE_NAME, QueueMachineRig } from './queue-rig.ts'
 
-const offsets = (taken: readonly Receipt[]): number[] => taken.map(({ offset }) => offset)
+const offsets = (taken: readonly DeliveryReceipt[]): number[] => taken.map(({ offset }) => offset)
 
-function ordered(keys: string, more: object = {}): QueueRig {
-  const rig = new QueueRig().put({ order: 'key', backoffMs: [1_000], ...more })
+function createKeyOrderedRig(keys: string, more: object = {}): QueueMachineRig {
+  const rig = new QueueMachineRig().put({ order: 'key', backoffMs: [1_000], ...more })
   rig.keyOf = (offset) => (keys[offset] === '-' ? null : keys.charCodeAt(offset))
   return rig
 }
 
 test('withholds a record until its predecessor with the same key is acknowledged or dead, without blocking other keys', () => {
-  const rig = ordered('aab-a-', { attemptsMax: 2 })
+  const rig = createKeyOrderedRig('aab-a-', { attemptsMax: 2 })
   const first = rig.take(6)
   expect(offsets(first)).toEqual([0, 2, 3, 5])
   expect(rig.take(0)).toEqual([])
@@ -29,7 +29,7 @@ test('withholds a record until its predecessor with the same key is acknowledged
   expect(offsets(second)).toEqual([1])
   rig.ack(second)
   // A redriven record is delivered before the remaining records of its key.
-  rig.get({ kind: 'redrive', ...NAME, limit: 10, ...ALL_DEAD }, 'dead-settled')
+  rig.get({ kind: 'redrive', ...TEST_QUEUE_NAME, limit: 10, ...ALL_DEAD_RECORDS }, 'dead-settled')
   const back = rig.take(0)
   expect(offsets(back)).toEqual([0])
   rig.ack(back)
@@ -37,7 +37,7 @@ test('withholds a record until its predecessor with the same key is acknowledged
 })
 
 test('a record without a key does not affect the delivery order of keyed records', () => {
-  const rig = ordered('-aab')
+  const rig = createKeyOrderedRig('-aab')
   const first = rig.take(2)
   expect(offsets(first)).toEqual([0, 1])
   expect(offsets(rig.take(2))).toEqual([3])
@@ -48,17 +48,17 @@ test('a record without a key does not affect the delivery order of keyed records
 })
 
 test('a key-ordered queue respects recordsMax and delivers at-most-once records in offset order', () => {
-  const rig = ordered('abcdaa')
+  const rig = createKeyOrderedRig('abcdaa')
   expect(offsets(rig.take(4, { recordsMax: 2 }))).toEqual([0, 1])
   expect(rig.state()).toBe('next 4 ready 2 leased 2 waiting 0 dead 0')
   expect(offsets(rig.take(0, { recordsMax: 1 }))).toEqual([2])
-  const done = ordered('aaa')
+  const done = createKeyOrderedRig('aaa')
   expect(offsets(done.take(3, { isDone: true }))).toEqual([0, 1, 2])
 })
 
 test('rejects changing the order setting of an existing queue', () => {
-  const rig = ordered('a')
-  const put = { kind: 'put-queue', ...NAME, deadLetterIfNew: null, starts: [] } as const
+  const rig = createKeyOrderedRig('a')
+  const put = { kind: 'put-queue', ...TEST_QUEUE_NAME, deadLetterIfNew: null, starts: [] } as const
   expect(rig.ask({ ...put, settings: { order: 'none' } })).toMatchObject({ kind: 'queue-differs' })
   expect(rig.ask({ ...put, settings: { order: 'key', leaseMs: 5_000 } })).toMatchObject({ kind: 'put', isNew: false })
 })
@@ -73,9 +73,9 @@ test('preserves per-key order under random deliveries, acks, nacks, timeouts and
   fc.assert(
     fc.property(fc.array(act, { maxLength: 60 }), (acts) => {
       const keyOf = (offset: number): number | null => [null, 1, 2, 3][(offset * 7) % 4]
-      const rig = new QueueRig().put({ order: 'key', attemptsMax: 0, backoffMs: [0, 1_000] })
+      const rig = new QueueMachineRig().put({ order: 'key', attemptsMax: 0, backoffMs: [0, 1_000] })
       rig.keyOf = keyOf
-      const inHand = new Map<number, Receipt>()
+      const inHand = new Map<number, DeliveryReceipt>()
       const begun = new Map<number, number>()
       for (const one of acts) {
         if (one.kind === 'take') {
@@ -90,7 +90,7 @@ test('preserves per-key order under random deliveries, acks, nacks, timeouts and
           }
         } else if (one.kind === 'pass') {
           rig.pass(one.ms)
-          const held = rig.machine.queue(NAME)!.partitions.get(0)
+          const held = rig.machine.queue(TEST_QUEUE_NAME)!.partitions.get(0)
           for (const { offset, lease } of [...inHand.values()]) {
             if (held?.at(offset)?.lease !== lease) inHand.delete(offset)
           }

@@ -5,34 +5,34 @@ import { expect } from 'bun:test'
 import { limits, type TopicId } from '../../../../src/core/base/index.ts'
 import type { StoredRecord, TimerChange } from '../../../../src/core/machine/index.ts'
 import {
-  markedLease,
+  buildLeaseName,
   type QueueCommand,
   QueueMachine,
-  queueRecords,
+  queueRecordCodec,
   type QueueReply,
   type QueueSettings,
-  type Receipt,
-  type Settlement,
+  type DeliveryReceipt,
+  type QueueSettlement,
 } from '../../../../src/core/queues/index.ts'
 
-export const TOPIC = 'o'.repeat(20) as TopicId
-export const NAME = { topicId: TOPIC, queue: 'q' }
+export const TEST_TOPIC_ID = 'o'.repeat(20) as TopicId
+export const TEST_QUEUE_NAME = { topicId: TEST_TOPIC_ID, queue: 'q' }
 /** The range fields of a redrive or discard command that select all dead records. */
-export const ALL_DEAD = { from: new Map<number, number>(), until: null, gone: new Map<number, Set<number>>() }
+export const ALL_DEAD_RECORDS = { from: new Map<number, number>(), until: null, gone: new Map<number, Set<number>>() }
 
-interface Due {
+interface PendingTimer {
   at: number
   order: number
   command: QueueCommand
 }
 
-export class QueueRig {
+export class QueueMachineRig {
   readonly log: StoredRecord[] = []
   readonly deleted = new Set<TopicId>()
   readonly removed = new Set<number>()
   machine = this.#create()
   nowMs = 0
-  readonly #timers = new Map<string, Due>()
+  readonly #timers = new Map<string, PendingTimer>()
   #order = 0
   #leases = 0
 
@@ -40,8 +40,8 @@ export class QueueRig {
     const { records, reply, timers = [] } = this.machine.decide(command, this.nowMs)
     let bytes = 0
     for (const record of records) {
-      const stored = queueRecords.encode(record)
-      const decoded = queueRecords.decode(stored)
+      const stored = queueRecordCodec.encode(record)
+      const decoded = queueRecordCodec.decode(stored)
       expect(decoded).toEqual(record)
       this.log.push(stored)
       bytes += stored.key!.length + (stored.value?.length ?? 0)
@@ -62,7 +62,7 @@ export class QueueRig {
   keyOf: ((offset: number) => number | null) | null = null
 
   put(settings: Partial<QueueSettings> = {}): this {
-    this.get({ kind: 'put-queue', ...NAME, settings, deadLetterIfNew: null, starts: [] }, 'put')
+    this.get({ kind: 'put-queue', ...TEST_QUEUE_NAME, settings, deadLetterIfNew: null, starts: [] }, 'put')
     return this
   }
 
@@ -70,41 +70,62 @@ export class QueueRig {
   take(
     next: number,
     { partition = 0, leaseMs = 30_000, isDone = false, recordsMax = 10_000, expired = [] as number[] } = {},
-  ): (Receipt & { attempt: number })[] {
-    const queue = this.machine.queue(NAME)
+  ): (DeliveryReceipt & { attempt: number })[] {
+    const queue = this.machine.queue(TEST_QUEUE_NAME)
     const at = queue?.partitions.get(partition)
     const from = at?.nextOffset ?? 0
     const offsets = Array.from({ length: next }, (_, i) => from + i)
-    const lease = markedLease(queue!, partition, `lease${this.#leases++}`)
+    const lease = buildLeaseName(queue!, partition, `lease${this.#leases++}`)
     const again = at === undefined ? [] : queue!.readyIn(at, 1_000)
     const keyHashes = this.keyOf === null ? [] : offsets.map(this.keyOf)
     const fresh = next === 0 ? null : { from, nextOffset: from + next, offsets, keyHashes }
     const taken = this.get(
-      { kind: 'take', ...NAME, partition, lease, leaseMs, isDone, recordsMax, again, gone: [], expired, next: fresh },
+      {
+        kind: 'take',
+        ...TEST_QUEUE_NAME,
+        partition,
+        lease,
+        leaseMs,
+        isDone,
+        recordsMax,
+        again,
+        gone: [],
+        expired,
+        next: fresh,
+      },
       'taken',
     )
     return taken.records.map(({ offset, attempt }) => ({ partition, offset, lease, attempt }))
   }
 
   /** Applies `settlement` to the receipts. Returns the indexes of the receipts whose lease was lost. */
-  settle(receipts: readonly Receipt[], settlement: Settlement): readonly number[] {
-    const command = { kind: 'settle', ...NAME, timer: `settling${this.#leases++}`, receipts, settlement } as const
+  settle(receipts: readonly DeliveryReceipt[], settlement: QueueSettlement): readonly number[] {
+    const command = {
+      kind: 'settle',
+      ...TEST_QUEUE_NAME,
+      timer: `settling${this.#leases++}`,
+      receipts,
+      settlement,
+    } as const
     const { count, lost } = this.get(command, 'settled')
     expect(count).toBe(receipts.length)
     return lost
   }
 
-  ack(receipts: readonly Receipt[]): readonly number[] {
+  ack(receipts: readonly DeliveryReceipt[]): readonly number[] {
     return this.settle(receipts, { kind: 'ack' })
   }
 
-  nack(receipts: readonly Receipt[], more: Partial<Extract<Settlement, { kind: 'nack' }>> = {}): readonly number[] {
+  nack(
+    receipts: readonly DeliveryReceipt[],
+    more: Partial<Extract<QueueSettlement, { kind: 'nack' }>> = {},
+  ): readonly number[] {
     return this.settle(receipts, { kind: 'nack', delayMs: null, isDead: false, reason: null, ...more })
   }
 
   /** Formats the queue state of a partition, such as 'next 5 ready 0 leased 2 waiting 0 dead 0'. */
   state(partition = 0): string {
-    const { view } = this.get({ kind: 'describe', ...NAME }, 'described')
+    const { view } = this.get({ kind: 'describe', ...TEST_QUEUE_NAME }, 'described')
     const place = view.places.find((one) => one.partition === partition)
     if (place === undefined) return 'untouched'
     const { ready, leased, waiting, dead } = place.held
@@ -140,7 +161,7 @@ export class QueueRig {
   reload(): void {
     this.#timers.clear()
     this.machine = this.#create()
-    for (const stored of this.log) this.#set(this.machine.apply(queueRecords.decode(stored)))
+    for (const stored of this.log) this.#set(this.machine.apply(queueRecordCodec.decode(stored)))
   }
 
   #create(): QueueMachine {

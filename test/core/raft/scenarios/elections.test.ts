@@ -1,43 +1,57 @@
 // Minimal scenarios for edge cases in Raft elections. Longer scenarios are in `../transcripts/`.
 
 import { describe, expect, test } from 'bun:test'
-import { Bench, idOf } from '../bench.ts'
+import { RaftClusterRig, testReplicaIdOf } from '../bench.ts'
 
-const roles = (bench: Bench) => [...bench.replicas.values()].map(({ raft }) => raft.role)
-const commits = (bench: Bench) => [...bench.replicas.values()].map(({ raft }) => raft.commitIndex)
+const roles = (bench: RaftClusterRig) => [...bench.replicas.values()].map(({ raft }) => raft.role)
+const commits = (bench: RaftClusterRig) => [...bench.replicas.values()].map(({ raft }) => raft.commitIndex)
 
 describe('Raft elections', () => {
   test('a candidate stays a follower if its own vote is saved after it lost the election', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.raft(1).campaign()
     bench.work(1)
     bench.at(1).held = true
-    bench.raft(1).step({ from: idOf(2), to: idOf(1), term: 2, kind: 'pre-vote-reply', granted: true })
+    bench
+      .raft(1)
+      .step({ from: testReplicaIdOf(2), to: testReplicaIdOf(1), term: 2, kind: 'pre-vote-reply', granted: true })
     bench.work(1)
-    bench.raft(1).step({ from: idOf(3), to: idOf(1), term: 2, kind: 'heartbeat', commit: 0, round: 0 })
+    bench
+      .raft(1)
+      .step({ from: testReplicaIdOf(3), to: testReplicaIdOf(1), term: 2, kind: 'heartbeat', commit: 0, round: 0 })
     bench.at(1).finishVote()
-    bench.raft(1).step({ from: idOf(2), to: idOf(1), term: 2, kind: 'vote-reply', granted: true })
-    expect([bench.raft(1).role, bench.raft(1).leader]).toEqual(['follower', idOf(3)])
+    bench.raft(1).step({ from: testReplicaIdOf(2), to: testReplicaIdOf(1), term: 2, kind: 'vote-reply', granted: true })
+    expect([bench.raft(1).role, bench.raft(1).leader]).toEqual(['follower', testReplicaIdOf(3)])
   })
 
   test('a replica sends a vote response only after the vote is persisted', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.at(1).held = true
     bench
       .raft(1)
-      .step({ from: idOf(2), to: idOf(1), term: 2, kind: 'vote', lastIndex: 1, lastTerm: 1, transfer: false })
+      .step({
+        from: testReplicaIdOf(2),
+        to: testReplicaIdOf(1),
+        term: 2,
+        kind: 'vote',
+        lastIndex: 1,
+        lastTerm: 1,
+        transfer: false,
+      })
     expect(bench.work(1)).toEqual([])
     bench.at(1).finishVote()
     expect(bench.work(1).map(({ kind }) => kind)).toEqual(['vote-reply'])
     bench.at(1).start()
-    expect([bench.raft(1).term, bench.raft(1).votedFor]).toEqual([2, idOf(2)])
+    expect([bench.raft(1).term, bench.raft(1).votedFor]).toEqual([2, testReplicaIdOf(2)])
   })
 
   test('a replica sends no message in a new term until that term is persisted', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.elect(1)
     bench.at(2).held = true
-    bench.raft(2).step({ from: idOf(3), to: idOf(2), term: 9, kind: 'heartbeat', commit: 0, round: 4 })
+    bench
+      .raft(2)
+      .step({ from: testReplicaIdOf(3), to: testReplicaIdOf(2), term: 9, kind: 'heartbeat', commit: 0, round: 4 })
     const ready = bench.process(2)
     expect([ready?.vote, ready?.messages, ready?.writes]).toEqual([{ term: 9, votedFor: null }, [], []])
     bench.at(2).finishVote()
@@ -45,30 +59,37 @@ describe('Raft elections', () => {
   })
 
   test('a follower with a live leader ignores a higher-term vote request unless it is a leadership transfer', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.elect(1)
-    const request = { from: idOf(3), to: idOf(2), term: 5, kind: 'vote', lastIndex: 9, lastTerm: 4 } as const
+    const request = {
+      from: testReplicaIdOf(3),
+      to: testReplicaIdOf(2),
+      term: 5,
+      kind: 'vote',
+      lastIndex: 9,
+      lastTerm: 4,
+    } as const
     bench.raft(2).step({ ...request, transfer: false })
     expect(bench.raft(2).term).toBe(2)
     bench.raft(2).step({ ...request, transfer: true })
-    expect([bench.raft(2).term, bench.raft(2).votedFor]).toEqual([5, idOf(3)])
+    expect([bench.raft(2).term, bench.raft(2).votedFor]).toEqual([5, testReplicaIdOf(3)])
   })
 
   test('a new leader is elected within a few ticks once all remaining voters know that the leader is down', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.elect(1)
     bench.pass(1)
     bench.isolate(1)
-    bench.raft(2).gone(idOf(1))
+    bench.raft(2).reportProcessExit(testReplicaIdOf(1))
     bench.pass(3, [2, 3])
-    expect([bench.raft(2).leader, bench.raft(3).leader]).toEqual([null, idOf(1)])
-    bench.raft(3).gone(idOf(1))
+    expect([bench.raft(2).leader, bench.raft(3).leader]).toEqual([null, testReplicaIdOf(1)])
+    bench.raft(3).reportProcessExit(testReplicaIdOf(1))
     bench.pass(3, [2, 3])
     expect([bench.raft(2).role, bench.raft(3).role].toSorted()).toEqual(['follower', 'leader'])
   })
 
   test('with pre-vote, a split vote elects one leader without inflating the term', () => {
-    const bench = new Bench(4)
+    const bench = new RaftClusterRig(4)
     for (const node of [1, 2]) bench.raft(node).campaign()
     bench.settle()
     bench.pass(30)
@@ -77,7 +98,7 @@ describe('Raft elections', () => {
   })
 
   test('a lagging replica that rejoins after a network partition does not depose the leader', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.elect(1)
     bench.isolate(3)
     bench.pass(60)
@@ -90,14 +111,14 @@ describe('Raft elections', () => {
   })
 
   test('a delayed timeout-now of an older term is ignored', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.elect(1)
-    bench.raft(2).step({ from: idOf(3), to: idOf(2), term: 1, kind: 'timeout-now' })
+    bench.raft(2).step({ from: testReplicaIdOf(3), to: testReplicaIdOf(2), term: 1, kind: 'timeout-now' })
     expect(bench.raft(2).role).toBe('follower')
   })
 
   test('a single voter remains leader because it never loses its quorum', () => {
-    const bench = new Bench(1)
+    const bench = new RaftClusterRig(1)
     bench.elect(1)
     bench.pass(200)
     expect([bench.raft(1).role, bench.raft(1).term]).toEqual(['leader', 2])
@@ -105,7 +126,7 @@ describe('Raft elections', () => {
 })
 
 test('Raft fails to start if the stored term is older than the log', () => {
-  const bench = new Bench(1)
+  const bench = new RaftClusterRig(1)
   bench.elect(1)
   bench.at(1).vote = { term: 1, votedFor: null }
   expect(() => bench.at(1).start()).toThrow('older than the log')

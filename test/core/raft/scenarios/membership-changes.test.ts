@@ -2,24 +2,24 @@
 
 import { describe, expect, test } from 'bun:test'
 import { nodeIdOf, replicaIdOf } from '../../../../src/core/raft/index.ts'
-import { Bench, idOf } from '../bench.ts'
+import { RaftClusterRig, testReplicaIdOf } from '../bench.ts'
 
 describe('Raft membership changes', () => {
   test('removing a voter commits a pending entry if the smaller quorum already has it', () => {
-    const bench = new Bench(4, { options: { quorumTicks: 99 } })
+    const bench = new RaftClusterRig(4, { options: { quorumTicks: 99 } })
     bench.elect(1)
     bench.pass(1)
     bench.isolate(3, 4)
     const index = bench.propose(1)
     bench.settle()
     expect(bench.raft(1).commitIndex).toBeLessThan(index)
-    expect(bench.raft(1).changeMembership({ kind: 'remove', replica: idOf(4) }).kind).toBe('proposed')
+    expect(bench.raft(1).changeMembership({ kind: 'remove', replica: testReplicaIdOf(4) }).kind).toBe('proposed')
     bench.settle()
     expect(bench.raft(1).commitIndex).toBe(index + 1)
   })
 
   test('an observer receives an entry only after it is committed', () => {
-    const bench = new Bench(4, { voters: [1, 2, 3] })
+    const bench = new RaftClusterRig(4, { voters: [1, 2, 3] })
     bench.elect(1)
     bench.pass(13)
     bench.lose = (message) => [2, 3].includes(nodeIdOf(message.to))
@@ -32,13 +32,13 @@ describe('Raft membership changes', () => {
   })
 
   test('the leader drops an unresponsive observer and resumes replication when it reconnects', () => {
-    const bench = new Bench(4, { voters: [1, 2, 3], options: { observerTicks: 20 } })
+    const bench = new RaftClusterRig(4, { voters: [1, 2, 3], options: { observerTicks: 20 } })
     bench.elect(1)
     bench.pass(13)
-    expect(bench.raft(1).progressOf(idOf(4))).not.toBeNull()
+    expect(bench.raft(1).progressOf(testReplicaIdOf(4))).not.toBeNull()
     bench.isolate(4)
     bench.pass(21)
-    expect(bench.raft(1).progressOf(idOf(4))).toBeNull()
+    expect(bench.raft(1).progressOf(testReplicaIdOf(4))).toBeNull()
     bench.heal()
     bench.propose(1)
     bench.pass(26)
@@ -46,30 +46,48 @@ describe('Raft membership changes', () => {
   })
 
   test('an observer discovers the leader through a follower', () => {
-    const bench = new Bench(4, { voters: [1, 2, 3] })
+    const bench = new RaftClusterRig(4, { voters: [1, 2, 3] })
     bench.elect(2)
     bench.pass(40)
-    expect([bench.raft(4).leader, bench.raft(4).commitIndex]).toEqual([idOf(2), 2])
+    expect([bench.raft(4).leader, bench.raft(4).commitIndex]).toEqual([testReplicaIdOf(2), 2])
   })
 
   test('the leader replicates to an observer registered with observe() without waiting for its request', () => {
-    const bench = new Bench(4, { voters: [1, 2, 3] })
+    const bench = new RaftClusterRig(4, { voters: [1, 2, 3] })
     bench.elect(1)
-    bench.raft(1).observe(idOf(4))
+    bench.raft(1).observe(testReplicaIdOf(4))
     bench.settle()
     expect(bench.raft(4).commitIndex).toBe(2)
   })
 
   test('an observer does not loop between two replicas that name each other as leader', () => {
-    const bench = new Bench(3, { voters: [1, 2] })
-    bench.raft(3).step({ from: idOf(1), to: idOf(3), term: 0, kind: 'leader-hint', leader: idOf(2) })
-    bench.raft(3).step({ from: idOf(2), to: idOf(3), term: 0, kind: 'leader-hint', leader: idOf(1) })
-    expect(bench.work(3).map(({ kind, to }) => [kind, to])).toEqual([['follow', idOf(2)]])
+    const bench = new RaftClusterRig(3, { voters: [1, 2] })
+    bench
+      .raft(3)
+      .step({
+        from: testReplicaIdOf(1),
+        to: testReplicaIdOf(3),
+        term: 0,
+        kind: 'leader-hint',
+        leader: testReplicaIdOf(2),
+      })
+    bench
+      .raft(3)
+      .step({
+        from: testReplicaIdOf(2),
+        to: testReplicaIdOf(3),
+        term: 0,
+        kind: 'leader-hint',
+        leader: testReplicaIdOf(1),
+      })
+    expect(bench.work(3).map(({ kind, to }) => [kind, to])).toEqual([['follow', testReplicaIdOf(2)]])
   })
 
   test('a replica ignores messages addressed to a previous data folder of the same node', () => {
-    const bench = new Bench(3)
-    bench.raft(1).step({ from: idOf(2), to: replicaIdOf(1, 'b'), term: 9, kind: 'heartbeat', commit: 0, round: 0 })
+    const bench = new RaftClusterRig(3)
+    bench
+      .raft(1)
+      .step({ from: testReplicaIdOf(2), to: replicaIdOf(1, 'b'), term: 9, kind: 'heartbeat', commit: 0, round: 0 })
     expect(bench.raft(1).term).toBe(1)
   })
 })

@@ -1,11 +1,11 @@
 // Minimal scenarios for edge cases in ReadIndex reads. Longer scenarios are in `../transcripts/`.
 
 import { describe, expect, test } from 'bun:test'
-import { Bench, idOf } from '../bench.ts'
+import { RaftClusterRig, testReplicaIdOf } from '../bench.ts'
 
 describe('Raft ReadIndex', () => {
   test('a new leader serves no read until it has committed an entry in its own term', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.lose = (message) => message.kind === 'append'
     bench.raft(1).campaign()
     bench.settle()
@@ -16,7 +16,7 @@ describe('Raft ReadIndex', () => {
   })
 
   test('the next heartbeat confirms a read whose heartbeat round was lost', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.elect(1)
     bench.lose = (message) => message.kind === 'heartbeat'
     bench.raft(1).readIndex()
@@ -28,7 +28,7 @@ describe('Raft ReadIndex', () => {
   })
 
   test('a re-elected leader does not complete a read from its earlier term', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.elect(1)
     bench.isolate(1)
     bench.raft(1).readIndex()
@@ -38,7 +38,7 @@ describe('Raft ReadIndex', () => {
     bench.pass(40)
     const leader = [1, 2, 3].find((node) => bench.raft(node).role === 'leader')!
     if (leader !== 1) {
-      bench.raft(leader).transfer(idOf(1))
+      bench.raft(leader).transfer(testReplicaIdOf(1))
       bench.settle()
     }
     expect(bench.raft(1).role).toBe('leader')
@@ -48,7 +48,7 @@ describe('Raft ReadIndex', () => {
   })
 
   test('a single voter confirms a read without contacting other replicas', () => {
-    const bench = new Bench(1)
+    const bench = new RaftClusterRig(1)
     bench.elect(1)
     bench.raft(1).readIndex()
     bench.settle()

@@ -1,13 +1,13 @@
 // Minimal scenarios for edge cases in log replication. Longer scenarios are in `../transcripts/`.
 
 import { describe, expect, test } from 'bun:test'
-import { type Entry, lastIndexOf } from '../../../../src/core/raft/index.ts'
-import { Bench, idOf } from '../bench.ts'
+import { type RaftEntry, lastIndexOf } from '../../../../src/core/raft/index.ts'
+import { RaftClusterRig, testReplicaIdOf } from '../bench.ts'
 
 describe('Raft replication', () => {
   test('a leader counts its own copy toward the quorum only once it is durable, even as the only voter', () => {
     for (const voters of [1, 3]) {
-      const bench = new Bench(voters)
+      const bench = new RaftClusterRig(voters)
       bench.elect(1)
       bench.at(1).held = true
       const index = bench.propose(1)
@@ -24,7 +24,7 @@ describe('Raft replication', () => {
   })
 
   test('a leader can commit an entry stored only by followers, but applies it only after storing it locally', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.elect(1)
     bench.at(1).held = true
     bench.propose(1)
@@ -36,7 +36,7 @@ describe('Raft replication', () => {
   })
 
   test('a write that completes after a new leader overwrote its entry does not advance the durable index', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.elect(1)
     bench.at(1).held = true
     bench.isolate(1)
@@ -61,7 +61,7 @@ describe('Raft replication', () => {
   })
 
   test('a follower acknowledges only after a sync, with one reply for all earlier appends', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.elect(1)
     bench.at(2).held = true
     for (const text of ['a', 'b', 'c']) {
@@ -70,15 +70,17 @@ describe('Raft replication', () => {
       bench.deliver(2)
       bench.work(2)
     }
-    expect(bench.at(1).inbox.filter(({ from }) => from === idOf(2))).toEqual([])
+    expect(bench.at(1).inbox.filter(({ from }) => from === testReplicaIdOf(2))).toEqual([])
     const { log, pendingWrites, raft } = bench.at(2)
     for (const write of pendingWrites) log.apply(write, (head) => ({ head, chain: 0 }))
     raft.stored(pendingWrites.at(-1)!.seq)
-    expect(bench.work(2)).toEqual([{ from: idOf(2), to: idOf(1), term: 2, kind: 'append-reply', matchIndex: 5 }])
+    expect(bench.work(2)).toEqual([
+      { from: testReplicaIdOf(2), to: testReplicaIdOf(1), term: 2, kind: 'append-reply', matchIndex: 5 },
+    ])
   })
 
   test('a follower ends with the same log if appends are reordered and duplicated', () => {
-    const bench = new Bench(3, { options: { appendBytesMax: 1 } })
+    const bench = new RaftClusterRig(3, { options: { appendBytesMax: 1 } })
     bench.elect(1)
     for (const text of ['a', 'b', 'c', 'd']) bench.propose(1, text)
     bench.work(1)
@@ -91,7 +93,7 @@ describe('Raft replication', () => {
   })
 
   test('a follower with 200 divergent entries is reconciled with at most two rejections', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.elect(1)
     bench.isolate(1)
     for (let i = 0; i < 200; i++) bench.propose(1, `lost ${i}`)
@@ -114,8 +116,8 @@ describe('Raft replication', () => {
   })
 
   test('logs that diverge inside a multi-index entry are reconciled from the start of that entry', () => {
-    const bench = new Bench(3)
-    const noop = (index: number, term: number, count = 1): Entry => ({ index, count, term, body: { kind: 'noop' } })
+    const bench = new RaftClusterRig(3)
+    const noop = (index: number, term: number, count = 1): RaftEntry => ({ index, count, term, body: { kind: 'noop' } })
     for (const [node, replica] of bench.replicas) {
       replica.log.append(node === 2 ? [noop(2, 2), noop(3, 4), noop(4, 4)] : [noop(2, 2), noop(3, 3, 3), noop(6, 5)])
       replica.vote = { term: 5, votedFor: null }
@@ -130,7 +132,7 @@ describe('Raft replication', () => {
   })
 
   test('a leader rejects proposals above uncommittedBytesMax and accepts them again after a commit', () => {
-    const bench = new Bench(3, { options: { uncommittedBytesMax: 1000 } })
+    const bench = new RaftClusterRig(3, { options: { uncommittedBytesMax: 1000 } })
     bench.elect(1)
     bench.isolate(1)
     const huge = bench.raft(1).propose(new Uint8Array(5000))
@@ -146,7 +148,7 @@ describe('Raft replication', () => {
   })
 
   test('an entry that spans several indices is replicated atomically and applied once', () => {
-    const bench = new Bench(3, { options: { appendBytesMax: 1, applyBytesMax: 1 } })
+    const bench = new RaftClusterRig(3, { options: { appendBytesMax: 1, applyBytesMax: 1 } })
     bench.elect(1)
     const first = bench.propose(1, 'three', 3)
     const second = bench.propose(1, 'two', 2)
@@ -161,12 +163,12 @@ describe('Raft replication', () => {
   })
 
   test('a leader probes a follower that was reported unreachable and then resumes replication', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.elect(1)
-    bench.raft(1).unreachable(idOf(2))
-    expect(bench.raft(1).progressOf(idOf(2))?.state).toBe('probe')
+    bench.raft(1).unreachable(testReplicaIdOf(2))
+    expect(bench.raft(1).progressOf(testReplicaIdOf(2))?.state).toBe('probe')
     bench.propose(1)
     bench.settle()
-    expect(bench.raft(1).progressOf(idOf(2))).toMatchObject({ state: 'replicate', match: 3 })
+    expect(bench.raft(1).progressOf(testReplicaIdOf(2))).toMatchObject({ state: 'replicate', match: 3 })
   })
 })

@@ -1,10 +1,10 @@
 // Tests a voter that restarts from an earlier state of its data folder.
 
 import { describe, expect, test } from 'bun:test'
-import { Bench, idOf } from '../bench.ts'
+import { RaftClusterRig, testReplicaIdOf } from '../bench.ts'
 
 /** Backs up the replica's stored state. Returns a function that restores the backup and restarts the replica. */
-function backUp(bench: Bench, node: number): () => void {
+function backUp(bench: RaftClusterRig, node: number): () => void {
   const replica = bench.at(node)
   const log = replica.log.copy()
   const { vote } = replica
@@ -15,7 +15,7 @@ function backUp(bench: Bench, node: number): () => void {
   }
 }
 
-function leaders(bench: Bench, nodes: readonly number[]): number[] {
+function leaders(bench: RaftClusterRig, nodes: readonly number[]): number[] {
   return nodes.filter((node) => bench.raft(node).role === 'leader')
 }
 
@@ -23,8 +23,8 @@ function leaders(bench: Bench, nodes: readonly number[]): number[] {
  * Voters 1 and 3 commit an entry while voter 2 is disconnected. Then voter 3 is rolled back, and voter 1 is
  * disconnected.
  */
-function withOneIntactCopy(): { bench: Bench; index: number } {
-  const bench = new Bench(3)
+function withOneIntactCopy(): { bench: RaftClusterRig; index: number } {
+  const bench = new RaftClusterRig(3)
   bench.elect(1)
   const restore = backUp(bench, 3)
   bench.isolate(2)
@@ -38,7 +38,7 @@ function withOneIntactCopy(): { bench: Bench; index: number } {
 
 describe('a rolled-back voter', () => {
   test('catches up from a leader that still has its old acknowledgement', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.elect(1)
     const restore = backUp(bench, 3)
     bench.propose(1, 'a', 3)
@@ -54,7 +54,7 @@ describe('a rolled-back voter', () => {
   })
 
   test('does not apply a restored entry that a later leader replaced', () => {
-    const bench = new Bench(3)
+    const bench = new RaftClusterRig(3)
     bench.elect(3)
     bench.isolate(3)
     const index = bench.propose(3, 'replaced', 5)
@@ -76,7 +76,10 @@ describe('a rolled-back voter', () => {
       const { bench, index } = withOneIntactCopy()
       const seen = { index, term: 2 }
       if (evidence === 'copied-folder') bench.raft(3).suspectRollback(evidence)
-      else bench.raft(3).step({ kind: 'witness', from: idOf(2), to: idOf(3), term: 0, stored: seen, seen })
+      else
+        bench
+          .raft(3)
+          .step({ kind: 'witness', from: testReplicaIdOf(2), to: testReplicaIdOf(3), term: 0, stored: seen, seen })
       bench.pass(200)
       expect(leaders(bench, [1, 2, 3])).toEqual([])
       bench.heal()
@@ -109,12 +112,12 @@ describe('a rolled-back voter', () => {
   })
 
   test('does not become leader as a single voter from a backup that predates the other voters', () => {
-    const bench = new Bench(3, { voters: [1] })
+    const bench = new RaftClusterRig(3, { voters: [1] })
     bench.elect(1)
     const restore = backUp(bench, 1)
     bench.pass(13)
     for (const node of [2, 3]) {
-      expect(bench.raft(1).changeMembership({ kind: 'add', replica: idOf(node) }).kind).toBe('proposed')
+      expect(bench.raft(1).changeMembership({ kind: 'add', replica: testReplicaIdOf(node) }).kind).toBe('proposed')
       bench.pass(2)
     }
     restore()
@@ -128,7 +131,7 @@ describe('a rolled-back voter', () => {
   })
 
   test('becomes leader after copiedSoleVoterTicks if it is the only voter', () => {
-    const bench = new Bench(1)
+    const bench = new RaftClusterRig(1)
     bench.raft(1).suspectRollback('copied-folder')
     bench.pass(bench.options.copiedSoleVoterTicks - 1)
     expect(leaders(bench, [1])).toEqual([])
@@ -140,6 +143,8 @@ describe('a rolled-back voter', () => {
     const { bench, index } = withOneIntactCopy()
     const entries = [{ index, count: 1, term: 3, body: { kind: 'noop' } }] as const
     const append = { kind: 'append', prevIndex: index - 1, prevTerm: 2, entries, commit: 0 } as const
-    expect(bench.raft(1).faultOf({ from: idOf(2), to: idOf(1), term: 3, ...append })).toContain('rolled back')
+    expect(
+      bench.raft(1).validateMessage({ from: testReplicaIdOf(2), to: testReplicaIdOf(1), term: 3, ...append }),
+    ).toContain('rolled back')
   })
 })

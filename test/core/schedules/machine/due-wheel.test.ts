@@ -7,7 +7,7 @@ interface Entry {
   readonly place: number
 }
 
-const inOrder = (a: Entry, b: Entry): number => a.dueMs - b.dueMs || a.place - b.place
+const compareEntries = (a: Entry, b: Entry): number => a.dueMs - b.dueMs || a.place - b.place
 
 const START_MS = 1_800_000_000_000
 const DAY_MS = 86_400_000
@@ -43,7 +43,7 @@ test('the timing wheel returns exactly the due entries, ordered by due time and 
       let nowMs = START_MS
       let place = 0
       const take = (countMax: number): void => {
-        const due = waiting.filter(({ dueMs }) => dueMs <= nowMs).sort(inOrder)
+        const due = waiting.filter(({ dueMs }) => dueMs <= nowMs).sort(compareEntries)
         const taken = wheel.take(nowMs, countMax)
         expect(taken.places).toEqual(due.slice(0, countMax).map((entry) => entry.place))
         expect(taken.isMore).toBe(due.length > countMax)
@@ -73,8 +73,8 @@ test('the timing wheel returns exactly the due entries, ordered by due time and 
           const fromMs = nowMs + one.from
           const visit = (dueMs: number, at: number): boolean => seen.push({ dueMs, place: at }) > 0
           for (const _ of wheel.steps(fromMs, untilMs, one.limit, visit));
-          const expected = waiting.filter(({ dueMs }) => dueMs >= fromMs && dueMs < untilMs).sort(inOrder)
-          expect(seen.sort(inOrder).slice(0, one.limit)).toEqual(expected.slice(0, one.limit))
+          const expected = waiting.filter(({ dueMs }) => dueMs >= fromMs && dueMs < untilMs).sort(compareEntries)
+          expect(seen.sort(compareEntries).slice(0, one.limit)).toEqual(expected.slice(0, one.limit))
         }
         expect(wheel.count).toBe(waiting.length)
       }
@@ -83,7 +83,7 @@ test('the timing wheel returns exactly the due entries, ordered by due time and 
 })
 
 /** Drains the wheel and returns the offsets in order of due time. */
-function allOf(wheel: DueWheel): number[] {
+function drainWheel(wheel: DueWheel): number[] {
   const all: number[] = []
   for (let isMore = true; isMore;) {
     const due = wheel.take(1e15, 1_000)
@@ -129,7 +129,7 @@ test('a timing wheel restored from a snapshot returns all unfinished entries, in
       const last = new DueWheel(nowMs, isWanted)
       for (const piece of wheel.capture()) last.addPiece(piece)
       const expected = [...all].sort(([a, aMs], [b, bMs]) => aMs - bMs || a - b).map(([at]) => at)
-      expect(allOf(last).filter(isWanted)).toEqual(expected)
+      expect(drainWheel(last).filter(isWanted)).toEqual(expected)
     }),
   )
 })
@@ -141,7 +141,7 @@ test('sweeping the timing wheel removes obsolete entries and retains all others'
   for (let place = 0; place < 50_000; place++) wheel.add(dueOf(place), place)
   for (const _ of wheel.sweep());
   expect(wheel.count).toBeLessThan(15_000)
-  const taken = allOf(wheel).filter(isWanted)
+  const taken = drainWheel(wheel).filter(isWanted)
   const expected = Array.from({ length: 5_000 }, (_, i) => i * 10)
   expect(taken).toEqual(expected.sort((a, b) => dueOf(a) - dueOf(b) || a - b))
 })

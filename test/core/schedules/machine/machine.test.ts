@@ -23,7 +23,7 @@ const NOW = 1_800_000_000_000
 const HOUR_MS = 3_600_000
 const text = new TextEncoder()
 
-class Rig {
+class ScheduleMachineRig {
   machine = new ScheduleMachine(NOW)
   readonly log: StoredRecord[] = []
   nowMs = NOW
@@ -120,7 +120,7 @@ test('stores a scheduled record unchanged and adds a naru-scheduled-at header', 
 })
 
 test('scheduling an existing id replaces a waiting record, but is rejected once the record is in delivery, delivered or cancelled', () => {
-  const rig = new Rig()
+  const rig = new ScheduleMachineRig()
   expect(rig.schedule(['a', 'b', 'c', 'a'])).toEqual({ kind: 'scheduled', firstPlace: 0, hasReplaced: false })
   expect([0, 1, 2, 3].map((place) => rig.machine.isWaiting(place))).toEqual([false, true, true, true])
   const [b, c] = [1, 2]
@@ -140,7 +140,7 @@ test('scheduling an existing id replaces a waiting record, but is rejected once 
 })
 
 test('evicts the oldest outcome of a scheduled record when SCHEDULED_ENDED_MAX is exceeded', () => {
-  const rig = new Rig()
+  const rig = new ScheduleMachineRig()
   const ended = { kind: 'ended', topicId: TOPIC, endedAt: NOW, isCancelled: false, partition: 0, offset: 0 } as const
   for (let i = 0; i < limits.SCHEDULED_ENDED_MAX; i++) rig.machine.apply({ ...ended, place: i, id: `id${i}` }, i)
   rig.log.length = limits.SCHEDULED_ENDED_MAX
@@ -155,7 +155,7 @@ test('evicts the oldest outcome of a scheduled record when SCHEDULED_ENDED_MAX i
 })
 
 test('allows reusing the id of a scheduled record that was dropped', () => {
-  const rig = new Rig()
+  const rig = new ScheduleMachineRig()
   rig.schedule(['a'])
   expect(rig.schedule(['a'])).toMatchObject({ firstPlace: 1, hasReplaced: true })
   rig.ask({ kind: 'drop', topicId: TOPIC, places: [1] })
@@ -184,7 +184,7 @@ const op = fc.record({
 test('binds each scheduled record to one batch at a time, numbers batches without gaps, and restores the same state from a compacted log', () => {
   fc.assert(
     fc.property(fc.array(op, { maxLength: 120 }), (ops) => {
-      const rig = new Rig()
+      const rig = new ScheduleMachineRig()
       const delivered = new Set<number>()
       const next = new Map<number, { producerEpoch: number; sequence: number }>()
       let snapshot = rig.machine.snapshot()

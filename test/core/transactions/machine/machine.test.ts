@@ -1,19 +1,21 @@
 import { describe, expect, test } from 'bun:test'
 import { limits, type TopicId, type TransactionId } from '../../../../src/core/base/index.ts'
-import { UnreadableRecord } from '../../../../src/core/machine/index.ts'
+import { UnreadableRecordError } from '../../../../src/core/machine/index.ts'
 import { transactionRecords } from '../../../../src/core/transactions/index.ts'
-import { TransactionRig } from './transaction-rig.ts'
+import { TransactionMachineRig } from './transaction-rig.ts'
 
 const ORDERS = 'o'.repeat(20) as TopicId
-const at = (partition: number): { topicId: TopicId; partition: number } => ({ topicId: ORDERS, partition })
+const ordersPartition = (partition: number): { topicId: TopicId; partition: number } => ({ topicId: ORDERS, partition })
 
 describe('transaction lifecycle', () => {
   test('a committed transaction rejects further joins and reports completion only after its markers are written', () => {
-    const rig = new TransactionRig()
+    const rig = new TransactionMachineRig()
     const id = rig.begun()
-    expect(rig.ask({ kind: 'join', id, partitions: [at(0), at(1)], groups: ['g'] })).toEqual({ kind: 'joined' })
+    expect(rig.ask({ kind: 'join', id, partitions: [ordersPartition(0), ordersPartition(1)], groups: ['g'] })).toEqual({
+      kind: 'joined',
+    })
     expect(rig.end(id, true)).toEqual({ kind: 'ended', isCommitted: true, isComplete: false })
-    expect(rig.ask({ kind: 'join', id, partitions: [at(2)], groups: [] })).toEqual({
+    expect(rig.ask({ kind: 'join', id, partitions: [ordersPartition(2)], groups: [] })).toEqual({
       kind: 'transaction-ended',
       isCommitted: true,
       by: 'holder',
@@ -23,14 +25,14 @@ describe('transaction lifecycle', () => {
   })
 
   test('a transaction without participants completes as soon as it commits', () => {
-    const rig = new TransactionRig()
+    const rig = new TransactionMachineRig()
     expect(rig.end(rig.begun(), true)).toEqual({ kind: 'ended', isCommitted: true, isComplete: true })
   })
 
   test('accepts a repeated commit or abort and rejects the opposite decision', () => {
-    const rig = new TransactionRig()
+    const rig = new TransactionMachineRig()
     for (const isCommitted of [true, false]) {
-      const id = rig.begun({ partitions: [at(0)] })
+      const id = rig.begun({ partitions: [ordersPartition(0)] })
       rig.end(id, isCommitted)
       expect(rig.end(id, isCommitted).kind).toBe('ended')
       expect(rig.end(id, !isCommitted)).toEqual({ kind: 'transaction-ended', isCommitted, by: 'holder' })
@@ -41,8 +43,8 @@ describe('transaction lifecycle', () => {
   })
 
   test('aborts a transaction when its timeout expires', () => {
-    const rig = new TransactionRig()
-    const id = rig.begun({ timeoutMs: 5_000, partitions: [at(0)] })
+    const rig = new TransactionMachineRig()
+    const id = rig.begun({ timeoutMs: 5_000, partitions: [ordersPartition(0)] })
     rig.wait(4_999)
     expect(rig.ask({ kind: 'describe', id })).toMatchObject({ transaction: { state: 'open' } })
     rig.wait(1)
@@ -52,8 +54,8 @@ describe('transaction lifecycle', () => {
   })
 
   test('coordinator failovers do not restart the transaction timeout', () => {
-    const rig = new TransactionRig()
-    const id = rig.begun({ timeoutMs: 60_000, partitions: [at(0)] })
+    const rig = new TransactionMachineRig()
+    const id = rig.begun({ timeoutMs: 60_000, partitions: [ordersPartition(0)] })
     for (let i = 0; i < 14; i++) {
       rig.wait(4_000)
       rig.reload()
@@ -64,8 +66,8 @@ describe('transaction lifecycle', () => {
   })
 
   test('times out a transaction that began while the wall clock was ahead', () => {
-    const rig = new TransactionRig()
-    const id = rig.begun({ timeoutMs: 8_000, partitions: [at(0)] })
+    const rig = new TransactionMachineRig()
+    const id = rig.begun({ timeoutMs: 8_000, partitions: [ordersPartition(0)] })
     rig.now -= 900_000
     rig.reload()
     rig.wait(4_000)
@@ -75,7 +77,7 @@ describe('transaction lifecycle', () => {
   })
 
   test('rejects a wrong token, producer id or epoch with unknown-transaction, but lets an operator abort without a token', () => {
-    const rig = new TransactionRig()
+    const rig = new TransactionMachineRig()
     const id = rig.begun()
     for (const other of [{ token: 'other' }, { producerId: 7 }, { producerEpoch: id.producerEpoch + 1 }]) {
       expect(rig.end({ ...id, ...other }, true)).toEqual({ kind: 'unknown-transaction' })
@@ -89,7 +91,7 @@ describe('transaction lifecycle', () => {
 
 describe('transactional producer ids', () => {
   test('reuses a producer id and remembers the outcome of each of its transactions', () => {
-    const rig = new TransactionRig()
+    const rig = new TransactionMachineRig()
     const ids = Array.from({ length: 20 }, (_, i) => {
       const id = rig.begun()
       rig.end(id, i % 3 > 0)
@@ -104,8 +106,8 @@ describe('transactional producer ids', () => {
   })
 
   test('does not reuse a producer id if that would evict an outcome from the last two minutes', () => {
-    const rig = new TransactionRig()
-    const ended: ReturnType<TransactionRig['begun']>[] = []
+    const rig = new TransactionMachineRig()
+    const ended: ReturnType<TransactionMachineRig['begun']>[] = []
     const known = new Map<number, number>()
     for (let i = 0; i < 1_000; i++) {
       const id = rig.begun()
@@ -121,7 +123,7 @@ describe('transactional producer ids', () => {
   })
 
   test('removes the state of a producer id after it has been idle', () => {
-    const rig = new TransactionRig()
+    const rig = new TransactionMachineRig()
     const id = rig.begun()
     rig.end(id, true)
     rig.wait(11 * 60_000)
@@ -132,8 +134,8 @@ describe('transactional producer ids', () => {
 
 describe('named transactions', () => {
   test('remembers the outcomes of thousands of transactions and evicts the oldest only if commits and aborts alternate often', () => {
-    const rig = new TransactionRig()
-    const outcomeOf = (id: ReturnType<TransactionRig['begun']>): boolean | string => {
+    const rig = new TransactionMachineRig()
+    const outcomeOf = (id: ReturnType<TransactionMachineRig['begun']>): boolean | string => {
       const reply = rig.end(id, true)
       return reply.kind === 'ended' || (reply.kind === 'transaction-ended' ? reply.isCommitted : reply.kind)
     }
@@ -154,8 +156,8 @@ describe('named transactions', () => {
   })
 
   test('beginning a transaction under the same name aborts the open one and fences its producer', () => {
-    const rig = new TransactionRig()
-    const first = rig.begun({ name: 'worker', partitions: [at(0)] })
+    const rig = new TransactionMachineRig()
+    const first = rig.begun({ name: 'worker', partitions: [ordersPartition(0)] })
     const { producerId, producerEpoch } = first
     expect(rig.begin({ name: 'worker' })).toEqual({ kind: 'wait-for', producerId, producerEpoch })
     expect(rig.end(first, true)).toEqual({ kind: 'transaction-fenced', currentEpoch: producerEpoch + 1 })
@@ -165,12 +167,12 @@ describe('named transactions', () => {
     expect(second).toMatchObject({ producerId, producerEpoch: producerEpoch + 1 })
     const fenced = { kind: 'transaction-fenced', currentEpoch: producerEpoch + 1 } as const
     expect(rig.end(first, true)).toEqual(fenced)
-    expect(rig.ask({ kind: 'join', id: first, partitions: [at(1)], groups: [] })).toEqual(fenced)
+    expect(rig.ask({ kind: 'join', id: first, partitions: [ordersPartition(1)], groups: [] })).toEqual(fenced)
     expect(rig.end(second, true).kind).toBe('ended')
   })
 
   test('different principals can use the same transaction name concurrently', () => {
-    const rig = new TransactionRig()
+    const rig = new TransactionMachineRig()
     const { producerId } = rig.begun({ name: 'worker' })
     const ann = { name: 'worker', owner: 'ann' }
     const ben = { name: 'worker', owner: 'ben' }
@@ -187,21 +189,21 @@ describe('named transactions', () => {
   })
 
   test('a late commit of an aborted transaction does not affect the next transaction with the same name', () => {
-    const rig = new TransactionRig()
+    const rig = new TransactionMachineRig()
     const first = rig.begun({ name: 'worker' })
     rig.end(first, false)
-    const second = rig.begun({ name: 'worker', partitions: [at(0)] })
+    const second = rig.begun({ name: 'worker', partitions: [ordersPartition(0)] })
     expect(rig.end(first, true).kind).toBe('transaction-fenced')
     expect(rig.end(first, false).kind).toBe('ended')
     expect(rig.ask({ kind: 'describe', id: second })).toMatchObject({ transaction: { state: 'open' } })
   })
 
   test('rejects a late join of a committed transaction with transaction-ended', () => {
-    const rig = new TransactionRig()
+    const rig = new TransactionMachineRig()
     const first = rig.begun({ name: 'worker' })
     rig.end(first, true)
     rig.begun({ name: 'worker' })
-    const late = rig.ask({ kind: 'join', id: first, partitions: [at(0)], groups: [] })
+    const late = rig.ask({ kind: 'join', id: first, partitions: [ordersPartition(0)], groups: [] })
     expect(late).toEqual({ kind: 'transaction-ended', isCommitted: true, by: null })
   })
 })
@@ -210,8 +212,8 @@ describe('one-shot transaction with an idempotency key', () => {
   const request = { keyHash: 'a'.repeat(32), digest: 'd1' }
 
   test('a retry waits for the first request and then receives its stored result', () => {
-    const rig = new TransactionRig()
-    const id = rig.begun({ request, partitions: [at(0)] })
+    const rig = new TransactionMachineRig()
+    const id = rig.begun({ request, partitions: [ordersPartition(0)] })
     expect(rig.begin({ request })).toMatchObject({ kind: 'wait-for', producerEpoch: id.producerEpoch })
     rig.end(id, true, '{"count":1}')
     rig.reload(true)
@@ -222,19 +224,19 @@ describe('one-shot transaction with an idempotency key', () => {
   })
 
   test('a repeated begin of the same attempt returns the same transaction, while another attempt must wait', () => {
-    const rig = new TransactionRig()
+    const rig = new TransactionMachineRig()
     const runner = { nodeId: 1, epoch: 1, attempt: 7 }
-    const begun = rig.begin({ request, runner, partitions: [at(0)] })
+    const begun = rig.begin({ request, runner, partitions: [ordersPartition(0)] })
     rig.reload(true)
-    expect(rig.begin({ request, runner, partitions: [at(0)] })).toEqual(begun)
+    expect(rig.begin({ request, runner, partitions: [ordersPartition(0)] })).toEqual(begun)
     expect(rig.begin({ request, runner: { ...runner, attempt: 8 } }).kind).toBe('wait-for')
     rig.end((begun as { id: TransactionId }).id, false)
     expect(rig.begun({ request, runner })).not.toEqual((begun as { id: TransactionId }).id)
   })
 
   test('a retry starts a new transaction if the first one was aborted', () => {
-    const rig = new TransactionRig()
-    const id = rig.begun({ request, partitions: [at(0)], timeoutMs: 1_000 })
+    const rig = new TransactionMachineRig()
+    const id = rig.begun({ request, partitions: [ordersPartition(0)], timeoutMs: 1_000 })
     rig.wait(1_000)
     const next = rig.begun({ request })
     expect(next.producerId).not.toBe(id.producerId)
@@ -245,10 +247,12 @@ describe('one-shot transaction with an idempotency key', () => {
 
 describe('transaction limits', () => {
   test('rejects a join that exceeds the partition or group limit without applying part of it', () => {
-    const rig = new TransactionRig()
+    const rig = new TransactionMachineRig()
     const id = rig.begun()
-    const partitions = Array.from({ length: limits.TRANSACTION_PARTITIONS_MAX }, (_, partition) => at(partition))
-    expect(rig.ask({ kind: 'join', id, partitions: [...partitions, at(5_000)], groups: [] })).toEqual({
+    const partitions = Array.from({ length: limits.TRANSACTION_PARTITIONS_MAX }, (_, partition) =>
+      ordersPartition(partition),
+    )
+    expect(rig.ask({ kind: 'join', id, partitions: [...partitions, ordersPartition(5_000)], groups: [] })).toEqual({
       kind: 'transaction-too-large',
       what: 'partitions',
       max: limits.TRANSACTION_PARTITIONS_MAX,
@@ -260,7 +264,7 @@ describe('transaction limits', () => {
   })
 
   test('rejects a begin if the coordinator has the maximum number of open transactions', () => {
-    const rig = new TransactionRig()
+    const rig = new TransactionMachineRig()
     for (let i = 0; i < limits.TRANSACTIONS_PER_COORDINATOR_MAX; i++) rig.begun()
     expect(rig.begin().kind).toBe('too-many-transactions')
   })
@@ -274,8 +278,10 @@ describe('transaction record format', () => {
   test('throws UnreadableRecord for a transaction record with an unknown key or an invalid value', () => {
     expect(transactionRecords.decode({ key, value: encoder.encode(JSON.stringify(good)) })).toMatchObject(good)
     for (const value of ['{', '[]', JSON.stringify({ ...good, more: 1 }), JSON.stringify({ ...good, digest: 1 })]) {
-      expect(() => transactionRecords.decode({ key, value: encoder.encode(value) })).toThrow(UnreadableRecord)
+      expect(() => transactionRecords.decode({ key, value: encoder.encode(value) })).toThrow(UnreadableRecordError)
     }
-    expect(() => transactionRecords.decode({ key: encoder.encode('other/1'), value: null })).toThrow(UnreadableRecord)
+    expect(() => transactionRecords.decode({ key: encoder.encode('other/1'), value: null })).toThrow(
+      UnreadableRecordError,
+    )
   })
 })

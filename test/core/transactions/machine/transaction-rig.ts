@@ -11,18 +11,18 @@ import {
 } from '../../../../src/core/transactions/index.ts'
 import type { TimerChange } from '../../../../src/core/machine/index.ts'
 
-type Begin = Extract<TransactionCommand, { kind: 'begin' }>
-interface Due {
+type BeginCommand = Extract<TransactionCommand, { kind: 'begin' }>
+interface PendingTimer {
   readonly atMs: number
   readonly command: TransactionCommand
 }
 
-export class TransactionRig {
+export class TransactionMachineRig {
   now = 1_000_000
   /** The latest stored record of each key. */
   readonly log = new Map<string, TransactionsRecord>()
   #machine = newMachine()
-  readonly #timers = new Map<string, Due>()
+  readonly #timers = new Map<string, PendingTimer>()
   #nextId = 100
 
   ask(command: TransactionCommand): TransactionReply {
@@ -40,8 +40,8 @@ export class TransactionRig {
   }
 
   /** Begins a transaction as a coordinator does, and allocates a new producer id if the state machine requests one. */
-  begin(fields: Partial<Begin> = {}): TransactionReply {
-    const command: Begin = {
+  begin(fields: Partial<BeginCommand> = {}): TransactionReply {
+    const command: BeginCommand = {
       kind: 'begin',
       name: null,
       timeoutMs: 60_000,
@@ -55,7 +55,7 @@ export class TransactionRig {
     return this.ask({ ...command, fresh: { producerId: this.#nextId++, secret: 'c0ffee' } })
   }
 
-  begun(fields: Partial<Begin> = {}): TransactionId {
+  begun(fields: Partial<BeginCommand> = {}): TransactionId {
     const reply = this.begin(fields)
     if (reply.kind !== 'begun') throw new Error(`it did not begin: ${JSON.stringify(reply)}`)
     return reply.id

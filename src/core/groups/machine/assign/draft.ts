@@ -9,11 +9,11 @@
 
 import { limits } from '../../../base/index.ts'
 import type { Assignment } from '../view.ts'
-import type { PlantedFault } from '../planted.ts'
-import type { Group } from '../state/group.ts'
-import { Holding } from '../state/holding.ts'
-import type { GroupChanged, GroupRecord, HeldPartitions, MemberChanged } from '../state/records.ts'
-import type { GroupTopic, GroupTopics } from '../state/topics.ts'
+import type { InjectedGroupBug } from '../planted.ts'
+import type { ConsumerGroupState } from '../state/group.ts'
+import { OwnedPartitions } from '../state/holding.ts'
+import type { GroupStateRecord, GroupRecord, AssignedPartitions, MemberStateRecord } from '../state/records.ts'
+import type { GroupTopic, GroupTopicLookup } from '../state/topics.ts'
 import { isSameAssignment, PartitionSet } from '../partition-set.ts'
 import { rangeAssignment } from './range.ts'
 import { type AssignorMember, stickyAssignment } from './sticky.ts'
@@ -21,23 +21,23 @@ import { type AssignorMember, stickyAssignment } from './sticky.ts'
 /**
  * Size limit of a draft, at which it takes about 10 ms to compute. A draft that changes a single member may exceed it.
  */
-export const DRAFT_BYTES_MAX = limits.BATCH_BYTES_MAX / 16
+export const GROUP_DRAFT_BYTES_MAX = limits.BATCH_BYTES_MAX / 16
 
 /** Options shared by all drafts of a state machine. */
-export interface DraftOptions {
-  topics: GroupTopics
+export interface GroupDraftOptions {
+  topics: GroupTopicLookup
   /** Changes that would grow the draft beyond this size are deferred to a refresh. */
   draftBytesMax: number
-  mistake: PlantedFault | null
+  mistake: InjectedGroupBug | null
 }
 
 /** Collects the changes of one decision to a group and is discarded afterwards. */
 export class GroupDraft {
-  group: GroupChanged
+  group: GroupStateRecord
   /** The record of every member, with the draft's changes applied. */
-  readonly members = new Map<string, MemberChanged>()
-  readonly #before: Group
-  readonly #options: DraftOptions
+  readonly members = new Map<string, MemberStateRecord>()
+  readonly #before: ConsumerGroupState
+  readonly #options: GroupDraftOptions
   /** The changed members, each with an upper bound on the size of its record. */
   readonly #changed = new Map<string, number>()
   readonly #removed = new Set<string>()
@@ -45,9 +45,9 @@ export class GroupDraft {
   readonly #fresh = new Set<string>()
   /** Upper bound on the total size of the changed member records. */
   #bytes = 0
-  #isDivisionCut = false
+  #areTargetsIncomplete = false
 
-  constructor(before: Group, record: GroupChanged, options: DraftOptions) {
+  constructor(before: ConsumerGroupState, record: GroupStateRecord, options: GroupDraftOptions) {
     this.#before = before
     this.group = record
     this.#options = options
@@ -55,7 +55,7 @@ export class GroupDraft {
   }
 
   /** Stores a member record, ignoring the size limit. */
-  put(member: MemberChanged): void {
+  put(member: MemberStateRecord): void {
     this.members.set(member.member, member)
     this.#removed.delete(member.member)
     const bytes = bytesBound(member)
@@ -83,7 +83,7 @@ export class GroupDraft {
   }
 
   /** Returns the member with a new generation, unless it already received one in this decision. */
-  renewed(member: MemberChanged): MemberChanged {
+  withNewGeneration(member: MemberStateRecord): MemberStateRecord {
     if (this.#fresh.has(member.member)) return member
     this.#fresh.add(member.member)
     const generation = this.group.lastGeneration + 1
@@ -92,15 +92,15 @@ export class GroupDraft {
   }
 
   /** Records that the member has released all of its revoked partitions. */
-  drop(member: MemberChanged): void {
-    this.put(this.renewed({ ...member, revoking: [] }))
+  completeRevocation(member: MemberStateRecord): void {
+    this.put(this.withNewGeneration({ ...member, revoking: [] }))
   }
 
   /**
    * Computes a target for every member with the group's assignor. With the `leader` assignor, members keep their still
    * valid partitions until the plan arrives.
    */
-  divide(): void {
+  computeTargets(): void {
     if (this.group.settings.assignor === 'leader') this.#prune()
     else this.target(this.group.settings.assignor === 'range' ? rangeAssignment(this.#input()) : this.sticky())
   }
@@ -113,19 +113,19 @@ export class GroupDraft {
   /** Sets the target assignments of this epoch for as many members as fit in the draft. */
   target(targets: ReadonlyMap<string, Assignment>): void {
     const { epoch } = this.group
-    let isWhole = true
+    let isComplete = true
     for (const [name, member] of this.members) {
       const target = targets.get(name) ?? []
       if (isSameAssignment(target, member.target)) continue
-      if (!this.#putIfItFits({ ...member, target, targetEpoch: epoch })) isWhole = false
+      if (!this.#putIfItFits({ ...member, target, targetEpoch: epoch })) isComplete = false
     }
-    if (isWhole) this.group = { ...this.group, plannedEpoch: epoch }
-    else this.#isDivisionCut = true
+    if (isComplete) this.group = { ...this.group, plannedEpoch: epoch }
+    else this.#areTargetsIncomplete = true
   }
 
   /** Revokes partitions that are outside a member's target, and assigns target partitions that have no owner. */
   reconcile(): void {
-    this.#setCut(this.#isDivisionCut)
+    this.#setCut(this.#areTargetsIncomplete)
     const held = new PartitionSet()
     for (const member of this.members.values()) {
       for (const list of [member.holding, member.revoking]) {
@@ -134,10 +134,10 @@ export class GroupDraft {
     }
     const wanting: string[] = []
     for (const [name, member] of this.members) {
-      if (member.revoking.length === 0 && hasItsPart(member)) continue
+      if (member.revoking.length === 0 && ownsTarget(member)) continue
       if (!this.#revoke(member, held)) wanting.push(name)
     }
-    for (const name of wanting) this.#gain(this.members.get(name)!, held)
+    for (const name of wanting) this.#assignFreePartitions(this.members.get(name)!, held)
   }
 
   /** Returns the records that differ from the group's current state. */
@@ -200,27 +200,27 @@ export class GroupDraft {
    * Revokes a member's partitions that are not in its target. Returns true if the member must not receive more
    * partitions yet.
    */
-  #revoke(member: MemberChanged, held: PartitionSet): boolean {
+  #revoke(member: MemberStateRecord, held: PartitionSet): boolean {
     const target = PartitionSet.of(member.target)
-    const [kept, lost] = parted(member.holding, target)
+    const [kept, lost] = splitBySet(member.holding, target)
     if (lost.length === 0) return member.revoking.length > 0
     if (member.isAway) {
       // An absent static member is not processing anything, so its partitions are released immediately.
-      if (!this.#putIfItFits(this.renewed({ ...member, holding: kept }))) this.#setCut(true)
+      if (!this.#putIfItFits(this.withNewGeneration({ ...member, holding: kept }))) this.#setCut(true)
       else
         for (const { topicId, partitions } of lost) for (const partition of partitions) held.delete(topicId, partition)
       return true
     }
-    const revoking = Holding.of(member.revoking, lost).toRecord()
+    const revoking = OwnedPartitions.of(member.revoking, lost).toRecord()
     if (!this.#putIfItFits({ ...member, holding: kept, revoking })) this.#setCut(true)
     return true
   }
 
   /** Assigns to a member the partitions of its target that no other member owns. */
-  #gain(member: MemberChanged, held: PartitionSet): void {
+  #assignFreePartitions(member: MemberStateRecord, held: PartitionSet): void {
     if (member.isAway) return
-    const own = Holding.of(member.holding)
-    const gained: { topicId: HeldPartitions['topicId']; partition: number }[] = []
+    const own = OwnedPartitions.of(member.holding)
+    const gained: { topicId: AssignedPartitions['topicId']; partition: number }[] = []
     for (const { topicId, partitions } of member.target) {
       for (const partition of partitions) {
         if (own.since(topicId, partition) !== null) continue
@@ -229,9 +229,9 @@ export class GroupDraft {
       }
     }
     if (gained.length === 0) return
-    const renewed = this.renewed(member)
-    for (const { topicId, partition } of gained) own.put(topicId, partition, renewed.generation)
-    if (this.#putIfItFits({ ...renewed, holding: own.toRecord() })) return
+    const withNewGeneration = this.withNewGeneration(member)
+    for (const { topicId, partition } of gained) own.put(topicId, partition, withNewGeneration.generation)
+    if (this.#putIfItFits({ ...withNewGeneration, holding: own.toRecord() })) return
     this.#setCut(true)
     for (const { topicId, partition } of gained) held.delete(topicId, partition)
   }
@@ -240,7 +240,7 @@ export class GroupDraft {
   #appointLeader(): void {
     const { leader } = this.group
     if (leader !== null && this.members.get(leader)?.isAway === false) return
-    let eldest: MemberChanged | null = null
+    let eldest: MemberStateRecord | null = null
     for (const member of this.members.values()) {
       if (member.isAway) continue
       const isElder =
@@ -258,7 +258,7 @@ export class GroupDraft {
   }
 
   /** Stores a member record if it fits in the draft. Returns false if the change must be deferred to a refresh. */
-  #putIfItFits(member: MemberChanged): boolean {
+  #putIfItFits(member: MemberStateRecord): boolean {
     const before = this.#changed.get(member.member) ?? 0
     const isAlone = this.#bytes === before
     if (!isAlone && this.#bytes - before + bytesBound(member) > this.#options.draftBytesMax) return false
@@ -268,16 +268,19 @@ export class GroupDraft {
 }
 
 /** Whether a member owns exactly its target assignment. */
-function hasItsPart({ holding, target }: MemberChanged): boolean {
+function ownsTarget({ holding, target }: MemberStateRecord): boolean {
   const topics = new Set(holding.map(({ topicId }) => topicId))
   const lists = topics.size === holding.length ? holding : PartitionSet.of(holding).toAssignment()
   return isSameAssignment(lists, target)
 }
 
 /** Splits owned partitions into those that are in `set` and those that are not. */
-function parted(held: readonly HeldPartitions[], set: PartitionSet): [HeldPartitions[], HeldPartitions[]] {
-  const inside: HeldPartitions[] = []
-  const outside: HeldPartitions[] = []
+function splitBySet(
+  held: readonly AssignedPartitions[],
+  set: PartitionSet,
+): [AssignedPartitions[], AssignedPartitions[]] {
+  const inside: AssignedPartitions[] = []
+  const outside: AssignedPartitions[] = []
   for (const { topicId, since, partitions } of held) {
     const within = partitions.filter((partition) => set.has(topicId, partition))
     if (within.length > 0) inside.push({ topicId, since, partitions: within })
@@ -288,7 +291,7 @@ function parted(held: readonly HeldPartitions[], set: PartitionSet): [HeldPartit
 }
 
 /** Whether writing record `b` over record `a` would change nothing. */
-function isSameRecord(a: GroupChanged, b: GroupChanged): boolean {
+function isSameRecord(a: GroupStateRecord, b: GroupStateRecord): boolean {
   return (
     a.epoch === b.epoch &&
     a.plannedEpoch === b.plannedEpoch &&
@@ -302,7 +305,7 @@ function isSameRecord(a: GroupChanged, b: GroupChanged): boolean {
 }
 
 /** Returns an upper bound on the encoded size of a member record. */
-function bytesBound({ group, member, topics, holding, revoking, target }: MemberChanged): number {
+function bytesBound({ group, member, topics, holding, revoking, target }: MemberStateRecord): number {
   let bytes = 600 + 2 * (group.length + member.length)
   for (const topic of topics) bytes += topic.length + 3
   for (const lists of [holding, revoking, target]) {

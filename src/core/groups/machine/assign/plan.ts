@@ -1,16 +1,20 @@
 // Supports the `leader` assignor by building the request for the group leader and validating the plan that it returns.
 
-import type { PlanFault, PlannedMember, PlanRequest } from '../commands.ts'
+import type { AssignmentPlanError, PlannedMember, PlanRequest } from '../commands.ts'
 import type { Assignment } from '../view.ts'
-import type { GroupTopics } from '../state/topics.ts'
+import type { GroupTopicLookup } from '../state/topics.ts'
 import { PartitionSet } from '../partition-set.ts'
 
-export interface Subscription {
+export interface MemberSubscription {
   readonly member: string
   readonly topics: readonly string[]
 }
 
-export function planRequest(epoch: number, members: readonly Subscription[], topics: GroupTopics): PlanRequest {
+export function buildPlanRequest(
+  epoch: number,
+  members: readonly MemberSubscription[],
+  topics: GroupTopicLookup,
+): PlanRequest {
   const names = [...new Set(members.flatMap((member) => member.topics))].sort()
   const partitions = names.flatMap((topic) => {
     const known = topics.topicNamed(topic)
@@ -27,11 +31,11 @@ export function planRequest(epoch: number, members: readonly Subscription[], top
  * Returns each member's target assignment, or the first error in the plan. Every partition must go to exactly one
  * member that subscribes to its topic.
  */
-export function checkedPlan(
+export function validateAssignmentPlan(
   plan: readonly PlannedMember[],
-  members: readonly Subscription[],
-  topics: GroupTopics,
-): Map<string, Assignment> | PlanFault {
+  members: readonly MemberSubscription[],
+  topics: GroupTopicLookup,
+): Map<string, Assignment> | AssignmentPlanError {
   const subscriptions = new Map(members.map(({ member, topics: subscribed }) => [member, new Set(subscribed)]))
   const sets = new Map(members.map(({ member }) => [member, new PartitionSet()]))
   const given = new PartitionSet()
@@ -56,8 +60,8 @@ export function checkedPlan(
 function firstMissing(
   given: PartitionSet,
   subscriptions: ReadonlyMap<string, ReadonlySet<string>>,
-  topics: GroupTopics,
-): PlanFault | null {
+  topics: GroupTopicLookup,
+): AssignmentPlanError | null {
   const names = new Set([...subscriptions.values()].flatMap((subscribed) => [...subscribed]))
   for (const topic of names) {
     const known = topics.topicNamed(topic)

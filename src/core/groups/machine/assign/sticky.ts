@@ -18,7 +18,7 @@ export interface AssignorMember {
   readonly previous: Assignment
 }
 
-const NOBODY = -1
+const UNASSIGNED = -1
 
 interface SharedTopic {
   readonly id: TopicId
@@ -30,14 +30,14 @@ interface SharedTopic {
 }
 
 export function stickyAssignment(members: readonly AssignorMember[]): Map<string, Assignment> {
-  const division = new Division(members)
-  division.keep()
-  division.share()
-  division.even()
-  return division.assignments()
+  const assignor = new StickyAssignor(members)
+  assignor.keepPrevious()
+  assignor.assignUnowned()
+  assignor.balance()
+  return assignor.assignments()
 }
 
-class Division {
+class StickyAssignor {
   readonly #members: readonly AssignorMember[]
   readonly #topics: SharedTopic[] = []
   readonly #loads: number[]
@@ -51,7 +51,7 @@ class Division {
       for (const { id, partitions } of topics) {
         let topic = byId.get(id)
         if (topic === undefined) {
-          const owners = new Int32Array(partitions.length).fill(NOBODY)
+          const owners = new Int32Array(partitions.length).fill(UNASSIGNED)
           topic = { id, partitions, subscribers: [], owners, previous: owners.slice() }
           byId.set(id, topic)
         }
@@ -66,10 +66,10 @@ class Division {
     this.#counts = new Int32Array(members.length * this.#topics.length)
   }
 
-  keep(): void {
-    const places = new Map<TopicId, Map<number, number>>()
+  keepPrevious(): void {
+    const slots = new Map<TopicId, Map<number, number>>()
     for (const { id, partitions } of this.#topics)
-      places.set(id, new Map(partitions.map((partition, i) => [partition, i])))
+      slots.set(id, new Map(partitions.map((partition, i) => [partition, i])))
     const indexes = new Map(this.#topics.map(({ id }, t) => [id, t]))
     this.#members.forEach(({ topics, previous }, member) => {
       const subscribed = new Set(topics.map(({ id }) => id))
@@ -77,33 +77,33 @@ class Division {
         if (!subscribed.has(topicId)) continue
         const t = indexes.get(topicId)!
         for (const partition of partitions) {
-          const place = places.get(topicId)!.get(partition)
-          if (place === undefined || this.#topics[t].owners[place] !== NOBODY) continue
-          this.#give(t, place, member)
-          this.#topics[t].previous[place] = member
+          const slot = slots.get(topicId)!.get(partition)
+          if (slot === undefined || this.#topics[t].owners[slot] !== UNASSIGNED) continue
+          this.#assign(t, slot, member)
+          this.#topics[t].previous[slot] = member
         }
       }
     })
   }
 
-  share(): void {
+  assignUnowned(): void {
     this.#topics.forEach(({ owners, subscribers }, t) => {
       const order = [...subscribers].sort((a, b) => this.#loads[a] - this.#loads[b])
       // Fill members level by level. Those with at most `level` partitions are at the front of `order`.
       let next = 0
       let level = this.#loads[order[0]]
-      for (let place = 0; place < owners.length; place++) {
-        if (owners[place] !== NOBODY) continue
+      for (let slot = 0; slot < owners.length; slot++) {
+        if (owners[slot] !== UNASSIGNED) continue
         if (next === order.length || this.#loads[order[next]] > level) {
           next = 0
           level++
         }
-        this.#give(t, place, order[next++])
+        this.#assign(t, slot, order[next++])
       }
     })
   }
 
-  even(): void {
+  balance(): void {
     for (;;) {
       const byLoad = this.#members.map((_, member) => member).sort((a, b) => this.#loads[b] - this.#loads[a])
       const least = this.#loads[byLoad.at(-1)!] ?? 0
@@ -117,25 +117,25 @@ class Division {
   assignments(): Map<string, Assignment> {
     const lists = this.#members.map((): { topicId: TopicId; partitions: number[] }[] => [])
     for (const { id, partitions, owners } of [...this.#topics].sort((a, b) => (a.id < b.id ? -1 : 1))) {
-      owners.forEach((owner, place) => {
-        if (owner === NOBODY) return
+      owners.forEach((owner, slot) => {
+        if (owner === UNASSIGNED) return
         const list = lists[owner]
         const last = list.at(-1)
-        if (last?.topicId === id) last.partitions.push(partitions[place])
-        else list.push({ topicId: id, partitions: [partitions[place]] })
+        if (last?.topicId === id) last.partitions.push(partitions[slot])
+        else list.push({ topicId: id, partitions: [partitions[slot]] })
       })
     }
     return new Map(this.#members.map(({ member }, i) => [member, lists[i]]))
   }
 
-  #give(t: number, place: number, member: number): void {
+  #assign(t: number, slot: number, member: number): void {
     const { owners } = this.#topics[t]
-    const before = owners[place]
-    if (before !== NOBODY) {
+    const before = owners[slot]
+    if (before !== UNASSIGNED) {
       this.#loads[before]--
       this.#counts[before * this.#topics.length + t]--
     }
-    owners[place] = member
+    owners[slot] = member
     this.#loads[member]++
     this.#counts[member * this.#topics.length + t]++
   }
@@ -172,7 +172,7 @@ class Division {
     const count = isDirect ? Math.max(1, Math.floor(surplus / (2 * this.#members.length))) : 1
     for (let to = best; to !== from;) {
       const { member, t } = parents.get(to)!
-      this.#pass(t, member, to, count)
+      this.#move(t, member, to, count)
       to = member
     }
     return true
@@ -182,15 +182,15 @@ class Division {
    * Moves up to `count` partitions, highest first. Prefers those that `to` owned previously, then those that `from` did
    * not own previously.
    */
-  #pass(t: number, from: number, to: number, count: number): void {
+  #move(t: number, from: number, to: number, count: number): void {
     const { owners, previous } = this.#topics[t]
     let left = count
     for (let preference = 0; preference < 3; preference++) {
-      for (let place = owners.length - 1; place >= 0 && left > 0; place--) {
-        if (owners[place] !== from) continue
-        if (preference === 0 && previous[place] !== to) continue
-        if (preference === 1 && previous[place] === from) continue
-        this.#give(t, place, to)
+      for (let slot = owners.length - 1; slot >= 0 && left > 0; slot--) {
+        if (owners[slot] !== from) continue
+        if (preference === 0 && previous[slot] !== to) continue
+        if (preference === 1 && previous[slot] === from) continue
+        this.#assign(t, slot, to)
         left--
       }
     }

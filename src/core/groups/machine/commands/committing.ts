@@ -2,37 +2,37 @@
 // their group or topic is deleted or their retention expires.
 
 import { limits } from '../../../base/index.ts'
-import { offsetsClock, signOfLife } from '../state/clocks.ts'
-import type { Group, Member } from '../state/group.ts'
-import type { GroupRecord, OffsetCommitted, OffsetPending } from '../state/records.ts'
+import { scheduleOffsetsExpiry, renewSessionTimers } from '../state/clocks.ts'
+import type { ConsumerGroupState, GroupMemberState } from '../state/group.ts'
+import type { GroupRecord, CommittedOffsetRecord, PendingOffsetRecord } from '../state/records.ts'
 import type {
-  ClaimOffsets,
-  Commit,
-  DeleteOffsets,
+  ClaimOffsetsCommand,
+  CommitOffsetsCommand,
+  DeleteOffsetsCommand,
   GroupRefusal,
   GroupTransaction,
-  Join,
+  JoinCommand,
   OffsetCommit,
 } from '../commands.ts'
 import {
-  begun,
-  fenced,
-  fencing,
-  type GroupContext,
+  begunAtField,
+  fencedMemberRefusal,
+  validateGeneration,
+  type GroupDecisionContext,
   type GroupDecision,
-  newGroup,
-  presentMember,
-  recordOf,
-  refused,
-  REMOVED_PER_DECISION,
+  newGroupRecord,
+  findActiveMember,
+  groupRecordOf,
+  rejectGroupCommand,
+  OFFSETS_REMOVED_PER_DECISION_MAX,
 } from './decision.ts'
-import { heldFor, isIn, offsetsPending, settledFault } from './pending.ts'
+import { buildPendingOffsets, isPendingInTransaction, offsetsPendingRefusal, rejectIfSettled } from './pending.ts'
 
 /** How long an empty group without offsets is retained, so that its generations are not reused immediately. */
-const BARE_GROUP_KEPT_MS = 60 * 60_000
+const UNUSED_GROUP_RETENTION_MS = 60 * 60_000
 
 /** Recheck interval for an expired group that cannot be deleted because of a pending transaction. */
-const PENDING_AGAIN_MS = 60_000
+const PENDING_RECHECK_INTERVAL_MS = 60_000
 
 const encoder = new TextEncoder()
 
@@ -41,22 +41,22 @@ const encoder = new TextEncoder()
  * operator's commit to an empty group. A partition with an offset pending in any transaction other than `transaction`
  * is rejected, because its position is undecided.
  */
-export function checkedCommit(
-  group: Group,
-  member: Member | null,
+export function validateOffsetCommit(
+  group: ConsumerGroupState,
+  member: GroupMemberState | null,
   offsets: readonly OffsetCommit[],
   generation: number | null,
   now: number,
-  context: GroupContext,
+  context: GroupDecisionContext,
   transaction?: GroupTransaction,
-): OffsetCommitted[] | GroupRefusal {
+): CommittedOffsetRecord[] | GroupRefusal {
   if (offsets.length > limits.COMMIT_OFFSETS_MAX) {
     return { kind: 'too-many-offsets', given: offsets.length, offsetsMax: limits.COMMIT_OFFSETS_MAX }
   }
-  const records: OffsetCommitted[] = []
+  const records: CommittedOffsetRecord[] = []
   let metadataBytes = 0
   for (const { topicId, partition, nextOffset, leaderEpoch = null, metadata = null, from = null } of offsets) {
-    const refusal = member === null ? null : holdingFault(group, member, topicId, partition, generation, context)
+    const refusal = member === null ? null : validateOwnership(group, member, topicId, partition, generation, context)
     if (refusal !== null && !(NARU_PLANTS && context.mistake === 'commit-without-fencing')) return refusal
     // A record with any other number would be unreadable at the next load.
     if (!isOffset(nextOffset) || (leaderEpoch !== null && !isOffset(leaderEpoch))) {
@@ -64,12 +64,12 @@ export function checkedCommit(
     }
     if (!context.topics.hasPartition(topicId, partition)) return { kind: 'unknown-partition', topicId, partition }
     const pending = group.pending.get(topicId, partition)
-    if (pending !== null && !isIn(pending, transaction)) return offsetsPending(pending)
-    const stands = (pending ?? group.offsets.get(topicId, partition))?.nextOffset ?? 0
+    if (pending !== null && !isPendingInTransaction(pending, transaction)) return offsetsPendingRefusal(pending)
+    const currentOffset = (pending ?? group.offsets.get(topicId, partition))?.nextOffset ?? 0
     // If this transaction already has an equal or higher offset pending, the commit is a retry.
-    const isRepeat = pending !== null && stands >= nextOffset
-    if (transaction !== undefined && stands > (from ?? nextOffset) && !isRepeat) {
-      return { kind: 'offsets-moved', group: group.name, topicId, partition, nextOffset: stands }
+    const isRepeat = pending !== null && currentOffset >= nextOffset
+    if (transaction !== undefined && currentOffset > (from ?? nextOffset) && !isRepeat) {
+      return { kind: 'offsets-moved', group: group.name, topicId, partition, nextOffset: currentOffset }
     }
     // If the end offset is unknown, accept the commit. A later poll clamps an out-of-range offset to the log.
     const endOffset = context.topics.highWatermark(topicId, partition)
@@ -107,13 +107,13 @@ function isOffset(value: number): boolean {
 }
 
 /** Returns an error if the member may not commit in the partition, or null if it may. */
-function holdingFault(
-  group: Group,
-  member: Member,
+function validateOwnership(
+  group: ConsumerGroupState,
+  member: GroupMemberState,
   topicId: OffsetCommit['topicId'],
   partition: number,
   generation: number | null,
-  { topics }: GroupContext,
+  { topics }: GroupDecisionContext,
 ): GroupRefusal | null {
   const since = member.held.since(topicId, partition)
   if (since === null) {
@@ -126,49 +126,59 @@ function holdingFault(
   }
   // A generation below `since` means that the member lost and regained the partition, so another member may have read
   // it in between.
-  return generation !== null && generation < since ? fenced(member.record, generation) : null
+  return generation !== null && generation < since ? fencedMemberRefusal(member.record, generation) : null
 }
 
 /** Decides a commit. `group` is an empty placeholder if an operator commits for a group that does not exist yet. */
-export function decideCommit(group: Group, command: Commit, now: number, context: GroupContext): GroupDecision {
-  if (command.member === null) return decideOutsideCommit(group, command, now, context)
-  const member = presentMember(group, command.member)
-  if (member === null) return refused({ kind: 'unknown-member', group: group.name, member: command.member })
+export function decideCommit(
+  group: ConsumerGroupState,
+  command: CommitOffsetsCommand,
+  now: number,
+  context: GroupDecisionContext,
+): GroupDecision {
+  if (command.member === null) return decideOperatorCommit(group, command, now, context)
+  const member = findActiveMember(group, command.member)
+  if (member === null) return rejectGroupCommand({ kind: 'unknown-member', group: group.name, member: command.member })
   const { generation } = command
-  const fence = fencing(member, generation)
-  const timers = signOfLife(member.record, 0, true)
+  const fence = validateGeneration(member, generation)
+  const timers = renewSessionTimers(member.record, 0, true)
   if (NARU_PLANTS && fence !== null && context.mistake === 'session-reset-by-stale-commit')
-    return { ...refused(fence), timers }
-  if (fence !== null && !(NARU_PLANTS && context.mistake === 'commit-without-fencing')) return refused(fence)
+    return { ...rejectGroupCommand(fence), timers }
+  if (fence !== null && !(NARU_PLANTS && context.mistake === 'commit-without-fencing')) return rejectGroupCommand(fence)
   const decision = decideOffsets(group, member, command, now, context)
-  return 'kind' in decision ? refused(decision) : { ...decision, timers }
+  return 'kind' in decision ? rejectGroupCommand(decision) : { ...decision, timers }
 }
 
 /** Commits the offsets immediately, or makes them pending if the command has a transaction. */
 function decideOffsets(
-  group: Group,
-  member: Member | null,
-  { offsets, generation, transaction }: Commit,
+  group: ConsumerGroupState,
+  member: GroupMemberState | null,
+  { offsets, generation, transaction }: CommitOffsetsCommand,
   now: number,
-  context: GroupContext,
+  context: GroupDecisionContext,
 ): GroupDecision | GroupRefusal {
-  const late = transaction === undefined ? null : settledFault(group, transaction)
+  const late = transaction === undefined ? null : rejectIfSettled(group, transaction)
   if (late !== null) return late
-  const commits = checkedCommit(group, member, offsets, generation, now, context, transaction)
+  const commits = validateOffsetCommit(group, member, offsets, generation, now, context, transaction)
   if (!Array.isArray(commits)) return commits
   if (transaction === undefined) return { records: commits, reply: { kind: 'committed' } }
-  const records = heldFor(transaction, group, member, commits)
+  const records = buildPendingOffsets(transaction, group, member, commits)
   return Array.isArray(records) ? { records, reply: { kind: 'held' } } : records
 }
 
 /** Decides an operator's commit, which creates the group if it does not exist. */
-function decideOutsideCommit(group: Group, command: Commit, now: number, context: GroupContext): GroupDecision {
+function decideOperatorCommit(
+  group: ConsumerGroupState,
+  command: CommitOffsetsCommand,
+  now: number,
+  context: GroupDecisionContext,
+): GroupDecision {
   if (group.members.size > 0) {
-    return refused({ kind: 'group-not-empty', group: group.name, members: group.members.size })
+    return rejectGroupCommand({ kind: 'group-not-empty', group: group.name, members: group.members.size })
   }
   const decision = decideOffsets(group, null, command, now, context)
-  if ('kind' in decision) return refused(decision)
-  const made = { ...(group.record ?? newGroup(group.name, now)), ...begun(now, context) }
+  if ('kind' in decision) return rejectGroupCommand(decision)
+  const made = { ...(group.record ?? newGroupRecord(group.name, now)), ...begunAtField(now, context) }
   const isSame = group.record !== null && made.begunAt === group.record.begunAt
   return isSame ? decision : { ...decision, records: [made, ...decision.records] }
 }
@@ -177,25 +187,30 @@ function decideOutsideCommit(group: Group, command: Commit, now: number, context
  * Decides an at-most-once claim. If a committed offset is already past the start of the claim, another poll has sent
  * those records.
  */
-export function decideClaim(group: Group, command: ClaimOffsets, now: number, context: GroupContext): GroupDecision {
+export function decideClaim(
+  group: ConsumerGroupState,
+  command: ClaimOffsetsCommand,
+  now: number,
+  context: GroupDecisionContext,
+): GroupDecision {
   const { member: name, generation, claims } = command
-  const member = presentMember(group, name)
-  if (member === null) return refused({ kind: 'unknown-member', group: group.name, member: name })
-  const fence = fencing(member, generation)
-  if (fence !== null) return refused(fence)
-  const records = checkedCommit(group, member, claims, generation, now, context)
-  if (!Array.isArray(records)) return refused(records)
+  const member = findActiveMember(group, name)
+  if (member === null) return rejectGroupCommand({ kind: 'unknown-member', group: group.name, member: name })
+  const fence = validateGeneration(member, generation)
+  if (fence !== null) return rejectGroupCommand(fence)
+  const records = validateOffsetCommit(group, member, claims, generation, now, context)
+  if (!Array.isArray(records)) return rejectGroupCommand(records)
   const isTaken = claims.some(({ topicId, partition, from }) => {
     const committed = group.offsets.get(topicId, partition)
     return committed !== null && committed.nextOffset > from
   })
-  if (isTaken) return refused(fenced(member.record, generation ?? member.record.generation))
-  return { records, reply: { kind: 'claimed' }, timers: signOfLife(member.record, 0, true) }
+  if (isTaken) return rejectGroupCommand(fencedMemberRefusal(member.record, generation ?? member.record.generation))
+  return { records, reply: { kind: 'claimed' }, timers: renewSessionTimers(member.record, 0, true) }
 }
 
 /** The end offsets that `from: latest` commits in one decision, for as many complete topics as fit in one commit. */
-export interface Pins {
-  readonly records: readonly OffsetCommitted[]
+export interface PinnedEndOffsets {
+  readonly records: readonly CommittedOffsetRecord[]
   /** Whether further topics remain for another decision. */
   readonly isCut: boolean
 }
@@ -205,15 +220,15 @@ export interface Pins {
  * Only topics that are new to the group are pinned. Other partitions without an offset, such as those created later,
  * are read from their first record, so that no records are skipped.
  */
-export function pinsOf(
-  group: Group,
+export function pinEndOffsets(
+  group: ConsumerGroupState,
   subscribed: readonly string[],
   isLatestAlready: boolean,
-  ends: Join['ends'],
+  ends: JoinCommand['ends'],
   now: number,
-  { topics }: GroupContext,
-): Pins | GroupRefusal {
-  const records: OffsetCommitted[] = []
+  { topics }: GroupDecisionContext,
+): PinnedEndOffsets | GroupRefusal {
+  const records: CommittedOffsetRecord[] = []
   for (const name of subscribed) {
     const topic = topics.topicNamed(name)
     // A topic with committed offsets is not new to the group.
@@ -239,10 +254,13 @@ export function pinsOf(
 // --- offset removal --------------------------------------------------------------------------------------------------
 
 /** Returns tombstones for as many of the offsets as fit in one decision. */
-function removals(group: Group, offsets: Iterable<OffsetCommitted | OffsetPending>): GroupRecord[] {
+function removals(
+  group: ConsumerGroupState,
+  offsets: Iterable<CommittedOffsetRecord | PendingOffsetRecord>,
+): GroupRecord[] {
   const records: GroupRecord[] = []
   for (const { kind, topicId, partition } of offsets) {
-    if (records.length === REMOVED_PER_DECISION) break
+    if (records.length === OFFSETS_REMOVED_PER_DECISION_MAX) break
     records.push({ kind: `${kind}-removed`, group: group.name, topicId, partition })
   }
   return records
@@ -252,14 +270,14 @@ function removals(group: Group, offsets: Iterable<OffsetCommitted | OffsetPendin
  * Deletes a group's offsets over as many decisions as necessary, and the group itself in the last one. Fails while a
  * transaction has offsets pending.
  */
-export function decideDelete(group: Group): GroupDecision {
+export function decideDeleteGroup(group: ConsumerGroupState): GroupDecision {
   if (group.members.size > 0) {
-    return refused({ kind: 'group-not-empty', group: group.name, members: group.members.size })
+    return rejectGroupCommand({ kind: 'group-not-empty', group: group.name, members: group.members.size })
   }
-  for (const pending of group.pending.all()) return refused(offsetsPending(pending))
+  for (const pending of group.pending.all()) return rejectGroupCommand(offsetsPendingRefusal(pending))
   const records = removals(group, group.offsets.all())
   for (const { producerId } of group.settled.values()) {
-    if (records.length === REMOVED_PER_DECISION) break
+    if (records.length === OFFSETS_REMOVED_PER_DECISION_MAX) break
     records.push({ kind: 'settled-removed', group: group.name, producerId })
   }
   const offsetsLeft = group.offsets.count + group.settled.size - records.length
@@ -268,16 +286,20 @@ export function decideDelete(group: Group): GroupDecision {
 }
 
 /** Deletes a topic's offsets. Fails if members subscribe to the topic, because they would keep committing in it. */
-export function decideDeleteOffsets(group: Group, command: DeleteOffsets, { topics }: GroupContext): GroupDecision {
+export function decideDeleteOffsets(
+  group: ConsumerGroupState,
+  command: DeleteOffsetsCommand,
+  { topics }: GroupDecisionContext,
+): GroupDecision {
   const { topicId, partition } = command
   let members = 0
   for (const { record } of group.members.values()) {
     if (record.topics.some((name) => topics.topicNamed(name)?.id === topicId)) members++
   }
-  if (members > 0) return refused({ kind: 'topic-subscribed', group: group.name, topicId, members })
+  if (members > 0) return rejectGroupCommand({ kind: 'topic-subscribed', group: group.name, topicId, members })
   const only = partition === null ? null : group.offsets.get(topicId, partition)
   for (const pending of group.pending.all(topicId)) {
-    if (partition === null || partition === pending.partition) return refused(offsetsPending(pending))
+    if (partition === null || partition === pending.partition) return rejectGroupCommand(offsetsPendingRefusal(pending))
   }
   const offsets = partition === null ? [...group.offsets.all(topicId)] : only === null ? [] : [only]
   const records = removals(group, offsets)
@@ -289,24 +311,33 @@ export function decideDeleteOffsets(group: Group, command: DeleteOffsets, { topi
  * Handles the retention timer of an empty group. Deletes the group if it has had no members and no commits for the
  * retention time.
  */
-export function decideOffsetsExpiry(group: Group, now: number, context: GroupContext): GroupDecision {
-  const { emptySince } = recordOf(group)
+export function decideOffsetsExpiry(
+  group: ConsumerGroupState,
+  now: number,
+  context: GroupDecisionContext,
+): GroupDecision {
+  const { emptySince } = groupRecordOf(group)
   const timed = { kind: 'timed' } as const
   if (group.members.size > 0 || emptySince === null) return { records: [], reply: timed }
   let usedAt = emptySince
   for (const { committedAt } of group.offsets.all()) usedAt = Math.max(usedAt, committedAt)
-  const keptMs = group.offsets.count > 0 ? context.offsetsRetentionMs : BARE_GROUP_KEPT_MS
+  const keptMs = group.offsets.count > 0 ? context.offsetsRetentionMs : UNUSED_GROUP_RETENTION_MS
   const leftMs = usedAt + keptMs - now
-  if (leftMs > 0) return { records: [], reply: timed, timers: [offsetsClock(group.name, leftMs)] }
-  const { records, reply } = decideDelete(group)
+  if (leftMs > 0) return { records: [], reply: timed, timers: [scheduleOffsetsExpiry(group.name, leftMs)] }
+  const { records, reply } = decideDeleteGroup(group)
   const timers =
-    reply.kind === 'deleted' ? [] : [offsetsClock(group.name, reply.kind === 'deleting' ? 0 : PENDING_AGAIN_MS)]
+    reply.kind === 'deleted'
+      ? []
+      : [scheduleOffsetsExpiry(group.name, reply.kind === 'deleting' ? 0 : PENDING_RECHECK_INTERVAL_MS)]
   return { records, reply: timed, timers }
 }
 
 /** Returns tombstones for the committed and pending offsets of deleted topics, as many as fit in one decision. */
-export function offsetsOfDeletedTopics(group: Group, { topics }: GroupContext): GroupDecision['records'] {
-  const gone: (OffsetCommitted | OffsetPending)[] = []
+export function tombstonesForDeletedTopics(
+  group: ConsumerGroupState,
+  { topics }: GroupDecisionContext,
+): GroupDecision['records'] {
+  const gone: (CommittedOffsetRecord | PendingOffsetRecord)[] = []
   for (const offsets of [group.offsets, group.pending]) {
     for (const topicId of offsets.topicIds()) if (topics.isDeleted(topicId)) gone.push(...offsets.all(topicId))
   }

@@ -3,19 +3,26 @@
 
 import { limits } from '../../../base/index.ts'
 import type { Decision } from '../../../machine/index.ts'
-import { type DraftOptions, GroupDraft } from '../assign/draft.ts'
-import { planRequest, type Subscription } from '../assign/plan.ts'
-import type { Group, Member } from '../state/group.ts'
-import { leaderOf, memberView } from '../state/present.ts'
-import type { GroupChanged, GroupRecord, MemberChanged } from '../state/records.ts'
-import type { Asker, FencedMember, GroupCommand, GroupRefusal, GroupReply, Membership } from '../commands.ts'
+import { type GroupDraftOptions, GroupDraft } from '../assign/draft.ts'
+import { buildPlanRequest, type MemberSubscription } from '../assign/plan.ts'
+import type { ConsumerGroupState, GroupMemberState } from '../state/group.ts'
+import { groupLeaderOf, buildMemberView } from '../state/present.ts'
+import type { GroupStateRecord, GroupRecord, MemberStateRecord } from '../state/records.ts'
+import type {
+  CallerIdentity,
+  FencedMemberRefusal,
+  GroupCommand,
+  GroupRefusal,
+  GroupReply,
+  Membership,
+} from '../commands.ts'
 import type { Assignment } from '../view.ts'
-import { DEFAULT_SETTINGS } from './settings.ts'
+import { DEFAULT_GROUP_SETTINGS } from './settings.ts'
 
 export type GroupDecision = Decision<GroupRecord, GroupReply, GroupCommand>
 
 /** The inputs to a decision other than the group itself. */
-export interface GroupContext extends DraftOptions {
+export interface GroupDecisionContext extends GroupDraftOptions {
   /** Returns the number of groups across all state machines of this broker, which is subject to a limit. */
   groupCount: () => number
   /** How long the offsets of a group without members are retained. */
@@ -25,25 +32,25 @@ export interface GroupContext extends DraftOptions {
 }
 
 /** Maximum number of offsets that one decision removes. */
-export const REMOVED_PER_DECISION = limits.COMMIT_OFFSETS_MAX
+export const OFFSETS_REMOVED_PER_DECISION_MAX = limits.COMMIT_OFFSETS_MAX
 
 /** Whether the member belongs to a different principal than the caller. */
-export function isForeign({ owner }: MemberChanged, { by }: Asker): boolean {
+export function isOwnedByOtherPrincipal({ owner }: MemberStateRecord, { by }: CallerIdentity): boolean {
   return owner !== undefined && by !== undefined && owner !== by
 }
 
 /** Builds a decision that returns an error and changes nothing. */
-export function refused(refusal: GroupRefusal): GroupDecision {
+export function rejectGroupCommand(refusal: GroupRefusal): GroupDecision {
   return { records: [], reply: refusal }
 }
 
 /** Returns the `begunAt` field for a group that starts now, or no field if the feature level does not support it. */
-export function begun(now: number, { knowsBegun }: GroupContext): Pick<GroupChanged, 'begunAt'> {
+export function begunAtField(now: number, { knowsBegun }: GroupDecisionContext): Pick<GroupStateRecord, 'begunAt'> {
   return knowsBegun() ? { begunAt: now } : {}
 }
 
 /** Builds the initial record of a group without members. */
-export function newGroup(group: string, now: number): GroupChanged {
+export function newGroupRecord(group: string, now: number): GroupStateRecord {
   return {
     kind: 'group',
     group,
@@ -51,7 +58,7 @@ export function newGroup(group: string, now: number): GroupChanged {
     plannedEpoch: 0,
     isCut: false,
     lastGeneration: 0,
-    settings: DEFAULT_SETTINGS,
+    settings: DEFAULT_GROUP_SETTINGS,
     leader: null,
     planMs: limits.GROUP_REBALANCE_MS_DEFAULT,
     emptySince: now,
@@ -59,34 +66,34 @@ export function newGroup(group: string, now: number): GroupChanged {
 }
 
 /** Creates a draft in which a command can change the group. */
-export function draftOf(group: Group, context: GroupContext): GroupDraft {
-  return new GroupDraft(group, recordOf(group), context)
+export function createGroupDraft(group: ConsumerGroupState, context: GroupDecisionContext): GroupDraft {
+  return new GroupDraft(group, groupRecordOf(group), context)
 }
 
 /** Returns the group's record, or an initial record if the group does not exist yet. */
-export function recordOf(group: Group): GroupChanged {
-  return group.record ?? newGroup(group.name, 0)
+export function groupRecordOf(group: ConsumerGroupState): GroupStateRecord {
+  return group.record ?? newGroupRecord(group.name, 0)
 }
 
 /** Returns the member, or null if it is unknown or is a static member that has left. */
-export function presentMember(group: Group, name: string): Member | null {
+export function findActiveMember(group: ConsumerGroupState, name: string): GroupMemberState | null {
   const member = group.members.get(name)
   return member === undefined || member.record.isAway ? null : member
 }
 
 /** Returns a `fenced` error if the generation does not belong to the current membership, or null if it does. */
-export function fencing({ record }: Member, generation: number | null): GroupRefusal | null {
+export function validateGeneration({ record }: GroupMemberState, generation: number | null): GroupRefusal | null {
   if (generation === null) return null
   if (generation >= record.joinedGeneration && generation <= record.generation) return null
-  const refusal = fenced(record, generation)
+  const refusal = fencedMemberRefusal(record, generation)
   return generation < record.joinedGeneration ? { ...refusal, isReplaced: true } : refusal
 }
 
 /** Builds the `fenced` error, which makes a member rejoin. */
-export function fenced(
-  { group, member, generation: currentGeneration }: MemberChanged,
+export function fencedMemberRefusal(
+  { group, member, generation: currentGeneration }: MemberStateRecord,
   generation: number,
-): FencedMember {
+): FencedMemberRefusal {
   return { kind: 'fenced', group, member, generation, currentGeneration }
 }
 
@@ -94,10 +101,14 @@ export function fenced(
  * Whether a member has released its revoked partitions. This requires that `generation` is current or null, and that
  * `owned` contains none of them.
  */
-export function mayDrop({ record }: Member, generation: number | null, owned: Assignment): boolean {
+export function hasReleasedRevoked(
+  { record }: GroupMemberState,
+  generation: number | null,
+  owned: Assignment,
+): boolean {
   const { revoking } = record
   if (revoking.length === 0 || (generation !== null && generation !== record.generation)) return false
-  return !owns(owned, (topicId, partition) =>
+  return !someOwnedPartition(owned, (topicId, partition) =>
     revoking.some((list) => list.topicId === topicId && list.partitions.includes(partition)),
   )
 }
@@ -105,41 +116,48 @@ export function mayDrop({ record }: Member, generation: number | null, owned: As
 type TopicId = Assignment[number]['topicId']
 
 /** Whether any partition in `owned` satisfies the predicate. */
-export function owns(owned: Assignment, isSuch: (topicId: TopicId, partition: number) => boolean): boolean {
-  return owned.some(({ topicId, partitions }) => partitions.some((partition) => isSuch(topicId, partition)))
+export function someOwnedPartition(
+  owned: Assignment,
+  predicate: (topicId: TopicId, partition: number) => boolean,
+): boolean {
+  return owned.some(({ topicId, partitions }) => partitions.some((partition) => predicate(topicId, partition)))
 }
 
 /** Builds the membership reply from the group's current state. */
-export function membership(group: Group, member: Member, context: GroupContext): Membership {
-  const record = recordOf(group)
+export function buildMembership(
+  group: ConsumerGroupState,
+  member: GroupMemberState,
+  context: GroupDecisionContext,
+): Membership {
+  const record = groupRecordOf(group)
   return {
     group: group.name,
     settings: record.settings,
     member: member.view,
-    leader: leaderOf(record),
+    leader: groupLeaderOf(record),
     plan: planFor(record, member.record, () => [...group.members.values()].map((each) => each.record), context),
   }
 }
 
 /** Builds the membership reply as it will be after the draft is applied. */
-export function draftedMembership(draft: GroupDraft, name: string, context: GroupContext): Membership {
+export function buildDraftMembership(draft: GroupDraft, name: string, context: GroupDecisionContext): Membership {
   const record = draft.members.get(name)!
   return {
     group: draft.group.group,
     settings: draft.group.settings,
-    member: memberView(record),
-    leader: leaderOf(draft.group),
+    member: buildMemberView(record),
+    leader: groupLeaderOf(draft.group),
     plan: planFor(draft.group, record, () => [...draft.members.values()], context),
   }
 }
 
 /** Returns the plan request if the member is the group leader and its plan is awaited. Otherwise returns null. */
 function planFor(
-  group: GroupChanged,
-  { member }: MemberChanged,
-  members: () => readonly Subscription[],
-  { topics }: GroupContext,
+  group: GroupStateRecord,
+  { member }: MemberStateRecord,
+  members: () => readonly MemberSubscription[],
+  { topics }: GroupDecisionContext,
 ): Membership['plan'] {
-  if (group.plannedEpoch === group.epoch || leaderOf(group) !== member) return null
-  return planRequest(group.epoch, members(), topics)
+  if (group.plannedEpoch === group.epoch || groupLeaderOf(group) !== member) return null
+  return buildPlanRequest(group.epoch, members(), topics)
 }

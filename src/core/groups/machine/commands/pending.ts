@@ -3,10 +3,10 @@
 // the transaction receives a position for the partition.
 
 import { limits } from '../../../base/index.ts'
-import type { Group, Member } from '../state/group.ts'
-import type { GroupRecord, OffsetCommitted, OffsetPending } from '../state/records.ts'
-import type { GroupRefusal, GroupTransaction, Settle, UndecidedPlace } from '../commands.ts'
-import type { GroupContext, GroupDecision } from './decision.ts'
+import type { ConsumerGroupState, GroupMemberState } from '../state/group.ts'
+import type { GroupRecord, CommittedOffsetRecord, PendingOffsetRecord } from '../state/records.ts'
+import type { GroupRefusal, GroupTransaction, SettleOffsetsCommand, UndecidedPartition } from '../commands.ts'
+import type { GroupDecisionContext, GroupDecision } from './decision.ts'
 
 type TransactionName = Pick<GroupTransaction, 'producerId' | 'producerEpoch'>
 
@@ -14,17 +14,20 @@ type TransactionName = Pick<GroupTransaction, 'producerId' | 'producerEpoch'>
  * How long a settled transaction is remembered in order to reject late offsets. A peer connection times out much
  * sooner.
  */
-const SETTLED_KEPT_MS = 15 * 60_000
+const SETTLED_RETENTION_MS = 15 * 60_000
 
 const encoder = new TextEncoder()
 
 /** Whether the pending offset belongs to the given transaction. */
-export function isIn({ transaction }: OffsetPending, name: TransactionName | undefined): boolean {
+export function isPendingInTransaction(
+  { transaction }: PendingOffsetRecord,
+  name: TransactionName | undefined,
+): boolean {
   return transaction.producerId === name?.producerId && transaction.producerEpoch === name.producerEpoch
 }
 
 /** Builds the error for an operation that is blocked by a pending offset. */
-export function offsetsPending({ group, topicId, partition, transaction }: OffsetPending): GroupRefusal {
+export function offsetsPendingRefusal({ group, topicId, partition, transaction }: PendingOffsetRecord): GroupRefusal {
   return { kind: 'offsets-pending', group, topicId, partition, transaction }
 }
 
@@ -32,8 +35,8 @@ export function offsetsPending({ group, topicId, partition, transaction }: Offse
  * Returns an error if the transaction, or a later one with the same producer id, is already settled in the group.
  * Otherwise returns null.
  */
-export function settledFault(
-  { name: group, settled }: Group,
+export function rejectIfSettled(
+  { name: group, settled }: ConsumerGroupState,
   { producerId, producerEpoch }: GroupTransaction,
 ): GroupRefusal | null {
   const isSettled = (settled.get(producerId)?.producerEpoch ?? -1) >= producerEpoch
@@ -41,13 +44,13 @@ export function settledFault(
 }
 
 /** Converts validated commits to pending offsets of a transaction. Returns an error if a limit would be exceeded. */
-export function heldFor(
+export function buildPendingOffsets(
   transaction: GroupTransaction,
-  group: Group,
-  member: Member | null,
-  commits: readonly OffsetCommitted[],
-): OffsetPending[] | GroupRefusal {
-  const records: OffsetPending[] = []
+  group: ConsumerGroupState,
+  member: GroupMemberState | null,
+  commits: readonly CommittedOffsetRecord[],
+): PendingOffsetRecord[] | GroupRefusal {
+  const records: PendingOffsetRecord[] = []
   for (const { committedAt: heldAt, ...offset } of commits) {
     // Ignore late retries. Pending offsets only move forward within a transaction.
     if ((group.pending.get(offset.topicId, offset.partition)?.nextOffset ?? -1) >= offset.nextOffset) continue
@@ -58,17 +61,17 @@ export function heldFor(
   const all = [...records]
   let others = 0
   for (const pending of group.pending.all()) {
-    if (!isIn(pending, transaction)) others++
+    if (!isPendingInTransaction(pending, transaction)) others++
     else if (!replaced.has(`${pending.topicId}/${pending.partition}`)) all.push(pending)
   }
-  const fault = excessOf(all)
+  const fault = checkTransactionLimits(all)
   if (fault !== null) return fault
   if (others + all.length <= limits.PENDING_OFFSETS_MAX) return records
   return { kind: 'too-many-offsets', given: others + all.length, offsetsMax: limits.PENDING_OFFSETS_MAX }
 }
 
 /** Returns an error if the offsets are too many or too large to settle in one decision. Otherwise returns null. */
-function excessOf(offsets: readonly OffsetPending[]): GroupRefusal | null {
+function checkTransactionLimits(offsets: readonly PendingOffsetRecord[]): GroupRefusal | null {
   if (offsets.length > limits.TRANSACTION_OFFSETS_MAX) {
     return { kind: 'too-many-offsets', given: offsets.length, offsetsMax: limits.TRANSACTION_OFFSETS_MAX }
   }
@@ -82,18 +85,23 @@ function excessOf(offsets: readonly OffsetPending[]): GroupRefusal | null {
  * Commits or discards a transaction's pending offsets, regardless of who now owns the partitions. The transaction is
  * recorded as settled even if it has none, because offsets still in flight would otherwise stay pending forever.
  */
-export function decideSettle(group: Group, command: Settle, now: number, { mistake }: GroupContext): GroupDecision {
+export function decideSettleOffsets(
+  group: ConsumerGroupState,
+  command: SettleOffsetsCommand,
+  now: number,
+  { mistake }: GroupDecisionContext,
+): GroupDecision {
   const { producerId, producerEpoch } = command
   const isCommitted = command.isCommitted || (NARU_PLANTS && mistake === 'offsets-applied-on-abort')
   const isLate = (group.settled.get(producerId)?.producerEpoch ?? -1) >= producerEpoch
   const records: GroupRecord[] = isLate
     ? []
     : [
-        ...forgotten(group, producerId, now),
+        ...expireSettled(group, producerId, now),
         { kind: 'settled', group: group.name, producerId, producerEpoch, settledAt: now },
       ]
   for (const pending of group.pending.all()) {
-    if (!isIn(pending, command)) continue
+    if (!isPendingInTransaction(pending, command)) continue
     const { topicId, partition, nextOffset, leaderEpoch, metadata } = pending
     const place = { group: group.name, topicId, partition }
     records.push({ kind: 'pending-removed', ...place })
@@ -106,10 +114,10 @@ export function decideSettle(group: Group, command: Settle, now: number, { mista
  * Returns tombstones for at most two of the oldest settled transactions. Each decision adds only one, so their number
  * stays bounded.
  */
-function forgotten({ name: group, settled }: Group, but: number, now: number): GroupRecord[] {
+function expireSettled({ name: group, settled }: ConsumerGroupState, but: number, now: number): GroupRecord[] {
   const records: GroupRecord[] = []
   for (const { producerId, settledAt } of settled.values()) {
-    const isOver = now - settledAt > SETTLED_KEPT_MS || settled.size >= limits.SETTLED_TRANSACTIONS_MAX
+    const isOver = now - settledAt > SETTLED_RETENTION_MS || settled.size >= limits.SETTLED_TRANSACTIONS_MAX
     if (!isOver || records.length === 2) break
     if (producerId !== but) records.push({ kind: 'settled-removed', group, producerId })
   }
@@ -117,7 +125,10 @@ function forgotten({ name: group, settled }: Group, but: number, now: number): G
 }
 
 /** Describes a partition whose position is undecided for a member that polls outside the pending transaction. */
-export function undecidedPlace(pending: OffsetPending, { held }: Member): UndecidedPlace {
+export function describeUndecidedPartition(
+  pending: PendingOffsetRecord,
+  { held }: GroupMemberState,
+): UndecidedPartition {
   const { topicId, partition, transaction, since } = pending
   return { topicId, partition, transaction, isOwn: since !== null && held.since(topicId, partition) === since }
 }

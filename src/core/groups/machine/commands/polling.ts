@@ -2,80 +2,85 @@
 // each assigned partition. A member polls sequentially, so it is not processing any records during a poll.
 
 import type { TopicId } from '../../../base/index.ts'
-import { signOfLife } from '../state/clocks.ts'
-import type { Group, Member } from '../state/group.ts'
-import type { OffsetCommitted } from '../state/records.ts'
-import type { GroupReply, HeldPosition, Membership, Poll, UndecidedPlace } from '../commands.ts'
-import { checkedCommit } from './committing.ts'
+import { renewSessionTimers } from '../state/clocks.ts'
+import type { ConsumerGroupState, GroupMemberState } from '../state/group.ts'
+import type { CommittedOffsetRecord } from '../state/records.ts'
+import type { GroupReply, AssignedPosition, Membership, PollCommand, UndecidedPartition } from '../commands.ts'
+import { validateOffsetCommit } from './committing.ts'
 import {
-  draftedMembership,
-  draftOf,
-  fencing,
-  type GroupContext,
+  buildDraftMembership,
+  createGroupDraft,
+  validateGeneration,
+  type GroupDecisionContext,
   type GroupDecision,
-  mayDrop,
-  membership,
-  presentMember,
-  refused,
+  hasReleasedRevoked,
+  buildMembership,
+  findActiveMember,
+  rejectGroupCommand,
 } from './decision.ts'
-import { isIn, undecidedPlace } from './pending.ts'
+import { isPendingInTransaction, describeUndecidedPartition } from './pending.ts'
 
 /**
  * With more commits than this, completing a revocation may not fit in the same decision. A cursor has fewer entries
  * than this.
  */
-const COMMITS_BESIDE_DROP_MAX = 500
+const COMMITS_WITH_REVOCATION_MAX = 500
 
-export function decidePoll(group: Group, command: Poll, now: number, context: GroupContext): GroupDecision {
+export function decidePoll(
+  group: ConsumerGroupState,
+  command: PollCommand,
+  now: number,
+  context: GroupDecisionContext,
+): GroupDecision {
   const { member: name, generation, waitMs, owned = [] } = command
-  const member = presentMember(group, name)
-  if (member === null) return refused({ kind: 'unknown-member', group: group.name, member: name })
-  const fence = fencing(member, generation)
-  if (fence !== null) return refused(fence)
+  const member = findActiveMember(group, name)
+  if (member === null) return rejectGroupCommand({ kind: 'unknown-member', group: group.name, member: name })
+  const fence = validateGeneration(member, generation)
+  if (fence !== null) return rejectGroupCommand(fence)
   // A late retry carries offsets that are already committed, possibly in partitions that another member now owns.
   // Ignore them.
   const further = command.commit.filter((offset) => {
     const committed = group.offsets.get(offset.topicId, offset.partition)
     return committed === null || offset.nextOffset > committed.nextOffset
   })
-  const commits = checkedCommit(group, member, further, generation, now, context)
-  if (!Array.isArray(commits)) return refused(commits)
-  const polled = (standing: Membership): GroupReply => {
-    return { kind: 'polled', ...placesOf(group, member, standing, commits, command, context), ...standing }
+  const commits = validateOffsetCommit(group, member, further, generation, now, context)
+  if (!Array.isArray(commits)) return rejectGroupCommand(commits)
+  const polled = (status: Membership): GroupReply => {
+    return { kind: 'polled', ...resolvePositions(group, member, status, commits, command, context), ...status }
   }
-  const timers = signOfLife(member.record, waitMs, true)
-  if (!mayDrop(member, generation, owned) || commits.length > COMMITS_BESIDE_DROP_MAX) {
-    return { records: commits, reply: polled(membership(group, member, context)), timers }
+  const timers = renewSessionTimers(member.record, waitMs, true)
+  if (!hasReleasedRevoked(member, generation, owned) || commits.length > COMMITS_WITH_REVOCATION_MAX) {
+    return { records: commits, reply: polled(buildMembership(group, member, context)), timers }
   }
-  const draft = draftOf(group, context)
-  draft.drop(member.record)
+  const draft = createGroupDraft(group, context)
+  draft.completeRevocation(member.record)
   draft.reconcile()
   const records = [...commits, ...draft.records()]
-  return { records, reply: polled(draftedMembership(draft, name, context)), timers }
+  return { records, reply: polled(buildDraftMembership(draft, name, context)), timers }
 }
 
 /** Returns the fetch position of each assigned partition, and the partitions whose position is undecided. */
-function placesOf(
-  group: Group,
-  member: Member,
+function resolvePositions(
+  group: ConsumerGroupState,
+  member: GroupMemberState,
   membership: Membership,
-  commits: readonly OffsetCommitted[],
-  { transaction }: Poll,
-  { mistake }: GroupContext,
+  commits: readonly CommittedOffsetRecord[],
+  { transaction }: PollCommand,
+  { mistake }: GroupDecisionContext,
 ) {
   const fresh = new Map(commits.map((offset) => [`${offset.topicId}/${offset.partition}`, offset]))
-  const committedIn = (topicId: TopicId, partition: number): OffsetCommitted | null => {
+  const committedIn = (topicId: TopicId, partition: number): CommittedOffsetRecord | null => {
     const committed = fresh.size === 0 ? undefined : fresh.get(`${topicId}/${partition}`)
     return committed ?? group.offsets.get(topicId, partition)
   }
-  const positions: HeldPosition[] = []
-  const undecided: UndecidedPlace[] = []
+  const positions: AssignedPosition[] = []
+  const undecided: UndecidedPartition[] = []
   for (const { topicId, partitions } of membership.member.assignment) {
     for (const partition of partitions) {
       const pending = group.pending.get(topicId, partition)
-      const isUndecided = pending !== null && !isIn(pending, transaction)
+      const isUndecided = pending !== null && !isPendingInTransaction(pending, transaction)
       if (isUndecided && !(NARU_PLANTS && mistake === 'older-position-while-pending')) {
-        undecided.push(undecidedPlace(pending, member))
+        undecided.push(describeUndecidedPartition(pending, member))
         continue
       }
       const at = isUndecided ? null : pending

@@ -1,13 +1,13 @@
 // Validates the parameters of a join, extracts the per-member settings, and compares the rest with the group's shared
 // settings.
 
-import { isName, limits } from '../../../base/index.ts'
+import { isValidResourceName, limits } from '../../../base/index.ts'
 import { isSameList } from '../partition-set.ts'
-import type { GroupBound, GroupRefusal, Join, SettingDifference } from '../commands.ts'
+import type { LimitedJoinField, GroupRefusal, JoinCommand, SettingDifference } from '../commands.ts'
 import type { GroupSettings } from '../view.ts'
 
 /** The parameters of a join that apply only to the joining member. */
-export interface MemberAsk {
+export interface MemberJoinParameters {
   readonly topics: readonly string[]
   readonly static: string | null
   readonly sessionMs: number
@@ -16,7 +16,7 @@ export interface MemberAsk {
   readonly owner?: string
 }
 
-export const DEFAULT_SETTINGS: GroupSettings = {
+export const DEFAULT_GROUP_SETTINGS: GroupSettings = {
   from: 'earliest',
   delivery: 'at-least-once',
   tags: [],
@@ -24,7 +24,7 @@ export const DEFAULT_SETTINGS: GroupSettings = {
 }
 
 /** The minimum and maximum of each limited field. */
-const BOUNDS: readonly (readonly [field: GroupBound, min: number, max: number])[] = [
+const BOUNDS: readonly (readonly [field: LimitedJoinField, min: number, max: number])[] = [
   ['topics', 1, limits.GROUP_TOPICS_MAX],
   ['tags', 0, limits.BATCH_TAGS_MAX],
   ['sessionMs', limits.GROUP_SESSION_MS_MIN, limits.GROUP_SESSION_MS_MAX],
@@ -33,7 +33,7 @@ const BOUNDS: readonly (readonly [field: GroupBound, min: number, max: number])[
 ]
 
 /** Extracts the per-member parameters of a join and fills in defaults. */
-export function memberAsk(join: Join): MemberAsk {
+export function memberJoinParameters(join: JoinCommand): MemberJoinParameters {
   return {
     topics: sorted(join.topics),
     static: join.static ?? null,
@@ -45,13 +45,13 @@ export function memberAsk(join: Join): MemberAsk {
 }
 
 /** Validates the names and limits of a join. Returns null if they are valid. */
-export function joinFault(join: Join): GroupRefusal | null {
+export function validateJoin(join: JoinCommand): GroupRefusal | null {
   const names = [
     ['member', join.member],
     ...(join.static === undefined ? [] : [['static', join.static] as const]),
     ...join.topics.map((topic) => ['topics', topic] as const),
   ] as const
-  for (const [field, name] of names) if (!isName(name)) return { kind: 'invalid-name', field, name }
+  for (const [field, name] of names) if (!isValidResourceName(name)) return { kind: 'invalid-name', field, name }
   for (const [field, min, max] of BOUNDS) {
     const value = join[field]
     if (value === undefined) continue
@@ -62,18 +62,18 @@ export function joinFault(join: Join): GroupRefusal | null {
 }
 
 /** Overlays the settings of a join on the group's settings. Returns `existing` itself if nothing differs. */
-export function mergedSettings(existing: GroupSettings, join: Join): GroupSettings {
+export function mergeGroupSettings(existing: GroupSettings, join: JoinCommand): GroupSettings {
   const merged = {
     from: join.from ?? existing.from,
     delivery: join.delivery ?? existing.delivery,
     tags: join.tags === undefined ? existing.tags : sorted(join.tags),
     assignor: join.assignor ?? existing.assignor,
   }
-  return differences(existing, merged).length === 0 ? existing : merged
+  return diffGroupSettings(existing, merged).length === 0 ? existing : merged
 }
 
 /** Lists the settings in which a join differs from the group's current settings. */
-export function differences(existing: GroupSettings, given: GroupSettings): SettingDifference[] {
+export function diffGroupSettings(existing: GroupSettings, given: GroupSettings): SettingDifference[] {
   const found: SettingDifference[] = []
   for (const field of ['from', 'delivery', 'tags', 'assignor'] as const) {
     const isSame = field === 'tags' ? isSameList(existing.tags, given.tags) : existing[field] === given[field]

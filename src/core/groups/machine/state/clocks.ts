@@ -3,7 +3,7 @@
 
 import type { TimerChange } from '../../../machine/index.ts'
 import type { GroupCommand } from '../commands.ts'
-import type { GroupChanged, MemberChanged } from './records.ts'
+import type { GroupStateRecord, MemberStateRecord } from './records.ts'
 
 type Change = TimerChange<GroupCommand>
 
@@ -11,9 +11,9 @@ type Change = TimerChange<GroupCommand>
  * Restarts the session timer, extended by `waitMs`. Also restarts the poll timer if `isProgress` is set, as it is for
  * polls and commits.
  */
-export function signOfLife(record: MemberChanged, waitMs: number, isProgress: boolean): Change[] {
-  const changes = [sessionClock(record, waitMs)]
-  if (isProgress) changes.push(pollClock(record, waitMs))
+export function renewSessionTimers(record: MemberStateRecord, waitMs: number, isProgress: boolean): Change[] {
+  const changes = [startSessionTimer(record, waitMs)]
+  if (isProgress) changes.push(startPollTimer(record, waitMs))
   return changes
 }
 
@@ -21,11 +21,11 @@ export function signOfLife(record: MemberChanged, waitMs: number, isProgress: bo
  * Returns the timer changes for a new member record. A change caused by other members does not extend this member's
  * session.
  */
-export function memberClocks(before: MemberChanged | null, now: MemberChanged): Change[] {
+export function memberTimerChanges(before: MemberStateRecord | null, now: MemberStateRecord): Change[] {
   const changes: Change[] = []
-  if (before?.sessionMs !== now.sessionMs) changes.push(sessionClock(now, 0))
+  if (before?.sessionMs !== now.sessionMs) changes.push(startSessionTimer(now, 0))
   if (now.isAway) changes.push({ timer: pollTimer(now), afterMs: null })
-  else if (before?.pollMs !== now.pollMs || before.isAway) changes.push(pollClock(now, 0))
+  else if (before?.pollMs !== now.pollMs || before.isAway) changes.push(startPollTimer(now, 0))
   const isDropping = now.revoking.length > 0
   if (isDropping !== (before !== null && before.revoking.length > 0)) {
     const { group, member } = now
@@ -37,16 +37,16 @@ export function memberClocks(before: MemberChanged | null, now: MemberChanged): 
 }
 
 /** Cancels all timers of a removed member. */
-export function memberClocksCleared(record: MemberChanged): Change[] {
+export function cancelMemberTimers(record: MemberStateRecord): Change[] {
   return [sessionTimer(record), pollTimer(record), rebalanceTimer(record)].map((timer) => ({ timer, afterMs: null }))
 }
 
 /** Returns the changes to the refresh, plan and offset retention timers for a new group record. */
-export function groupClocks(before: GroupChanged | null, now: GroupChanged): Change[] {
+export function groupTimerChanges(before: GroupStateRecord | null, now: GroupStateRecord): Change[] {
   const { group, epoch, planMs, emptySince } = now
   const changes: Change[] = []
   const isAwaited = now.plannedEpoch < epoch && now.settings.assignor === 'leader'
-  if (now.isCut || (now.plannedEpoch < epoch && !isAwaited)) changes.push(refreshSoon(group))
+  if (now.isCut || (now.plannedEpoch < epoch && !isAwaited)) changes.push(scheduleGroupRefresh(group))
   else changes.push({ timer: refreshTimer(group), afterMs: null })
   if (!isAwaited) changes.push({ timer: planTimer(group), afterMs: null })
   else {
@@ -54,7 +54,7 @@ export function groupClocks(before: GroupChanged | null, now: GroupChanged): Cha
     if (!isAsked)
       changes.push({ timer: planTimer(group), afterMs: planMs, command: { kind: 'plan-expired', group, epoch } })
   }
-  if (emptySince !== null && before?.emptySince !== emptySince) changes.push(offsetsClock(group, 0))
+  if (emptySince !== null && before?.emptySince !== emptySince) changes.push(scheduleOffsetsExpiry(group, 0))
   if (emptySince === null && before !== null && before.emptySince !== null) {
     changes.push({ timer: offsetsTimer(group), afterMs: null })
   }
@@ -62,34 +62,34 @@ export function groupClocks(before: GroupChanged | null, now: GroupChanged): Cha
 }
 
 /** Cancels all timers of a removed group. */
-export function groupClocksCleared(group: string): Change[] {
+export function cancelGroupTimers(group: string): Change[] {
   return [planTimer(group), refreshTimer(group), offsetsTimer(group)].map((timer) => ({ timer, afterMs: null }))
 }
 
 /** Schedules an immediate refresh to continue work that did not fit in the previous decision. */
-export function refreshSoon(group: string): Change {
+export function scheduleGroupRefresh(group: string): Change {
   return { timer: refreshTimer(group), afterMs: 0, command: { kind: 'refresh', group } }
 }
 
 /** Schedules a check of whether the offsets of an empty group have expired. */
-export function offsetsClock(group: string, afterMs: number): Change {
+export function scheduleOffsetsExpiry(group: string, afterMs: number): Change {
   return { timer: offsetsTimer(group), afterMs, command: { kind: 'offsets-expired', group } }
 }
 
-function sessionClock(record: MemberChanged, waitMs: number): Change {
+function startSessionTimer(record: MemberStateRecord, waitMs: number): Change {
   const { group, member, sessionMs } = record
   const command: GroupCommand = { kind: 'session-expired', group, member }
   return { timer: sessionTimer(record), afterMs: sessionMs + waitMs, command }
 }
 
-function pollClock(record: MemberChanged, waitMs: number): Change {
+function startPollTimer(record: MemberStateRecord, waitMs: number): Change {
   const { group, member, pollMs } = record
   return { timer: pollTimer(record), afterMs: pollMs + waitMs, command: { kind: 'poll-expired', group, member } }
 }
 
-const sessionTimer = ({ group, member }: MemberChanged): string => `session/${group}/${member}`
-const pollTimer = ({ group, member }: MemberChanged): string => `poll/${group}/${member}`
-const rebalanceTimer = ({ group, member }: MemberChanged): string => `rebalance/${group}/${member}`
+const sessionTimer = ({ group, member }: MemberStateRecord): string => `session/${group}/${member}`
+const pollTimer = ({ group, member }: MemberStateRecord): string => `poll/${group}/${member}`
+const rebalanceTimer = ({ group, member }: MemberStateRecord): string => `rebalance/${group}/${member}`
 const planTimer = (group: string): string => `plan/${group}`
 const refreshTimer = (group: string): string => `refresh/${group}`
 const offsetsTimer = (group: string): string => `offsets/${group}`

@@ -2,46 +2,52 @@
 // and drafts can share them.
 
 import type { TopicId } from '../../../base/index.ts'
-import { Holding } from './holding.ts'
-import { groupView, memberView } from './present.ts'
-import type { GroupChanged, MemberChanged, OffsetCommitted, OffsetPending, TransactionSettled } from './records.ts'
+import { OwnedPartitions } from './holding.ts'
+import { buildGroupView, buildMemberView } from './present.ts'
+import type {
+  GroupStateRecord,
+  MemberStateRecord,
+  CommittedOffsetRecord,
+  PendingOffsetRecord,
+  SettledTransactionRecord,
+} from './records.ts'
 import type { GroupView, MemberView } from '../view.ts'
 
 /** A member's record with lazily computed derived values. */
-export class Member {
-  readonly record: MemberChanged
-  #held: Holding | null = null
+export class GroupMemberState {
+  readonly record: MemberStateRecord
+  #held: OwnedPartitions | null = null
   #view: MemberView | null = null
 
-  constructor(record: MemberChanged) {
+  constructor(record: MemberStateRecord) {
     this.record = record
   }
 
   /** The partitions in which the member may commit: all that it owns, including those being revoked. */
-  get held(): Holding {
-    this.#held ??= Holding.of(this.record.holding, this.record.revoking)
+  get held(): OwnedPartitions {
+    this.#held ??= OwnedPartitions.of(this.record.holding, this.record.revoking)
     return this.#held
   }
 
   get view(): MemberView {
-    this.#view ??= memberView(this.record)
+    this.#view ??= buildMemberView(this.record)
     return this.#view
   }
 }
 
-export class Group {
+export class ConsumerGroupState {
   readonly name: string
   /**
    * Null only during replay of a compacted log before the group record is reached, or while the remains of a deleted
    * group are removed.
    */
-  record: GroupChanged | null = null
-  readonly members = new Map<string, Member>()
-  readonly offsets = new Offsets<OffsetCommitted>()
+  record: GroupStateRecord | null = null
+  readonly members = new Map<string, GroupMemberState>()
+  readonly offsets = new Offsets<CommittedOffsetRecord>()
   /** The offsets of transactions that are not settled yet. */
-  readonly pending = new Offsets<OffsetPending>()
+  readonly pending = new Offsets<PendingOffsetRecord>()
   /** The latest settled transaction of each producer id, oldest first. */
-  readonly settled = new Map<number, TransactionSettled>()
+  readonly settled = new Map<number, SettledTransactionRecord>()
   #view: GroupView | null = null
 
   constructor(name: string) {
@@ -49,24 +55,24 @@ export class Group {
   }
 
   /** Whether the group has no state left and can be removed from the state machine. */
-  get isNothing(): boolean {
+  get hasNoState(): boolean {
     const { record, members, offsets, pending, settled } = this
     return record === null && members.size + offsets.count + pending.count + settled.size === 0
   }
 
   get view(): GroupView | null {
-    if (this.record !== null) this.#view ??= groupView(this.record, this.members)
+    if (this.record !== null) this.#view ??= buildGroupView(this.record, this.members)
     return this.#view
   }
 
   /** Invalidates the cached view after the group record or a member record has changed. */
-  outdate(): void {
+  invalidateView(): void {
     this.#view = null
   }
 }
 
 /** Stores offset records by topic and partition. */
-class Offsets<Rec extends OffsetCommitted | OffsetPending> {
+class Offsets<Rec extends CommittedOffsetRecord | PendingOffsetRecord> {
   readonly #topics = new Map<TopicId, Map<number, Rec>>()
   #count = 0
 

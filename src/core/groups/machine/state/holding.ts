@@ -2,14 +2,14 @@
 // distinguishes a current commit from a late one sent during an earlier period of ownership.
 
 import type { TopicId } from '../../../base/index.ts'
-import type { HeldPartitions } from './records.ts'
+import type { AssignedPartitions } from './records.ts'
 
-export class Holding {
+export class OwnedPartitions {
   readonly #since = new Map<TopicId, Map<number, number>>()
   #size = 0
 
-  static of(...lists: readonly (readonly HeldPartitions[])[]): Holding {
-    const holding = new Holding()
+  static of(...lists: readonly (readonly AssignedPartitions[])[]): OwnedPartitions {
+    const holding = new OwnedPartitions()
     for (const list of lists) {
       for (const { topicId, partitions, since } of list) {
         for (const partition of partitions) holding.put(topicId, partition, since)
@@ -41,8 +41,8 @@ export class Holding {
    * Converts to the format of the member record: grouped by topic id and generation, with partitions in ascending
    * order.
    */
-  toRecord(): readonly HeldPartitions[] {
-    const lists: HeldPartitions[] = []
+  toRecord(): readonly AssignedPartitions[] {
+    const lists: AssignedPartitions[] = []
     for (const [topicId, topic] of this.#since) {
       const bySince = new Map<number, number[]>()
       for (const [partition, since] of topic) {

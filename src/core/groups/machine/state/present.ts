@@ -1,10 +1,10 @@
 // Builds the views of groups and members from their records.
 
 import { isSameAssignment, PartitionSet } from '../partition-set.ts'
-import type { Assignment, GroupStateWord, GroupView, MemberStateWord, MemberView } from '../view.ts'
-import type { GroupChanged, HeldPartitions, MemberChanged } from './records.ts'
+import type { Assignment, GroupStateName, GroupView, MemberStateName, MemberView } from '../view.ts'
+import type { GroupStateRecord, AssignedPartitions, MemberStateRecord } from './records.ts'
 
-export function memberView(record: MemberChanged): MemberView {
+export function buildMemberView(record: MemberStateRecord): MemberView {
   const { member, generation, joinedGeneration, target, topics, sessionMs, pollMs, rebalanceMs, joinedAt } = record
   const assignment = assignmentOf(record.holding)
   return {
@@ -24,8 +24,8 @@ export function memberView(record: MemberChanged): MemberView {
   }
 }
 
-export function groupView(
-  record: GroupChanged,
+export function buildGroupView(
+  record: GroupStateRecord,
   members: ReadonlyMap<string, { readonly view: MemberView }>,
 ): GroupView {
   const { group, epoch, settings, emptySince, begunAt } = record
@@ -36,7 +36,7 @@ export function groupView(
     state: stateOfGroup(record, views),
     epoch,
     settings,
-    leader: leaderOf(record),
+    leader: groupLeaderOf(record),
     members: views,
     emptySince,
     ...(begunAt === undefined ? null : { begunAt }),
@@ -44,18 +44,18 @@ export function groupView(
 }
 
 /** Returns the member that computes assignment plans. Returns null unless the assignor is `leader`. */
-export function leaderOf({ settings, leader }: GroupChanged): string | null {
+export function groupLeaderOf({ settings, leader }: GroupStateRecord): string | null {
   return settings.assignor === 'leader' ? leader : null
 }
 
-function stateOfMember(record: MemberChanged, assignment: Assignment): MemberStateWord {
+function stateOfMember(record: MemberStateRecord, assignment: Assignment): MemberStateName {
   if (record.isAway) return 'away'
   if (record.revoking.length > 0) return 'revoking'
   return isSameAssignment(assignment, record.target) ? 'stable' : 'waiting'
 }
 
 /** Derives the group's state. It is stable if every member owns its target and has no pending revocation. */
-function stateOfGroup(record: GroupChanged, members: ReadonlyMap<string, MemberView>): GroupStateWord {
+function stateOfGroup(record: GroupStateRecord, members: ReadonlyMap<string, MemberView>): GroupStateName {
   if (members.size === 0) return 'empty'
   if (record.plannedEpoch < record.epoch) return 'assigning'
   for (const { state } of members.values()) if (state === 'revoking' || state === 'waiting') return 'reconciling'
@@ -63,7 +63,7 @@ function stateOfGroup(record: GroupChanged, members: ReadonlyMap<string, MemberV
 }
 
 /** Converts owned partitions to an assignment by dropping their generations. */
-function assignmentOf(held: readonly HeldPartitions[]): Assignment {
+function assignmentOf(held: readonly AssignedPartitions[]): Assignment {
   const topics = new Set(held.map(({ topicId }) => topicId))
   if (topics.size < held.length) return PartitionSet.of(held).toAssignment()
   return held.map(({ topicId, partitions }) => ({ topicId, partitions }))

@@ -10,18 +10,24 @@
 //
 // Names never contain a slash. A record without a value is a tombstone.
 
-import { isName, isTopicId } from '../../../base/index.ts'
-import { type Checks, type StoredRecord, storedChecks, storedValue, UnreadableRecord } from '../../../machine/index.ts'
+import { isValidResourceName, isTopicId } from '../../../base/index.ts'
+import {
+  type StoredFieldValidators,
+  type StoredRecord,
+  storedFieldValidators,
+  parseStoredJson,
+  UnreadableRecordError,
+} from '../../../machine/index.ts'
 import type { CommittedOffset, PendingOffset } from '../commands.ts'
 import type { Assignment, GroupSettings, TopicPartitions } from '../view.ts'
 
 /** Partitions that a member has owned continuously since generation `since`. */
-export interface HeldPartitions extends TopicPartitions {
+export interface AssignedPartitions extends TopicPartitions {
   readonly since: number
 }
 
 /** The stored state of a group, excluding its members and offsets. */
-export interface GroupChanged {
+export interface GroupStateRecord {
   readonly kind: 'group'
   readonly group: string
   /** Incremented when members, subscriptions or topics change. */
@@ -42,7 +48,7 @@ export interface GroupChanged {
 }
 
 /** The stored state of a group member. */
-export interface MemberChanged {
+export interface MemberStateRecord {
   readonly kind: 'member'
   readonly group: string
   readonly member: string
@@ -62,26 +68,26 @@ export interface MemberChanged {
   readonly generation: number
   readonly isAway: boolean
   /** The member owns the union of `holding` and `revoking`, which are disjoint. */
-  readonly holding: readonly HeldPartitions[]
-  readonly revoking: readonly HeldPartitions[]
+  readonly holding: readonly AssignedPartitions[]
+  readonly revoking: readonly AssignedPartitions[]
   readonly target: Assignment
   readonly targetEpoch: number
 }
 
 /** The stored record of a committed offset. */
-export interface OffsetCommitted extends CommittedOffset {
+export interface CommittedOffsetRecord extends CommittedOffset {
   readonly kind: 'offset'
   readonly group: string
 }
 
 /** The stored record of an offset whose transaction is not settled yet. */
-export interface OffsetPending extends PendingOffset {
+export interface PendingOffsetRecord extends PendingOffset {
   readonly kind: 'pending'
   readonly group: string
 }
 
 /** Marks a transaction as settled. Further offsets from it, or from earlier epochs of its producer id, are rejected. */
-export interface TransactionSettled {
+export interface SettledTransactionRecord {
   readonly kind: 'settled'
   readonly group: string
   readonly producerId: number
@@ -90,11 +96,11 @@ export interface TransactionSettled {
 }
 
 export type GroupRecord =
-  | GroupChanged
-  | MemberChanged
-  | OffsetCommitted
-  | OffsetPending
-  | TransactionSettled
+  | GroupStateRecord
+  | MemberStateRecord
+  | CommittedOffsetRecord
+  | PendingOffsetRecord
+  | SettledTransactionRecord
   | { readonly kind: 'group-removed'; readonly group: string }
   | { readonly kind: 'member-removed'; readonly group: string; readonly member: string }
   | { readonly kind: 'settled-removed'; readonly group: string; readonly producerId: number }
@@ -103,7 +109,7 @@ export type GroupRecord =
       'topicId' | 'partition'
     >)
 
-const { isWhole, isFlag, isText, orNull, optional, oneOf, listOf, objectOf } = storedChecks
+const { isWhole, isFlag, isText, orNull, optional, oneOf, listOf, objectOf } = storedFieldValidators
 
 const partitions = {
   topicId: (value: unknown) => typeof value === 'string' && isTopicId(value),
@@ -112,7 +118,7 @@ const partitions = {
 const isAssignment = listOf(objectOf(partitions))
 const isHolding = listOf(objectOf({ ...partitions, since: isWhole }))
 
-const VALUES = {
+const VALUE_CHECKS = {
   group: {
     epoch: isWhole,
     plannedEpoch: isWhole,
@@ -155,48 +161,49 @@ const VALUES = {
     transaction: objectOf({ producerId: isWhole, producerEpoch: isWhole, coordinator: isWhole }),
   },
   settled: { producerEpoch: isWhole, settledAt: isWhole },
-} satisfies Record<string, Checks>
+} satisfies Record<string, StoredFieldValidators>
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
 
-export const groupRecords = {
+export const groupRecordCodec = {
   encode(record: GroupRecord): StoredRecord {
     return { key: encoder.encode(keyOf(record)), value: valueOf(record) }
   },
 
-  /** Decodes a stored record. Throws `UnreadableRecord` if its key or value is invalid. */
+  /** Decodes a stored record. Throws `UnreadableRecordError` if its key or value is invalid. */
   decode({ key, value }: StoredRecord): GroupRecord {
     const names = key === null ? [] : decoder.decode(key).split('/')
     const [kind, group, third, fourth] = names
-    if (group === undefined || !isName(group)) throw new UnreadableRecord('the key contains no group name')
+    if (group === undefined || !isValidResourceName(group))
+      throw new UnreadableRecordError('the key contains no group name')
     if (kind === 'group' && names.length === 2) {
       if (value === null) return { kind: 'group-removed', group }
-      return { kind, group, ...parsed<GroupChanged>(kind, value) }
+      return { kind, group, ...parseValue<GroupStateRecord>(kind, value) }
     }
-    if (kind === 'member' && names.length === 3 && isName(third)) {
+    if (kind === 'member' && names.length === 3 && isValidResourceName(third)) {
       if (value === null) return { kind: 'member-removed', group, member: third }
-      return { kind, group, member: third, ...parsed<MemberChanged>(kind, value) }
+      return { kind, group, member: third, ...parseValue<MemberStateRecord>(kind, value) }
     }
     if (kind === 'offset' && names.length === 4 && isTopicId(third) && /^\d{1,9}$/.test(fourth)) {
       const topicId = third
       const partition = Number(fourth)
       if (value === null) return { kind: 'offset-removed', group, topicId, partition }
       // Copy the fields explicitly for speed, because most records read at startup are offsets.
-      const { nextOffset, leaderEpoch, metadata, committedAt } = parsed<OffsetCommitted>(kind, value)
+      const { nextOffset, leaderEpoch, metadata, committedAt } = parseValue<CommittedOffsetRecord>(kind, value)
       return { kind, group, topicId, partition, nextOffset, leaderEpoch, metadata, committedAt }
     }
     if (kind === 'pending' && names.length === 4 && isTopicId(third) && /^\d{1,9}$/.test(fourth)) {
       const place = { group, topicId: third, partition: Number(fourth) }
       if (value === null) return { kind: 'pending-removed', ...place }
-      return { kind, ...place, ...parsed<OffsetPending>(kind, value) }
+      return { kind, ...place, ...parseValue<PendingOffsetRecord>(kind, value) }
     }
     if (kind === 'settled' && names.length === 3 && /^\d{1,16}$/.test(third)) {
       const producerId = Number(third)
       if (value === null) return { kind: 'settled-removed', group, producerId }
-      return { kind, group, producerId, ...parsed<Omit<TransactionSettled, 'producerId'>>(kind, value) }
+      return { kind, group, producerId, ...parseValue<Omit<SettledTransactionRecord, 'producerId'>>(kind, value) }
     }
-    throw new UnreadableRecord(`key ${JSON.stringify(names.join('/'))} is not known to this version`)
+    throw new UnreadableRecordError(`key ${JSON.stringify(names.join('/'))} is not known to this version`)
   },
 }
 
@@ -251,8 +258,8 @@ function valueOf(record: GroupRecord): Uint8Array | null {
   }
 }
 
-type KeyMembers = 'kind' | 'group' | 'member' | 'topicId' | 'partition'
+type KeyFields = 'kind' | 'group' | 'member' | 'topicId' | 'partition'
 
-function parsed<Rec>(kind: keyof typeof VALUES, bytes: Uint8Array): Omit<Rec, KeyMembers> {
-  return storedValue(kind, bytes, VALUES[kind]) as Omit<Rec, KeyMembers>
+function parseValue<Rec>(kind: keyof typeof VALUE_CHECKS, bytes: Uint8Array): Omit<Rec, KeyFields> {
+  return parseStoredJson(kind, bytes, VALUE_CHECKS[kind]) as Omit<Rec, KeyFields>
 }

@@ -13,7 +13,7 @@ export interface GroupTopic {
 }
 
 /** The local broker's view of topics and their end offsets. */
-export interface GroupTopics {
+export interface GroupTopicLookup {
   topicNamed(name: string): GroupTopic | null
   /**
    * Whether the deletion of the topic is committed. A topic that is not yet in this broker's metadata does not count as

@@ -3,10 +3,16 @@
 
 import { limits } from '../../../../core/base/index.ts'
 import type { FetchRequest, FetchStart, FetchUntil, ReadMode } from '../../../../core/contracts/index.ts'
-import { Problem, type RecordMatch, readCursor, readStart, readUntil } from '../../../wire/index.ts'
-import { type HeaderBag, preferredForm, Query, type Address } from '../../../http/index.ts'
+import {
+  Problem,
+  type RecordMatcher,
+  readCursor,
+  parseStartParameter,
+  parseUntilPosition,
+} from '../../../wire/index.ts'
+import { type RequestHeaderMap, negotiateFormat, QueryParams, type RouteParams } from '../../../http/index.ts'
 
-export interface FetchCall {
+export interface ParsedFetchRequest {
   readonly request: FetchRequest
   readonly recordsMax: number
   readonly bytesMax: number
@@ -15,7 +21,7 @@ export interface FetchCall {
   readonly follow: boolean
   readonly tags: ReadonlySet<string> | null
   /** If true, each record in the response includes its topic name. */
-  readonly isManyTopics: boolean
+  readonly isMultiTopic: boolean
   /**
    * Response format. `json` is a single object. `values` and `records` are NDJSON, with one value or one record per
    * line.
@@ -24,52 +30,63 @@ export interface FetchCall {
   /** Values larger than this many bytes are returned as their length and a prefix. */
   readonly previewBytes: number
   /** Search filter for records, or null to return all records. */
-  readonly match: RecordMatch | null
+  readonly match: RecordMatcher | null
 }
 
-const PLACE = ['cursor', 'from', 'until', 'clamp', 'maxBytes', 'minBytes', 'wait', 'replica', 'isolation']
-const OF_RECORDS = [...PLACE, 'limit', 'tag', 'tags', 'follow', 'format', 'preview']
-const OF_TOPICS = [...OF_RECORDS, 'topics']
+const BATCH_FETCH_PARAMETERS = [
+  'cursor',
+  'from',
+  'until',
+  'clamp',
+  'maxBytes',
+  'minBytes',
+  'wait',
+  'replica',
+  'isolation',
+]
+const RECORD_FETCH_PARAMETERS = [...BATCH_FETCH_PARAMETERS, 'limit', 'tag', 'tags', 'follow', 'format', 'preview']
+const MULTI_TOPIC_FETCH_PARAMETERS = [...RECORD_FETCH_PARAMETERS, 'topics']
 const EARLIEST: FetchStart = { kind: 'earliest' }
 const PREVIEW_BYTES_MAX = 64 * 1024
 const ENCODER = new TextEncoder()
 
-export function readFetchCall(
-  address: Address,
+export function parseFetchRequest(
+  address: RouteParams,
   what: 'records' | 'batches',
   queryText: string,
-  headers: HeaderBag,
+  headers: RequestHeaderMap,
   nowMs: number,
-): FetchCall | Problem {
+): ParsedFetchRequest | Problem {
   const isManyTopics = address.topic === ''
-  const known = what === 'batches' ? PLACE : isManyTopics ? OF_TOPICS : OF_RECORDS
-  const query = queryText === '' ? Query.none : Query.parse(queryText, known)
+  const known =
+    what === 'batches' ? BATCH_FETCH_PARAMETERS : isManyTopics ? MULTI_TOPIC_FETCH_PARAMETERS : RECORD_FETCH_PARAMETERS
+  const query = queryText === '' ? QueryParams.none : QueryParams.parse(queryText, known)
   if (query instanceof Problem) return query
-  const topics = isManyTopics ? topicsOf(query) : [address.topic]
+  const topics = isManyTopics ? parseTopicsParam(query) : [address.topic]
   if (topics instanceof Problem) return topics
-  const request = placeOf(query, topics, address.partition, nowMs)
+  const request = parseFetchRange(query, topics, address.partition, nowMs)
   if (request instanceof Problem) return request
   const follow = query.flag('follow')
   if (follow instanceof Problem) return follow
-  const form = what === 'batches' ? 'json' : formOf(query, headers, follow)
+  const form = what === 'batches' ? 'json' : negotiateFetchFormat(query, headers, follow)
   if (form instanceof Problem) return form
-  const amounts = amountsOf(query, follow)
+  const amounts = parseFetchLimits(query, follow)
   if (amounts instanceof Problem) return amounts
-  const tags = tagsOf(query)
+  const tags = parseTagParams(query)
   if (tags instanceof Problem) return tags
-  const previewBytes = previewOf(query, form)
+  const previewBytes = parsePreviewParam(query, form)
   if (previewBytes instanceof Problem) return previewBytes
-  return { request, ...amounts, follow, tags, isManyTopics, form, previewBytes, match: null }
+  return { request, ...amounts, follow, tags, isMultiTopic: isManyTopics, form, previewBytes, match: null }
 }
 
 /** Parses the `preview` parameter. Returns Infinity if values are to be returned in full. */
-export function previewOf(query: Query, form: FetchCall['form']): number | Problem {
+export function parsePreviewParam(query: QueryParams, form: ParsedFetchRequest['form']): number | Problem {
   if (query.get('preview') === undefined) return Infinity
   if (form !== 'values') return query.size('preview', 0, PREVIEW_BYTES_MAX)
   return new Problem('malformed', 'preview requires format=record in an NDJSON response', { parameter: 'preview' })
 }
 
-export function topicsOf(query: Query): string[] | Problem {
+export function parseTopicsParam(query: QueryParams): string[] | Problem {
   const text = query.get('topics')
   if (text === undefined || text === '')
     return new Problem('malformed', 'The topics parameter is required, for example topics=orders,payments')
@@ -84,53 +101,58 @@ export function topicsOf(query: Query): string[] | Problem {
   return topics
 }
 
-function placeOf(
-  query: Query,
+function parseFetchRange(
+  query: QueryParams,
   topics: readonly string[],
   partition: number | null,
   nowMs: number,
 ): FetchRequest | Problem {
-  const start = startOf(query, topics.length === 1, partition !== null, nowMs)
+  const start = parseFetchStart(query, topics.length === 1, partition !== null, nowMs)
   if (start instanceof Problem) return start
-  const until = untilOf(query, nowMs)
+  const until = parseUntilParam(query, nowMs)
   if (until instanceof Problem) return until
   const clamp = query.flag('clamp')
   if (clamp instanceof Problem) return clamp
-  const mode = modeIn(query)
+  const mode = parseReadMode(query)
   if (mode instanceof Problem) return mode
   return { topics, partition, start, until, clamp, ...mode }
 }
 
-export function untilOf(query: Query, nowMs: number): FetchUntil | Problem | null {
+export function parseUntilParam(query: QueryParams, nowMs: number): FetchUntil | Problem | null {
   const text = query.get('until')
-  return text === undefined ? null : readUntil(text, nowMs)
+  return text === undefined ? null : parseUntilPosition(text, nowMs)
 }
 
 /**
  * Parses the `replica` and `isolation` parameters, which select the replica to read from and the transaction isolation
  * level.
  */
-export function modeIn(query: Query): ReadMode | Problem {
+export function parseReadMode(query: QueryParams): ReadMode | Problem {
   const replica = query.oneOf('replica', ['leader', 'nearest'], 'leader')
   if (replica instanceof Problem) return replica
-  const isUncommitted = isUncommittedIn(query)
+  const isUncommitted = parseReadUncommitted(query)
   return isUncommitted instanceof Problem ? isUncommitted : { isNearest: replica === 'nearest', isUncommitted }
 }
 
-export function isUncommittedIn(query: Query): boolean | Problem {
+export function parseReadUncommitted(query: QueryParams): boolean | Problem {
   const isolation = query.oneOf('isolation', ['committed', 'uncommitted'], 'committed')
   return isolation instanceof Problem ? isolation : isolation === 'uncommitted'
 }
 
-export function startOf(query: Query, oneTopic: boolean, onePartition: boolean, nowMs: number): FetchStart | Problem {
+export function parseFetchStart(
+  query: QueryParams,
+  oneTopic: boolean,
+  onePartition: boolean,
+  nowMs: number,
+): FetchStart | Problem {
   const cursor = query.get('cursor')
   const from = query.get('from')
-  if (cursor === undefined) return from === undefined ? EARLIEST : readStart(from, nowMs, onePartition)
+  if (cursor === undefined) return from === undefined ? EARLIEST : parseStartParameter(from, nowMs, onePartition)
   if (from !== undefined) return new Problem('malformed', 'cursor and from cannot be used together')
-  return startAt(cursor, 'cursor', oneTopic)
+  return parseCursorStart(cursor, 'cursor', oneTopic)
 }
 
-export function startAt(cursor: string, parameter: string, oneTopic: boolean): FetchStart | Problem {
+export function parseCursorStart(cursor: string, parameter: string, oneTopic: boolean): FetchStart | Problem {
   const entries = readCursor(cursor, parameter)
   if (entries instanceof Problem) return entries
   if (!oneTopic && entries.some((entry) => entry.topicId === null)) {
@@ -143,10 +165,10 @@ export function startAt(cursor: string, parameter: string, oneTopic: boolean): F
   return { kind: 'cursor', entries }
 }
 
-export function amountsOf(
-  query: Query,
+export function parseFetchLimits(
+  query: QueryParams,
   follow: boolean,
-): Pick<FetchCall, 'recordsMax' | 'bytesMax' | 'bytesMin' | 'waitMs'> | Problem {
+): Pick<ParsedFetchRequest, 'recordsMax' | 'bytesMax' | 'bytesMin' | 'waitMs'> | Problem {
   const recordsMax =
     follow && query.get('limit') === undefined
       ? Number.POSITIVE_INFINITY
@@ -166,7 +188,7 @@ export function amountsOf(
   return { recordsMax, bytesMax, bytesMin, waitMs }
 }
 
-export function tagsOf(query: Query): ReadonlySet<string> | Problem | null {
+export function parseTagParams(query: QueryParams): ReadonlySet<string> | Problem | null {
   const text = query.get('tags')
   if (text === undefined && query.tag.length === 0) return null
   const tags = [...(text === undefined ? [] : text.split(',')), ...query.tag]
@@ -183,10 +205,14 @@ export function tagsOf(query: Query): ReadonlySet<string> | Problem | null {
 }
 
 /** Negotiates the response format. The default is a single JSON object, unless the client prefers NDJSON. */
-export function formOf(query: Query, headers: HeaderBag, follow: boolean): FetchCall['form'] | Problem {
+export function negotiateFetchFormat(
+  query: QueryParams,
+  headers: RequestHeaderMap,
+  follow: boolean,
+): ParsedFetchRequest['form'] | Problem {
   const format = query.oneOf('format', ['value', 'record'], 'value')
   if (format instanceof Problem) return format
-  const accepted = preferredForm(headers['accept'], ['json', 'lines'])
+  const accepted = negotiateFormat(headers['accept'], ['json', 'lines'])
   if (accepted === null) {
     return new Problem(
       'not-acceptable',

@@ -4,44 +4,49 @@
 // cannot carry an error.
 
 import type { FetchSession } from '../../../../core/fetch/index.ts'
-import type { Allowance } from '../../../auth/index.ts'
-import { problemOf } from '../../../wire/index.ts'
+import type { PrincipalQuota } from '../../../auth/index.ts'
+import { refusalToProblem } from '../../../wire/index.ts'
 import {
-  bodyAnswer,
-  problemAnswer,
-  type Call,
-  type DataPath,
-  liftIdleLimit,
-  setIdleLimit,
-  type AnswerShare,
+  bodyResponse,
+  problemResponse,
+  type RequestCall,
+  type DataPathDeps,
+  disableIdleTimeout,
+  restoreIdleTimeout,
+  type ResponseReservation,
 } from '../../../http/index.ts'
-import type { FetchCall } from './fetch-call.ts'
-import { Gathering } from './fetch-gathering.ts'
-import { placeHeaders, refusalOfAll } from './fetch-place.ts'
-import { readsRefusal } from './fetch-patience.ts'
+import type { ParsedFetchRequest } from './fetch-call.ts'
+import { FetchResponseBuilder } from './fetch-gathering.ts'
+import { fetchPositionHeaders, refusalIfAllPartitionsFailed } from './fetch-place.ts'
+import { authorizeFetchSession } from './fetch-patience.ts'
 import { LineStream } from './line-stream.ts'
 
 const CHUNK_BYTES_MAX = 256 * 1024
 
-export function followLines(path: DataPath, asked: FetchCall, session: FetchSession, call: Call): Response {
-  const refusal = refusalOfAll(session)
-  const share = path.answers.share(call)
+export function streamFollowResponse(
+  path: DataPathDeps,
+  fetchCall: ParsedFetchRequest,
+  session: FetchSession,
+  call: RequestCall,
+): Response {
+  const refusal = refusalIfAllPartitionsFailed(session)
+  const share = path.responseMemory.reserve(call)
   if (refusal !== null || share.isFull) {
     session.close()
-    return problemAnswer(refusal === null ? share.refusal() : problemOf(refusal))
+    return problemResponse(refusal === null ? share.refusal() : refusalToProblem(refusal))
   }
-  liftIdleLimit(call)
-  const lines = new LineStream(path.answers, () => setIdleLimit(call))
-  lines.onGone = () => session.cancelWait()
-  const unwatch = path.gate.watch(call.caller, () => {
-    if (readsRefusal(call, session) === null) return
+  disableIdleTimeout(call)
+  const lines = new LineStream(path.responseMemory, () => restoreIdleTimeout(call))
+  lines.onDisconnect = () => session.cancelWait()
+  const unwatch = path.authenticator.watch(call.caller, () => {
+    if (authorizeFetchSession(call, session) === null) return
     lines.fail(new Error('the caller no longer has permission to read the topic'))
     session.cancelWait()
   })
   // The headers carry the start position, so that a client that disconnects before its first record can resume from
   // there.
-  const response = bodyAnswer(lines.readable, 'application/x-ndjson', placeHeaders(session))
-  follow(path, asked, session, lines, share, call.caller.allowance)
+  const response = bodyResponse(lines.readable, 'application/x-ndjson', fetchPositionHeaders(session))
+  runFollowLoop(path, fetchCall, session, lines, share, call.caller.allowance)
     .catch((error: unknown) => {
       path.onFailure(error)
       lines.fail(error)
@@ -54,55 +59,55 @@ export function followLines(path: DataPath, asked: FetchCall, session: FetchSess
   return response
 }
 
-async function follow(
-  path: DataPath,
-  asked: FetchCall,
+async function runFollowLoop(
+  path: DataPathDeps,
+  fetchCall: ParsedFetchRequest,
   session: FetchSession,
   lines: LineStream,
-  share: AnswerShare,
-  allowance: Allowance | null,
+  share: ResponseReservation,
+  allowance: PrincipalQuota | null,
 ): Promise<void> {
-  lines.beat()
+  lines.writeHeartbeat()
   let recordCount = 0
-  while (!lines.isGone && recordCount < asked.recordsMax) {
-    const gathered = await chunk(path, asked, session, lines, share, asked.recordsMax - recordCount)
+  while (!lines.isClosed && recordCount < fetchCall.recordsMax) {
+    const gathered = await writeNextChunk(path, fetchCall, session, lines, share, fetchCall.recordsMax - recordCount)
     recordCount += gathered.recordCount
     if (session.positions.some((position) => position.problem !== null)) {
       lines.fail(new Error('a partition can no longer be read'))
       return
     }
-    const room = lines.hasRoom()
+    const drained = lines.waitForCapacity()
     share.set(lines.queuedBytes)
-    if (room !== null) await room
+    if (drained !== null) await drained
     share.set(lines.queuedBytes)
-    await allowance?.pace('fetchBytes', lines.takeWrittenBytes(), () => lines.isGone)
+    await allowance?.throttle('fetchBytes', lines.takeWrittenBytes(), () => lines.isClosed)
     if (session.isComplete) break
     // Continue immediately only if data is already available. Looping without a wait would prevent data from other
     // brokers from arriving.
     if (gathered.scannedBytes > 0 || session.ready() !== null) continue
     const wake = await session.wait(path.broker.monotonicMs() + path.heartbeatMs)
-    if (wake === 'deadline') lines.beat()
+    if (wake === 'deadline') lines.writeHeartbeat()
     else if (wake !== 'advanced') break
   }
   lines.close()
 }
 
-async function chunk(
-  path: DataPath,
-  asked: FetchCall,
+async function writeNextChunk(
+  path: DataPathDeps,
+  fetchCall: ParsedFetchRequest,
   session: FetchSession,
   lines: LineStream,
-  share: AnswerShare,
+  share: ResponseReservation,
   recordsMax: number,
-): Promise<Gathering> {
+): Promise<FetchResponseBuilder> {
   const out = path.buffers.take()
   try {
-    const gathering = new Gathering(session, asked, path.records, out, share)
+    const gathering = new FetchResponseBuilder(session, fetchCall, path.records, out, share)
     await gathering.fill({ recordsMax, bytesMax: CHUNK_BYTES_MAX })
-    gathering.countFor(path.broker, 'follow')
+    gathering.recordMetrics(path.broker, 'follow')
     lines.write(out.view().slice())
     return gathering
   } finally {
-    path.buffers.give(out)
+    path.buffers.release(out)
   }
 }

@@ -4,18 +4,18 @@
 import { type Lent, limits } from '../../../../core/base/index.ts'
 import type { Broker } from '../../../../core/broker/index.ts'
 import type { FetchPosition } from '../../../../core/contracts/index.ts'
-import type { FetchSession, Taken } from '../../../../core/fetch/index.ts'
-import type { FetchWay } from '../../../../core/replicas/index.ts'
+import type { FetchSession, FetchReadOutcome } from '../../../../core/fetch/index.ts'
+import type { DeliveryMode } from '../../../../core/replicas/index.ts'
 import { batchBytesOf, lastOffsetOf } from '../../../../core/record/index.ts'
-import type { ByteWriter, InflatedBatch, RecordsWriter, WriteOptions } from '../../../wire/index.ts'
-import type { AnswerShare } from '../../../http/index.ts'
-import type { FetchCall } from './fetch-call.ts'
+import type { ByteWriter, InflatedBatch, RecordsJsonWriter, RecordsWriteOptions } from '../../../wire/index.ts'
+import type { ResponseReservation } from '../../../http/index.ts'
+import type { ParsedFetchRequest } from './fetch-call.ts'
 
 /**
  * Multiplier for the estimated read size. Excess data is validated and discarded, so the margin is small, yet large
  * enough that a second read is rarely needed.
  */
-const READ_AHEAD = 1.125
+const READ_AHEAD_FACTOR = 1.125
 const READ_BYTES_MIN = 64 * 1024
 /** Maximum number of bytes to read and convert to JSON or NDJSON in one event-loop tick. */
 const READ_BYTES_MAX = 256 * 1024
@@ -28,18 +28,18 @@ const FILTERED_READ_BYTES = 1024 * 1024
  * Stored and decompressed bytes to process before yielding to the event loop. The first limit is about one millisecond
  * of work, and the second a few milliseconds.
  */
-const TURN_BYTES_MAX = 512 * 1024
-const TURN_INFLATED_BYTES_MAX = 1024 * 1024
+const TICK_BYTES_MAX = 512 * 1024
+const TICK_INFLATED_BYTES_MAX = 1024 * 1024
 /** Maximum number of bytes to write in one step. A larger batch is continued in the next event-loop tick. */
 const STEP_WRITTEN_BYTES = 512 * 1024
 
-const formOf: Readonly<Record<FetchCall['form'], WriteOptions['form']>> = {
+const WRITER_FORMATS: Readonly<Record<ParsedFetchRequest['form'], RecordsWriteOptions['form']>> = {
   json: 'records',
   records: 'ndjson-records',
   values: 'ndjson-values',
 }
 
-export interface GatheringBounds {
+export interface FetchResponseLimits {
   recordsMax: number
   bytesMax: number
   /**
@@ -59,13 +59,13 @@ interface LargeBatch {
 }
 
 /** The number of records and bytes written for one topic. */
-interface TopicShare {
+interface TopicCounts {
   readonly topic: string
   records: number
   bytes: number
 }
 
-export class Gathering {
+export class FetchResponseBuilder {
   recordCount = 0
   scannedBytes = 0
   #isFull = false
@@ -74,17 +74,23 @@ export class Gathering {
   #isStepFull = false
   /** Bytes decompressed in the current event-loop tick. */
   #inflatedBytes = 0
-  #large: LargeBatch | null = null
-  readonly #topics: TopicShare[] = []
+  #largeBatch: LargeBatch | null = null
+  readonly #topics: TopicCounts[] = []
   readonly #session: FetchSession
-  readonly #asked: FetchCall
-  readonly #writer: RecordsWriter
+  readonly #fetchCall: ParsedFetchRequest
+  readonly #writer: RecordsJsonWriter
   readonly #out: ByteWriter
-  readonly #share: AnswerShare
+  readonly #share: ResponseReservation
 
-  constructor(session: FetchSession, asked: FetchCall, writer: RecordsWriter, out: ByteWriter, share: AnswerShare) {
+  constructor(
+    session: FetchSession,
+    fetchCall: ParsedFetchRequest,
+    writer: RecordsJsonWriter,
+    out: ByteWriter,
+    share: ResponseReservation,
+  ) {
     this.#session = session
-    this.#asked = asked
+    this.#fetchCall = fetchCall
     this.#writer = writer
     this.#out = out
     this.#share = share
@@ -94,63 +100,63 @@ export class Gathering {
    * Adds the written records to the fetch metrics. Call this only when the response is sent, so that discarded data is
    * not counted.
    */
-  countFor({ traffic }: Broker, way: FetchWay): void {
-    for (const { topic, records, bytes } of this.#topics) traffic.fetched(way, topic, records, bytes)
+  recordMetrics({ traffic }: Broker, way: DeliveryMode): void {
+    for (const { topic, records, bytes } of this.#topics) traffic.recordFetch(way, topic, records, bytes)
   }
 
   /** True if the request has reached its scan limit. */
-  get isSpent(): boolean {
+  get isScanLimitReached(): boolean {
     return this.scannedBytes >= limits.FETCH_SCAN_BYTES_MAX
   }
 
   /** Like `fill`, but waits until `deadlineMs` for data that is in flight from remote leaders. */
-  async fillWithArrivals(bounds: GatheringBounds, deadlineMs: number): Promise<void> {
+  async fillFromRemoteLeaders(bounds: FetchResponseLimits, deadlineMs: number): Promise<void> {
     const start = this.#out.length
-    const isOver = (): boolean => this.#isFull || this.recordCount >= bounds.recordsMax || this.isSpent
-    while (!isOver() && this.#session.isPending && (await this.#session.arrival(deadlineMs))) {
+    const isOver = (): boolean => this.#isFull || this.recordCount >= bounds.recordsMax || this.isScanLimitReached
+    while (!isOver() && this.#session.isPending && (await this.#session.waitForInFlight(deadlineMs))) {
       const bytesMax = bounds.bytesMax - (this.#out.length - start)
       if (bytesMax <= 0) return
       await this.fill({ ...bounds, bytesMax })
     }
   }
 
-  async fill(bounds: GatheringBounds): Promise<void> {
+  async fill(bounds: FetchResponseLimits): Promise<void> {
     const start = this.#out.length
     this.#isFull = false
-    let turnBytes = 0
-    while (this.recordCount < bounds.recordsMax && !this.isSpent) {
-      const position = this.#large?.position ?? this.#session.ready()
+    let tickBytes = 0
+    while (this.recordCount < bounds.recordsMax && !this.isScanLimitReached) {
+      const position = this.#largeBatch?.position ?? this.#session.ready()
       if (position === null) {
-        if (this.#asked.request.clamp && this.#session.stepOver()) continue
+        if (this.#fetchCall.request.clamp && this.#session.skipUnreadable()) continue
         return
       }
       if (bounds.mayRead?.(position) === false) return
       this.#stepBytes = 0
-      const readBytes = this.#readBytes(position, bounds)
+      const readBytes = this.#estimateReadBytes(position, bounds)
       const reading = this.#session.read(position, readBytes, (bytes): undefined =>
-        this.#take(position, bytes, bounds, this.#out.length - start),
+        this.#writeBatches(position, bytes, bounds, this.#out.length - start),
       )
-      const isLate = reading instanceof Promise
-      const taken = isLate ? await this.#later(reading, readBytes) : reading
+      const isAsync = reading instanceof Promise
+      const taken = isAsync ? await this.#awaitRead(reading, readBytes) : reading
       // An asynchronous read has already yielded to the event loop.
-      if (isLate) turnBytes = 0
-      if (taken !== 'batches') this.#large = null
+      if (isAsync) tickBytes = 0
+      if (taken !== 'batches') this.#largeBatch = null
       if (taken === 'problem') continue
       if (taken === 'nothing' || this.#isFull) return
-      if (this.#large !== null && this.#large.inflated === null) {
-        turnBytes = 0
-        await this.#inflate(this.#large)
+      if (this.#largeBatch !== null && this.#largeBatch.inflated === null) {
+        tickBytes = 0
+        await this.#inflate(this.#largeBatch)
         continue
       }
-      turnBytes += this.#stepBytes
-      const isPaused = this.#large !== null || this.#isStepFull
-      if (isPaused || turnBytes >= TURN_BYTES_MAX || this.#inflatedBytes >= TURN_INFLATED_BYTES_MAX) {
-        turnBytes = 0
+      tickBytes += this.#stepBytes
+      const isPaused = this.#largeBatch !== null || this.#isStepFull
+      if (isPaused || tickBytes >= TICK_BYTES_MAX || this.#inflatedBytes >= TICK_INFLATED_BYTES_MAX) {
+        tickBytes = 0
         this.#inflatedBytes = 0
         this.#share.set(this.#out.bytes.length)
         // If the response memory budget is exhausted, respond with the records collected so far.
         if (this.recordCount > 0 && this.#share.isFull) return
-        await this.#session.nextTurn()
+        await this.#session.yieldToEventLoop()
       }
     }
   }
@@ -165,7 +171,7 @@ export class Gathering {
    * Awaits an asynchronous read. The read uses a separate buffer, which counts against the memory budget until it
    * completes.
    */
-  async #later(reading: Promise<Taken>, readBytes: number): Promise<Taken> {
+  async #awaitRead(reading: Promise<FetchReadOutcome>, readBytes: number): Promise<FetchReadOutcome> {
     this.#share.set(this.#out.bytes.length + readBytes)
     const taken = await reading
     this.#share.set(this.#out.bytes.length)
@@ -173,35 +179,35 @@ export class Gathering {
   }
 
   /** Estimates how many bytes to read for the remaining records, based on the partition's average record size. */
-  #readBytes({ offset, place }: FetchPosition, { recordsMax, bytesMax }: GatheringBounds): number {
-    if (this.#asked.tags !== null || this.#asked.match !== null) return Math.min(bytesMax, FILTERED_READ_BYTES)
-    const likely = place.bytesBetween(offset, offset + recordsMax - this.recordCount) * READ_AHEAD
+  #estimateReadBytes({ offset, reader: place }: FetchPosition, { recordsMax, bytesMax }: FetchResponseLimits): number {
+    if (this.#fetchCall.tags !== null || this.#fetchCall.match !== null) return Math.min(bytesMax, FILTERED_READ_BYTES)
+    const likely = place.bytesBetween(offset, offset + recordsMax - this.recordCount) * READ_AHEAD_FACTOR
     return Math.min(bytesMax, READ_BYTES_MAX, Math.max(READ_BYTES_MIN, Math.ceil(likely)))
   }
 
-  #take(
+  #writeBatches(
     position: FetchPosition,
     bytes: Lent<Uint8Array>,
-    { recordsMax, bytesMax }: GatheringBounds,
+    { recordsMax, bytesMax }: FetchResponseLimits,
     filledBytes: number,
   ): undefined {
-    const { topic, place } = position
-    const inflated = this.#large?.position === position ? this.#large.inflated : null
+    const { topic, reader: place } = position
+    const inflated = this.#largeBatch?.position === position ? this.#largeBatch.inflated : null
     const leftBytes = bytesMax - filledBytes
     const options = {
-      form: formOf[this.#asked.form],
-      topic: this.#asked.isManyTopics ? topic.name : null,
+      form: WRITER_FORMATS[this.#fetchCall.form],
+      topic: this.#fetchCall.isMultiTopic ? topic.name : null,
       partition: place.partition,
       fromOffset: position.offset,
       untilOffset: position.untilOffset,
       recordsMax: recordsMax - this.recordCount,
       bytesMax: Math.min(leftBytes, STEP_WRITTEN_BYTES),
       recordsBefore: this.recordCount,
-      wantedTags: this.#asked.tags,
-      inflatedBytesMax: TURN_INFLATED_BYTES_MAX - this.#inflatedBytes,
+      wantedTags: this.#fetchCall.tags,
+      inflatedBytesMax: TICK_INFLATED_BYTES_MAX - this.#inflatedBytes,
       inflated,
-      previewBytes: this.#asked.previewBytes,
-      match: this.#asked.match,
+      previewBytes: this.#fetchCall.previewBytes,
+      match: this.#fetchCall.match,
     }
     const lengthBefore = this.#out.length
     let written = this.#writer.write(this.#out, bytes, options)
@@ -211,23 +217,25 @@ export class Gathering {
       written = this.#writer.write(this.#out, bytes, { ...options, bytesMax: leftBytes })
       isStepFull = false
     }
-    if (written.large !== null) this.#large = { position, batch: written.large, inflated: null }
-    else if (!isStepFull) this.#large = null
+    if (written.largeBatch !== null) this.#largeBatch = { position, batch: written.largeBatch, inflated: null }
+    else if (!isStepFull) this.#largeBatch = null
     const isPaused =
-      isStepFull || written.large !== null || this.#inflatedBytes + written.inflatedBytes >= TURN_INFLATED_BYTES_MAX
+      isStepFull ||
+      written.largeBatch !== null ||
+      this.#inflatedBytes + written.inflatedBytes >= TICK_INFLATED_BYTES_MAX
     // Data after the pause is read again in the next step, so do not count it now.
-    const stepBytes = isPaused ? passedBytes(bytes, written.nextOffset) : bytes.length
+    const stepBytes = isPaused ? consumedBatchBytes(bytes, written.nextOffset) : bytes.length
     this.#stepBytes = stepBytes
     this.#inflatedBytes += written.inflatedBytes
     this.scannedBytes += stepBytes
     this.recordCount += written.recordCount
-    this.#note(topic.name, written.recordCount, this.#out.length - lengthBefore)
+    this.#addTopicCounts(topic.name, written.recordCount, this.#out.length - lengthBefore)
     this.#session.advance(position, written)
     this.#isFull = written.isFull && !isStepFull
     this.#isStepFull = isStepFull
   }
 
-  #note(topic: string, records: number, bytes: number): void {
+  #addTopicCounts(topic: string, records: number, bytes: number): void {
     let share = this.#topics.find((known) => known.topic === topic)
     if (share === undefined) this.#topics.push((share = { topic, records: 0, bytes: 0 }))
     share.records += records
@@ -236,7 +244,7 @@ export class Gathering {
 }
 
 /** Returns the total size of the batches that end below `nextOffset`. */
-function passedBytes(batches: Uint8Array, nextOffset: number): number {
+function consumedBatchBytes(batches: Uint8Array, nextOffset: number): number {
   let at = 0
   while (at < batches.length && lastOffsetOf(batches, at) < nextOffset) at += batchBytesOf(batches, at)
   return at

@@ -2,51 +2,51 @@
 
 import type { FetchPosition, FetchRefusal } from '../../../../core/contracts/index.ts'
 import type { FetchSession } from '../../../../core/fetch/index.ts'
-import { cursorOf, problemOf, resetView, servedByOf } from '../../../wire/index.ts'
+import { fetchSessionCursor, refusalToProblem, toOffsetResetView, servingBrokerIds } from '../../../wire/index.ts'
 
 /**
  * Returns the JSON that completes a response starting with `{"records":[`. Pass `coversAllPartitions` as false if there
  * are partitions to read outside this session.
  */
-export function placeText(
+export function formatFetchPositionJson(
   session: FetchSession,
   isManyTopics: boolean,
-  isWhole = true,
-  cursor = cursorOf(session),
+  coversAllPartitions = true,
+  cursor = fetchSessionCursor(session),
 ): string {
   let partitions = ''
   for (const position of session.positions) {
     if (partitions !== '') partitions += ','
-    partitions += partitionText(position, isManyTopics)
+    partitions += formatPartitionJson(position, isManyTopics)
   }
-  const resets = resetsText(session)
-  const told = resets === null ? '' : `,"resets":${resets}`
-  return `],"cursor":"${cursor}","caughtUp":${isWhole && isAtEnd(session)},"partitions":[${partitions}]${told}}`
+  const resets = formatResetsJson(session)
+  const optionalField = resets === null ? '' : `,"resets":${resets}`
+  return `],"cursor":"${cursor}","caughtUp":${coversAllPartitions && isAtEnd(session)},"partitions":[${partitions}]${optionalField}}`
 }
 
 /**
  * Returns the fetch position as response headers. A fetch from a single partition also includes that partition's
  * offsets.
  */
-export function placeHeaders(
+export function fetchPositionHeaders(
   session: FetchSession,
-  isWhole = true,
-  cursor = cursorOf(session),
+  coversAllPartitions = true,
+  cursor = fetchSessionCursor(session),
 ): Record<string, string> {
   const headers: Record<string, string> = {
     'naru-cursor': cursor,
-    'naru-caught-up': String(isWhole && isAtEnd(session)),
+    'naru-caught-up': String(coversAllPartitions && isAtEnd(session)),
   }
   const only = session.positions.length === 1 ? session.positions[0] : null
   if (only !== null) {
     headers['naru-next-offset'] = String(only.offset)
-    headers['naru-high-watermark'] = String(only.place.highWatermark)
-    headers['naru-log-start-offset'] = String(only.place.startOffset)
+    headers['naru-high-watermark'] = String(only.reader.highWatermark)
+    headers['naru-log-start-offset'] = String(only.reader.startOffset)
   }
-  if (session.positions.some(isHeld)) headers['naru-held-by'] = 'transaction'
-  const servedBy = servedByOf(session)
+  if (session.positions.some(isBlockedByTransaction)) headers['naru-held-by'] = 'transaction'
+  const servedBy = servingBrokerIds(session)
   if (servedBy !== null) headers['naru-served-by'] = servedBy.join(', ')
-  const resets = resetsText(session)
+  const resets = formatResetsJson(session)
   if (resets !== null) headers['naru-resets'] = resets
   return headers
 }
@@ -55,9 +55,9 @@ export function placeHeaders(
  * Serializes the offset resets of the session. Returns null if the read started at the requested position and skipped
  * no records.
  */
-function resetsText(session: FetchSession): string | null {
+function formatResetsJson(session: FetchSession): string | null {
   const jumps = session.takeJumps()
-  return jumps.length === 0 ? null : JSON.stringify(jumps.map(resetView))
+  return jumps.length === 0 ? null : JSON.stringify(jumps.map(toOffsetResetView))
 }
 
 /**
@@ -69,25 +69,25 @@ function isAtEnd(session: FetchSession): boolean {
 }
 
 /** Returns the first partition's error if every partition has a read error, otherwise null. */
-export function refusalOfAll(session: FetchSession): FetchRefusal | null {
+export function refusalIfAllPartitionsFailed(session: FetchSession): FetchRefusal | null {
   for (const { problem } of session.positions) if (problem === null) return null
   return session.positions[0]?.problem ?? null
 }
 
 /** Returns true if an open transaction prevents the reader from reaching the high watermark. */
-function isHeld({ place, isUncommitted }: FetchPosition): boolean {
+function isBlockedByTransaction({ reader: place, isUncommitted }: FetchPosition): boolean {
   return place.readableEnd(isUncommitted) < place.highWatermark
 }
 
-function partitionText(position: FetchPosition, isManyTopics: boolean): string {
-  const { topic, place, offset, problem, isNearest } = position
+function formatPartitionJson(position: FetchPosition, isManyTopics: boolean): string {
+  const { topic, reader: place, offset, problem, isNearest } = position
   const { highWatermark, startOffset, servedBy } = place
   const named = isManyTopics ? `"topic":"${topic.name}",` : ''
   const by = isNearest && servedBy !== null ? `,"servedBy":${servedBy}` : ''
-  const held = isHeld(position) ? ',"heldBy":"transaction"' : ''
-  const told = problem === null ? '' : `,"problem":${JSON.stringify(problemOf(problem).body())}`
+  const held = isBlockedByTransaction(position) ? ',"heldBy":"transaction"' : ''
+  const optionalField = problem === null ? '' : `,"problem":${JSON.stringify(refusalToProblem(problem).body())}`
   return (
     `{${named}"partition":${place.partition},"nextOffset":${offset},"highWatermark":${highWatermark},` +
-    `"logStartOffset":${startOffset}${by}${held}${told}}`
+    `"logStartOffset":${startOffset}${by}${held}${optionalField}}`
   )
 }

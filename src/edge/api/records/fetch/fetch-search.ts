@@ -7,64 +7,82 @@
 
 import { limits } from '../../../../core/base/index.ts'
 import { FetchSession } from '../../../../core/fetch/index.ts'
-import { cursorOf, Problem, problemOf, RecordMatch } from '../../../wire/index.ts'
+import { fetchSessionCursor, Problem, refusalToProblem, RecordMatcher } from '../../../wire/index.ts'
 import {
-  bodyAnswer,
-  problemAnswer,
-  type Call,
-  type DataPath,
-  type Address,
-  liftIdleLimit,
-  setIdleLimit,
-  Query,
-  type AnswerShare,
+  bodyResponse,
+  problemResponse,
+  type RequestCall,
+  type DataPathDeps,
+  type RouteParams,
+  disableIdleTimeout,
+  restoreIdleTimeout,
+  QueryParams,
+  type ResponseReservation,
 } from '../../../http/index.ts'
-import { type FetchCall, isUncommittedIn, previewOf, startOf, tagsOf, untilOf } from './fetch-call.ts'
-import { Gathering } from './fetch-gathering.ts'
-import { readsRefusal } from './fetch-patience.ts'
-import { refusalOfAll } from './fetch-place.ts'
+import {
+  type ParsedFetchRequest,
+  parseReadUncommitted,
+  parsePreviewParam,
+  parseFetchStart,
+  parseTagParams,
+  parseUntilParam,
+} from './fetch-call.ts'
+import { FetchResponseBuilder } from './fetch-gathering.ts'
+import { authorizeFetchSession } from './fetch-patience.ts'
+import { refusalIfAllPartitionsFailed } from './fetch-place.ts'
 import { LineStream } from './line-stream.ts'
 
-const KNOWN = ['key', 'contains', 'pointer', 'equals', 'tags', 'tag', 'from', 'cursor', 'until', 'isolation']
+const SEARCH_PARAMETERS = [
+  'key',
+  'contains',
+  'pointer',
+  'equals',
+  'tags',
+  'tag',
+  'from',
+  'cursor',
+  'until',
+  'isolation',
+]
 const LIMIT_DEFAULT = 100
 const LIMIT_MAX = 10_000
 /** Maximum number of bytes that one search request scans. */
 const SCAN_BYTES_MAX = 1024 * 1024 * 1024
 const CHUNK_BYTES_MAX = 256 * 1024
-const PROGRESS_MS = 500
+const PROGRESS_INTERVAL_MS = 500
 /** The search ends if a remote leader sends no data within this time. */
-const ARRIVAL_MS = 10_000
+const REMOTE_READ_TIMEOUT_MS = 10_000
 const encoder = new TextEncoder()
 
-export async function searchRecords(path: DataPath, address: Address, call: Call): Promise<Response> {
-  const asked = readSearchCall(address, call.queryText, path.broker.nowMs())
-  if (asked instanceof Problem) return problemAnswer(asked)
+export async function searchRecords(path: DataPathDeps, address: RouteParams, call: RequestCall): Promise<Response> {
+  const fetchCall = parseSearchRequest(address, call.queryText, path.broker.nowMs())
+  if (fetchCall instanceof Problem) return problemResponse(fetchCall)
   if (!path.searches.tryTake(1)) {
     const searchesMax = limits.SEARCHES_MAX
-    return problemAnswer(
+    return problemResponse(
       new Problem('busy', `The broker has reached its limit of ${searchesMax} concurrent searches. Retry shortly.`, {
         searchesMax,
       }),
     )
   }
-  let isAnswered = false
+  let isStreaming = false
   try {
-    const session = await path.broker.openFetch(asked.request)
-    if (!(session instanceof FetchSession)) return problemAnswer(problemOf(session))
-    isAnswered = true
-    return answer(path, asked, session, call)
+    const session = await path.broker.openFetch(fetchCall.request)
+    if (!(session instanceof FetchSession)) return problemResponse(refusalToProblem(session))
+    isStreaming = true
+    return startSearch(path, fetchCall, session, call)
   } finally {
-    if (!isAnswered) path.searches.release(1)
+    if (!isStreaming) path.searches.release(1)
   }
 }
 
-function readSearchCall({ topic }: Address, queryText: string, nowMs: number): FetchCall | Problem {
-  const query = Query.parse(queryText, [...KNOWN, 'limit', 'preview'])
+function parseSearchRequest({ topic }: RouteParams, queryText: string, nowMs: number): ParsedFetchRequest | Problem {
+  const query = QueryParams.parse(queryText, [...SEARCH_PARAMETERS, 'limit', 'preview'])
   if (query instanceof Problem) return query
   const [key, contains, pointer, equals] = ['key', 'contains', 'pointer', 'equals'].map((name) => query.get(name))
-  const match = RecordMatch.of({ key, contains, pointer, equals })
+  const match = RecordMatcher.of({ key, contains, pointer, equals })
   if (match instanceof Problem) return match
-  const tags = tagsOf(query)
+  const tags = parseTagParams(query)
   if (tags instanceof Problem) return tags
   if (match === null && tags === null) {
     return new Problem(
@@ -72,15 +90,15 @@ function readSearchCall({ topic }: Address, queryText: string, nowMs: number): F
       'A search requires at least one filter: key, contains, tags, or pointer with equals',
     )
   }
-  const start = startOf(query, true, false, nowMs)
+  const start = parseFetchStart(query, true, false, nowMs)
   if (start instanceof Problem) return start
-  const until = untilOf(query, nowMs)
+  const until = parseUntilParam(query, nowMs)
   if (until instanceof Problem) return until
-  const isUncommitted = isUncommittedIn(query)
+  const isUncommitted = parseReadUncommitted(query)
   if (isUncommitted instanceof Problem) return isUncommitted
   const recordsMax = query.integer('limit', LIMIT_DEFAULT, 1, LIMIT_MAX)
   if (recordsMax instanceof Problem) return recordsMax
-  const previewBytes = previewOf(query, 'records')
+  const previewBytes = parsePreviewParam(query, 'records')
   if (previewBytes instanceof Problem) return previewBytes
   const place = { topics: [topic], partition: null, start, until: until ?? { kind: 'latest' }, clamp: true } as const
   return {
@@ -90,7 +108,7 @@ function readSearchCall({ topic }: Address, queryText: string, nowMs: number): F
     bytesMin: 1,
     waitMs: 0,
     follow: true,
-    isManyTopics: false,
+    isMultiTopic: false,
     form: 'records',
     tags,
     match,
@@ -98,17 +116,22 @@ function readSearchCall({ topic }: Address, queryText: string, nowMs: number): F
   }
 }
 
-function answer(path: DataPath, asked: FetchCall, session: FetchSession, call: Call): Response {
-  const share = path.answers.share(call)
-  liftIdleLimit(call)
-  const lines = new LineStream(path.answers, () => setIdleLimit(call))
-  lines.onGone = () => session.cancelWait()
-  const unwatch = path.gate.watch(call.caller, () => {
-    if (readsRefusal(call, session) === null) return
+function startSearch(
+  path: DataPathDeps,
+  fetchCall: ParsedFetchRequest,
+  session: FetchSession,
+  call: RequestCall,
+): Response {
+  const share = path.responseMemory.reserve(call)
+  disableIdleTimeout(call)
+  const lines = new LineStream(path.responseMemory, () => restoreIdleTimeout(call))
+  lines.onDisconnect = () => session.cancelWait()
+  const unwatch = path.authenticator.watch(call.caller, () => {
+    if (authorizeFetchSession(call, session) === null) return
     lines.fail(new Error('the caller no longer has permission to read the topic'))
     session.cancelWait()
   })
-  new Search(path, asked, session, lines, share)
+  new RecordSearch(path, fetchCall, session, lines, share)
     .run()
     .catch((error: unknown) => {
       path.onFailure(error)
@@ -120,96 +143,102 @@ function answer(path: DataPath, asked: FetchCall, session: FetchSession, call: C
       session.close()
       path.searches.release(1)
     })
-  return bodyAnswer(lines.readable, 'application/x-ndjson')
+  return bodyResponse(lines.readable, 'application/x-ndjson')
 }
 
-class Search {
-  readonly #path: DataPath
-  readonly #asked: FetchCall
+class RecordSearch {
+  readonly #path: DataPathDeps
+  readonly #fetchCall: ParsedFetchRequest
   readonly #session: FetchSession
   readonly #lines: LineStream
-  readonly #share: AnswerShare
-  readonly #beganAt: readonly number[]
+  readonly #share: ResponseReservation
+  readonly #startOffsets: readonly number[]
   #matches = 0
   #scannedBytes = 0
-  #toldAtMs: number
+  #lastProgressMs: number
 
-  constructor(path: DataPath, asked: FetchCall, session: FetchSession, lines: LineStream, share: AnswerShare) {
+  constructor(
+    path: DataPathDeps,
+    fetchCall: ParsedFetchRequest,
+    session: FetchSession,
+    lines: LineStream,
+    share: ResponseReservation,
+  ) {
     this.#path = path
-    this.#asked = asked
+    this.#fetchCall = fetchCall
     this.#session = session
     this.#lines = lines
     this.#share = share
-    this.#beganAt = session.positions.map(({ offset }) => offset)
-    this.#toldAtMs = path.broker.monotonicMs()
+    this.#startOffsets = session.positions.map(({ offset }) => offset)
+    this.#lastProgressMs = path.broker.monotonicMs()
   }
 
   async run(): Promise<void> {
     const { broker } = this.#path
     const lines = this.#lines
     const session = this.#session
-    lines.beat()
-    while (!lines.isGone && !session.isComplete && !this.#isFull) {
+    lines.writeHeartbeat()
+    while (!lines.isClosed && !session.isComplete && !this.#isLimitReached) {
       const beganMs = broker.monotonicMs()
       const scannedBytes = await this.#step()
       const workedMs = broker.monotonicMs() - beganMs
-      const room = lines.hasRoom()
+      const drained = lines.waitForCapacity()
       this.#share.set(lines.queuedBytes)
-      if (room !== null) await this.#untilRead(room)
-      const refusal = refusalOfAll(session)
-      if (refusal !== null) return this.#end({ problem: problemOf(refusal).body() })
+      if (drained !== null) await this.#waitForDrain(drained)
+      const refusal = refusalIfAllPartitionsFailed(session)
+      if (refusal !== null) return this.#end({ problem: refusalToProblem(refusal).body() })
       if (scannedBytes === 0 && session.ready() === null && !session.isComplete) {
-        if (!session.isPending || !(await session.arrival(broker.monotonicMs() + ARRIVAL_MS))) break
+        if (!session.isPending || !(await session.waitForInFlight(broker.monotonicMs() + REMOTE_READ_TIMEOUT_MS))) break
       }
       const nowMs = broker.monotonicMs()
-      if (nowMs - this.#toldAtMs >= PROGRESS_MS) {
-        this.#toldAtMs = nowMs
-        this.#write({ progress: this.#place() })
+      if (nowMs - this.#lastProgressMs >= PROGRESS_INTERVAL_MS) {
+        this.#lastProgressMs = nowMs
+        this.#write({ progress: this.#progress() })
       }
       // Sleep for as long as the step took, which limits a search to half of the CPU time.
       await new Promise((resolve) => setTimeout(resolve, workedMs))
     }
-    this.#end({ done: { ...this.#place(), isComplete: session.isComplete } })
+    this.#end({ done: { ...this.#progress(), isComplete: session.isComplete } })
   }
 
   /**
    * Waits for the client to read the buffered output. Releases the search slot in the meantime, so that a slow client
    * does not block other searches.
    */
-  async #untilRead(room: Promise<void>): Promise<void> {
+  async #waitForDrain(drained: Promise<void>): Promise<void> {
     const { searches } = this.#path
     searches.release(1)
-    await room
+    await drained
     await searches.wait(1).taken
   }
 
-  get #isFull(): boolean {
-    return this.#matches >= this.#asked.recordsMax || this.#scannedBytes >= SCAN_BYTES_MAX
+  get #isLimitReached(): boolean {
+    return this.#matches >= this.#fetchCall.recordsMax || this.#scannedBytes >= SCAN_BYTES_MAX
   }
 
   async #step(): Promise<number> {
     const { buffers, records } = this.#path
     const out = buffers.take()
     try {
-      const gathering = new Gathering(this.#session, this.#asked, records, out, this.#share)
-      await gathering.fill({ recordsMax: this.#asked.recordsMax - this.#matches, bytesMax: CHUNK_BYTES_MAX })
+      const gathering = new FetchResponseBuilder(this.#session, this.#fetchCall, records, out, this.#share)
+      await gathering.fill({ recordsMax: this.#fetchCall.recordsMax - this.#matches, bytesMax: CHUNK_BYTES_MAX })
       this.#lines.write(out.view().slice())
       this.#matches += gathering.recordCount
       this.#scannedBytes += gathering.scannedBytes
       return gathering.scannedBytes
     } finally {
-      buffers.give(out)
+      buffers.release(out)
     }
   }
 
-  #place(): object {
+  #progress(): object {
     let scannedRecords = 0
     let leftRecords = 0
-    for (const [i, { offset, place, untilOffset }] of this.#session.positions.entries()) {
-      scannedRecords += offset - this.#beganAt[i]
+    for (const [i, { offset, reader: place, untilOffset }] of this.#session.positions.entries()) {
+      scannedRecords += offset - this.#startOffsets[i]
       leftRecords += Math.max(0, Math.min(untilOffset, place.highWatermark) - offset)
     }
-    const cursor = cursorOf(this.#session)
+    const cursor = fetchSessionCursor(this.#session)
     return { matches: this.#matches, scannedRecords, leftRecords, scannedBytes: this.#scannedBytes, cursor }
   }
 

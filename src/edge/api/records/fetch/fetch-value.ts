@@ -6,22 +6,29 @@ import type { Codec } from '../../../../core/ports/index.ts'
 import {
   appendedAtOf,
   batchBytesOf,
-  inflateRecordsLater,
-  isInflatedLater,
+  inflateRecordsAsync,
+  needsAsyncInflate,
   lastOffsetOf,
   RecordAttribute,
   RecordReader,
   type RecordSpans,
 } from '../../../../core/record/index.ts'
-import { EVERY_ANSWER, Problem, problemOf } from '../../../wire/index.ts'
-import { problemAnswer, type Call, type DataPath, Query, type AnswerShare, type Address } from '../../../http/index.ts'
-import { ARRIVAL_MS } from './fetch.ts'
+import { COMMON_RESPONSE_HEADERS, Problem, refusalToProblem } from '../../../wire/index.ts'
+import {
+  problemResponse,
+  type RequestCall,
+  type DataPathDeps,
+  QueryParams,
+  type ResponseReservation,
+  type RouteParams,
+} from '../../../http/index.ts'
+import { REMOTE_FETCH_TIMEOUT_MS } from './fetch.ts'
 
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
-export async function fetchValue(path: DataPath, address: Address, call: Call): Promise<Response> {
-  const query = Query.parse(call.queryText, [])
-  if (query instanceof Problem) return problemAnswer(query)
+export async function fetchRecordValue(path: DataPathDeps, address: RouteParams, call: RequestCall): Promise<Response> {
+  const query = QueryParams.parse(call.queryText, [])
+  if (query instanceof Problem) return problemResponse(query)
   const { topic, partition, offset } = address
   const session = await path.broker.openFetch({
     topics: [topic],
@@ -32,70 +39,71 @@ export async function fetchValue(path: DataPath, address: Address, call: Call): 
     until: { kind: 'latest' },
     clamp: false,
   })
-  if (!(session instanceof FetchSession)) return problemAnswer(problemOf(session))
+  if (!(session instanceof FetchSession)) return problemResponse(refusalToProblem(session))
   try {
-    return await valueIn(path, address, call, session)
+    return await readValueFromSession(path, address, call, session)
   } finally {
     session.close()
   }
 }
 
-async function valueIn(
-  path: DataPath,
-  { topic, partition, offset }: Address,
-  call: Call,
+async function readValueFromSession(
+  path: DataPathDeps,
+  { topic, partition, offset }: RouteParams,
+  call: RequestCall,
   session: FetchSession,
 ): Promise<Response> {
   const position = session.positions[0]
-  const deadlineMs = path.broker.monotonicMs() + ARRIVAL_MS
-  while (session.ready() === null && session.isPending && (await session.arrival(deadlineMs)));
+  const deadlineMs = path.broker.monotonicMs() + REMOTE_FETCH_TIMEOUT_MS
+  while (session.ready() === null && session.isPending && (await session.waitForInFlight(deadlineMs)));
   // A read returns at least the complete batch that contains the offset, even if only one byte is requested.
   const slice = await session.next(1)
   if (slice === null || slice.bytes.length === 0) {
-    const { highWatermark } = position.place
+    const { highWatermark } = position.reader
     // The offset is below the high watermark, but comes after the first record of an open transaction.
-    if (position.problem === null && offset < highWatermark) return problemAnswer(heldBack(topic, partition!, offset))
+    if (position.problem === null && offset < highWatermark)
+      return problemResponse(transactionPendingProblem(topic, partition!, offset))
     const refusal = position.problem ?? { kind: 'beyond-end', topic, partition: partition!, offset, highWatermark }
-    return problemAnswer(problemOf(refusal))
+    return problemResponse(refusalToProblem(refusal))
   }
-  const share = path.answers.share(call)
-  if (share.isFull || !share.admits(slice.bytes.length)) return problemAnswer(share.refusal())
-  const answer = await valueAnswer(slice.bytes, offset, path.broker.codec, share)
-  return answer ?? problemAnswer(gone(topic, partition!, offset))
+  const share = path.responseMemory.reserve(call)
+  if (share.isFull || !share.admits(slice.bytes.length)) return problemResponse(share.refusal())
+  const response = await findValueResponse(slice.bytes, offset, path.broker.codec, share)
+  return response ?? problemResponse(recordNotFoundProblem(topic, partition!, offset))
 }
 
 /** Builds the response for the record at `offset`. Returns null if `batches` has no readable record at that offset. */
-async function valueAnswer(
+async function findValueResponse(
   batches: Uint8Array,
   offset: number,
   codec: Codec,
-  share: AnswerShare,
+  share: ResponseReservation,
 ): Promise<Response | null> {
   let at = 0
   while (at < batches.length && lastOffsetOf(batches, at) < offset) at += batchBytesOf(batches, at)
   const reader = new RecordReader()
   if (at >= batches.length) return null
-  const records = isInflatedLater(batches, at) ? await inflateRecordsLater(batches, at, codec) : null
+  const records = needsAsyncInflate(batches, at) ? await inflateRecordsAsync(batches, at, codec) : null
   const isReadable = records === null || records instanceof Uint8Array
   if (!isReadable || !reader.open(batches, at, codec, records)) return null
   reader.skipTo(offset)
   for (let record = reader.next(); record !== null; record = reader.next()) {
-    if (record.offset === offset) return recordAnswer(record, appendedAtOf(batches, at), share)
+    if (record.offset === offset) return recordValueResponse(record, appendedAtOf(batches, at), share)
     if (record.offset > offset) return null
   }
   return null
 }
 
-function recordAnswer(record: RecordSpans, appendedAt: number, share: AnswerShare): Response {
+function recordValueResponse(record: RecordSpans, appendedAt: number, share: ResponseReservation): Response {
   const headers: Record<string, string> = {
     'naru-timestamp': String(record.timestamp),
     'naru-appended-at': String(appendedAt),
   }
-  if (record.keyStart >= 0) headers['naru-key'] = keyText(record)
+  if (record.keyStart >= 0) headers['naru-key'] = encodeKeyHeader(record)
   if ((record.attributes & RecordAttribute.tombstone) !== 0) {
     return new Response(null, {
       status: 204,
-      headers: { ...headers, ...EVERY_ANSWER },
+      headers: { ...headers, ...COMMON_RESPONSE_HEADERS },
     })
   }
   const isJson = (record.attributes & RecordAttribute.json) !== 0
@@ -107,7 +115,7 @@ function recordAnswer(record: RecordSpans, appendedAt: number, share: AnswerShar
  * Percent-encodes the record key, because a header cannot contain arbitrary text. A key that is not valid UTF-8 is
  * encoded as `base64:<data>`.
  */
-function keyText(record: RecordSpans): string {
+function encodeKeyHeader(record: RecordSpans): string {
   const bytes = record.key.subarray(record.keyStart, record.keyEnd)
   try {
     return encodeURIComponent(decoder.decode(bytes))
@@ -116,14 +124,14 @@ function keyText(record: RecordSpans): string {
   }
 }
 
-function heldBack(topic: string, partition: number, offset: number): Problem {
+function transactionPendingProblem(topic: string, partition: number, offset: number): Problem {
   const detail =
     `Offset ${offset} of partition ${partition} cannot be read until an open transaction in that partition ends. ` +
     'Retry shortly.'
   return new Problem('transaction-pending', detail, { topic, partition, offset })
 }
 
-function gone(topic: string, partition: number, offset: number): Problem {
+function recordNotFoundProblem(topic: string, partition: number, offset: number): Problem {
   return new Problem(
     'not-found',
     `No readable record exists at offset ${offset}. It may have expired, been compacted or been aborted.`,

@@ -5,49 +5,55 @@
 import { limits } from '../../../../core/base/index.ts'
 import { FetchSession } from '../../../../core/fetch/index.ts'
 import { baseOffsetOf, batchBytesOf } from '../../../../core/record/index.ts'
-import { Problem, problemOf } from '../../../wire/index.ts'
-import { problemAnswer, type Call, type DataPath, type Address, type AnswerShare } from '../../../http/index.ts'
-import { type FetchCall, readFetchCall } from './fetch-call.ts'
-import { followLines } from './fetch-follow.ts'
-import { Gathering } from './fetch-gathering.ts'
-import { Patience } from './fetch-patience.ts'
-import { placeHeaders, placeText, refusalOfAll } from './fetch-place.ts'
+import { Problem, refusalToProblem } from '../../../wire/index.ts'
+import {
+  problemResponse,
+  type RequestCall,
+  type DataPathDeps,
+  type RouteParams,
+  type ResponseReservation,
+} from '../../../http/index.ts'
+import { type ParsedFetchRequest, parseFetchRequest } from './fetch-call.ts'
+import { streamFollowResponse } from './fetch-follow.ts'
+import { FetchResponseBuilder } from './fetch-gathering.ts'
+import { FetchWaiter } from './fetch-patience.ts'
+import { fetchPositionHeaders, formatFetchPositionJson, refusalIfAllPartitionsFailed } from './fetch-place.ts'
 
 /**
  * How long to wait for data from a remote leader. After this time, its partitions are reported with an error and the
  * other partitions are returned normally.
  */
-export const ARRIVAL_MS = 2_000
+export const REMOTE_FETCH_TIMEOUT_MS = 2_000
 const NO_BYTES = new Uint8Array(0)
-const OPEN = new TextEncoder().encode('{"records":[')
+const RECORDS_JSON_PREFIX = new TextEncoder().encode('{"records":[')
 
-export async function fetchRecords(path: DataPath, address: Address, call: Call): Promise<Response> {
-  const asked = readFetchCall(address, 'records', call.queryText, call.headers, path.broker.nowMs())
-  if (asked instanceof Problem) return problemAnswer(asked)
-  const session = await openSession(path, asked)
-  if (session instanceof Problem) return problemAnswer(session)
-  if (asked.follow) return followLines(path, asked, session, call)
-  const patience = new Patience(path, session, asked, call)
-  const share = path.answers.share(call)
+export async function fetchRecords(path: DataPathDeps, address: RouteParams, call: RequestCall): Promise<Response> {
+  const fetchCall = parseFetchRequest(address, 'records', call.queryText, call.headers, path.broker.nowMs())
+  if (fetchCall instanceof Problem) return problemResponse(fetchCall)
+  const session = await openSession(path, fetchCall)
+  if (session instanceof Problem) return problemResponse(session)
+  if (fetchCall.follow) return streamFollowResponse(path, fetchCall, session, call)
+  const waiter = new FetchWaiter(path, session, fetchCall, call)
+  const share = path.responseMemory.reserve(call)
   try {
     for (;;) {
-      await patience.wait()
-      const { denied } = patience
-      if (denied !== null) return problemAnswer(denied)
-      if (!share.admits(likelyBytes(session, asked))) return problemAnswer(share.refusal())
-      const answer = await gathered(path, asked, session, patience, share)
-      if (answer !== null) return answer
+      await waiter.wait()
+      const { denied } = waiter
+      if (denied !== null) return problemResponse(denied)
+      if (!share.admits(estimateFetchResponseBytes(session, fetchCall))) return problemResponse(share.refusal())
+      const response = await tryBuildFetchResponse(path, fetchCall, session, waiter, share)
+      if (response !== null) return response
     }
   } finally {
     share.end()
-    patience.end()
+    waiter.end()
     session.close()
   }
 }
 
-async function openSession(path: DataPath, asked: FetchCall): Promise<FetchSession | Problem> {
-  const session = await path.broker.openFetch({ ...asked.request, isStanding: asked.follow })
-  if (!(session instanceof FetchSession)) return problemOf(session)
+async function openSession(path: DataPathDeps, fetchCall: ParsedFetchRequest): Promise<FetchSession | Problem> {
+  const session = await path.broker.openFetch({ ...fetchCall.request, isStanding: fetchCall.follow })
+  if (!(session instanceof FetchSession)) return refusalToProblem(session)
   const partitions = session.positions.length
   if (partitions <= limits.FETCH_PARTITIONS_MAX) return session
   session.close()
@@ -63,118 +69,129 @@ async function openSession(path: DataPath, asked: FetchCall): Promise<FetchSessi
  * Estimates the response size from the stored data. Returns 0 if a tag filter is set, because the size is then unknown
  * until the records are read.
  */
-export function likelyBytes(session: FetchSession, { tags, recordsMax, bytesMax }: FetchCall): number {
-  return tags === null ? Math.min(bytesMax, session.likelyBytes(recordsMax)) : 0
+export function estimateFetchResponseBytes(
+  session: FetchSession,
+  { tags, recordsMax, bytesMax }: ParsedFetchRequest,
+): number {
+  return tags === null ? Math.min(bytesMax, session.estimateBytes(recordsMax)) : 0
 }
 
 /**
  * Reads the available records and builds the response. Returns null if there are none yet and the fetch can keep
  * waiting.
  */
-async function gathered(
-  path: DataPath,
-  asked: FetchCall,
+async function tryBuildFetchResponse(
+  path: DataPathDeps,
+  fetchCall: ParsedFetchRequest,
   session: FetchSession,
-  patience: Patience,
-  share: AnswerShare,
+  waiter: FetchWaiter,
+  share: ResponseReservation,
 ): Promise<Response | null> {
   const out = share.buffer()
-  if (asked.tags === null) out.reserve(likelyBytes(session, asked))
-  if (asked.form === 'json') out.append(OPEN)
-  const gathering = new Gathering(session, asked, path.records, out, share)
-  await gathering.fill(asked)
-  if (session.isPending) await gathering.fillWithArrivals(asked, path.broker.monotonicMs() + ARRIVAL_MS)
+  if (fetchCall.tags === null) out.reserve(estimateFetchResponseBytes(session, fetchCall))
+  if (fetchCall.form === 'json') out.append(RECORDS_JSON_PREFIX)
+  const gathering = new FetchResponseBuilder(session, fetchCall, path.records, out, share)
+  await gathering.fill(fetchCall)
+  if (session.isPending)
+    await gathering.fillFromRemoteLeaders(fetchCall, path.broker.monotonicMs() + REMOTE_FETCH_TIMEOUT_MS)
   if (gathering.recordCount === 0) {
-    const refusal = refusalOfAll(session)
-    if (refusal !== null) return problemAnswer(problemOf(refusal))
-    const mayGoOn = !patience.isOver && !gathering.isSpent && !session.isComplete
+    const refusal = refusalIfAllPartitionsFailed(session)
+    if (refusal !== null) return problemResponse(refusalToProblem(refusal))
+    const canKeepWaiting = !waiter.hasEnded && !gathering.isScanLimitReached && !session.isComplete
     // Retry only if the read made progress or is caught up. Otherwise the same unproductive read would repeat.
-    if (mayGoOn && (gathering.scannedBytes > 0 || session.isCaughtUp)) {
-      share.rest()
+    if (canKeepWaiting && (gathering.scannedBytes > 0 || session.isCaughtUp)) {
+      share.releaseBuffer()
       return null
     }
   }
-  if (!share.admits(out.length)) return problemAnswer(share.refusal())
-  gathering.countFor(path.broker, 'poll')
-  if (asked.form !== 'json') return share.lines(placeHeaders(session))
-  out.text(placeText(session, asked.isManyTopics))
+  if (!share.admits(out.length)) return problemResponse(share.refusal())
+  gathering.recordMetrics(path.broker, 'poll')
+  if (fetchCall.form !== 'json') return share.lines(fetchPositionHeaders(session))
+  out.text(formatFetchPositionJson(session, fetchCall.isMultiTopic))
   return share.json()
 }
 
 /** Returns the stored batches of one partition unchanged. Batches that start at or after `until` are omitted. */
-export async function fetchBatches(path: DataPath, address: Address, call: Call): Promise<Response> {
-  const asked = readFetchCall(address, 'batches', call.queryText, call.headers, path.broker.nowMs())
-  if (asked instanceof Problem) return problemAnswer(asked)
-  const session = await openSession(path, asked)
-  if (session instanceof Problem) return problemAnswer(session)
-  const patience = new Patience(path, session, asked, call)
-  const share = path.answers.share(call)
+export async function fetchBatches(path: DataPathDeps, address: RouteParams, call: RequestCall): Promise<Response> {
+  const fetchCall = parseFetchRequest(address, 'batches', call.queryText, call.headers, path.broker.nowMs())
+  if (fetchCall instanceof Problem) return problemResponse(fetchCall)
+  const session = await openSession(path, fetchCall)
+  if (session instanceof Problem) return problemResponse(session)
+  const waiter = new FetchWaiter(path, session, fetchCall, call)
+  const share = path.responseMemory.reserve(call)
   try {
-    await patience.wait()
-    const { denied } = patience
-    if (denied !== null) return problemAnswer(denied)
-    if (!share.admits(likelyBytes(session, asked))) return problemAnswer(share.refusal())
-    return await batchesAnswer(path, session, asked, share, call.headers['if-none-match'])
+    await waiter.wait()
+    const { denied } = waiter
+    if (denied !== null) return problemResponse(denied)
+    if (!share.admits(estimateFetchResponseBytes(session, fetchCall))) return problemResponse(share.refusal())
+    return await readBatchesResponse(path, session, fetchCall, share, call.headers['if-none-match'])
   } finally {
     share.end()
-    patience.end()
+    waiter.end()
     session.close()
   }
 }
 
-async function batchesAnswer(
-  path: DataPath,
+async function readBatchesResponse(
+  path: DataPathDeps,
   session: FetchSession,
-  asked: FetchCall,
-  share: AnswerShare,
-  known: string | undefined,
+  fetchCall: ParsedFetchRequest,
+  share: ResponseReservation,
+  ifNoneMatch: string | undefined,
 ): Promise<Response> {
-  const arrivalByMs = path.broker.monotonicMs() + ARRIVAL_MS
+  const arrivalByMs = path.broker.monotonicMs() + REMOTE_FETCH_TIMEOUT_MS
   for (;;) {
     const position = session.ready()
     if (position === null) {
-      if (session.isPending && (await session.arrival(arrivalByMs))) continue
-      if (asked.request.clamp && session.stepOver()) continue
-      const refusal = refusalOfAll(session)
-      return refusal === null ? storedAnswer(session, NO_BYTES, share) : problemAnswer(problemOf(refusal))
+      if (session.isPending && (await session.waitForInFlight(arrivalByMs))) continue
+      if (fetchCall.request.clamp && session.skipUnreadable()) continue
+      const refusal = refusalIfAllPartitionsFailed(session)
+      return refusal === null
+        ? storedBatchesResponse(session, NO_BYTES, share)
+        : problemResponse(refusalToProblem(refusal))
     }
-    let answer: Response | null = null
+    let response: Response | null = null
     const from = position.offset
-    const reading = session.read(position, asked.bytesMax, (bytes, nextOffset): undefined => {
-      const batches = wholeBelow(bytes, position.untilOffset)
+    const reading = session.read(position, fetchCall.bytesMax, (bytes, nextOffset): undefined => {
+      const batches = batchesStartingBelow(bytes, position.untilOffset)
       if (!share.admits(batches.length)) {
-        answer = problemAnswer(share.refusal())
+        response = problemResponse(share.refusal())
         return
       }
       const end = Math.min(nextOffset, position.untilOffset)
-      path.broker.traffic.fetched('poll', position.topic.name, Math.max(0, end - position.offset), batches.length)
-      session.advance(position, { nextOffset: end, damagedUntil: -1 })
-      const cached = cachedHeaders(asked, position, from, end)
-      answer =
-        known !== undefined && known === cached?.etag
+      path.broker.traffic.recordFetch('poll', position.topic.name, Math.max(0, end - position.offset), batches.length)
+      session.advance(position, { nextOffset: end, corruptUntilOffset: -1 })
+      const cached = immutableCacheHeaders(fetchCall, position, from, end)
+      response =
+        ifNoneMatch !== undefined && ifNoneMatch === cached?.etag
           ? new Response(null, { status: 304, headers: cached })
-          : storedAnswer(session, batches, share, cached ?? {})
+          : storedBatchesResponse(session, batches, share, cached ?? {})
     })
     // An asynchronous read uses a separate buffer, so count it against the memory budget.
-    if (reading instanceof Promise) share.set(asked.bytesMax)
+    if (reading instanceof Promise) share.set(fetchCall.bytesMax)
     const taken = await reading
-    if (answer !== null) return answer
-    if (taken === 'nothing') return storedAnswer(session, NO_BYTES, share)
+    if (response !== null) return response
+    if (taken === 'nothing') return storedBatchesResponse(session, NO_BYTES, share)
   }
 }
 
 /** Builds a response of stored batches. Copies `bytes`. */
-function storedAnswer(session: FetchSession, bytes: Uint8Array, share: AnswerShare, more = {}): Response {
-  return share.send(bytes, 'application/vnd.naru.batch', { ...placeHeaders(session), ...more })
+function storedBatchesResponse(
+  session: FetchSession,
+  bytes: Uint8Array,
+  share: ResponseReservation,
+  more = {},
+): Response {
+  return share.send(bytes, 'application/vnd.naru.batch', { ...fetchPositionHeaders(session), ...more })
 }
 
 /**
  * Returns the caching headers for an immutable response, if the topic allows public caching. Returns null if the
  * response must not be cached.
  */
-function cachedHeaders(
-  { request: { start } }: FetchCall,
-  { topic, place }: FetchSession['positions'][number],
+function immutableCacheHeaders(
+  { request: { start } }: ParsedFetchRequest,
+  { topic, reader: place }: FetchSession['positions'][number],
   from: number,
   end: number,
 ): { readonly etag: string; readonly 'cache-control': string } | null {
@@ -186,7 +203,7 @@ function cachedHeaders(
   }
 }
 
-function wholeBelow(batches: Uint8Array, untilOffset: number): Uint8Array {
+function batchesStartingBelow(batches: Uint8Array, untilOffset: number): Uint8Array {
   if (untilOffset === Infinity) return batches
   let at = 0
   while (at < batches.length && baseOffsetOf(batches, at) < untilOffset) at += batchBytesOf(batches, at)

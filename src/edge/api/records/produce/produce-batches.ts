@@ -9,46 +9,51 @@ import {
   producerEpochOf,
   producerIdOf,
 } from '../../../../core/record/index.ts'
-import { Problem, problemOf } from '../../../wire/index.ts'
+import { Problem, refusalToProblem } from '../../../wire/index.ts'
 import {
-  problemAnswer,
-  declaredBytes,
+  problemResponse,
+  parseContentLength,
   mediaTypeOf,
-  type Call,
-  type DataPath,
-  Query,
-  type Address,
+  type RequestCall,
+  type DataPathDeps,
+  QueryParams,
+  type RouteParams,
 } from '../../../http/index.ts'
-import { producedAnswer, refusedAnswer } from './produce-answer.ts'
-import { produceRequest } from './produce-call.ts'
+import { produceSuccessResponse, produceErrorResponse } from './produce-answer.ts'
+import { parseProduceOptions } from './produce-call.ts'
 
 const BATCH_TYPE = 'application/vnd.naru.batch'
 
-export async function produceBatches(path: DataPath, address: Address, call: Call): Promise<Response> {
-  const declared = declaredBytes(call.headers['content-length'])
-  const request = readRequest(address, call)
+export async function produceBatches(path: DataPathDeps, address: RouteParams, call: RequestCall): Promise<Response> {
+  const declared = parseContentLength(call.headers['content-length'])
+  const request = parseBatchRequest(address, call)
   if (request instanceof Problem) return path.bodies.refuse(call.request, declared, request)
-  const share = path.room.share()
+  const share = path.bodyMemory.reserve()
   try {
-    const body = await path.bodies.whole(call.request, declared, path.bodies.requestBytesMax, share)
+    const body = await path.bodies.readAll(call.request, declared, path.bodies.requestBytesMax, share)
     if (body instanceof Problem) return await path.bodies.refuse(call.request, declared, body)
     call.caller.allowance?.take('produceBytes', body.length)
-    return await admit(path, address, request, body)
+    return await appendBatches(path, address, request, body)
   } finally {
     share.end()
   }
 }
 
-async function admit(path: DataPath, address: Address, request: ProduceRequest, body: Uint8Array): Promise<Response> {
-  const fault = producerFault(request, body)
-  if (fault !== null) return problemAnswer(fault)
+async function appendBatches(
+  path: DataPathDeps,
+  address: RouteParams,
+  request: ProduceRequest,
+  body: Uint8Array,
+): Promise<Response> {
+  const fault = validateProducerHeaders(request, body)
+  if (fault !== null) return problemResponse(fault)
   const outcome = await path.broker.produceBatches({ ...request, partition: address.partition! }, body)
-  if ('kind' in outcome) return problemAnswer(problemOf(outcome))
-  if (outcome.refusal !== null) return refusedAnswer(path.broker, outcome)
-  return producedAnswer(path.broker, outcome, 'records', request.acks === '0' ? outcome.count : null)
+  if ('kind' in outcome) return problemResponse(refusalToProblem(outcome))
+  if (outcome.refusal !== null) return produceErrorResponse(path.broker, outcome)
+  return produceSuccessResponse(path.broker, outcome, 'records', request.acks === '0' ? outcome.count : null)
 }
 
-function readRequest(address: Address, call: Call): ProduceRequest | Problem {
+function parseBatchRequest(address: RouteParams, call: RequestCall): ProduceRequest | Problem {
   const { headers, queryText } = call
   const contentType = headers['content-type']
   if (contentType === undefined || mediaTypeOf(contentType) !== BATCH_TYPE) {
@@ -67,12 +72,12 @@ function readRequest(address: Address, call: Call): ProduceRequest | Problem {
         'instead.',
     )
   }
-  const query = Query.parse(queryText, ['acks', 'timeout', 'transaction'])
-  return query instanceof Problem ? query : produceRequest(address, query, call)
+  const query = QueryParams.parse(queryText, ['acks', 'timeout', 'transaction'])
+  return query instanceof Problem ? query : parseProduceOptions(address, query, call)
 }
 
 /** Returns an error if the Producer-* headers do not match the producer fields of the first batch. */
-function producerFault({ producer }: ProduceRequest, body: Uint8Array): Problem | null {
+function validateProducerHeaders({ producer }: ProduceRequest, body: Uint8Array): Problem | null {
   if (producer === null || body.length < BATCH_HEADER_BYTES || batchBytesOf(body, 0) > body.length) return null
   const { id, epoch, sequence } = producer
   if (producerIdOf(body, 0) === id && producerEpochOf(body, 0) === epoch && baseSequenceOf(body, 0) === sequence)

@@ -2,73 +2,78 @@
 // without parsing its body.
 
 import { Buffer, isUtf8 } from 'node:buffer'
-import { isName, limits } from '../../../../core/base/index.ts'
+import { isValidResourceName, limits } from '../../../../core/base/index.ts'
 import type { ProduceRequest } from '../../../../core/produce/index.ts'
 import type { TransactionHandle } from '../../../../core/contracts/index.ts'
 import type { Codec } from '../../../../core/ports/index.ts'
-import { timestampFault } from '../../../../core/record/index.ts'
+import { validateRecordTimestamp } from '../../../../core/record/index.ts'
 import type { Caller } from '../../../auth/index.ts'
 import {
-  type GivenParameters,
-  heldTransaction,
-  type LaterMembers,
+  type RecordParameterInput,
+  parseOwnedTransactionId,
+  type RecordDelayFields,
   type PointerPath,
-  pointerSteps,
+  parseJsonPointer,
   Problem,
-  problemOfFault,
-  readTime,
+  bodyErrorToProblem,
+  parseTimeParam,
   RecordParameters,
-  requestKeyOf,
+  hashIdempotencyKey,
 } from '../../../wire/index.ts'
 import {
-  type BodyKind,
-  type Call,
-  type HeaderBag,
-  PASSED_ON,
-  TOPIC_CREATED,
-  Query,
-  type Address,
+  type ProduceBodyKind,
+  type RequestCall,
+  type RequestHeaderMap,
+  FORWARDED_HEADER,
+  FORWARDED_TOPIC_CREATED,
+  QueryParams,
+  type RouteParams,
   traceHeaders,
 } from '../../../http/index.ts'
 
 export type LineFormat = 'none' | 'text' | 'values' | 'records'
 
-export interface ProduceCall {
+export interface ParsedProduceRequest {
   readonly request: ProduceRequest
-  readonly kind: BodyKind
+  readonly kind: ProduceBodyKind
   /** How the body is split into lines, or `none` if it is parsed as one unit. */
   readonly lines: LineFormat
   readonly parameters: RecordParameters
   readonly keyPointer: PointerPath | null
   readonly tagPointer: PointerPath | null
   /** Delayed delivery settings for all records in the request, or null for immediate delivery. */
-  readonly later: LaterMembers | null
+  readonly delay: RecordDelayFields | null
 }
 
 /** Query parameters accepted for every body format. `PARAMETERS_BY_BODY_KIND` adds the format-specific ones. */
-const EVERY_BODY = ['acks', 'timeout', 'transaction', 'ttl', 'delay', 'at', 'scheduleId']
-const BY_KIND: Readonly<Record<BodyKind, readonly string[]>> = {
-  json: EVERY_BODY,
-  raw: [...EVERY_BODY, 'key', 'tag', 'tags', 'tombstone', 'timestamp', 'split'],
-  form: [...EVERY_BODY, 'key', 'tag', 'tags', 'tombstone', 'timestamp', 'split'],
-  ndjson: [...EVERY_BODY, 'format', 'keyPointer', 'tagPointer', 'key', 'tag', 'tags', 'timestamp'],
+const COMMON_PARAMETERS = ['acks', 'timeout', 'transaction', 'ttl', 'delay', 'at', 'scheduleId']
+const PARAMETERS_BY_BODY_KIND: Readonly<Record<ProduceBodyKind, readonly string[]>> = {
+  json: COMMON_PARAMETERS,
+  raw: [...COMMON_PARAMETERS, 'key', 'tag', 'tags', 'tombstone', 'timestamp', 'split'],
+  form: [...COMMON_PARAMETERS, 'key', 'tag', 'tags', 'tombstone', 'timestamp', 'split'],
+  ndjson: [...COMMON_PARAMETERS, 'format', 'keyPointer', 'tagPointer', 'key', 'tag', 'tags', 'timestamp'],
 }
-const ALL_NAMES = [...new Set(Object.values(BY_KIND).flat())]
-const OF_RECORD = ['key', 'tag', 'tags', 'timestamp', 'keyPointer', 'tagPointer']
-const RECORD_HEADER = 'naru-header-'
+const ALL_PARAMETERS = [...new Set(Object.values(PARAMETERS_BY_BODY_KIND).flat())]
+const PER_RECORD_PARAMETERS = ['key', 'tag', 'tags', 'timestamp', 'keyPointer', 'tagPointer']
+const RECORD_HEADER_PREFIX = 'naru-header-'
 const UINT32_MAX = 0xffff_ffff
 
 const NO_PARAMETERS = RecordParameters.of({}) as RecordParameters
 
-export function readProduceCall(address: Address, kind: BodyKind, call: Call, codec: Codec): ProduceCall | Problem {
+export function parseProduceRequest(
+  address: RouteParams,
+  kind: ProduceBodyKind,
+  call: RequestCall,
+  codec: Codec,
+): ParsedProduceRequest | Problem {
   const { queryText, headers } = call
-  const query = queryText === '' ? Query.none : Query.parse(queryText, ALL_NAMES)
+  const query = queryText === '' ? QueryParams.none : QueryParams.parse(queryText, ALL_PARAMETERS)
   if (query instanceof Problem) return query
-  const misplaced = queryText === '' ? null : misplacedParameter(query, kind)
+  const misplaced = queryText === '' ? null : findMisplacedParameter(query, kind)
   if (misplaced !== null) return misplaced
-  const lines = lineFormat(query, kind)
+  const lines = parseLineFormat(query, kind)
   if (lines instanceof Problem) return lines
-  const given = givenParameters(query, headers)
+  const given = parseRecordParameters(query, headers)
   if (given instanceof Problem) return given
   if (given !== null && (kind === 'json' || lines === 'records')) {
     return new Problem(
@@ -77,16 +82,16 @@ export function readProduceCall(address: Address, kind: BodyKind, call: Call, co
     )
   }
   const parameters = given === null ? NO_PARAMETERS : RecordParameters.of(given)
-  if (!(parameters instanceof RecordParameters)) return problemOfFault(parameters)
-  const keyPointer = pointer(query, 'keyPointer')
+  if (!(parameters instanceof RecordParameters)) return bodyErrorToProblem(parameters)
+  const keyPointer = parsePointerParam(query, 'keyPointer')
   if (keyPointer instanceof Problem) return keyPointer
-  const tagPointer = pointer(query, 'tagPointer')
+  const tagPointer = parsePointerParam(query, 'tagPointer')
   if (tagPointer instanceof Problem) return tagPointer
-  const request = produceRequest(address, query, call)
+  const request = parseProduceOptions(address, query, call)
   if (request instanceof Problem) return request
   const key = headers['idempotency-key']
   if (key !== undefined) {
-    const refused = takeKey(
+    const refused = applyIdempotencyKey(
       request,
       call.caller.idempotencyScope,
       key,
@@ -102,25 +107,29 @@ export function readProduceCall(address: Address, kind: BodyKind, call: Call, co
     )
     if (refused !== null) return refused
   }
-  const later = laterOf(query)
+  const later = parseDelayParams(query)
   if (later instanceof Problem) return later
-  return { request, kind, lines, parameters, keyPointer, tagPointer, later }
+  return { request, kind, lines, parameters, keyPointer, tagPointer, delay: later }
 }
 
 /** Parses the options that `/batches` and `/records` share, such as acks, the expected offset and the producer. */
-export function produceRequest(address: Address, query: Query, { headers, caller }: Call): ProduceRequest | Problem {
+export function parseProduceOptions(
+  address: RouteParams,
+  query: QueryParams,
+  { headers, caller }: RequestCall,
+): ProduceRequest | Problem {
   const acks = query.oneOf('acks', ['all', '1', '0'], 'all')
   if (acks instanceof Problem) return acks
   const timeoutMs = query.duration('timeout', -1, limits.PRODUCE_TIMEOUT_MS_MAX)
   if (timeoutMs instanceof Problem) return timeoutMs
-  const expectOffset = expectedOffset(headers['if-match'], address.partition)
+  const expectOffset = parseExpectedOffset(headers['if-match'], address.partition)
   if (expectOffset instanceof Problem) return expectOffset
-  const producer = producerOf(headers, address.partition)
+  const producer = parseProducerHeaders(headers, address.partition)
   if (producer instanceof Problem) return producer
   const ttlMs = query.duration('ttl', 0, limits.TTL_MS_MAX)
   if (ttlMs instanceof Problem) return ttlMs
   if (ttlMs === 0 && query.get('ttl') !== undefined) return new Problem('malformed', 'ttl must be at least 1ms')
-  const transaction = transactionOf(query, caller, acks, producer)
+  const transaction = parseTransactionParam(query, caller, acks, producer)
   if (transaction instanceof Problem) return transaction
   return {
     topic: address.topic,
@@ -136,12 +145,12 @@ export function produceRequest(address: Address, query: Query, { headers, caller
     ttlMs: ttlMs === 0 ? undefined : ttlMs,
     mayCreate: () => caller.mayOnTopic('create', address.topic),
     producerRefusal: (id, epoch) => caller.producerRefusal(id, epoch),
-    isTopicNew: headers[PASSED_ON] === TOPIC_CREATED,
+    isTopicNew: headers[FORWARDED_HEADER] === FORWARDED_TOPIC_CREATED,
   }
 }
 
-function transactionOf(
-  query: Query,
+function parseTransactionParam(
+  query: QueryParams,
   caller: Caller,
   acks: ProduceRequest['acks'],
   producer: ProduceRequest['producer'],
@@ -151,30 +160,32 @@ function transactionOf(
   if (acks !== 'all') return new Problem('malformed', 'Producing in a transaction requires acks=all')
   if (producer !== null)
     return new Problem('malformed', 'Producer-* headers cannot be used in a transaction, which has its own producer id')
-  return heldTransaction(text, caller)
+  return parseOwnedTransactionId(text, caller)
 }
 
-function laterOf(query: Query): LaterMembers | null | Problem {
+function parseDelayParams(query: QueryParams): RecordDelayFields | null | Problem {
   const at = query.get('at')
   const scheduleId = query.get('scheduleId') ?? null
   const hasDelay = query.get('delay') !== undefined
   if (at === undefined && scheduleId === null && !hasDelay) return null
   if (at !== undefined && hasDelay) return new Problem('malformed', 'delay and at cannot be used together')
-  if (scheduleId !== null && !isName(scheduleId)) {
+  if (scheduleId !== null && !isValidResourceName(scheduleId)) {
     return new Problem('invalid', 'scheduleId must have 1 to 249 characters from A-Z a-z 0-9 . _ -', {
       parameter: 'scheduleId',
     })
   }
   const delayMs = hasDelay ? query.duration('delay', 0, limits.SCHEDULE_MS_MAX) : null
   if (delayMs instanceof Problem) return delayMs
-  const deliverAt = at === undefined ? null : readTime(at.replace(/^@/, ''), null, 'at')
+  const deliverAt = at === undefined ? null : parseTimeParam(at.replace(/^@/, ''), null, 'at')
   return deliverAt instanceof Problem ? deliverAt : { delayMs, deliverAt, scheduleId }
 }
 
-function misplacedParameter(query: Query, kind: BodyKind): Problem | null {
+function findMisplacedParameter(query: QueryParams, kind: ProduceBodyKind): Problem | null {
   for (const name of query.names) {
-    if (!BY_KIND[kind].includes(name)) {
-      const kinds = Object.keys(BY_KIND).filter((other) => BY_KIND[other as BodyKind].includes(name))
+    if (!PARAMETERS_BY_BODY_KIND[kind].includes(name)) {
+      const kinds = Object.keys(PARAMETERS_BY_BODY_KIND).filter((other) =>
+        PARAMETERS_BY_BODY_KIND[other as ProduceBodyKind].includes(name),
+      )
       return new Problem(
         'malformed',
         `${name} cannot be used with this Content-Type. It applies to these body formats: ${kinds.join(', ')}.`,
@@ -187,7 +198,7 @@ function misplacedParameter(query: Query, kind: BodyKind): Problem | null {
   return null
 }
 
-function lineFormat(query: Query, kind: BodyKind): LineFormat | Problem {
+function parseLineFormat(query: QueryParams, kind: ProduceBodyKind): LineFormat | Problem {
   if (kind === 'json') return 'none'
   if (kind !== 'ndjson') {
     const split = query.oneOf('split', ['lines'], 'lines')
@@ -211,7 +222,7 @@ function lineFormat(query: Query, kind: BodyKind): LineFormat | Problem {
     }
     return 'values'
   }
-  for (const name of OF_RECORD) {
+  for (const name of PER_RECORD_PARAMETERS) {
     if (query.get(name) !== undefined) {
       return new Problem('malformed', `${name} cannot be used with format=record. Set it on each record instead.`)
     }
@@ -223,17 +234,17 @@ function lineFormat(query: Query, kind: BodyKind): LineFormat | Problem {
  * Parses the key, tags, timestamp, tombstone flag and headers that apply to every record in the request. Returns null
  * if none are set, which is the common case.
  */
-function givenParameters(query: Query, headers: HeaderBag): GivenParameters | Problem | null {
-  const given: { -readonly [Name in keyof GivenParameters]: GivenParameters[Name] } = {}
+function parseRecordParameters(query: QueryParams, headers: RequestHeaderMap): RecordParameterInput | Problem | null {
+  const given: { -readonly [Name in keyof RecordParameterInput]: RecordParameterInput[Name] } = {}
   let isGiven = false
   for (const name in headers) {
-    if (!name.startsWith(RECORD_HEADER)) continue
+    if (!name.startsWith(RECORD_HEADER_PREFIX)) continue
     isGiven = true
     const named = (given.headers ?? []) as [string, string][]
-    named.push([name.slice(RECORD_HEADER.length), fieldText(headers[name]!)])
+    named.push([name.slice(RECORD_HEADER_PREFIX.length), decodeHeaderValue(headers[name]!)])
     given.headers = named
   }
-  if (query === Query.none) return isGiven ? given : null
+  if (query === QueryParams.none) return isGiven ? given : null
   given.key = query.get('key')
   const tags = query.get('tags')
   if (tags !== undefined || query.tag.length > 0) {
@@ -246,7 +257,7 @@ function givenParameters(query: Query, headers: HeaderBag): GivenParameters | Pr
   if (timestamp !== undefined) {
     if (!/^[0-9]{1,15}$/.test(timestamp))
       return new Problem('malformed', 'timestamp must be a Unix time in milliseconds')
-    const fault = timestampFault(Number(timestamp))
+    const fault = validateRecordTimestamp(Number(timestamp))
     if (fault !== null) return Problem.at('/timestamp', fault)
     given.timestamp = Number(timestamp)
   }
@@ -258,21 +269,21 @@ function givenParameters(query: Query, headers: HeaderBag): GivenParameters | Pr
  * Decodes an HTTP header value. Bun exposes the bytes as Latin-1, but clients such as curl send UTF-8. A value that is
  * valid UTF-8 is decoded as UTF-8, and any other value stays Latin-1.
  */
-function fieldText(value: string): string {
+function decodeHeaderValue(value: string): string {
   if (!/[\x80-\xff]/.test(value)) return value
   const bytes = Buffer.from(value, 'latin1')
   return isUtf8(bytes) ? bytes.toString('utf8') : value
 }
 
-function pointer(query: Query, name: 'keyPointer' | 'tagPointer'): PointerPath | null | Problem {
+function parsePointerParam(query: QueryParams, name: 'keyPointer' | 'tagPointer'): PointerPath | null | Problem {
   const text = query.get(name)
   if (text === undefined) return null
-  const steps = pointerSteps(text)
+  const steps = parseJsonPointer(text)
   if (steps !== null) return { text, steps }
   return new Problem('malformed', `${name} must be a JSON Pointer, such as /user/id`, { parameter: name })
 }
 
-function expectedOffset(ifMatch: string | undefined, partition: number | null): number | null | Problem {
+function parseExpectedOffset(ifMatch: string | undefined, partition: number | null): number | null | Problem {
   if (ifMatch === undefined) return null
   if (partition === null)
     return new Problem(
@@ -284,7 +295,10 @@ function expectedOffset(ifMatch: string | undefined, partition: number | null): 
   return new Problem('malformed', 'If-Match must be the expected next offset in quotes, such as "42"')
 }
 
-function producerOf(headers: HeaderBag, partition: number | null): ProduceRequest['producer'] | Problem {
+function parseProducerHeaders(
+  headers: RequestHeaderMap,
+  partition: number | null,
+): ProduceRequest['producer'] | Problem {
   const id = headers['producer-id']
   const epoch = headers['producer-epoch']
   const sequence = headers['producer-seq']
@@ -298,15 +312,15 @@ function producerOf(headers: HeaderBag, partition: number | null): ProduceReques
       'Producer-* headers require a single partition. Produce to /v1/topics/{topic}/partitions/{partition}/records.',
     )
   const numbers = {
-    id: wholeNumber(id, Number.MAX_SAFE_INTEGER),
-    epoch: wholeNumber(epoch, UINT32_MAX),
-    sequence: wholeNumber(sequence, UINT32_MAX),
+    id: parseNonNegativeInteger(id, Number.MAX_SAFE_INTEGER),
+    epoch: parseNonNegativeInteger(epoch, UINT32_MAX),
+    sequence: parseNonNegativeInteger(sequence, UINT32_MAX),
   }
   if (numbers.id >= 0 && numbers.epoch >= 0 && numbers.sequence >= 0) return numbers
   return new Problem('malformed', 'Producer-Id, Producer-Epoch and Producer-Seq must be non-negative integers')
 }
 
-function wholeNumber(text: string, max: number): number {
+function parseNonNegativeInteger(text: string, max: number): number {
   const value = /^(?:0|[1-9][0-9]{0,15})$/.test(text) ? Number(text) : -1
   return value <= max ? value : -1
 }
@@ -315,7 +329,7 @@ function wholeNumber(text: string, max: number): number {
  * Validates the Idempotency-Key and attaches it to `request`. `meaning` encodes every option that affects how the body
  * is interpreted, and a retry must match it.
  */
-function takeKey(
+function applyIdempotencyKey(
   request: ProduceRequest,
   principal: string,
   key: string,
@@ -327,6 +341,6 @@ function takeKey(
   }
   if (request.acks === '0') return new Problem('malformed', 'Idempotency-Key cannot be used with acks=0')
   if (request.producer !== null) return new Problem('malformed', 'Use Idempotency-Key or Producer-* headers, not both')
-  request.idempotency = requestKeyOf(request, principal, key, meaning, codec)
+  request.idempotency = hashIdempotencyKey(request, principal, key, meaning, codec)
   return null
 }

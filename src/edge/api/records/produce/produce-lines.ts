@@ -1,30 +1,43 @@
 // Selects the parser for a line-based produce body and the format name that the response reports.
 
-import { type LinedBody, NdjsonRecords, NdjsonValues, type RecordSink, TextLines } from '../../../wire/index.ts'
-import { type DataPath, type HeaderBag, preferredForm } from '../../../http/index.ts'
-import type { TakenAs } from './produce-answer.ts'
-import type { ProduceCall } from './produce-call.ts'
+import {
+  type LineBodyParser,
+  NdjsonRecordParser,
+  NdjsonValueParser,
+  type RecordSink,
+  RawLineParser,
+} from '../../../wire/index.ts'
+import { type DataPathDeps, type RequestHeaderMap, negotiateFormat } from '../../../http/index.ts'
+import type { ProduceBodyFormat } from './produce-answer.ts'
+import type { ParsedProduceRequest } from './produce-call.ts'
 
-export function linedBody(path: DataPath, asked: ProduceCall, sink: RecordSink): LinedBody {
+export function createLineBodyParser(
+  path: DataPathDeps,
+  produceCall: ParsedProduceRequest,
+  sink: RecordSink,
+): LineBodyParser {
   const { codec } = path.broker
-  switch (asked.lines) {
+  switch (produceCall.lines) {
     case 'records':
-      return new NdjsonRecords(sink, codec)
+      return new NdjsonRecordParser(sink, codec)
     case 'values':
-      return new NdjsonValues(sink, codec, asked.parameters, { key: asked.keyPointer, tag: asked.tagPointer })
+      return new NdjsonValueParser(sink, codec, produceCall.parameters, {
+        key: produceCall.keyPointer,
+        tag: produceCall.tagPointer,
+      })
     default:
-      return new TextLines(sink, asked.parameters)
+      return new RawLineParser(sink, produceCall.parameters)
   }
 }
 
-export function takenAs(asked: ProduceCall): TakenAs {
-  return asked.lines === 'text' ? 'raw' : asked.lines === 'values' ? 'json' : 'records'
+export function reportedBodyFormat(produceCall: ParsedProduceRequest): ProduceBodyFormat {
+  return produceCall.lines === 'text' ? 'raw' : produceCall.lines === 'values' ? 'json' : 'records'
 }
 
 /**
  * Returns true if the client prefers an NDJSON response. It then receives one line per batch as soon as that batch is
  * committed.
  */
-export function wantsLines(headers: HeaderBag): boolean {
-  return preferredForm(headers['accept'], ['json', 'lines']) === 'lines'
+export function prefersNdjson(headers: RequestHeaderMap): boolean {
+  return negotiateFormat(headers['accept'], ['json', 'lines']) === 'lines'
 }

@@ -5,168 +5,190 @@
 
 import { type AppendedBatch, type ProduceOutcome, ProduceSession } from '../../../../core/produce/index.ts'
 import type { RecordSpans } from '../../../../core/record/index.ts'
-import { type LinedBody, partialProblem, Problem, problemOf, problemOfFault } from '../../../wire/index.ts'
-import type { Allowance } from '../../../auth/index.ts'
 import {
-  bodyAnswer,
-  problemAnswer,
-  type RoomShare,
-  type Upload,
-  LineNumbers,
-  type Call,
-  type DataPath,
-  liftIdleLimit,
-  setIdleLimit,
+  type LineBodyParser,
+  partialProduceProblem,
+  Problem,
+  refusalToProblem,
+  bodyErrorToProblem,
+} from '../../../wire/index.ts'
+import type { PrincipalQuota } from '../../../auth/index.ts'
+import {
+  bodyResponse,
+  problemResponse,
+  type BodyMemoryReservation,
+  type StreamedUpload,
+  RecordLineMap,
+  type RequestCall,
+  type DataPathDeps,
+  disableIdleTimeout,
+  restoreIdleTimeout,
 } from '../../../http/index.ts'
 import { LineStream } from '../fetch/line-stream.ts'
-import { producedAnswer, producedText } from './produce-answer.ts'
-import type { ProduceCall } from './produce-call.ts'
-import { linedBody, takenAs, wantsLines } from './produce-lines.ts'
+import { produceSuccessResponse, formatProduceResultJson } from './produce-answer.ts'
+import type { ParsedProduceRequest } from './produce-call.ts'
+import { createLineBodyParser, reportedBodyFormat, prefersNdjson } from './produce-lines.ts'
 
 const BACKLOG_BYTES_MAX = 8 * 1024 * 1024
 const encoder = new TextEncoder()
 
-interface StreamEnd {
+interface UploadResult {
   outcome: ProduceOutcome
   problem: Problem | null
 }
 
 export async function streamProduce(
-  path: DataPath,
-  asked: ProduceCall,
-  call: Call,
+  path: DataPathDeps,
+  produceCall: ParsedProduceRequest,
+  call: RequestCall,
   declared: number,
 ): Promise<Response> {
-  liftIdleLimit(call)
-  const upload = await openUpload(path, asked, call, declared)
-  if (!(upload instanceof Response) && wantsLines(call.headers)) return toldByLines(path, asked, call, upload)
-  const answer = upload instanceof Response ? upload : await toldAtTheEnd(path, asked, upload)
-  setIdleLimit(call)
-  return answer
+  disableIdleTimeout(call)
+  const upload = await openUpload(path, produceCall, call, declared)
+  if (!(upload instanceof Response) && prefersNdjson(call.headers))
+    return respondPerBatch(path, produceCall, call, upload)
+  const response = upload instanceof Response ? upload : await respondAfterUpload(path, produceCall, upload)
+  restoreIdleTimeout(call)
+  return response
 }
 
 interface OpenUpload {
-  readonly body: Upload | null
+  readonly body: StreamedUpload | null
   readonly idleMs: number
   readonly session: ProduceSession
   readonly stream: ProduceStream
 }
 
 async function openUpload(
-  path: DataPath,
-  asked: ProduceCall,
-  call: Call,
+  path: DataPathDeps,
+  produceCall: ParsedProduceRequest,
+  call: RequestCall,
   declared: number,
 ): Promise<OpenUpload | Response> {
   const { request } = call
   // A body with a declared length should arrive promptly. A body without one may be a log stream that is idle for long
   // periods.
   const idleMs = declared >= 0 ? path.bodies.bodyMs : path.bodies.uploadIdleMs
-  const body = request.body === null ? null : path.bodies.pieces(request.body)
-  const first = body === null ? null : await firstPiece(path, asked, body, idleMs)
-  if (first instanceof Problem) return refused(body, first)
-  const session = await path.broker.openProduce(asked.request)
-  if (!(session instanceof ProduceSession)) return refused(body, problemOf(session))
-  return { body, idleMs, session, stream: new ProduceStream(path, asked, call, session, first) }
+  const body = request.body === null ? null : path.bodies.openStream(request.body)
+  const first = body === null ? null : await readFirstChunk(path, produceCall, body, idleMs)
+  if (first instanceof Problem) return drainAndReject(body, first)
+  const session = await path.broker.openProduce(produceCall.request)
+  if (!(session instanceof ProduceSession)) return drainAndReject(body, refusalToProblem(session))
+  return { body, idleMs, session, stream: new ProduceStream(path, produceCall, call, session, first) }
 }
 
-async function toldAtTheEnd(path: DataPath, asked: ProduceCall, upload: OpenUpload): Promise<Response> {
+async function respondAfterUpload(
+  path: DataPathDeps,
+  produceCall: ParsedProduceRequest,
+  upload: OpenUpload,
+): Promise<Response> {
   const { outcome, problem } = await upload.stream.run(upload.body, upload.idleMs, null)
-  if (problem !== null) return problemAnswer(problem)
-  const unacknowledged = asked.request.acks === '0' ? upload.session.recordCount : null
-  return producedAnswer(path.broker, outcome, takenAs(asked), unacknowledged)
+  if (problem !== null) return problemResponse(problem)
+  const unacknowledged = produceCall.request.acks === '0' ? upload.session.recordCount : null
+  return produceSuccessResponse(path.broker, outcome, reportedBodyFormat(produceCall), unacknowledged)
 }
 
-function toldByLines(path: DataPath, asked: ProduceCall, call: Call, { stream, body, idleMs }: OpenUpload): Response {
-  const lines = new LineStream(path.answers, () => setIdleLimit(call))
-  lines.beat()
-  tellLines(path, asked, stream.run(body, idleMs, lines), lines).catch((error: unknown) => {
+function respondPerBatch(
+  path: DataPathDeps,
+  produceCall: ParsedProduceRequest,
+  call: RequestCall,
+  { stream, body, idleMs }: OpenUpload,
+): Response {
+  const lines = new LineStream(path.responseMemory, () => restoreIdleTimeout(call))
+  lines.writeHeartbeat()
+  writeFinalLine(path, produceCall, stream.run(body, idleMs, lines), lines).catch((error: unknown) => {
     path.onFailure(error)
     lines.fail(error)
   })
-  return bodyAnswer(lines.readable, 'application/x-ndjson')
+  return bodyResponse(lines.readable, 'application/x-ndjson')
 }
 
 /**
  * If the topic does not exist yet, reads and validates the first chunk of the upload, so that a body that is invalid
  * from the start does not create the topic.
  */
-async function firstPiece(
-  path: DataPath,
-  asked: ProduceCall,
-  body: Upload,
+async function readFirstChunk(
+  path: DataPathDeps,
+  produceCall: ParsedProduceRequest,
+  body: StreamedUpload,
   idleMs: number,
 ): Promise<Uint8Array | null | Problem> {
-  if (!('kind' in path.broker.routeOf(asked.request.topic))) return null
+  if (!('kind' in path.broker.routeOf(produceCall.request.topic))) return null
   const piece = await body.next(idleMs)
   if (piece === null || piece instanceof Problem) return piece
-  const trial = linedBody(path, asked, { add: () => {} })
+  const trial = createLineBodyParser(path, produceCall, { add: () => {} })
   const fault = trial.push(piece)
-  return fault !== null && fault.record === 0 ? problemOfFault(fault) : piece
+  return fault !== null && fault.record === 0 ? bodyErrorToProblem(fault) : piece
 }
 
-async function refused(body: Upload | null, problem: Problem): Promise<Response> {
+async function drainAndReject(body: StreamedUpload | null, problem: Problem): Promise<Response> {
   await body?.drain()
-  return problemAnswer(problem)
+  return problemResponse(problem)
 }
 
-async function tellLines(
-  path: DataPath,
-  asked: ProduceCall,
-  run: Promise<StreamEnd>,
+async function writeFinalLine(
+  path: DataPathDeps,
+  produceCall: ParsedProduceRequest,
+  run: Promise<UploadResult>,
   lines: LineStream,
 ): Promise<void> {
   const { outcome, problem } = await run
   const last =
     problem === null
-      ? `{"done":true,${producedText(path.broker, outcome, takenAs(asked)).slice(1)}\n`
+      ? `{"done":true,${formatProduceResultJson(path.broker, outcome, reportedBodyFormat(produceCall)).slice(1)}\n`
       : `${JSON.stringify({ problem: problem.body() })}\n`
   lines.write(encoder.encode(last))
   lines.close()
 }
 
 class ProduceStream {
-  readonly #path: DataPath
+  readonly #path: DataPathDeps
   readonly #session: ProduceSession
-  readonly #body: LinedBody
-  readonly #numbers = new LineNumbers()
+  readonly #body: LineBodyParser
+  readonly #lineNumbers = new RecordLineMap()
   /** Returns an error if the caller no longer has permission to write to the topic, otherwise null. */
-  readonly #denied: () => Problem | null
+  readonly #authorize: () => Problem | null
   /** Registers a callback for changes to the caller's permissions and returns a function that unregisters it. */
-  readonly #watch: (look: () => void) => () => void
-  readonly #allowance: Allowance | null
+  readonly #watchPermissions: (onChange: () => void) => () => void
+  readonly #allowance: PrincipalQuota | null
   /** The chunk that was read before the session was opened. */
-  #first: Uint8Array | null
-  #kept = 0
+  #firstChunk: Uint8Array | null
+  #storedCount = 0
   #linger: ReturnType<typeof setTimeout> | null = null
   #flushedCount = 0
 
-  constructor(path: DataPath, asked: ProduceCall, call: Call, session: ProduceSession, first: Uint8Array | null) {
-    this.#denied = () => call.caller.topicsRefusal('write', [asked.request.topic])
-    this.#watch = (look) => path.gate.watch(call.caller, look)
+  constructor(
+    path: DataPathDeps,
+    produceCall: ParsedProduceRequest,
+    call: RequestCall,
+    session: ProduceSession,
+    first: Uint8Array | null,
+  ) {
+    this.#authorize = () => call.caller.topicsRefusal('write', [produceCall.request.topic])
+    this.#watchPermissions = (onChange) => path.authenticator.watch(call.caller, onChange)
     this.#allowance = call.caller.allowance
-    this.#first = first
+    this.#firstChunk = first
     this.#path = path
     this.#session = session
-    this.#body = linedBody(path, asked, this)
+    this.#body = createLineBodyParser(path, produceCall, this)
   }
 
   add(record: RecordSpans, source: Uint8Array, start: number, end: number): void {
-    this.#numbers.note(this.#body.recordCount, this.#body.lineCount)
+    this.#lineNumbers.note(this.#body.recordCount, this.#body.lineCount)
     this.#session.add(record, source, start, end)
   }
 
-  async run(body: Upload | null, idleMs: number, lines: LineStream | null): Promise<StreamEnd> {
-    this.#session.onBatch = (batch) => this.#keep(batch, lines)
-    const share = this.#path.room.share()
-    const unwatch = this.#watch(() => {
-      if (this.#denied() !== null) body?.hurry()
+  async run(body: StreamedUpload | null, idleMs: number, lines: LineStream | null): Promise<UploadResult> {
+    this.#session.onBatch = (batch) => this.#onBatchStored(batch, lines)
+    const share = this.#path.bodyMemory.reserve()
+    const unwatch = this.#watchPermissions(() => {
+      if (this.#authorize() !== null) body?.shortenDeadline()
     })
     try {
       const fault = body === null ? null : await this.#read(body, idleMs, lines, share)
       if (this.#linger !== null) clearTimeout(this.#linger)
       const outcome = await this.#session.finish()
-      return { outcome, problem: this.#problemOf(outcome, fault) }
+      return { outcome, problem: this.#buildProblem(outcome, fault) }
     } finally {
       // This has no effect after `finish`. The session must always end, because a retry with the same Idempotency-Key
       // waits for it.
@@ -176,15 +198,20 @@ class ProduceStream {
     }
   }
 
-  async #read(body: Upload, idleMs: number, lines: LineStream | null, share: RoomShare): Promise<Problem | null> {
+  async #read(
+    body: StreamedUpload,
+    idleMs: number,
+    lines: LineStream | null,
+    share: BodyMemoryReservation,
+  ): Promise<Problem | null> {
     const session = this.#session
     for (;;) {
-      const chunk = this.#first ?? (await body.next(this.#denied() === null ? idleMs : 0))
-      this.#first = null
-      if (chunk instanceof Problem) return this.#denied() ?? chunk
+      const chunk = this.#firstChunk ?? (await body.next(this.#authorize() === null ? idleMs : 0))
+      this.#firstChunk = null
+      if (chunk instanceof Problem) return this.#authorize() ?? chunk
       // Reading pauses while the quota is exceeded, which applies backpressure to the client.
-      if (chunk !== null) await this.#allowance?.pace('produceBytes', chunk.length)
-      const denied = this.#denied()
+      if (chunk !== null) await this.#allowance?.throttle('produceBytes', chunk.length)
+      const denied = this.#authorize()
       if (denied !== null) {
         if (chunk !== null) await body.drain()
         return denied
@@ -192,17 +219,17 @@ class ProduceStream {
       const fault = chunk === null ? this.#body.end() : this.#body.push(chunk)
       if (fault !== null || session.refusal !== null) {
         if (chunk !== null) await body.drain()
-        return fault === null || session.refusal !== null ? null : problemOfFault(fault)
+        return fault === null || session.refusal !== null ? null : bodyErrorToProblem(fault)
       }
       if (chunk === null) return null
       if (this.#linger === null && session.recordCount > this.#flushedCount) this.#armLinger()
       share.set(session.backlogBytes)
-      while (session.backlogBytes > (share.room.isFull ? 0 : BACKLOG_BYTES_MAX) || this.#numbers.isLong) {
+      while (session.backlogBytes > (share.memory.isFull ? 0 : BACKLOG_BYTES_MAX) || this.#lineNumbers.isFull) {
         await session.drained()
         share.set(session.backlogBytes)
-        this.#numbers.forgetBelow(this.#body.recordCount)
+        this.#lineNumbers.forgetBelow(this.#body.recordCount)
       }
-      const room = lines?.hasRoom()
+      const room = lines?.waitForCapacity()
       if (room) await room
     }
   }
@@ -215,18 +242,18 @@ class ProduceStream {
     }, this.#path.lingerMs)
   }
 
-  #keep(batch: AppendedBatch, lines: LineStream | null): void {
-    this.#kept += batch.count
+  #onBatchStored(batch: AppendedBatch, lines: LineStream | null): void {
+    this.#storedCount += batch.count
     lines?.write(encoder.encode(`${JSON.stringify(batch)}\n`))
   }
 
-  #problemOf(outcome: ProduceOutcome, fault: Problem | null): Problem | null {
+  #buildProblem(outcome: ProduceOutcome, fault: Problem | null): Problem | null {
     const { refusal, firstUnaccepted } = outcome
     if (refusal === null && fault === null) return null
     const record = refusal === null ? this.#body.recordCount : (firstUnaccepted ?? this.#body.recordCount)
-    const line = refusal === null ? faultLine(fault!, this.#body) : this.#numbers.lineOf(record)
-    const problem = refusal === null ? fault! : problemOf(refusal)
-    return partialProblem(this.#path.broker, problem, outcome, this.#kept, { record, line })
+    const line = refusal === null ? failedLineNumber(fault!, this.#body) : this.#lineNumbers.lineOf(record)
+    const problem = refusal === null ? fault! : refusalToProblem(refusal)
+    return partialProduceProblem(this.#path.broker, problem, outcome, this.#storedCount, { record, line })
   }
 }
 
@@ -234,7 +261,7 @@ class ProduceStream {
  * Returns the number of the line that failed to parse. After a timeout or disconnect, returns the line after the last
  * one that was read.
  */
-function faultLine(fault: Problem, body: LinedBody): number {
+function failedLineNumber(fault: Problem, body: LineBodyParser): number {
   const { line } = fault.numbers
   return typeof line === 'number' ? line : body.lineCount + 1
 }

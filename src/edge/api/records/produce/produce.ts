@@ -4,68 +4,75 @@
 import { limits } from '../../../../core/base/index.ts'
 import { ProduceSession } from '../../../../core/produce/index.ts'
 import {
-  type BodyFault,
+  type BodyValidationError,
   Problem,
-  problemOf,
-  problemOfFault,
+  refusalToProblem,
+  bodyErrorToProblem,
   readFormBody,
   readJsonBody,
   readRawBody,
   type RecordSink,
-  SizeCheck,
+  RecordSizeCheckSink,
 } from '../../../wire/index.ts'
-import { problemAnswer, declaredBytes, type Call, type DataPath, type Address } from '../../../http/index.ts'
-import { producedAnswer, refusedAnswer, type TakenAs } from './produce-answer.ts'
-import { type ProduceCall, readProduceCall } from './produce-call.ts'
-import { produceLater } from './produce-later.ts'
-import { linedBody, takenAs, wantsLines } from './produce-lines.ts'
+import {
+  problemResponse,
+  parseContentLength,
+  type RequestCall,
+  type DataPathDeps,
+  type RouteParams,
+} from '../../../http/index.ts'
+import { produceSuccessResponse, produceErrorResponse, type ProduceBodyFormat } from './produce-answer.ts'
+import { type ParsedProduceRequest, parseProduceRequest } from './produce-call.ts'
+import { produceDelayed } from './produce-later.ts'
+import { createLineBodyParser, reportedBodyFormat, prefersNdjson } from './produce-lines.ts'
 import { streamProduce } from './produce-stream.ts'
 
 /**
  * Line-based bodies up to this size are buffered and stored all-or-nothing, because they fit in one batch per
  * partition.
  */
-const LINES_WHOLE_BYTES_MAX = limits.BATCH_BYTES_MAX
+const BUFFERED_LINES_BYTES_MAX = limits.BATCH_BYTES_MAX
 
-export async function produce(path: DataPath, address: Address, call: Call): Promise<Response> {
+export async function produceRecords(path: DataPathDeps, address: RouteParams, call: RequestCall): Promise<Response> {
   const { headers } = call
-  const declared = declaredBytes(headers['content-length'])
-  const asked = readCall(path, address, call)
-  if (asked instanceof Problem) return path.bodies.refuse(call.request, declared, asked)
-  const { request } = asked
-  if (asked.lines !== 'none' && asked.later === null) {
-    const isWhole = declared >= 0 && declared <= LINES_WHOLE_BYTES_MAX
-    if (!isWhole || wantsLines(headers)) {
-      if (request.producer !== null) return path.bodies.refuse(call.request, declared, unnumbered())
+  const declared = parseContentLength(headers['content-length'])
+  const produceCall = parseCall(path, address, call)
+  if (produceCall instanceof Problem) return path.bodies.refuse(call.request, declared, produceCall)
+  const { request } = produceCall
+  if (produceCall.lines !== 'none' && produceCall.delay === null) {
+    const canBuffer = declared >= 0 && declared <= BUFFERED_LINES_BYTES_MAX
+    if (!canBuffer || prefersNdjson(headers)) {
+      if (request.producer !== null) return path.bodies.refuse(call.request, declared, streamedProducerHeadersProblem())
       request.streaming = true
-      return streamProduce(path, asked, call, declared)
+      return streamProduce(path, produceCall, call, declared)
     }
   }
-  const place = path.broker.routeOf(request.topic)
-  const isThere = !('kind' in place)
-  if (!isThere && place.kind !== 'unknown-topic' && place.kind !== 'loading')
-    return path.bodies.refuse(call.request, declared, problemOf(place))
-  const share = path.room.share()
+  const route = path.broker.routeOf(request.topic)
+  const topicExists = !('kind' in route)
+  if (!topicExists && route.kind !== 'unknown-topic' && route.kind !== 'loading')
+    return path.bodies.refuse(call.request, declared, refusalToProblem(route))
+  const share = path.bodyMemory.reserve()
   try {
-    const body = await path.bodies.whole(call.request, declared, path.bodies.requestBytesMax, share)
+    const body = await path.bodies.readAll(call.request, declared, path.bodies.requestBytesMax, share)
     if (body instanceof Problem) return await path.bodies.refuse(call.request, declared, body)
     call.caller.allowance?.take('produceBytes', body.length)
-    const readInto = (sink: RecordSink): TakenAs | BodyFault => readBody(path, asked, body, sink)
-    if (asked.later !== null) return await produceLater(path, asked, body, readInto)
-    const opened = open(path, asked, body, headers['content-type'], isThere)
+    const readInto = (sink: RecordSink): ProduceBodyFormat | BodyValidationError =>
+      readBody(path, produceCall, body, sink)
+    if (produceCall.delay !== null) return await produceDelayed(path, produceCall, body, readInto)
+    const opened = openProduceSession(path, produceCall, body, headers['content-type'], topicExists)
     const session = opened instanceof Promise ? await opened : opened
-    if (session === 'later') return await produceLater(path, asked, body, readInto)
+    if (session === 'later') return await produceDelayed(path, produceCall, body, readInto)
     if (session instanceof Response) return session
-    if (!(session instanceof ProduceSession)) return problemAnswer(problemOf(session))
-    const taken = take(path, asked, body, session)
+    if (!(session instanceof ProduceSession)) return problemResponse(refusalToProblem(session))
+    const taken = addBodyToSession(path, produceCall, body, session)
     if (typeof taken !== 'string') {
       // Individual records can request delayed delivery.
-      if (taken.code === 'later') return await produceLater(path, asked, body, readInto)
-      return problemAnswer(problemOfFault(taken))
+      if (taken.code === 'later') return await produceDelayed(path, produceCall, body, readInto)
+      return problemResponse(bodyErrorToProblem(taken))
     }
     const outcome = await session.finish()
-    if (outcome.refusal !== null) return refusedAnswer(path.broker, outcome)
-    return producedAnswer(path.broker, outcome, taken, request.acks === '0' ? session.recordCount : null)
+    if (outcome.refusal !== null) return produceErrorResponse(path.broker, outcome)
+    return produceSuccessResponse(path.broker, outcome, taken, request.acks === '0' ? session.recordCount : null)
   } finally {
     share.end()
   }
@@ -75,32 +82,37 @@ export async function produce(path: DataPath, address: Address, call: Call): Pro
  * Opens a produce session for the body, or returns the error. Returns `later` if the topic does not exist and the
  * records request delayed delivery. In the common case, the result is synchronous.
  */
-function open(
-  path: DataPath,
-  asked: ProduceCall,
+function openProduceSession(
+  path: DataPathDeps,
+  produceCall: ParsedProduceRequest,
   body: Uint8Array,
   contentType: string | undefined,
-  isThere: boolean,
-): Response | 'later' | ReturnType<DataPath['broker']['openProduce']> {
-  const { request } = asked
-  if (body.length === 0 && isBodyDue(asked, contentType)) return problemAnswer(nothingSent())
-  if (request.idempotency !== null && asked.lines === 'none') {
+  topicExists: boolean,
+): Response | 'later' | ReturnType<DataPathDeps['broker']['openProduce']> {
+  const { request } = produceCall
+  if (body.length === 0 && isBodyRequired(produceCall, contentType)) return problemResponse(missingBodyProblem())
+  if (request.idempotency !== null && produceCall.lines === 'none') {
     request.idempotency.bodySeed = path.broker.codec.xxHash64(body, request.idempotency.bodySeed)
   }
-  if (!isThere) {
-    const check = new SizeCheck()
-    const fault = readBody(path, asked, body, check)
-    if (typeof fault !== 'string') return fault.code === 'later' ? 'later' : problemAnswer(problemOfFault(fault))
-    if (check.problem !== null) return problemAnswer(check.problem)
+  if (!topicExists) {
+    const check = new RecordSizeCheckSink()
+    const fault = readBody(path, produceCall, body, check)
+    if (typeof fault !== 'string') return fault.code === 'later' ? 'later' : problemResponse(bodyErrorToProblem(fault))
+    if (check.problem !== null) return problemResponse(check.problem)
   }
   return path.broker.openProduce(request)
 }
 
 /** Adds the records in the body to the session. Abandons the session if the body is invalid. */
-function take(path: DataPath, asked: ProduceCall, body: Uint8Array, session: ProduceSession): TakenAs | BodyFault {
-  let taken: TakenAs | BodyFault | null = null
+function addBodyToSession(
+  path: DataPathDeps,
+  produceCall: ParsedProduceRequest,
+  body: Uint8Array,
+  session: ProduceSession,
+): ProduceBodyFormat | BodyValidationError {
+  let taken: ProduceBodyFormat | BodyValidationError | null = null
   try {
-    taken = readBody(path, asked, body, session)
+    taken = readBody(path, produceCall, body, session)
     return taken
   } finally {
     // Abandon the session even if parsing throws, because a retry with the same Idempotency-Key waits for this request
@@ -113,7 +125,7 @@ function take(path: DataPath, asked: ProduceCall, body: Uint8Array, session: Pro
  * Returns true if an empty body is an error. An empty body is valid for a tombstone, for a line-based format, or if the
  * Content-Type declares it as a value.
  */
-function isBodyDue({ kind, lines, parameters }: ProduceCall, contentType: string | undefined): boolean {
+function isBodyRequired({ kind, lines, parameters }: ParsedProduceRequest, contentType: string | undefined): boolean {
   if (lines !== 'none' || parameters.isTombstone) return false
   return kind === 'form' || (kind === 'raw' && contentType === undefined)
 }
@@ -122,7 +134,7 @@ function isBodyDue({ kind, lines, parameters }: ProduceCall, contentType: string
  * Builds the error for a missing body, which is usually a client mistake. An intentionally empty value must have a
  * Content-Type.
  */
-function nothingSent(): Problem {
+function missingBodyProblem(): Problem {
   return Problem.at(
     '',
     'the request has no body. To store an empty value, set a Content-Type. To delete a key, pass tombstone=true ' +
@@ -134,16 +146,16 @@ function nothingSent(): Problem {
  * Builds the error for Producer-* headers on a streamed upload. Batch boundaries depend on when the chunks arrive, so a
  * retry would send different batches with the same sequence numbers.
  */
-function unnumbered(): Problem {
+function streamedProducerHeadersProblem(): Problem {
   return new Problem(
     'malformed',
     'Producer-* headers cannot be used with a streamed upload. Send a Content-Length of at most ' +
-      `${LINES_WHOLE_BYTES_MAX} and do not request an NDJSON response.`,
-    { bytesMax: LINES_WHOLE_BYTES_MAX },
+      `${BUFFERED_LINES_BYTES_MAX} and do not request an NDJSON response.`,
+    { bytesMax: BUFFERED_LINES_BYTES_MAX },
   )
 }
 
-function readCall(path: DataPath, address: Address, call: Call): ProduceCall | Problem {
+function parseCall(path: DataPathDeps, address: RouteParams, call: RequestCall): ParsedProduceRequest | Problem {
   const encoding = call.headers['content-encoding']
   if (encoding !== undefined && encoding !== 'identity') {
     return new Problem(
@@ -153,23 +165,28 @@ function readCall(path: DataPath, address: Address, call: Call): ProduceCall | P
   }
   const kind = path.kinds.of(call.headers['content-type'])
   if (kind instanceof Problem) return kind
-  return readProduceCall(address, kind, call, path.broker.codec)
+  return parseProduceRequest(address, kind, call, path.broker.codec)
 }
 
-function readBody(path: DataPath, asked: ProduceCall, body: Uint8Array, sink: RecordSink): TakenAs | BodyFault {
+function readBody(
+  path: DataPathDeps,
+  produceCall: ParsedProduceRequest,
+  body: Uint8Array,
+  sink: RecordSink,
+): ProduceBodyFormat | BodyValidationError {
   const { codec } = path.broker
-  if (asked.lines !== 'none') {
-    const lined = linedBody(path, asked, sink)
-    return lined.push(body) ?? lined.end() ?? takenAs(asked)
+  if (produceCall.lines !== 'none') {
+    const lined = createLineBodyParser(path, produceCall, sink)
+    return lined.push(body) ?? lined.end() ?? reportedBodyFormat(produceCall)
   }
-  switch (asked.kind) {
+  switch (produceCall.kind) {
     case 'json':
       return readJsonBody(body, sink, codec) ?? 'records'
     case 'form': {
-      const taken = readFormBody(body, asked.parameters, sink, codec)
+      const taken = readFormBody(body, produceCall.parameters, sink, codec)
       return 'as' in taken ? taken.as : taken
     }
     default:
-      return readRawBody(body, asked.parameters, sink) ?? 'raw'
+      return readRawBody(body, produceCall.parameters, sink) ?? 'raw'
   }
 }

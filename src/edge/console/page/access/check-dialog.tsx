@@ -3,32 +3,32 @@
 
 import { useState } from 'preact/hooks'
 import type { AccessTold, Key } from '../../../../../openapi/client/types.gen.ts'
-import { JSON_TYPE, send } from '../api/ask.ts'
-import { curlOf } from '../api/curl.ts'
-import { useAction } from '../parts/action.ts'
-import { CodeLine } from '../parts/code-line.tsx'
+import { JSON_TYPE, sendJson } from '../api/ask.ts'
+import { buildCurlCommand } from '../api/curl.ts'
+import { useAsyncAction } from '../parts/action.ts'
+import { CodeSnippet } from '../parts/code-line.tsx'
 import { Dialog } from '../parts/dialog.tsx'
-import { spelt } from '../parts/format.ts'
-import { Refusal } from '../parts/notice.tsx'
+import { escapeBidiControls } from '../parts/format.ts'
+import { ErrorNotice } from '../parts/notice.tsx'
 
-const CHECK = 'v1/access/check'
+const CHECK_PATH = 'v1/access/check'
 /** The actions that can be checked, each followed by its resource type. */
-const DEEDS = [
+const OPERATIONS = [
   ...['read', 'write', 'describe', 'create', 'alter', 'delete'].map((action) => `${action} topic`),
   ...['consume', 'describe', 'alter', 'delete'].map((action) => `${action} group`),
   ...['monitor', 'operate', 'access'].map((action) => `${action} cluster`),
 ]
 
-export function CheckDialog({ keys, onClose }: { keys: readonly Key[]; onClose: () => void }) {
+export function PermissionCheckDialog({ keys, onClose }: { keys: readonly Key[]; onClose: () => void }) {
   const [principal, setPrincipal] = useState('anonymous')
-  const [deed, setDeed] = useState(DEEDS[0])
+  const [operation, setOperation] = useState(OPERATIONS[0])
   const [name, setName] = useState('')
-  const [told, setTold] = useState<(AccessTold & { body: string }) | null>(null)
-  const [action, on] = deed.split(' ')
-  const asked = { principal, action, ...(on !== 'cluster' && { [on]: name }) }
-  const body = JSON.stringify(asked)
-  const { isBusy, error, run } = useAction(async () =>
-    setTold({ ...(await send<AccessTold>('POST', CHECK, asked)), body }),
+  const [result, setResult] = useState<(AccessTold & { body: string }) | null>(null)
+  const [action, on] = operation.split(' ')
+  const request = { principal, action, ...(on !== 'cluster' && { [on]: name }) }
+  const body = JSON.stringify(request)
+  const { isBusy, error, run } = useAsyncAction(async () =>
+    setResult({ ...(await sendJson<AccessTold>('POST', CHECK_PATH, request)), body }),
   )
   return (
     <Dialog title="Check a permission" onClose={onClose}>
@@ -45,15 +45,15 @@ export function CheckDialog({ keys, onClose }: { keys: readonly Key[]; onClose: 
             <option value="anonymous">No key (anonymous)</option>
             {keys.map((key) => (
               <option key={key.id} value={`key:${key.id}`}>
-                {key.id}: {spelt(key.name)}
+                {key.id}: {escapeBidiControls(key.name)}
               </option>
             ))}
           </select>
         </label>
         <label>
           Action
-          <select value={deed} onChange={({ currentTarget }) => setDeed(currentTarget.value)}>
-            {DEEDS.map((one) => (
+          <select value={operation} onChange={({ currentTarget }) => setOperation(currentTarget.value)}>
+            {OPERATIONS.map((one) => (
               <option key={one}>{one}</option>
             ))}
           </select>
@@ -70,21 +70,21 @@ export function CheckDialog({ keys, onClose }: { keys: readonly Key[]; onClose: 
             />
           </label>
         )}
-        <Refusal error={error} />
+        <ErrorNotice error={error} />
         <button class="primary" disabled={isBusy}>
           Check
         </button>
         <p role="status">
-          {told?.body === body && (
+          {result?.body === body && (
             <>
-              <strong class={told.allowed ? 'good' : 'bad'}>{told.allowed ? 'Allowed' : 'Denied'}</strong>:{' '}
-              {spelt(told.because)}
+              <strong class={result.allowed ? 'good' : 'bad'}>{result.allowed ? 'Allowed' : 'Denied'}</strong>:{' '}
+              {escapeBidiControls(result.because)}
             </>
           )}
         </p>
       </form>
-      <CodeLine
-        text={curlOf(CHECK, { method: 'POST', contentType: JSON_TYPE, body })}
+      <CodeSnippet
+        text={buildCurlCommand(CHECK_PATH, { method: 'POST', contentType: JSON_TYPE, body })}
         label="Equivalent curl command"
       />
     </Dialog>

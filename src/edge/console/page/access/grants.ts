@@ -2,11 +2,11 @@
 
 import type { Grant } from '../../../../../openapi/client/types.gen.ts'
 
-export function grantsText(grants: readonly Grant[]): string {
-  return grants.map(grantText).join('; ') || 'none'
+export function formatGrants(grants: readonly Grant[]): string {
+  return grants.map(formatGrant).join('; ') || 'none'
 }
 
-function grantText({ actions, topics = [], groups = [], cluster }: Grant): string {
+function formatGrant({ actions, topics = [], groups = [], cluster }: Grant): string {
   const on = [
     ...(topics.length === 0 ? [] : [`topics ${topics.join(', ')}`]),
     ...(groups.length === 0 ? [] : [`groups ${groups.join(', ')}`]),

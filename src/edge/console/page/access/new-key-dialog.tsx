@@ -3,16 +3,16 @@
 
 import { useState } from 'preact/hooks'
 import type { Grant, NewKey } from '../../../../../openapi/client/types.gen.ts'
-import { JSON_TYPE, send } from '../api/ask.ts'
-import { curlOf } from '../api/curl.ts'
-import { useAction } from '../parts/action.ts'
-import { CodeLine } from '../parts/code-line.tsx'
+import { JSON_TYPE, sendJson } from '../api/ask.ts'
+import { buildCurlCommand } from '../api/curl.ts'
+import { useAsyncAction } from '../parts/action.ts'
+import { CodeSnippet } from '../parts/code-line.tsx'
 import { Dialog } from '../parts/dialog.tsx'
-import { Refusal } from '../parts/notice.tsx'
+import { ErrorNotice } from '../parts/notice.tsx'
 
-type Purpose = 'produce' | 'consume' | 'both' | 'monitor' | 'everything'
+type Role = 'produce' | 'consume' | 'both' | 'monitor' | 'everything'
 
-const PURPOSES: Readonly<Record<Purpose, string>> = {
+const ROLE_LABELS: Readonly<Record<Role, string>> = {
   consume: 'Consumer: read topics and join consumer groups',
   produce: 'Producer: create and write to topics',
   both: 'Producer and consumer',
@@ -22,15 +22,15 @@ const PURPOSES: Readonly<Record<Purpose, string>> = {
 
 interface NewKeyDialogProps {
   readonly onClose: () => void
-  readonly onMade: (key: NewKey) => void
+  readonly onCreated: (key: NewKey) => void
 }
 
-export function NewKeyDialog({ onClose, onMade }: NewKeyDialogProps) {
+export function NewKeyDialog({ onClose, onCreated: onCreated }: NewKeyDialogProps) {
   const [name, setName] = useState('')
-  const [purpose, setPurpose] = useState<Purpose>('consume')
+  const [purpose, setPurpose] = useState<Role>('consume')
   const [topics, setTopics] = useState('*')
   const body = { name, grants: grantsFor(purpose, topics.split(/[\s,]+/).filter(Boolean)) }
-  const { isBusy, error, run } = useAction(async () => onMade(await send('POST', 'v1/keys', body)))
+  const { isBusy, error, run } = useAsyncAction(async () => onCreated(await sendJson('POST', 'v1/keys', body)))
   const isForTopics = purpose === 'produce' || purpose === 'consume' || purpose === 'both'
   return (
     <Dialog title="New API key" onClose={onClose}>
@@ -54,8 +54,8 @@ export function NewKeyDialog({ onClose, onMade }: NewKeyDialogProps) {
         </label>
         <label>
           Role
-          <select value={purpose} onChange={({ currentTarget }) => setPurpose(currentTarget.value as Purpose)}>
-            {Object.entries(PURPOSES).map(([one, words]) => (
+          <select value={purpose} onChange={({ currentTarget }) => setPurpose(currentTarget.value as Role)}>
+            {Object.entries(ROLE_LABELS).map(([one, words]) => (
               <option key={one} value={one}>
                 {words}
               </option>
@@ -77,14 +77,14 @@ export function NewKeyDialog({ onClose, onMade }: NewKeyDialogProps) {
             </small>
           </label>
         )}
-        <Refusal error={error} />
+        <ErrorNotice error={error} />
         <button class="primary" disabled={isBusy}>
           Create key
         </button>
       </form>
       {name !== '' && (
-        <CodeLine
-          text={curlOf('v1/keys', { method: 'POST', contentType: JSON_TYPE, body: JSON.stringify(body) })}
+        <CodeSnippet
+          text={buildCurlCommand('v1/keys', { method: 'POST', contentType: JSON_TYPE, body: JSON.stringify(body) })}
           label="Equivalent curl command"
         />
       )}
@@ -92,7 +92,7 @@ export function NewKeyDialog({ onClose, onMade }: NewKeyDialogProps) {
   )
 }
 
-function grantsFor(purpose: Purpose, topics: string[]): Grant[] {
+function grantsFor(purpose: Role, topics: string[]): Grant[] {
   const reading: Grant = { actions: ['read', 'consume'], topics, groups: ['*'] }
   const writing: Grant = { actions: ['write', 'create'], topics }
   switch (purpose) {

@@ -3,45 +3,45 @@
 
 import { signal } from '@preact/signals'
 import type { Grant, WhoAmI } from '../../../../../openapi/client/types.gen.ts'
-import { ask } from './ask.ts'
-import { keyWanted } from './key.ts'
+import { fetchJson } from './ask.ts'
+import { apiKeyPrompt } from './key.ts'
 
 type Action = Grant['actions'][number]
 
 /** The current user's identity and grants. Null until the broker has responded. */
-export const me = signal<WhoAmI | null>(null)
+export const currentUser = signal<WhoAmI | null>(null)
 
-const AGAIN_MS = 2_000
+const RETRY_INTERVAL_MS = 2_000
 
 /** Loads the current user, retrying until the broker responds. Stops retrying if the broker requires an API key. */
-export async function lookWhoIAm(): Promise<void> {
+export async function loadCurrentUser(): Promise<void> {
   try {
-    me.value = await ask<WhoAmI>('v1/whoami')
+    currentUser.value = await fetchJson<WhoAmI>('v1/whoami')
   } catch {
-    me.value = null
-    if (keyWanted.value === null) setTimeout(() => void lookWhoIAm(), AGAIN_MS)
+    currentUser.value = null
+    if (apiKeyPrompt.value === null) setTimeout(() => void loadCurrentUser(), RETRY_INTERVAL_MS)
   }
 }
 
-export function mayOnTopic(action: Action, topic: string): boolean {
-  return grants().some(({ actions, topics = [] }) => actions.includes(action) && covers(topics, topic))
+export function isAllowedOnTopic(action: Action, topic: string): boolean {
+  return grants().some(({ actions, topics = [] }) => actions.includes(action) && matchesAnyPattern(topics, topic))
 }
 
-export function mayOnGroup(action: Action, group: string): boolean {
-  return grants().some(({ actions, groups = [] }) => actions.includes(action) && covers(groups, group))
+export function isAllowedOnGroup(action: Action, group: string): boolean {
+  return grants().some(({ actions, groups = [] }) => actions.includes(action) && matchesAnyPattern(groups, group))
 }
 
-export function mayOnCluster(action: Action): boolean {
+export function isAllowedOnCluster(action: Action): boolean {
   return grants().some(({ actions, cluster }) => actions.includes(action) && cluster === true)
 }
 
 /** Returns true if the user may perform `action` on at least one topic pattern. */
-export function mayOnSomeTopic(action: Action): boolean {
+export function isAllowedOnSomeTopic(action: Action): boolean {
   return grants().some(({ actions, topics = [] }) => actions.includes(action) && topics.length > 0)
 }
 
 /** The grants that every client has if authentication is off. */
-const ALL: readonly Grant[] = [
+const FULL_ACCESS_GRANTS: readonly Grant[] = [
   {
     actions: [
       ...(['describe', 'read', 'write', 'create', 'alter', 'delete'] as const),
@@ -54,10 +54,10 @@ const ALL: readonly Grant[] = [
 ]
 
 function grants(): readonly Grant[] {
-  if (me.value === null) return []
-  return me.value.access === 'open' ? ALL : me.value.grants
+  if (currentUser.value === null) return []
+  return currentUser.value.access === 'open' ? FULL_ACCESS_GRANTS : currentUser.value.grants
 }
 
-function covers(patterns: readonly string[], name: string): boolean {
+function matchesAnyPattern(patterns: readonly string[], name: string): boolean {
   return patterns.some((pattern) => (pattern.endsWith('*') ? name.startsWith(pattern.slice(0, -1)) : name === pattern))
 }

@@ -4,8 +4,8 @@
 const ROOT = new URL('.', document.baseURI)
 
 /** A template tag that builds a relative API path and URL-encodes each interpolated value. */
-export function path(texts: TemplateStringsArray, ...names: readonly (string | number)[]): string {
-  return texts.reduce((made, text, i) => made + encodeURIComponent(names[i - 1]) + text)
+export function apiPath(texts: TemplateStringsArray, ...names: readonly (string | number)[]): string {
+  return texts.reduce((result, text, i) => result + encodeURIComponent(names[i - 1]) + text)
 }
 
 /**
@@ -13,20 +13,20 @@ export function path(texts: TemplateStringsArray, ...names: readonly (string | n
  */
 export function recordsPath(topic: string, partition: number | null): string {
   return partition === null
-    ? path`v1/topics/${topic}/records`
-    : path`v1/topics/${topic}/partitions/${partition}/records`
+    ? apiPath`v1/topics/${topic}/records`
+    : apiPath`v1/topics/${topic}/partitions/${partition}/records`
 }
 
 /** Appends query parameters to a path, omitting those that are undefined or empty. */
-export function withQuery(to: string, members: Readonly<Record<string, string | number | undefined>>): string {
-  const query = Object.entries(members).flatMap(([name, value]) =>
+export function withQueryParams(to: string, params: Readonly<Record<string, string | number | undefined>>): string {
+  const query = Object.entries(params).flatMap(([name, value]) =>
     value === undefined || value === '' ? [] : [`${name}=${encodeQuery(String(value))}`],
   )
   return query.length === 0 ? to : `${to}?${query.join('&')}`
 }
 
 /** Resolves a relative path to an absolute URL, for curl commands, WebSockets and display. */
-export function absolute(to: string): string {
+export function toAbsoluteUrl(to: string): string {
   return new URL(to, ROOT).href
 }
 

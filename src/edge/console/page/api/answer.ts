@@ -3,10 +3,10 @@
 // a revisited view appears immediately.
 
 import { useEffect, useState } from 'preact/hooks'
-import { askText } from './ask.ts'
-import { keysGiven } from './key.ts'
+import { fetchText } from './ask.ts'
+import { apiKeyVersion } from './key.ts'
 
-export interface Asked<Answer> {
+export interface PolledResource<Answer> {
   /** The latest successful response, or null before the first one. It is kept if later requests fail. */
   readonly answer: Answer | null
   /** The error of the latest request, or null if it succeeded. */
@@ -15,28 +15,28 @@ export interface Asked<Answer> {
   readonly reload: () => void
 }
 
-type Read<Answer> = (text: string) => Answer
+type ParseResponse<Answer> = (text: string) => Answer
 /** Receives the response text when it changes, or the error when a request fails. */
 type Listener = (text: string | null, problem: Error | null) => void
 
-const EVERY_MS = 5_000
-const EVERY_MS_MAX = 60_000
+const POLL_INTERVAL_MS = 5_000
+const POLL_INTERVAL_MS_MAX = 60_000
 /**
  * Poll interval for lists that are not sorted by name. The broker must scan every entry to sort them, and it samples
  * rates only every ten seconds.
  */
-export const SORTED_EVERY_MS = 15_000
-const KEPT_MAX = 50
+export const SORTED_LIST_POLL_INTERVAL_MS = 15_000
+const CACHE_ENTRIES_MAX = 50
 
 /**
  * Polls the relative path `to`, or nothing if it is null. `read` parses responses that contain records and must be the
  * same function on every render.
  */
-export function useAnswer<Answer>(
+export function usePolledResource<Answer>(
   to: string | null,
-  everyMs = EVERY_MS,
-  read: Read<Answer> = JSON.parse,
-): Asked<Answer> {
+  everyMs = POLL_INTERVAL_MS,
+  read: ParseResponse<Answer> = JSON.parse,
+): PolledResource<Answer> {
   const [state, setState] = useState<State<Answer>>(() => stateOf(to, read))
   useEffect(() => {
     if (to === null) return
@@ -49,23 +49,23 @@ export function useAnswer<Answer>(
     return poll.listen(listener, everyMs)
   }, [to, everyMs])
   const { answer, problem } = state.to === to ? state : stateOf(to, read)
-  return { answer, problem, reload: () => to !== null && polls.get(to)?.now() }
+  return { answer, problem, reload: () => to !== null && polls.get(to)?.refresh() }
 }
 
-type State<Answer> = Omit<Asked<Answer>, 'reload'> & { readonly to: string | null }
+type State<Answer> = Omit<PolledResource<Answer>, 'reload'> & { readonly to: string | null }
 
-function stateOf<Answer>(to: string | null, read: Read<Answer>): State<Answer> {
-  const text = to === null ? undefined : kept.get(to)
+function stateOf<Answer>(to: string | null, read: ParseResponse<Answer>): State<Answer> {
+  const text = to === null ? undefined : responseCache.get(to)
   return { to, answer: text === undefined ? null : read(text), problem: null }
 }
 
 /** Cached response texts by path, least recently fetched first. */
-const kept = new Map<string, string>()
+const responseCache = new Map<string, string>()
 
-function keep(to: string, text: string): void {
-  kept.delete(to)
-  kept.set(to, text)
-  if (kept.size > KEPT_MAX) kept.delete(kept.keys().next().value!)
+function cacheResponse(to: string, text: string): void {
+  responseCache.delete(to)
+  responseCache.set(to, text)
+  if (responseCache.size > CACHE_ENTRIES_MAX) responseCache.delete(responseCache.keys().next().value!)
 }
 
 /** The active polls by path. */
@@ -77,12 +77,12 @@ class Poll {
   readonly #listeners = new Map<Listener, number>()
   #failures = 0
   #timer = 0
-  #turn = 0
+  #requestSequence = 0
 
   constructor(to: string) {
     this.#to = to
     polls.set(to, this)
-    this.now()
+    this.refresh()
   }
 
   /** Adds a listener and returns a function that removes it. The poll stops when its last listener is removed. */
@@ -96,35 +96,35 @@ class Poll {
     }
   }
 
-  now(): void {
+  refresh(): void {
     clearTimeout(this.#timer)
-    void this.#ask()
+    void this.#fetch()
   }
 
-  async #ask(): Promise<void> {
-    const turn = ++this.#turn
-    const [text, problem] = await askText(this.#to).then(
+  async #fetch(): Promise<void> {
+    const sequence = ++this.#requestSequence
+    const [text, problem] = await fetchText(this.#to).then(
       (answered) => [answered, null] as const,
       (error: Error) => [null, error] as const,
     )
     // Discard the response if the poll has stopped or a newer request has started.
-    if (polls.get(this.#to) !== this || turn !== this.#turn) return
-    const isNews = problem !== null || this.#failures > 0 || text !== kept.get(this.#to)
-    if (text !== null) keep(this.#to, text)
+    if (polls.get(this.#to) !== this || sequence !== this.#requestSequence) return
+    const hasChanged = problem !== null || this.#failures > 0 || text !== responseCache.get(this.#to)
+    if (text !== null) cacheResponse(this.#to, text)
     this.#failures = problem === null ? 0 : this.#failures + 1
-    if (isNews) for (const listener of this.#listeners.keys()) listener(text, problem)
+    if (hasChanged) for (const listener of this.#listeners.keys()) listener(text, problem)
     if (document.visibilityState !== 'visible') return
     const everyMs = Math.min(...this.#listeners.values()) * 2 ** this.#failures
-    this.#timer = window.setTimeout(() => this.now(), Math.min(everyMs, EVERY_MS_MAX))
+    this.#timer = window.setTimeout(() => this.refresh(), Math.min(everyMs, POLL_INTERVAL_MS_MAX))
   }
 }
 
-function askAll(): void {
-  for (const poll of polls.values()) poll.now()
+function refreshAll(): void {
+  for (const poll of polls.values()) poll.refresh()
 }
 
 // Poll again after a key change, because the new key may allow requests that were rejected.
-keysGiven.subscribe(askAll)
+apiKeyVersion.subscribe(refreshAll)
 document.addEventListener('visibilitychange', () => {
-  if (document.visibilityState === 'visible') askAll()
+  if (document.visibilityState === 'visible') refreshAll()
 })

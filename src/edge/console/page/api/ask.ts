@@ -2,10 +2,10 @@
 // reported in one banner at the top of the page until it responds again.
 
 import { signal } from '@preact/signals'
-import { keyHeaders, keyWanted } from './key.ts'
+import { authorizationHeaders, apiKeyPrompt } from './key.ts'
 
 /** The fields of a problem document (RFC 9457) that the console uses. */
-export interface Problem {
+export interface ProblemDocument {
   readonly title: string
   readonly code: string
   readonly detail?: string
@@ -13,7 +13,7 @@ export interface Problem {
   readonly errors?: readonly { readonly pointer: string; readonly message: string }[]
 }
 
-export interface Sent {
+export interface ApiRequestOptions {
   readonly method?: 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE'
   readonly contentType?: string
   readonly body?: string
@@ -22,29 +22,33 @@ export interface Sent {
 }
 
 /** An error response from the broker. Any other error means that no response arrived. */
-export class Refused extends Error {
-  readonly problem: Problem
+export class ApiError extends Error {
+  readonly problem: ProblemDocument
   /** The ID that identifies the request in the broker's log. */
   readonly requestId: string | null
 
-  constructor(problem: Problem, requestId: string | null) {
-    super(wordsOf(problem))
+  constructor(problem: ProblemDocument, requestId: string | null) {
+    super(formatProblem(problem))
     this.problem = problem
     this.requestId = requestId
   }
 }
 
 /** The time since which the broker has been unreachable, or null while it responds. */
-export const silentSince = signal<number | null>(null)
+export const brokerUnreachableSince = signal<number | null>(null)
 
 /** Sends a request and returns the parsed JSON response. */
-export async function ask<Answer>(to: string, sent: Sent = {}): Promise<Answer> {
-  return JSON.parse(await askText(to, sent)) as Answer
+export async function fetchJson<Answer>(to: string, sent: ApiRequestOptions = {}): Promise<Answer> {
+  return JSON.parse(await fetchText(to, sent)) as Answer
 }
 
 /** Sends a request with an optional JSON body and returns the parsed JSON response. */
-export function send<Answer>(method: 'POST' | 'PUT' | 'PATCH' | 'DELETE', to: string, body?: unknown): Promise<Answer> {
-  return ask(to, body === undefined ? { method } : { method, contentType: JSON_TYPE, body: JSON.stringify(body) })
+export function sendJson<Answer>(
+  method: 'POST' | 'PUT' | 'PATCH' | 'DELETE',
+  to: string,
+  body?: unknown,
+): Promise<Answer> {
+  return fetchJson(to, body === undefined ? { method } : { method, contentType: JSON_TYPE, body: JSON.stringify(body) })
 }
 
 export const JSON_TYPE = 'application/json'
@@ -52,24 +56,24 @@ export const JSON_TYPE = 'application/json'
 /**
  * Sends a request and returns the response text. Throws `ApiError` for any error status, including one from a proxy.
  */
-export async function askText(to: string, sent: Sent = {}): Promise<string> {
-  const response = await answerOf(to, sent)
+export async function fetchText(to: string, sent: ApiRequestOptions = {}): Promise<string> {
+  const response = await fetchResponse(to, sent)
   const text = await response.text()
   if (response.ok) return text
-  throw refusalOf(response, text)
+  throw toApiError(response, text)
 }
 
 /** Sends a GET request and returns the response body as bytes. */
-export async function askBytes(to: string): Promise<Uint8Array> {
-  const response = await answerOf(to, {})
+export async function fetchBytes(to: string): Promise<Uint8Array> {
+  const response = await fetchResponse(to, {})
   if (response.ok) return new Uint8Array(await response.arrayBuffer())
-  throw refusalOf(response, await response.text())
+  throw toApiError(response, await response.text())
 }
 
 /** Streams an NDJSON response and calls `onLine` for each line, until the response ends or `aborted` fires. */
-export async function askLines(to: string, aborted: AbortSignal, onLine: (line: string) => void): Promise<void> {
-  const response = await answerOf(to, { accept: 'application/x-ndjson', aborted })
-  if (!response.ok) throw refusalOf(response, await response.text())
+export async function fetchLines(to: string, aborted: AbortSignal, onLine: (line: string) => void): Promise<void> {
+  const response = await fetchResponse(to, { accept: 'application/x-ndjson', aborted })
+  if (!response.ok) throw toApiError(response, await response.text())
   let rest = ''
   for await (const text of response.body!.pipeThrough(new TextDecoderStream())) {
     const lines = (rest + text).split('\n')
@@ -78,16 +82,16 @@ export async function askLines(to: string, aborted: AbortSignal, onLine: (line: 
   }
 }
 
-interface Asking extends Sent {
+interface FetchOptions extends ApiRequestOptions {
   readonly accept?: string
   readonly aborted?: AbortSignal
 }
 
-async function answerOf(to: string, asking: Asking): Promise<Response> {
-  const { method = 'GET', contentType, body, accept, aborted } = asking
+async function fetchResponse(to: string, options: FetchOptions): Promise<Response> {
+  const { method = 'GET', contentType, body, accept, aborted } = options
   const headers = {
-    ...asking.headers,
-    ...keyHeaders(),
+    ...options.headers,
+    ...authorizationHeaders(),
     ...(contentType !== undefined && { 'content-type': contentType }),
     ...(accept !== undefined && { accept }),
   }
@@ -98,29 +102,29 @@ async function answerOf(to: string, asking: Asking): Promise<Response> {
       ...(body !== undefined && { body }),
       ...(aborted !== undefined && { signal: aborted }),
     })
-    silentSince.value = null
+    brokerUnreachableSince.value = null
     return response
   } catch (error) {
     if (aborted?.aborted === true) throw error
-    silentSince.value ??= Date.now()
+    brokerUnreachableSince.value ??= Date.now()
     throw new Error('Cannot connect to the broker')
   }
 }
 
-function refusalOf(response: Response, text: string): Refused {
-  const problem = problemIn(text) ?? {
+function toApiError(response: Response, text: string): ApiError {
+  const problem = parseProblem(text) ?? {
     title: `The request failed with HTTP status ${response.status}`,
     code: 'internal',
   }
-  if (response.status === 401) keyWanted.value = wordsOf(problem)
-  return new Refused(problem, response.headers.get('naru-request-id'))
+  if (response.status === 401) apiKeyPrompt.value = formatProblem(problem)
+  return new ApiError(problem, response.headers.get('naru-request-id'))
 }
 
-function problemIn(text: string): Problem | null {
+function parseProblem(text: string): ProblemDocument | null {
   try {
     const value: unknown = JSON.parse(text)
     return typeof value === 'object' && value !== null && 'code' in value && 'title' in value
-      ? (value as Problem)
+      ? (value as ProblemDocument)
       : null
   } catch {
     return null
@@ -128,7 +132,7 @@ function problemIn(text: string): Problem | null {
 }
 
 /** Formats a problem's detail, followed by each field error and its JSON Pointer. */
-export function wordsOf({ title, detail, errors = [] }: Problem): string {
-  const places = errors.map(({ pointer, message }) => (pointer === '' ? message : `${pointer}: ${message}`))
-  return [detail ?? title, ...places].join('. ')
+export function formatProblem({ title, detail, errors = [] }: ProblemDocument): string {
+  const fieldErrors = errors.map(({ pointer, message }) => (pointer === '' ? message : `${pointer}: ${message}`))
+  return [detail ?? title, ...fieldErrors].join('. ')
 }

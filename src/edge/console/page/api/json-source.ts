@@ -4,13 +4,13 @@
 // The broker has already validated the text, so this scanner does not check for syntax errors.
 
 /** The range that a value occupies in the JSON text. `to` is exclusive. */
-export interface Span {
+export interface JsonSpan {
   readonly from: number
   readonly to: number
 }
 
 /** An object field, with its decoded name and the range of its unparsed value. */
-export interface Member extends Span {
+export interface JsonField extends JsonSpan {
   readonly name: string
 }
 
@@ -23,40 +23,40 @@ const OBJECT = 0x7b
 const OBJECT_END = 0x7d
 
 /** Iterates over the fields of the object that starts at `at`. */
-export function* membersOf(text: string, at = 0): Generator<Member> {
-  let next = afterSpace(text, afterSpace(text, at) + 1)
+export function* scanObjectFields(text: string, at = 0): Generator<JsonField> {
+  let next = skipWhitespace(text, skipWhitespace(text, at) + 1)
   while (text.charCodeAt(next) !== OBJECT_END) {
     const nameTo = endOfString(text, next)
-    const name = nameIn(text.slice(next, nameTo))
-    const from = afterSpace(text, afterSpace(text, nameTo) + 1)
+    const name = decodeFieldName(text.slice(next, nameTo))
+    const from = skipWhitespace(text, skipWhitespace(text, nameTo) + 1)
     const to = endOfValue(text, from)
     yield { name, from, to }
-    next = afterComma(text, to)
+    next = skipComma(text, to)
   }
 }
 
 /** Iterates over the elements of the array that starts at `at`. */
-export function* elementsOf(text: string, at = 0): Generator<Span> {
-  let from = afterSpace(text, afterSpace(text, at) + 1)
+export function* scanArrayElements(text: string, at = 0): Generator<JsonSpan> {
+  let from = skipWhitespace(text, skipWhitespace(text, at) + 1)
   while (text.charCodeAt(from) !== LIST_END) {
     const to = endOfValue(text, from)
     yield { from, to }
-    from = afterComma(text, to)
+    from = skipComma(text, to)
   }
 }
 
 /** Decodes a quoted field name. Only the rare names that contain escapes need `JSON.parse`. */
-function nameIn(written: string): string {
+function decodeFieldName(written: string): string {
   return written.includes('\\') ? (JSON.parse(written) as string) : written.slice(1, -1)
 }
 
-function afterComma(text: string, at: number): number {
-  const next = afterSpace(text, at)
-  return text.charCodeAt(next) === COMMA ? afterSpace(text, next + 1) : next
+function skipComma(text: string, at: number): number {
+  const next = skipWhitespace(text, at)
+  return text.charCodeAt(next) === COMMA ? skipWhitespace(text, next + 1) : next
 }
 
 /** Skips whitespace. Every JSON whitespace character is at most 0x20, and every token starts with a higher one. */
-function afterSpace(text: string, at: number): number {
+function skipWhitespace(text: string, at: number): number {
   let next = at
   while (text.charCodeAt(next) <= 0x20) next++
   return next

@@ -6,23 +6,23 @@ import { signal } from '@preact/signals'
 let key: string | null = null
 
 /** The broker's message from its last 401 response, or null if no key is currently required. */
-export const keyWanted = signal<string | null>(null)
+export const apiKeyPrompt = signal<string | null>(null)
 
 /** Incremented whenever the user enters a key, so that rejected requests are retried. */
-export const keysGiven = signal(0)
+export const apiKeyVersion = signal(0)
 
-export function giveKey(text: string): void {
+export function setApiKey(text: string): void {
   key = text
-  keyWanted.value = null
-  keysGiven.value++
+  apiKeyPrompt.value = null
+  apiKeyVersion.value++
 }
 
-export function hasKey(): boolean {
+export function hasApiKey(): boolean {
   return key !== null
 }
 
 /** Returns the `Authorization` header, or no headers if no key is set. */
-export function keyHeaders(): Record<string, string> {
+export function authorizationHeaders(): Record<string, string> {
   return key === null ? {} : { authorization: `Bearer ${key}` }
 }
 
@@ -30,7 +30,7 @@ export function keyHeaders(): Record<string, string> {
  * Returns the WebSocket subprotocols. The key is sent as a subprotocol because browsers cannot set headers on a
  * WebSocket.
  */
-export function socketProtocols(): string[] {
+export function webSocketSubprotocols(): string[] {
   if (key === null) return ['naru.v1.json']
   const text = btoa(key).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')
   return ['naru.v1.json', `bearer.${text}`]

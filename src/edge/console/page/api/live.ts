@@ -5,14 +5,14 @@
 // Credit limits the data in flight from the broker. A connection that misses the broker's heartbeats is treated as
 // dead. The browser's offline status is ignored, because the broker may run on the same host.
 
-import { absolute, recordsPath, withQuery } from './address.ts'
-import { lookWhoIAm } from './access.ts'
-import { type Problem, send } from './ask.ts'
-import { hasKey, socketProtocols } from './key.ts'
-import { readAnswer, type ShownRecord } from './record.ts'
+import { toAbsoluteUrl, recordsPath, withQueryParams } from './address.ts'
+import { loadCurrentUser } from './access.ts'
+import { type ProblemDocument, sendJson } from './ask.ts'
+import { hasApiKey, webSocketSubprotocols } from './key.ts'
+import { parseRecordsResponse, type ConsoleRecord } from './record.ts'
 
 /** A jump in the read position, caused by retention or by the recreation of the topic. */
-export interface Reset {
+export interface PositionReset {
   readonly partition: number | null
   readonly from: number | null
   readonly to: number | null
@@ -20,14 +20,14 @@ export interface Reset {
 }
 
 /** The connection state shown to the user. `waiting` reconnects automatically, and `ended` does not. */
-export type LiveState =
+export type SubscriptionState =
   | { kind: 'connecting' }
   | { kind: 'live'; over: 'WebSocket' | 'EventSource' }
-  | { kind: 'waiting'; problem: Problem | null }
-  | { kind: 'ended'; problem: Problem }
+  | { kind: 'waiting'; problem: ProblemDocument | null }
+  | { kind: 'ended'; problem: ProblemDocument }
   | { kind: 'paused' }
 
-export interface Wanted {
+export interface SubscriptionOptions {
   readonly topic: string
   /** The partition to read, or null for all partitions. */
   readonly partition: number | null
@@ -36,21 +36,21 @@ export interface Wanted {
   readonly tags: readonly string[]
 }
 
-export interface LiveListener {
-  onRecords(records: readonly ShownRecord[]): void
-  onReset(reset: Reset): void
-  onState(state: LiveState): void
+export interface SubscriptionListener {
+  onRecords(records: readonly ConsoleRecord[]): void
+  onReset(reset: PositionReset): void
+  onState(state: SubscriptionState): void
 }
 
 /** A message from either transport. Its kind is in `op` for a WebSocket and in `type` for an EventSource. */
 type Message = {
   op?: string
   type?: string
-  problem?: Problem
+  problem?: ProblemDocument
   cursor?: string
-} & Partial<Reset>
+} & Partial<PositionReset>
 
-const SUB = 'page'
+const SUBSCRIPTION_ID = 'page'
 const CREDIT = { records: 1_000, bytes: 1024 * 1024 }
 const BACKOFF_MS = 250
 const BACKOFF_MS_MAX = 5_000
@@ -63,24 +63,24 @@ const PONG_MS_MAX = 3_000
  * Close codes from this value upward are rejections and end the subscription. Lower codes indicate a restart, a slow
  * reader or a lost connection, and the subscription resumes.
  */
-const REFUSED_FROM = 4400
-const CREDENTIAL_ENDED = 4401
+const REJECTION_CLOSE_CODE_MIN = 4400
+const CREDENTIAL_EXPIRED_CLOSE_CODE = 4401
 
 const encoder = new TextEncoder()
 
-export class Live {
-  readonly #wanted: Wanted
-  readonly #listener: LiveListener
+export class LiveSubscription {
+  readonly #options: SubscriptionOptions
+  readonly #listener: SubscriptionListener
   #cursor: string | null = null
   #connection: WebSocket | EventSource | null = null
   #isStopped = true
   #failures = 0
-  #retry = 0
-  #watch = 0
-  readonly #lookNow = (): void => this.#look()
+  #retryTimer = 0
+  #silenceTimer = 0
+  readonly #onPageWake = (): void => this.#checkConnection()
 
-  constructor(wanted: Wanted, listener: LiveListener) {
-    this.#wanted = wanted
+  constructor(wanted: SubscriptionOptions, listener: SubscriptionListener) {
+    this.#options = wanted
     this.#listener = listener
   }
 
@@ -88,8 +88,8 @@ export class Live {
   start(): void {
     if (!this.#isStopped) return
     this.#isStopped = false
-    addEventListener('online', this.#lookNow)
-    document.addEventListener('visibilitychange', this.#lookNow)
+    addEventListener('online', this.#onPageWake)
+    document.addEventListener('visibilitychange', this.#onPageWake)
     this.#connect()
   }
 
@@ -103,61 +103,63 @@ export class Live {
     const overSocket = this.#failures % (ATTEMPTS_OVER_SOCKET + 1) < ATTEMPTS_OVER_SOCKET
     if (overSocket) this.#openSocket()
     else void this.#openStream()
-    this.#listen(SILENCE_MS_MAX)
+    this.#resetSilenceTimer(SILENCE_MS_MAX)
   }
 
   #openSocket(): void {
-    const { topic, partition, start, tags } = this.#wanted
-    const socket = new WebSocket(absolute('v1/ws').replace('http', 'ws'), socketProtocols())
+    const { topic, partition, start, tags } = this.#options
+    const socket = new WebSocket(toAbsoluteUrl('v1/ws').replace('http', 'ws'), webSocketSubprotocols())
     this.#connection = socket
     socket.onopen = () => {
-      const place = this.#cursor === null ? start : { cursor: this.#cursor }
+      const position = this.#cursor === null ? start : { cursor: this.#cursor }
       const only = { ...(partition !== null && { partition }), ...(tags.length > 0 && { tags }) }
-      socket.send(JSON.stringify({ op: 'subscribe', id: SUB, topics: [topic], ...place, ...only, credit: CREDIT }))
+      socket.send(
+        JSON.stringify({ op: 'subscribe', id: SUBSCRIPTION_ID, topics: [topic], ...position, ...only, credit: CREDIT }),
+      )
     }
     socket.onmessage = ({ data }: MessageEvent<string>) => {
       if (socket !== this.#connection) return
-      const message = readAnswer<Message>(data)
-      this.#take(message, 'WebSocket')
+      const message = parseRecordsResponse<Message>(data)
+      this.#handleMessage(message, 'WebSocket')
       if (message.op === 'records' && socket === this.#connection) {
         const records = message.records.length
-        socket.send(JSON.stringify({ op: 'credit', sub: SUB, records, bytes: encoder.encode(data).length }))
+        socket.send(JSON.stringify({ op: 'credit', sub: SUBSCRIPTION_ID, records, bytes: encoder.encode(data).length }))
       }
     }
     socket.onclose = ({ code, reason }) => {
       if (socket !== this.#connection) return
-      if (code < REFUSED_FROM) return this.#lost(null)
+      if (code < REJECTION_CLOSE_CODE_MIN) return this.#scheduleReconnect(null)
       // The key is no longer valid. Reload the user, so that the page immediately prompts for a new key.
-      if (code === CREDENTIAL_ENDED) void lookWhoIAm()
+      if (code === CREDENTIAL_EXPIRED_CLOSE_CODE) void loadCurrentUser()
       this.#end({ kind: 'ended', problem: { title: reason, code: String(code) } })
     }
   }
 
   /** Opens an EventSource. It cannot send an API key, so a ticket is passed in the URL if a key is set. */
   async #openStream(): Promise<void> {
-    const { topic, partition, start, tags } = this.#wanted
+    const { topic, partition, start, tags } = this.#options
     const failures = this.#failures
-    const ticket = hasKey() ? await ticketFor(topic) : undefined
+    const ticket = hasApiKey() ? await requestTicket(topic) : undefined
     if (this.#isStopped || failures !== this.#failures) return
-    const place = this.#cursor === null ? start : { cursor: this.#cursor }
-    const asked = withQuery(recordsPath(topic, partition), { ...place, tags: tags.join(','), ticket })
-    const stream = new EventSource(absolute(asked))
+    const position = this.#cursor === null ? start : { cursor: this.#cursor }
+    const url = withQueryParams(recordsPath(topic, partition), { ...position, tags: tags.join(','), ticket })
+    const stream = new EventSource(toAbsoluteUrl(url))
     this.#connection = stream
     for (const type of ['records', 'position', 'reset', 'problem', 'drain']) {
       stream.addEventListener(type, ({ data }: MessageEvent<string>) => {
-        if (stream === this.#connection) this.#take(readAnswer<Message>(data), 'EventSource')
+        if (stream === this.#connection) this.#handleMessage(parseRecordsResponse<Message>(data), 'EventSource')
       })
     }
     stream.onerror = () => {
       if (stream !== this.#connection) return
       // An EventSource reconnects automatically from its last event ID, unless the broker rejected it.
-      if (stream.readyState === EventSource.CLOSED) this.#lost(null)
+      if (stream.readyState === EventSource.CLOSED) this.#scheduleReconnect(null)
       else this.#listener.onState({ kind: 'waiting', problem: null })
     }
   }
 
-  #take(message: Message & { records: ShownRecord[] }, over: 'WebSocket' | 'EventSource'): void {
-    this.#listen(SILENCE_MS_MAX)
+  #handleMessage(message: Message & { records: ConsoleRecord[] }, over: 'WebSocket' | 'EventSource'): void {
+    this.#resetSilenceTimer(SILENCE_MS_MAX)
     switch (message.op ?? message.type ?? '') {
       case 'subscribed':
       case 'position':
@@ -168,11 +170,11 @@ export class Live {
         this.#listener.onRecords(message.records)
         break
       case 'reset':
-        this.#listener.onReset(message as Reset)
+        this.#listener.onReset(message as PositionReset)
         break
       case 'error':
         return message.problem!.retryable === true
-          ? this.#lost(message.problem!)
+          ? this.#scheduleReconnect(message.problem!)
           : this.#end({ kind: 'ended', problem: message.problem! })
       case 'problem':
         this.#listener.onState({ kind: 'waiting', problem: message.problem! })
@@ -188,50 +190,50 @@ export class Live {
   }
 
   /** Schedules a reconnect with exponential backoff. Jitter keeps many pages from reconnecting at the same time. */
-  #lost(problem: Problem | null): void {
+  #scheduleReconnect(problem: ProblemDocument | null): void {
     this.#disconnect()
     this.#failures++
     this.#listener.onState({ kind: 'waiting', problem })
     const backoffMs = Math.min(BACKOFF_MS * 2 ** (this.#failures - 1), BACKOFF_MS_MAX)
-    this.#retry = window.setTimeout(() => this.#connect(), backoffMs * (0.5 + Math.random() / 2))
+    this.#retryTimer = window.setTimeout(() => this.#connect(), backoffMs * (0.5 + Math.random() / 2))
   }
 
   /** Stops the subscription until `start` is called again. */
-  #end(state: LiveState): void {
+  #end(state: SubscriptionState): void {
     if (this.#isStopped) return
     this.#isStopped = true
-    removeEventListener('online', this.#lookNow)
-    document.removeEventListener('visibilitychange', this.#lookNow)
-    clearTimeout(this.#retry)
+    removeEventListener('online', this.#onPageWake)
+    document.removeEventListener('visibilitychange', this.#onPageWake)
+    clearTimeout(this.#retryTimer)
     this.#disconnect()
     this.#listener.onState(state)
   }
 
   #disconnect(): void {
-    clearTimeout(this.#watch)
+    clearTimeout(this.#silenceTimer)
     this.#connection?.close()
     this.#connection = null
   }
 
   /** Restarts the timer that treats the connection as lost if no message arrives within `withinMs`. */
-  #listen(withinMs: number): void {
-    clearTimeout(this.#watch)
-    this.#watch = window.setTimeout(() => this.#lost(null), withinMs)
+  #resetSilenceTimer(withinMs: number): void {
+    clearTimeout(this.#silenceTimer)
+    this.#silenceTimer = window.setTimeout(() => this.#scheduleReconnect(null), withinMs)
   }
 
   /**
    * Runs when the page's visibility changes or the host comes online. Reconnects without waiting for the backoff, or
    * pings an open WebSocket with a short timeout.
    */
-  #look(): void {
+  #checkConnection(): void {
     const connection = this.#connection
     if (connection === null) {
-      clearTimeout(this.#retry)
+      clearTimeout(this.#retryTimer)
       return this.#connect()
     }
     if (!(connection instanceof WebSocket) || connection.readyState !== WebSocket.OPEN) return
     connection.send(JSON.stringify({ op: 'ping', id: 'look' }))
-    this.#listen(PONG_MS_MAX)
+    this.#resetSilenceTimer(PONG_MS_MAX)
   }
 }
 
@@ -239,8 +241,8 @@ export class Live {
  * Requests a read ticket for the topic. Returns undefined on failure, in which case the broker's rejection of the
  * stream reports the error.
  */
-function ticketFor(topic: string): Promise<string | undefined> {
-  return send<{ ticket: string }>('POST', 'v1/tickets', { topics: [topic] }).then(
+function requestTicket(topic: string): Promise<string | undefined> {
+  return sendJson<{ ticket: string }>('POST', 'v1/tickets', { topics: [topic] }).then(
     ({ ticket }) => ticket,
     () => undefined,
   )

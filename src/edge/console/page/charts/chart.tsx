@@ -3,15 +3,15 @@
 
 import { useEffect, useRef } from 'preact/hooks'
 import uPlot from 'uplot'
-import { bytes, clock, short, span } from '../parts/format.ts'
-import { look, zone } from '../preferences.ts'
-import type { Lines } from './series.ts'
+import { formatBytes, formatTimeOfDay, formatCompactNumber, formatDuration } from '../parts/format.ts'
+import { themeVersion, selectedTimeZone } from '../preferences.ts'
+import type { ChartSeries } from './series.ts'
 
-export interface ChartProps {
+export interface TimeSeriesChartProps {
   readonly title: string
   /** The label of each line. A chart with a single line can use an empty label. */
   readonly names: readonly string[]
-  readonly lines: Lines
+  readonly lines: ChartSeries
   readonly unit: Unit
   readonly asTable?: boolean
 }
@@ -25,15 +25,15 @@ const POWERS_OF_2 = Array.from({ length: 50 }, (_, i) => 2 ** i)
  * spike. `steps` lists the allowed grid intervals.
  */
 const UNITS = {
-  count: { format: short, topMin: 10 },
-  bytes: { format: bytes, topMin: 1024, steps: POWERS_OF_2 },
-  ms: { format: span, topMin: 10 },
+  count: { format: formatCompactNumber, topMin: 10 },
+  bytes: { format: formatBytes, topMin: 1024, steps: POWERS_OF_2 },
+  ms: { format: formatDuration, topMin: 10 },
   cores: { format: (value: number) => value.toFixed(2), topMin: 1 },
 } satisfies Readonly<Record<string, { format(value: number): string; topMin: number; steps?: number[] }>>
 
 const HEIGHT_PX = 118
 
-export function Chart(props: ChartProps) {
+export function TimeSeriesChart(props: TimeSeriesChartProps) {
   const { title, names, lines, asTable = false, unit } = props
   const { format } = UNITS[unit]
   const latest = lines.values.map((values) => values.findLast((value) => value !== null) ?? null)
@@ -58,15 +58,15 @@ export function Chart(props: ChartProps) {
   )
 }
 
-function Plot({ lines, unit }: ChartProps) {
-  const place = useRef<HTMLDivElement>(null)
+function Plot({ lines, unit }: TimeSeriesChartProps) {
+  const container = useRef<HTMLDivElement>(null)
   const plot = useRef<uPlot | null>(null)
   const shown = useRef(lines)
   shown.current = lines
   // Recreate the plot if the theme or time zone changes, because its colours and axis labels depend on them.
-  const dress = `${look.value} ${zone.value}`
+  const appearance = `${themeVersion.value} ${selectedTimeZone.value}`
   useEffect(() => {
-    const element = place.current!
+    const element = container.current!
     const scales: uPlot.Scales = {
       x: { range: () => [...shown.current.range] },
       y: { range: (_, _min, max) => [0, Math.max(max * 1.1, UNITS[unit].topMin)] },
@@ -81,12 +81,12 @@ function Plot({ lines, unit }: ChartProps) {
       drawn.destroy()
       plot.current = null
     }
-  }, [dress, lines.values.length])
+  }, [appearance, lines.values.length])
   useEffect(() => plot.current?.setData(dataOf(lines)), [lines])
-  return <div class="plot" ref={place} aria-hidden="true" />
+  return <div class="plot" ref={container} aria-hidden="true" />
 }
 
-function dataOf({ times, values }: Lines): uPlot.AlignedData {
+function dataOf({ times, values }: ChartSeries): uPlot.AlignedData {
   return [times, ...values] as uPlot.AlignedData
 }
 
@@ -102,9 +102,11 @@ function optionsOf(element: HTMLElement, count: number, unit: Unit): uPlot.Optio
     legend: { show: false },
     cursor: { show: false },
     padding: [6, 18, 0, 0],
-    ...(zone.value === 'UTC' && { tzDate: (seconds) => uPlot.tzDate(new Date(seconds * 1_000), 'Etc/UTC') }),
+    ...(selectedTimeZone.value === 'UTC' && {
+      tzDate: (seconds) => uPlot.tzDate(new Date(seconds * 1_000), 'Etc/UTC'),
+    }),
     axes: [
-      { ...axis, grid: { show: false }, size: 22, space: 70, values: (_, times) => times.map(timeText) },
+      { ...axis, grid: { show: false }, size: 22, space: 70, values: (_, times) => times.map(formatAxisTime) },
       { ...axis, grid, size: 56, space: 30, values: (_, values) => values.map(format), ...(steps && { incrs: steps }) },
     ],
     series: [
@@ -119,13 +121,13 @@ function optionsOf(element: HTMLElement, count: number, unit: Unit): uPlot.Optio
   }
 }
 
-function timeText(seconds: number): string {
-  return clock(seconds * 1_000).slice(0, 5)
+function formatAxisTime(seconds: number): string {
+  return formatTimeOfDay(seconds * 1_000).slice(0, 5)
 }
 
 const ROWS_MAX = 60
 
-function ValueTable({ title, names, lines, unit }: ChartProps) {
+function ValueTable({ title, names, lines, unit }: TimeSeriesChartProps) {
   const { format } = UNITS[unit]
   const step = Math.ceil(lines.times.length / ROWS_MAX)
   const shown = lines.times.map((time, at) => ({ time, at })).filter(({ at }) => at % step === 0)
@@ -145,7 +147,7 @@ function ValueTable({ title, names, lines, unit }: ChartProps) {
         <tbody>
           {shown.reverse().map(({ time, at }) => (
             <tr key={time}>
-              <td>{clock(time * 1_000).slice(0, 8)}</td>
+              <td>{formatTimeOfDay(time * 1_000).slice(0, 8)}</td>
               {lines.values.map((values, i) => (
                 <td key={i} class="number">
                   {values[at] === null ? '–' : format(values[at])}

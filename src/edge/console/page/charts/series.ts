@@ -2,13 +2,13 @@
 // brokers, so rates and counts are summed, and latencies use the maximum.
 
 import type { Stats } from '../../../../../openapi/client/types.gen.ts'
-import { useAnswer } from '../api/answer.ts'
-import { withQuery } from '../api/address.ts'
+import { usePolledResource } from '../api/answer.ts'
+import { withQueryParams } from '../api/address.ts'
 
 type Values = readonly (number | null)[]
 
 /** Chart lines that share one time axis, in Unix seconds as the chart library requires. */
-export interface Lines {
+export interface ChartSeries {
   /** The visible time range, which may include periods without samples. */
   readonly range: readonly [from: number, to: number]
   readonly times: readonly number[]
@@ -16,28 +16,31 @@ export interface Lines {
 }
 
 /** The selectable time ranges, spelled as in the `since` query parameter. */
-export type Span = '10m' | '4h' | '7d'
-const SECONDS: Readonly<Record<Span, number>> = { '10m': 600, '4h': 14_400, '7d': 604_800 }
+export type StatsTimeRange = '10m' | '4h' | '7d'
+const RANGE_SECONDS: Readonly<Record<StatsTimeRange, number>> = { '10m': 600, '4h': 14_400, '7d': 604_800 }
 /** Poll interval for each time range. Longer ranges have coarser samples and change less often. */
-const EVERY_MS: Readonly<Record<Span, number>> = { '10m': 5_000, '4h': 30_000, '7d': 60_000 }
+const POLL_INTERVAL_MS: Readonly<Record<StatsTimeRange, number>> = { '10m': 5_000, '4h': 30_000, '7d': 60_000 }
 
-interface Of {
+interface StatsScope {
   readonly broker?: number
   readonly topic?: string
   readonly group?: string
 }
 
-export function useStats(of: Of, span: Span = '10m'): Stats | null {
-  return useAnswer<Stats>(withQuery('v1/stats', { ...of, since: span }), EVERY_MS[span]).answer
+export function useStats(of: StatsScope, span: StatsTimeRange = '10m'): Stats | null {
+  return usePolledResource<Stats>(withQueryParams('v1/stats', { ...of, since: span }), POLL_INTERVAL_MS[span]).answer
 }
 
-interface Wanted {
+interface SeriesOptions {
   readonly names: readonly string[]
-  readonly span?: Span
+  readonly span?: StatsTimeRange
   readonly take?: 'sum' | 'max'
 }
 
-export function linesOf({ brokers, stepMs }: Stats, { names, span = '10m', take = 'sum' }: Wanted): Lines {
+export function buildChartSeries(
+  { brokers, stepMs }: Stats,
+  { names, span = '10m', take = 'sum' }: SeriesOptions,
+): ChartSeries {
   const froms = brokers.map(({ from }) => Date.parse(from))
   const first = Math.min(...froms)
   const last = Math.max(...brokers.map(({ series }, i) => froms[i] + (series[names[0]]?.length ?? 0) * stepMs))
@@ -56,5 +59,5 @@ export function linesOf({ brokers, stepMs }: Stats, { names, span = '10m', take 
   })
   const times = Array.from({ length }, (_, i) => (first + i * stepMs) / 1_000)
   const to = times.at(-1) ?? Date.now() / 1_000
-  return { range: [to - SECONDS[span], to], times, values }
+  return { range: [to - RANGE_SECONDS[span], to], times, values }
 }

@@ -2,9 +2,9 @@
 // configured.
 
 import type { Archive as ArchiveAnswer } from '../../../../../openapi/client/types.gen.ts'
-import { useAnswer } from '../api/answer.ts'
-import { bytes, span } from '../parts/format.ts'
-import { type Column, Table } from '../parts/table.tsx'
+import { usePolledResource } from '../api/answer.ts'
+import { formatBytes, formatDuration } from '../parts/format.ts'
+import { type TableColumn, DataTable } from '../parts/table.tsx'
 
 type Row = ArchiveAnswer['brokers'][number]
 
@@ -17,7 +17,7 @@ const STATES: Readonly<Record<Row['state'], readonly [kind: string, words: strin
   emptied: ['bad', 'archived data is missing'],
 }
 
-const COLUMNS: readonly Column<Row>[] = [
+const COLUMNS: readonly TableColumn<Row>[] = [
   { title: 'Broker', kind: 'name', cell: ({ broker }) => broker },
   { title: 'Storage', kind: 'code', cell: ({ address }) => address },
   {
@@ -28,21 +28,21 @@ const COLUMNS: readonly Column<Row>[] = [
       </span>
     ),
   },
-  { title: 'Pending upload', kind: 'number', cell: ({ pending }) => bytes(pending.bytes) },
+  { title: 'Pending upload', kind: 'number', cell: ({ pending }) => formatBytes(pending.bytes) },
   {
     title: 'Oldest pending',
     kind: 'number',
-    cell: ({ pending }) => pending.partitions > 0 && span(pending.oldestSeconds * 1_000),
+    cell: ({ pending }) => pending.partitions > 0 && formatDuration(pending.oldestSeconds * 1_000),
   },
 ]
 
-export function Archive() {
-  const { answer } = useAnswer<ArchiveAnswer>('v1/archive')
+export function ArchiveStatusTable() {
+  const { answer } = usePolledResource<ArchiveAnswer>('v1/archive')
   if (answer === null || answer.brokers.every(({ state }) => state === 'none')) return null
   return (
     <section>
       <h2>Archive</h2>
-      <Table label="Archive" columns={COLUMNS} rows={answer.brokers} keyOf={({ broker }) => broker} />
+      <DataTable label="Archive" columns={COLUMNS} rows={answer.brokers} keyOf={({ broker }) => broker} />
     </section>
   )
 }

@@ -1,66 +1,69 @@
 // The screen for one broker, with its process metrics and the actions that drain it before a shutdown.
 
 import type { Broker, Stats } from '../../../../../openapi/client/types.gen.ts'
-import { mayOnCluster } from '../api/access.ts'
-import { path } from '../api/address.ts'
-import { useAnswer } from '../api/answer.ts'
-import { send } from '../api/ask.ts'
-import { Chart } from '../charts/chart.tsx'
-import { linesOf, useStats } from '../charts/series.ts'
-import { useAction } from '../parts/action.ts'
-import { Figure } from '../parts/figure.tsx'
-import { bytes, count, counted, span } from '../parts/format.ts'
-import { Loading, Refusal } from '../parts/notice.tsx'
-import { linkTo } from '../place.ts'
-import { Events } from './events.tsx'
+import { isAllowedOnCluster } from '../api/access.ts'
+import { apiPath } from '../api/address.ts'
+import { usePolledResource } from '../api/answer.ts'
+import { sendJson } from '../api/ask.ts'
+import { TimeSeriesChart } from '../charts/chart.tsx'
+import { buildChartSeries, useStats } from '../charts/series.ts'
+import { useAsyncAction } from '../parts/action.ts'
+import { LabeledValue } from '../parts/figure.tsx'
+import { formatBytes, formatCount, formatCountWithNoun, formatDuration } from '../parts/format.ts'
+import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
+import { buildRouteLink } from '../place.ts'
+import { LogEventTable } from './events.tsx'
 
 const EVENTS_SHOWN = 50
 
 export function BrokerScreen({ broker }: { broker: number }) {
-  const { answer, problem, reload } = useAnswer<Broker>(path`v1/brokers/${broker}`)
+  const { answer, problem, reload } = usePolledResource<Broker>(apiPath`v1/brokers/${broker}`)
   const stats = useStats({ broker })
   return (
     <section class="screen overview">
       <header class="head">
         <h1>
-          <a href={linkTo(['cluster'])}>Cluster</a> Broker {broker}
+          <a href={buildRouteLink(['cluster'])}>Cluster</a> Broker {broker}
         </h1>
-        {answer !== null && mayOnCluster('operate') && <DrainActions broker={answer} onDone={reload} />}
+        {answer !== null && isAllowedOnCluster('operate') && <DrainActions broker={answer} onDone={reload} />}
       </header>
-      <Refusal error={problem} onRetry={reload} />
-      {answer === null ? problem === null && <Loading /> : <Standing broker={answer} />}
+      <ErrorNotice error={problem} onRetry={reload} />
+      {answer === null ? problem === null && <LoadingIndicator /> : <BrokerStatus broker={answer} />}
       {stats !== null && <ProcessCharts stats={stats} />}
-      {mayOnCluster('operate') && (
+      {isAllowedOnCluster('operate') && (
         <section>
           <h2>Recent log events</h2>
-          <Events broker={broker} limit={EVENTS_SHOWN} />
+          <LogEventTable broker={broker} limit={EVENTS_SHOWN} />
         </section>
       )}
     </section>
   )
 }
 
-function Standing({ broker }: { broker: Broker }) {
+function BrokerStatus({ broker }: { broker: Broker }) {
   const { state, leads, replicas, moving, rack, process } = broker
   return (
     <div class="figures">
-      <Figure
+      <LabeledValue
         name="State"
         value={<span class={state === 'live' ? 'good' : 'bad'}>{state === 'live' ? 'live' : 'down'}</span>}
       />
-      <Figure name="Leader of" value={counted(leads, 'partition')} />
-      <Figure name="Replicas" value={count(replicas)} />
-      {moving > 0 && <Figure name="Replicas being moved" value={count(moving)} />}
-      {rack !== null && <Figure name="Rack" value={rack} />}
+      <LabeledValue name="Leader of" value={formatCountWithNoun(leads, 'partition')} />
+      <LabeledValue name="Replicas" value={formatCount(replicas)} />
+      {moving > 0 && <LabeledValue name="Replicas being moved" value={formatCount(moving)} />}
+      {rack !== null && <LabeledValue name="Rack" value={rack} />}
       {process && (
         <>
-          <Figure name="Version" value={process.version} />
-          <Figure name="Uptime" value={span(Date.now() - Date.parse(process.startedAt))} />
-          <Figure name="Disk free" value={`${bytes(process.disk.freeBytes)} of ${bytes(process.disk.totalBytes)}`} />
+          <LabeledValue name="Version" value={process.version} />
+          <LabeledValue name="Uptime" value={formatDuration(Date.now() - Date.parse(process.startedAt))} />
+          <LabeledValue
+            name="Disk free"
+            value={`${formatBytes(process.disk.freeBytes)} of ${formatBytes(process.disk.totalBytes)}`}
+          />
           {process.openDescriptors !== null && (
-            <Figure
+            <LabeledValue
               name="File descriptors"
-              value={`${count(process.openDescriptors)} of ${process.descriptorsMax === null ? '?' : count(process.descriptorsMax)}`}
+              value={`${formatCount(process.openDescriptors)} of ${process.descriptorsMax === null ? '?' : formatCount(process.descriptorsMax)}`}
             />
           )}
         </>
@@ -72,18 +75,21 @@ function Standing({ broker }: { broker: Broker }) {
 function ProcessCharts({ stats }: { stats: Stats }) {
   return (
     <div class="charts">
-      <Chart
+      <TimeSeriesChart
         {...{ title: 'Records/s', names: ['in', 'out'], unit: 'count' }}
-        lines={linesOf(stats, { names: ['inRecordsPerS', 'outRecordsPerS'] })}
+        lines={buildChartSeries(stats, { names: ['inRecordsPerS', 'outRecordsPerS'] })}
       />
-      <Chart
+      <TimeSeriesChart
         {...{ title: 'CPU usage (cores)', names: [''], unit: 'cores' }}
-        lines={linesOf(stats, { names: ['cpuCores'] })}
+        lines={buildChartSeries(stats, { names: ['cpuCores'] })}
       />
-      <Chart {...{ title: 'Memory', names: [''], unit: 'bytes' }} lines={linesOf(stats, { names: ['memoryBytes'] })} />
-      <Chart
+      <TimeSeriesChart
+        {...{ title: 'Memory', names: [''], unit: 'bytes' }}
+        lines={buildChartSeries(stats, { names: ['memoryBytes'] })}
+      />
+      <TimeSeriesChart
         {...{ title: 'Latency (p99)', names: ['fsync', 'event loop lag'], unit: 'ms' }}
-        lines={linesOf(stats, { names: ['syncP99Ms', 'loopLagP99Ms'] })}
+        lines={buildChartSeries(stats, { names: ['syncP99Ms', 'loopLagP99Ms'] })}
       />
     </div>
   )
@@ -94,14 +100,14 @@ function ProcessCharts({ stats }: { stats: Stats }) {
  * failover.
  */
 function DrainActions({ broker, onDone }: { broker: Broker; onDone: () => void }) {
-  const at = path`v1/brokers/${broker.id}/drain`
+  const at = apiPath`v1/brokers/${broker.id}/drain`
   const act = (method: 'POST' | 'DELETE', body?: unknown) => async (): Promise<void> => {
-    await send(method, at, body)
+    await sendJson(method, at, body)
     onDone()
   }
-  const leads = useAction(act('POST', {}))
-  const data = useAction(act('POST', { replicas: true }))
-  const back = useAction(act('DELETE'))
+  const leads = useAsyncAction(act('POST', {}))
+  const data = useAsyncAction(act('POST', { replicas: true }))
+  const back = useAsyncAction(act('DELETE'))
   const isBusy = leads.isBusy || data.isBusy || back.isBusy
   return (
     <>
@@ -134,7 +140,7 @@ function DrainActions({ broker, onDone }: { broker: Broker; onDone: () => void }
           </button>
         </>
       )}
-      <Refusal error={leads.error ?? data.error ?? back.error} />
+      <ErrorNotice error={leads.error ?? data.error ?? back.error} />
     </>
   )
 }

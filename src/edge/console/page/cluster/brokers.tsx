@@ -1,40 +1,40 @@
 // The table of brokers. Data that only a broker itself has, such as its disk usage, is fetched separately for each row.
 
 import type { Broker, BrokerList } from '../../../../../openapi/client/types.gen.ts'
-import { path } from '../api/address.ts'
-import { useAnswer } from '../api/answer.ts'
-import { bytes, count, span } from '../parts/format.ts'
-import { type Column, Table } from '../parts/table.tsx'
-import { linkTo } from '../place.ts'
+import { apiPath } from '../api/address.ts'
+import { usePolledResource } from '../api/answer.ts'
+import { formatBytes, formatCount, formatDuration } from '../parts/format.ts'
+import { type TableColumn, DataTable } from '../parts/table.tsx'
+import { buildRouteLink } from '../place.ts'
 
 type Row = BrokerList['brokers'][number]
 
-const EVERY_MS = 10_000
+const POLL_INTERVAL_MS = 10_000
 
-const COLUMNS: readonly Column<Row>[] = [
+const COLUMNS: readonly TableColumn<Row>[] = [
   { title: 'Broker', kind: 'name', cell: ({ id }) => id },
   {
     title: 'State',
     cell: ({ state }) => <span class={state === 'live' ? 'good' : 'bad'}>{state === 'live' ? 'live' : 'down'}</span>,
   },
   { title: 'Role', cell: ({ isController, isVoter }) => (isController ? 'controller' : isVoter ? 'voter' : '') },
-  { title: 'Leaders', kind: 'number', cell: ({ leads }) => count(leads) },
-  { title: 'Replicas', kind: 'number', cell: ({ replicas }) => count(replicas) },
-  { title: 'Disk free', kind: 'number', cell: ({ id }) => <OfProcess id={id} tell={diskText} /> },
-  { title: 'Memory', kind: 'number', cell: ({ id }) => <OfProcess id={id} tell={memoryText} /> },
-  { title: 'Uptime', kind: 'number', cell: ({ id }) => <OfProcess id={id} tell={uptimeText} /> },
+  { title: 'Leaders', kind: 'number', cell: ({ leads }) => formatCount(leads) },
+  { title: 'Replicas', kind: 'number', cell: ({ replicas }) => formatCount(replicas) },
+  { title: 'Disk free', kind: 'number', cell: ({ id }) => <ProcessCell id={id} tell={formatDiskFree} /> },
+  { title: 'Memory', kind: 'number', cell: ({ id }) => <ProcessCell id={id} tell={formatMemory} /> },
+  { title: 'Uptime', kind: 'number', cell: ({ id }) => <ProcessCell id={id} tell={formatUptime} /> },
   { title: 'Rack', cell: ({ rack }) => rack },
   { title: 'Address', kind: 'code', cell: ({ address }) => address },
 ]
 
-export function Brokers({ brokers }: { brokers: readonly Row[] }) {
+export function BrokerTable({ brokers }: { brokers: readonly Row[] }) {
   return (
-    <Table
+    <DataTable
       label="Brokers"
       columns={COLUMNS}
       rows={brokers}
       keyOf={({ id }) => id}
-      linkOf={({ id }) => linkTo(['cluster', id])}
+      linkOf={({ id }) => buildRouteLink(['cluster', id])}
     />
   )
 }
@@ -42,19 +42,19 @@ export function Brokers({ brokers }: { brokers: readonly Row[] }) {
 type Process = NonNullable<Broker['process']>
 
 /** A cell that shows one process metric of a broker. The cells of a row share a single request. */
-function OfProcess({ id, tell }: { id: number; tell: (process: Process) => string }) {
-  const { answer } = useAnswer<Broker>(path`v1/brokers/${id}`, EVERY_MS)
+function ProcessCell({ id, tell }: { id: number; tell: (process: Process) => string }) {
+  const { answer } = usePolledResource<Broker>(apiPath`v1/brokers/${id}`, POLL_INTERVAL_MS)
   return <>{answer?.process ? tell(answer.process) : ''}</>
 }
 
-function diskText({ disk }: Process): string {
+function formatDiskFree({ disk }: Process): string {
   return `${Math.round((100 * disk.freeBytes) / disk.totalBytes)}%`
 }
 
-function memoryText({ memoryBytes }: Process): string {
-  return memoryBytes === null ? '' : bytes(memoryBytes)
+function formatMemory({ memoryBytes }: Process): string {
+  return memoryBytes === null ? '' : formatBytes(memoryBytes)
 }
 
-function uptimeText({ startedAt }: Process): string {
-  return span(Date.now() - Date.parse(startedAt))
+function formatUptime({ startedAt }: Process): string {
+  return formatDuration(Date.now() - Date.parse(startedAt))
 }

@@ -2,26 +2,26 @@
 
 import { useState } from 'preact/hooks'
 import type { Balance, Cluster } from '../../../../../openapi/client/types.gen.ts'
-import { mayOnCluster } from '../api/access.ts'
-import { send } from '../api/ask.ts'
-import { useAction } from '../parts/action.ts'
+import { isAllowedOnCluster } from '../api/access.ts'
+import { sendJson } from '../api/ask.ts'
+import { useAsyncAction } from '../parts/action.ts'
 import { Dialog } from '../parts/dialog.tsx'
-import { counted } from '../parts/format.ts'
-import { Refusal } from '../parts/notice.tsx'
-import { type Column, Table } from '../parts/table.tsx'
+import { formatCountWithNoun } from '../parts/format.ts'
+import { ErrorNotice } from '../parts/notice.tsx'
+import { type TableColumn, DataTable } from '../parts/table.tsx'
 
 type Move = Balance['moves'][number]
-type What = 'leaders' | 'replicas'
+type BalanceTarget = 'leaders' | 'replicas'
 
-const MOVES: readonly Column<Move>[] = [
+const MOVE_COLUMNS: readonly TableColumn<Move>[] = [
   { title: 'Partition', cell: ({ topic, partition }) => `${topic}/${partition}` },
   { title: 'From broker', kind: 'number', cell: ({ from }) => from ?? 'none' },
   { title: 'To broker', kind: 'number', cell: ({ to }) => to },
 ]
 
-export function BalanceAction() {
+export function RebalanceButton() {
   const [isOpen, setOpen] = useState(false)
-  if (!mayOnCluster('operate')) return null
+  if (!isAllowedOnCluster('operate')) return null
   return (
     <>
       <button type="button" onClick={() => setOpen(true)}>
@@ -33,11 +33,13 @@ export function BalanceAction() {
 }
 
 function BalanceDialog({ onClose }: { onClose: () => void }) {
-  const [what, setWhat] = useState<What>('leaders')
+  const [what, setWhat] = useState<BalanceTarget>('leaders')
   const [shown, setShown] = useState<Balance | null>(null)
-  const look = useAction(async () => setShown(await send('POST', 'v1/cluster/balance', { what, dryRun: true })))
-  const balance = useAction(async () => {
-    await send('POST', 'v1/cluster/balance', { what })
+  const preview = useAsyncAction(async () =>
+    setShown(await sendJson('POST', 'v1/cluster/balance', { what, dryRun: true })),
+  )
+  const balance = useAsyncAction(async () => {
+    await sendJson('POST', 'v1/cluster/balance', { what })
     onClose()
   })
   return (
@@ -46,7 +48,7 @@ function BalanceDialog({ onClose }: { onClose: () => void }) {
         class="stack"
         onSubmit={(event) => {
           event.preventDefault()
-          if (shown === null) look.run()
+          if (shown === null) preview.run()
           else balance.run()
         }}
       >
@@ -55,7 +57,7 @@ function BalanceDialog({ onClose }: { onClose: () => void }) {
           <select
             value={what}
             onChange={({ currentTarget }) => {
-              setWhat(currentTarget.value as What)
+              setWhat(currentTarget.value as BalanceTarget)
               setShown(null)
             }}
           >
@@ -63,26 +65,28 @@ function BalanceDialog({ onClose }: { onClose: () => void }) {
             <option value="replicas">Replicas (copies data in the background)</option>
           </select>
         </label>
-        <Refusal error={look.error ?? balance.error} />
+        <ErrorNotice error={preview.error ?? balance.error} />
         {shown === null ? (
-          <button class="primary" disabled={look.isBusy}>
+          <button class="primary" disabled={preview.isBusy}>
             Preview moves
           </button>
         ) : shown.moves.length === 0 ? (
           <p class="good">The cluster is already balanced.</p>
         ) : (
           <>
-            <Table
+            <DataTable
               label="Planned moves"
-              columns={MOVES}
+              columns={MOVE_COLUMNS}
               rows={shown.moves}
               keyOf={({ topic, partition, to }) => `${topic}/${partition}/${to}`}
             />
             {shown.left > 0 && (
-              <p class="muted">Rebalance again afterwards for the remaining {counted(shown.left, 'move')}.</p>
+              <p class="muted">
+                Rebalance again afterwards for the remaining {formatCountWithNoun(shown.left, 'move')}.
+              </p>
             )}
             <button class="primary" disabled={balance.isBusy}>
-              Move {counted(shown.moves.length, 'partition')}
+              Move {formatCountWithNoun(shown.moves.length, 'partition')}
             </button>
           </>
         )}
@@ -95,13 +99,13 @@ function BalanceDialog({ onClose }: { onClose: () => void }) {
  * Offers to raise the feature level. A new version's formats stay disabled until then, so that the brokers can still be
  * downgraded.
  */
-export function UpgradeAction({ cluster, onDone }: { cluster: Cluster; onDone: () => void }) {
+export function FeatureLevelUpgradeNotice({ cluster, onDone }: { cluster: Cluster; onDone: () => void }) {
   const { featureLevel, featureLevelNewest } = cluster
-  const { isBusy, error, run } = useAction(async () => {
-    await send('POST', 'v1/cluster/upgrade', {})
+  const { isBusy, error, run } = useAsyncAction(async () => {
+    await sendJson('POST', 'v1/cluster/upgrade', {})
     onDone()
   })
-  if (featureLevel === featureLevelNewest || !mayOnCluster('operate')) return null
+  if (featureLevel === featureLevelNewest || !isAllowedOnCluster('operate')) return null
   return (
     <div class="notice warn">
       <p>
@@ -111,7 +115,7 @@ export function UpgradeAction({ cluster, onDone }: { cluster: Cluster; onDone: (
       <button type="button" disabled={isBusy} onClick={run}>
         Upgrade feature level
       </button>
-      <Refusal error={error} />
+      <ErrorNotice error={error} />
     </div>
   )
 }

@@ -1,71 +1,75 @@
 // The Cluster screen, which shows health findings, brokers, reassignments, effective limits and settings.
 
 import type { BrokerList, Cluster, HealthReport } from '../../../../../openapi/client/types.gen.ts'
-import { mayOnCluster } from '../api/access.ts'
-import { useAnswer } from '../api/answer.ts'
-import { count } from '../parts/format.ts'
-import { Figure } from '../parts/figure.tsx'
-import { Loading, Refusal } from '../parts/notice.tsx'
+import { isAllowedOnCluster } from '../api/access.ts'
+import { usePolledResource } from '../api/answer.ts'
+import { formatCount } from '../parts/format.ts'
+import { LabeledValue } from '../parts/figure.tsx'
+import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { Tabs } from '../parts/tabs.tsx'
-import { linkTo } from '../place.ts'
-import { Findings } from './findings.tsx'
-import { Archive } from './archive.tsx'
-import { Brokers } from './brokers.tsx'
-import { BalanceAction, UpgradeAction } from './cluster-actions.tsx'
-import { Limits } from './limits.tsx'
-import { Moves } from './moves.tsx'
-import { Settings } from './settings.tsx'
+import { buildRouteLink } from '../place.ts'
+import { HealthFindings } from './findings.tsx'
+import { ArchiveStatusTable } from './archive.tsx'
+import { BrokerTable } from './brokers.tsx'
+import { RebalanceButton, FeatureLevelUpgradeNotice } from './cluster-actions.tsx'
+import { LimitsTable } from './limits.tsx'
+import { ReassignmentTable } from './moves.tsx'
+import { BrokerSettingsView } from './settings.tsx'
 
 export function ClusterScreen({ part }: { part: string | undefined }) {
-  const settings = { title: 'Settings', link: linkTo(['cluster', 'settings']), isCurrent: part === 'settings' }
+  const settings = { title: 'Settings', link: buildRouteLink(['cluster', 'settings']), isCurrent: part === 'settings' }
   return (
     <section class="screen">
       <header class="head">
         <h1>Cluster</h1>
-        <BalanceAction />
+        <RebalanceButton />
       </header>
       <Tabs
         label="Cluster sections"
         tabs={[
-          { title: 'Brokers', link: linkTo(['cluster']), isCurrent: part === undefined },
-          { title: 'Limits', link: linkTo(['cluster', 'limits']), isCurrent: part === 'limits' },
-          ...(mayOnCluster('operate') ? [settings] : []),
+          { title: 'Brokers', link: buildRouteLink(['cluster']), isCurrent: part === undefined },
+          { title: 'Limits', link: buildRouteLink(['cluster', 'limits']), isCurrent: part === 'limits' },
+          ...(isAllowedOnCluster('operate') ? [settings] : []),
         ]}
       />
-      {part === 'limits' ? <Limits /> : part === 'settings' ? <Settings /> : <Standing />}
+      {part === 'limits' ? <LimitsTable /> : part === 'settings' ? <BrokerSettingsView /> : <ClusterStatus />}
     </section>
   )
 }
 
-function Standing() {
-  const cluster = useAnswer<Cluster>('v1/cluster')
-  const health = useAnswer<HealthReport>('v1/health')
-  const brokers = useAnswer<BrokerList>('v1/brokers')
+function ClusterStatus() {
+  const cluster = usePolledResource<Cluster>('v1/cluster')
+  const health = usePolledResource<HealthReport>('v1/health')
+  const brokers = usePolledResource<BrokerList>('v1/brokers')
   return (
     <>
-      {health.answer !== null && <Findings report={health.answer} isClusterOnly />}
-      <Refusal error={cluster.problem ?? brokers.problem} onRetry={cluster.reload} />
-      {cluster.answer === null ? cluster.problem === null && <Loading /> : <Figures cluster={cluster.answer} />}
-      {cluster.answer !== null && <UpgradeAction cluster={cluster.answer} onDone={cluster.reload} />}
-      {brokers.answer !== null && <Brokers brokers={brokers.answer.brokers} />}
-      <Moves />
-      <Archive />
+      {health.answer !== null && <HealthFindings report={health.answer} isClusterOnly />}
+      <ErrorNotice error={cluster.problem ?? brokers.problem} onRetry={cluster.reload} />
+      {cluster.answer === null ? (
+        cluster.problem === null && <LoadingIndicator />
+      ) : (
+        <ClusterSummary cluster={cluster.answer} />
+      )}
+      {cluster.answer !== null && <FeatureLevelUpgradeNotice cluster={cluster.answer} onDone={cluster.reload} />}
+      {brokers.answer !== null && <BrokerTable brokers={brokers.answer.brokers} />}
+      <ReassignmentTable />
+      <ArchiveStatusTable />
     </>
   )
 }
 
-function Figures({ cluster }: { cluster: Cluster }) {
+function ClusterSummary({ cluster }: { cluster: Cluster }) {
   const { brokers, controller, topics, partitions, health, version, featureLevel } = cluster
   const live = brokers.filter(({ state }) => state === 'live').length
   return (
     <div class="figures">
-      <Figure name="Live brokers" value={`${live} of ${brokers.length}`} />
-      <Figure name="Controller" value={controller ?? <span class="bad">none</span>} />
-      <Figure name="Topics" value={count(topics)} />
-      <Figure name="Partitions" value={count(partitions)} />
-      {health.moving > 0 && <Figure name="Reassignments" value={count(health.moving)} />}
-      <Figure name="Version" value={version} />
-      <Figure name="Feature level" value={featureLevel} />
+      <LabeledValue name="Live brokers" value={`${live} of ${brokers.length}`} />
+      <LabeledValue name="Controller" value={controller ?? <span class="bad">none</span>} />
+      <LabeledValue name="Topics" value={formatCount(topics)} />
+      <LabeledValue name="Partitions" value={formatCount(partitions)} />
+      {health.moving > 0 && <LabeledValue name="Reassignments" value={formatCount(health.moving)} />}
+      <LabeledValue name="Version" value={version} />
+      <LabeledValue name="Feature level" value={featureLevel} />
     </div>
   )
 }

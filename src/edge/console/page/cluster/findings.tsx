@@ -2,8 +2,8 @@
 
 import { Fragment } from 'preact'
 import type { Finding, HealthCause, HealthReport } from '../../../../../openapi/client/types.gen.ts'
-import { span } from '../parts/format.ts'
-import { linkTo } from '../place.ts'
+import { formatDuration } from '../parts/format.ts'
+import { buildRouteLink } from '../place.ts'
 
 /** Related findings with one of these codes are shown as a single line of topic names. */
 const TOPIC_LISTS: Readonly<Partial<Record<Finding['code'], string>>> = {
@@ -16,12 +16,12 @@ const TOPIC_LISTS: Readonly<Partial<Record<Finding['code'], string>>> = {
  * Returns the root causes in a report. Behind a load balancer, the report may come from an older broker that does not
  * group findings, so each finding then becomes a cause.
  */
-export function causesOf({ causes, findings }: HealthReport): readonly HealthCause[] {
+export function rootCausesOf({ causes, findings }: HealthReport): readonly HealthCause[] {
   return causes ?? findings.map((finding) => ({ ...finding, scope: 'cluster', related: [] }))
 }
 
-export function Findings({ report, isClusterOnly = false }: { report: HealthReport; isClusterOnly?: boolean }) {
-  const causes = causesOf(report).filter(({ scope }) => !isClusterOnly || scope === 'cluster')
+export function HealthFindings({ report, isClusterOnly = false }: { report: HealthReport; isClusterOnly?: boolean }) {
+  const causes = rootCausesOf(report).filter(({ scope }) => !isClusterOnly || scope === 'cluster')
   const isHealthy = (report.clusterStatus ?? report.status) === 'ok'
   const isHidden = !isHealthy && !causes.some(({ scope }) => scope === 'cluster')
   return (
@@ -44,7 +44,7 @@ function Cause({ cause }: { cause: HealthCause }) {
         <p>
           <strong>{what}</strong>{' '}
           {since !== undefined && (
-            <small class="muted">for {span(Math.max(Date.now() - Date.parse(since), 1_000))}</small>
+            <small class="muted">for {formatDuration(Math.max(Date.now() - Date.parse(since), 1_000))}</small>
           )}
         </p>
         <p>
@@ -92,7 +92,7 @@ function TopicList({ label, findings }: { label: string; findings: readonly Find
           {isInternal(topic) ? (
             <span title={what}>{topic}</span>
           ) : (
-            <a href={linkTo(['topics', topic, 'partitions'])} title={what}>
+            <a href={buildRouteLink(['topics', topic, 'partitions'])} title={what}>
               {topic}
             </a>
           )}
@@ -116,9 +116,9 @@ function targetOf({
   transaction,
 }: Finding['subject']): { name: string; link: string } | null {
   if (topic !== undefined && queue !== undefined)
-    return { name: 'queue', link: linkTo(['topics', topic, 'queues', queue]) }
-  if (group !== undefined) return { name: 'group', link: linkTo(['groups', group]) }
-  if (topic !== undefined) return { name: 'topic', link: linkTo(['topics', topic, 'partitions']) }
-  if (transaction !== undefined) return { name: 'transactions', link: linkTo(['transactions']) }
-  return broker === undefined ? null : { name: 'broker', link: linkTo(['cluster', broker]) }
+    return { name: 'queue', link: buildRouteLink(['topics', topic, 'queues', queue]) }
+  if (group !== undefined) return { name: 'group', link: buildRouteLink(['groups', group]) }
+  if (topic !== undefined) return { name: 'topic', link: buildRouteLink(['topics', topic, 'partitions']) }
+  if (transaction !== undefined) return { name: 'transactions', link: buildRouteLink(['transactions']) }
+  return broker === undefined ? null : { name: 'broker', link: buildRouteLink(['cluster', broker]) }
 }

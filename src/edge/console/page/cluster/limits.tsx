@@ -1,23 +1,23 @@
 // Lists every effective limit under the name that error responses use for it.
 
 import { useState } from 'preact/hooks'
-import { useAnswer } from '../api/answer.ts'
-import { bytes, count, exactSpan } from '../parts/format.ts'
-import { Loading, Refusal } from '../parts/notice.tsx'
-import { type Column, Table } from '../parts/table.tsx'
+import { usePolledResource } from '../api/answer.ts'
+import { formatBytes, formatCount, formatExactDuration } from '../parts/format.ts'
+import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
+import { type TableColumn, DataTable } from '../parts/table.tsx'
 
 type Limit = readonly [name: string, value: number]
 
-const COLUMNS: readonly Column<Limit>[] = [
+const COLUMNS: readonly TableColumn<Limit>[] = [
   { title: 'Limit', kind: 'code', cell: ([name]) => name },
-  { title: 'Value', kind: 'number', cell: ([name, value]) => valueText(name, value) },
+  { title: 'Value', kind: 'number', cell: ([name, value]) => formatLimit(name, value) },
 ]
 
-export function Limits() {
-  const [wanted, setWanted] = useState('')
-  const { answer, problem, reload } = useAnswer<Record<string, number>>('v1/limits')
-  if (answer === null) return problem === null ? <Loading /> : <Refusal error={problem} onRetry={reload} />
-  const limits = Object.entries(answer).filter(([name]) => name.toLowerCase().includes(wanted.toLowerCase()))
+export function LimitsTable() {
+  const [filter, setFilter] = useState('')
+  const { answer, problem, reload } = usePolledResource<Record<string, number>>('v1/limits')
+  if (answer === null) return problem === null ? <LoadingIndicator /> : <ErrorNotice error={problem} onRetry={reload} />
+  const limits = Object.entries(answer).filter(([name]) => name.toLowerCase().includes(filter.toLowerCase()))
   return (
     <>
       <div>
@@ -25,17 +25,17 @@ export function Limits() {
           type="search"
           placeholder="Filter by name"
           aria-label="Filter limits by name"
-          value={wanted}
-          onInput={({ currentTarget }) => setWanted(currentTarget.value)}
+          value={filter}
+          onInput={({ currentTarget }) => setFilter(currentTarget.value)}
         />
       </div>
-      <Table label="Limits" columns={COLUMNS} rows={limits} keyOf={([name]) => name} fills />
+      <DataTable label="Limits" columns={COLUMNS} rows={limits} keyOf={([name]) => name} fills />
     </>
   )
 }
 
 /** Formats a limit according to the unit in its name. */
-function valueText(name: string, value: number): string {
-  if (/Ms(?=[A-Z]|$)/.test(name)) return exactSpan(value)
-  return /Bytes(?=[A-Z]|$)/.test(name) ? bytes(value) : count(value)
+function formatLimit(name: string, value: number): string {
+  if (/Ms(?=[A-Z]|$)/.test(name)) return formatExactDuration(value)
+  return /Bytes(?=[A-Z]|$)/.test(name) ? formatBytes(value) : formatCount(value)
 }

@@ -2,20 +2,20 @@
 
 import { useState } from 'preact/hooks'
 import type { BrokerList, BrokerSetting, BrokerSettings } from '../../../../../openapi/client/types.gen.ts'
-import { withQuery } from '../api/address.ts'
-import { useAnswer } from '../api/answer.ts'
-import { Figure } from '../parts/figure.tsx'
-import { spelt } from '../parts/format.ts'
-import { Loading, Refusal } from '../parts/notice.tsx'
-import { type Column, Table } from '../parts/table.tsx'
-import { go, linkWith, place } from '../place.ts'
+import { withQueryParams } from '../api/address.ts'
+import { usePolledResource } from '../api/answer.ts'
+import { LabeledValue } from '../parts/figure.tsx'
+import { escapeBidiControls } from '../parts/format.ts'
+import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
+import { type TableColumn, DataTable } from '../parts/table.tsx'
+import { navigateTo, linkWithQuery, currentRoute } from '../place.ts'
 
 /** Settings change only when a broker starts, so they are polled infrequently. */
-const EVERY_MS = 30_000
+const POLL_INTERVAL_MS = 30_000
 
-const COLUMNS: readonly Column<BrokerSetting>[] = [
+const COLUMNS: readonly TableColumn<BrokerSetting>[] = [
   { title: 'Setting', kind: 'code', cell: ({ flag }) => flag },
-  { title: 'Value', kind: 'code wraps', cell: ({ value }) => spelt(value) },
+  { title: 'Value', kind: 'code wraps', cell: ({ value }) => escapeBidiControls(value) },
   { title: 'Source', cell: (setting) => <Source setting={setting} /> },
   {
     title: 'Default',
@@ -25,11 +25,14 @@ const COLUMNS: readonly Column<BrokerSetting>[] = [
   { title: 'Description', kind: 'wraps prose', cell: ({ about }) => about },
 ]
 
-export function Settings() {
+export function BrokerSettingsView() {
   const [wanted, setWanted] = useState('')
-  const broker = place.value.query.get('broker') ?? undefined
-  const { answer, problem, reload } = useAnswer<BrokerSettings>(withQuery('v1/settings', { broker }), EVERY_MS)
-  const brokers = useAnswer<BrokerList>('v1/brokers', EVERY_MS).answer?.brokers ?? []
+  const broker = currentRoute.value.query.get('broker') ?? undefined
+  const { answer, problem, reload } = usePolledResource<BrokerSettings>(
+    withQueryParams('v1/settings', { broker }),
+    POLL_INTERVAL_MS,
+  )
+  const brokers = usePolledResource<BrokerList>('v1/brokers', POLL_INTERVAL_MS).answer?.brokers ?? []
   return (
     <>
       <div class="tools">
@@ -38,7 +41,7 @@ export function Settings() {
             Broker
             <select
               value={broker ?? answer?.broker}
-              onChange={({ currentTarget }) => go(linkWith({ broker: currentTarget.value }))}
+              onChange={({ currentTarget }) => navigateTo(linkWithQuery({ broker: currentTarget.value }))}
             >
               {brokers.map(({ id }) => (
                 <option key={id}>{id}</option>
@@ -55,25 +58,29 @@ export function Settings() {
           onInput={({ currentTarget }) => setWanted(currentTarget.value)}
         />
       </div>
-      <Refusal error={problem} onRetry={reload} />
-      {answer === null ? problem === null && <Loading /> : <Told told={answer} wanted={wanted.toLowerCase()} />}
+      <ErrorNotice error={problem} onRetry={reload} />
+      {answer === null ? (
+        problem === null && <LoadingIndicator />
+      ) : (
+        <SettingsDetails told={answer} wanted={wanted.toLowerCase()} />
+      )}
     </>
   )
 }
 
-function Told({ told: { build, settings }, wanted }: { told: BrokerSettings; wanted: string }) {
+function SettingsDetails({ told: { build, settings }, wanted }: { told: BrokerSettings; wanted: string }) {
   const rows = settings
     .filter(({ name, flag, variable }) => `${name} ${flag} ${variable}`.toLowerCase().includes(wanted))
     .toSorted((a, b) => Number(a.source === 'default') - Number(b.source === 'default'))
   return (
     <>
       <div class="figures">
-        <Figure name="Version" value={build.version} />
-        <Figure name="Commit" value={build.commit} />
-        <Figure name="Runtime" value={`Bun ${build.bun}`} />
-        <Figure name="Platform" value={build.platform} />
+        <LabeledValue name="Version" value={build.version} />
+        <LabeledValue name="Commit" value={build.commit} />
+        <LabeledValue name="Runtime" value={`Bun ${build.bun}`} />
+        <LabeledValue name="Platform" value={build.platform} />
       </div>
-      <Table label="Settings" columns={COLUMNS} rows={rows} keyOf={({ name }) => name} />
+      <DataTable label="Settings" columns={COLUMNS} rows={rows} keyOf={({ name }) => name} />
     </>
   )
 }

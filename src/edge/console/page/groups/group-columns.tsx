@@ -1,9 +1,9 @@
 // Column definitions for tables of consumer groups.
 
 import type { GroupList, GroupStats } from '../../../../../openapi/client/types.gen.ts'
-import { count, span } from '../parts/format.ts'
-import type { SortedColumn } from '../parts/long-list.tsx'
-import { GroupState } from './group-state.tsx'
+import { formatCount, formatDuration } from '../parts/format.ts'
+import type { SortableColumn } from '../parts/long-list.tsx'
+import { GroupStateLabel } from './group-state.tsx'
 
 type GroupRow = GroupList['groups'][number]
 
@@ -12,13 +12,13 @@ const COLUMNS = {
   age: {
     title: 'Oldest unread',
     kind: 'number',
-    cell: ({ stats }) => typeof stats?.lagMs === 'number' && ageText(stats.lagMs),
+    cell: ({ stats }) => typeof stats?.lagMs === 'number' && formatLagTime(stats.lagMs),
   },
   members: { title: 'Members', kind: 'number', cell: ({ members }) => members },
-  state: { title: 'State', cell: ({ state }) => <GroupState state={state} /> },
-} satisfies Readonly<Record<string, SortedColumn<GroupRow>>>
+  state: { title: 'State', cell: ({ state }) => <GroupStateLabel state={state} /> },
+} satisfies Readonly<Record<string, SortableColumn<GroupRow>>>
 
-export function groupColumns(names: readonly (keyof typeof COLUMNS)[]): readonly SortedColumn<GroupRow>[] {
+export function groupColumns(names: readonly (keyof typeof COLUMNS)[]): readonly SortableColumn<GroupRow>[] {
   return [
     { title: 'Group', by: 'name', kind: 'name', cell: ({ group }) => group },
     ...names.map((name) => COLUMNS[name]),
@@ -27,7 +27,7 @@ export function groupColumns(names: readonly (keyof typeof COLUMNS)[]): readonly
 
 /** Shows a group's lag. Lag is measured from committed offsets, so without any it is unknown rather than zero. */
 function Lag({ stats }: { stats: GroupStats }) {
-  if (stats.topics > 0) return <>{count(stats.lagRecords)}</>
+  if (stats.topics > 0) return <>{formatCount(stats.lagRecords)}</>
   return (
     <span class="muted" title="The group has no committed offsets, or its partitions are unavailable">
       unknown
@@ -35,6 +35,6 @@ function Lag({ stats }: { stats: GroupStats }) {
   )
 }
 
-function ageText(ms: number): string {
-  return ms === 0 ? '' : span(ms)
+function formatLagTime(ms: number): string {
+  return ms === 0 ? '' : formatDuration(ms)
 }

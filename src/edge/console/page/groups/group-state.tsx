@@ -9,7 +9,7 @@ const STATES: Readonly<Record<Group['state'], readonly [kind: string, word: stri
   empty: ['muted', 'empty', 'The group has no members'],
 }
 
-export function GroupState({ state }: { state: Group['state'] }) {
+export function GroupStateLabel({ state }: { state: Group['state'] }) {
   const [kind, word, meaning] = STATES[state]
   return (
     <span class={kind} title={meaning}>

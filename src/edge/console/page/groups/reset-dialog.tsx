@@ -3,36 +3,36 @@
 
 import { useState } from 'preact/hooks'
 import type { Group, GroupResetDone } from '../../../../../openapi/client/types.gen.ts'
-import { path } from '../api/address.ts'
-import { JSON_TYPE, send } from '../api/ask.ts'
-import { curlOf } from '../api/curl.ts'
-import { useAction } from '../parts/action.ts'
-import { CodeLine } from '../parts/code-line.tsx'
+import { apiPath } from '../api/address.ts'
+import { JSON_TYPE, sendJson } from '../api/ask.ts'
+import { buildCurlCommand } from '../api/curl.ts'
+import { useAsyncAction } from '../parts/action.ts'
+import { CodeSnippet } from '../parts/code-line.tsx'
 import { Dialog } from '../parts/dialog.tsx'
-import { count, counted, zoneName } from '../parts/format.ts'
-import { Refusal } from '../parts/notice.tsx'
-import { type Column, Table } from '../parts/table.tsx'
+import { formatCount, formatCountWithNoun, timeZoneLabel } from '../parts/format.ts'
+import { ErrorNotice } from '../parts/notice.tsx'
+import { type TableColumn, DataTable } from '../parts/table.tsx'
 
 type Change = GroupResetDone['offsets'][number]
-type To = '' | 'earliest' | 'latest' | 'time' | 'offset'
+type ResetTarget = '' | 'earliest' | 'latest' | 'time' | 'offset'
 
-interface ResetDialogProps {
+interface ResetOffsetsDialogProps {
   readonly group: Group
   readonly onClose: () => void
   readonly onDone: () => void
 }
 
-export function ResetDialog({ group, onClose, onDone }: ResetDialogProps) {
-  const [to, setTo] = useState<To>('')
+export function ResetOffsetsDialog({ group, onClose, onDone }: ResetOffsetsDialogProps) {
+  const [to, setTo] = useState<ResetTarget>('')
   const [detail, setDetail] = useState('')
   const [scope, setScope] = useState('')
   const [shown, setShown] = useState<GroupResetDone | null>(null)
   const [typed, setTyped] = useState('')
-  const address = path`v1/groups/${group.group}/offsets/reset`
-  const body = { to: placeOf(to, detail), ...scopeOf(scope) }
-  const look = useAction(async () => setShown(await send('POST', address, { ...body, dryRun: true })))
-  const reset = useAction(async () => {
-    await send('POST', address, body)
+  const address = apiPath`v1/groups/${group.group}/offsets/reset`
+  const body = { to: resetPosition(to, detail), ...scopeOf(scope) }
+  const preview = useAsyncAction(async () => setShown(await sendJson('POST', address, { ...body, dryRun: true })))
+  const reset = useAsyncAction(async () => {
+    await sendJson('POST', address, body)
     onDone()
     onClose()
   })
@@ -55,7 +55,7 @@ export function ResetDialog({ group, onClose, onDone }: ResetDialogProps) {
         class="stack"
         onSubmit={(event) => {
           event.preventDefault()
-          if (shown === null) look.run()
+          if (shown === null) preview.run()
           else reset.run()
         }}
       >
@@ -72,7 +72,11 @@ export function ResetDialog({ group, onClose, onDone }: ResetDialogProps) {
         </label>
         <label>
           Reset to
-          <select required value={to} onChange={({ currentTarget }) => change(() => setTo(currentTarget.value as To))}>
+          <select
+            required
+            value={to}
+            onChange={({ currentTarget }) => change(() => setTo(currentTarget.value as ResetTarget))}
+          >
             <option value="" />
             <option value="earliest">Earliest (read all records again)</option>
             <option value="latest">Latest (skip all unread records)</option>
@@ -82,7 +86,7 @@ export function ResetDialog({ group, onClose, onDone }: ResetDialogProps) {
         </label>
         {to === 'time' && (
           <label>
-            Time ({zoneName()})
+            Time ({timeZoneLabel()})
             <input
               type="datetime-local"
               step="1"
@@ -104,17 +108,17 @@ export function ResetDialog({ group, onClose, onDone }: ResetDialogProps) {
             />
           </label>
         )}
-        <Refusal error={look.error ?? reset.error} />
+        <ErrorNotice error={preview.error ?? reset.error} />
         {shown === null ? (
-          <button class="primary" disabled={look.isBusy}>
+          <button class="primary" disabled={preview.isBusy}>
             Preview changes
           </button>
         ) : (
           <>
             <p>
-              <strong>{effectOf(shown.offsets)}</strong>
+              <strong>{summarizeChanges(shown.offsets)}</strong>
             </p>
-            <Table
+            <DataTable
               label="Offset changes"
               columns={CHANGES}
               rows={shown.offsets}
@@ -134,8 +138,8 @@ export function ResetDialog({ group, onClose, onDone }: ResetDialogProps) {
             <button class="danger" disabled={typed !== group.group || reset.isBusy}>
               Reset offsets
             </button>
-            <CodeLine
-              text={curlOf(address, { method: 'POST', contentType: JSON_TYPE, body: JSON.stringify(body) })}
+            <CodeSnippet
+              text={buildCurlCommand(address, { method: 'POST', contentType: JSON_TYPE, body: JSON.stringify(body) })}
               label="Equivalent curl command"
             />
           </>
@@ -145,39 +149,42 @@ export function ResetDialog({ group, onClose, onDone }: ResetDialogProps) {
   )
 }
 
-const CHANGES: readonly Column<Change>[] = [
+const CHANGES: readonly TableColumn<Change>[] = [
   { title: 'Partition', cell: ({ topic, partition }) => `${topic}/${partition}` },
   { title: 'Current offset', kind: 'number', cell: ({ before }) => before ?? 'none' },
   { title: 'New offset', kind: 'number', cell: ({ nextOffset }) => nextOffset },
-  { title: 'Records', kind: 'number', cell: differenceOf },
+  { title: 'Records', kind: 'number', cell: formatOffsetChange },
 ]
 
-function differenceOf({ before, nextOffset }: Change): string {
+function formatOffsetChange({ before, nextOffset }: Change): string {
   if (before === null || before === nextOffset) return ''
-  return nextOffset < before ? `${count(before - nextOffset)} reread` : `${count(nextOffset - before)} skipped`
+  return nextOffset < before
+    ? `${formatCount(before - nextOffset)} reread`
+    : `${formatCount(nextOffset - before)} skipped`
 }
 
-function effectOf(changes: readonly Change[]): string {
-  let again = 0
-  let over = 0
+function summarizeChanges(changes: readonly Change[]): string {
+  let reread = 0
+  let skipped = 0
   for (const { before, nextOffset } of changes) {
     if (before === null) continue
-    if (nextOffset < before) again += before - nextOffset
-    else over += nextOffset - before
+    if (nextOffset < before) reread += before - nextOffset
+    else skipped += nextOffset - before
   }
   const effects = [
-    ...(again === 0 ? [] : [`${counted(again, 'record')} will be read again`]),
-    ...(over === 0 ? [] : [`${counted(over, 'record')} will be skipped`]),
+    ...(reread === 0 ? [] : [`${formatCountWithNoun(reread, 'record')} will be read again`]),
+    ...(skipped === 0 ? [] : [`${formatCountWithNoun(skipped, 'record')} will be skipped`]),
   ]
   const uncommitted = changes.filter(({ before }) => before === null).length
-  if (uncommitted > 0) effects.push(`${counted(uncommitted, 'partition')} will get a first committed offset`)
+  if (uncommitted > 0)
+    effects.push(`${formatCountWithNoun(uncommitted, 'partition')} will get a first committed offset`)
   return effects.length === 0 ? 'No offsets will change.' : `${effects.join(', ')}.`
 }
 
-function placeOf(to: To, detail: string): string | number {
+function resetPosition(to: ResetTarget, detail: string): string | number {
   if (to === 'offset') return Number(detail)
   if (to !== 'time' || detail === '') return to
-  return `@${new Date(zoneName() === 'UTC' ? `${detail}Z` : detail).toISOString()}`
+  return `@${new Date(timeZoneLabel() === 'UTC' ? `${detail}Z` : detail).toISOString()}`
 }
 
 /** Lists the possible reset scopes: each topic, and each partition as `topic/partition`. */

@@ -2,97 +2,105 @@
 
 import { useState } from 'preact/hooks'
 import type { GroupList, HealthReport, Stats, TopicList } from '../../../../../openapi/client/types.gen.ts'
-import { mayOnCluster } from '../api/access.ts'
-import { SORTED_EVERY_MS, useAnswer } from '../api/answer.ts'
-import { Chart } from '../charts/chart.tsx'
-import { type Lines, linesOf, type Span, useStats } from '../charts/series.ts'
+import { isAllowedOnCluster } from '../api/access.ts'
+import { SORTED_LIST_POLL_INTERVAL_MS, usePolledResource } from '../api/answer.ts'
+import { TimeSeriesChart } from '../charts/chart.tsx'
+import { type ChartSeries, buildChartSeries, type StatsTimeRange, useStats } from '../charts/series.ts'
 import { groupColumns } from '../groups/group-columns.tsx'
-import { Loading, Refusal } from '../parts/notice.tsx'
-import { Table } from '../parts/table.tsx'
-import { linkTo } from '../place.ts'
-import { Events } from '../cluster/events.tsx'
-import { FirstMinute } from '../topics/first-minute.tsx'
+import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
+import { DataTable } from '../parts/table.tsx'
+import { buildRouteLink } from '../place.ts'
+import { LogEventTable } from '../cluster/events.tsx'
+import { GettingStarted } from '../topics/first-minute.tsx'
 import { topicColumns } from '../topics/topic-columns.tsx'
-import { Findings } from '../cluster/findings.tsx'
+import { HealthFindings } from '../cluster/findings.tsx'
 
-const SHOWN = 6
+const ROWS_MAX = 6
 
 export function OverviewScreen() {
-  const isEmpty = useAnswer<TopicList>('v1/topics?limit=1').answer?.topics.length === 0
-  const busiest = isEmpty ? null : `v1/topics?stats=true&sort=in&limit=${SHOWN}`
-  const topics = useAnswer<TopicList>(busiest, SORTED_EVERY_MS)
-  const groups = useAnswer<GroupList>(`v1/groups?stats=true&sort=lag&limit=${SHOWN}`, SORTED_EVERY_MS)
+  const isEmpty = usePolledResource<TopicList>('v1/topics?limit=1').answer?.topics.length === 0
+  const busiest = isEmpty ? null : `v1/topics?stats=true&sort=in&limit=${ROWS_MAX}`
+  const topics = usePolledResource<TopicList>(busiest, SORTED_LIST_POLL_INTERVAL_MS)
+  const groups = usePolledResource<GroupList>(
+    `v1/groups?stats=true&sort=lag&limit=${ROWS_MAX}`,
+    SORTED_LIST_POLL_INTERVAL_MS,
+  )
   return (
     <section class="screen overview">
       <header class="head">
         <h1>Overview</h1>
       </header>
-      {mayOnCluster('monitor') && <Health />}
-      <Refusal error={topics.problem} onRetry={topics.reload} />
-      {isEmpty && <FirstMinute />}
-      {mayOnCluster('monitor') && !isEmpty && <Traffic />}
+      {isAllowedOnCluster('monitor') && <Health />}
+      <ErrorNotice error={topics.problem} onRetry={topics.reload} />
+      {isEmpty && <GettingStarted />}
+      {isAllowedOnCluster('monitor') && !isEmpty && <Traffic />}
       {!isEmpty && (
         <div class="pair">
           <section>
             <h2>
-              <a href={linkTo(['topics'])}>Busiest topics</a>
+              <a href={buildRouteLink(['topics'])}>Busiest topics</a>
             </h2>
             {topics.answer === null ? (
-              <Loading />
+              <LoadingIndicator />
             ) : (
-              <Table
+              <DataTable
                 label="Busiest topics"
                 columns={topicColumns(['records', 'in', 'out'])}
                 rows={topics.answer.topics}
                 keyOf={({ topic }) => topic}
-                linkOf={({ topic }) => linkTo(['topics', topic])}
+                linkOf={({ topic }) => buildRouteLink(['topics', topic])}
               />
             )}
           </section>
           <section>
             <h2>
-              <a href={linkTo(['groups'])}>Consumer groups by lag</a>
+              <a href={buildRouteLink(['groups'])}>Consumer groups by lag</a>
             </h2>
             {groups.answer?.groups.length === 0 && <p class="muted">No consumer groups yet.</p>}
             {groups.answer !== null && groups.answer.groups.length > 0 && (
-              <Table
+              <DataTable
                 label="Consumer groups by lag"
                 columns={groupColumns(['lag', 'age', 'members'])}
                 rows={groups.answer.groups}
                 keyOf={({ group }) => group}
-                linkOf={({ group }) => linkTo(['groups', group])}
+                linkOf={({ group }) => buildRouteLink(['groups', group])}
               />
             )}
           </section>
         </div>
       )}
-      {mayOnCluster('operate') && !isEmpty && <LastWarnings />}
+      {isAllowedOnCluster('operate') && !isEmpty && <LastWarnings />}
     </section>
   )
 }
 
 function Health() {
-  const { answer, problem } = useAnswer<HealthReport>('v1/health')
+  const { answer, problem } = usePolledResource<HealthReport>('v1/health')
   return (
     <>
-      <Refusal error={problem} />
-      {answer !== null && <Findings report={answer} />}
+      <ErrorNotice error={problem} />
+      {answer !== null && <HealthFindings report={answer} />}
     </>
   )
 }
 
-const BACK: Readonly<Record<Span, string>> = { '10m': '10 min', '4h': '4 hours', '7d': '7 days' }
+const RANGE_LABELS: Readonly<Record<StatsTimeRange, string>> = { '10m': '10 min', '4h': '4 hours', '7d': '7 days' }
 
 function Traffic() {
-  const [back, setBack] = useState<Span>('10m')
+  const [range, setRange] = useState<StatsTimeRange>('10m')
   const [asTable, setAsTable] = useState(false)
-  const stats = useStats({}, back)
+  const stats = useStats({}, range)
   return (
     <section aria-label="Traffic">
       <div class="tools">
         <div class="segments" role="group" aria-label="Time range">
-          {Object.entries(BACK).map(([one, words]) => (
-            <button key={one} type="button" aria-pressed={one === back} onClick={() => setBack(one as Span)}>
+          {Object.entries(RANGE_LABELS).map(([one, words]) => (
+            <button
+              key={one}
+              type="button"
+              aria-pressed={one === range}
+              onClick={() => setRange(one as StatsTimeRange)}
+            >
               {words}
             </button>
           ))}
@@ -101,28 +109,29 @@ function Traffic() {
           {asTable ? 'Show as charts' : 'Show as tables'}
         </button>
       </div>
-      {stats === null ? <Loading /> : <TrafficCharts stats={stats} span={back} asTable={asTable} />}
+      {stats === null ? <LoadingIndicator /> : <TrafficCharts stats={stats} span={range} asTable={asTable} />}
     </section>
   )
 }
 
-function TrafficCharts({ stats, span, asTable }: { stats: Stats; span: Span; asTable: boolean }) {
-  const lines = (names: readonly string[], take: 'sum' | 'max' = 'sum'): Lines => linesOf(stats, { names, span, take })
+function TrafficCharts({ stats, span, asTable }: { stats: Stats; span: StatsTimeRange; asTable: boolean }) {
+  const lines = (names: readonly string[], take: 'sum' | 'max' = 'sum'): ChartSeries =>
+    buildChartSeries(stats, { names, span, take })
   return (
     <div class="charts">
-      <Chart
+      <TimeSeriesChart
         {...{ title: 'Records/s', names: ['in', 'out'], unit: 'count', asTable }}
         lines={lines(['inRecordsPerS', 'outRecordsPerS'])}
       />
-      <Chart
+      <TimeSeriesChart
         {...{ title: 'Bytes/s', names: ['in', 'out'], unit: 'bytes', asTable }}
         lines={lines(['inBytesPerS', 'outBytesPerS'])}
       />
-      <Chart
+      <TimeSeriesChart
         {...{ title: 'Request latency (p99)', names: ['produce', 'fetch'], unit: 'ms', asTable }}
         lines={lines(['produceP99Ms', 'fetchP99Ms'], 'max')}
       />
-      <Chart
+      <TimeSeriesChart
         {...{ title: 'Rejected requests/s', names: [''], unit: 'count', asTable }}
         lines={lines(['refusalsPerS'])}
       />
@@ -135,7 +144,7 @@ function LastWarnings() {
   return (
     <section>
       <h2>Recent warnings</h2>
-      <Events broker={null} level="warn" limit={SHOWN} />
+      <LogEventTable broker={null} level="warn" limit={ROWS_MAX} />
     </section>
   )
 }

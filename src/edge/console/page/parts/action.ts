@@ -3,14 +3,14 @@
 
 import { useState } from 'preact/hooks'
 
-export interface Action {
+export interface AsyncAction {
   readonly isBusy: boolean
   readonly error: Error | null
   /** Starts the action, unless it is already in progress. */
   readonly run: () => void
 }
 
-export function useAction(act: () => Promise<void>): Action {
+export function useAsyncAction(act: () => Promise<void>): AsyncAction {
   const [state, setState] = useState<{ isBusy: boolean; error: Error | null }>({ isBusy: false, error: null })
   const run = async (): Promise<void> => {
     setState({ isBusy: true, error: null })

@@ -3,9 +3,9 @@
 import { useRef, useState } from 'preact/hooks'
 import { Icon } from './icon.tsx'
 
-const SAID_MS = 1_500
+const COPIED_LABEL_MS = 1_500
 
-export function CodeLine({ text, label }: { text: string; label: string }) {
+export function CodeSnippet({ text, label }: { text: string; label: string }) {
   return (
     <div class="code-line">
       <pre tabIndex={0} aria-label={label}>
@@ -27,7 +27,7 @@ export function CopyButton({ text, what }: { text: string; what: string }) {
     try {
       await navigator.clipboard.writeText(text)
       setCopied(true)
-      setTimeout(() => setCopied(false), SAID_MS)
+      setTimeout(() => setCopied(false), COPIED_LABEL_MS)
     } catch {
       const shown = button.current!.previousElementSibling
       if (shown !== null) getSelection()?.selectAllChildren(shown)

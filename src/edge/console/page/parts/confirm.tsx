@@ -3,12 +3,12 @@
 
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
-import { useAction } from './action.ts'
-import { CodeLine } from './code-line.tsx'
+import { useAsyncAction } from './action.ts'
+import { CodeSnippet } from './code-line.tsx'
 import { Dialog } from './dialog.tsx'
-import { Refusal } from './notice.tsx'
+import { ErrorNotice } from './notice.tsx'
 
-interface ConfirmProps {
+interface ConfirmDialogProps {
   readonly title: string
   /** The text that the user must type to confirm. */
   readonly name: string
@@ -19,9 +19,9 @@ interface ConfirmProps {
   readonly children: ComponentChildren
 }
 
-export function Confirm({ title, name, button, curl, act, onClose, children }: ConfirmProps) {
+export function ConfirmDialog({ title, name, button, curl, act, onClose, children }: ConfirmDialogProps) {
   const [typed, setTyped] = useState('')
-  const { isBusy, error, run } = useAction(act)
+  const { isBusy, error, run } = useAsyncAction(act)
   return (
     <Dialog title={title} onClose={onClose}>
       <form
@@ -43,12 +43,12 @@ export function Confirm({ title, name, button, curl, act, onClose, children }: C
             onInput={({ currentTarget }) => setTyped(currentTarget.value)}
           />
         </label>
-        <Refusal error={error} />
+        <ErrorNotice error={error} />
         <button class="danger" disabled={typed !== name || isBusy}>
           {button}
         </button>
       </form>
-      <CodeLine text={curl} label="Equivalent curl command" />
+      <CodeSnippet text={curl} label="Equivalent curl command" />
     </Dialog>
   )
 }

@@ -15,7 +15,7 @@ interface DialogProps {
  * Returns a function that reports whether the dialog is still mounted, so that a multi-step task can stop when it
  * closes.
  */
-export function useIsOpen(): () => boolean {
+export function useIsDialogOpen(): () => boolean {
   const isOpen = useRef(true)
   useLayoutEffect(() => () => void (isOpen.current = false), [])
   return () => isOpen.current

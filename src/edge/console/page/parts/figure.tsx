@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from 'preact'
 
-export function Figure({ name, value }: { name: string; value: ComponentChildren }) {
+export function LabeledValue({ name, value }: { name: string; value: ComponentChildren }) {
   return (
     <div>
       <span>{name}</span>

@@ -1,36 +1,36 @@
 // Formats numbers, sizes and times for display. Counts get thousands separators. Offsets never do, because users copy
 // them.
 
-import { zone } from '../preferences.ts'
+import { selectedTimeZone } from '../preferences.ts'
 
-export function count(value: number): string {
+export function formatCount(value: number): string {
   return value.toLocaleString('en')
 }
 
 /** Formats a count with a singular or plural noun, such as `1 record` or `3 records`. */
-export function counted(value: number, noun: string): string {
-  return `${count(value)} ${value === 1 ? noun : `${noun}s`}`
+export function formatCountWithNoun(value: number, noun: string): string {
+  return `${formatCount(value)} ${value === 1 ? noun : `${noun}s`}`
 }
 
-const SIZES = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB']
+const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB']
 
-export function bytes(value: number): string {
-  const step = value < 1 ? 0 : Math.min(Math.floor(Math.log2(value) / 10), SIZES.length - 1)
+export function formatBytes(value: number): string {
+  const step = value < 1 ? 0 : Math.min(Math.floor(Math.log2(value) / 10), BYTE_UNITS.length - 1)
   const scaled = value / 1024 ** step
-  return `${scaled.toFixed(step === 0 || scaled >= 100 ? 0 : 1)} ${SIZES[step]}`
+  return `${scaled.toFixed(step === 0 || scaled >= 100 ? 0 : 1)} ${BYTE_UNITS[step]}`
 }
 
 /** Formats a per-second rate. Fractional rates below 10 keep one decimal place. */
-export function rate(value: number): string {
-  return value >= 10 || Number.isInteger(value) ? count(Math.round(value)) : value.toFixed(1)
+export function formatRate(value: number): string {
+  return value >= 10 || Number.isInteger(value) ? formatCount(Math.round(value)) : value.toFixed(1)
 }
 
 /** Formats a number compactly for a chart axis, such as `12k`. */
-export function short(value: number): string {
-  return value >= 10_000 ? `${count(Math.round(value / 1_000))}k` : rate(value)
+export function formatCompactNumber(value: number): string {
+  return value >= 10_000 ? `${formatCount(Math.round(value / 1_000))}k` : formatRate(value)
 }
 
-const SPANS: readonly (readonly [string, number])[] = [
+const DURATION_UNITS: readonly (readonly [string, number])[] = [
   ['d', 86_400_000],
   ['h', 3_600_000],
   ['min', 60_000],
@@ -38,35 +38,35 @@ const SPANS: readonly (readonly [string, number])[] = [
 ]
 
 /** Formats a duration in the largest unit that fits, such as `3 d`, `2 h` or `45 s`. */
-export function span(ms: number): string {
-  const unit = SPANS.find(([, length]) => ms >= length)
+export function formatDuration(ms: number): string {
+  const unit = DURATION_UNITS.find(([, length]) => ms >= length)
   return unit === undefined ? `${Math.round(ms)} ms` : `${Math.floor(ms / unit[1])} ${unit[0]}`
 }
 
 /** Formats a duration in the largest unit that divides it exactly, such as `7 d` for 604800000. */
-export function exactSpan(ms: number): string {
-  const unit = SPANS.find(([, length]) => ms >= length && ms % length === 0)
-  return unit === undefined ? `${count(ms)} ms` : `${count(ms / unit[1])} ${unit[0]}`
+export function formatExactDuration(ms: number): string {
+  const unit = DURATION_UNITS.find(([, length]) => ms >= length && ms % length === 0)
+  return unit === undefined ? `${formatCount(ms)} ms` : `${formatCount(ms / unit[1])} ${unit[0]}`
 }
 
-export function ago(then: number, now = Date.now()): string {
+export function formatTimeAgo(then: number, now = Date.now()): string {
   const ms = now - then
-  return ms < 1_000 ? 'just now' : `${span(ms)} ago`
+  return ms < 1_000 ? 'just now' : `${formatDuration(ms)} ago`
 }
 
 /** Formats the time of day with millisecond precision in the selected time zone. */
-export function clock(ms: number): string {
-  return inZone(ms).slice(11, 23)
+export function formatTimeOfDay(ms: number): string {
+  return toZonedIsoString(ms).slice(11, 23)
 }
 
 /** Formats a timestamp in the selected time zone, such as `2026-12-21 20:45:47.123`. */
-export function dateTime(ms: number): string {
-  return inZone(ms).slice(0, 23).replace('T', ' ')
+export function formatDateTime(ms: number): string {
+  return toZonedIsoString(ms).slice(0, 23).replace('T', ' ')
 }
 
 /** Returns the selected time zone as `UTC` or as an offset such as `UTC+2`. */
-export function zoneName(): string {
-  if (zone.value === 'UTC') return 'UTC'
+export function timeZoneLabel(): string {
+  if (selectedTimeZone.value === 'UTC') return 'UTC'
   const minutes = -new Date().getTimezoneOffset()
   const hours = `${Math.floor(Math.abs(minutes) / 60)}`
   const rest = Math.abs(minutes) % 60
@@ -74,8 +74,8 @@ export function zoneName(): string {
   return `UTC${minutes < 0 ? '−' : '+'}${hours}${rest === 0 ? '' : `:${String(rest).padStart(2, '0')}`}`
 }
 
-function inZone(ms: number): string {
-  const shift = zone.value === 'UTC' ? 0 : new Date(ms).getTimezoneOffset() * 60_000
+function toZonedIsoString(ms: number): string {
+  const shift = selectedTimeZone.value === 'UTC' ? 0 : new Date(ms).getTimezoneOffset() * 60_000
   return new Date(ms - shift).toISOString()
 }
 
@@ -83,6 +83,6 @@ function inZone(ms: number): string {
  * Escapes the bidirectional control characters in untrusted text, which could otherwise make the displayed text differ
  * from the stored text.
  */
-export function spelt(text: string): string {
+export function escapeBidiControls(text: string): string {
   return text.replaceAll(/[\u202A-\u202E\u2066-\u2069]/g, (mark) => `\\u${mark.charCodeAt(0).toString(16)}`)
 }

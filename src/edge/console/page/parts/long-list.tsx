@@ -2,22 +2,22 @@
 
 import type { ComponentChildren } from 'preact'
 import { useRef } from 'preact/hooks'
-import { SORTED_EVERY_MS, useAnswer } from '../api/answer.ts'
-import { withQuery } from '../api/address.ts'
-import { amend, linkWith, place } from '../place.ts'
-import { Loading, Refusal } from './notice.tsx'
-import { type Column, Table } from './table.tsx'
+import { SORTED_LIST_POLL_INTERVAL_MS, usePolledResource } from '../api/answer.ts'
+import { withQueryParams } from '../api/address.ts'
+import { replaceRouteQuery, linkWithQuery, currentRoute } from '../place.ts'
+import { LoadingIndicator, ErrorNotice } from './notice.tsx'
+import { type TableColumn, DataTable } from './table.tsx'
 
-export interface SortedColumn<Row> extends Column<Row> {
+export interface SortableColumn<Row> extends TableColumn<Row> {
   /** The value of the route's `sort` parameter for this column. Omitted if the column is not sortable. */
   readonly by?: string
 }
 
-interface LongListProps<Answer, Row> {
+interface PagedListProps<Answer, Row> {
   readonly title: string
   readonly path: string
   readonly rowsOf: (answer: Answer) => readonly Row[]
-  readonly columns: readonly SortedColumn<Row>[]
+  readonly columns: readonly SortableColumn<Row>[]
   readonly nameOf: (row: Row) => string
   readonly linkOf: (row: Row) => string
   /** Content shown if the unfiltered list is empty. */
@@ -30,13 +30,13 @@ interface LongListProps<Answer, Row> {
 
 const PAGE_ROWS = 500
 
-export function LongList<Answer extends { readonly after: string | null }, Row>(props: LongListProps<Answer, Row>) {
+export function PagedList<Answer extends { readonly after: string | null }, Row>(props: PagedListProps<Answer, Row>) {
   const { title, path, rowsOf, columns, nameOf, linkOf, empty, children, withFound } = props
-  const { query } = place.value
+  const { query } = currentRoute.value
   const [q, sort, after] = ['q', 'sort', 'after'].map((name) => query.get(name) ?? '')
-  const { answer, problem, reload } = useAnswer<Answer>(
-    withQuery(path, { stats: 'true', q, sort, after, limit: PAGE_ROWS }),
-    sort === '' ? undefined : SORTED_EVERY_MS,
+  const { answer, problem, reload } = usePolledResource<Answer>(
+    withQueryParams(path, { stats: 'true', q, sort, after, limit: PAGE_ROWS }),
+    sort === '' ? undefined : SORTED_LIST_POLL_INTERVAL_MS,
   )
   // Keep the previous response until the next arrives, so that the list does not flicker while the user types.
   const shown = useRef<Answer | null>(null)
@@ -52,34 +52,37 @@ export function LongList<Answer extends { readonly after: string | null }, Row>(
           placeholder="Filter by name"
           aria-label={`Filter ${title.toLowerCase()} by name`}
           value={q}
-          onInput={({ currentTarget }) => amend({ q: currentTarget.value, after: null })}
+          onInput={({ currentTarget }) => replaceRouteQuery({ q: currentTarget.value, after: null })}
         />
         {withFound?.(q === '' || answer === null ? [] : rowsOf(answer), reload)}
         {children}
       </header>
-      <Refusal error={problem} onRetry={reload} />
-      {rows === null && problem === null && <Loading />}
+      <ErrorNotice error={problem} onRetry={reload} />
+      {rows === null && problem === null && <LoadingIndicator />}
       {isEmpty && empty}
       {rows !== null && !isEmpty && (
-        <Table
+        <DataTable
           label={title}
-          columns={columns.map((column) => ({ ...column, title: <SortedBy column={column} sort={sort || 'name'} /> }))}
+          columns={columns.map((column) => ({
+            ...column,
+            title: <SortHeader column={column} sort={sort || 'name'} />,
+          }))}
           rows={rows}
           keyOf={nameOf}
           linkOf={linkOf}
           fills
-          foot={<Foot after={shown.current?.after ?? null} q={rows.length === 0 ? q : ''} />}
+          foot={<PagingFooter after={shown.current?.after ?? null} q={rows.length === 0 ? q : ''} />}
         />
       )}
     </section>
   )
 }
 
-function SortedBy<Row>({ column: { title, by }, sort }: { column: SortedColumn<Row>; sort: string }) {
+function SortHeader<Row>({ column: { title, by }, sort }: { column: SortableColumn<Row>; sort: string }) {
   if (by === undefined) return <>{title}</>
   return (
     <a
-      href={linkWith({ sort: by === 'name' ? null : by, after: null })}
+      href={linkWithQuery({ sort: by === 'name' ? null : by, after: null })}
       aria-current={by === sort}
       title="Sort by this column"
     >
@@ -89,12 +92,12 @@ function SortedBy<Row>({ column: { title, by }, sort }: { column: SortedColumn<R
   )
 }
 
-function Foot({ after, q }: { after: string | null; q: string }) {
+function PagingFooter({ after, q }: { after: string | null; q: string }) {
   if (q !== '') return <p class="foot">No names contain “{q}”.</p>
   if (after === null) return null
   return (
     <p class="foot">
-      <a href={linkWith({ after })}>Next page</a>
+      <a href={linkWithQuery({ after })}>Next page</a>
     </p>
   )
 }

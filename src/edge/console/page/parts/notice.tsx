@@ -1,10 +1,10 @@
 // Placeholders for the loading, empty and error states of a view.
 
 import type { ComponentChildren } from 'preact'
-import { Refused } from '../api/ask.ts'
+import { ApiError } from '../api/ask.ts'
 
 /** A loading indicator. The style sheet delays its appearance, so that fast responses cause no flicker. */
-export function Loading() {
+export function LoadingIndicator() {
   return (
     <p class="loading" role="status">
       Loading…
@@ -12,7 +12,7 @@ export function Loading() {
   )
 }
 
-export function Empty({ title, children }: { title: string; children?: ComponentChildren }) {
+export function EmptyState({ title, children }: { title: string; children?: ComponentChildren }) {
   return (
     <section class="empty">
       <h2>{title}</h2>
@@ -24,19 +24,19 @@ export function Empty({ title, children }: { title: string; children?: Component
 /**
  * Shows an error message. For a broker error, adds the problem code and the request ID for searching the broker's log.
  */
-export function Refusal({ error, onRetry }: { error: Error | null; onRetry?: () => void }) {
+export function ErrorNotice({ error, onRetry }: { error: Error | null; onRetry?: () => void }) {
   if (error === null) return null
-  const refused = error instanceof Refused ? error : null
-  const isRetryable = onRetry !== undefined && (refused === null || refused.problem.retryable === true)
+  const apiError = error instanceof ApiError ? error : null
+  const isRetryable = onRetry !== undefined && (apiError === null || apiError.problem.retryable === true)
   return (
     <div class="notice bad" role="alert">
       <p>
         {error.message}
-        {refused !== null && (
+        {apiError !== null && (
           <small>
             {' '}
-            <code>{refused.problem.code}</code>
-            {refused.requestId !== null && <> · request ID {refused.requestId}</>}
+            <code>{apiError.problem.code}</code>
+            {apiError.requestId !== null && <> · request ID {apiError.requestId}</>}
           </small>
         )}
       </p>

@@ -13,9 +13,9 @@ import { useLayoutEffect, useReducer, useState } from 'preact/hooks'
 /** Row height in pixels, which must match the style sheet. */
 const ROW_PX = 32
 /** Number of extra rows rendered beyond each edge of the viewport, so that scrolling shows no gaps. */
-const BEYOND = 12
+const OVERSCAN_ROWS = 12
 
-export interface RowsInView {
+export interface VirtualRows {
   readonly rows: readonly VirtualItem<number>[]
   /** Total height of the unrendered rows above and below the rendered ones, in pixels. */
   readonly abovePx: number
@@ -24,7 +24,7 @@ export interface RowsInView {
 }
 
 /** Returns the rows to render. `scroller` returns the scrolling element, or null before it is mounted. */
-export function useRowsInView(count: number, scroller: () => HTMLElement | null): RowsInView {
+export function useVirtualRows(count: number, scroller: () => HTMLElement | null): VirtualRows {
   const [, draw] = useReducer((n: number) => n + 1, 0)
   const options = {
     count,
@@ -33,7 +33,7 @@ export function useRowsInView(count: number, scroller: () => HTMLElement | null)
     scrollToFn: elementScroll,
     observeElementRect,
     observeElementOffset,
-    overscan: BEYOND,
+    overscan: OVERSCAN_ROWS,
     onChange: () => draw(undefined),
   }
   const [virtualizer] = useState(() => new Virtualizer<HTMLElement, HTMLElement, number>(options))

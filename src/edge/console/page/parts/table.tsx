@@ -4,10 +4,10 @@
 
 import type { ComponentChildren } from 'preact'
 import { useRef } from 'preact/hooks'
-import { go } from '../place.ts'
-import { useRowsInView } from './rows-in-view.ts'
+import { navigateTo } from '../place.ts'
+import { useVirtualRows } from './rows-in-view.ts'
 
-export interface Column<Row> {
+export interface TableColumn<Row> {
   readonly title: ComponentChildren
   /**
    * CSS classes for the column. `number` aligns right, `code` uses a monospace font, and further classes can set the
@@ -19,7 +19,7 @@ export interface Column<Row> {
 
 interface TableProps<Row> {
   readonly label: string
-  readonly columns: readonly Column<Row>[]
+  readonly columns: readonly TableColumn<Row>[]
   readonly rows: readonly Row[]
   readonly keyOf: (row: Row) => string | number
   /** Returns the URL that a row's first cell links to. */
@@ -32,13 +32,13 @@ interface TableProps<Row> {
   readonly foot?: ComponentChildren
 }
 
-export function Table<Row>(props: TableProps<Row>) {
-  return props.fills === true ? <LongTable {...props} /> : <ShortTable {...props} />
+export function DataTable<Row>(props: TableProps<Row>) {
+  return props.fills === true ? <VirtualTable {...props} /> : <StaticTable {...props} />
 }
 
-function ShortTable<Row>(props: TableProps<Row>) {
+function StaticTable<Row>(props: TableProps<Row>) {
   return (
-    <div class="scroller" role="region" aria-label={props.label} tabIndex={0} onKeyDown={stepOnKey}>
+    <div class="scroller" role="region" aria-label={props.label} tabIndex={0} onKeyDown={moveFocusOnKey}>
       <table>
         <Head columns={props.columns} />
         <tbody>
@@ -52,10 +52,10 @@ function ShortTable<Row>(props: TableProps<Row>) {
   )
 }
 
-function LongTable<Row>(props: TableProps<Row>) {
+function VirtualTable<Row>(props: TableProps<Row>) {
   const scroller = useRef<HTMLDivElement>(null)
   const { rows, columns, label, keyOf, onScroll } = props
-  const view = useRowsInView(rows.length, () => scroller.current)
+  const view = useVirtualRows(rows.length, () => scroller.current)
   return (
     <div
       class="scroller fills"
@@ -63,7 +63,7 @@ function LongTable<Row>(props: TableProps<Row>) {
       aria-label={label}
       tabIndex={0}
       ref={scroller}
-      onKeyDown={stepOnKey}
+      onKeyDown={moveFocusOnKey}
       onScroll={({ currentTarget }) => onScroll?.(currentTarget.scrollTop)}
     >
       <table aria-rowcount={rows.length + 1}>
@@ -81,7 +81,7 @@ function LongTable<Row>(props: TableProps<Row>) {
   )
 }
 
-function Head<Row>({ columns }: { columns: readonly Column<Row>[] }) {
+function Head<Row>({ columns }: { columns: readonly TableColumn<Row>[] }) {
   return (
     <thead>
       <tr>
@@ -129,13 +129,13 @@ function Gap({ px }: { px: number }) {
 function followClick(target: EventTarget | null, link: string): void {
   if (target instanceof Element && target.closest('a, button, input, label') !== null) return
   if (getSelection()?.isCollapsed === false) return
-  go(link)
+  navigateTo(link)
 }
 
-const STEPS: Readonly<Record<string, number>> = { j: 1, ArrowDown: 1, k: -1, ArrowUp: -1 }
+const ROW_STEP_BY_KEY: Readonly<Record<string, number>> = { j: 1, ArrowDown: 1, k: -1, ArrowUp: -1 }
 
-function stepOnKey(event: KeyboardEvent): void {
-  const step = STEPS[event.key]
+function moveFocusOnKey(event: KeyboardEvent): void {
+  const step = ROW_STEP_BY_KEY[event.key]
   if (step === undefined || event.ctrlKey || event.metaKey || event.altKey) return
   const links = [...(event.currentTarget as HTMLElement).querySelectorAll<HTMLElement>('tbody td:first-child > a')]
   const at = links.findIndex((link) => link === document.activeElement)

@@ -2,15 +2,15 @@
 // omission or reordering. Collapsed nodes are not scanned.
 
 import { useState } from 'preact/hooks'
-import { elementsOf, membersOf, type Span } from '../api/json-source.ts'
-import { spelt } from '../parts/format.ts'
+import { scanArrayElements, scanObjectFields, type JsonSpan } from '../api/json-source.ts'
+import { escapeBidiControls } from '../parts/format.ts'
 
 /** Nodes at this depth or deeper start collapsed. */
 const OPEN_DEPTH = 3
 /** Number of entries of a large array or object that are shown at a time. */
-const PART = 100
+const PAGE_ENTRIES = 100
 
-interface Entry extends Span {
+interface Entry extends JsonSpan {
   readonly name: string | number
 }
 
@@ -24,12 +24,13 @@ export function JsonTree({ text }: { text: string }) {
 
 function Node({ text, entry, depth }: { text: string; entry: Entry; depth: number }) {
   const written = text.slice(entry.from, entry.to)
-  const name = entry.name === '' && depth === 0 ? null : <span class="name">{spelt(String(entry.name))}: </span>
+  const name =
+    entry.name === '' && depth === 0 ? null : <span class="name">{escapeBidiControls(String(entry.name))}: </span>
   if (!/^[[{]/.test(written)) {
     return (
       <li>
         {name}
-        <span class={kindOf(written)}>{spelt(written)}</span>
+        <span class={kindOf(written)}>{escapeBidiControls(written)}</span>
       </li>
     )
   }
@@ -38,7 +39,7 @@ function Node({ text, entry, depth }: { text: string; entry: Entry; depth: numbe
 
 function Branch({ written, name, depth }: { written: string; name: preact.ComponentChild; depth: number }) {
   const [isOpen, setOpen] = useState(depth < OPEN_DEPTH)
-  const [shown, setShown] = useState(PART)
+  const [shown, setShown] = useState(PAGE_ENTRIES)
   const isList = written.startsWith('[')
   const entries = isOpen ? entriesOf(written, shown + 1) : []
   return (
@@ -54,7 +55,7 @@ function Branch({ written, name, depth }: { written: string; name: preact.Compon
           ))}
           {entries.length > shown && (
             <li>
-              <button type="button" class="link" onClick={() => setShown(shown + PART)}>
+              <button type="button" class="link" onClick={() => setShown(shown + PAGE_ENTRIES)}>
                 More
               </button>
             </li>
@@ -67,7 +68,7 @@ function Branch({ written, name, depth }: { written: string; name: preact.Compon
 
 function entriesOf(written: string, max: number): Entry[] {
   const entries: Entry[] = []
-  const spans = written.startsWith('[') ? elementsOf(written) : membersOf(written)
+  const spans = written.startsWith('[') ? scanArrayElements(written) : scanObjectFields(written)
   for (const span of spans) {
     entries.push({ name: entries.length, ...span })
     if (entries.length === max) break

@@ -1,22 +1,22 @@
 // Shows the connection status of a live tail.
 
 import { useEffect } from 'preact/hooks'
-import { wordsOf } from '../api/ask.ts'
-import { count, counted } from '../parts/format.ts'
-import type { Reset } from '../api/live.ts'
-import type { Tail } from './tail.ts'
+import { formatProblem } from '../api/ask.ts'
+import { formatCount, formatCountWithNoun } from '../parts/format.ts'
+import type { PositionReset } from '../api/live.ts'
+import type { LiveTail } from './tail.ts'
 
 /** The status line of a live tail. `isReading` is true while a record is open, which pauses the list. */
-export function LiveStanding({ tail, isReading }: { tail: Tail; isReading: boolean }) {
+export function LiveTailStatus({ tail, isReading }: { tail: LiveTail; isReading: boolean }) {
   const state = tail.state.value
-  const held = tail.heldCount.value
+  const buffered = tail.bufferedCount.value
   const reset = tail.reset.value
   useEffect(() => {
-    if (isReading) tail.hold()
+    if (isReading) tail.pause()
   }, [tail, isReading])
-  const goOn = (): void => {
+  const resume = (): void => {
     document.querySelector('.records .scroller')?.scrollTo({ top: 0 })
-    tail.release()
+    tail.resume()
   }
   return (
     <div class="live" role="status">
@@ -26,18 +26,18 @@ export function LiveStanding({ tail, isReading }: { tail: Tail; isReading: boole
         {state.kind === 'waiting' && 'Connection lost. Reconnecting…'}
         {state.kind === 'ended' && 'Disconnected'}
       </span>
-      {held > 0 && (
-        <button type="button" class="newer" onClick={goOn}>
-          Paused. Show {counted(held, 'new record')}
+      {buffered > 0 && (
+        <button type="button" class="newer" onClick={resume}>
+          Paused. Show {formatCountWithNoun(buffered, 'new record')}
         </button>
       )}
-      {'problem' in state && state.problem !== null && <span class="bad">{wordsOf(state.problem)}</span>}
+      {'problem' in state && state.problem !== null && <span class="bad">{formatProblem(state.problem)}</span>}
       {state.kind === 'ended' && (
-        <button type="button" onClick={() => tail.again()}>
+        <button type="button" onClick={() => tail.reconnect()}>
           Reconnect
         </button>
       )}
-      {reset !== null && <span class="warn">{gapOf(reset)}</span>}
+      {reset !== null && <span class="warn">{formatPositionReset(reset)}</span>}
     </div>
   )
 }
@@ -46,17 +46,18 @@ export function LiveStanding({ tail, isReading }: { tail: Tail; isReading: boole
  * Shows how many older records were dropped. It has no `status` role, because a screen reader would announce it
  * constantly on a busy topic.
  */
-export function LeftOut({ tail }: { tail: Tail }) {
-  const leftOut = tail.leftOutCount.value
+export function DroppedRecordsHint({ tail }: { tail: LiveTail }) {
+  const leftOut = tail.droppedCount.value
   if (leftOut === 0) return null
   return (
     <p class="hint">
-      Showing the newest {counted(tail.rows.value.length, 'record')} ({count(leftOut)} older not shown).
+      Showing the newest {formatCountWithNoun(tail.rows.value.length, 'record')} ({formatCount(leftOut)} older not
+      shown).
     </p>
   )
 }
 
-function gapOf({ partition, from, to, reason }: Reset): string {
+function formatPositionReset({ partition, from, to, reason }: PositionReset): string {
   const where = partition === null ? 'the topic' : `partition ${partition}`
   if (from === null || to === null) return `The read position in ${where} was reset (${reason})`
   return `The read position in ${where} jumped from offset ${from} to ${to} (${reason})`

@@ -3,17 +3,17 @@
 
 import { useEffect, useState } from 'preact/hooks'
 import type { Produced, Topic } from '../../../../../openapi/client/types.gen.ts'
-import { recordsPath, withQuery } from '../api/address.ts'
-import { ask, JSON_TYPE, type Sent } from '../api/ask.ts'
-import { curlOf } from '../api/curl.ts'
-import { type ShownRecord, textOf } from '../api/record.ts'
-import { CodeLine } from '../parts/code-line.tsx'
-import { dateTime, zoneName } from '../parts/format.ts'
+import { recordsPath, withQueryParams } from '../api/address.ts'
+import { fetchJson, JSON_TYPE, type ApiRequestOptions } from '../api/ask.ts'
+import { buildCurlCommand } from '../api/curl.ts'
+import { type ConsoleRecord, recordValueText } from '../api/record.ts'
+import { CodeSnippet } from '../parts/code-line.tsx'
+import { formatDateTime, timeZoneLabel } from '../parts/format.ts'
 import { Icon } from '../parts/icon.tsx'
-import { Refusal } from '../parts/notice.tsx'
-import { linkTo, linkWith } from '../place.ts'
+import { ErrorNotice } from '../parts/notice.tsx'
+import { buildRouteLink, linkWithQuery } from '../place.ts'
 import { linkToRecord } from './record-table.tsx'
-import { tagsIn } from './record-tools.tsx'
+import { parseTagList } from './record-tools.tsx'
 
 interface Draft {
   readonly value: string
@@ -35,7 +35,7 @@ type Outcome = { kind: 'none' } | { kind: 'kept'; produced: Produced } | { kind:
 interface PublishPanelProps {
   readonly topic: Topic
   /** A record that prefills the form, or null for an empty form. */
-  readonly draft: ShownRecord | null
+  readonly draft: ConsoleRecord | null
   readonly onPublished: () => void
 }
 
@@ -46,12 +46,12 @@ export function PublishPanel({ topic, draft: copied, onPublished }: PublishPanel
     if (copied !== null) setDraft(draftOf(copied))
   }, [copied])
   const change = (changed: Partial<Draft>): void => setDraft({ ...draft, ...changed })
-  const [to, sent] = requestOf(topic.topic, draft)
-  const fault = draft.isJson && draft.value !== '' ? jsonFault(draft.value) : null
+  const [to, sent] = buildPublishRequest(topic.topic, draft)
+  const syntaxError = draft.isJson && draft.value !== '' ? jsonSyntaxError(draft.value) : null
   const publish = async (): Promise<void> => {
-    if (draft.isJson && jsonFault(draft.value) !== null) return
+    if (draft.isJson && jsonSyntaxError(draft.value) !== null) return
     try {
-      setOutcome({ kind: 'kept', produced: await ask<Produced>(to, sent) })
+      setOutcome({ kind: 'kept', produced: await fetchJson<Produced>(to, sent) })
       onPublished()
     } catch (error) {
       setOutcome({ kind: 'failed', error: error as Error })
@@ -61,7 +61,7 @@ export function PublishPanel({ topic, draft: copied, onPublished }: PublishPanel
     <aside class="panel" aria-label="Publish">
       <header>
         <h2>Publish a record</h2>
-        <a class="button quiet" href={linkWith({ publish: null })} aria-label="Close publish form">
+        <a class="button quiet" href={linkWithQuery({ publish: null })} aria-label="Close publish form">
           <Icon name="close" />
         </a>
       </header>
@@ -93,21 +93,21 @@ export function PublishPanel({ topic, draft: copied, onPublished }: PublishPanel
             rows={7}
             spellcheck={false}
             value={draft.value}
-            aria-invalid={fault !== null}
+            aria-invalid={syntaxError !== null}
             aria-describedby="publish-fault"
             onInput={({ currentTarget }) => change({ value: currentTarget.value })}
           />
           <p id="publish-fault" class="bad">
-            {fault !== null && `Invalid JSON: ${fault}`}
+            {syntaxError !== null && `Invalid JSON: ${syntaxError}`}
           </p>
         </div>
-        <Line
+        <FormField
           name="Key"
           hint="optional; determines the partition"
           value={draft.key}
           onInput={(key) => change({ key })}
         />
-        <Line name="Tags" hint="vip, eu" value={draft.tags} onInput={(tags) => change({ tags })} />
+        <FormField name="Tags" hint="vip, eu" value={draft.tags} onInput={(tags) => change({ tags })} />
         <details>
           <summary>Headers, partition, delay</summary>
           <div class="stack">
@@ -133,16 +133,16 @@ export function PublishPanel({ topic, draft: copied, onPublished }: PublishPanel
                 ))}
               </select>
             </label>
-            <Line name="Delay" hint="10m, 2h, 7d" value={draft.delay} onInput={(delay) => change({ delay })} />
+            <FormField name="Delay" hint="10m, 2h, 7d" value={draft.delay} onInput={(delay) => change({ delay })} />
           </div>
         </details>
         <button class="primary" title="Ctrl+Enter" disabled={draft.isJson && draft.value === ''}>
           Publish
         </button>
-        <div role="status">{outcome.kind === 'kept' && <Kept produced={outcome.produced} />}</div>
-        <Refusal error={outcome.kind === 'failed' ? outcome.error : null} />
+        <div role="status">{outcome.kind === 'kept' && <PublishResult produced={outcome.produced} />}</div>
+        <ErrorNotice error={outcome.kind === 'failed' ? outcome.error : null} />
       </form>
-      <CodeLine text={curlOf(to, sent)} label="Equivalent curl command" />
+      <CodeSnippet text={buildCurlCommand(to, sent)} label="Equivalent curl command" />
     </aside>
   )
 }
@@ -155,14 +155,14 @@ function focusField(field: HTMLElement | null): void {
   field?.focus()
 }
 
-interface LineProps {
+interface FormFieldProps {
   readonly name: string
   readonly hint: string
   readonly value: string
   readonly onInput: (value: string) => void
 }
 
-function Line({ name, hint, value, onInput }: LineProps) {
+function FormField({ name, hint, value, onInput }: FormFieldProps) {
   return (
     <label>
       {name}
@@ -177,12 +177,12 @@ function Line({ name, hint, value, onInput }: LineProps) {
   )
 }
 
-function Kept({ produced: { topic, partitions = [], scheduled = [] } }: { produced: Produced }) {
+function PublishResult({ produced: { topic, partitions = [], scheduled = [] } }: { produced: Produced }) {
   return (
     <p class="good">
       {scheduled.map(({ id, deliverAt }) => (
-        <a key={id} href={linkTo(['topics', topic, 'scheduled'])}>
-          Scheduled for {dateTime(deliverAt).slice(0, -4)} {zoneName()}
+        <a key={id} href={buildRouteLink(['topics', topic, 'scheduled'])}>
+          Scheduled for {formatDateTime(deliverAt).slice(0, -4)} {timeZoneLabel()}
         </a>
       ))}
       {partitions.map(({ partition, baseOffset }) => (
@@ -198,15 +198,15 @@ function Kept({ produced: { topic, partitions = [], scheduled = [] } }: { produc
  * Builds the publish request. JSON is sent in an envelope with the key and tags. Other text is sent as the body, with
  * the key and tags in the query.
  */
-function requestOf(topic: string, draft: Draft): [to: string, sent: Sent] {
+function buildPublishRequest(topic: string, draft: Draft): [to: string, sent: ApiRequestOptions] {
   const { value, isJson, key, partition, delay } = draft
-  const tags = tagsIn(draft.tags)
+  const tags = parseTagList(draft.tags)
   const to = recordsPath(topic, partition === '' ? null : Number(partition))
-  const headers = headersIn(draft.headers)
+  const headers = parseHeaders(draft.headers)
   if (!isJson) {
     const sent = Object.fromEntries(Object.entries(headers).map(([name, text]) => [`naru-header-${name}`, text]))
     return [
-      withQuery(to, { key, tags: tags.join(','), delay }),
+      withQueryParams(to, { key, tags: tags.join(','), delay }),
       { method: 'POST', contentType: 'text/plain', body: value, headers: sent },
     ]
   }
@@ -216,20 +216,20 @@ function requestOf(topic: string, draft: Draft): [to: string, sent: Sent] {
     ...(tags.length === 0 ? [] : [`"tags":${JSON.stringify(tags)}`]),
     ...(Object.keys(headers).length === 0 ? [] : [`"headers":${JSON.stringify(headers)}`]),
   ]
-  return [withQuery(to, { delay }), { method: 'POST', contentType: JSON_TYPE, body: `{${members.join(',')}}` }]
+  return [withQueryParams(to, { delay }), { method: 'POST', contentType: JSON_TYPE, body: `{${members.join(',')}}` }]
 }
 
-function headersIn(text: string): Record<string, string> {
+function parseHeaders(text: string): Record<string, string> {
   const lines = text.split('\n').map((line) => /^([^:]+):(.*)$/.exec(line))
   return Object.fromEntries(lines.flatMap((line) => (line === null ? [] : [[line[1].trim(), line[2].trim()]])))
 }
 
-function draftOf(record: ShownRecord): Draft {
+function draftOf(record: ConsoleRecord): Draft {
   const isJson = record.json !== undefined && !record.json.startsWith('"')
   const headers = Object.entries(record.headers ?? {}).map(([name, text]) => `${name}: ${text}`)
   return {
     ...EMPTY,
-    value: textOf(record) ?? '',
+    value: recordValueText(record) ?? '',
     isJson,
     key: record.key ?? '',
     tags: (record.tags ?? []).join(', '),
@@ -238,7 +238,7 @@ function draftOf(record: ShownRecord): Draft {
 }
 
 /** Returns the browser's syntax error message, or null if the text is valid JSON. */
-function jsonFault(text: string): string | null {
+function jsonSyntaxError(text: string): string | null {
   try {
     JSON.parse(text)
     return null

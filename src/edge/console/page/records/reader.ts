@@ -2,53 +2,53 @@
 // the reader buffers records from each and merges them. The next record is known only if every unfinished partition has
 // one buffered, so empty buffers are refilled first.
 
-import { recordsPath, withQuery } from '../api/address.ts'
-import { askText } from '../api/ask.ts'
-import { readAnswer, type ShownRecord } from '../api/record.ts'
+import { recordsPath, withQueryParams } from '../api/address.ts'
+import { fetchText } from '../api/ask.ts'
+import { parseRecordsResponse, type ConsoleRecord } from '../api/record.ts'
 
 /** The readable offset range of a partition, from its first retained record to just after its last readable one. */
-export interface Bounds {
+export interface PartitionBounds {
   readonly partition: number
   readonly start: number
   readonly end: number
 }
 
 /** The start position: `earliest`, an offset, or `@` followed by a time. Null reads backward from the end. */
-export type From = string | null
+export type StartPosition = string | null
 
-interface Wanted {
+interface ReaderOptions {
   readonly topic: string
-  readonly bounds: readonly Bounds[]
-  readonly from: From
+  readonly bounds: readonly PartitionBounds[]
+  readonly from: StartPosition
   readonly tags: string
 }
 
 /** Maximum size of each value in a list response. Longer values are truncated. */
-export const PREVIEW = '2KiB'
+export const VALUE_PREVIEW_SIZE = '2KiB'
 
 /** Number of records to read ahead across all partitions. */
-const AHEAD = 200
-const AHEAD_EACH_MIN = 10
+const READ_AHEAD_RECORDS = 200
+const PARTITION_READ_AHEAD_MIN = 10
 /** Factor by which the scan window grows if a filter matches nothing in it. */
-const WIDER = 4
+const WINDOW_GROWTH_FACTOR = 4
 const WINDOW_MAX = 10_000
 /** After this time a partial page is returned, so that a rare tag does not keep the user waiting. */
-const PATIENCE_MS = 3_000
+const PAGE_TIMEOUT_MS = 3_000
 
 /** Fetches one record with its full value. Returns null if there is no record at `offset`. */
-export async function readOne(topic: string, partition: number, offset: number): Promise<ShownRecord | null> {
-  const text = await askText(withQuery(recordsPath(topic, partition), { from: offset, limit: 1 }))
-  const [record] = readAnswer(text).records
+export async function fetchRecordAt(topic: string, partition: number, offset: number): Promise<ConsoleRecord | null> {
+  const text = await fetchText(withQueryParams(recordsPath(topic, partition), { from: offset, limit: 1 }))
+  const [record] = parseRecordsResponse(text).records
   return record?.offset === offset ? record : null
 }
 
-export class Reader {
+export class MergedTopicReader {
   readonly #partitions: readonly PartitionReader[]
   readonly #isBackward: boolean
 
-  constructor({ topic, bounds, from, tags }: Wanted) {
+  constructor({ topic, bounds, from, tags }: ReaderOptions) {
     const filled = bounds.filter(({ start, end }) => start < end)
-    const ahead = Math.max(Math.ceil(AHEAD / Math.max(filled.length, 1)), AHEAD_EACH_MIN)
+    const ahead = Math.max(Math.ceil(READ_AHEAD_RECORDS / Math.max(filled.length, 1)), PARTITION_READ_AHEAD_MIN)
     this.#isBackward = from === null
     this.#partitions = filled.map((one) =>
       from === null ? new BackwardReader(topic, one, tags, ahead) : new ForwardReader(topic, one, tags, ahead, from),
@@ -66,9 +66,9 @@ export class Reader {
   }
 
   /** Returns up to `count` records. Returns fewer at the end of the topic or if the page timeout expires. */
-  async next(count: number): Promise<ShownRecord[]> {
-    const deadline = performance.now() + PATIENCE_MS
-    const found: ShownRecord[] = []
+  async next(count: number): Promise<ConsoleRecord[]> {
+    const deadline = performance.now() + PAGE_TIMEOUT_MS
+    const found: ConsoleRecord[] = []
     while (found.length < count) {
       const empty = this.#partitions.filter(({ ready, isDone }) => ready.length === 0 && !isDone)
       if (empty.length > 0) {
@@ -76,7 +76,7 @@ export class Reader {
         await Promise.all(empty.map((partition) => partition.read()))
         continue
       }
-      const next = this.#first()
+      const next = this.#nextPartition()
       if (next === null) break
       found.push(next.ready.shift()!)
     }
@@ -84,7 +84,7 @@ export class Reader {
   }
 
   /** Returns the partition whose buffered record comes next, or null if all buffers are empty. */
-  #first(): PartitionReader | null {
+  #nextPartition(): PartitionReader | null {
     let first: PartitionReader | null = null
     for (const partition of this.#partitions) {
       if (partition.ready.length === 0) continue
@@ -101,7 +101,7 @@ interface Page {
 
 interface PartitionReader {
   /** Records that were fetched but not yet returned, in read order. */
-  readonly ready: ShownRecord[]
+  readonly ready: ConsoleRecord[]
   readonly isDone: boolean
   readonly scanned: number
   /** Scans the next range of offsets, which may contain no matching records. */
@@ -109,16 +109,16 @@ interface PartitionReader {
 }
 
 class ForwardReader implements PartitionReader {
-  readonly ready: ShownRecord[] = []
+  readonly ready: ConsoleRecord[] = []
   scanned = 0
   isDone = false
   readonly #topic: string
-  readonly #bounds: Bounds
+  readonly #bounds: PartitionBounds
   readonly #tags: string
   readonly #limit: number
   #from: string
 
-  constructor(topic: string, bounds: Bounds, tags: string, limit: number, from: string) {
+  constructor(topic: string, bounds: PartitionBounds, tags: string, limit: number, from: string) {
     this.#topic = topic
     this.#bounds = bounds
     this.#tags = tags
@@ -128,23 +128,23 @@ class ForwardReader implements PartitionReader {
 
   async read(): Promise<void> {
     const { partition, end } = this.#bounds
-    const query = { from: this.#from, tags: this.#tags, limit: this.#limit, clamp: 'true', preview: PREVIEW }
-    const text = await askText(withQuery(recordsPath(this.#topic, partition), query))
-    const { records, partitions } = readAnswer<Page>(text)
+    const query = { from: this.#from, tags: this.#tags, limit: this.#limit, clamp: 'true', preview: VALUE_PREVIEW_SIZE }
+    const text = await fetchText(withQueryParams(recordsPath(this.#topic, partition), query))
+    const { records, partitions } = parseRecordsResponse<Page>(text)
     const { nextOffset } = partitions[0]
     this.ready.push(...records)
     // If the read started at a timestamp, only the response reveals the start offset.
     const begun = this.#from.startsWith('@') ? (records[0]?.offset ?? nextOffset) : Number(this.#from)
     this.scanned += nextOffset - begun
     // No progress means that an open transaction blocks the remaining records.
-    const isHeld = nextOffset === begun && records.length === 0
+    const isBlocked = nextOffset === begun && records.length === 0
     this.#from = String(nextOffset)
-    this.isDone = isHeld || nextOffset >= end
+    this.isDone = isBlocked || nextOffset >= end
   }
 }
 
 class BackwardReader implements PartitionReader {
-  ready: ShownRecord[] = []
+  ready: ConsoleRecord[] = []
   scanned = 0
   readonly #topic: string
   readonly #partition: number
@@ -154,7 +154,7 @@ class BackwardReader implements PartitionReader {
   #start: number
   #window: number
 
-  constructor(topic: string, { partition, start, end }: Bounds, tags: string, window: number) {
+  constructor(topic: string, { partition, start, end }: PartitionBounds, tags: string, window: number) {
     this.#topic = topic
     this.#partition = partition
     this.#tags = tags
@@ -170,11 +170,11 @@ class BackwardReader implements PartitionReader {
   /** Reads the window that ends at the current position. The broker reads only forward, so the result is reversed. */
   async read(): Promise<void> {
     const from = Math.max(this.#at - this.#window, this.#start)
-    const found: ShownRecord[] = []
+    const found: ConsoleRecord[] = []
     for (let next = from; next < this.#at;) {
-      const query = { from: next, tags: this.#tags, limit: this.#at - next, clamp: 'true', preview: PREVIEW }
-      const text = await askText(withQuery(recordsPath(this.#topic, this.#partition), query))
-      const { records, partitions } = readAnswer<Page>(text)
+      const query = { from: next, tags: this.#tags, limit: this.#at - next, clamp: 'true', preview: VALUE_PREVIEW_SIZE }
+      const text = await fetchText(withQueryParams(recordsPath(this.#topic, this.#partition), query))
+      const { records, partitions } = parseRecordsResponse<Page>(text)
       const { nextOffset, logStartOffset } = partitions[0]
       found.push(...records.filter(({ offset }) => offset < this.#at))
       this.#start = Math.max(this.#start, logStartOffset)
@@ -184,7 +184,7 @@ class BackwardReader implements PartitionReader {
     }
     this.scanned += this.#at - from
     this.#at = from
-    if (found.length === 0) this.#window = Math.min(this.#window * WIDER, WINDOW_MAX)
+    if (found.length === 0) this.#window = Math.min(this.#window * WINDOW_GROWTH_FACTOR, WINDOW_MAX)
     this.ready = found.reverse()
   }
 }

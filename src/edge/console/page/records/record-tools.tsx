@@ -4,25 +4,25 @@
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
 import type { Topic } from '../../../../../openapi/client/types.gen.ts'
-import { amend, go, linkWith } from '../place.ts'
-import { dateTime, zoneName } from '../parts/format.ts'
+import { replaceRouteQuery, navigateTo, linkWithQuery } from '../place.ts'
+import { formatDateTime, timeZoneLabel } from '../parts/format.ts'
 import { TextField } from '../parts/text-field.tsx'
-import type { Query } from './use-records.ts'
+import type { RecordQuery } from './use-records.ts'
 
-interface RecordToolsProps {
+interface RecordToolbarProps {
   readonly topic: Topic
-  readonly query: Query
+  readonly query: RecordQuery
   /** Extra controls rendered at the end of the toolbar. */
   readonly children: ComponentChildren
 }
 
-export function RecordTools({ topic, query, children }: RecordToolsProps) {
+export function RecordToolbar({ topic, query, children }: RecordToolbarProps) {
   const { from, partition, isLive, tags, find } = query
   const isJump = from !== null && from !== 'earliest'
   const [isJumping, setJumping] = useState(isJump)
   const segment = (title: string, isCurrent: boolean, members: Record<string, string | number>) => (
     <a
-      href={linkWith({ from: null, live: null, at: null, find: null, ...members })}
+      href={linkWithQuery({ from: null, live: null, at: null, find: null, ...members })}
       aria-current={isCurrent && !isJumping}
       onClick={() => setJumping(false)}
     >
@@ -46,7 +46,7 @@ export function RecordTools({ topic, query, children }: RecordToolsProps) {
           Partition
           <select
             value={partition ?? ''}
-            onChange={({ currentTarget }) => go(linkWith({ partition: currentTarget.value, at: null }))}
+            onChange={({ currentTarget }) => navigateTo(linkWithQuery({ partition: currentTarget.value, at: null }))}
           >
             <option value="">all</option>
             {topic.partitions.map((one) => (
@@ -62,7 +62,7 @@ export function RecordTools({ topic, query, children }: RecordToolsProps) {
         hint="vip, eu"
         title="Show records that have any of these comma-separated tags"
         value={tags}
-        onDone={(text) => amend({ tags: tagsIn(text).join(','), at: null })}
+        onDone={(text) => replaceRouteQuery({ tags: parseTagList(text).join(','), at: null })}
       />
       <TextField
         label="Search"
@@ -70,7 +70,7 @@ export function RecordTools({ topic, query, children }: RecordToolsProps) {
         title="Enter text to search in values, key:KEY to match a key exactly, or /json/pointer=VALUE to match a JSON field"
         value={find}
         isWide
-        onDone={(text) => amend({ find: text.trim(), live: null, at: null })}
+        onDone={(text) => replaceRouteQuery({ find: text.trim(), live: null, at: null })}
       />
       {children}
     </div>
@@ -78,7 +78,7 @@ export function RecordTools({ topic, query, children }: RecordToolsProps) {
 }
 
 /** Controls for jumping to a time in all partitions or to an offset in one partition. */
-function Jump({ topic, query }: { topic: Topic; query: Query }) {
+function Jump({ topic, query }: { topic: Topic; query: RecordQuery }) {
   const [to, setTo] = useState(/^\d+$/.test(query.from ?? '') ? 'offset' : 'time')
   return (
     <>
@@ -92,7 +92,7 @@ function Jump({ topic, query }: { topic: Topic; query: Query }) {
 }
 
 /** The form for jumping to an offset, which also requires a partition. */
-function FromOffset({ topic, query }: { topic: Topic; query: Query }) {
+function FromOffset({ topic, query }: { topic: Topic; query: RecordQuery }) {
   const [partition, setPartition] = useState(query.partition ?? topic.partitions[0].partition)
   const [offset, setOffset] = useState(/^\d+$/.test(query.from ?? '') ? query.from! : '')
   return (
@@ -100,7 +100,7 @@ function FromOffset({ topic, query }: { topic: Topic; query: Query }) {
       class="inline"
       onSubmit={(event) => {
         event.preventDefault()
-        go(linkWith({ partition, from: offset, live: null, at: null }))
+        navigateTo(linkWithQuery({ partition, from: offset, live: null, at: null }))
       }}
     >
       <label>
@@ -133,18 +133,18 @@ function FromOffset({ topic, query }: { topic: Topic; query: Query }) {
  */
 function FromTime({ from }: { from: string | null }) {
   const given = from?.startsWith('@') === true ? Date.parse(from.slice(1)) : Number.NaN
-  const [text, setText] = useState(() => fieldText(Number.isNaN(given) ? Date.now() - HOUR_MS : given))
+  const [text, setText] = useState(() => formatDateTimeInput(Number.isNaN(given) ? Date.now() - HOUR_MS : given))
   return (
     <form
       class="inline"
       onSubmit={(event) => {
         event.preventDefault()
-        const zoned = zoneName() === 'UTC' ? `${text}Z` : text
-        go(linkWith({ from: `@${new Date(zoned).toISOString()}`, live: null, at: null }))
+        const zoned = timeZoneLabel() === 'UTC' ? `${text}Z` : text
+        navigateTo(linkWithQuery({ from: `@${new Date(zoned).toISOString()}`, live: null, at: null }))
       }}
     >
       <label>
-        {zoneName()}
+        {timeZoneLabel()}
         <input
           type="datetime-local"
           step="1"
@@ -160,12 +160,12 @@ function FromTime({ from }: { from: string | null }) {
 
 const HOUR_MS = 3_600_000
 
-function fieldText(ms: number): string {
-  return dateTime(ms).slice(0, 'yyyy-mm-dd hh:mm:ss'.length).replace(' ', 'T')
+function formatDateTimeInput(ms: number): string {
+  return formatDateTime(ms).slice(0, 'yyyy-mm-dd hh:mm:ss'.length).replace(' ', 'T')
 }
 
 /** Parses a comma-separated list of tags. */
-export function tagsIn(text: string): string[] {
+export function parseTagList(text: string): string[] {
   return text
     .split(',')
     .map((tag) => tag.trim())

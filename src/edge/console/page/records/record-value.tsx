@@ -1,28 +1,28 @@
 // Displays a record's value as a JSON tree, as text or as raw bytes.
 
 import { useEffect, useState } from 'preact/hooks'
-import { askBytes } from '../api/ask.ts'
-import { type ShownRecord, textOf } from '../api/record.ts'
+import { fetchBytes } from '../api/ask.ts'
+import { type ConsoleRecord, recordValueText } from '../api/record.ts'
 import { CopyButton } from '../parts/code-line.tsx'
-import { bytes, spelt } from '../parts/format.ts'
-import { Loading, Refusal } from '../parts/notice.tsx'
+import { formatBytes, escapeBidiControls } from '../parts/format.ts'
+import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { JsonTree } from './json-tree.tsx'
 
-type Form = 'tree' | 'text' | 'bytes'
+type DisplayFormat = 'tree' | 'text' | 'bytes'
 
 interface RecordValueProps {
-  readonly record: ShownRecord
+  readonly record: ConsoleRecord
   /** The API path that returns the value's raw bytes. */
   readonly stored: string
   readonly onLoad: () => void
 }
 
-export function RecordValue({ record, stored, onLoad }: RecordValueProps) {
-  const text = textOf(record)
-  const isTree = text !== null && record.valueBytes === undefined && isStructure(text)
-  const [wanted, setWanted] = useState<Form>('tree')
+export function RecordValueViewer({ record, stored, onLoad }: RecordValueProps) {
+  const text = recordValueText(record)
+  const isTree = text !== null && record.valueBytes === undefined && isJsonContainer(text)
+  const [wanted, setWanted] = useState<DisplayFormat>('tree')
   if (record.tombstone === true) return <p>This record is a tombstone. It has no value and marks its key as deleted.</p>
-  const forms: readonly Form[] = [
+  const forms: readonly DisplayFormat[] = [
     ...(isTree ? (['tree'] as const) : []),
     ...(text === null ? [] : (['text'] as const)),
     'bytes',
@@ -44,13 +44,13 @@ export function RecordValue({ record, stored, onLoad }: RecordValueProps) {
       {form === 'tree' && <JsonTree text={text!} />}
       {form === 'text' && (
         <pre class="text" tabIndex={0}>
-          {spelt(text!)}
+          {escapeBidiControls(text!)}
         </pre>
       )}
       {form === 'bytes' && <StoredBytes stored={stored} />}
       {record.valueBytes !== undefined && form !== 'bytes' && (
         <p class="hint">
-          This is a preview. The full value is {bytes(record.valueBytes)}.{' '}
+          This is a preview. The full value is {formatBytes(record.valueBytes)}.{' '}
           <button type="button" class="link" onClick={onLoad}>
             Load full value
           </button>
@@ -61,7 +61,7 @@ export function RecordValue({ record, stored, onLoad }: RecordValueProps) {
 }
 
 /** Returns true if the text is a JSON object or array, even if it was produced as plain text. */
-function isStructure(text: string): boolean {
+function isJsonContainer(text: string): boolean {
   if (!/^\s*[[{]/.test(text)) return false
   try {
     JSON.parse(text)
@@ -78,27 +78,27 @@ const SHOWN_BYTES = 4_096
 function StoredBytes({ stored }: { stored: string }) {
   const [read, setRead] = useState<{ value: Uint8Array | null; problem: Error | null }>({ value: null, problem: null })
   useEffect(() => {
-    askBytes(stored).then(
+    fetchBytes(stored).then(
       (value) => setRead({ value, problem: null }),
       (problem: Error) => setRead({ value: null, problem }),
     )
   }, [stored])
-  if (read.value === null) return read.problem === null ? <Loading /> : <Refusal error={read.problem} />
+  if (read.value === null) return read.problem === null ? <LoadingIndicator /> : <ErrorNotice error={read.problem} />
   const { length } = read.value
   return (
     <>
       <pre class="text" tabIndex={0}>
-        {linesOf(read.value.subarray(0, SHOWN_BYTES)).join('\n')}
+        {formatHexDump(read.value.subarray(0, SHOWN_BYTES)).join('\n')}
       </pre>
       <p class="hint">
-        {bytes(length)}
-        {length > SHOWN_BYTES && ` (showing the first ${bytes(SHOWN_BYTES)})`}
+        {formatBytes(length)}
+        {length > SHOWN_BYTES && ` (showing the first ${formatBytes(SHOWN_BYTES)})`}
       </p>
     </>
   )
 }
 
-function linesOf(value: Uint8Array): string[] {
+function formatHexDump(value: Uint8Array): string[] {
   return Array.from({ length: Math.ceil(value.length / LINE_BYTES) }, (_, i) => {
     const line = [...value.subarray(i * LINE_BYTES, (i + 1) * LINE_BYTES)]
     const hex = line.map((byte) => byte.toString(16).padStart(2, '0')).join(' ')

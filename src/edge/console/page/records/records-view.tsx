@@ -3,59 +3,59 @@
 
 import { useState } from 'preact/hooks'
 import type { Partition, Topic } from '../../../../../openapi/client/types.gen.ts'
-import { mayOnTopic } from '../api/access.ts'
-import type { ShownRecord } from '../api/record.ts'
-import { ExportRecords } from './export/export-records.tsx'
-import { counted } from '../parts/format.ts'
-import { Loading, Refusal } from '../parts/notice.tsx'
-import { linkTo, place } from '../place.ts'
+import { isAllowedOnTopic } from '../api/access.ts'
+import type { ConsoleRecord } from '../api/record.ts'
+import { ExportRecordsButton } from './export/export-records.tsx'
+import { formatCountWithNoun } from '../parts/format.ts'
+import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
+import { buildRouteLink, currentRoute } from '../place.ts'
 import { PublishPanel } from './publish-panel.tsx'
 import { RecordPanel } from './record-panel.tsx'
 import { RecordTable } from './record-table.tsx'
-import { RecordTools } from './record-tools.tsx'
-import { NoRecords } from './no-records.tsx'
-import { LeftOut, LiveStanding } from './live-standing.tsx'
-import { SearchStanding } from './search-standing.tsx'
-import { type Browsed, type Query, useRecords } from './use-records.ts'
+import { RecordToolbar } from './record-tools.tsx'
+import { EmptyRecordList } from './no-records.tsx'
+import { DroppedRecordsHint, LiveTailStatus } from './live-standing.tsx'
+import { SearchStatus } from './search-standing.tsx'
+import { type RecordListState, type RecordQuery, useRecords } from './use-records.ts'
 
 export function RecordsView({ topic }: { topic: Topic }) {
-  const query = queryOf(topic.topic, place.value.query)
-  const { browsed, tail, search, more, again } = useRecords(query)
-  const opened = place.value.query.get('at')
-  const isPublishing = place.value.query.has('publish') && mayOnTopic('write', topic.topic)
-  const [draft, setDraft] = useState<ShownRecord | null>(null)
+  const query = parseRecordQuery(topic.topic, currentRoute.value.query)
+  const { browsed, tail, search, loadMore: loadMore, reload: reload } = useRecords(query)
+  const opened = currentRoute.value.query.get('at')
+  const isPublishing = currentRoute.value.query.has('publish') && isAllowedOnTopic('write', topic.topic)
+  const [draft, setDraft] = useState<ConsoleRecord | null>(null)
   const rows = (search ?? tail)?.rows.value ?? browsed.rows
   const isEmpty = search === null && rows.length === 0 && !browsed.isReading && browsed.problem === null
-  const held = topic.partitions.reduce((sum, one) => {
+  const blocked = topic.partitions.reduce((sum, one) => {
     return browsed.ends.has(one.partition) ? sum + (one.highWatermark ?? 0) - readableEnd(one) : sum
   }, 0)
   return (
     <div class={`records ${opened === null && !isPublishing ? '' : 'beside'}`}>
       <div class="list record-rows">
-        <RecordTools topic={topic} query={query}>
-          <ExportRecords topic={topic.topic} rows={rows} />
+        <RecordToolbar topic={topic} query={query}>
+          <ExportRecordsButton topic={topic.topic} rows={rows} />
           {tail === null ? (
-            search === null && <NewerRecords topic={topic} browsed={browsed} query={query} onShow={again} />
+            search === null && <NewerRecords topic={topic} browsed={browsed} query={query} onShow={reload} />
           ) : (
-            <LiveStanding tail={tail} isReading={opened !== null} />
+            <LiveTailStatus tail={tail} isReading={opened !== null} />
           )}
-        </RecordTools>
-        {tail !== null && <LeftOut tail={tail} />}
-        {search !== null && <SearchStanding search={search} />}
-        <Refusal error={browsed.problem} onRetry={again} />
+        </RecordToolbar>
+        {tail !== null && <DroppedRecordsHint tail={tail} />}
+        {search !== null && <SearchStatus search={search} />}
+        <ErrorNotice error={browsed.problem} onRetry={reload} />
         {browsed.missing.length > 0 && (
           <p class="notice warn">
             This list is incomplete, because these partitions are unavailable: {browsed.missing.join(', ')}.
           </p>
         )}
-        {held > 0 && (
+        {blocked > 0 && (
           <p class="notice warn">
-            {counted(held, 'record')} {held === 1 ? 'is' : 'are'} blocked by an{' '}
-            <a href={linkTo(['transactions'])}>open transaction</a> until it commits or aborts.
+            {formatCountWithNoun(blocked, 'record')} {blocked === 1 ? 'is' : 'are'} blocked by an{' '}
+            <a href={buildRouteLink(['transactions'])}>open transaction</a> until it commits or aborts.
           </p>
         )}
         {isEmpty && !browsed.hasMore ? (
-          held === 0 && <NoRecords topic={topic} query={query} />
+          blocked === 0 && <EmptyRecordList topic={topic} query={query} />
         ) : (
           <RecordTable
             topic={topic.topic}
@@ -63,12 +63,16 @@ export function RecordsView({ topic }: { topic: Topic }) {
             opened={opened}
             isOldestFirst={query.from !== null || search !== null}
             tail={tail}
-            foot={search === null && <Foot browsed={browsed} isLive={tail !== null} query={query} onMore={more} />}
+            foot={
+              search === null && (
+                <TableFooter browsed={browsed} isLive={tail !== null} query={query} onMore={loadMore} />
+              )
+            }
           />
         )}
       </div>
       {isPublishing ? (
-        <PublishPanel topic={topic} draft={draft} onPublished={() => tail === null && again()} />
+        <PublishPanel topic={topic} draft={draft} onPublished={() => tail === null && reload()} />
       ) : (
         opened !== null && <RecordPanel topic={topic.topic} at={opened} rows={rows} onCopy={setDraft} />
       )}
@@ -76,7 +80,7 @@ export function RecordsView({ topic }: { topic: Topic }) {
   )
 }
 
-function queryOf(topic: string, query: URLSearchParams): Query {
+function parseRecordQuery(topic: string, query: URLSearchParams): RecordQuery {
   const partition = query.get('partition')
   return {
     topic,
@@ -97,7 +101,7 @@ function readableEnd({ highWatermark, lastStableOffset }: Partition): number {
 }
 
 /** A button that shows how many records have arrived since the list was loaded, and reloads the list. */
-function NewerRecords(props: { topic: Topic; browsed: Browsed; query: Query; onShow: () => void }) {
+function NewerRecords(props: { topic: Topic; browsed: RecordListState; query: RecordQuery; onShow: () => void }) {
   const { topic, browsed, query, onShow } = props
   if (query.from !== null || browsed.isReading) return null
   const newer = topic.partitions.reduce((sum, one) => {
@@ -107,23 +111,23 @@ function NewerRecords(props: { topic: Topic; browsed: Browsed; query: Query; onS
   if (newer === 0) return null
   return (
     <button type="button" class="newer" onClick={onShow}>
-      Show {counted(newer, 'new record')}
+      Show {formatCountWithNoun(newer, 'new record')}
     </button>
   )
 }
 
 /** The table footer, which offers to load more records or marks the end of the list. */
-function Foot(props: { browsed: Browsed; isLive: boolean; query: Query; onMore: () => void }) {
+function TableFooter(props: { browsed: RecordListState; isLive: boolean; query: RecordQuery; onMore: () => void }) {
   const { browsed, isLive, query, onMore } = props
-  if (browsed.isReading) return <Loading />
+  if (browsed.isReading) return <LoadingIndicator />
   if (isLive || browsed.problem !== null) return null
   const isBack = query.from === null
-  const looked = query.tags === '' ? '' : ` (${counted(browsed.scanned, 'record')} scanned)`
+  const scannedNote = query.tags === '' ? '' : ` (${formatCountWithNoun(browsed.scanned, 'record')} scanned)`
   if (!browsed.hasMore) {
     return (
       <p class="foot">
         {isBack ? 'No older records' : 'No more records'}
-        {looked}
+        {scannedNote}
       </p>
     )
   }
@@ -132,7 +136,7 @@ function Foot(props: { browsed: Browsed; isLive: boolean; query: Query; onMore: 
       <button type="button" onClick={onMore}>
         {isBack ? 'Load older records' : 'Load more records'}
       </button>
-      {looked}
+      {scannedNote}
     </p>
   )
 }

@@ -1,10 +1,10 @@
 // Shows the progress of a search, with buttons to stop or continue it.
 
-import { count, counted } from '../parts/format.ts'
-import { Refusal } from '../parts/notice.tsx'
-import type { Search } from './search.ts'
+import { formatCount, formatCountWithNoun } from '../parts/format.ts'
+import { ErrorNotice } from '../parts/notice.tsx'
+import type { TopicSearch } from './search.ts'
 
-export function SearchStanding({ search }: { search: Search }) {
+export function SearchStatus({ search }: { search: TopicSearch }) {
   const state = search.state.value
   const { scannedRecords, leftRecords } = search.progress.value
   const all = scannedRecords + leftRecords
@@ -12,8 +12,9 @@ export function SearchStanding({ search }: { search: Search }) {
     <>
       <div class="tools" role="status">
         <span>
-          <strong>{count(search.rows.value.length)} found</strong> in {counted(scannedRecords, 'record')}
-          {state !== 'complete' && leftRecords > 0 && ` of ${count(all)}`}
+          <strong>{formatCount(search.rows.value.length)} found</strong> in{' '}
+          {formatCountWithNoun(scannedRecords, 'record')}
+          {state !== 'complete' && leftRecords > 0 && ` of ${formatCount(all)}`}
         </span>
         {state === 'running' && <progress max={Math.max(all, 1)} value={scannedRecords} aria-label="Search progress" />}
         {state === 'running' && (
@@ -22,12 +23,12 @@ export function SearchStanding({ search }: { search: Search }) {
           </button>
         )}
         {state === 'stopped' && (
-          <button type="button" onClick={() => search.goOn()}>
+          <button type="button" onClick={() => search.resume()}>
             Continue search
           </button>
         )}
       </div>
-      <Refusal error={search.problem.value} />
+      <ErrorNotice error={search.problem.value} />
     </>
   )
 }

@@ -3,12 +3,12 @@
 
 import { signal } from '@preact/signals'
 import type { SearchLine } from '../../../../../openapi/client/types.gen.ts'
-import { path, withQuery } from '../api/address.ts'
-import { askLines, Refused } from '../api/ask.ts'
-import { readRecord, type ShownRecord } from '../api/record.ts'
-import { PREVIEW } from './reader.ts'
+import { apiPath, withQueryParams } from '../api/address.ts'
+import { fetchLines, ApiError } from '../api/ask.ts'
+import { parseConsoleRecord, type ConsoleRecord } from '../api/record.ts'
+import { VALUE_PREVIEW_SIZE } from './reader.ts'
 
-export interface SearchWanted {
+export interface TopicSearchOptions {
   readonly topic: string
   /** The search text as typed: a substring, `key:KEY` or `/json/pointer=VALUE`. */
   readonly text: string
@@ -22,26 +22,26 @@ interface Progress {
   readonly leftRecords: number
 }
 
-const FOUND_MAX = 1_000
+const MATCHES_PER_REQUEST_MAX = 1_000
 
-export class Search {
-  readonly rows = signal<readonly ShownRecord[]>([])
+export class TopicSearch {
+  readonly rows = signal<readonly ConsoleRecord[]>([])
   readonly progress = signal<Progress>({ scannedRecords: 0, leftRecords: 0 })
   readonly state = signal<'running' | 'stopped' | 'complete'>('running')
   readonly problem = signal<Error | null>(null)
-  readonly #wanted: SearchWanted
+  readonly #options: TopicSearchOptions
   /** Number of records scanned by earlier requests of this search. */
   #scanned = 0
   #cursor: string | undefined
   #abort = new AbortController()
 
-  constructor(wanted: SearchWanted) {
-    this.#wanted = wanted
-    this.goOn()
+  constructor(wanted: TopicSearchOptions) {
+    this.#options = wanted
+    this.resume()
   }
 
   /** Starts the search, or resumes it from the last cursor. */
-  goOn(): void {
+  resume(): void {
     this.#abort = new AbortController()
     this.state.value = 'running'
     this.problem.value = null
@@ -54,11 +54,19 @@ export class Search {
   }
 
   async #run(aborted: AbortSignal): Promise<void> {
-    const { topic, text, partition, from, tags } = this.#wanted
-    const place = this.#cursor === undefined ? { from: from ?? 'earliest' } : { cursor: this.#cursor }
-    const query = { ...termsOf(text), ...place, tags, limit: FOUND_MAX, preview: PREVIEW }
+    const { topic, text, partition, from, tags } = this.#options
+    const position = this.#cursor === undefined ? { from: from ?? 'earliest' } : { cursor: this.#cursor }
+    const query = {
+      ...parseSearchText(text),
+      ...position,
+      tags,
+      limit: MATCHES_PER_REQUEST_MAX,
+      preview: VALUE_PREVIEW_SIZE,
+    }
     try {
-      await askLines(withQuery(path`v1/topics/${topic}/search`, query), aborted, (line) => this.#take(line, partition))
+      await fetchLines(withQueryParams(apiPath`v1/topics/${topic}/search`, query), aborted, (line) =>
+        this.#handleLine(line, partition),
+      )
     } catch (error) {
       if (aborted.aborted) return
       this.problem.value = error as Error
@@ -67,26 +75,26 @@ export class Search {
     if (this.state.value === 'running') this.state.value = 'stopped'
   }
 
-  #take(text: string, partition: number | null): void {
+  #handleLine(text: string, partition: number | null): void {
     if (!/^\{"(progress|done|problem)":/.test(text)) {
-      const record = readRecord(text)
+      const record = parseConsoleRecord(text)
       if (partition !== null && record.partition !== partition) return
       // Partitions are searched in parallel, so insert each match in append-time order.
-      const behind = this.rows.value.findLastIndex(({ appendedAt }) => appendedAt <= record.appendedAt) + 1
-      this.rows.value = this.rows.value.toSpliced(behind, 0, record)
+      const insertAt = this.rows.value.findLastIndex(({ appendedAt }) => appendedAt <= record.appendedAt) + 1
+      this.rows.value = this.rows.value.toSpliced(insertAt, 0, record)
       return
     }
     const line = JSON.parse(text) as Exclude<SearchLine, { offset: number }>
-    if ('problem' in line) throw new Refused(line.problem, null)
-    const told = 'done' in line ? line.done : line.progress
-    this.#cursor = told.cursor
-    const { scannedRecords, leftRecords } = told
+    if ('problem' in line) throw new ApiError(line.problem, null)
+    const status = 'done' in line ? line.done : line.progress
+    this.#cursor = status.cursor
+    const { scannedRecords, leftRecords } = status
     this.progress.value = { scannedRecords: this.#scanned + scannedRecords, leftRecords }
     if ('done' in line && line.done.isComplete) this.state.value = 'complete'
   }
 }
 
-function termsOf(text: string): Record<string, string> {
+function parseSearchText(text: string): Record<string, string> {
   if (text.startsWith('key:')) return { key: text.slice('key:'.length).trim() }
   const pointer = /^(\/[^=]*)=(.*)$/s.exec(text)
   return pointer === null ? { contains: text } : { pointer: pointer[1].trim(), equals: pointer[2].trim() }

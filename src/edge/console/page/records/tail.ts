@@ -2,75 +2,75 @@
 // is paused, and new records are buffered and counted until it resumes.
 
 import { signal } from '@preact/signals'
-import { Live, type LiveState, type Reset, type Wanted } from '../api/live.ts'
-import type { ShownRecord } from '../api/record.ts'
+import { LiveSubscription, type SubscriptionState, type PositionReset, type SubscriptionOptions } from '../api/live.ts'
+import type { ConsoleRecord } from '../api/record.ts'
 
 /** Maximum number of records displayed, and also the maximum number buffered. */
-const KEPT_MAX = 5_000
+const RECORDS_MAX = 5_000
 /** Minimum interval between renders. Users cannot read faster, and rendering every frame would saturate the browser. */
-const DRAWN_EVERY_MS = 250
+const RENDER_INTERVAL_MS = 250
 
-export class Tail {
+export class LiveTail {
   /** The displayed records, newest first. */
-  readonly rows = signal<readonly ShownRecord[]>([])
-  readonly state = signal<LiveState>({ kind: 'connecting' })
+  readonly rows = signal<readonly ConsoleRecord[]>([])
+  readonly state = signal<SubscriptionState>({ kind: 'connecting' })
   /** Number of records that have arrived since the list was paused. */
-  readonly heldCount = signal(0)
+  readonly bufferedCount = signal(0)
   /** Number of records dropped to make way for newer ones, whether or not they were displayed. */
-  readonly leftOutCount = signal(0)
+  readonly droppedCount = signal(0)
   /** The most recent position reset, which means that records were deleted before they were read. */
-  readonly reset = signal<Reset | null>(null)
-  readonly #live: Live
+  readonly reset = signal<PositionReset | null>(null)
+  readonly #subscription: LiveSubscription
   /** Records waiting to be displayed, oldest first. */
-  #held: ShownRecord[] = []
+  #buffered: ConsoleRecord[] = []
   /** Total number of records, both initial and received. */
   #count: number
-  #isHolding = false
+  #isPaused = false
   #timer = 0
   #drawnAt = 0
 
   /** Starts the tail. `before` contains the initial rows, which appear below the new records. */
-  constructor(wanted: Wanted, before: readonly ShownRecord[]) {
+  constructor(wanted: SubscriptionOptions, before: readonly ConsoleRecord[]) {
     this.rows.value = before
     this.#count = before.length
-    this.#live = new Live(wanted, {
-      onRecords: (records) => this.#take(records),
+    this.#subscription = new LiveSubscription(wanted, {
+      onRecords: (records) => this.#bufferRecords(records),
       onReset: (reset) => (this.reset.value = reset),
       onState: (state) => (this.state.value = state),
     })
-    this.#live.start()
+    this.#subscription.start()
   }
 
   /** Buffers new records instead of displaying them until `resume` is called. */
-  hold(): void {
-    this.#isHolding = true
+  pause(): void {
+    this.#isPaused = true
   }
 
-  release(): void {
-    this.#isHolding = false
+  resume(): void {
+    this.#isPaused = false
     this.#show()
   }
 
   /** Reconnects after the broker has ended the subscription with an error. */
-  again(): void {
-    this.#live.start()
+  reconnect(): void {
+    this.#subscription.start()
   }
 
   close(): void {
     clearTimeout(this.#timer)
-    this.#live.stop()
+    this.#subscription.stop()
   }
 
   /**
    * Buffers records and schedules a throttled render. The first records after an idle period are rendered immediately.
    */
-  #take(records: readonly ShownRecord[]): void {
+  #bufferRecords(records: readonly ConsoleRecord[]): void {
     this.#count += records.length
-    this.#held.push(...records)
-    if (this.#held.length > KEPT_MAX) this.#held = this.#held.slice(-KEPT_MAX)
-    if (this.#isHolding) this.heldCount.value += records.length
+    this.#buffered.push(...records)
+    if (this.#buffered.length > RECORDS_MAX) this.#buffered = this.#buffered.slice(-RECORDS_MAX)
+    if (this.#isPaused) this.bufferedCount.value += records.length
     else if (this.#timer === 0) {
-      const waitMs = Math.max(this.#drawnAt + DRAWN_EVERY_MS - performance.now(), 0)
+      const waitMs = Math.max(this.#drawnAt + RENDER_INTERVAL_MS - performance.now(), 0)
       this.#timer = window.setTimeout(() => this.#show(), waitMs)
     }
   }
@@ -78,12 +78,12 @@ export class Tail {
   #show(): void {
     clearTimeout(this.#timer)
     this.#timer = 0
-    if (this.#isHolding) return
-    this.heldCount.value = 0
-    if (this.#held.length === 0) return
+    if (this.#isPaused) return
+    this.bufferedCount.value = 0
+    if (this.#buffered.length === 0) return
     this.#drawnAt = performance.now()
-    this.rows.value = [...this.#held.reverse(), ...this.rows.value].slice(0, KEPT_MAX)
-    this.leftOutCount.value = this.#count - this.rows.value.length
-    this.#held = []
+    this.rows.value = [...this.#buffered.reverse(), ...this.rows.value].slice(0, RECORDS_MAX)
+    this.droppedCount.value = this.#count - this.rows.value.length
+    this.#buffered = []
   }
 }

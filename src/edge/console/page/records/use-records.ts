@@ -4,26 +4,26 @@
 import { useSignal } from '@preact/signals'
 import { useEffect, useRef } from 'preact/hooks'
 import type { Partition, Topic } from '../../../../../openapi/client/types.gen.ts'
-import { path } from '../api/address.ts'
-import { ask } from '../api/ask.ts'
-import type { Wanted } from '../api/live.ts'
-import type { ShownRecord } from '../api/record.ts'
-import { type Bounds, type From, Reader } from './reader.ts'
-import { Search } from './search.ts'
-import { Tail } from './tail.ts'
+import { apiPath } from '../api/address.ts'
+import { fetchJson } from '../api/ask.ts'
+import type { SubscriptionOptions } from '../api/live.ts'
+import type { ConsoleRecord } from '../api/record.ts'
+import { type PartitionBounds, type StartPosition, MergedTopicReader } from './reader.ts'
+import { TopicSearch } from './search.ts'
+import { LiveTail } from './tail.ts'
 
-export interface Query {
+export interface RecordQuery {
   readonly topic: string
   readonly partition: number | null
-  readonly from: From
+  readonly from: StartPosition
   readonly tags: string
   readonly isLive: boolean
   /** The search text, or an empty string to show all records. */
   readonly find: string
 }
 
-export interface Browsed {
-  readonly rows: readonly ShownRecord[]
+export interface RecordListState {
+  readonly rows: readonly ConsoleRecord[]
   /** True if more records follow the last row. */
   readonly hasMore: boolean
   readonly isReading: boolean
@@ -38,7 +38,7 @@ export interface Browsed {
 const PAGE_ROWS = 100
 /** Maximum cursor length. A longer cursor would not fit in a URL. */
 const CURSOR_CHARS_MAX = 8_000
-const NOTHING: Browsed = {
+const INITIAL_LIST_STATE: RecordListState = {
   rows: [],
   hasMore: false,
   isReading: true,
@@ -48,23 +48,23 @@ const NOTHING: Browsed = {
   missing: [],
 }
 
-export interface Records {
-  readonly browsed: Browsed
+export interface UseRecordsResult {
+  readonly browsed: RecordListState
   /** The live tail, or null if the view is not live. */
-  readonly tail: Tail | null
+  readonly tail: LiveTail | null
   /** The active search, or null if there is none. */
-  readonly search: Search | null
-  readonly more: () => void
+  readonly search: TopicSearch | null
+  readonly loadMore: () => void
   /** Discards the loaded records and reads them again. */
-  readonly again: () => void
+  readonly reload: () => void
 }
 
-export function useRecords({ topic, partition, from, tags, isLive, find }: Query): Records {
-  const browsed = useSignal<Browsed>(NOTHING)
-  const tail = useSignal<Tail | null>(null)
-  const search = useSignal<Search | null>(null)
-  const turn = useSignal(0)
-  const reader = useRef<Reader | null>(null)
+export function useRecords({ topic, partition, from, tags, isLive, find }: RecordQuery): UseRecordsResult {
+  const browsed = useSignal<RecordListState>(INITIAL_LIST_STATE)
+  const tail = useSignal<LiveTail | null>(null)
+  const search = useSignal<TopicSearch | null>(null)
+  const reloadCount = useSignal(0)
+  const reader = useRef<MergedTopicReader | null>(null)
 
   const read = async (): Promise<void> => {
     const current = reader.current!
@@ -80,10 +80,10 @@ export function useRecords({ topic, partition, from, tags, isLive, find }: Query
   }
 
   useEffect(() => {
-    let isGone = false
-    browsed.value = NOTHING
+    let isCancelled = false
+    browsed.value = INITIAL_LIST_STATE
     if (find !== '') {
-      const started = new Search({ topic, text: find, partition, from, tags })
+      const started = new TopicSearch({ topic, text: find, partition, from, tags })
       search.value = started
       return () => {
         started.stop()
@@ -91,41 +91,46 @@ export function useRecords({ topic, partition, from, tags, isLive, find }: Query
       }
     }
     const begin = async (): Promise<void> => {
-      const { partitions } = await ask<Topic>(path`v1/topics/${topic}`)
-      if (isGone) return
-      const read_ = partitions.filter((one) => partition === null || one.partition === partition)
-      const bounds = read_.flatMap(boundsOf)
+      const { partitions } = await fetchJson<Topic>(apiPath`v1/topics/${topic}`)
+      if (isCancelled) return
+      const selected = partitions.filter((one) => partition === null || one.partition === partition)
+      const bounds = selected.flatMap(boundsOf)
       const ends = new Map(bounds.map((one) => [one.partition, one.end]))
-      const missing = read_.filter((one) => !ends.has(one.partition)).map((one) => one.partition)
-      browsed.value = { ...NOTHING, ends, missing }
-      reader.current = new Reader({ topic, bounds, from, tags })
+      const missing = selected.filter((one) => !ends.has(one.partition)).map((one) => one.partition)
+      browsed.value = { ...INITIAL_LIST_STATE, ends, missing }
+      reader.current = new MergedTopicReader({ topic, bounds, from, tags })
       await read()
-      if (isGone || !isLive) return
-      const wanted = { topic, partition, start: startAt(ends, missing), tags: tags === '' ? [] : tags.split(',') }
-      tail.value = new Tail(wanted, browsed.value.rows)
+      if (isCancelled || !isLive) return
+      const wanted = {
+        topic,
+        partition,
+        start: tailStartPosition(ends, missing),
+        tags: tags === '' ? [] : tags.split(','),
+      }
+      tail.value = new LiveTail(wanted, browsed.value.rows)
     }
     begin().catch((problem: Error) => {
-      if (!isGone) browsed.value = { ...NOTHING, isReading: false, problem }
+      if (!isCancelled) browsed.value = { ...INITIAL_LIST_STATE, isReading: false, problem }
     })
     return () => {
-      isGone = true
+      isCancelled = true
       reader.current = null
       tail.value?.close()
       tail.value = null
     }
-  }, [topic, partition, from, tags, isLive, find, turn.value])
+  }, [topic, partition, from, tags, isLive, find, reloadCount.value])
 
   return {
     browsed: browsed.value,
     tail: tail.value,
     search: search.value,
-    more: () => void read(),
-    again: () => turn.value++,
+    loadMore: () => void read(),
+    reload: () => reloadCount.value++,
   }
 }
 
 /** Returns a partition's readable range, or an empty array if it has no leader and its offsets are unknown. */
-function boundsOf({ partition, logStartOffset, highWatermark, lastStableOffset }: Partition): Bounds[] {
+function boundsOf({ partition, logStartOffset, highWatermark, lastStableOffset }: Partition): PartitionBounds[] {
   if (logStartOffset === null || highWatermark === null) return []
   return [{ partition, start: logStartOffset, end: lastStableOffset ?? highWatermark }]
 }
@@ -134,7 +139,10 @@ function boundsOf({ partition, logStartOffset, highWatermark, lastStableOffset }
  * Returns the position after the loaded records. Falls back to `latest` if a partition is unavailable, because a cursor
  * that omits a partition would read it from the start.
  */
-function startAt(ends: ReadonlyMap<number, number>, missing: readonly number[]): Wanted['start'] {
+function tailStartPosition(
+  ends: ReadonlyMap<number, number>,
+  missing: readonly number[],
+): SubscriptionOptions['start'] {
   const cursor = [...ends].map(([partition, end]) => `${partition}.${end}`).join('_')
   return missing.length > 0 || cursor === '' || cursor.length > CURSOR_CHARS_MAX ? { from: 'latest' } : { cursor }
 }

@@ -1,13 +1,13 @@
 // A dialog that creates a recurring schedule from a topic, a record value and an interval or cron expression.
 
 import { useState } from 'preact/hooks'
-import { path } from '../api/address.ts'
-import { JSON_TYPE, send } from '../api/ask.ts'
-import { curlOf } from '../api/curl.ts'
-import { useAction } from '../parts/action.ts'
-import { CodeLine } from '../parts/code-line.tsx'
+import { apiPath } from '../api/address.ts'
+import { JSON_TYPE, sendJson } from '../api/ask.ts'
+import { buildCurlCommand } from '../api/curl.ts'
+import { useAsyncAction } from '../parts/action.ts'
+import { CodeSnippet } from '../parts/code-line.tsx'
 import { Dialog } from '../parts/dialog.tsx'
-import { Refusal } from '../parts/notice.tsx'
+import { ErrorNotice } from '../parts/notice.tsx'
 
 interface Draft {
   readonly name: string
@@ -18,12 +18,12 @@ interface Draft {
 }
 
 /** The browser's time zone. */
-const OWN_ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone
+const BROWSER_TIME_ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone
 
-export function NewSchedule({ onClose, onDone }: { onClose: () => void; onDone: () => void }) {
+export function NewScheduleDialog({ onClose, onDone }: { onClose: () => void; onDone: () => void }) {
   const [draft, setDraft] = useState<Draft>({ name: '', topic: '', when: '', timeZone: 'UTC', value: '' })
   const { name, topic, when, timeZone, value } = draft
-  const at = path`v1/schedules/${name}`
+  const at = apiPath`v1/schedules/${name}`
   // Input that contains a space is a cron expression. Anything else is an interval, such as `5m`.
   const isCron = when.trim().includes(' ')
   const body = {
@@ -31,8 +31,8 @@ export function NewSchedule({ onClose, onDone }: { onClose: () => void; onDone: 
     topic,
     record: { value },
   }
-  const { isBusy, error, run } = useAction(async () => {
-    await send('PUT', at, body)
+  const { isBusy, error, run } = useAsyncAction(async () => {
+    await sendJson('PUT', at, body)
     onDone()
     onClose()
   })
@@ -67,7 +67,7 @@ export function NewSchedule({ onClose, onDone }: { onClose: () => void; onDone: 
               value={timeZone}
               onChange={({ currentTarget }) => setDraft({ ...draft, timeZone: currentTarget.value })}
             >
-              {[...new Set(['UTC', OWN_ZONE])].map((zone) => (
+              {[...new Set(['UTC', BROWSER_TIME_ZONE])].map((zone) => (
                 <option key={zone}>{zone}</option>
               ))}
             </select>
@@ -75,14 +75,14 @@ export function NewSchedule({ onClose, onDone }: { onClose: () => void; onDone: 
         )}
         {field('Topic', 'topic', 'jobs')}
         {field('Record value', 'value', 'clean up')}
-        <Refusal error={error} />
+        <ErrorNotice error={error} />
         <button class="primary" disabled={isBusy}>
           Create schedule
         </button>
       </form>
       {name !== '' && (
-        <CodeLine
-          text={curlOf(at, { method: 'PUT', contentType: JSON_TYPE, body: JSON.stringify(body) })}
+        <CodeSnippet
+          text={buildCurlCommand(at, { method: 'PUT', contentType: JSON_TYPE, body: JSON.stringify(body) })}
           label="Equivalent curl command"
         />
       )}

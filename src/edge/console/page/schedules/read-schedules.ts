@@ -1,22 +1,22 @@
 // Parses the schedule list response, preserving the raw JSON value of each schedule's record.
 
 import type { Schedule } from '../../../../../openapi/client/types.gen.ts'
-import { elementsOf, membersOf } from '../api/json-source.ts'
-import { readRecord, type ShownRecord } from '../api/record.ts'
+import { scanArrayElements, scanObjectFields } from '../api/json-source.ts'
+import { parseConsoleRecord, type ConsoleRecord } from '../api/record.ts'
 
-export interface ShownSchedule extends Omit<Schedule, 'record'> {
-  readonly record: ShownRecord
+export interface ConsoleSchedule extends Omit<Schedule, 'record'> {
+  readonly record: ConsoleRecord
 }
 
-export function readSchedules(text: string): readonly ShownSchedule[] {
-  const list = [...membersOf(text)].find(({ name }) => name === 'schedules')!
-  return Array.from(elementsOf(text, list.from), ({ from }) => {
-    const members = Array.from(membersOf(text, from), (member) => [
+export function parseSchedulesResponse(text: string): readonly ConsoleSchedule[] {
+  const list = [...scanObjectFields(text)].find(({ name }) => name === 'schedules')!
+  return Array.from(scanArrayElements(text, list.from), ({ from }) => {
+    const members = Array.from(scanObjectFields(text, from), (member) => [
       member.name,
       member.name === 'record'
-        ? readRecord(text, member.from, member.to)
+        ? parseConsoleRecord(text, member.from, member.to)
         : JSON.parse(text.slice(member.from, member.to)),
     ])
-    return Object.fromEntries(members) as ShownSchedule
+    return Object.fromEntries(members) as ConsoleSchedule
   })
 }

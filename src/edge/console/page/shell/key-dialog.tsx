@@ -2,10 +2,10 @@
 // is rejected.
 
 import { useState } from 'preact/hooks'
-import { giveKey } from '../api/key.ts'
+import { setApiKey } from '../api/key.ts'
 import { Dialog } from '../parts/dialog.tsx'
 
-export function KeyDialog({ why }: { why: string }) {
+export function ApiKeyDialog({ why }: { why: string }) {
   const [text, setText] = useState('')
   return (
     <Dialog title="API key required">
@@ -13,7 +13,7 @@ export function KeyDialog({ why }: { why: string }) {
         class="stack"
         onSubmit={(event) => {
           event.preventDefault()
-          giveKey(text.trim())
+          setApiKey(text.trim())
         }}
       >
         <p role="status">{why}</p>

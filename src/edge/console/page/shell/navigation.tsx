@@ -2,17 +2,17 @@
 
 import { useEffect } from 'preact/hooks'
 import type { HealthReport } from '../../../../../openapi/client/types.gen.ts'
-import { mayOnCluster, me } from '../api/access.ts'
-import { useAnswer } from '../api/answer.ts'
-import { causesOf } from '../cluster/findings.tsx'
+import { isAllowedOnCluster, currentUser } from '../api/access.ts'
+import { usePolledResource } from '../api/answer.ts'
+import { rootCausesOf } from '../cluster/findings.tsx'
 import { Icon } from '../parts/icon.tsx'
-import { zoneName } from '../parts/format.ts'
-import { linkTo, place } from '../place.ts'
-import { setTheme, setZone, theme, zone } from '../preferences.ts'
-import { viewsThere } from './views.ts'
+import { timeZoneLabel } from '../parts/format.ts'
+import { buildRouteLink, currentRoute } from '../place.ts'
+import { setTheme, setTimeZone, selectedTheme, selectedTimeZone } from '../preferences.ts'
+import { visibleViews } from './views.ts'
 
-export function Navigation({ onSearch }: { onSearch: () => void }) {
-  const current = place.value.names[0] ?? ''
+export function NavigationSidebar({ onSearch }: { onSearch: () => void }) {
+  const current = currentRoute.value.names[0] ?? ''
   // Scroll the current link into view, because a narrow screen shows only part of the navigation bar.
   useEffect(() => {
     document.querySelector('.side nav [aria-current]')?.scrollIntoView({ block: 'nearest', inline: 'center' })
@@ -20,7 +20,7 @@ export function Navigation({ onSearch }: { onSearch: () => void }) {
   return (
     <header class="side">
       <a class="brand" href="#/">
-        <Mark />
+        <Logo />
         Naru
       </a>
       <button type="button" class="search" onClick={onSearch}>
@@ -29,37 +29,37 @@ export function Navigation({ onSearch }: { onSearch: () => void }) {
         <kbd>Ctrl K</kbd>
       </button>
       <nav aria-label="Main navigation">
-        {viewsThere().map(({ name, title, icon }) => (
-          <a key={name} href={linkTo([name])} aria-current={name === current ? 'page' : undefined}>
+        {visibleViews().map(({ name, title, icon }) => (
+          <a key={name} href={buildRouteLink([name])} aria-current={name === current ? 'page' : undefined}>
             <Icon name={icon} />
             {title}
-            {name === 'cluster' && <HealthMark />}
+            {name === 'cluster' && <HealthBadge />}
           </a>
         ))}
       </nav>
-      <Standing />
+      <SidebarFooter />
     </header>
   )
 }
 
-const HEALTH = { ok: null, degraded: 'warn', failing: 'bad' } as const
+const CLASS_BY_HEALTH = { ok: null, degraded: 'warn', failing: 'bad' } as const
 
 /** A badge with the number of cluster problems, visible from every view. */
-function HealthMark() {
-  const { answer } = useAnswer<HealthReport>('v1/health')
+function HealthBadge() {
+  const { answer } = usePolledResource<HealthReport>('v1/health')
   if (answer === null) return null
   const status = answer.clusterStatus ?? answer.status
   if (status === 'ok') return null
-  const causes = causesOf(answer).filter(({ scope }) => scope === 'cluster')
+  const causes = rootCausesOf(answer).filter(({ scope }) => scope === 'cluster')
   return (
-    <span class={`mark-count ${HEALTH[status]}`} title={causes[0]?.what}>
+    <span class={`mark-count ${CLASS_BY_HEALTH[status]}`} title={causes[0]?.what}>
       {causes.length || '!'}
       <span class="unseen"> {causes.length === 1 ? 'problem' : 'problems'}</span>
     </span>
   )
 }
 
-function Mark() {
+function Logo() {
   return (
     <svg class="mark" viewBox="0 0 32 32" width="24" height="24" aria-hidden="true">
       <rect width="32" height="32" rx="7" />
@@ -68,25 +68,29 @@ function Mark() {
   )
 }
 
-const THEMES = { system: 'light', light: 'dark', dark: 'system' } as const
+const NEXT_THEME = { system: 'light', light: 'dark', dark: 'system' } as const
 
 /** The sidebar footer, which shows the current user, preferences, documentation links and the version. */
-function Standing() {
-  const { answer } = useAnswer<HealthReport>(mayOnCluster('monitor') ? 'v1/health' : null)
-  const principal = me.value?.principal
+function SidebarFooter() {
+  const { answer } = usePolledResource<HealthReport>(isAllowedOnCluster('monitor') ? 'v1/health' : null)
+  const principal = currentUser.value?.principal
   return (
     <div class="standing">
-      {me.value !== null && me.value.access === 'required' && (
+      {currentUser.value !== null && currentUser.value.access === 'required' && (
         <p title="The identity you are signed in as">{principal}</p>
       )}
       <p>
-        <button type="button" class="link" onClick={() => setZone(zone.value === 'UTC' ? 'local' : 'UTC')}>
-          Time zone: {zone.value === 'UTC' ? 'UTC' : `local (${zoneName()})`}
+        <button
+          type="button"
+          class="link"
+          onClick={() => setTimeZone(selectedTimeZone.value === 'UTC' ? 'local' : 'UTC')}
+        >
+          Time zone: {selectedTimeZone.value === 'UTC' ? 'UTC' : `local (${timeZoneLabel()})`}
         </button>
       </p>
       <p>
-        <button type="button" class="link" onClick={() => setTheme(THEMES[theme.value])}>
-          Theme: {theme.value}
+        <button type="button" class="link" onClick={() => setTheme(NEXT_THEME[selectedTheme.value])}>
+          Theme: {selectedTheme.value}
         </button>
       </p>
       <p>

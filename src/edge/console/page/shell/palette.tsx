@@ -3,23 +3,23 @@
 
 import { useState } from 'preact/hooks'
 import type { GroupList, TopicList } from '../../../../../openapi/client/types.gen.ts'
-import { useAnswer } from '../api/answer.ts'
-import { withQuery } from '../api/address.ts'
+import { usePolledResource } from '../api/answer.ts'
+import { withQueryParams } from '../api/address.ts'
 import { Dialog } from '../parts/dialog.tsx'
-import { go, linkTo } from '../place.ts'
-import { viewsThere } from './views.ts'
+import { navigateTo, buildRouteLink } from '../place.ts'
+import { visibleViews } from './views.ts'
 
-interface Found {
+interface SearchResult {
   readonly kind: string
   readonly name: string
   readonly link: string
 }
 
-const EACH_MAX = 8
+const RESULTS_PER_KIND_MAX = 8
 
 /** Returns the static destinations: the console's views and the documentation. */
-function pages(): readonly Found[] {
-  const views = viewsThere().map(({ name, title }) => ({ kind: 'page', name: title, link: linkTo([name]) }))
+function pages(): readonly SearchResult[] {
+  const views = visibleViews().map(({ name, title }) => ({ kind: 'page', name: title, link: buildRouteLink([name]) }))
   const documents = [
     { kind: 'docs', name: 'Documentation', link: 'docs/manual' },
     { kind: 'docs', name: 'API reference', link: 'docs' },
@@ -27,13 +27,13 @@ function pages(): readonly Found[] {
   return [...views, ...documents]
 }
 
-export function Palette({ onClose }: { onClose: () => void }) {
+export function SearchPalette({ onClose }: { onClose: () => void }) {
   const [text, setText] = useState('')
   const [at, setAt] = useState(0)
-  const found = useFound(text.trim())
-  const follow = ({ link }: Found): void => {
+  const found = useSearchResults(text.trim())
+  const follow = ({ link }: SearchResult): void => {
     onClose()
-    if (link.startsWith('#')) go(link)
+    if (link.startsWith('#')) navigateTo(link)
     else location.assign(link)
   }
   const onKey = (event: KeyboardEvent): void => {
@@ -79,14 +79,14 @@ export function Palette({ onClose }: { onClose: () => void }) {
   )
 }
 
-function useFound(text: string): readonly Found[] {
-  const query = { q: text, limit: EACH_MAX }
-  const topics = useAnswer<TopicList>(withQuery('v1/topics', query)).answer?.topics ?? []
-  const groups = useAnswer<GroupList>(withQuery('v1/groups', query)).answer?.groups ?? []
+function useSearchResults(text: string): readonly SearchResult[] {
+  const query = { q: text, limit: RESULTS_PER_KIND_MAX }
+  const topics = usePolledResource<TopicList>(withQueryParams('v1/topics', query)).answer?.topics ?? []
+  const groups = usePolledResource<GroupList>(withQueryParams('v1/groups', query)).answer?.groups ?? []
   const lower = text.toLowerCase()
   return [
     ...pages().filter(({ name }) => name.toLowerCase().includes(lower)),
-    ...topics.map(({ topic }) => ({ kind: 'topic', name: topic, link: linkTo(['topics', topic]) })),
-    ...groups.map(({ group }) => ({ kind: 'group', name: group, link: linkTo(['groups', group]) })),
+    ...topics.map(({ topic }) => ({ kind: 'topic', name: topic, link: buildRouteLink(['topics', topic]) })),
+    ...groups.map(({ group }) => ({ kind: 'group', name: group, link: buildRouteLink(['groups', group]) })),
   ]
 }

@@ -7,7 +7,7 @@ import { ClusterScreen } from '../cluster/cluster-screen.tsx'
 import { GroupScreen } from '../groups/group-screen.tsx'
 import { GroupsScreen } from '../groups/groups-screen.tsx'
 import { OverviewScreen } from '../overview/overview-screen.tsx'
-import { Empty } from '../parts/notice.tsx'
+import { EmptyState } from '../parts/notice.tsx'
 import { SchedulesScreen } from '../schedules/schedules-screen.tsx'
 import { TopicScreen } from '../topics/topic-screen.tsx'
 import { TopicsScreen } from '../topics/topics-screen.tsx'
@@ -19,7 +19,7 @@ interface Screen {
   readonly view: ComponentChildren
 }
 
-export function screenOf([kind = '', name, part, thing]: readonly string[]): Screen {
+export function resolveScreen([kind = '', name, part, thing]: readonly string[]): Screen {
   switch (kind) {
     case '':
       return { title: '', view: <OverviewScreen /> }
@@ -42,6 +42,6 @@ export function screenOf([kind = '', name, part, thing]: readonly string[]): Scr
     case 'access':
       return { title: 'Access', view: <AccessScreen /> }
     default:
-      return { title: 'Not found', view: <Empty title="Page not found" /> }
+      return { title: 'Not found', view: <EmptyState title="Page not found" /> }
   }
 }

@@ -2,10 +2,10 @@
 
 import { useEffect } from 'preact/hooks'
 import { Dialog } from '../parts/dialog.tsx'
-import { amend, go, linkTo } from '../place.ts'
-import { viewsThere } from './views.ts'
+import { replaceRouteQuery, navigateTo, buildRouteLink } from '../place.ts'
+import { visibleViews } from './views.ts'
 
-const KEYS: readonly (readonly [string, string])[] = [
+const SHORTCUTS: readonly (readonly [string, string])[] = [
   ['/ or Ctrl K', 'Search topics, groups and pages'],
   ['j and k', 'Move to the next or previous table row'],
   ['Enter', 'Open the selected row'],
@@ -13,7 +13,7 @@ const KEYS: readonly (readonly [string, string])[] = [
   ['?', 'Show keyboard shortcuts'],
 ]
 
-export function useShortcuts(open: (what: 'search' | 'keys') => void): void {
+export function useKeyboardShortcuts(open: (what: 'search' | 'keys') => void): void {
   useEffect(() => {
     let isAfterG = false
     const onKey = (event: KeyboardEvent): void => {
@@ -24,10 +24,10 @@ export function useShortcuts(open: (what: 'search' | 'keys') => void): void {
         return open('search')
       }
       if (ctrlKey || metaKey || altKey || isTyping(target)) return
-      const view = isAfterG ? viewsThere().find((one) => one.key === key) : undefined
-      if (view !== undefined) go(linkTo([view.name]))
+      const view = isAfterG ? visibleViews().find((one) => one.key === key) : undefined
+      if (view !== undefined) navigateTo(buildRouteLink([view.name]))
       else if (key === '?') open('keys')
-      else if (key === 'Escape') amend({ at: null, publish: null })
+      else if (key === 'Escape') replaceRouteQuery({ at: null, publish: null })
       else if (key === 'j' && document.activeElement === document.body) {
         document.querySelector<HTMLElement>('tbody td:first-child > a')?.focus()
       }
@@ -42,11 +42,11 @@ function isTyping(target: EventTarget | null): boolean {
   return target instanceof Element && target.closest('input, textarea, select, dialog') !== null
 }
 
-export function KeysHelp({ onClose }: { onClose: () => void }) {
+export function ShortcutsDialog({ onClose }: { onClose: () => void }) {
   return (
     <Dialog title="Keyboard shortcuts" onClose={onClose}>
       <dl class="keys">
-        {[...KEYS, ...viewsThere().map(({ key, title }) => [`g ${key}`, `Go to ${title}`] as const)].map(
+        {[...SHORTCUTS, ...visibleViews().map(({ key, title }) => [`g ${key}`, `Go to ${title}`] as const)].map(
           ([key, meaning]) => (
             <div key={key}>
               <dt>

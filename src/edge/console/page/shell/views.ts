@@ -1,9 +1,9 @@
 // The top-level views, which are reachable from the sidebar, the search palette and `g` shortcuts.
 
-import { mayOnCluster } from '../api/access.ts'
+import { isAllowedOnCluster } from '../api/access.ts'
 import type { IconName } from '../parts/icon.tsx'
 
-export interface View {
+export interface NavigationView {
   /** The view's path segment in the URL. */
   readonly name: string
   readonly title: string
@@ -11,21 +11,21 @@ export interface View {
   /** The key that opens the view when pressed after `g`. */
   readonly key: string
   /** Returns true if the user is allowed to see the view. If omitted, the view is always visible. */
-  readonly isThere?: () => boolean
+  readonly isVisible?: () => boolean
 }
 
-const mayMonitor = (): boolean => mayOnCluster('monitor')
+const mayMonitor = (): boolean => isAllowedOnCluster('monitor')
 
-const VIEWS: readonly View[] = [
+const VIEWS: readonly NavigationView[] = [
   { name: '', title: 'Overview', icon: 'overview', key: 'o' },
   { name: 'topics', title: 'Topics', icon: 'topics', key: 't' },
   { name: 'groups', title: 'Groups', icon: 'groups', key: 'g' },
   { name: 'schedules', title: 'Schedules', icon: 'schedules', key: 's' },
-  { name: 'transactions', title: 'Transactions', icon: 'transactions', key: 'x', isThere: mayMonitor },
-  { name: 'cluster', title: 'Cluster', icon: 'cluster', key: 'c', isThere: mayMonitor },
-  { name: 'access', title: 'Access', icon: 'access', key: 'a', isThere: () => mayOnCluster('access') },
+  { name: 'transactions', title: 'Transactions', icon: 'transactions', key: 'x', isVisible: mayMonitor },
+  { name: 'cluster', title: 'Cluster', icon: 'cluster', key: 'c', isVisible: mayMonitor },
+  { name: 'access', title: 'Access', icon: 'access', key: 'a', isVisible: () => isAllowedOnCluster('access') },
 ]
 
-export function viewsThere(): readonly View[] {
-  return VIEWS.filter(({ isThere }) => isThere?.() ?? true)
+export function visibleViews(): readonly NavigationView[] {
+  return VIEWS.filter(({ isVisible: isVisible }) => isVisible?.() ?? true)
 }

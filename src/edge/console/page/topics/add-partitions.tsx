@@ -3,27 +3,27 @@
 
 import { useState } from 'preact/hooks'
 import type { Topic } from '../../../../../openapi/client/types.gen.ts'
-import { path } from '../api/address.ts'
-import { JSON_TYPE, send } from '../api/ask.ts'
-import { curlOf } from '../api/curl.ts'
-import { useAction } from '../parts/action.ts'
-import { CodeLine } from '../parts/code-line.tsx'
+import { apiPath } from '../api/address.ts'
+import { JSON_TYPE, sendJson } from '../api/ask.ts'
+import { buildCurlCommand } from '../api/curl.ts'
+import { useAsyncAction } from '../parts/action.ts'
+import { CodeSnippet } from '../parts/code-line.tsx'
 import { Dialog } from '../parts/dialog.tsx'
-import { Refusal } from '../parts/notice.tsx'
+import { ErrorNotice } from '../parts/notice.tsx'
 
-interface AddPartitionsProps {
+interface AddPartitionsDialogProps {
   readonly topic: Topic
   readonly onClose: () => void
   readonly onDone: () => void
 }
 
-export function AddPartitions({ topic, onClose, onDone }: AddPartitionsProps) {
+export function AddPartitionsDialog({ topic, onClose, onDone }: AddPartitionsDialogProps) {
   const now = topic.partitions.length
   const [count, setCount] = useState(now + 1)
-  const at = path`v1/topics/${topic.topic}/partitions`
+  const at = apiPath`v1/topics/${topic.topic}/partitions`
   const body = { count }
-  const { isBusy, error, run } = useAction(async () => {
-    await send('POST', at, body)
+  const { isBusy, error, run } = useAsyncAction(async () => {
+    await sendJson('POST', at, body)
     onDone()
     onClose()
   })
@@ -51,13 +51,13 @@ export function AddPartitions({ topic, onClose, onDone }: AddPartitionsProps) {
             map to a new partition. Existing records are not moved.
           </small>
         </label>
-        <Refusal error={error} />
+        <ErrorNotice error={error} />
         <button class="primary" disabled={isBusy}>
           Add partitions
         </button>
       </form>
-      <CodeLine
-        text={curlOf(at, { method: 'POST', contentType: JSON_TYPE, body: JSON.stringify(body) })}
+      <CodeSnippet
+        text={buildCurlCommand(at, { method: 'POST', contentType: JSON_TYPE, body: JSON.stringify(body) })}
         label="Equivalent curl command"
       />
     </Dialog>

@@ -1,21 +1,21 @@
 // The Connect tab of a topic, with code snippets that already contain the topic name and the broker's URL.
 
-import { absolute, path } from '../api/address.ts'
-import { curlFollowing, curlOf } from '../api/curl.ts'
-import { CodeLine } from '../parts/code-line.tsx'
+import { toAbsoluteUrl, apiPath } from '../api/address.ts'
+import { buildStreamingCurlCommand, buildCurlCommand } from '../api/curl.ts'
+import { CodeSnippet } from '../parts/code-line.tsx'
 
-interface Way {
+interface Snippet {
   readonly title: string
   readonly text: string
 }
 
-export function Connect({ topic }: { topic: string }) {
+export function ConnectionExamples({ topic }: { topic: string }) {
   return (
     <div class="ways">
-      {waysOf(topic).map(({ title, text }) => (
+      {buildSnippets(topic).map(({ title, text }) => (
         <section key={title}>
           <h2>{title}</h2>
-          <CodeLine text={text} label={title} />
+          <CodeSnippet text={text} label={title} />
         </section>
       ))}
       <p>
@@ -26,19 +26,22 @@ export function Connect({ topic }: { topic: string }) {
   )
 }
 
-function waysOf(topic: string): readonly Way[] {
-  const records = path`v1/topics/${topic}/records`
-  const member = path`v1/groups/billing/members/worker-1`
-  const stream = absolute(`${records}/stream`)
+function buildSnippets(topic: string): readonly Snippet[] {
+  const records = apiPath`v1/topics/${topic}/records`
+  const member = apiPath`v1/groups/billing/members/worker-1`
+  const stream = toAbsoluteUrl(`${records}/stream`)
   return [
-    { title: 'Publish a record', text: curlOf(records, { method: 'POST', contentType: 'text/plain', body: 'hello' }) },
-    { title: 'Read from the beginning', text: curlOf(records) },
-    { title: 'Stream new records', text: curlFollowing(`${records}?from=latest&follow=true`) },
+    {
+      title: 'Publish a record',
+      text: buildCurlCommand(records, { method: 'POST', contentType: 'text/plain', body: 'hello' }),
+    },
+    { title: 'Read from the beginning', text: buildCurlCommand(records) },
+    { title: 'Stream new records', text: buildStreamingCurlCommand(`${records}?from=latest&follow=true`) },
     {
       title: 'Consume in a consumer group',
       text: [
-        `curl --json '{"topics":["${topic}"]}' -X PUT ${absolute(member)}`,
-        `curl -X POST '${absolute(member)}/poll?wait=30s'`,
+        `curl --json '{"topics":["${topic}"]}' -X PUT ${toAbsoluteUrl(member)}`,
+        `curl -X POST '${toAbsoluteUrl(member)}/poll?wait=30s'`,
       ].join('\n'),
     },
     {
@@ -52,7 +55,7 @@ function waysOf(topic: string): readonly Way[] {
       title: 'Read from Python',
       text: [
         'import json, urllib.request',
-        `with urllib.request.urlopen('${absolute(records)}') as response:`,
+        `with urllib.request.urlopen('${toAbsoluteUrl(records)}') as response:`,
         "    for record in json.load(response)['records']:",
         "        print(record['offset'], record.get('value'))",
       ].join('\n'),

@@ -2,24 +2,24 @@
 // broker.
 
 import { useState } from 'preact/hooks'
-import { path } from '../api/address.ts'
-import { JSON_TYPE, send } from '../api/ask.ts'
-import { curlOf } from '../api/curl.ts'
-import { useAction } from '../parts/action.ts'
-import { CodeLine } from '../parts/code-line.tsx'
+import { apiPath } from '../api/address.ts'
+import { JSON_TYPE, sendJson } from '../api/ask.ts'
+import { buildCurlCommand } from '../api/curl.ts'
+import { useAsyncAction } from '../parts/action.ts'
+import { CodeSnippet } from '../parts/code-line.tsx'
 import { Dialog } from '../parts/dialog.tsx'
-import { Refusal } from '../parts/notice.tsx'
-import { go, linkTo } from '../place.ts'
+import { ErrorNotice } from '../parts/notice.tsx'
+import { navigateTo, buildRouteLink } from '../place.ts'
 
-export function CreateTopic({ onClose }: { onClose: () => void }) {
+export function CreateTopicDialog({ onClose }: { onClose: () => void }) {
   const [name, setName] = useState('')
   const [partitions, setPartitions] = useState(1)
-  const to = path`v1/topics/${name}`
+  const to = apiPath`v1/topics/${name}`
   const body = { partitions }
-  const { isBusy, error, run } = useAction(async () => {
-    await send('PUT', to, body)
+  const { isBusy, error, run } = useAsyncAction(async () => {
+    await sendJson('PUT', to, body)
     onClose()
-    go(linkTo(['topics', name]))
+    navigateTo(buildRouteLink(['topics', name]))
   })
   return (
     <Dialog title="New topic" onClose={onClose}>
@@ -59,14 +59,14 @@ export function CreateTopic({ onClose }: { onClose: () => void }) {
             key go to the same partition and stay in order. You can add partitions later.
           </small>
         </label>
-        <Refusal error={error} />
+        <ErrorNotice error={error} />
         <button class="primary" disabled={isBusy}>
           Create
         </button>
       </form>
       {name !== '' && (
-        <CodeLine
-          text={curlOf(to, { method: 'PUT', contentType: JSON_TYPE, body: JSON.stringify(body) })}
+        <CodeSnippet
+          text={buildCurlCommand(to, { method: 'PUT', contentType: JSON_TYPE, body: JSON.stringify(body) })}
           label="Equivalent curl command"
         />
       )}

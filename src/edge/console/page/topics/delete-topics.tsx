@@ -3,18 +3,18 @@
 
 import { useState } from 'preact/hooks'
 import type { TopicList } from '../../../../../openapi/client/types.gen.ts'
-import { mayOnTopic } from '../api/access.ts'
-import { absolute, path } from '../api/address.ts'
-import { Refused, send } from '../api/ask.ts'
-import { Confirm } from '../parts/confirm.tsx'
-import { useIsOpen } from '../parts/dialog.tsx'
-import { count, counted } from '../parts/format.ts'
+import { isAllowedOnTopic } from '../api/access.ts'
+import { toAbsoluteUrl, apiPath } from '../api/address.ts'
+import { ApiError, sendJson } from '../api/ask.ts'
+import { ConfirmDialog } from '../parts/confirm.tsx'
+import { useIsDialogOpen } from '../parts/dialog.tsx'
+import { formatCount, formatCountWithNoun } from '../parts/format.ts'
 
 type Topics = readonly TopicList['topics'][number][]
 
-export function DeleteTopics({ found, onChange }: { found: Topics; onChange: () => void }) {
+export function DeleteTopicsButton({ found, onChange }: { found: Topics; onChange: () => void }) {
   const [named, setNamed] = useState<Topics | null>(null)
-  const allowed = found.filter(({ topic }) => mayOnTopic('delete', topic))
+  const allowed = found.filter(({ topic }) => isAllowedOnTopic('delete', topic))
   const close = (): void => {
     setNamed(null)
     onChange()
@@ -23,7 +23,7 @@ export function DeleteTopics({ found, onChange }: { found: Topics; onChange: () 
     <>
       {allowed.length > 1 && (
         <button type="button" onClick={() => setNamed(allowed)}>
-          Delete {counted(allowed.length, 'topic')}…
+          Delete {formatCountWithNoun(allowed.length, 'topic')}…
         </button>
       )}
       {named !== null && <DeleteDialog topics={named} onClose={close} />}
@@ -33,30 +33,31 @@ export function DeleteTopics({ found, onChange }: { found: Topics; onChange: () 
 
 function DeleteDialog({ topics, onClose }: { topics: Topics; onClose: () => void }) {
   const [done, setDone] = useState(0)
-  const isOpen = useIsOpen()
+  const isOpen = useIsDialogOpen()
   const names = topics.map(({ topic }) => topic)
   const records = topics.reduce((sum, { stats }) => sum + (stats?.records ?? 0), 0)
   const act = async (): Promise<void> => {
     // A retry skips the topics already deleted, because a producer may have recreated one of them.
     for (let at = done; at < names.length; setDone(++at)) {
       if (!isOpen()) return
-      await send('DELETE', path`v1/topics/${names[at]}`).catch((error: unknown) => {
-        if (!(error instanceof Refused && error.problem.code === 'unknown-topic')) throw error
+      await sendJson('DELETE', apiPath`v1/topics/${names[at]}`).catch((error: unknown) => {
+        if (!(error instanceof ApiError && error.problem.code === 'unknown-topic')) throw error
       })
     }
     onClose()
   }
   return (
-    <Confirm
-      title={`Delete ${counted(names.length, 'topic')}`}
+    <ConfirmDialog
+      title={`Delete ${formatCountWithNoun(names.length, 'topic')}`}
       name={String(names.length)}
       button="Delete topics"
-      curl={`curl -X DELETE '${absolute('v1/topics/')}{${names.join()}}'`}
+      curl={`curl -X DELETE '${toAbsoluteUrl('v1/topics/')}{${names.join()}}'`}
       act={act}
       onClose={onClose}
     >
       <p>
-        This permanently deletes the following topics, their queues and <strong>{counted(records, 'record')}</strong>:
+        This permanently deletes the following topics, their queues and{' '}
+        <strong>{formatCountWithNoun(records, 'record')}</strong>:
       </p>
       <ul class="names" tabIndex={0} aria-label="Topics to delete">
         {names.map((name) => (
@@ -65,9 +66,9 @@ function DeleteDialog({ topics, onClose }: { topics: Topics; onClose: () => void
       </ul>
       {done > 0 && (
         <p>
-          Deleted {count(done)} of {count(names.length)} topics.
+          Deleted {formatCount(done)} of {formatCount(names.length)} topics.
         </p>
       )}
-    </Confirm>
+    </ConfirmDialog>
   )
 }

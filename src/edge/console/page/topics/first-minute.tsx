@@ -1,31 +1,35 @@
 // The getting-started commands that the console shows if the broker has no topics.
 
-import { mayOnSomeTopic } from '../api/access.ts'
-import { curlFollowing, curlOf } from '../api/curl.ts'
-import { CodeLine } from '../parts/code-line.tsx'
-import { Empty } from '../parts/notice.tsx'
+import { isAllowedOnSomeTopic } from '../api/access.ts'
+import { buildStreamingCurlCommand, buildCurlCommand } from '../api/curl.ts'
+import { CodeSnippet } from '../parts/code-line.tsx'
+import { EmptyState } from '../parts/notice.tsx'
 
-const RECORDS = 'v1/topics/hello/records'
+const EXAMPLE_RECORDS_PATH = 'v1/topics/hello/records'
 
-export function FirstMinute() {
+export function GettingStarted() {
   return (
-    <Empty title="No topics yet">
+    <EmptyState title="No topics yet">
       <p>A topic is an ordered log of records. Publish a record to create your first topic:</p>
-      <CodeLine
-        text={curlOf(RECORDS, { method: 'POST', contentType: 'text/plain', body: 'hello from curl' })}
+      <CodeSnippet
+        text={buildCurlCommand(EXAMPLE_RECORDS_PATH, {
+          method: 'POST',
+          contentType: 'text/plain',
+          body: 'hello from curl',
+        })}
         label="Publish with curl"
       />
       <p>Read the records. Reading does not remove them:</p>
-      <CodeLine text={curlOf(RECORDS)} label="Read with curl" />
+      <CodeSnippet text={buildCurlCommand(EXAMPLE_RECORDS_PATH)} label="Read with curl" />
       <p>Or stream records as they arrive:</p>
-      <CodeLine text={curlFollowing(`${RECORDS}?follow=true`)} label="Stream with curl" />
-      {mayOnSomeTopic('create') && (
+      <CodeSnippet text={buildStreamingCurlCommand(`${EXAMPLE_RECORDS_PATH}?follow=true`)} label="Stream with curl" />
+      {isAllowedOnSomeTopic('create') && (
         <p>
           <a class="button primary" href="#/topics?new=1">
             New topic
           </a>
         </p>
       )}
-    </Empty>
+    </EmptyState>
   )
 }

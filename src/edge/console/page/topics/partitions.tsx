@@ -2,18 +2,18 @@
 
 import { useState } from 'preact/hooks'
 import type { Partition, Topic } from '../../../../../openapi/client/types.gen.ts'
-import { mayOnCluster, mayOnTopic } from '../api/access.ts'
-import { Chart } from '../charts/chart.tsx'
-import { linesOf, useStats } from '../charts/series.ts'
-import { count } from '../parts/format.ts'
-import { type Column, Table } from '../parts/table.tsx'
-import { linkTo } from '../place.ts'
-import { AddPartitions } from './add-partitions.tsx'
-import { HEALTH } from './topic-columns.tsx'
+import { isAllowedOnCluster, isAllowedOnTopic } from '../api/access.ts'
+import { TimeSeriesChart } from '../charts/chart.tsx'
+import { buildChartSeries, useStats } from '../charts/series.ts'
+import { formatCount } from '../parts/format.ts'
+import { type TableColumn, DataTable } from '../parts/table.tsx'
+import { buildRouteLink } from '../place.ts'
+import { AddPartitionsDialog } from './add-partitions.tsx'
+import { TOPIC_HEALTH_LABELS } from './topic-columns.tsx'
 
-const COLUMNS: readonly Column<Partition>[] = [
+const COLUMNS: readonly TableColumn<Partition>[] = [
   { title: 'Partition', kind: 'name', cell: ({ partition }) => partition },
-  { title: 'Records', kind: 'number', cell: (one) => known(recordsIn(one)) },
+  { title: 'Records', kind: 'number', cell: (one) => formatOptionalCount(countRecords(one)) },
   { title: 'Start offset', kind: 'number', cell: ({ logStartOffset }) => logStartOffset ?? '?' },
   { title: 'End offset', kind: 'number', cell: ({ highWatermark }) => highWatermark ?? '?' },
   { title: 'Leader', kind: 'number', cell: ({ leader }) => leader ?? 'none' },
@@ -21,38 +21,38 @@ const COLUMNS: readonly Column<Partition>[] = [
   { title: 'Health', cell: (one) => <Health partition={one} /> },
 ]
 
-interface PartitionsProps {
+interface TopicPartitionsTabProps {
   readonly topic: Topic
   readonly onChange: () => void
 }
 
-export function Partitions({ topic, onChange }: PartitionsProps) {
+export function TopicPartitionsTab({ topic, onChange }: TopicPartitionsTabProps) {
   const [isAdding, setAdding] = useState(false)
   return (
     <>
-      {mayOnCluster('monitor') && <Traffic topic={topic.topic} />}
-      <Table
+      {isAllowedOnCluster('monitor') && <Traffic topic={topic.topic} />}
+      <DataTable
         label="Partitions"
         columns={COLUMNS}
         rows={topic.partitions}
         keyOf={({ partition }) => partition}
-        linkOf={({ partition }) => linkTo(['topics', topic.topic], { partition })}
-        fills={topic.partitions.length > LONG}
+        linkOf={({ partition }) => buildRouteLink(['topics', topic.topic], { partition })}
+        fills={topic.partitions.length > VIRTUALIZE_ABOVE_ROWS}
       />
-      {mayOnTopic('alter', topic.topic) && (
+      {isAllowedOnTopic('alter', topic.topic) && (
         <p>
           <button type="button" onClick={() => setAdding(true)}>
             Add partitions…
           </button>
         </p>
       )}
-      {isAdding && <AddPartitions topic={topic} onClose={() => setAdding(false)} onDone={onChange} />}
+      {isAdding && <AddPartitionsDialog topic={topic} onClose={() => setAdding(false)} onDone={onChange} />}
     </>
   )
 }
 
 /** Tables with more rows than this are virtualized. */
-const LONG = 50
+const VIRTUALIZE_ABOVE_ROWS = 50
 
 /** Charts the topic's throughput. The broker starts sampling it on the first request. */
 function Traffic({ topic }: { topic: string }) {
@@ -60,24 +60,24 @@ function Traffic({ topic }: { topic: string }) {
   if (stats === null) return null
   return (
     <div class="charts">
-      <Chart
+      <TimeSeriesChart
         {...{ title: 'Records/s', names: ['in', 'out'], unit: 'count' }}
-        lines={linesOf(stats, { names: ['inRecordsPerS', 'outRecordsPerS'] })}
+        lines={buildChartSeries(stats, { names: ['inRecordsPerS', 'outRecordsPerS'] })}
       />
-      <Chart
+      <TimeSeriesChart
         {...{ title: 'Bytes/s', names: ['in', 'out'], unit: 'bytes' }}
-        lines={linesOf(stats, { names: ['inBytesPerS', 'outBytesPerS'] })}
+        lines={buildChartSeries(stats, { names: ['inBytesPerS', 'outBytesPerS'] })}
       />
     </div>
   )
 }
 
-function recordsIn({ logStartOffset, highWatermark }: Partition): number | null {
+function countRecords({ logStartOffset, highWatermark }: Partition): number | null {
   return logStartOffset === null || highWatermark === null ? null : highWatermark - logStartOffset
 }
 
-function known(value: number | null): string {
-  return value === null ? '?' : count(value)
+function formatOptionalCount(value: number | null): string {
+  return value === null ? '?' : formatCount(value)
 }
 
 /** Lists a partition's replicas and highlights those that are out of sync. */
@@ -98,7 +98,7 @@ function Replicas({ partition: { replicas, isr, adding } }: { partition: Partiti
 }
 
 function Health({ partition: { health, state } }: { partition: Partition }) {
-  const [kind, words] = HEALTH[health]
+  const [kind, words] = TOPIC_HEALTH_LABELS[health]
   return (
     <>
       <span class={kind}>{words}</span>

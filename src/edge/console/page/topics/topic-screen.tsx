@@ -2,22 +2,22 @@
 // examples.
 
 import type { Topic } from '../../../../../openapi/client/types.gen.ts'
-import { mayOnTopic } from '../api/access.ts'
-import { path } from '../api/address.ts'
-import { useAnswer } from '../api/answer.ts'
-import { counted } from '../parts/format.ts'
-import { Loading, Refusal } from '../parts/notice.tsx'
+import { isAllowedOnTopic } from '../api/access.ts'
+import { apiPath } from '../api/address.ts'
+import { usePolledResource } from '../api/answer.ts'
+import { formatCountWithNoun } from '../parts/format.ts'
+import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { Tabs } from '../parts/tabs.tsx'
-import { linkTo, linkWith } from '../place.ts'
-import { Queues } from '../queues/queue-list.tsx'
-import { QueueView } from '../queues/queue-view.tsx'
+import { buildRouteLink, linkWithQuery } from '../place.ts'
+import { QueueTable } from '../queues/queue-list.tsx'
+import { QueueDetails } from '../queues/queue-view.tsx'
 import { RecordsView } from '../records/records-view.tsx'
-import { Connect } from './connect.tsx'
-import { Partitions } from './partitions.tsx'
-import { Scheduled } from './scheduled.tsx'
-import { TopicSettings } from './topic-settings.tsx'
+import { ConnectionExamples } from './connect.tsx'
+import { TopicPartitionsTab } from './partitions.tsx'
+import { ScheduledRecordsTab } from './scheduled.tsx'
+import { TopicSettingsTab } from './topic-settings.tsx'
 
-const PARTS = [
+const TABS = [
   ['records', 'Records'],
   ['partitions', 'Partitions'],
   ['queues', 'Queues'],
@@ -34,18 +34,22 @@ interface TopicScreenProps {
 }
 
 export function TopicScreen({ topic, part, thing }: TopicScreenProps) {
-  const { answer, problem, reload } = useAnswer<Topic>(path`v1/topics/${topic}`)
+  const { answer, problem, reload } = usePolledResource<Topic>(apiPath`v1/topics/${topic}`)
   return (
     <section class="screen">
       <header class="head">
         <h1>
-          <a href={linkTo(['topics'])}>Topics</a> {topic}
+          <a href={buildRouteLink(['topics'])}>Topics</a> {topic}
         </h1>
         {answer !== null && <p class="muted">{summaryOf(answer)}</p>}
-        {answer !== null && mayOnTopic('write', topic) && (
+        {answer !== null && isAllowedOnTopic('write', topic) && (
           <a
             class="button primary"
-            href={part === 'records' ? linkWith({ publish: 1, at: null }) : linkTo(['topics', topic], { publish: 1 })}
+            href={
+              part === 'records'
+                ? linkWithQuery({ publish: 1, at: null })
+                : buildRouteLink(['topics', topic], { publish: 1 })
+            }
           >
             Publish
           </a>
@@ -53,39 +57,39 @@ export function TopicScreen({ topic, part, thing }: TopicScreenProps) {
       </header>
       <Tabs
         label="Topic sections"
-        tabs={PARTS.map(([name, title]) => ({
+        tabs={TABS.map(([name, title]) => ({
           title,
-          link: linkTo(name === 'records' ? ['topics', topic] : ['topics', topic, name]),
+          link: buildRouteLink(name === 'records' ? ['topics', topic] : ['topics', topic, name]),
           isCurrent: name === part,
         }))}
       />
-      <Refusal error={problem} onRetry={reload} />
+      <ErrorNotice error={problem} onRetry={reload} />
       {answer === null ? (
-        problem === null && <Loading />
+        problem === null && <LoadingIndicator />
       ) : (
-        <Part topic={answer} part={part} thing={thing} onChange={reload} />
+        <TabContent topic={answer} part={part} thing={thing} onChange={reload} />
       )}
     </section>
   )
 }
 
-function Part(props: Omit<TopicScreenProps, 'topic'> & { topic: Topic; onChange: () => void }) {
+function TabContent(props: Omit<TopicScreenProps, 'topic'> & { topic: Topic; onChange: () => void }) {
   const { topic, part, thing, onChange } = props
   switch (part) {
     case 'partitions':
-      return <Partitions topic={topic} onChange={onChange} />
+      return <TopicPartitionsTab topic={topic} onChange={onChange} />
     case 'queues':
       return thing === undefined ? (
-        <Queues topic={topic.topic} />
+        <QueueTable topic={topic.topic} />
       ) : (
-        <QueueView key={thing} topic={topic.topic} queue={thing} />
+        <QueueDetails key={thing} topic={topic.topic} queue={thing} />
       )
     case 'scheduled':
-      return <Scheduled topic={topic.topic} />
+      return <ScheduledRecordsTab topic={topic.topic} />
     case 'settings':
-      return <TopicSettings topic={topic} onChange={onChange} />
+      return <TopicSettingsTab topic={topic} onChange={onChange} />
     case 'connect':
-      return <Connect topic={topic.topic} />
+      return <ConnectionExamples topic={topic.topic} />
     default:
       return <RecordsView topic={topic} />
   }
@@ -96,5 +100,5 @@ function summaryOf({ partitions }: Topic): string {
     (sum, { logStartOffset, highWatermark }) => sum + (highWatermark ?? 0) - (logStartOffset ?? 0),
     0,
   )
-  return `${counted(records, 'record')} in ${counted(partitions.length, 'partition')}`
+  return `${formatCountWithNoun(records, 'record')} in ${formatCountWithNoun(partitions.length, 'partition')}`
 }

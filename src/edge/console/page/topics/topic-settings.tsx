@@ -3,18 +3,18 @@
 
 import { useState } from 'preact/hooks'
 import type { Topic } from '../../../../../openapi/client/types.gen.ts'
-import { mayOnTopic } from '../api/access.ts'
-import { path } from '../api/address.ts'
-import { JSON_TYPE, send } from '../api/ask.ts'
-import { curlOf } from '../api/curl.ts'
-import { useAction } from '../parts/action.ts'
-import { CodeLine } from '../parts/code-line.tsx'
-import { Confirm } from '../parts/confirm.tsx'
+import { isAllowedOnTopic } from '../api/access.ts'
+import { apiPath } from '../api/address.ts'
+import { JSON_TYPE, sendJson } from '../api/ask.ts'
+import { buildCurlCommand } from '../api/curl.ts'
+import { useAsyncAction } from '../parts/action.ts'
+import { CodeSnippet } from '../parts/code-line.tsx'
+import { ConfirmDialog } from '../parts/confirm.tsx'
 import { Dialog } from '../parts/dialog.tsx'
-import { bytes, counted, exactSpan } from '../parts/format.ts'
-import { Refusal } from '../parts/notice.tsx'
-import { type Column, Table } from '../parts/table.tsx'
-import { go, linkTo } from '../place.ts'
+import { formatBytes, formatCountWithNoun, formatExactDuration } from '../parts/format.ts'
+import { ErrorNotice } from '../parts/notice.tsx'
+import { type TableColumn, DataTable } from '../parts/table.tsx'
+import { navigateTo, buildRouteLink } from '../place.ts'
 
 interface Setting {
   readonly name: string
@@ -28,13 +28,13 @@ const SOURCES: Readonly<Record<string, string>> = {
   default: 'default',
 }
 
-export function TopicSettings({ topic, onChange }: { topic: Topic; onChange: () => void }) {
+export function TopicSettingsTab({ topic, onChange }: { topic: Topic; onChange: () => void }) {
   const [changed, setChanged] = useState<Setting | null>(null)
   const [isDeleting, setDeleting] = useState(false)
-  const mayAlter = mayOnTopic('alter', topic.topic)
-  const columns: readonly Column<Setting>[] = [
+  const mayAlter = isAllowedOnTopic('alter', topic.topic)
+  const columns: readonly TableColumn<Setting>[] = [
     { title: 'Setting', kind: 'code', cell: ({ name }) => name },
-    { title: 'Value', kind: 'number', cell: valueText },
+    { title: 'Value', kind: 'number', cell: formatSettingValue },
     {
       title: 'Source',
       cell: ({ source }) => <span class={source === 'default' ? 'muted' : ''}>{SOURCES[source]}</span>,
@@ -55,8 +55,8 @@ export function TopicSettings({ topic, onChange }: { topic: Topic; onChange: () 
   const settings = Object.entries(topic.config).map(([name, { value, source }]) => ({ name, value, source }))
   return (
     <div>
-      <Table label="Settings" columns={columns} rows={settings} keyOf={({ name }) => name} />
-      {mayOnTopic('delete', topic.topic) && (
+      <DataTable label="Settings" columns={columns} rows={settings} keyOf={({ name }) => name} />
+      {isAllowedOnTopic('delete', topic.topic) && (
         <p class="after">
           <button type="button" class="danger quiet" onClick={() => setDeleting(true)}>
             Delete topic…
@@ -64,7 +64,7 @@ export function TopicSettings({ topic, onChange }: { topic: Topic; onChange: () 
         </p>
       )}
       {changed !== null && (
-        <ChangeSetting
+        <EditSettingDialog
           topic={topic.topic}
           setting={changed}
           onClose={() => setChanged(null)}
@@ -74,20 +74,20 @@ export function TopicSettings({ topic, onChange }: { topic: Topic; onChange: () 
           }}
         />
       )}
-      {isDeleting && <DeleteTopic topic={topic} onClose={() => setDeleting(false)} />}
+      {isDeleting && <DeleteTopicDialog topic={topic} onClose={() => setDeleting(false)} />}
     </div>
   )
 }
 
 /** Formats a setting according to the unit in its name. The edit dialog uses the exact number instead. */
-function valueText({ name, value }: Setting): string {
+function formatSettingValue({ name, value }: Setting): string {
   if (typeof value === 'string') return value
   if (value === -1) return 'no limit'
-  if (name.endsWith('Ms') || name.endsWith('MsMax')) return exactSpan(value)
-  return name.includes('Bytes') ? bytes(value) : String(value)
+  if (name.endsWith('Ms') || name.endsWith('MsMax')) return formatExactDuration(value)
+  return name.includes('Bytes') ? formatBytes(value) : String(value)
 }
 
-interface ChangeSettingProps {
+interface EditSettingDialogProps {
   readonly topic: string
   readonly setting: Setting
   readonly onClose: () => void
@@ -95,14 +95,14 @@ interface ChangeSettingProps {
 }
 
 /** A dialog that edits one setting. An empty value resets the setting to its default. */
-function ChangeSetting({ topic, setting, onClose, onChanged }: ChangeSettingProps) {
+function EditSettingDialog({ topic, setting, onClose, onChanged }: EditSettingDialogProps) {
   const { name, value } = setting
   const [text, setText] = useState(String(value))
   const given = text === '' ? null : typeof value === 'number' ? Number(text) : text
-  const to = path`v1/topics/${topic}`
+  const to = apiPath`v1/topics/${topic}`
   const body = { config: { [name]: given } }
-  const { isBusy, error, run } = useAction(async () => {
-    await send('PATCH', to, body)
+  const { isBusy, error, run } = useAsyncAction(async () => {
+    await sendJson('PATCH', to, body)
     onChanged()
   })
   return (
@@ -124,40 +124,40 @@ function ChangeSetting({ topic, setting, onClose, onChanged }: ChangeSettingProp
           />
           <small class="hint">Leave empty to use the default.</small>
         </label>
-        <Refusal error={error} />
+        <ErrorNotice error={error} />
         <button class="primary" disabled={isBusy}>
           Save
         </button>
       </form>
-      <CodeLine
-        text={curlOf(to, { method: 'PATCH', contentType: JSON_TYPE, body: JSON.stringify(body) })}
+      <CodeSnippet
+        text={buildCurlCommand(to, { method: 'PATCH', contentType: JSON_TYPE, body: JSON.stringify(body) })}
         label="Equivalent curl command"
       />
     </Dialog>
   )
 }
 
-function DeleteTopic({ topic, onClose }: { topic: Topic; onClose: () => void }) {
-  const to = path`v1/topics/${topic.topic}`
+function DeleteTopicDialog({ topic, onClose }: { topic: Topic; onClose: () => void }) {
+  const to = apiPath`v1/topics/${topic.topic}`
   const records = topic.partitions.reduce(
     (sum, { logStartOffset, highWatermark }) => sum + (highWatermark ?? 0) - (logStartOffset ?? 0),
     0,
   )
   return (
-    <Confirm
+    <ConfirmDialog
       title={`Delete topic ${topic.topic}`}
       name={topic.topic}
       button="Delete topic"
-      curl={curlOf(to, { method: 'DELETE' })}
+      curl={buildCurlCommand(to, { method: 'DELETE' })}
       act={async () => {
-        await send('DELETE', to)
-        go(linkTo(['topics']))
+        await sendJson('DELETE', to)
+        navigateTo(buildRouteLink(['topics']))
       }}
       onClose={onClose}
     >
       <p>
-        This permanently deletes the topic, its queues and <strong>{counted(records, 'record')}</strong>.
+        This permanently deletes the topic, its queues and <strong>{formatCountWithNoun(records, 'record')}</strong>.
       </p>
-    </Confirm>
+    </ConfirmDialog>
   )
 }

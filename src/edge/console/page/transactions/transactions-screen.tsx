@@ -3,41 +3,41 @@
 
 import { useState } from 'preact/hooks'
 import type { Transaction, TransactionList } from '../../../../../openapi/client/types.gen.ts'
-import { path, withQuery } from '../api/address.ts'
-import { useAnswer } from '../api/answer.ts'
-import { send } from '../api/ask.ts'
-import { curlOf } from '../api/curl.ts'
-import { mayOnCluster } from '../api/access.ts'
-import { Confirm } from '../parts/confirm.tsx'
-import { counted, span } from '../parts/format.ts'
-import { Empty, Loading, Refusal } from '../parts/notice.tsx'
-import { type Column, Table } from '../parts/table.tsx'
-import { linkWith, place } from '../place.ts'
+import { apiPath, withQueryParams } from '../api/address.ts'
+import { usePolledResource } from '../api/answer.ts'
+import { sendJson } from '../api/ask.ts'
+import { buildCurlCommand } from '../api/curl.ts'
+import { isAllowedOnCluster } from '../api/access.ts'
+import { ConfirmDialog } from '../parts/confirm.tsx'
+import { formatCountWithNoun, formatDuration } from '../parts/format.ts'
+import { EmptyState, LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
+import { type TableColumn, DataTable } from '../parts/table.tsx'
+import { linkWithQuery, currentRoute } from '../place.ts'
 
 const STATES = [
   ['open', 'Open'],
   ['committed', 'Recently committed'],
   ['aborted', 'Recently aborted'],
 ] as const
-const SHOWN_MAX = 500
+const ROWS_MAX = 500
 
 export function TransactionsScreen() {
-  const state = place.value.query.get('state') ?? 'open'
-  const { answer, problem, reload } = useAnswer<TransactionList>(
-    withQuery('v1/transactions', { state, limit: SHOWN_MAX }),
+  const state = currentRoute.value.query.get('state') ?? 'open'
+  const { answer, problem, reload } = usePolledResource<TransactionList>(
+    withQueryParams('v1/transactions', { state, limit: ROWS_MAX }),
   )
   const [aborted, setAborted] = useState<Transaction | null>(null)
-  const columns: readonly Column<Transaction>[] = [
+  const columns: readonly TableColumn<Transaction>[] = [
     { title: 'Transaction', kind: 'name', cell: nameOf },
     { title: 'Age', kind: 'number', cell: (one) => <Age transaction={one} /> },
-    { title: 'Times out', kind: 'number', cell: ({ timeoutMs, ageMs }) => leftText(timeoutMs - ageMs) },
-    { title: 'Partitions', cell: ({ partitions }) => placesOf(partitions) },
+    { title: 'Times out', kind: 'number', cell: ({ timeoutMs, ageMs }) => formatTimeLeft(timeoutMs - ageMs) },
+    { title: 'Partitions', cell: ({ partitions }) => formatPartitions(partitions) },
     { title: 'Groups', cell: ({ groups }) => groups.join(', ') },
     {
       title: <span class="unseen">Abort</span>,
       cell: (one) =>
         one.state === 'open' &&
-        mayOnCluster('operate') && (
+        isAllowedOnCluster('operate') && (
           <button type="button" class="link" onClick={() => setAborted(one)}>
             Abort…
           </button>
@@ -50,30 +50,30 @@ export function TransactionsScreen() {
         <h1>Transactions</h1>
         <div class="segments" role="group" aria-label="Transaction state">
           {STATES.map(([one, words]) => (
-            <a key={one} href={linkWith({ state: one })} aria-current={one === state}>
+            <a key={one} href={linkWithQuery({ state: one })} aria-current={one === state}>
               {words}
             </a>
           ))}
         </div>
       </header>
-      <Refusal error={problem} onRetry={reload} />
-      {answer === null && problem === null && <Loading />}
+      <ErrorNotice error={problem} onRetry={reload} />
+      {answer === null && problem === null && <LoadingIndicator />}
       {answer?.transactions.length === 0 && (
-        <Empty title={state === 'open' ? 'No open transactions' : `No recently ${state} transactions`}>
+        <EmptyState title={state === 'open' ? 'No open transactions' : `No recently ${state} transactions`}>
           <p>
             A transaction writes records and commits consumer offsets atomically.{' '}
             <a href="docs/manual/transactions">Learn about transactions</a>
           </p>
-        </Empty>
+        </EmptyState>
       )}
       {answer !== null && answer.transactions.length > 0 && (
-        <Table
+        <DataTable
           label="Transactions"
           columns={state === 'open' ? columns : columns.toSpliced(2, 1)}
           rows={answer.transactions}
           keyOf={({ transaction }) => transaction}
           fills
-          foot={answer.isCut && <p class="foot">Showing the first {SHOWN_MAX} transactions.</p>}
+          foot={answer.isCut && <p class="foot">Showing the first {ROWS_MAX} transactions.</p>}
         />
       )}
       {aborted !== null && (
@@ -99,14 +99,14 @@ function nameOf({ name, transaction }: Transaction): string {
  * abandoned.
  */
 function Age({ transaction: { ageMs, timeoutMs, state } }: { transaction: Transaction }) {
-  return <span class={state === 'open' && ageMs > timeoutMs / 2 ? 'warn' : ''}>{span(ageMs)}</span>
+  return <span class={state === 'open' && ageMs > timeoutMs / 2 ? 'warn' : ''}>{formatDuration(ageMs)}</span>
 }
 
-function leftText(ms: number): string {
-  return ms <= 0 ? 'now' : `in ${span(ms)}`
+function formatTimeLeft(ms: number): string {
+  return ms <= 0 ? 'now' : `in ${formatDuration(ms)}`
 }
 
-function placesOf(partitions: Transaction['partitions']): string {
+function formatPartitions(partitions: Transaction['partitions']): string {
   return partitions.map((one) => `${one.topic}: ${one.partitions.join(', ')}`).join('; ')
 }
 
@@ -117,24 +117,25 @@ interface AbortDialogProps {
 }
 
 function AbortDialog({ transaction, onClose, onDone }: AbortDialogProps) {
-  const at = path`v1/transactions/${transaction.transaction}/abort`
-  const held = transaction.partitions.reduce((sum, { partitions }) => sum + partitions.length, 0)
+  const at = apiPath`v1/transactions/${transaction.transaction}/abort`
+  const partitionCount = transaction.partitions.reduce((sum, { partitions }) => sum + partitions.length, 0)
   return (
-    <Confirm
+    <ConfirmDialog
       title="Abort transaction"
       name={nameOf(transaction)}
       button="Abort transaction"
-      curl={curlOf(at, { method: 'POST' })}
+      curl={buildCurlCommand(at, { method: 'POST' })}
       act={async () => {
-        await send('POST', at)
+        await sendJson('POST', at)
         onDone()
       }}
       onClose={onClose}
     >
       <p>
         Aborting discards the records of this transaction and unblocks consumers in{' '}
-        <strong>{counted(held, 'partition')}</strong>. The producer can no longer write to the transaction or commit it.
+        <strong>{formatCountWithNoun(partitionCount, 'partition')}</strong>. The producer can no longer write to the
+        transaction or commit it.
       </p>
-    </Confirm>
+    </ConfirmDialog>
   )
 }

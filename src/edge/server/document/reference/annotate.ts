@@ -3,7 +3,7 @@
 
 import { operationDescriptions } from './descriptions.ts'
 import { clusterExamples, type OperationExample, standaloneExamples } from './examples.ts'
-import { pathParameterDescriptions, responseHeaders } from './parameters.ts'
+import { pathParameterDescriptions, responseHeaderDescriptions } from './parameters.ts'
 
 interface Body {
   content?: Record<string, { example?: unknown }>
@@ -30,11 +30,11 @@ export type DocumentedPaths = Record<string, Record<string, DocumentedOperation>
  * Annotates the operations in `paths` in place. An operation without an entry stays unchanged, which the reference test
  * reports.
  */
-export function annotate(paths: DocumentedPaths): void {
+export function annotateOpenApiPaths(paths: DocumentedPaths): void {
   const descriptions = operationDescriptions()
   const examples: Record<string, OperationExample | undefined> = { ...standaloneExamples(), ...clusterExamples() }
   const pathParameters = pathParameterDescriptions()
-  const headers = responseHeaders()
+  const headers = responseHeaderDescriptions()
   for (const operation of Object.values(paths).flatMap((methods) => Object.values(methods))) {
     const id = operation.operationId
     operation.description = descriptions[id]

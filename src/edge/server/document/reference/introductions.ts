@@ -41,7 +41,7 @@ from the last cursor to continue without gaps. See [Browsers](/docs/manual/brows
 
 As usual in AsyncAPI, actions are named from the point of view of the broker: it receives what clients send.`
 
-export const SOCKET_PROTOCOL = `Each frame is one JSON object whose \`op\` field gives the message type. The broker handles
+export const WEBSOCKET_PROTOCOL_DESCRIPTION = `Each frame is one JSON object whose \`op\` field gives the message type. The broker handles
 client messages in order and repeats their \`id\` in its response. The \`id\` of a \`subscribe\` or \`receive\` message names the
 subscription, and later messages refer to it as \`sub\`.
 
@@ -59,7 +59,7 @@ interface Tag {
   readonly description: string
 }
 
-export function httpTags(): Tag[] {
+export function openApiTags(): Tag[] {
   return [
     {
       name: 'topics',
@@ -102,7 +102,7 @@ export function httpTags(): Tag[] {
   ]
 }
 
-export function pushTags(): Tag[] {
+export function asyncApiTags(): Tag[] {
   return [
     { name: 'websocket', description: 'Two-way messaging over a WebSocket at `/v1/ws`.' },
     { name: 'event-stream', description: 'Read-only streams of server-sent events.' },

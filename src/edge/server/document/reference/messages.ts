@@ -1,16 +1,16 @@
 // The summary, description and example of each message in the AsyncAPI document, by message name. Functions return
 // them, so that they are built only when the document is requested.
 
-export interface MessageReference {
+export interface MessageDoc {
   readonly summary: string
   readonly description: string
   readonly example: object
 }
 
-export type MessageReferences = Readonly<Record<string, MessageReference | undefined>>
+export type MessageDocsByName = Readonly<Record<string, MessageDoc | undefined>>
 
 /** Messages that a client sends over a WebSocket. */
-export function clientMessages(): MessageReferences {
+export function clientMessageDocs(): MessageDocsByName {
   return {
     hello: {
       summary: 'Renew the credential of the connection',
@@ -163,7 +163,7 @@ export function clientMessages(): MessageReferences {
 }
 
 /** Messages that the broker sends over a WebSocket. */
-export function brokerMessages(): MessageReferences {
+export function brokerMessageDocs(): MessageDocsByName {
   return {
     welcome: {
       summary: 'Announce the limits of the connection',
@@ -311,7 +311,7 @@ export function brokerMessages(): MessageReferences {
 }
 
 /** Server-sent events. */
-export function streamEvents(): MessageReferences {
+export function streamEventDocs(): MessageDocsByName {
   return {
     position: {
       summary: 'Report the position of the stream',

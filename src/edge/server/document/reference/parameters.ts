@@ -19,7 +19,7 @@ export function pathParameterDescriptions(): Readonly<Record<string, string | un
 }
 
 /** Returns the descriptions of the headers in successful responses, keyed by operation id and then by header name. */
-export function responseHeaders(): Readonly<Record<string, Readonly<Record<string, string>> | undefined>> {
+export function responseHeaderDescriptions(): Readonly<Record<string, Readonly<Record<string, string>> | undefined>> {
   const bounds = {
     'Naru-Log-Start-Offset': 'Offset of the oldest retained record of the partition.',
     'Naru-High-Watermark': 'Offset after the last committed record of the partition.',

@@ -2,69 +2,69 @@
 // fetched again in full.
 
 import { useState } from 'preact/hooks'
-import type { ShownRecord } from '../../api/record.ts'
-import { useAction } from '../../parts/action.ts'
-import { Dialog, useIsOpen } from '../../parts/dialog.tsx'
-import { bytes, counted } from '../../parts/format.ts'
-import { Refusal } from '../../parts/notice.tsx'
-import { readOne } from '../reader.ts'
-import { CSV_HEAD, csvLine, ndjsonLine } from './lines.ts'
+import type { ConsoleRecord } from '../../api/record.ts'
+import { useAsyncAction } from '../../parts/action.ts'
+import { Dialog, useIsDialogOpen } from '../../parts/dialog.tsx'
+import { formatBytes, formatCountWithNoun } from '../../parts/format.ts'
+import { ErrorNotice } from '../../parts/notice.tsx'
+import { fetchRecordAt } from '../reader.ts'
+import { CSV_HEADER, formatCsvLine, formatNdjsonLine } from './lines.ts'
 
-const FORMS = {
-  ndjson: { type: 'application/x-ndjson', head: '', lineOf: ndjsonLine },
-  csv: { type: 'text/csv', head: CSV_HEAD, lineOf: csvLine },
+const EXPORT_FORMATS = {
+  ndjson: { type: 'application/x-ndjson', head: '', lineOf: formatNdjsonLine },
+  csv: { type: 'text/csv', head: CSV_HEADER, lineOf: formatCsvLine },
 } as const
 
 /** Maximum combined size of the long values, because the file is built in memory. */
-const BYTES_MAX = 256 * 1024 * 1024
+const EXPORT_BYTES_MAX = 256 * 1024 * 1024
 /** Delay before the download's object URL is revoked, by which time the browser has read the file. */
-const KEPT_MS = 60_000
+const OBJECT_URL_LIFETIME_MS = 60_000
 
-interface Listed {
+interface ExportProps {
   readonly topic: string
-  readonly rows: readonly ShownRecord[]
+  readonly rows: readonly ConsoleRecord[]
 }
 
-export function ExportRecords({ topic, rows }: Listed) {
+export function ExportRecordsButton({ topic, rows }: ExportProps) {
   // A snapshot of the rows when the dialog opened, unaffected by records that arrive later.
-  const [taken, setTaken] = useState<readonly ShownRecord[] | null>(null)
+  const [snapshot, setSnapshot] = useState<readonly ConsoleRecord[] | null>(null)
   return (
     <>
-      <button type="button" disabled={rows.length === 0} onClick={() => setTaken(rows)}>
+      <button type="button" disabled={rows.length === 0} onClick={() => setSnapshot(rows)}>
         Export…
       </button>
-      {taken !== null && <ExportDialog topic={topic} rows={taken} onClose={() => setTaken(null)} />}
+      {snapshot !== null && <ExportDialog topic={topic} rows={snapshot} onClose={() => setSnapshot(null)} />}
     </>
   )
 }
 
-function ExportDialog({ topic, rows, onClose }: Listed & { onClose: () => void }) {
+function ExportDialog({ topic, rows, onClose }: ExportProps & { onClose: () => void }) {
   const [done, setDone] = useState(0)
-  const isOpen = useIsOpen()
-  const saving = (ending: keyof typeof FORMS) => async (): Promise<void> => {
-    const { type, head, lineOf } = FORMS[ending]
+  const isOpen = useIsDialogOpen()
+  const saving = (ending: keyof typeof EXPORT_FORMATS) => async (): Promise<void> => {
+    const { type, head, lineOf } = EXPORT_FORMATS[ending]
     const lines: string[] = [head]
     for (const [index, row] of rows.entries()) {
       setDone(index)
-      lines.push(lineOf(row.valueBytes === undefined ? row : await whole(topic, row)))
+      lines.push(lineOf(row.valueBytes === undefined ? row : await fetchFullRecord(topic, row)))
       if (!isOpen()) return
     }
     save(`${topic}.${ending}`, new Blob(lines, { type }))
     onClose()
   }
-  const [ndjson, csv] = [useAction(saving('ndjson')), useAction(saving('csv'))]
+  const [ndjson, csv] = [useAsyncAction(saving('ndjson')), useAsyncAction(saving('csv'))]
   const longBytes = rows.reduce((sum, { valueBytes = 0 }) => sum + valueBytes, 0)
   const isBusy = ndjson.isBusy || csv.isBusy
-  const isTooMuch = longBytes > BYTES_MAX
+  const isTooMuch = longBytes > EXPORT_BYTES_MAX
   return (
-    <Dialog title={`Export ${counted(rows.length, 'record')}`} onClose={onClose}>
+    <Dialog title={`Export ${formatCountWithNoun(rows.length, 'record')}`} onClose={onClose}>
       <p>
         The export contains the records currently listed, with their full values. To export an entire topic, use{' '}
         <code>naru consume</code>.
       </p>
       {isTooMuch && (
         <p class="notice warn">
-          These records total {bytes(longBytes)}. The console can export at most {bytes(BYTES_MAX)}.
+          These records total {formatBytes(longBytes)}. The console can export at most {formatBytes(EXPORT_BYTES_MAX)}.
         </p>
       )}
       <div class="stack">
@@ -80,13 +80,13 @@ function ExportDialog({ topic, rows, onClose }: Listed & { onClose: () => void }
         </p>
       </div>
       {isBusy && <progress max={rows.length} value={done} aria-label="Export progress" />}
-      <Refusal error={ndjson.error ?? csv.error} />
+      <ErrorNotice error={ndjson.error ?? csv.error} />
     </Dialog>
   )
 }
 
-async function whole(topic: string, { partition, offset }: ShownRecord): Promise<ShownRecord> {
-  const record = await readOne(topic, partition, offset)
+async function fetchFullRecord(topic: string, { partition, offset }: ConsoleRecord): Promise<ConsoleRecord> {
+  const record = await fetchRecordAt(topic, partition, offset)
   if (record !== null) return record
   throw new Error(
     `The record at offset ${offset} of partition ${partition} no longer exists. Reload the list and export again.`,
@@ -96,5 +96,5 @@ async function whole(topic: string, { partition, offset }: ShownRecord): Promise
 function save(name: string, file: Blob): void {
   const href = URL.createObjectURL(file)
   Object.assign(document.createElement('a'), { href, download: name }).click()
-  setTimeout(() => URL.revokeObjectURL(href), KEPT_MS)
+  setTimeout(() => URL.revokeObjectURL(href), OBJECT_URL_LIFETIME_MS)
 }
