@@ -20,7 +20,7 @@ import * as cluster from '../test/sim/cluster/cluster.ts'
 import {
   isClusterInjectedBug as isClusterMistake,
   CLUSTER_INJECTED_BUGS as CLUSTER_MISTAKES,
-} from '../test/sim/cluster/mistakes.ts'
+} from '../test/sim/cluster/injected-bugs.ts'
 import * as group from '../test/sim/group/run.ts'
 import * as quorum from '../test/sim/quorum/quorum.ts'
 import * as raft from '../test/sim/raft/run.ts'

@@ -9,7 +9,7 @@ import { Glob } from 'bun'
 import { existsSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
-import { rotatingSample, ROTATION_SEED } from '../test/sim/turn.ts'
+import { rotatingSample, ROTATION_SEED } from '../test/sim/seed-rotation.ts'
 
 const ROOT = join(import.meta.dir, '..')
 const BINARY = join(ROOT, 'dist/naru')
@@ -95,11 +95,12 @@ const GENERATED: Step = {
  * every sixth one, by turns; scripts/nightly runs all.
  */
 const LONG_NAMES =
-  'archive-readers browser browser-access browser-origins chores cli cli-ends cluster cluster-access cluster-behind cluster-failover ' +
-  'cluster-views commands compaction console cursors-over-failover damage dashboards delivery descriptors disk-freed doctor ' +
-  'groups-churn groups-cli groups-replicated held idle-connections jwt killed metadata-record options pictures places push ' +
-  'queue-topics queues-cluster queues-soak restore schedules-cluster schedules-soak sealed steps storage tables-wide ' +
-  'transactions-failover trouble unreadable-files upgrade'
+  'admin-tasks archive-broker-crash archive-readers browser browser-access browser-origins cli cli-exit cluster ' +
+  'cluster-access cluster-failover cluster-views commands compaction console console-resilience corruption ' +
+  'cursors-over-failover dashboards delivery descriptors disk-freed doctor event-loop-latency groups-churn ' +
+  'groups-cli groups-replicated idle-connections jwt key-ownership metadata-record options peer-encryption ' +
+  'pictures push queue-topics queues-cluster queues-soak remote-partitions restore schedules-cluster ' +
+  'schedules-soak stale-metadata storage tables-wide transactions-failover unreadable-files upgrade'
 const LONG = LONG_NAMES.split(' ')
 /** These take minutes, or times of a machine that does nothing else: scripts/nightly runs each alone. */
 const ALONE = ['alerts', 'crowded']

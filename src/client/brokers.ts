@@ -5,8 +5,8 @@ import { type Client, createClient } from '../../openapi/client/client/index.ts'
 import type { Problem } from '../../openapi/client/index.ts'
 import { NaruError } from './naru-error.ts'
 import type { StopSignal } from './stop.ts'
-import { BrokerHangDetector } from './watch.ts'
-import { withRequestTimeout } from './within.ts'
+import { BrokerHangDetector } from './hang-detector.ts'
+import { withRequestTimeout } from './request-timeout.ts'
 
 const RETRY_AFTER_MS_MAX = 30_000
 /** How long to ignore leader hints that point to a broker that failed to respond. */

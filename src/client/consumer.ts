@@ -20,10 +20,10 @@ import { type RecordFeed, type FeedContext, FrameTooSmallError } from './feeds/f
 import { NaruError } from './naru-error.ts'
 import type { Producer } from './producer/producer.ts'
 import type { Transaction } from './producer/transaction.ts'
-import { PrefetchBuffer, type RecordBatch, type Reset } from './consumer/inbox.ts'
+import { PrefetchBuffer, type RecordBatch, type Reset } from './consumer/prefetch-buffer.ts'
 import { type GroupOptions, Membership } from './consumer/membership.ts'
-import type { ConsumedRecord } from './consumer/received.ts'
-import { parseWithValueParser } from './consumer/values-apart.ts'
+import type { ConsumedRecord } from './consumer/consumed-record.ts'
+import { parseWithValueParser } from './consumer/value-parser.ts'
 
 /** How a consumer receives records: over a WebSocket, as server-sent events, or by HTTP long polling. */
 export type Transport = 'websocket' | 'events' | 'poll'

@@ -8,7 +8,7 @@ import { Log, type LogConfig, type LogContext } from '../../src/core/log/index.t
 import { type BatchCompression, assignLeaderHeader } from '../../src/core/record/index.ts'
 import { GroupCommit } from '../../src/core/volume/index.ts'
 import { hostClock, hostCodec, HostDisk } from '../../src/edge/host/index.ts'
-import { buildKeyedBatch } from '../core/log/keyed-twin.ts'
+import { buildKeyedBatch } from '../core/log/keyed-log-model.ts'
 import { noopMeter } from '../core/log/log-rig.ts'
 
 const MB = 1e6

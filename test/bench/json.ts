@@ -16,9 +16,9 @@ import {
   readJsonBody,
   RecordParameters,
   type RecordSink,
-} from '../../src/edge/wire/bodies/records-in.ts'
+} from '../../src/edge/wire/bodies/body-parsers.ts'
 import { ByteWriter } from '../../src/edge/wire/json/byte-writer.ts'
-import { RecordsJsonWriter } from '../../src/edge/wire/json/records-out.ts'
+import { RecordsJsonWriter } from '../../src/edge/wire/json/records-json-writer.ts'
 
 const RECORDS = 1_000
 const WARM_UP_ROUNDS = 200

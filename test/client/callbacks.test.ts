@@ -4,8 +4,8 @@
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { Consumer, type ConsumerOptions, NaruError, Producer, type Transport } from '../../src/client/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
-import { DisconnectingProxy } from '../support/cut-proxy.ts'
-import { BrokerFixture } from './broker-world.ts'
+import { DisconnectingProxy } from '../support/disconnecting-proxy.ts'
+import { BrokerFixture } from './broker-fixture.ts'
 import { FaultyProxy, isBatchesRequest } from './faulty-proxy.ts'
 
 const TRANSPORTS: readonly (readonly [string, Transport, boolean])[] = [

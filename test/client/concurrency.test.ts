@@ -9,7 +9,7 @@ import {
   type ProducerOptions,
   type Transport,
 } from '../../src/client/index.ts'
-import { BrokerFixture } from './broker-world.ts'
+import { BrokerFixture } from './broker-fixture.ts'
 
 const PARTITIONS = 4
 const PRODUCERS = 6

@@ -10,7 +10,7 @@ import {
   type Reset,
   type Transport,
 } from '../../src/client/index.ts'
-import { BrokerFixture } from './broker-world.ts'
+import { BrokerFixture } from './broker-fixture.ts'
 import { FaultyProxy } from './faulty-proxy.ts'
 
 const TRANSPORTS: readonly Transport[] = ['websocket', 'events', 'poll']

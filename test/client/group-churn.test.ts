@@ -5,9 +5,9 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Consumer, Producer, type Transport } from '../../src/client/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
-import { DisconnectingProxy } from '../support/cut-proxy.ts'
+import { DisconnectingProxy } from '../support/disconnecting-proxy.ts'
 import { SimRandom } from '../sim/random.ts'
-import { BrokerFixture } from './broker-world.ts'
+import { BrokerFixture } from './broker-fixture.ts'
 
 const PARTITIONS = 8
 const MEMBERS_MAX = 8

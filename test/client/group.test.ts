@@ -11,8 +11,8 @@ import {
   type Transport,
 } from '../../src/client/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
-import { DisconnectingProxy } from '../support/cut-proxy.ts'
-import { BrokerFixture } from './broker-world.ts'
+import { DisconnectingProxy } from '../support/disconnecting-proxy.ts'
+import { BrokerFixture } from './broker-fixture.ts'
 
 const WAIT_TIMEOUT_MS = 10_000
 

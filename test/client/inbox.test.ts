@@ -2,7 +2,7 @@
 // full.
 
 import { expect, test } from 'bun:test'
-import { PrefetchBuffer, type PrefetchItem } from '../../src/client/consumer/inbox.ts'
+import { PrefetchBuffer, type PrefetchItem } from '../../src/client/consumer/prefetch-buffer.ts'
 
 function buildReceivedBatch(count: number, bytes: number): PrefetchItem {
   const record = { topic: 't', partition: 0, offset: 0, timestamp: 0, appendedAt: 0, value: 0 }

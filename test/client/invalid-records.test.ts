@@ -3,7 +3,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { NaruError, Producer, type ProducerRecord } from '../../src/client/index.ts'
-import { BrokerFixture } from './broker-world.ts'
+import { BrokerFixture } from './broker-fixture.ts'
 
 let fixture: BrokerFixture
 let topicCount = 0

@@ -4,7 +4,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Consumer, type Transport } from '../../src/client/index.ts'
 import { binaryPath } from '../support/broker-process.ts'
-import { BrokerFixture } from './broker-world.ts'
+import { BrokerFixture } from './broker-fixture.ts'
 
 const TOPIC = 'mixed'
 const COMMITTED_VALUES = ['plain', 'committed']

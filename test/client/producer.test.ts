@@ -4,7 +4,7 @@
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { NaruError, Producer, type ProducerOptions } from '../../src/client/index.ts'
 import { slotOfKey, SlotTable } from '../../src/core/record/index.ts'
-import { BrokerFixture, type StoredRecord } from './broker-world.ts'
+import { BrokerFixture, type StoredRecord } from './broker-fixture.ts'
 import { diskLowResponse, FaultyProxy, isBatchesRequest, shuttingDownResponse } from './faulty-proxy.ts'
 
 let fixture: BrokerFixture

@@ -4,7 +4,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Consumer, type ConsumerOptions, NaruError, Producer, type ProducerOptions } from '../../src/client/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
-import { BrokerFixture } from './broker-world.ts'
+import { BrokerFixture } from './broker-fixture.ts'
 import { type ProxyFault, FaultyProxy } from './faulty-proxy.ts'
 
 const WAIT_TIMEOUT_MS = 15_000

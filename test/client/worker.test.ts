@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { type Job, type NaruError, Producer, Worker } from '../../src/client/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
-import { BrokerFixture } from './broker-world.ts'
+import { BrokerFixture } from './broker-fixture.ts'
 import { FaultyProxy, badGatewayResponse } from './faulty-proxy.ts'
 
 const WAIT_TIMEOUT_MS = 20_000

@@ -5,7 +5,7 @@ import { test } from 'bun:test'
 import { join } from 'node:path'
 import { createScratchFolder } from '../support/broker-process.ts'
 import { findFreePort } from '../support/free-port.ts'
-import { CAN_SET_CLOCK, fakeClockEnvironment } from '../support/set-clock.ts'
+import { CAN_SET_CLOCK, fakeClockEnvironment } from '../support/fake-time.ts'
 import { SHAPES, spawnBrokers, tarballPath } from './golden/brokers.ts'
 import { expectContents, expectGroups, expectWorkContinues, type Manifest } from './golden/contents.ts'
 

@@ -7,7 +7,7 @@
 import type { NaruError } from '../naru-error.ts'
 import type { ConsumedOffsets } from '../producer/transaction.ts'
 import { randomName } from '../random-name.ts'
-import type { PrefetchBuffer, RecordBatch } from './inbox.ts'
+import type { PrefetchBuffer, RecordBatch } from './prefetch-buffer.ts'
 
 /** A topic partition, as passed to `onAssigned`, `onRevoked` and `onLost`. */
 export interface GroupPartition {

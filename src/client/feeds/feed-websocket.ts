@@ -3,9 +3,9 @@
 // sends a ping and closes the socket if that also times out.
 
 import { isProblem } from '../brokers.ts'
-import type { Reset } from '../consumer/inbox.ts'
+import type { Reset } from '../consumer/prefetch-buffer.ts'
 import { NaruError } from '../naru-error.ts'
-import type { BrokerHangDetector } from '../watch.ts'
+import type { BrokerHangDetector } from '../hang-detector.ts'
 import { bufferBatch, type FeedContext, FrameTooSmallError, resumePosition, type ReceivedRecords } from './feed.ts'
 import { throwIfMemberReplaced } from './feed-member.ts'
 import { type MemberMessage, WebSocketGroupMember } from './socket-member.ts'

@@ -3,10 +3,10 @@
 
 import type { Fetched, Record as WireRecord } from '../../../openapi/client/index.ts'
 import type { BrokerSelector } from '../brokers.ts'
-import type { PrefetchBuffer } from '../consumer/inbox.ts'
+import type { PrefetchBuffer } from '../consumer/prefetch-buffer.ts'
 import type { Membership } from '../consumer/membership.ts'
-import { toConsumedRecord } from '../consumer/received.ts'
-import { UnreadableValue } from '../consumer/values-apart.ts'
+import { toConsumedRecord } from '../consumer/consumed-record.ts'
+import { UnreadableValue } from '../consumer/value-parser.ts'
 
 /** The consumer's state and callbacks that a feed uses. */
 export interface FeedContext {

@@ -2,7 +2,7 @@
 // each covers all records processed since the previous one. When the consumer closes, the member commits the remainder
 // and leaves.
 
-import type { PrefetchBuffer } from '../consumer/inbox.ts'
+import type { PrefetchBuffer } from '../consumer/prefetch-buffer.ts'
 import type { GroupPartition, Membership } from '../consumer/membership.ts'
 
 export type MemberMessage =

@@ -16,13 +16,18 @@ import { NaruError } from '../naru-error.ts'
 import { StopController } from '../stop.ts'
 import { ProducerBufferBudget } from './budget.ts'
 import { canCompress, createClientCodec } from './codec.ts'
-import type { ClientProducerIdentity, SendQueueSettings } from './lane.ts'
-import { cancelDelayedRecord, type DelayedRecord, scheduleDelayedRecord, type ScheduledRecord } from './later.ts'
+import type { ClientProducerIdentity, SendQueueSettings } from './send-queue.ts'
+import {
+  cancelDelayedRecord,
+  type DelayedRecord,
+  scheduleDelayedRecord,
+  type ScheduledRecord,
+} from './delayed-records.ts'
 import type { PendingBatch } from './pending-batch.ts'
 import { type ProducerRecord, RecordEncoder } from './record-encoder.ts'
-import { TopicSendQueues, type TopicProducerContext, WaitingRecord } from './topic-lanes.ts'
+import { TopicSendQueues, type TopicProducerContext, WaitingRecord } from './topic-send-queues.ts'
 import { commitClientTransaction, Transaction, type TransactionContext } from './transaction.ts'
-import { yieldToEventLoop } from './turn.ts'
+import { yieldToEventLoop } from './yield-to-event-loop.ts'
 
 /** Options for {@link Producer}. */
 export interface ProducerOptions {

@@ -8,7 +8,7 @@ import { NaruError } from '../naru-error.ts'
 import { randomName } from '../random-name.ts'
 import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
 import { recordJsonFields } from './record-text.ts'
-import { type RetriedRequestContext, sendWithRetries } from './settled-request.ts'
+import { type RetriedRequestContext, sendWithRetries } from './retried-request.ts'
 
 /**
  * Consumer group offsets to commit in a transaction, given as `offsets` or as the `cursor` of a poll response. If the

@@ -4,7 +4,7 @@
 import type { Received } from '../../../openapi/client/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
 import { type BrokerResponse, BrokerSelector, type Key } from '../brokers.ts'
-import { type ParseValue, parseWithValueParser } from '../consumer/values-apart.ts'
+import { type ParseValue, parseWithValueParser } from '../consumer/value-parser.ts'
 import { NaruError } from '../naru-error.ts'
 import { StopController, type StopSignal } from '../stop.ts'
 

@@ -6,8 +6,8 @@
 // the reason, retried later, and dead-lettered after the queue's maximum attempts. Leases are extended while the
 // handler runs. If the worker crashes, its jobs are redelivered to other workers.
 
-import { type ConsumedRecord, toConsumedRecord } from '../consumer/received.ts'
-import { UnreadableValue } from '../consumer/values-apart.ts'
+import { type ConsumedRecord, toConsumedRecord } from '../consumer/consumed-record.ts'
+import { UnreadableValue } from '../consumer/value-parser.ts'
 import { StopController } from '../stop.ts'
 import { thrownMessage } from '../brokers.ts'
 import { WorkerLease } from './lease.ts'

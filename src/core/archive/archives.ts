@@ -35,7 +35,7 @@ import { ArchivedPartReader } from './part-reader.ts'
 import { ArchiveRestore, type ArchiveRestoreRequest, type RestoreProgress } from './restore.ts'
 import { measureUnarchived, type UnarchivedBacklog } from './unarchived.ts'
 import { type PendingUploads, ArchiveUploader } from './uploads.ts'
-import { type ArchivedReplica, ArchiveRetentionTask } from './upkeep.ts'
+import { type ArchivedReplica, ArchiveRetentionTask } from './archive-retention.ts'
 import { type ArchiveVerifyResult, verifyArchivedObjects } from './verify.ts'
 import type { ArchiveCommandSender } from './peer-commands.ts'
 

@@ -6,7 +6,7 @@ import { isArchived } from '../cluster/index.ts'
 import type { Clock } from '../ports/index.ts'
 import { appendedAtOf } from '../record/index.ts'
 import type { Replica } from '../replicas/index.ts'
-import type { ArchivedReplica } from './upkeep.ts'
+import type { ArchivedReplica } from './archive-retention.ts'
 
 export interface UnarchivedBacklog {
   /** Counts offsets, so transaction markers and aborted records are included. */

@@ -21,7 +21,7 @@ import { baseOffsetOf, batchBytesOf } from '../record/index.ts'
 import type { Replica, ArchiveTier } from '../replicas/index.ts'
 import { type ArchivedLog, type ArchivedLogContext, archivedLogOf } from './archived-log.ts'
 import type { ArchiveStore } from './archive-store.ts'
-import type { ArchivedReplica } from './upkeep.ts'
+import type { ArchivedReplica } from './archive-retention.ts'
 
 const TICK_MS = 1_000
 /** Maximum number of concurrent uploads. Each buffers one object in memory. */

@@ -14,7 +14,7 @@ export {
 } from './bytes.ts'
 export { isRecoveredClusterId, isRecoveryOf, recoveredClusterId } from './cluster-id.ts'
 export { Deque } from './deque.ts'
-export { escapeControlChars, escapeControlCharsPerLine } from './escaped.ts'
+export { escapeControlChars, escapeControlCharsPerLine } from './escape-control-chars.ts'
 export {
   isInternalName,
   isValidResourceName,
@@ -26,9 +26,9 @@ export {
 export type { Lent, BorrowedBytesCallback } from './lent.ts'
 export * as limits from './limits.ts'
 export { type MapWorkCounter, PersistentMap } from './persistent-map.ts'
-export { isBugInjected, type InjectedBug, injectBug } from './plants.ts'
-export { SerialExecutor } from './serial.ts'
+export { isBugInjected, type InjectedBug, injectBug } from './injected-bugs.ts'
+export { SerialExecutor } from './serial-executor.ts'
 export { TimingWheel, type TimingWheelHandle } from './timing-wheel.ts'
 export type { TransactionEndCause, TransactionId, TransactionRefusal } from './transaction.ts'
 export { readVarint, unzigzag, varintBytes, varintEnd, writeVarint, zigzag } from './varint.ts'
-export { forEachTimeSliced, TimeSlicer } from './slices.ts'
+export { forEachTimeSliced, TimeSlicer } from './time-slicer.ts'

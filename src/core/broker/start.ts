@@ -41,7 +41,7 @@ import {
   RemoteFetchManager,
   RemotePartitionAdmin,
 } from '../remote/index.ts'
-import { PeerRequestHandler } from './peer-handlers/served-places.ts'
+import { PeerRequestHandler } from './peer-handlers/peer-request-handler.ts'
 import { ProducePath } from '../produce/index.ts'
 import { ReplicaRepairManager, Scrubber, type ScrubSettings } from '../repair/index.ts'
 import {

@@ -2,7 +2,7 @@
 
 import { type TopicId, unreachable } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
-import type { PartitionReader } from './place.ts'
+import type { PartitionReader } from './partition-access.ts'
 import type { FetchRefusal } from './refusal.ts'
 
 export interface FetchRequest {

@@ -11,8 +11,13 @@ export {
   nearestReadableOffset,
   type ReadMode,
 } from './fetch-request.ts'
-export type { StoredKeyPart } from './held-part.ts'
-export type { PartitionWriter, PartitionReadResult, PartitionAppendResult, PartitionReader } from './place.ts'
+export type { StoredKeyPart } from './stored-key-part.ts'
+export type {
+  PartitionWriter,
+  PartitionReadResult,
+  PartitionAppendResult,
+  PartitionReader,
+} from './partition-access.ts'
 export {
   type FetchRefusal,
   mergePartitionResults,
@@ -25,5 +30,5 @@ export {
 } from './refusal.ts'
 export type { TransactionHandle } from './transaction-handle.ts'
 export type { TransactionsRefusal } from './transactions-refusal.ts'
-export { ARCHIVE_READER_PACING, ReaderScheduler } from './turns.ts'
+export { ARCHIVE_READER_PACING, ReaderScheduler } from './reader-scheduler.ts'
 export { WaitManager, WaitList, type WakeReason } from './waiting.ts'

@@ -6,7 +6,7 @@
 import type { Expirable, TimerHandle, Timers } from '../timers/index.ts'
 import type { Clock } from '../ports/index.ts'
 import type { GroupCommit } from '../volume/index.ts'
-import { CATCH_UP_READER_PACING, ReaderScheduler } from './turns.ts'
+import { CATCH_UP_READER_PACING, ReaderScheduler } from './reader-scheduler.ts'
 
 export type WakeReason = 'advanced' | 'deadline' | 'cancelled' | 'closing'
 

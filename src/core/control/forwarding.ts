@@ -27,7 +27,7 @@ import { type Peer, type PeerListener, InvalidPeerMessageError, type Peers, type
 import { forwardMessageCodec } from './forward-codec.ts'
 import type { MetadataService, MetadataRefusal } from './metadata.ts'
 import type { Timers } from '../timers/index.ts'
-import type { BrokerFailureDetector } from './failures.ts'
+import type { BrokerFailureDetector } from './failure-detector.ts'
 import type { FeatureLevelManager } from './feature-levels.ts'
 import type { VoterManager } from './voters.ts'
 

@@ -5,7 +5,7 @@ import type { AccessCommand, AccessReply, OperatorCommand, OperatorReply, Partit
 import type { Events, Peers, Random } from '../ports/index.ts'
 import { StartRefused } from '../quorum/index.ts'
 import type { DataFolderIdentity } from '../volume/index.ts'
-import { BrokerFailureDetector } from './failures.ts'
+import { BrokerFailureDetector } from './failure-detector.ts'
 import { FeatureLevelManager, type FeatureUpgradePolicy } from './feature-levels.ts'
 import type { QuorumCommand, QuorumReply, UpgradeCluster, UpgradeReply } from './commands.ts'
 import { CommandForwarder } from './forwarding.ts'

@@ -10,9 +10,9 @@ import type { Timers } from '../timers/index.ts'
 import type { Clock, Disk, Events } from '../ports/index.ts'
 import type { Replica } from '../replicas/index.ts'
 import type { CoordinatorRefusal, NotCoordinatorRefusal } from '../contracts/index.ts'
-import type { StateBatchEncoder } from './journal-pen.ts'
+import type { StateBatchEncoder } from './state-batch-encoder.ts'
 import { StateSnapshotStore, snapshotRenewalIntervalMs } from './machine-snapshots.ts'
-import { PartitionStateLog } from './partition-journal.ts'
+import { PartitionStateLog } from './partition-state-log.ts'
 
 export type { CoordinatorRefusal, NotCoordinatorRefusal } from '../contracts/index.ts'
 

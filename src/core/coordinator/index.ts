@@ -5,9 +5,14 @@ export {
   type PeerProtocol,
   type ReplyChecks,
 } from './coordinator-commands.ts'
-export { RemoteCommandHandler, type RemoteCommandHandlerContext } from './coordinator-peers.ts'
+export { RemoteCommandHandler, type RemoteCommandHandlerContext } from './remote-command-handler.ts'
 export { Coordinator, type CoordinatorRefusal, type NotCoordinatorRefusal } from './coordinator.ts'
 export { CoordinatorRegistry, type CoordinatorRegistryContext, type InternalTopicRouteResult } from './coordinators.ts'
-export { FollowerSnapshotter } from './followed-snapshots.ts'
-export { StateBatchEncoder } from './journal-pen.ts'
-export { LowestOffsets, type RequiredOffsets, type RequiredOffsetsRequest, queryRequiredOffsets } from './needed.ts'
+export { FollowerSnapshotter } from './follower-snapshots.ts'
+export { StateBatchEncoder } from './state-batch-encoder.ts'
+export {
+  LowestOffsets,
+  type RequiredOffsets,
+  type RequiredOffsetsRequest,
+  queryRequiredOffsets,
+} from './required-offsets.ts'

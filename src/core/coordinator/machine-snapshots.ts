@@ -26,7 +26,7 @@ import {
   validateStoredBatch,
 } from '../record/index.ts'
 import type { ReadableReplica } from '../replicas/index.ts'
-import type { StateBatchEncoder } from './journal-pen.ts'
+import type { StateBatchEncoder } from './state-batch-encoder.ts'
 
 const SNAPSHOT_SUFFIX = '.machine'
 const TEMPORARY_SUFFIX = '.new'

@@ -21,7 +21,7 @@ import {
 import { type WaitManager, WaitList } from '../contracts/index.ts'
 import type { Replica } from '../replicas/index.ts'
 import type { GroupLagTracker } from './group-lag.ts'
-import type { GroupMetrics } from './group-traffic.ts'
+import type { GroupMetrics } from './group-metrics.ts'
 
 /** Dependencies shared by all group coordinators of a broker. */
 export interface GroupCoordinatorContext {

@@ -9,8 +9,8 @@ import type { CommittedOffset } from './machine/commands.ts'
 import type { Clock } from '../ports/index.ts'
 import type { FetchRefusal } from '../contracts/index.ts'
 import type { TopicRoutes } from '../replicas/index.ts'
-import type { ConsumerOffsetBounds } from './ends.ts'
-import { computeConsumerLag } from './places.ts'
+import type { ConsumerOffsetBounds } from './end-offsets.ts'
+import { computeConsumerLag } from './group-positions.ts'
 import type { TimedUnreadPosition, GroupUnreadPosition } from '../fetch/index.ts'
 
 /** Idle time after which a tracked group may be evicted in favour of another. */

@@ -6,7 +6,7 @@ import { isInternalName, type TopicId } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { GroupTopicLookup } from './machine/state/topics.ts'
 import type { Replica, TopicRoutes } from '../replicas/index.ts'
-import { leaderEpochBeforeOffset } from './positions.ts'
+import { leaderEpochBeforeOffset } from './fetch-positions.ts'
 
 /** Creates the topic lookup that group state machines use to decide commands. `nodeId` is the id of this broker. */
 export function createGroupTopicLookup(routes: TopicRoutes, nodeId: number): GroupTopicLookup {

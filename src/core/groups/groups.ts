@@ -42,15 +42,15 @@ import type {
   PartitionResetResult,
   SettleOffsetsRequest,
   MembershipResult,
-} from './asks.ts'
+} from './requests.ts'
 import { GroupCoordinator } from './group-coordinator.ts'
 import { GroupLagTracker } from './group-lag.ts'
 import { createGroupTopicLookup } from './group-topics.ts'
-import { GroupMetrics } from './group-traffic.ts'
+import { GroupMetrics } from './group-metrics.ts'
 import { MemberPoll } from './member-poll.ts'
-import { fetchOffsetBounds, fetchRemoteEndOffsets } from './ends.ts'
-import { listGroupPositions, resolveResetOffsets, addRemoteEndOffsets } from './places.ts'
-import { type AssignedFetchPositions, openAssignedPositions } from './positions.ts'
+import { fetchOffsetBounds, fetchRemoteEndOffsets } from './end-offsets.ts'
+import { listGroupPositions, resolveResetOffsets, addRemoteEndOffsets } from './group-positions.ts'
+import { type AssignedFetchPositions, openAssignedPositions } from './fetch-positions.ts'
 import { type TransactionResolver, PendingOffsetResolver } from './undecided.ts'
 import type { GroupCommandSender, GroupPeerCommand, GroupPeerReplies } from './peer-commands.ts'
 

@@ -5,8 +5,8 @@ export type {
   GroupMemberRequest,
   OffsetResetRequest,
   MembershipResult,
-} from './asks.ts'
-export { fetchOffsetBounds } from './ends.ts'
+} from './requests.ts'
+export { fetchOffsetBounds } from './end-offsets.ts'
 export { GroupCoordinator } from './group-coordinator.ts'
 export { GroupService, type LongPollOptions } from './groups.ts'
 export type {
@@ -24,7 +24,7 @@ export type {
   PollCommand,
 } from './machine/commands.ts'
 export { GroupMachine, type GroupMachineOptions } from './machine/group-machine.ts'
-export type { InjectedGroupBug } from './machine/planted.ts'
+export type { InjectedGroupBug } from './machine/injected-bugs.ts'
 export { type GroupRecord, groupRecordCodec } from './machine/state/records.ts'
 export type { GroupTopicLookup } from './machine/state/topics.ts'
 export type { Assignment, Assignor, GroupsView, GroupView, MemberView, GroupStartPolicy } from './machine/view.ts'

@@ -7,9 +7,9 @@ import { limits } from '../base/index.ts'
 import type { ClaimOffsetsCommand, Membership, OffsetClaim } from './machine/commands.ts'
 import type { FetchPosition } from '../contracts/index.ts'
 import type { FetchSession } from '../fetch/index.ts'
-import type { GroupsRefusal, MembershipResult } from './asks.ts'
+import type { GroupsRefusal, MembershipResult } from './requests.ts'
 import type { MembershipWatcher } from './group-coordinator.ts'
-import { leaderEpochBeforeOffset, type GroupPollReply } from './positions.ts'
+import { leaderEpochBeforeOffset, type GroupPollReply } from './fetch-positions.ts'
 
 /** The group operations that a poll depends on. */
 export interface PollHost {

@@ -2,7 +2,7 @@
 
 import { isTopicIdField, type RemoteCoordinatorCall, type PeerProtocol } from '../coordinator/index.ts'
 import { storedFieldValidators } from '../machine/index.ts'
-import type { GroupsRefusal, TransactionalOffsetCommitRequest, SettleOffsetsRequest } from './asks.ts'
+import type { GroupsRefusal, TransactionalOffsetCommitRequest, SettleOffsetsRequest } from './requests.ts'
 import { GROUP_REPLIES } from './peer-replies.ts'
 
 export type GroupPeerCommand =

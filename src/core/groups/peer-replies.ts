@@ -2,7 +2,7 @@
 
 import type { ReplyChecks } from '../coordinator/index.ts'
 import { messageChecks } from '../remote/index.ts'
-import type { GroupsRefusal } from './asks.ts'
+import type { GroupsRefusal } from './requests.ts'
 
 const { isCount, isId, isNumber, isPartition, isText, nullable, shaped } = messageChecks
 

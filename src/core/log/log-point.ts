@@ -1,6 +1,6 @@
 // A position in a log after a batch, with the values that the recovery checkpoint stores once that batch is synced.
 
-import type { RecoveryCheckpointFields } from './durable-mark.ts'
+import type { RecoveryCheckpointFields } from './recovery-checkpoint.ts'
 
 export interface LogPoint {
   end: number

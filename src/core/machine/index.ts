@@ -1,4 +1,4 @@
-export type { StateLog, StateLogAppended, StateLogListener, StateLogRefusal } from './journal.ts'
+export type { StateLog, StateLogAppended, StateLogListener, StateLogRefusal } from './state-log.ts'
 export {
   type Decision,
   InapplicableRecordError,

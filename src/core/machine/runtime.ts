@@ -14,8 +14,8 @@
 
 import { assert, Deque } from '../base/index.ts'
 import type { Clock } from '../ports/index.ts'
-import type { StateLog, StateLogListener, StateLogRefusal } from './journal.ts'
-import { totalRecordBytes, countRecordOffsets, fitsInOneBatch, StateLogWriter } from './journal-writer.ts'
+import type { StateLog, StateLogListener, StateLogRefusal } from './state-log.ts'
+import { totalRecordBytes, countRecordOffsets, fitsInOneBatch, StateLogWriter } from './state-log-writer.ts'
 import { MachineTimers } from './machine-timers.ts'
 import {
   type Decision,

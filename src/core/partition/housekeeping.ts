@@ -5,7 +5,7 @@
 import { SerialExecutor } from '../base/index.ts'
 import type { Log, LogConfig, LogContext } from '../log/index.ts'
 import type { CommitOutcome } from './high-watermark.ts'
-import type { ProducerStateManager } from './state-keeper.ts'
+import type { ProducerStateManager } from './producer-state-manager.ts'
 
 export interface PartitionConfig extends LogConfig {
   idempotencyMs: number

@@ -1,5 +1,5 @@
 export type { AppendSuccess, AppendRefusal } from './append-outcome.ts'
-export type { FetchPosition, FollowerState, LeaderLogOffsets } from './following.ts'
+export type { FetchPosition, FollowerState, LeaderLogOffsets } from './follower-state.ts'
 export type { CommitOutcome, CommitWaiter } from './high-watermark.ts'
 export type { PartitionConfig } from './housekeeping.ts'
 export { type IdempotencyKeyState, IdempotencyKeyBudget } from './idempotency-keys.ts'
@@ -16,5 +16,5 @@ export type { CommitPoint, PartitionChange, PartitionOptions, PartitionStatus } 
 export type { FetchPositionCheck } from './partition-reads.ts'
 export { SNAPSHOT_BYTES_MAX } from './producers/producer-snapshot.ts'
 export type { ProducerStatePart, ProducerStateStream } from './producers/state-parts.ts'
-export { maskHiddenBatches } from './transactions/shown-batches.ts'
+export { maskHiddenBatches } from './transactions/visible-batches.ts'
 export type { OpenTransaction } from './transactions/transactions.ts'

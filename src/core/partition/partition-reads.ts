@@ -14,14 +14,14 @@ import type {
   BatchVisitor,
 } from '../log/index.ts'
 import { isControlBatch } from '../record/index.ts'
-import type { EpochEnd, FetchPosition } from './following.ts'
+import type { EpochEnd, FetchPosition } from './follower-state.ts'
 import { HighWatermark } from './high-watermark.ts'
 import type { PartitionConfig } from './housekeeping.ts'
 import type { IdempotencyKeyState } from './idempotency-keys.ts'
 import { findOffsetOfLastRecords } from './producers/last-records.ts'
 import type { ProducerStateStream } from './producers/state-parts.ts'
-import type { ProducerStateManager } from './state-keeper.ts'
-import { type HiddenBatchPredicate, maskHiddenBatches } from './transactions/shown-batches.ts'
+import type { ProducerStateManager } from './producer-state-manager.ts'
+import { type HiddenBatchPredicate, maskHiddenBatches } from './transactions/visible-batches.ts'
 import type { OpenTransaction, PartitionTransactions } from './transactions/transactions.ts'
 
 /** The result of validating a follower's fetch position. */

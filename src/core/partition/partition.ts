@@ -14,12 +14,12 @@ import { Log, type LogListener } from '../log/index.ts'
 import { DiskError } from '../ports/index.ts'
 import { assignLeaderHeader, batchBytesOf, lastOffsetDeltaOf, recordCountOf } from '../record/index.ts'
 import type { AppendSuccess, AppendRefusal } from './append-outcome.ts'
-import { FollowerState, type LeaderLogOffsets } from './following.ts'
+import { FollowerState, type LeaderLogOffsets } from './follower-state.ts'
 import { type CommitOutcome, type CommitWaiter, HighWatermark } from './high-watermark.ts'
 import { PartitionMaintenance, type PartitionConfig, type TrimOutcome } from './housekeeping.ts'
 import { IdempotencyKeyBudget } from './idempotency-keys.ts'
 import { type LeaderAssignment, type FollowerLogOffsets, InSyncSet } from './in-sync-set.ts'
-import { validateAppend } from './leader.ts'
+import { validateAppend } from './append-validation.ts'
 import type {
   CommitPoint,
   PartitionChange,
@@ -29,7 +29,7 @@ import type {
 } from './partition-options.ts'
 import { PartitionReads } from './partition-reads.ts'
 import { setAside } from './set-aside.ts'
-import { ProducerStateManager } from './state-keeper.ts'
+import { ProducerStateManager } from './producer-state-manager.ts'
 
 type Role =
   { readonly kind: 'leader'; readonly inSync: InSyncSet } | { readonly kind: 'follower'; readonly of: FollowerState }

@@ -13,7 +13,7 @@ import {
   type ProduceRefusal,
 } from '../contracts/index.ts'
 import { appendInSequence, appendResultToRefusal } from './batches.ts'
-import type { PartitionBuffer } from './lanes.ts'
+import type { PartitionBuffer } from './partition-buffers.ts'
 import type { AppendedBatch, ProduceHost, ProduceRequest } from './request.ts'
 
 /** A pending commit that determines the outcome of the records from `firstRecord` onwards. */

@@ -26,9 +26,9 @@ import {
 } from '../remote/index.ts'
 import { TopicRoute, type TopicRoutes } from '../replicas/index.ts'
 import { validateBatches, appendBatches } from './batches.ts'
-import { BatchBuilderPool } from './builders.ts'
+import { BatchBuilderPool } from './builder-pool.ts'
 import { findStoredKeyParts, PreviousAttempt, IdempotencyKeyLocks } from './idempotency.ts'
-import { TransactionalPartitionWriter } from './joined-place.ts'
+import { TransactionalPartitionWriter } from './transactional-writer.ts'
 import type { ProduceHost, ProduceOutcome, ProduceRequest, IdempotencyKeyInfo } from './request.ts'
 import { ProduceSession } from './session.ts'
 

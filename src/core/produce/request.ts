@@ -11,7 +11,7 @@ import type {
   TransactionHandle,
 } from '../contracts/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
-import type { BatchBuilderPool } from './builders.ts'
+import type { BatchBuilderPool } from './builder-pool.ts'
 
 export interface ProduceRequest {
   topic: string

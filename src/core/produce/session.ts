@@ -12,7 +12,7 @@ import { mergePartitionResults, type PartitionResult, type ProduceRefusal } from
 import type { TopicRoute } from '../replicas/index.ts'
 import { AppendQueue } from './append-queue.ts'
 import type { PreviousAttempt } from './idempotency.ts'
-import { type PartitionBuffer, PartitionBuffers } from './lanes.ts'
+import { type PartitionBuffer, PartitionBuffers } from './partition-buffers.ts'
 import { validateRecordForTopic } from './record-refusal.ts'
 import type { AppendedBatch, ProduceHost, ProduceOutcome, ProduceRequest } from './request.ts'
 

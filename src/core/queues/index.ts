@@ -5,7 +5,7 @@ export type {
   DescribedQueue,
   QueuesRefusal,
   QueueReceiveRequest,
-} from './asks.ts'
+} from './requests.ts'
 export type {
   UnacknowledgedState,
   QueueCommand,

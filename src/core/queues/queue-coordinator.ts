@@ -27,10 +27,10 @@ import type {
   QueueAddress,
   QueuesRefusal,
   QueueReceiveRequest,
-} from './asks.ts'
+} from './requests.ts'
 import { DeadLetterWriter, type DeadLetterWriterContext } from './dead-letters.ts'
 import type { AcknowledgedRecordTrimmer } from './done-trimmer.ts'
-import { TrimmedRecordSweeper } from './gone-records.ts'
+import { TrimmedRecordSweeper } from './trimmed-record-sweeper.ts'
 import { readRecordsAtOffsets } from '../redelivery/index.ts'
 import { type FeedCoordinator, QueueFeed, type QueueFeedContext } from './queue-feed.ts'
 

@@ -10,7 +10,7 @@ import type { QueueCommand, QueueName, QueueReply } from './machine/commands.ts'
 import type { QueueSettings } from './machine/settings.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
 import { WaitList } from '../contracts/index.ts'
-import type { PartitionDelivery, QueueDelivery, QueuesRefusal, QueueReceiveRequest } from './asks.ts'
+import type { PartitionDelivery, QueueDelivery, QueuesRefusal, QueueReceiveRequest } from './requests.ts'
 import { newLeaseName } from './lease-name.ts'
 import { type LeaseCandidates, QueueSource, type QueueSourceContext } from './queue-source.ts'
 

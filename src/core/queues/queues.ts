@@ -41,7 +41,7 @@ import {
   type QueueReceiveRequest,
   type QueueSettleRequest,
   queueUpgradeRefusal,
-} from './asks.ts'
+} from './requests.ts'
 import { type RequiredOffsetSources, AcknowledgedRecordTrimmer } from './done-trimmer.ts'
 import { newLeaseName } from './lease-name.ts'
 import { type DeadRecordRange, QueueCoordinator } from './queue-coordinator.ts'

@@ -7,7 +7,7 @@ import { RecordReader } from '../record/index.ts'
 import { RaftFolder } from './raft-folder.ts'
 import { copyStoredRecord } from './raft-records.ts'
 import { removeRollbackFiles } from './rollback-files.ts'
-import { StartRefused } from './start.ts'
+import { StartRefused } from './startup-checks.ts'
 
 const READ_BYTES = 1 << 20
 

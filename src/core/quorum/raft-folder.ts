@@ -34,7 +34,13 @@ import {
 } from '../raft/index.ts'
 import { baseOffsetOf, batchBytesOf } from '../record/index.ts'
 import { RaftSnapshots } from './raft-snapshots.ts'
-import { alignLogWithSnapshot, FIRST_RAFT_INDEX, openVoteFile, unusableFolderError, StartRefused } from './start.ts'
+import {
+  alignLogWithSnapshot,
+  FIRST_RAFT_INDEX,
+  openVoteFile,
+  unusableFolderError,
+  StartRefused,
+} from './startup-checks.ts'
 import { VoteFile } from './vote-file.ts'
 
 /** Retention is disabled. Only snapshots allow this log to be trimmed. */

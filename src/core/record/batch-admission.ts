@@ -10,10 +10,10 @@
 import { limits } from '../base/index.ts'
 import type { Codec } from '../ports/index.ts'
 import { validateClientMetaSection } from './meta/meta.ts'
-import { ClientRecordValidator } from './record/record-claims.ts'
+import { ClientRecordValidator } from './record/record-validator.ts'
 import { hasUnknownAttributes, readRecord, RecordSpans } from './record/record.ts'
 import { validateBatchFrame, validateBatchHeader } from './batch-check.ts'
-import { type BatchValidationError, batchStructureError, batchVersionError } from './batch/batch-fault.ts'
+import { type BatchValidationError, batchStructureError, batchVersionError } from './batch/batch-error.ts'
 import {
   BATCH_HEADER_BYTES,
   BATCH_MAGIC,
@@ -32,7 +32,7 @@ import {
   producerIdOf,
   recordCountOf,
 } from './batch/batch.ts'
-import { inflateRecords, inflateRecordsAsync, needsAsyncInflate } from './batch/inflation.ts'
+import { inflateRecords, inflateRecordsAsync, needsAsyncInflate } from './batch/decompression.ts'
 
 /** Identifies one transaction. A producer epoch is never reused for another transaction. */
 export interface TransactionIdentity {

@@ -15,7 +15,7 @@ import {
 import { TagTable } from './meta/tag-table.ts'
 import { NO_TIMESTAMP, recordBytesBound, type RecordSpans, writeRecord } from './record/record.ts'
 import { BATCH_HEADER_BYTES, BATCH_MAGIC, BatchCodec } from './batch/batch.ts'
-import { isWithinInflationLimits } from './batch/inflation.ts'
+import { isWithinInflationLimits } from './batch/decompression.ts'
 
 export type BatchCompression = 'none' | 'gzip' | 'zstd'
 

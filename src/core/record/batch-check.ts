@@ -8,7 +8,7 @@
 import { limits, readU32 } from '../base/index.ts'
 import type { Codec } from '../ports/index.ts'
 import { validateMetaSection } from './meta/meta.ts'
-import { type BatchValidationError, batchStructureError, batchVersionError } from './batch/batch-fault.ts'
+import { type BatchValidationError, batchStructureError, batchVersionError } from './batch/batch-error.ts'
 import {
   attributesOf,
   BATCH_HEADER_BYTES,

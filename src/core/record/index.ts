@@ -1,14 +1,14 @@
 export { validateClientBatch, validateClientBatchAsync, type TransactionIdentity } from './batch-admission.ts'
 export { BatchBuilder, type BatchCompression, type BatchFields, type BatchWriterCodec } from './batch-builder.ts'
 export { validateBatchFrame, validateStoredBatch } from './batch-check.ts'
-export type { BatchValidationError } from './batch/batch-fault.ts'
+export type { BatchValidationError } from './batch/batch-error.ts'
 export {
   createEmptyBatch,
   setProducerSequence,
   clearTransactionalFlag,
   withCompressedRecords,
 } from './batch/batch-rewrite.ts'
-export { BatchRecordFilter, recomputeBatchChecksums } from './batch-sieve.ts'
+export { BatchRecordFilter, recomputeBatchChecksums } from './batch-record-filter.ts'
 export {
   appendedAtOf,
   baseOffsetOf,
@@ -35,7 +35,7 @@ export {
   recordsBytesOf,
   assignLeaderHeader,
 } from './batch/batch.ts'
-export { inflateRecordsAsync, needsAsyncInflate } from './batch/inflation.ts'
+export { inflateRecordsAsync, needsAsyncInflate } from './batch/decompression.ts'
 export { isCommitMarker, isTransactionMarker, createTransactionMarker } from './batch/marker.ts'
 export { markBatchTransactional, hasProducerSequence } from './batch/transactional.ts'
 export {

@@ -16,7 +16,7 @@ import {
   metaBytesOf,
   recordCountOf,
 } from './batch/batch.ts'
-import { inflateRecords } from './batch/inflation.ts'
+import { inflateRecords } from './batch/decompression.ts'
 import { findMetaEntry, readMetaEntry, MetaType } from './meta/meta.ts'
 import { SharedHeaderMerger } from './meta/shared-headers.ts'
 import { TagReader } from './meta/tag-reader.ts'

@@ -4,7 +4,7 @@
 import { isBatchExpired, type FetchHost, FetchSession } from '../fetch/index.ts'
 import type { FetchPosition, FetchRequest } from '../contracts/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
-import { type RecordSlice, type BatchExpiryCheck, RecordSlicer, type RecordSelection } from './record-cut.ts'
+import { type RecordSlice, type BatchExpiryCheck, RecordSlicer, type RecordSelection } from './record-slicer.ts'
 
 const READ_BYTES = 256 * 1024
 /** How long to wait for records from another broker. */

@@ -20,7 +20,7 @@ import { WaitList, type PartitionWriter, type PartitionAppendResult, type Produc
 import type { AppendWindows, WindowReservation } from './append-windows.ts'
 import type { LeaderLocator, TopicChangeListener } from './locator.ts'
 import type { PeerResponseItem, PipePosition } from './message.ts'
-import type { PeerDataTransport } from './place-peers.ts'
+import type { PeerDataTransport } from './peer-data-transport.ts'
 
 /** Interval between attempts to find a leader. */
 const LEADER_RETRY_INTERVAL_MS = 50

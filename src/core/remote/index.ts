@@ -16,8 +16,8 @@ export type {
   OpenFetchItem,
   TrimItem,
 } from './message.ts'
-export { PeerDataTransport, type PeerRequestServer } from './place-peers.ts'
-export { type IdempotencyKeyRequest, RemoteIdempotencyKeys } from './there-keys.ts'
-export { RemoteFetch } from './there-read.ts'
-export { RemoteFetchManager } from './there-reads.ts'
-export { RemotePartitionAdmin } from './there-trims.ts'
+export { PeerDataTransport, type PeerRequestServer } from './peer-data-transport.ts'
+export { type IdempotencyKeyRequest, RemoteIdempotencyKeys } from './remote-idempotency-keys.ts'
+export { RemoteFetch } from './remote-fetch.ts'
+export { RemoteFetchManager } from './remote-fetches.ts'
+export { RemotePartitionAdmin } from './remote-partition-admin.ts'

@@ -1,6 +1,6 @@
 export type { ArchiveTier } from './archive-tier.ts'
-export { FollowerReplica } from './followed-replica.ts'
-export { LocalPartition, type RepairState, type ReplicationListener } from './held-partition.ts'
+export { FollowerReplica } from './follower-replica.ts'
+export { LocalPartition, type RepairState, type ReplicationListener } from './local-partition.ts'
 export { ReplicaMaintenance } from './maintenance.ts'
 export { TOPICS_FOLDER } from './partition-folders.ts'
 export { type OpenPartitionCounts, PartitionQuota } from './partition-quota.ts'

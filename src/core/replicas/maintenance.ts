@@ -7,7 +7,7 @@ import { TimeSlicer } from '../base/index.ts'
 import type { Expirable, Timers } from '../timers/index.ts'
 import type { Clock } from '../ports/index.ts'
 import type { DiskSpaceMonitor } from '../volume/index.ts'
-import type { LocalPartition } from './held-partition.ts'
+import type { LocalPartition } from './local-partition.ts'
 import type { ReplicaManager } from './replicas.ts'
 
 const TICK_MS = 1_000

@@ -4,7 +4,7 @@
 import { isValidResourceName, type TopicId } from '../base/index.ts'
 import { type ClusterImage, mayBeArchived, type TopicDefaults, type TopicImage } from '../cluster/index.ts'
 import type { RoutingRefusal } from '../contracts/index.ts'
-import type { FollowerReplica } from './followed-replica.ts'
+import type { FollowerReplica } from './follower-replica.ts'
 import { checkLeaderOfTopics, checkLeaderOfTopic } from './leaders.ts'
 import type { ReplicaManager } from './replicas.ts'
 import { TopicRoute } from './routing.ts'

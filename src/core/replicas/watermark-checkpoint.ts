@@ -8,7 +8,7 @@ import { forEachTimeSliced, SerialExecutor, type TopicId } from '../base/index.t
 import type { LogContext } from '../log/index.ts'
 import type { CommitPoint } from '../partition/index.ts'
 import { readChecksummedFile, writeChecksummedFile } from './checksummed-file.ts'
-import type { LocalPartition } from './held-partition.ts'
+import type { LocalPartition } from './local-partition.ts'
 
 const PATH = 'high-watermarks'
 

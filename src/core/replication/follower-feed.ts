@@ -14,7 +14,7 @@ import type { TimerHandle, Timers } from '../timers/index.ts'
 import type { ProducerStateStream } from '../partition/index.ts'
 import { baseOffsetOf } from '../record/index.ts'
 import type { LocalPartition } from '../replicas/index.ts'
-import type { CatchUpThrottle } from './catch-up-pace.ts'
+import type { CatchUpThrottle } from './catch-up-throttle.ts'
 import {
   FollowerPartitionState,
   type PreparedPartitionResponse,

@@ -17,7 +17,7 @@ import {
 } from '../ports/index.ts'
 import type { GroupCommit } from '../volume/index.ts'
 import type { LocalPartition, ReplicationListener } from '../replicas/index.ts'
-import { CatchUpThrottle } from './catch-up-pace.ts'
+import { CatchUpThrottle } from './catch-up-throttle.ts'
 import { decodeReplicaMessage, encodeReplicaMessage, REPLICATION_STREAMING_LEVEL } from './fetch-codec.ts'
 import { FollowerFeed, type FollowerFeedContext } from './follower-feed.ts'
 import { LeaderLink, type LeaderLinkContext } from './leader-link.ts'

@@ -9,7 +9,7 @@ import type { CoordinatorRefusal } from '../coordinator/index.ts'
 import type { AppendPipeContext } from '../remote/index.ts'
 import type { ProducePath } from '../produce/index.ts'
 import type { TopicRoutes } from '../replicas/index.ts'
-import type { ScheduleTraffic } from './schedule-traffic.ts'
+import type { ScheduleTraffic } from './schedule-metrics.ts'
 import type { StoredRecords } from './stored-records.ts'
 
 export interface ScheduledDeliveryContext {

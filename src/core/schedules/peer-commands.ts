@@ -2,7 +2,7 @@
 
 import { isTopicIdField, type RemoteCoordinatorCall, type PeerProtocol } from '../coordinator/index.ts'
 import { storedFieldValidators } from '../machine/index.ts'
-import type { StoreScheduledRequest, StoreScheduledResult, SchedulesRefusal } from './asks.ts'
+import type { StoreScheduledRequest, StoreScheduledResult, SchedulesRefusal } from './requests.ts'
 import { isScheduledText } from './machine/records.ts'
 import { SCHEDULE_REPLIES } from './peer-replies.ts'
 

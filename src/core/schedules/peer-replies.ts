@@ -3,7 +3,7 @@
 import { limits } from '../base/index.ts'
 import type { ReplyChecks } from '../coordinator/index.ts'
 import { messageChecks } from '../remote/index.ts'
-import type { StoreScheduledResult, SchedulesRefusal } from './asks.ts'
+import type { StoreScheduledResult, SchedulesRefusal } from './requests.ts'
 
 const { isBoolean, isCount, isId, isPartition, isText, isTime, listOf, nullable, oneOf, shaped } = messageChecks
 

@@ -5,12 +5,12 @@ import { limits } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { Codec } from '../ports/index.ts'
 import { SharedHeaderMerger, type RecordSpans } from '../record/index.ts'
-import type { NewScheduled, SpareParts } from './machine/new-scheduled.ts'
+import type { NewScheduled, SpareParts } from './machine/scheduled-record-buffer.ts'
 import { ScheduledWriter } from './machine/scheduled-record.ts'
 import { validateRecordForTopic, type ProduceRequest } from '../produce/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
-import type { StoreScheduledResult, SchedulesRefusal } from './asks.ts'
+import type { StoreScheduledResult, SchedulesRefusal } from './requests.ts'
 
 export interface ScheduleHost {
   readonly codec: Codec

@@ -8,7 +8,7 @@ import { isBugInjected, limits, type TopicId } from '../base/index.ts'
 import { REMOTE_SCHEDULING_LEVEL, SCHEDULES_LEVEL, SCHEDULES_TOPIC, type TopicImage } from '../cluster/index.ts'
 import type { Meter } from '../ports/index.ts'
 import { addStored, scheduledBatch, scheduledFields } from './machine/scheduled-record.ts'
-import { NewScheduled, NO_DELAY, SpareParts } from './machine/new-scheduled.ts'
+import { NewScheduled, NO_DELAY, SpareParts } from './machine/scheduled-record-buffer.ts'
 import { ScheduleMachine } from './machine/schedule-machine.ts'
 import { type ScheduleRecord, scheduleRecords } from './machine/records.ts'
 import {
@@ -28,11 +28,11 @@ import type {
   ScheduledRecordRef,
   ScheduledRecordPage,
   SchedulesRefusal,
-} from './asks.ts'
+} from './requests.ts'
 import { CronSchedules } from './cron-schedules.ts'
 import { ScheduleCoordinator, type ScheduleCoordinatorContext } from './schedule-coordinator.ts'
 import { ScheduleSession } from './schedule-session.ts'
-import { ScheduleTraffic } from './schedule-traffic.ts'
+import { ScheduleTraffic } from './schedule-metrics.ts'
 import type { ScheduleCommandSender } from './peer-commands.ts'
 
 export interface SchedulesOptions

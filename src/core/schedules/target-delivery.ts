@@ -15,7 +15,7 @@ import type { PartitionWriter, PartitionAppendResult } from '../contracts/index.
 import { AppendPipe } from '../remote/index.ts'
 import { awaitCommittedAppend } from '../produce/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
-import { type ScheduledBatchOutcome, classifyAppendResult } from './batch-fate.ts'
+import { type ScheduledBatchOutcome, classifyAppendResult } from './batch-outcome.ts'
 import type { ScheduledDeliveryHost } from './delivery-host.ts'
 
 /** Maximum number of records per batch. The last record may exceed the byte limit below. */

@@ -8,7 +8,7 @@
 
 import type { ProduceOutcome, ProduceSession } from '../produce/index.ts'
 import type { ProduceRefusal, TransactionHandle, TransactionsRefusal } from '../contracts/index.ts'
-import type { BeginAsk, Begun, Ended, OffsetsAsk, OffsetsRefusal } from './asks.ts'
+import type { BeginAsk, Begun, Ended, OffsetsAsk, OffsetsRefusal } from './requests.ts'
 import type { Transactions } from './transactions.ts'
 
 /**

@@ -3,7 +3,7 @@
 import { isTopicIdField, type RemoteCoordinatorCall, type PeerProtocol } from '../coordinator/index.ts'
 import { storedFieldValidators } from '../machine/index.ts'
 import type { TransactionsRefusal } from '../contracts/index.ts'
-import type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, JoinAsk } from './asks.ts'
+import type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, JoinAsk } from './requests.ts'
 import { TRANSACTION_REPLIES } from './peer-replies.ts'
 
 /** Addresses a command to the coordinator of one partition of `__transactions`. */

@@ -4,7 +4,7 @@ import { limits } from '../base/index.ts'
 import type { ReplyChecks } from '../coordinator/index.ts'
 import { messageChecks } from '../remote/index.ts'
 import type { TransactionsRefusal } from '../contracts/index.ts'
-import type { Begun, Ended } from './asks.ts'
+import type { Begun, Ended } from './requests.ts'
 
 const { isBoolean, isCount, isId, isPartition, isText, isTime, listOf, nullable, oneOf, shaped } = messageChecks
 

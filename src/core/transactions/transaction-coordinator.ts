@@ -18,9 +18,9 @@ import {
   type StateBatchEncoder,
 } from '../coordinator/index.ts'
 import type { Replica } from '../replicas/index.ts'
-import type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, JoinAsk } from './asks.ts'
-import type { EndTeller } from './end-teller.ts'
-import type { TransactionTraffic } from './transaction-traffic.ts'
+import type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, JoinAsk } from './requests.ts'
+import type { EndTeller } from './marker-writer.ts'
+import type { TransactionTraffic } from './transaction-metrics.ts'
 import type { TransactionsRefusal } from '../contracts/index.ts'
 import type { TransactionsCommand, TransactionsReply } from './peer-commands.ts'
 

@@ -15,9 +15,9 @@ import type { Timers } from '../timers/index.ts'
 import { CoordinatorRegistry, type CoordinatorRegistryContext, StateBatchEncoder } from '../coordinator/index.ts'
 import type { NotCoordinatorRefusal, TransactionHandle, TransactionsRefusal } from '../contracts/index.ts'
 import type { GroupService } from '../groups/index.ts'
-import type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, OffsetsAsk, OffsetsRefusal } from './asks.ts'
+import type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, OffsetsAsk, OffsetsRefusal } from './requests.ts'
 import { TransactionCoordinator, type TransactionCoordinatorContext } from './transaction-coordinator.ts'
-import { TransactionTraffic } from './transaction-traffic.ts'
+import { TransactionTraffic } from './transaction-metrics.ts'
 import type { TransactionCommandSender, TransactionsCommand, TransactionsReply } from './peer-commands.ts'
 
 export interface TransactionsOptions

@@ -4,7 +4,7 @@
 import type { Command } from 'commander'
 import { escapeControlChars } from '../../core/base/index.ts'
 import { EXIT_CODES, print, printJson } from './output.ts'
-import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from './remote.ts'
+import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from './api-client.ts'
 
 interface CheckOptions extends ApiClientOptions {
   topic?: string

@@ -7,7 +7,7 @@ import { isValidResourceName } from '../../core/base/index.ts'
 import type { GroupListView } from '../api/groups/index.ts'
 import type { TopicListView } from '../wire/index.ts'
 import { CommandError, EXIT_CODES, print } from './output.ts'
-import { ApiClient, DEFAULT_SERVER_URL } from './remote.ts'
+import { ApiClient, DEFAULT_SERVER_URL } from './api-client.ts'
 
 const NAMES_MAX = 100
 /** Timeout for fetching names. A longer wait would make the shell appear to hang. */

@@ -8,7 +8,7 @@ import { hostRandom } from '../host/index.ts'
 import type { KeyView, WhoAmIView } from '../wire/index.ts'
 import { parseDurationOption } from './duration.ts'
 import { CommandError, isTerminal, print, printJson, printTable } from './output.ts'
-import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from './remote.ts'
+import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from './api-client.ts'
 
 interface KeyOptions {
   server: string

@@ -9,7 +9,7 @@
 import { Database, SQLiteError } from 'bun:sqlite'
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { findSymlink } from './own-files.ts'
+import { findSymlink } from './file-permissions.ts'
 
 /** The files that the lock creates in the data directory. */
 export const LOCK_FILES: readonly string[] = ['lock', 'lock.holder', 'lock-journal']

@@ -15,7 +15,7 @@ import {
 } from '../auth/index.ts'
 import type { Config } from '../config.ts'
 import { isLoopback } from '../peer/index.ts'
-import { StartupError, INVALID_CONFIGURATION } from './not-started.ts'
+import { StartupError, INVALID_CONFIGURATION } from './startup-error.ts'
 
 /** Reads the admin key. Returns null if `--admin-key-file` is not set. */
 export function loadAdminKey({ adminKeyFile }: Config): ParsedApiKey | null {

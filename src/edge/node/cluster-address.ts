@@ -1,7 +1,7 @@
 // Derives the node id and the addresses of a broker from its settings and its host name.
 
 import type { Config } from '../config.ts'
-import { StartupError, INVALID_CONFIGURATION } from './not-started.ts'
+import { StartupError, INVALID_CONFIGURATION } from './startup-error.ts'
 
 const WILDCARD_HOSTS = new Set(['0.0.0.0', '::', '[::]'])
 

@@ -32,7 +32,7 @@ import {
   ForwardedRequestChannel,
 } from '../peer/index.ts'
 import { advertisedAddress, resolveNodeId, seedAddresses } from './cluster-address.ts'
-import { StartupError, INVALID_CONFIGURATION } from './not-started.ts'
+import { StartupError, INVALID_CONFIGURATION } from './startup-error.ts'
 
 export interface ClusterLink {
   readonly cluster: BrokerClusterOptions

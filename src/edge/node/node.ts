@@ -49,7 +49,7 @@ import {
   initializeAccessMode,
   loadTokenVerifier,
 } from './access.ts'
-import { ConnectionLimiter } from './connections.ts'
+import { ConnectionLimiter } from './connection-limiter.ts'
 import { startMonitoring } from './monitoring.ts'
 import {
   createAdminKeyReloader,
@@ -58,10 +58,10 @@ import {
   scheduleReloads,
   createClusterSecretReloader,
   createIssuerReloader,
-} from './renewal.ts'
-import { StartupError, wrapStartupErrors, INVALID_CONFIGURATION } from './not-started.ts'
+} from './credential-reload.ts'
+import { StartupError, wrapStartupErrors, INVALID_CONFIGURATION } from './startup-error.ts'
 import { BUILD_INFO, formatChangedSettings, redactUrl } from './settings.ts'
-import { WebSocketRouter } from './sockets.ts'
+import { WebSocketRouter } from './websocket-router.ts'
 import { parseTopicDefaults } from './topic-defaults.ts'
 
 /** Interval between heartbeats on push connections. It is shorter than the idle timeout of common proxies. */

@@ -9,7 +9,7 @@ import { GroupCommit, JournaledDisk } from '../../core/volume/index.ts'
 import { hostClock, hostCodec, HostDisk, createHostEventSink, hostRandom, lockFolder } from '../host/index.ts'
 import { MetricsRegistry } from '../metrics/index.ts'
 import { ADDRESS_BOOK_FILES } from '../peer/index.ts'
-import { StartupError, wrapStartupErrors } from './not-started.ts'
+import { StartupError, wrapStartupErrors } from './startup-error.ts'
 
 /** Throws `StartupError` if the folder is in use or cannot be recovered. */
 export async function recoverQuorumOffline(data: string, isDryRun: boolean): Promise<QuorumRecoveryReport> {

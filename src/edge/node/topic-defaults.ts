@@ -1,7 +1,7 @@
 import type { Broker } from '../../core/broker/index.ts'
 import { checkTopicConfig } from '../../core/cluster/index.ts'
 import type { Config } from '../config.ts'
-import { StartupError, INVALID_CONFIGURATION } from './not-started.ts'
+import { StartupError, INVALID_CONFIGURATION } from './startup-error.ts'
 
 /** Parses `--topic-defaults partitions=4,retentionMs=86400000`. The values are checked by the same table as a topic's own settings. */
 export function parseTopicDefaults({

@@ -4,7 +4,7 @@
 
 import { type PeerDialDeps, generateNonce } from './dial.ts'
 import { PendingHandshakes } from './pending-sockets.ts'
-import { PeerCloseCode, type PeerCloseReason } from './refused.ts'
+import { PeerCloseCode, type PeerCloseReason } from './close-reason.ts'
 import { PeerSocket, type RawPeerSocket, type PeerSocketOwner } from './socket.ts'
 import { AcceptorHandshake } from './trust/handshake.ts'
 import { isLoopback, type PeerIdentity } from './trust/hello.ts'

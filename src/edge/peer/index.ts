@@ -9,7 +9,7 @@ export {
   createPeerSocketHandler,
   type PeerUpgradeServer,
   upgradePeerRequest,
-} from './peer-door.ts'
-export { ForwardedRequestChannel } from './requests/request-lane.ts'
+} from './upgrade-handler.ts'
+export { ForwardedRequestChannel } from './requests/request-channel.ts'
 export { PeerTransport, type PeerTransportOptions } from './peer-transport.ts'
-export { isFatalRejection, isDecisionPending, needsConfigChange, needsBrokerReplacement } from './refused.ts'
+export { isFatalRejection, isDecisionPending, needsConfigChange, needsBrokerReplacement } from './close-reason.ts'

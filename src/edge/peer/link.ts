@@ -3,7 +3,7 @@
 // connection for an existing channel means that the peer has lost the old one.
 
 import type { PeerChannelName, Peer } from '../../core/ports/index.ts'
-import { PeerCloseCode } from './refused.ts'
+import { PeerCloseCode } from './close-reason.ts'
 import { LIVENESS_WINDOW_MS, type PeerSocket } from './socket.ts'
 
 /**

@@ -16,14 +16,14 @@ import {
   type PeerSubject,
 } from '../../core/ports/index.ts'
 import type { PeerAddressBook } from './address-book.ts'
-import { PeerRetryScheduler } from './attempts.ts'
+import { PeerRetryScheduler } from './retry-scheduler.ts'
 import { dialPeer, type PeerDialDeps, introduceToPeer, isConnectionRefused, generateNonce } from './dial.ts'
 import { AcceptorHandshake } from './trust/handshake.ts'
 import { type PeerHello, isLoopback, isPeerAddress, type KnownPeer, type PeerIdentity } from './trust/hello.ts'
 import { PeerLink } from './link.ts'
 import { PendingHandshakes } from './pending-sockets.ts'
-import { HandshakeFailureReporter } from './refusals.ts'
-import { PeerCloseCode, needsConfigChange, needsBrokerReplacement, type PeerCloseReason } from './refused.ts'
+import { HandshakeFailureReporter } from './handshake-failures.ts'
+import { PeerCloseCode, needsConfigChange, needsBrokerReplacement, type PeerCloseReason } from './close-reason.ts'
 import { type CompletedHandshake, PeerSocket, type RawPeerSocket, type PeerSocketOwner } from './socket.ts'
 
 export interface PeerTransportOptions extends PeerDialDeps {

@@ -6,8 +6,8 @@ import { totalByteLength } from '../../core/base/index.ts'
 import type { PeerSubject } from '../../core/ports/index.ts'
 import { KEEPALIVE_FRAME, PeerMessageAssembler, encodePeerFrames } from './frames.ts'
 import type { PeerHandshake, HandshakeStep } from './trust/handshake.ts'
-import type { FrameCipher } from './trust/seal.ts'
-import { PeerCloseCode, escapeUnprintable, truncateCloseReason, type PeerCloseReason } from './refused.ts'
+import type { FrameCipher } from './trust/frame-cipher.ts'
+import { PeerCloseCode, escapeUnprintable, truncateCloseReason, type PeerCloseReason } from './close-reason.ts'
 
 /** The operations that `PeerSocket` needs from a client or server WebSocket. */
 export interface RawPeerSocket {

@@ -2,11 +2,11 @@
 
 import type { Broker } from '../../core/broker/index.ts'
 import type { AuditLog, RequestAuthenticator } from '../auth/index.ts'
-import type { SharedFeedRegistry } from './feed/feeds.ts'
-import type { ChunkDraftPool } from './feed/unit-reader.ts'
-import type { PushMemberRegistry } from './member/members.ts'
-import type { PushHeartbeatTimer } from './pulse.ts'
-import type { SocketFlushScheduler } from './flushes.ts'
+import type { SharedFeedRegistry } from './feed/feed-registry.ts'
+import type { ChunkDraftPool } from './feed/chunk-reader.ts'
+import type { PushMemberRegistry } from './member/member-registry.ts'
+import type { PushHeartbeatTimer } from './heartbeat-timer.ts'
+import type { SocketFlushScheduler } from './flush-scheduler.ts'
 import type { SlowReaderTracker } from './slow-readers.ts'
 
 export interface PushContext {

@@ -4,8 +4,8 @@
 import type { PrincipalQuota } from '../auth/index.ts'
 import { Problem } from '../wire/index.ts'
 import type { SubscriptionOutlet, Subscription } from './subscription.ts'
-import type { OffsetResetStep } from './feed/unit-reader.ts'
-import type { RecordChunk } from './feed/unit.ts'
+import type { OffsetResetStep } from './feed/chunk-reader.ts'
+import type { RecordChunk } from './feed/chunk.ts'
 import {
   encodeDrainEvent,
   encodePositionEvent,
@@ -13,7 +13,7 @@ import {
   encodeResetEvent,
   encodeRetryEvent,
 } from './messages.ts'
-import { PushQuotaThrottle } from './pace.ts'
+import { PushQuotaThrottle } from './quota-throttle.ts'
 import type { SlowReader } from './slow-readers.ts'
 import type { PushContext } from './context.ts'
 

@@ -2,8 +2,8 @@
 // topic names contain only [A-Za-z0-9._-], so they need no escaping.
 
 import type { Problem } from '../wire/index.ts'
-import type { OffsetResetStep } from './feed/unit-reader.ts'
-import type { AssignedPartitionOffset, MemberPartition } from './member/member-holds.ts'
+import type { OffsetResetStep } from './feed/chunk-reader.ts'
+import type { AssignedPartitionOffset, MemberPartition } from './member/assigned-partitions.ts'
 
 const encoder = new TextEncoder()
 

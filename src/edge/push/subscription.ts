@@ -7,8 +7,8 @@ import type { Problem } from '../wire/index.ts'
 import type { PushContext } from './context.ts'
 import type { SubscriptionCredit } from './feed/credit.ts'
 import type { SharedFeed, FeedMember } from './feed/feed.ts'
-import type { OffsetResetStep, ChunkReaderStep, ChunkReader } from './feed/unit-reader.ts'
-import type { RecordChunk } from './feed/unit.ts'
+import type { OffsetResetStep, ChunkReaderStep, ChunkReader } from './feed/chunk-reader.ts'
+import type { RecordChunk } from './feed/chunk.ts'
 
 /** Number of bytes to send before yielding to the event loop. This takes about half a millisecond. */
 const BYTES_PER_TICK = 256 * 1024

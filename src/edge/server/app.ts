@@ -29,12 +29,12 @@ import {
   type HttpMethod,
   type RouteLabel,
 } from '../http/index.ts'
-import { type AdmissionDeps, AdmissionController, isLongRunningRequest } from './door/admissions.ts'
+import { type AdmissionDeps, AdmissionController, isLongRunningRequest } from './door/admission-control.ts'
 import { type AuthRequestInfo, extractTicketParam, removeTicketParam } from './door/authorise.ts'
-import type { HostOriginGuard } from './door/door.ts'
-import { corsPreflightResponse, addCorsHeaders } from './door/origin.ts'
-import type { PeerRequestSender } from './pass-on/passage.ts'
-import { RequestForwarder } from './pass-on/pass-on.ts'
+import type { HostOriginGuard } from './door/host-origin-guard.ts'
+import { corsPreflightResponse, addCorsHeaders } from './door/cors.ts'
+import type { PeerRequestSender } from './pass-on/forwarded-request.ts'
+import { RequestForwarder } from './pass-on/request-forwarder.ts'
 import type { RouteContext, RouteMatch, Route } from './route.ts'
 import { urlPathStartIndex, Router } from './router.ts'
 import { REQUEST_ID_HEADER, type RequestLog } from './request-log.ts'

@@ -21,12 +21,12 @@ import {
   CONNECTION_IDLE_TIMEOUT_S,
 } from '../http/index.ts'
 import { type HttpApplication, createHttpApp, type RequestMetricsRecorder } from './app.ts'
-import type { AdmissionDeps } from './door/admissions.ts'
-import { HostOriginGuard } from './door/door.ts'
+import type { AdmissionDeps } from './door/admission-control.ts'
+import { HostOriginGuard } from './door/host-origin-guard.ts'
 import { HostAllowlist } from './door/hosts.ts'
 import { RequestLog } from './request-log.ts'
 import { PortListeners } from './listeners.ts'
-import type { PeerRequestSender } from './pass-on/passage.ts'
+import type { PeerRequestSender } from './pass-on/forwarded-request.ts'
 import type { Tracer } from './tracing/tracer.ts'
 import { version } from '../../../package.json'
 

@@ -1,6 +1,6 @@
-export { COMMON_RESPONSE_HEADERS } from './answer-headers.ts'
+export { COMMON_RESPONSE_HEADERS } from './response-headers.ts'
 export { readJsonBody } from './bodies/json-body.ts'
-export { LineBodyParser } from './bodies/lined-body.ts'
+export { LineBodyParser } from './bodies/line-body-parser.ts'
 export { NdjsonRecordParser, NdjsonValueParser, type PointerPath } from './bodies/ndjson-body.ts'
 export { readFormBody, readRawBody, RawLineParser } from './bodies/raw-body.ts'
 export { type RecordParameterInput, RecordParameters } from './bodies/record-parameters.ts'
@@ -16,8 +16,8 @@ export { parseJsonPointer } from './json/json-pointer.ts'
 export { checkJsonSize } from './json/json-size.ts'
 export { jsonStringEquals, iterateJsonArray, parseJsonStringSpan } from './json/json-text.ts'
 export { RecordMatcher } from './json/record-match.ts'
-export { type InflatedBatch, RecordsJsonWriter, type RecordsWriteOptions } from './json/records-out.ts'
-export { produceResultFields, partialProduceProblem } from './kept.ts'
+export { type InflatedBatch, RecordsJsonWriter, type RecordsWriteOptions } from './json/records-json-writer.ts'
+export { produceResultFields, partialProduceProblem } from './produce-result.ts'
 export {
   findingView,
   type FindingView,
@@ -37,7 +37,7 @@ export {
 } from './monitor/topic-list.ts'
 export { parseStartParameter, parseTimeParam, parseUntilPosition } from './position.ts'
 export { accessRefusalToProblem } from './problems/access-refusal.ts'
-export type { BodyValidationError } from './problems/body-fault.ts'
+export type { BodyValidationError } from './problems/body-error.ts'
 export { nearestName } from './problems/nearest-name.ts'
 export { allProblemCodes, type ProblemCode, problemCodes } from './problems/problem-code.ts'
 export { Problem } from './problems/problem.ts'
@@ -80,7 +80,7 @@ export {
   VotersSchema,
   type VotersView,
 } from './shapes/operations.ts'
-export { ProblemSchema } from './shapes/problem-shape.ts'
+export { ProblemSchema } from './shapes/problem-schema.ts'
 export {
   FetchResponseSchema,
   DelayedRecordSchema,
@@ -98,7 +98,7 @@ export {
   TimestampSchema,
   TopicRecordSchema,
 } from './shapes/records.ts'
-export { validateWithSchema, parseJsonWithSchema } from './shapes/shape.ts'
+export { validateWithSchema, parseJsonWithSchema } from './shapes/schema-validation.ts'
 export {
   CursorTextSchema,
   durationTextSchema,

@@ -6,7 +6,7 @@
 
 import type { FetchRefusal, ProduceRefusal } from '../../core/contracts/index.ts'
 import type { InvalidField, TopicRefusal } from '../../core/cluster/index.ts'
-import type { BodyValidationError } from './problems/body-fault.ts'
+import type { BodyValidationError } from './problems/body-error.ts'
 import type { ProblemCode } from './problems/problem-code.ts'
 import { Problem } from './problems/problem.ts'
 import { transactionProblemBuilders } from './transaction-refusal.ts'

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { basename } from 'node:path'
-import { DOCUMENTATION_PAGES } from '../../support/documented.ts'
+import { DOCUMENTATION_PAGES } from '../../support/doc-examples.ts'
 import { forEachTarget } from '../target.ts'
 
 forEachTarget((target) => {

@@ -13,7 +13,7 @@ import {
   TOPIC_ACTIONS,
 } from '../../../src/core/access/index.ts'
 import { fc, FUZZ_RUNS } from '../../fast-check.ts'
-import { isAllowedByReference } from './twin.ts'
+import { isAllowedByReference } from './reference-grants.ts'
 
 const name = fc.constantFrom('a', 'ab', 'abc', 'a.b', 'axb', 'b', '__a', '_a', '_', 'A')
 const pattern = fc.oneof(name, fc.constantFrom('*', 'a*', 'ab*', 'a.*', '_*', 'b*'))

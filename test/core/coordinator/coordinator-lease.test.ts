@@ -3,7 +3,7 @@
 
 import { expect, test } from 'bun:test'
 import { Coordinator } from '../../../src/core/coordinator/coordinator.ts'
-import { StateBatchEncoder } from '../../../src/core/coordinator/journal-pen.ts'
+import { StateBatchEncoder } from '../../../src/core/coordinator/state-batch-encoder.ts'
 import type { Replica } from '../../../src/core/replicas/index.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
 import type { StateMachine } from '../../../src/core/machine/index.ts'

@@ -3,9 +3,9 @@
 
 import { expect, test } from 'bun:test'
 import { concatBytes } from '../../../src/core/base/index.ts'
-import type { TransactionalOffsetCommitRequest } from '../../../src/core/groups/asks.ts'
+import type { TransactionalOffsetCommitRequest } from '../../../src/core/groups/requests.ts'
 import { peerDataCodec } from '../../../src/core/remote/message-codec.ts'
-import { RemotePartitionRig } from '../remote/places-rig.ts'
+import { RemotePartitionRig } from '../remote/remote-partition-rig.ts'
 import { PeerCommandRegistry } from '../../../src/core/coordinator/index.ts'
 import { GROUP_PROTOCOL, type GroupCommandSender } from '../../../src/core/groups/peer-commands.ts'
 

@@ -5,7 +5,7 @@
 import { expect, test } from 'bun:test'
 import { resolveReplicaPosition } from '../../../src/core/fetch/positions.ts'
 import { lastReadEpoch } from '../../../src/core/contracts/index.ts'
-import { FollowerReplica } from '../../../src/core/replicas/followed-replica.ts'
+import { FollowerReplica } from '../../../src/core/replicas/follower-replica.ts'
 import { Replica, type ReplicaContext } from '../../../src/core/replicas/replica.ts'
 import type { TopicImage } from '../../../src/core/cluster/index.ts'
 import { BrokerThroughputMetrics } from '../../../src/core/replicas/traffic.ts'

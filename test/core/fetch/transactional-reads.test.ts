@@ -3,11 +3,11 @@
 import { describe, expect, test } from 'bun:test'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
 import type { FetchRequest } from '../../../src/core/contracts/index.ts'
-import { fetchOffsetBounds } from '../../../src/core/groups/ends.ts'
+import { fetchOffsetBounds } from '../../../src/core/groups/end-offsets.ts'
 import { BatchAttribute, NO_SEQUENCE, createTransactionMarker } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { buildFetchRequest, drainFetchSession } from '../../support/broker-rig.ts'
-import { buildValueBatch, RemotePartitionRig } from '../remote/places-rig.ts'
+import { buildValueBatch, RemotePartitionRig } from '../remote/remote-partition-rig.ts'
 
 class TransactionalLogRig {
   readonly rig = new RemotePartitionRig().create('t')

@@ -1,7 +1,7 @@
 // A test broker with helpers that join, poll and commit as a member of a consumer group.
 
-import { StateBatchEncoder } from '../../../src/core/coordinator/journal-pen.ts'
-import { PartitionStateLog } from '../../../src/core/coordinator/partition-journal.ts'
+import { StateBatchEncoder } from '../../../src/core/coordinator/state-batch-encoder.ts'
+import { PartitionStateLog } from '../../../src/core/coordinator/partition-state-log.ts'
 import {
   type DescribedGroup,
   type GroupsRefusal,

@@ -12,8 +12,8 @@ import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock, SimDeadlockError } from '../../sim/clock.ts'
 import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { rotatingSample } from '../../sim/turn.ts'
-import { KeyedLogModel, readKeyedBatches, collectLatestValues } from './keyed-twin.ts'
+import { rotatingSample } from '../../sim/seed-rotation.ts'
+import { KeyedLogModel, readKeyedBatches, collectLatestValues } from './keyed-log-model.ts'
 import { openUnjournaledDisk, TEST_LOG_CONFIG, type TestDiskFactory, TEST_LOG_FOLDER, LogRig } from './log-rig.ts'
 
 const SEEDS = Number(process.env.NARU_CRASH_SEEDS ?? 1)

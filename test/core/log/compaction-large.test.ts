@@ -17,7 +17,7 @@ import {
 } from '../../../src/core/record/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
 import { hostClock, hostCodec, HostDisk } from '../../../src/edge/host/index.ts'
-import { buildKeyedBatch, decodeKeyedRecords } from './keyed-twin.ts'
+import { buildKeyedBatch, decodeKeyedRecords } from './keyed-log-model.ts'
 import { TEST_LOG_CONFIG, EventRecorder, noopMeter } from './log-rig.ts'
 
 test.each(['gzip', 'zstd'] as const)(

@@ -5,14 +5,14 @@ import type { CompactionOptions } from '../../../src/core/log/compact/compactor.
 import type { LogReadResult } from '../../../src/core/log/index.ts'
 import { keepAllUnsynced } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { rotatingSeeds } from '../../sim/turn.ts'
+import { rotatingSeeds } from '../../sim/seed-rotation.ts'
 import {
   type KeyedBatchInput,
   type KeyedRecordInput,
   KeyedLogModel,
   readKeyedBatches,
   decodeKeyedRecords,
-} from './keyed-twin.ts'
+} from './keyed-log-model.ts'
 import { TEST_LOG_CONFIG, TEST_LOG_FOLDER, LogRig } from './log-rig.ts'
 
 const DAY_MS = 86_400_000

@@ -10,7 +10,7 @@ import {
   UnreadableRecordError,
 } from '../../../src/core/machine/index.ts'
 import { FakeClock } from './fake-clock.ts'
-import { FakeStateLog } from './fake-journal.ts'
+import { FakeStateLog } from './fake-state-log.ts'
 
 export type CounterCommand =
   | { kind: 'add'; name: string; by: number[] }

@@ -9,7 +9,7 @@ import {
   UnreadableRecordError,
 } from '../../../src/core/machine/index.ts'
 import { FakeClock, flushMicrotasks } from './fake-clock.ts'
-import { FakeStateLog } from './fake-journal.ts'
+import { FakeStateLog } from './fake-state-log.ts'
 
 // A state machine of named leases, with one record key per lease. A lease can be granted, extended without writing a
 // record, and removed.

@@ -3,7 +3,7 @@
 
 import { expect, test } from 'bun:test'
 import { keepAllUnsynced, loseAllUnsynced } from '../../sim/disk.ts'
-import { type KeyedBatchInput, buildKeyedBatch } from '../log/keyed-twin.ts'
+import { type KeyedBatchInput, buildKeyedBatch } from '../log/keyed-log-model.ts'
 import { createIdempotencyEntry, PartitionRig } from './partition-bench.ts'
 
 const HOUR_MS = 3_600_000

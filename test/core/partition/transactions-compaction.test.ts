@@ -14,7 +14,7 @@ import {
 } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/codec.ts'
 import { loseAllUnsynced } from '../../sim/disk.ts'
-import { buildKeyedBatch } from '../log/keyed-twin.ts'
+import { buildKeyedBatch } from '../log/keyed-log-model.ts'
 import { PartitionRig } from './partition-bench.ts'
 import { catchUpFollower } from './replica-bench.ts'
 

@@ -3,12 +3,12 @@
 
 import { expect, test } from 'bun:test'
 import type { ProduceRefusal } from '../../../src/core/contracts/index.ts'
-import type { PartitionWriter, PartitionAppendResult } from '../../../src/core/contracts/place.ts'
+import type { PartitionWriter, PartitionAppendResult } from '../../../src/core/contracts/partition-access.ts'
 import { AppendQueue } from '../../../src/core/produce/append-queue.ts'
-import type { PartitionBuffer } from '../../../src/core/produce/lanes.ts'
+import type { PartitionBuffer } from '../../../src/core/produce/partition-buffers.ts'
 import type { ProduceHost, ProduceRequest } from '../../../src/core/produce/request.ts'
 import type { TopicImage } from '../../../src/core/cluster/index.ts'
-import { buildValueBatch } from '../remote/places-rig.ts'
+import { buildValueBatch } from '../remote/remote-partition-rig.ts'
 
 const NOT_LEADER: ProduceRefusal = { kind: 'not-leader', topic: 't', leader: null }
 const LEADER_LOST: ProduceRefusal = { kind: 'leader-lost', topic: 't', partition: 1 }

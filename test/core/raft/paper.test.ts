@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from 'bun:test'
 import type { RaftEntry, RaftMessage, RaftMessageBody, RaftMessageOf } from '../../../src/core/raft/index.ts'
-import { RaftClusterRig, testReplicaIdOf } from './bench.ts'
+import { RaftClusterRig, testReplicaIdOf } from './raft-rig.ts'
 
 const noop = (index: number, term: number): RaftEntry => ({ index, count: 1, term, body: { kind: 'noop' } })
 

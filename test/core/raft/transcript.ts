@@ -13,8 +13,8 @@
 
 import { assert } from '../../../src/core/base/index.ts'
 import { lastIndexOf, type RaftMessage, type RaftOptions, type Ready } from '../../../src/core/raft/index.ts'
-import { formatRaftEntry, formatRaftMessage } from '../../sim/raft/describe.ts'
-import { RaftClusterRig, testReplicaIdOf } from './bench.ts'
+import { formatRaftEntry, formatRaftMessage } from '../../sim/raft/format-message.ts'
+import { RaftClusterRig, testReplicaIdOf } from './raft-rig.ts'
 
 const OPTIONS: Record<string, keyof RaftOptions> = {
   'quorum-ticks': 'quorumTicks',

@@ -24,7 +24,7 @@ import {
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { addRecordsToBuilder, createPlainRecord, plainRecordsArbitrary, toRecordSpans } from './plain-record.ts'
 import { readPlainRecords } from './read-batch.ts'
-import { decodeWithReferenceDecoder } from './slow-decoder.ts'
+import { decodeWithReferenceDecoder } from './reference-decoder.ts'
 
 const compression = fc.constantFrom<BatchCompression>('none', 'gzip', 'zstd')
 const OFFSETS = [0, 1, 0xffff_ffff, 2 ** 32, Number.MAX_SAFE_INTEGER - 100]

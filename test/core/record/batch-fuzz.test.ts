@@ -9,8 +9,8 @@ import { hostCodec } from '../../../src/edge/host/index.ts'
 import { buildBatchFromRecords, encodeRawMetaEntry, recomputeBatchChecksums, truncateRawBatch } from './batch-draft.ts'
 import { type PlainRecord, createPlainRecord, plainRecordsArbitrary } from './plain-record.ts'
 import { readPlainRecords } from './read-batch.ts'
-import { createSeededRandom } from './seeded.ts'
-import { decodeWithReferenceDecoder } from './slow-decoder.ts'
+import { createSeededRandom } from './seeded-random.ts'
+import { decodeWithReferenceDecoder } from './reference-decoder.ts'
 
 const MUTATIONS_PER_BATCH = 60
 const BOUNDARY_BYTES = [0, 1, 2, 0x7f, 0x80, 0xff]

@@ -17,7 +17,7 @@ import { hostCodec } from '../../../src/edge/host/index.ts'
 import { type GoldenBatch, goldenBatches, readGoldenBatchFile } from './golden-batches.ts'
 import { toRecordSpans } from './plain-record.ts'
 import { readPlainRecords } from './read-batch.ts'
-import { decodeWithReferenceDecoder } from './slow-decoder.ts'
+import { decodeWithReferenceDecoder } from './reference-decoder.ts'
 
 function buildGoldenBatch(golden: GoldenBatch): Uint8Array {
   const builder = new BatchBuilder(hostCodec)

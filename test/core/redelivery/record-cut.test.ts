@@ -1,7 +1,7 @@
 // Tests splitting a stored batch into slices for delivery.
 
 import { expect, test } from 'bun:test'
-import { type RecordSlice, RecordSlicer, type RecordSelection } from '../../../src/core/redelivery/record-cut.ts'
+import { type RecordSlice, RecordSlicer, type RecordSelection } from '../../../src/core/redelivery/record-slicer.ts'
 import { BatchBuilder, RecordSpans } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { decodeBatchRecords } from '../../support/broker-rig.ts'

@@ -3,11 +3,11 @@
 
 import { describe, expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
-import type { PartitionAppendResult } from '../../../src/core/contracts/place.ts'
+import type { PartitionAppendResult } from '../../../src/core/contracts/partition-access.ts'
 import { peerDataCodec } from '../../../src/core/remote/message-codec.ts'
 import { markBatchTransactional, createTransactionMarker } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { buildValueBatch, RemotePartitionRig } from './places-rig.ts'
+import { buildValueBatch, RemotePartitionRig } from './remote-partition-rig.ts'
 
 const KEPT = { kind: 'kept' }
 

@@ -1,7 +1,7 @@
 // Tests the decision of an elected leader whose data directory may have been rolled back.
 
 import { expect, test } from 'bun:test'
-import type { LocalPartition } from '../../../src/core/replicas/held-partition.ts'
+import type { LocalPartition } from '../../../src/core/replicas/local-partition.ts'
 import { type LogComparisonResult, compareLogs } from '../../../src/core/replication/log-comparison.ts'
 import { type ClusterImage, type PartitionImage, RECOVERY_LEVEL } from '../../../src/core/cluster/index.ts'
 import { InSyncSet } from '../../../src/core/partition/in-sync-set.ts'

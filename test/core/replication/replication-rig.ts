@@ -3,8 +3,8 @@
 
 import { concatBytes } from '../../../src/core/base/index.ts'
 import { topicIdFromRandomBytes } from '../../../src/core/base/ids.ts'
-import type { LocalPartition } from '../../../src/core/replicas/held-partition.ts'
-import { CatchUpThrottle } from '../../../src/core/replication/catch-up-pace.ts'
+import type { LocalPartition } from '../../../src/core/replicas/local-partition.ts'
+import { CatchUpThrottle } from '../../../src/core/replication/catch-up-throttle.ts'
 import {
   decodeReplicaMessage,
   encodeReplicaMessage,

@@ -2,7 +2,7 @@
 // discards batches that were sent for an earlier position.
 
 import { expect, test } from 'bun:test'
-import { CatchUpThrottle } from '../../../src/core/replication/catch-up-pace.ts'
+import { CatchUpThrottle } from '../../../src/core/replication/catch-up-throttle.ts'
 import type {
   ReplicaResponseEntry,
   ReplicaFetchEntry,

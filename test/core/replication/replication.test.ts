@@ -2,12 +2,12 @@
 // records, and the data that the leader must retain for it.
 
 import { describe, expect, test } from 'bun:test'
-import type { LocalPartition } from '../../../src/core/replicas/held-partition.ts'
-import { CatchUpThrottle } from '../../../src/core/replication/catch-up-pace.ts'
+import type { LocalPartition } from '../../../src/core/replicas/local-partition.ts'
+import { CatchUpThrottle } from '../../../src/core/replication/catch-up-throttle.ts'
 import type { ReplicaMessage } from '../../../src/core/replication/fetch-codec.ts'
 import { FollowerFeed } from '../../../src/core/replication/follower-feed.ts'
 import { SimWorld } from '../../sim/world.ts'
-import { buildKeyedBatch } from '../log/keyed-twin.ts'
+import { buildKeyedBatch } from '../log/keyed-log-model.ts'
 import { createIdempotencyEntry } from '../partition/partition-bench.ts'
 import { ReplicaHost, ReplicationRig } from './replication-rig.ts'
 

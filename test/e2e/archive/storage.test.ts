@@ -5,7 +5,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ArchiveStatusView } from '../../../src/edge/api/archive/index.ts'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { CAN_SET_CLOCK, fakeClockEnvironment } from '../../support/set-clock.ts'
+import { CAN_SET_CLOCK, fakeClockEnvironment } from '../../support/fake-time.ts'
 import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from './archived-topic.ts'
 import {
   S3_TEST_BUCKET,

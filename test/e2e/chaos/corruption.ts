@@ -7,7 +7,7 @@ import type { TopicVerificationView } from '../../../src/edge/api/replication/in
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import type { ChaosFault } from './faults.ts'
 import { replicaFolder } from './replica-bytes.ts'
-import { CHAOS_TOPIC } from './stage.ts'
+import { CHAOS_TOPIC } from './chaos-cluster.ts'
 
 const REPAIR_TIMEOUT_MS = 40_000
 const RESTART_PROBABILITY = 0.5

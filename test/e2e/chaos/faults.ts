@@ -7,7 +7,7 @@ import type { SeededRandom } from '../soak/seeded-random.ts'
 import { corruptEveryReplica } from './corruption.ts'
 import { networkFaults } from './network-faults.ts'
 import { operatorFaults } from './operations.ts'
-import type { ChaosCluster } from './stage.ts'
+import type { ChaosCluster } from './chaos-cluster.ts'
 
 export interface ChaosFault {
   readonly kind: string

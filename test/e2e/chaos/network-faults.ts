@@ -2,8 +2,8 @@
 
 import type { SeededRandom } from '../soak/seeded-random.ts'
 import type { ChaosFault } from './faults.ts'
-import type { ChaosCluster } from './stage.ts'
-import { HEALTHY_LINK } from './wires.ts'
+import type { ChaosCluster } from './chaos-cluster.ts'
+import { HEALTHY_LINK } from './network-proxy.ts'
 
 type NetworkFaultInjector = (stage: ChaosCluster, one: number, other: number, random: SeededRandom) => string
 

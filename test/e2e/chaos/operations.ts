@@ -3,7 +3,7 @@
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import type { SeededRandom } from '../soak/seeded-random.ts'
 import type { ChaosFault } from './faults.ts'
-import { type ChaosCluster, CHAOS_TOPIC } from './stage.ts'
+import { type ChaosCluster, CHAOS_TOPIC } from './chaos-cluster.ts'
 
 const OPERATION_TIMEOUT_MS = 90_000
 const REPLICATION_FACTOR = 3

@@ -3,7 +3,7 @@
 
 import type { LogView } from '../soak/ledger.ts'
 import { parseSoakRecordId } from '../soak/record-value.ts'
-import type { BrokerUrlProvider } from '../soak/site.ts'
+import type { BrokerUrlProvider } from '../soak/restartable-broker.ts'
 
 interface PushMessage {
   op?: string

@@ -4,7 +4,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { batchBytesOf, lastOffsetOf } from '../../../src/core/record/index.ts'
-import type { ChaosCluster } from './stage.ts'
+import type { ChaosCluster } from './chaos-cluster.ts'
 
 /** Stops all brokers and returns a message for each replica that differs from the first replica of its partition. */
 export async function findReplicaDifferences(stage: ChaosCluster): Promise<string[]> {

@@ -8,9 +8,9 @@ import { readTopicIntoView } from '../soak/consumer.ts'
 import { findConsumerMismatches, type LogView, findLedgerViolations } from '../soak/ledger.ts'
 import { SeededRandom } from '../soak/seeded-random.ts'
 import { chooseFault } from './faults.ts'
-import { CHAOS_GROUP, ChaosWorkload } from './load.ts'
+import { CHAOS_GROUP, ChaosWorkload } from './workload.ts'
 import { findReplicaDifferences } from './replica-bytes.ts'
-import { ChaosCluster, CHAOS_TOPIC } from './stage.ts'
+import { ChaosCluster, CHAOS_TOPIC } from './chaos-cluster.ts'
 
 export interface ChaosOptions {
   /**

@@ -3,7 +3,7 @@
 // take effect much later.
 
 import type { SeededRandom } from '../soak/seeded-random.ts'
-import type { ChaosCluster } from './stage.ts'
+import type { ChaosCluster } from './chaos-cluster.ts'
 
 const TOPIC_NAMES = ['brief-a', 'brief-b']
 const RECORDS_MAX = 20

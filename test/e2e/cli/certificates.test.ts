@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { TestCertificateAuthority } from '../http/authority.ts'
+import { TestCertificateAuthority } from '../http/certificate-authority.ts'
 import { runShellScript } from '../../support/shell.ts'
 
 async function runHealthCommand(server: string, environment: Record<string, string> = {}): Promise<[number, string]> {

@@ -4,7 +4,7 @@ import { afterAll, expect, test } from 'bun:test'
 import { chmodSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
-import { TestCertificateAuthority } from '../http/authority.ts'
+import { TestCertificateAuthority } from '../http/certificate-authority.ts'
 
 const { folder, remove } = createScratchFolder('doctor')
 afterAll(remove)

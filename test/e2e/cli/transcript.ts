@@ -5,7 +5,7 @@ import { expect } from 'bun:test'
 import { mkdirSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
-import { startDeterministicProxy } from './steady-broker.ts'
+import { startDeterministicProxy } from './deterministic-proxy.ts'
 
 /** A topic name that does not fit in an 80-column table. */
 const LONG_TOPIC_NAME = 'returns.of-customers.in-the-north-and-the-west.that-wait-for-a-refund'

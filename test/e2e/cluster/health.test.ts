@@ -2,10 +2,10 @@
 
 import { expect, test } from 'bun:test'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { NetworkFaultProxy } from '../chaos/wires.ts'
+import { NetworkFaultProxy } from '../chaos/network-proxy.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { findFreePort } from '../../support/free-port.ts'
-import { CAN_SET_CLOCK, fakeClockEnvironment } from '../../support/set-clock.ts'
+import { CAN_SET_CLOCK, fakeClockEnvironment } from '../../support/fake-time.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
 

@@ -10,7 +10,7 @@ import { join } from 'node:path'
 import { BrokerProcess } from '../../support/broker-process.ts'
 import { FIRST_PRODUCER, KEYED, NUMBERED, numbersOf, picture, sent } from './golden/contents.ts'
 import { type Begun, shootAgain } from './golden/transactions.ts'
-import { CAN_SET_CLOCK, fakeClockEnvironment } from '../../support/set-clock.ts'
+import { CAN_SET_CLOCK, fakeClockEnvironment } from '../../support/fake-time.ts'
 
 const GOLDEN = join(import.meta.dir, 'golden')
 const folders: string[] = []

@@ -5,7 +5,7 @@ import { Glob } from 'bun'
 import { cpSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { readDocExample, readDocExampleOutput } from '../../support/documented.ts'
+import { readDocExample, readDocExampleOutput } from '../../support/doc-examples.ts'
 import { findFreePort } from '../../support/free-port.ts'
 import { runShellScript } from '../../support/shell.ts'
 

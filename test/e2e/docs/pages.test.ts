@@ -5,7 +5,7 @@ import axe from 'axe-core'
 import type { Browser } from 'playwright-core'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
-import { readDocExample } from '../../support/documented.ts'
+import { readDocExample } from '../../support/doc-examples.ts'
 
 const TEST_TIMEOUT_MS = 60_000
 const data = createScratchFolder('docs-pages')

@@ -4,7 +4,7 @@ import { afterAll, expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { readDocExample, readDocExampleOutput } from '../../support/documented.ts'
+import { readDocExample, readDocExampleOutput } from '../../support/doc-examples.ts'
 
 const { folder, remove } = createScratchFolder('python')
 const cleanups: (() => unknown)[] = []

@@ -10,7 +10,7 @@ import { join } from 'node:path'
 import { Producer } from '../../../src/client/index.ts'
 import { FaultyProxy } from '../../client/faulty-proxy.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { readMarkedDocSection } from '../../support/documented.ts'
+import { readMarkedDocSection } from '../../support/doc-examples.ts'
 import type { DeliveryWorkerOptions } from './delivery-worker.ts'
 
 const WORKER = join(import.meta.dir, 'delivery-worker.ts')

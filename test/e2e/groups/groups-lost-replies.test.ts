@@ -7,7 +7,7 @@ import { createScratchFolder, pollUntilTrue } from '../../support/broker-process
 import { LossyProxy, type ProxyFault } from '../../support/lossy-proxy.ts'
 import { GroupMember, ProcessedRecordLedger, type GroupMemberDeps } from '../soak/group-member.ts'
 import { SeededRandom } from '../soak/seeded-random.ts'
-import { RestartableBroker } from '../soak/site.ts'
+import { RestartableBroker } from '../soak/restartable-broker.ts'
 
 const PARTITIONS = 6
 const RECORDS_PER_PARTITION = 400

@@ -4,7 +4,7 @@ import { afterAll, expect, test } from 'bun:test'
 import { readFileSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { BrokerProcess, binaryPath, createScratchFolder } from '../../support/broker-process.ts'
-import { readDocExample } from '../../support/documented.ts'
+import { readDocExample } from '../../support/doc-examples.ts'
 import { runShellScript } from '../../support/shell.ts'
 
 const scratch = createScratchFolder('access')

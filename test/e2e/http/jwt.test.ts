@@ -8,7 +8,7 @@ import { generateApiKey } from '../../../src/edge/auth/index.ts'
 import { hostRandom } from '../../../src/edge/host/index.ts'
 import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { TestOidcIssuer } from './issuer.ts'
+import { TestOidcIssuer } from './oidc-issuer.ts'
 
 const WAIT_TIMEOUT_MS = 15_000
 

@@ -7,7 +7,7 @@ import { connect } from 'node:http2'
 import { join } from 'node:path'
 import { describe, expect, test } from 'bun:test'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { readDocExample } from '../../support/documented.ts'
+import { readDocExample } from '../../support/doc-examples.ts'
 import { findFreePort } from '../../support/free-port.ts'
 
 const WAIT_TIMEOUT_MS = 15_000

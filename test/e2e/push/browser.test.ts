@@ -6,8 +6,8 @@ import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import type { Browser, BrowserContext, Page } from 'playwright-core'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
-import { DisconnectingProxy } from '../../support/cut-proxy.ts'
-import { SUBSCRIBER_PAGE_HTML, type BrowserReceivedRecord } from './follow-page.ts'
+import { DisconnectingProxy } from '../../support/disconnecting-proxy.ts'
+import { SUBSCRIBER_PAGE_HTML, type BrowserReceivedRecord } from './subscriber-page.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
 const TEST_TIMEOUT_MS = 60_000

@@ -3,7 +3,7 @@
 
 import { afterEach, beforeEach, describe, expect, test } from 'bun:test'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { DisconnectingProxy } from '../../support/cut-proxy.ts'
+import { DisconnectingProxy } from '../../support/disconnecting-proxy.ts'
 import {
   type WebSocketLike,
   EventSourceSubscriber,

@@ -3,7 +3,7 @@
 
 import type { LogView } from './ledger.ts'
 import { parseSoakRecordId } from './record-value.ts'
-import type { BrokerUrlProvider } from './site.ts'
+import type { BrokerUrlProvider } from './restartable-broker.ts'
 
 interface FetchResponse {
   records: { partition: number; offset: number; value: unknown }[]

@@ -5,7 +5,7 @@
 // It follows the documented client rules: retry a request whose response was lost, and never abort after requesting a
 // commit.
 
-import { RetryingHttpClient } from './attempts.ts'
+import { RetryingHttpClient } from './retrying-client.ts'
 
 export interface HttpCopyWorkerOptions {
   readonly member: string

@@ -19,7 +19,7 @@ import {
   SequenceNumberProducer,
 } from './producers.ts'
 import { SeededRandom } from './seeded-random.ts'
-import { RestartableBroker } from './site.ts'
+import { RestartableBroker } from './restartable-broker.ts'
 
 export interface CrashSoakOptions {
   rounds: number

@@ -5,7 +5,7 @@
 import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { GroupMember, ProcessedRecordLedger, type GroupMemberDeps } from './group-member.ts'
 import { SeededRandom } from './seeded-random.ts'
-import { RestartableBroker } from './site.ts'
+import { RestartableBroker } from './restartable-broker.ts'
 
 export interface GroupChurnOptions {
   seed: number

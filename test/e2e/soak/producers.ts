@@ -3,11 +3,11 @@
 
 import { BatchBuilder, RecordSpans } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { attemptProduce, type ProduceAttemptOutcome } from './attempt.ts'
+import { attemptProduce, type ProduceAttemptOutcome } from './produce-attempt.ts'
 import type { AckedOffsetRange, ProducerLedger } from './ledger.ts'
 import { buildSoakJsonValue, soakRecordKeyOf, buildSoakTextValue } from './record-value.ts'
 import type { SeededRandom } from './seeded-random.ts'
-import type { BrokerUrlProvider } from './site.ts'
+import type { BrokerUrlProvider } from './restartable-broker.ts'
 
 export interface SoakProducerDeps {
   site: BrokerUrlProvider

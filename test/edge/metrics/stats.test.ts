@@ -3,7 +3,7 @@
 
 import { expect, test } from 'bun:test'
 import { estimateHistogramQuantile } from '../../../src/edge/metrics/stats/broker-series.ts'
-import { TimeSeriesRing, MultiResolutionTimeSeries } from '../../../src/edge/metrics/stats/ring.ts'
+import { TimeSeriesRing, MultiResolutionTimeSeries } from '../../../src/edge/metrics/stats/time-series-ring.ts'
 
 test('a ring buffer retains the latest samples and reports NaN for missed intervals', () => {
   const ring = new TimeSeriesRing(['a', 'b'], 10, 3)

@@ -3,9 +3,9 @@
 import { expect, test } from 'bun:test'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SharedFeed, type FeedMember } from '../../../src/edge/push/feed/feed.ts'
-import { SharedFeedRegistry } from '../../../src/edge/push/feed/feeds.ts'
-import { type OpenedPushSession, openPushSession } from '../../../src/edge/push/opening.ts'
-import { ChunkDraftPool, type ChunkReaderStep, ChunkReader } from '../../../src/edge/push/feed/unit-reader.ts'
+import { SharedFeedRegistry } from '../../../src/edge/push/feed/feed-registry.ts'
+import { type OpenedPushSession, openPushSession } from '../../../src/edge/push/open-subscription.ts'
+import { ChunkDraftPool, type ChunkReaderStep, ChunkReader } from '../../../src/edge/push/feed/chunk-reader.ts'
 import { Problem, RecordsJsonWriter } from '../../../src/edge/wire/index.ts'
 import { PushRig } from './push-rig.ts'
 

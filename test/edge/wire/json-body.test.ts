@@ -2,7 +2,7 @@ import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { limits } from '../../../src/core/base/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { readJsonBody } from '../../../src/edge/wire/bodies/records-in.ts'
+import { readJsonBody } from '../../../src/edge/wire/bodies/body-parsers.ts'
 import { RecordList } from './record-list.ts'
 
 const encoder = new TextEncoder()

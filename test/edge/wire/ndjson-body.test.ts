@@ -9,7 +9,7 @@ import {
   NdjsonValueParser,
   parseJsonPointer,
   RecordParameters,
-} from '../../../src/edge/wire/bodies/records-in.ts'
+} from '../../../src/edge/wire/bodies/body-parsers.ts'
 import { RecordList } from './record-list.ts'
 
 const encoder = new TextEncoder()

@@ -6,7 +6,7 @@ import {
   readRawBody,
   RecordParameters,
   RawLineParser,
-} from '../../../src/edge/wire/bodies/records-in.ts'
+} from '../../../src/edge/wire/bodies/body-parsers.ts'
 import { RecordList } from './record-list.ts'
 
 const encoder = new TextEncoder()

@@ -3,7 +3,7 @@
 
 import { readVarint, varintEnd } from '../../../src/core/base/index.ts'
 import { NO_TIMESTAMP, RecordAttribute, type RecordSpans } from '../../../src/core/record/index.ts'
-import type { RecordSink } from '../../../src/edge/wire/bodies/records-in.ts'
+import type { RecordSink } from '../../../src/edge/wire/bodies/body-parsers.ts'
 
 export interface CapturedRecord {
   key?: string

@@ -12,7 +12,7 @@ import {
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { encodeHeaders } from '../../../src/edge/wire/bodies/record-headers.ts'
 import { ByteWriter } from '../../../src/edge/wire/json/byte-writer.ts'
-import { RecordsJsonWriter, type RecordsWriteOptions } from '../../../src/edge/wire/json/records-out.ts'
+import { RecordsJsonWriter, type RecordsWriteOptions } from '../../../src/edge/wire/json/records-json-writer.ts'
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })

@@ -4,7 +4,7 @@ import type { TopicId } from '../../../src/core/base/index.ts'
 import type { ProduceRequest } from '../../../src/core/produce/index.ts'
 import type { DecodedTestRecord } from '../../support/broker-rig.ts'
 import { GuaranteeLedger } from '../broker/ledger.ts'
-import type { ReplicationInvariantChecker } from './watch.ts'
+import type { ReplicationInvariantChecker } from './replication-checker.ts'
 
 export class ClusterLedger extends GuaranteeLedger {
   /** By "<topic id>/<partition>": the offset after the last acknowledged record. */

@@ -9,14 +9,14 @@ import { createSimClients, type SimBrokerClient, type SimClientContext } from '.
 import { SimRandom } from '../random.ts'
 import { SimWorld } from '../world.ts'
 import { ClusterLedger } from './cluster-ledger.ts'
-import { ApiKeyClients } from './key-holders.ts'
+import { ApiKeyClients } from './api-key-clients.ts'
 import { SimPeerNetwork } from './links.ts'
-import { createGroupClients } from './members.ts'
+import { createGroupClients } from './group-clients.ts'
 import { ClusterNemesis } from './nemesis.ts'
-import { QueueExpiryClients } from './expirers.ts'
-import { QueueClients } from './receivers.ts'
-import { ConvergenceChecker } from './rest.ts'
-import { ScheduleClients } from './schedulers.ts'
+import { QueueExpiryClients } from './expiry-clients.ts'
+import { QueueClients } from './queue-clients.ts'
+import { ConvergenceChecker } from './convergence.ts'
+import { ScheduleClients } from './schedule-clients.ts'
 import { type SimBrokerEnvironment, type SimBrokerProcess, SimBroker } from './sim-broker.ts'
 import {
   type ClusterSwarmConfig,
@@ -24,9 +24,9 @@ import {
   type ClusterFaultKind,
   type RequiredWorkloads,
 } from './swarm.ts'
-import { TransactionClients } from './transactors.ts'
-import { RoamingCursorReader } from './wanderers.ts'
-import { ClusterInvariantError, ReplicationInvariantChecker } from './watch.ts'
+import { TransactionClients } from './transaction-clients.ts'
+import { RoamingCursorReader } from './roaming-reader.ts'
+import { ClusterInvariantError, ReplicationInvariantChecker } from './replication-checker.ts'
 
 export interface ClusterSimResult {
   readonly seed: number

@@ -20,7 +20,7 @@ import { type StateMachine, StateMachineRuntime, type SubmitResult } from '../..
 import type { SimClock } from '../clock.ts'
 import type { SimRandom } from '../random.ts'
 import type { GroupInvariantChecker } from './checker.ts'
-import { SimStateLog, SimStateLogStorage } from './sim-journal.ts'
+import { SimStateLog, SimStateLogStorage } from './sim-state-log.ts'
 
 class SimTopics implements GroupTopicLookup {
   readonly named = new Map<string, { id: TopicId; partitions: number[] }>()

@@ -6,7 +6,7 @@ import { SimPacketNetwork } from '../network.ts'
 import { SimRandom } from '../random.ts'
 import { SimWorld } from '../world.ts'
 import { RaftInvariantChecker } from './checker.ts'
-import { formatRaftMessage } from './describe.ts'
+import { formatRaftMessage } from './format-message.ts'
 import { type RaftPacket, SimRaftReplica, type RaftReplicaEnvironment } from './sim-replica.ts'
 import type { RaftSwarmConfig } from './swarm.ts'
 

@@ -48,7 +48,7 @@ import type { SealedSegment } from '../segment-set.ts'
 import { Segment } from '../segment.ts'
 import { BatchWindowReader } from './batch-windows.ts'
 import { CompactedSegmentWriter } from './compacted-file.ts'
-import { type CleanerCheckpointFields, NO_DELETE_HORIZON } from './compaction-mark.ts'
+import { type CleanerCheckpointFields, NO_DELETE_HORIZON } from './cleaner-checkpoint.ts'
 import { KeyOffsetMap } from './latest-offsets.ts'
 import { compactingPath } from './segment-swap.ts'
 

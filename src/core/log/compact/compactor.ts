@@ -6,13 +6,13 @@
 // A failed compaction is retried with exponential backoff.
 
 import { assert, limits } from '../../base/index.ts'
-import type { LogCorruption } from '../damage.ts'
+import type { LogCorruption } from '../corruption.ts'
 import type { LogConfig } from '../log-config.ts'
 import type { LogContext } from '../log-context.ts'
 import type { LogReader } from '../read/log-reader.ts'
 import type { SealedSegment, SegmentSet } from '../segment-set.ts'
 import type { Segment } from '../segment.ts'
-import { type CleanerCheckpointFields, CleanerCheckpoint, NO_DELETE_HORIZON } from './compaction-mark.ts'
+import { type CleanerCheckpointFields, CleanerCheckpoint, NO_DELETE_HORIZON } from './cleaner-checkpoint.ts'
 import { type CompactionTarget, Compaction, type CompactionOutcome, isDeleteHorizonTooFar } from './compaction.ts'
 
 const RETRY_MS_MIN = 60_000

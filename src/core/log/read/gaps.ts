@@ -1,7 +1,7 @@
 // Finds offsets that are missing between adjacent segments. This runs if the number of segments differs from the count
 // in the recovery checkpoint.
 
-import type { LogCorruption } from '../damage.ts'
+import type { LogCorruption } from '../corruption.ts'
 import type { SegmentSet } from '../segment-set.ts'
 import type { LogReader } from './log-reader.ts'
 

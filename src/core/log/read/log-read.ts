@@ -3,7 +3,7 @@
 import type { Lent } from '../../base/index.ts'
 import type { Clock, Codec } from '../../ports/index.ts'
 import type { ReadBuffer } from '../../volume/index.ts'
-import type { LogCorruption } from '../damage.ts'
+import type { LogCorruption } from '../corruption.ts'
 import type { SegmentSet } from '../segment-set.ts'
 
 export type LogReadResult =

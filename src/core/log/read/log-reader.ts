@@ -25,7 +25,7 @@ import type { Segment } from '../segment.ts'
 import { INDEX_INTERVAL_BYTES } from '../sparse-index.ts'
 import type { BorrowedLogReadResult, LogReadResult, ReadSource, ReadContext, BatchVisitor } from './log-read.ts'
 import { rebuildIndex } from './index-rebuild.ts'
-import { type SegmentBatchPosition, ReadPositionCache } from './read-ends.ts'
+import { type SegmentBatchPosition, ReadPositionCache } from './read-position-cache.ts'
 
 const NO_BYTES = new Uint8Array(0)
 const LENT: BorrowedLogReadResult = { kind: 'lent' }

@@ -3,7 +3,7 @@
 
 import type { Codec } from '../../ports/index.ts'
 import { baseOffsetOf, BATCH_HEADER_BYTES, isLeaderHeaderIntact, leaderEpochOf } from '../../record/index.ts'
-import type { RecoveryCheckpointFields } from '../durable-mark.ts'
+import type { RecoveryCheckpointFields } from '../recovery-checkpoint.ts'
 import type { LeaderEpochCache } from '../epochs.ts'
 import type { SegmentSet } from '../segment-set.ts'
 import type { Segment } from '../segment.ts'

@@ -3,11 +3,11 @@
 // that ends at 0 would appear empty.
 
 import type { Codec, Disk } from '../../ports/index.ts'
-import { RecoveryCheckpoint } from '../durable-mark.ts'
+import { RecoveryCheckpoint } from '../recovery-checkpoint.ts'
 import { LeaderEpochCache } from '../epochs.ts'
 import { emptyLogPoint } from '../log-point.ts'
 import { SegmentSet } from '../segment-set.ts'
-import { TruncationFlag } from './cut-note.ts'
+import { TruncationFlag } from './truncation-flag.ts'
 import type { RecoveredLogState } from './recovery.ts'
 
 export function createOfflineLogState(

@@ -16,10 +16,10 @@
 import { DiskError, type DiskFile } from '../../ports/index.ts'
 import { appendedAtOf, baseOffsetOf, batchBytesOf, lastOffsetOf, leaderEpochOf } from '../../record/index.ts'
 import { clearJournalLosses, type JournalDataLoss, readJournalLosses } from '../../volume/index.ts'
-import { CleanerCheckpoint } from '../compact/compaction-mark.ts'
+import { CleanerCheckpoint } from '../compact/cleaner-checkpoint.ts'
 import { finishInterruptedSwaps } from '../compact/segment-swap.ts'
-import type { LogCorruption } from '../damage.ts'
-import { RecoveryCheckpoint, type RecoveryCheckpointFields } from '../durable-mark.ts'
+import type { LogCorruption } from '../corruption.ts'
+import { RecoveryCheckpoint, type RecoveryCheckpointFields } from '../recovery-checkpoint.ts'
 import { LeaderEpochCache } from '../epochs.ts'
 import { movePointToNewSegment, emptyLogPoint, type LogPoint, buildCheckpointFields } from '../log-point.ts'
 import type { LogContext } from '../log-context.ts'
@@ -33,7 +33,7 @@ import {
   walkBatches,
   type BatchWalkResult,
 } from '../batch-walk.ts'
-import { TruncationFlag } from './cut-note.ts'
+import { TruncationFlag } from './truncation-flag.ts'
 import { finishTruncation } from './truncation.ts'
 import { rebuildEpochs } from './epoch-rebuild.ts'
 

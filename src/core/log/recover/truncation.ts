@@ -3,7 +3,7 @@
 
 import type { DiskFile } from '../../ports/index.ts'
 import type { GroupCommit } from '../../volume/index.ts'
-import type { RecoveryCheckpoint, RecoveryCheckpointFields } from '../durable-mark.ts'
+import type { RecoveryCheckpoint, RecoveryCheckpointFields } from '../recovery-checkpoint.ts'
 import type { LeaderEpochCache } from '../epochs.ts'
 import { movePointToNewSegment } from '../log-point.ts'
 import type { SegmentSet } from '../segment-set.ts'

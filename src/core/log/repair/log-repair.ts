@@ -5,7 +5,7 @@
 
 import { DiskError } from '../../ports/index.ts'
 import { StorageRefusal } from '../../volume/index.ts'
-import type { LogCorruption } from '../damage.ts'
+import type { LogCorruption } from '../corruption.ts'
 import type { LogContext } from '../log-context.ts'
 import { rebuildIndex } from '../read/index-rebuild.ts'
 import type { SegmentSet } from '../segment-set.ts'

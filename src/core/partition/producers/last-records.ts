@@ -4,7 +4,7 @@
 import type { Log } from '../../log/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import { recordCountOf, RecordReader } from '../../record/index.ts'
-import type { HiddenBatchPredicate } from '../transactions/shown-batches.ts'
+import type { HiddenBatchPredicate } from '../transactions/visible-batches.ts'
 
 const WINDOW_GROWTH_FACTOR = 4
 

@@ -5,7 +5,7 @@ import { type TopicId, unreachable } from '../../base/index.ts'
 import { type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
 import type { QueueCommand, QueueName, QueueReply, QueueView } from './commands.ts'
 import { type QueueDecision, rejectQueueCommand } from './decision.ts'
-import { decidePutQueue, decideDeleteQueue, queuePartitionTombstones } from './making.ts'
+import { decidePutQueue, decideDeleteQueue, queuePartitionTombstones } from './lifecycle.ts'
 import { QueueState } from './queue.ts'
 import type { QueueRecord } from './records.ts'
 import {
@@ -14,7 +14,7 @@ import {
   decideSettleReceipts,
   decideQueueTimerExpiry,
 } from './settling.ts'
-import { decideLeaseRecords } from './taking.ts'
+import { decideLeaseRecords } from './leasing.ts'
 
 export interface QueueMachineOptions {
   readonly topics: QueueTopicLookup

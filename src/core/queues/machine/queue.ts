@@ -5,7 +5,7 @@
 import { isBugInjected, limits } from '../../base/index.ts'
 import type { TimerChange } from '../../machine/index.ts'
 import type { UnacknowledgedState, QueueCommand, QueueName, QueuePartitionPosition, QueueView } from './commands.ts'
-import { KeyOrderIndex } from './key-lines.ts'
+import { KeyOrderIndex } from './key-order-index.ts'
 import {
   OFFSETS_PER_QUEUE_BLOCK,
   type QueueBlockRecord,

@@ -10,7 +10,7 @@ import type {
   QueueSettlement,
 } from './commands.ts'
 import type { QueueDecision } from './decision.ts'
-import { UnacknowledgedDraft } from './held-draft.ts'
+import { UnacknowledgedDraft } from './unacknowledged-draft.ts'
 import { isLeaseForPartition } from './lease-name.ts'
 import { isAwaitingDeadLetterCopy, deadGroupLeaseName, type QueueState } from './queue.ts'
 import type { UnacknowledgedRecord } from './records.ts'

@@ -1,7 +1,7 @@
 // Raft timeouts in ticks and limits in bytes. The driver sets the tick duration, and the defaults assume 50 ms.
 
 import { assert } from '../../base/index.ts'
-import type { InjectedRaftBug } from './planted.ts'
+import type { InjectedRaftBug } from './injected-bugs.ts'
 
 export interface RaftOptions {
   /** The minimum election timeout. Each actual timeout is chosen randomly from [electionTicks, 2 × electionTicks). */

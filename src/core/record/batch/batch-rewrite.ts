@@ -17,7 +17,7 @@ import {
   recordsBytesOf,
   assignLeaderHeader,
 } from './batch.ts'
-import { isWithinInflationLimits } from './inflation.ts'
+import { isWithinInflationLimits } from './decompression.ts'
 
 export interface ProducerSequence {
   readonly producerId: number

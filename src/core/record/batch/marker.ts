@@ -4,7 +4,7 @@
 
 import { writeU16, writeU32, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
-import { type BatchValidationError, batchStructureError } from './batch-fault.ts'
+import { type BatchValidationError, batchStructureError } from './batch-error.ts'
 import {
   attributesOf,
   BATCH_HEADER_BYTES,

@@ -18,7 +18,7 @@
 import { limits, readI64, readU16, readU32, readU64, writeU32, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import { BATCH_HEADER_BYTES, batchBytesOf, metaBytesOf } from '../batch/batch.ts'
-import { type BatchValidationError, batchStructureError, batchVersionError } from '../batch/batch-fault.ts'
+import { type BatchValidationError, batchStructureError, batchVersionError } from '../batch/batch-error.ts'
 import { validateSharedHeaders } from './shared-headers.ts'
 import type { TagTable } from './tag-table.ts'
 

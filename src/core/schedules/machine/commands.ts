@@ -2,7 +2,7 @@
 // is its unique sequence number in the state machine's log.
 
 import type { TopicId } from '../../base/index.ts'
-import type { ScheduledPart } from './new-scheduled.ts'
+import type { ScheduledPart } from './scheduled-record-buffer.ts'
 import type { CronChanged, Ended, TargetChanged, TargetName } from './records.ts'
 
 /** Stores records atomically. A record replaces any pending record with the same id. */

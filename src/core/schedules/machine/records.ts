@@ -19,7 +19,7 @@ import {
   type StoredRunVisitor,
 } from '../../machine/index.ts'
 import { RecordSpans } from '../../record/index.ts'
-import { NO_DELAY, ScheduledPart } from './new-scheduled.ts'
+import { NO_DELAY, ScheduledPart } from './scheduled-record-buffer.ts'
 import { isScheduled, readScheduled, scheduledFields } from './scheduled-record.ts'
 import { decodeSnapshotRecord, encodeSnapshotRecord, type SnapshotRecord } from './snapshot-records.ts'
 

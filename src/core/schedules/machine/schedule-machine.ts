@@ -21,8 +21,8 @@ import type {
 } from './commands.ts'
 import { Crons } from './crons.ts'
 import type { DuePiece } from './due-wheel.ts'
-import type { NamedPlace } from './named-places.ts'
-import { type PlacePage, PlaceSet } from './place-set.ts'
+import type { NamedPlace } from './scheduled-id-index.ts'
+import { type PlacePage, PlaceSet } from './position-set.ts'
 import type { Ended, Scheduled, ScheduleRecord, TargetChanged, TargetName } from './records.ts'
 import { TopicSchedule } from './topic-schedule.ts'
 

@@ -30,7 +30,7 @@ import {
   RecordSpans,
   writeRecord,
 } from '../../record/index.ts'
-import { NewScheduled, NO_DELAY, type SpareParts } from './new-scheduled.ts'
+import { NewScheduled, NO_DELAY, type SpareParts } from './scheduled-record-buffer.ts'
 
 export interface ScheduledFields {
   readonly topicId: TopicId

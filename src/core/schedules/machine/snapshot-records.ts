@@ -8,8 +8,8 @@
 import { isTopicId, readU64, type TopicId, writeU64 } from '../../base/index.ts'
 import { type StoredRecord, UnreadableRecordError } from '../../machine/index.ts'
 import type { DuePiece } from './due-wheel.ts'
-import type { NamedPlace } from './named-places.ts'
-import type { PlacePage } from './place-set.ts'
+import type { NamedPlace } from './scheduled-id-index.ts'
+import type { PlacePage } from './position-set.ts'
 
 export type SnapshotRecord =
   | { readonly kind: 'waiting-places'; readonly page: PlacePage }

@@ -3,7 +3,7 @@
 
 import type { TopicId } from '../../base/index.ts'
 import { DueWheel } from './due-wheel.ts'
-import { NamedPlaces } from './named-places.ts'
+import { NamedPlaces } from './scheduled-id-index.ts'
 import type { TargetChanged } from './records.ts'
 
 export class TopicSchedule {

@@ -4,7 +4,7 @@
 import { UNUSABLE_FOLDER_ADVICE } from '../storage-refusal.ts'
 import { type Codec, DiskError, type DiskFile } from '../../ports/index.ts'
 import { JOURNAL_BLOCK_BYTES, declaredEntryBytesAt, decodeJournalEntry, type JournalEntry } from './entry.ts'
-import { findUnoccupiedBlocks, type LostWrite, findLostWrites } from './hole.ts'
+import { findUnoccupiedBlocks, type LostWrite, findLostWrites } from './lost-entries.ts'
 
 /** File position of the first half, after the two header slots. */
 export const JOURNAL_HALVES_POSITION = 2 * JOURNAL_BLOCK_BYTES

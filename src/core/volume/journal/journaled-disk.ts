@@ -18,7 +18,7 @@
 import { assert, SerialExecutor } from '../../base/index.ts'
 import type { Disk, DiskFile } from '../../ports/index.ts'
 import type { JournalItem } from './entry.ts'
-import { JournaledRanges } from './holdings.ts'
+import { JournaledRanges } from './journaled-ranges.ts'
 import { type JournalDependencies, openJournal } from './opening.ts'
 import type { JournalHalf, WriteAheadJournal } from './journal.ts'
 import { JournaledFileState, JournaledFile } from './journaled-file.ts'

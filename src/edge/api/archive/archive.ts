@@ -11,7 +11,7 @@ import {
   ArchiveVerifyResultSchema,
   type ArchiveVerifyResultView,
   ArchiveVerifyRequestSchema,
-} from './archive-shapes.ts'
+} from './schemas.ts'
 import { Problem, parseJsonWithSchema } from '../../wire/index.ts'
 import {
   jsonResponse,

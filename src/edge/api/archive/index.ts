@@ -1,2 +1,2 @@
-export type { ArchiveStatusView, ArchiveRestoreProgressView, ArchiveVerifyResultView } from './archive-shapes.ts'
+export type { ArchiveStatusView, ArchiveRestoreProgressView, ArchiveVerifyResultView } from './schemas.ts'
 export { archiveOperations } from './archive.ts'

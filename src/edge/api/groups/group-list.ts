@@ -5,7 +5,7 @@ import { z } from '@hono/zod-openapi'
 import type { GroupsRefusal } from '../../../core/groups/index.ts'
 import { GROUP_SORT_ORDERS, GroupListSchema, type GroupListView } from './schemas.ts'
 import { Problem } from '../../wire/index.ts'
-import { groupRefusalToProblem } from './group-refusal.ts'
+import { groupRefusalToProblem } from './group-problems.ts'
 import {
   jsonResponse,
   problemResponse,

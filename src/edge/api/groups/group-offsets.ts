@@ -23,7 +23,7 @@ import {
   parseStartParameter,
   TopicName,
 } from '../../wire/index.ts'
-import { memberRefusalToProblem } from './group-refusal.ts'
+import { memberRefusalToProblem } from './group-problems.ts'
 import type { Caller } from '../../auth/index.ts'
 import {
   jsonResponse,

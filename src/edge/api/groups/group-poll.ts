@@ -9,7 +9,7 @@ import { CURSOR_SPANS_LEVEL } from '../../../core/cluster/index.ts'
 import { parseCursorCommits, withoutDeletedPartitions } from './group-commits.ts'
 import { fetchSessionCursor, parseOwnedTransactionId, Problem, refusalToProblem } from '../../wire/index.ts'
 import { isMembership, formatMemberStatusJson } from './group-views.ts'
-import { memberRefusalToProblem } from './group-refusal.ts'
+import { memberRefusalToProblem } from './group-problems.ts'
 import {
   bodyResponse,
   jsonTextResponse,

@@ -21,7 +21,7 @@ import {
   GroupSchema,
 } from './schemas.ts'
 import { groupView, isMembership, membershipView } from './group-views.ts'
-import { groupRefusalToProblem, memberRefusalToProblem, retryRefusalToProblem } from './group-refusal.ts'
+import { groupRefusalToProblem, memberRefusalToProblem, retryRefusalToProblem } from './group-problems.ts'
 import {
   jsonResponse,
   problemResponse,

@@ -1,6 +1,6 @@
-export { toDeliveryOutput, writeQueueRecords } from './queue-records-out.ts'
+export { toDeliveryOutput, writeQueueRecords } from './queue-record-writer.ts'
 export { peekQueue, receiveFromQueue } from './queue-records.ts'
-export { queueRefusalToProblem } from './queue-refusal.ts'
+export { queueRefusalToProblem } from './queue-problems.ts'
 export { queueOperations } from './queues.ts'
 export { formatLeaseToken, parseReceipts, formatReceipt } from './receipt.ts'
 export {

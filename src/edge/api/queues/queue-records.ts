@@ -4,10 +4,10 @@
 import { limits } from '../../../core/base/index.ts'
 import type { QueueDelivery, QueuesRefusal, QueueReceiveRequest } from '../../../core/queues/index.ts'
 import type { Caller } from '../../auth/index.ts'
-import { toDeliveryOutput, writeQueueRecords } from './queue-records-out.ts'
+import { toDeliveryOutput, writeQueueRecords } from './queue-record-writer.ts'
 import { UNACKNOWLEDGED_STATES } from './schemas.ts'
 import { Problem } from '../../wire/index.ts'
-import { queueRefusalToProblem } from './queue-refusal.ts'
+import { queueRefusalToProblem } from './queue-problems.ts'
 import {
   type RouteParams,
   problemResponse,

@@ -10,7 +10,7 @@ import {
   parseStartParameter,
   type ProblemCode,
 } from '../../wire/index.ts'
-import { queueRefusalToProblem } from './queue-refusal.ts'
+import { queueRefusalToProblem } from './queue-problems.ts'
 import {
   QueueAckRequestSchema,
   QueueDeletedSchema,

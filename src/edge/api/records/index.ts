@@ -4,13 +4,13 @@ export {
   negotiateFetchFormat,
   parseReadUncommitted,
 } from './fetch/fetch-call.ts'
-export { FetchResponseBuilder } from './fetch/fetch-gathering.ts'
-export { FetchWaiter, authorizeFetchSession } from './fetch/fetch-patience.ts'
-export { fetchPositionHeaders, formatFetchPositionJson, refusalIfAllPartitionsFailed } from './fetch/fetch-place.ts'
+export { FetchResponseBuilder } from './fetch/fetch-response-builder.ts'
+export { FetchWaiter, authorizeFetchSession } from './fetch/fetch-waiter.ts'
+export { fetchPositionHeaders, formatFetchPositionJson, refusalIfAllPartitionsFailed } from './fetch/fetch-position.ts'
 export { searchRecords } from './fetch/fetch-search.ts'
 export { fetchRecordValue } from './fetch/fetch-value.ts'
 export { REMOTE_FETCH_TIMEOUT_MS, fetchBatches, fetchRecords, estimateFetchResponseBytes } from './fetch/fetch.ts'
 export { prefersEventStream, parseEventStreamRequest } from './fetch/stream-call.ts'
-export { IDEMPOTENCY_REPLAYED_HEADERS } from './produce/produce-answer.ts'
+export { IDEMPOTENCY_REPLAYED_HEADERS } from './produce/produce-response.ts'
 export { produceBatches } from './produce/produce-batches.ts'
 export { produceRecords } from './produce/produce.ts'

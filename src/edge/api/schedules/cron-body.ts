@@ -20,7 +20,7 @@ import {
   bodyErrorToProblem,
   parseJsonWithSchema,
 } from '../../wire/index.ts'
-import { CronPutRequestSchema } from './cron-shapes.ts'
+import { CronPutRequestSchema } from './cron-schemas.ts'
 
 export interface ParsedCronSchedule {
   readonly topic: string

@@ -12,11 +12,11 @@ import {
   CronPutOpenApiSchema,
   CronScheduleSchema,
   formatCronScheduleJson,
-} from './cron-shapes.ts'
+} from './cron-schemas.ts'
 import { type ParsedCronSchedule, parseCronBody } from './cron-body.ts'
 import { iterateJsonArray, Problem, type ProblemCode, refusalToProblem, RecordsJsonWriter } from '../../wire/index.ts'
-import { PLACEHOLDER_TOPIC_ID } from './trial-session.ts'
-import { scheduleRefusalToProblem } from './schedule-refusal.ts'
+import { PLACEHOLDER_TOPIC_ID } from './dry-run-session.ts'
+import { scheduleRefusalToProblem } from './schedule-problems.ts'
 import type { Caller } from '../../auth/index.ts'
 import {
   jsonResponse,

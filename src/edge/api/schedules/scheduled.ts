@@ -8,10 +8,10 @@ import {
   parseScheduledPageToken,
   parseScheduledId,
   formatScheduledRecordJson,
-} from './scheduled-out.ts'
+} from './scheduled-format.ts'
 import { Problem, type ProblemCode, parseTimeParam, RecordsJsonWriter, TimeTextSchema } from '../../wire/index.ts'
-import { scheduleRefusalToProblem } from './schedule-refusal.ts'
-import { ScheduledCancelledSchema, ScheduledListSchema, ScheduledRecordSchema } from './scheduled-shapes.ts'
+import { scheduleRefusalToProblem } from './schedule-problems.ts'
+import { ScheduledCancelledSchema, ScheduledListSchema, ScheduledRecordSchema } from './scheduled-schemas.ts'
 import {
   jsonResponse,
   jsonTextResponse,

@@ -14,9 +14,9 @@ import {
   QUIET_OPTION,
 } from '../output.ts'
 import { parseDurationOption } from '../duration.ts'
-import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../remote.ts'
+import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../api-client.ts'
 import { padWithRandomHex } from './filler.ts'
-import { DeliveryTracker, createTopicReader, createQueueReceiver, type ReceiveValues } from './journey.ts'
+import { DeliveryTracker, createTopicReader, createQueueReceiver, type ReceiveValues } from './delivery-tracker.ts'
 import { LatencyHistogram } from './latencies.ts'
 import {
   type BenchReport,

@@ -15,7 +15,7 @@ import {
   ProgressDisplay,
   QUIET_OPTION,
 } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../remote.ts'
+import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../api-client.ts'
 
 interface Options {
   server: string

@@ -4,7 +4,7 @@
 import { type Command, InvalidArgumentError } from 'commander'
 import type { BrokerListView, ClusterView, HealthReportView, UpgradeView, VotersView } from '../../wire/index.ts'
 import { print, printJson, printTable } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../remote.ts'
+import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../api-client.ts'
 import { addHealthCommand } from '../operate/health.ts'
 import { addRecoverQuorumCommand } from './recover-quorum.ts'
 import { addReplicaCommands, parseBrokerId } from './replicas.ts'

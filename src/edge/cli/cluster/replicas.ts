@@ -15,8 +15,8 @@ import type {
 import type { TopicView } from '../../wire/index.ts'
 import { parseDurationOption } from '../duration.ts'
 import { UsageError, print, printJson, printTable, QUIET_OPTION } from '../output.ts'
-import { BrokerResponseError, ApiClient } from '../remote.ts'
-import { formatReassignmentProgress, waitForReassignments } from './moving.ts'
+import { BrokerResponseError, ApiClient } from '../api-client.ts'
+import { formatReassignmentProgress, waitForReassignments } from './reassignment-progress.ts'
 
 interface Options {
   server: string

@@ -5,8 +5,8 @@ import type { Command } from 'commander'
 import type { GroupListView, OffsetResetView, GroupDetailsView, OffsetsDeletedView } from '../../api/groups/index.ts'
 import { confirmByTypingName, YES_OPTION } from '../confirm.ts'
 import { formatAge, UsageError, print, printJson, printTable, type TableData } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../remote.ts'
-import { parseNonNegativeIntegerOption } from '../whole-number.ts'
+import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../api-client.ts'
+import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 
 interface GroupOptions {
   server: string

@@ -3,8 +3,8 @@
 
 import type { BrokerListView, HealthReportView } from '../../wire/index.ts'
 import { CommandError } from '../output.ts'
-import type { ApiClient } from '../remote.ts'
-import type { DoctorCheck } from './machine-checks.ts'
+import type { ApiClient } from '../api-client.ts'
+import type { DoctorCheck } from './host-checks.ts'
 
 const SKEW_MS_MAX = 500
 const REQUEST_TIMEOUT_MS = 5_000

@@ -7,10 +7,10 @@ import { dirname } from 'node:path'
 import { type Command, Option } from 'commander'
 import type { BrokerListView, EventListView } from '../../wire/index.ts'
 import { formatAge, formatBytes, CommandError, UsageError, print } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../remote.ts'
+import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../api-client.ts'
 import { runDiagnostics } from './doctor.ts'
 import { parseDurationOption } from '../duration.ts'
-import { NameHasher } from './hidden-names.ts'
+import { NameHasher } from './name-hasher.ts'
 
 interface BundleOptions extends ApiClientOptions {
   output: string

@@ -5,10 +5,16 @@
 import type { Command } from 'commander'
 import type { HealthReportView } from '../../wire/index.ts'
 import { CommandError, EXIT_CODES, print, printJson, formatTable, tableWidthMax } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL, LOCAL_BROKER_URL } from '../remote.ts'
+import {
+  KEY_FILE_OPTION,
+  ApiClient,
+  type ApiClientOptions,
+  DEFAULT_SERVER_URL,
+  LOCAL_BROKER_URL,
+} from '../api-client.ts'
 import { runBrokerChecks } from './broker-checks.ts'
 import { formatHealthReport } from './health.ts'
-import { type DoctorCheck, runDataDirectoryChecks, runHostChecks } from './machine-checks.ts'
+import { type DoctorCheck, runDataDirectoryChecks, runHostChecks } from './host-checks.ts'
 import { runSettingsChecks } from './settings-checks.ts'
 
 interface DoctorOptions extends ApiClientOptions {

@@ -5,7 +5,7 @@ import type { Command } from 'commander'
 import { escapeControlChars } from '../../../core/base/index.ts'
 import type { FindingView, HealthReportView } from '../../wire/index.ts'
 import { CommandError, EXIT_CODES, print, printJson, warn } from '../output.ts'
-import { ApiClient, type ApiClientOptions } from '../remote.ts'
+import { ApiClient, type ApiClientOptions } from '../api-client.ts'
 import { parseDurationOption } from '../duration.ts'
 
 interface HealthOptions extends ApiClientOptions {

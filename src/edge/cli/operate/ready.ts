@@ -3,7 +3,7 @@
 
 import type { Command } from 'commander'
 import { CommandError, EXIT_CODES } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../remote.ts'
+import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../api-client.ts'
 import { parseDurationOption } from '../duration.ts'
 
 interface ReadyOptions extends ApiClientOptions {

@@ -6,9 +6,9 @@ import { lookup } from 'node:dns/promises'
 import { type Config, settingFlagName } from '../../config.ts'
 import { TlsCertificateStore, readSecretFile } from '../../host/index.ts'
 import { CommandError } from '../output.ts'
-import { bypassProxyForLoopback } from '../remote.ts'
+import { bypassProxyForLoopback } from '../api-client.ts'
 import { loadBrokerConfig } from '../serve.ts'
-import type { DoctorCheck } from './machine-checks.ts'
+import type { DoctorCheck } from './host-checks.ts'
 
 const SECRET_FILES = ['adminKeyFile', 'clusterSecretFile', 'archiveKeyFile', 'tlsKey'] as const
 const DAY_MS = 86_400_000

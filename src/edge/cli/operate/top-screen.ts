@@ -7,7 +7,7 @@ import type { GroupListView, GroupDetailsView } from '../../api/groups/index.ts'
 import { buildGroupLagTable } from '../groups/group.ts'
 import { formatAge, formatBytes, type TableCell, type TableData, formatTable } from '../output.ts'
 import { buildPartitionsTable } from '../records/topic.ts'
-import type { ApiClient } from '../remote.ts'
+import type { ApiClient } from '../api-client.ts'
 import { type TopListKind, selectedRowIndex, type TopSortOrder, type TopViewState } from './top-keys.ts'
 
 interface TopSnapshot {

@@ -11,7 +11,7 @@ import {
   ApiClient,
   type ApiClientOptions,
   DEFAULT_SERVER_URL,
-} from '../remote.ts'
+} from '../api-client.ts'
 import { INITIAL_TOP_VIEW, TOP_KEY_HELP, splitKeyPresses, type TopViewState, applyKeyPress } from './top-keys.ts'
 import { fetchTopSnapshot, renderTopSnapshot, type TopScreen, renderTopScreen } from './top-screen.ts'
 

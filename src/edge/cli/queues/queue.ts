@@ -5,8 +5,8 @@ import { type Command, Option } from 'commander'
 import type { QueueView } from '../../api/queues/index.ts'
 import { confirmByTypingName, YES_OPTION } from '../confirm.ts'
 import { print, printJson, printRecords, printTable, warn, formatRecordCount } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../remote.ts'
-import { parseNonNegativeIntegerOption } from '../whole-number.ts'
+import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../api-client.ts'
+import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 
 interface QueueCommandOptions {

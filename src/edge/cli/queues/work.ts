@@ -8,7 +8,7 @@ import { type Command, InvalidArgumentError } from 'commander'
 import { type Job, Worker } from '../../../client/index.ts'
 import { escapeControlChars } from '../../../core/base/index.ts'
 import { CommandError } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../remote.ts'
+import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../api-client.ts'
 import { queuePath } from './queue.ts'
 
 interface WorkOptions extends ApiClientOptions {

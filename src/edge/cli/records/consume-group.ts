@@ -6,7 +6,7 @@
 
 import { type OutputPipe, inspectOutputPipe } from '../../host/index.ts'
 import { tryPrint, onStdoutClosed, escapeRecordsForTerminal, warnIfBlockedByTransaction } from '../output.ts'
-import { BrokerResponseError, type ApiClient } from '../remote.ts'
+import { BrokerResponseError, type ApiClient } from '../api-client.ts'
 
 export interface GroupConsumeOptions {
   topic: string

@@ -12,7 +12,7 @@ import {
   QUIET_OPTION,
   warnIfBlockedByTransaction,
 } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../remote.ts'
+import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../api-client.ts'
 import { consumeAsMember } from './consume-group.ts'
 import { followTopic } from './follow.ts'
 import { searchTopic } from './search.ts'

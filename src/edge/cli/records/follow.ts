@@ -7,7 +7,7 @@
 
 import { type ConsumedRecord, Consumer, NaruError, type RecordBatch } from '../../../client/index.ts'
 import { CommandError, UsageError, onStdoutClosed, printRecords, warn } from '../output.ts'
-import type { ApiClient } from '../remote.ts'
+import type { ApiClient } from '../api-client.ts'
 
 export interface FollowOptions {
   readonly from: string

@@ -12,7 +12,7 @@ import {
   printSummary,
   formatRecordCount,
 } from '../output.ts'
-import { ApiClient, type ApiClientOptions } from '../remote.ts'
+import { ApiClient, type ApiClientOptions } from '../api-client.ts'
 
 const STANDARD_INPUT = 0
 

@@ -16,11 +16,11 @@ import {
   printSummary,
   formatRecordCount,
 } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../remote.ts'
+import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../api-client.ts'
 import { LineRecordParser } from './line-records.ts'
-import { type DelayedProduceOptions, produceDelayed } from './produce-later.ts'
+import { type DelayedProduceOptions, produceDelayed } from './produce-delayed.ts'
 import { formatInputProgress, uploadWithIdempotencyKey } from './produce-upload.ts'
-import { produceInTransaction } from './produce-whole.ts'
+import { produceInTransaction } from './produce-transactional.ts'
 
 interface ProduceOptions extends DelayedProduceOptions {
   idempotencyKey?: string

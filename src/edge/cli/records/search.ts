@@ -2,7 +2,7 @@
 // part of the topic, and the next resumes from its cursor.
 
 import { CommandError, UsageError, printRecords, ProgressDisplay } from '../output.ts'
-import type { ApiClient } from '../remote.ts'
+import type { ApiClient } from '../api-client.ts'
 
 interface SearchOptions {
   /** Search terms as given on the command line: `key=…`, `contains=…` or `/pointer=…`. */

@@ -3,7 +3,7 @@
 import type { TopicVerificationView } from '../../api/replication/index.ts'
 import type { TopicView } from '../../wire/index.ts'
 import { formatBytes, CommandError, EXIT_CODES, printJson, printTable, ProgressDisplay } from '../output.ts'
-import { ApiClient } from '../remote.ts'
+import { ApiClient } from '../api-client.ts'
 
 type ReplicaResult = TopicVerificationView['replicas'][number] & { partition: number }
 

@@ -11,9 +11,9 @@ import {
 } from '../../wire/index.ts'
 import { confirmByTypingName, YES_OPTION } from '../confirm.ts'
 import { formatBytes, print, printJson, printTable, type TableData } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../remote.ts'
+import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../api-client.ts'
 import { verifyTopic } from './topic-verify.ts'
-import { parseNonNegativeIntegerOption } from '../whole-number.ts'
+import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 
 interface TopicOptions {
   server: string

@@ -5,8 +5,8 @@ import { limits } from '../../../core/base/index.ts'
 import type { CronScheduleResponse, ScheduledListView } from '../../api/schedules/index.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 import { CommandError, print, printJson, printTable, warn } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../remote.ts'
-import { parseNonNegativeIntegerOption } from '../whole-number.ts'
+import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../api-client.ts'
+import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 
 interface ScheduleOptions {
   server: string

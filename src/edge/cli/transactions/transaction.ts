@@ -3,7 +3,7 @@
 import { type Command } from 'commander'
 import type { TransactionOutcomeView, TransactionListView, TransactionView } from '../../api/transactions/index.ts'
 import { print, printJson, printTable } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../remote.ts'
+import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../api-client.ts'
 
 interface TransactionOptions extends ApiClientOptions {
   json?: boolean

@@ -6,8 +6,8 @@
 
 import { limits } from '../../../core/base/index.ts'
 import { Problem } from '../../wire/index.ts'
-import { problemResponse } from '../answer.ts'
-import type { BodyMemoryReservation } from './body-room.ts'
+import { problemResponse } from '../responses.ts'
+import type { BodyMemoryReservation } from './body-memory-budget.ts'
 import { Deadline, type DeadlineList } from './deadlines.ts'
 
 export interface UploadLimits {

@@ -5,7 +5,7 @@
 import type { Broker } from '../../../core/broker/index.ts'
 import type { MetricsRegistry } from '../registry.ts'
 import { BROKER_SERIES_NAMES, BrokerStatsSampler } from './broker-series.ts'
-import { MultiResolutionTimeSeries, type TimeSeriesRange } from './ring.ts'
+import { MultiResolutionTimeSeries, type TimeSeriesRange } from './time-series-ring.ts'
 
 const SAMPLE_INTERVAL_MS = 2_000
 /** The three resolutions cover ten minutes, four hours and one week, and use about half a megabyte in total. */

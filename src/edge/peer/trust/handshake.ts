@@ -32,8 +32,8 @@ import {
   parseHandshakeMessage,
   PeerWelcomeSchema,
 } from './hello.ts'
-import { PeerCloseCode, type PeerCloseReason } from '../refused.ts'
-import { EphemeralKeyExchange, type FrameCipher } from './seal.ts'
+import { PeerCloseCode, type PeerCloseReason } from '../close-reason.ts'
+import { EphemeralKeyExchange, type FrameCipher } from './frame-cipher.ts'
 
 /** The state machine for one side of a peer handshake. */
 export interface PeerHandshake {

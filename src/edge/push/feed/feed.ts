@@ -3,7 +3,7 @@
 // own reader at that position, and rejoins when it has caught up. The feed yields between groups of members, so that
 // ten thousand members do not block the event loop.
 
-import type { ChunkReaderStep, ChunkReader } from './unit-reader.ts'
+import type { ChunkReaderStep, ChunkReader } from './chunk-reader.ts'
 
 export interface FeedMember {
   /**

@@ -2,7 +2,7 @@
 // buffers a message, no further chunk is sent until the buffer drains, so a slow reader has at most one chunk in
 // memory.
 
-import type { Flushable, SocketFlushScheduler } from '../flushes.ts'
+import type { Flushable, SocketFlushScheduler } from '../flush-scheduler.ts'
 
 /** The subset of Bun's server WebSocket that push connections use. */
 export interface RawClientSocket {

@@ -9,7 +9,7 @@ import type { SubscribeOp } from '../schemas/push-ops.ts'
 import type { PushContext } from '../context.ts'
 import { encodeErrorMessage, encodeWelcomeMessage } from '../messages.ts'
 import { buildJoinCommand } from '../member/member-join.ts'
-import { PushQuotaThrottle } from '../pace.ts'
+import { PushQuotaThrottle } from '../quota-throttle.ts'
 
 export class SocketCaller {
   readonly #context: PushContext

@@ -5,8 +5,8 @@ import type { FetchStart } from '../../../core/contracts/index.ts'
 import { Problem, readCursor, parseStartParameter } from '../../wire/index.ts'
 import type { ReceiveOp, SubscribeOp } from '../schemas/push-ops.ts'
 import { SubscriptionCredit } from '../feed/credit.ts'
-import type { PushRequest } from '../opening.ts'
-import type { RecordChunk } from '../feed/unit.ts'
+import type { PushRequest } from '../open-subscription.ts'
+import type { RecordChunk } from '../feed/chunk.ts'
 
 const EARLIEST: FetchStart = { kind: 'earliest' }
 

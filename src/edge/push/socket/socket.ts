@@ -18,12 +18,12 @@ import {
   type SubscribeOp,
 } from '../schemas/push-ops.ts'
 import { fetchSessionCursor, Problem, refusalToProblem, servingBrokerIds } from '../../wire/index.ts'
-import { openPushSession, type PushRequest, createSubscription } from '../opening.ts'
+import { openPushSession, type PushRequest, createSubscription } from '../open-subscription.ts'
 import type { ActiveSubscription } from '../subscription.ts'
-import type { OffsetResetStep } from '../feed/unit-reader.ts'
-import type { RecordChunk } from '../feed/unit.ts'
-import type { AssignedPartitionOffset, MemberPartition } from '../member/member-holds.ts'
-import { PushGroupMember, type MemberOutlet } from '../member.ts'
+import type { OffsetResetStep } from '../feed/chunk-reader.ts'
+import type { RecordChunk } from '../feed/chunk.ts'
+import type { AssignedPartitionOffset, MemberPartition } from '../member/assigned-partitions.ts'
+import { PushGroupMember, type MemberOutlet } from '../group-member.ts'
 import {
   encodeReplyMessage,
   encodeAssignedMessage,
@@ -37,12 +37,12 @@ import {
   encodeSubscribedMessage,
 } from '../messages.ts'
 import type { PushContext } from '../context.ts'
-import { type DeliveryOutlet, PushQueueReceiver } from '../queue/receiving.ts'
+import { type DeliveryOutlet, PushQueueReceiver } from '../queue/queue-receiver.ts'
 import { SocketSendQueue, type RawClientSocket } from './outbox.ts'
 import type { SlowReader } from '../slow-readers.ts'
 import { SocketCaller } from './socket-caller.ts'
-import { authorizeClientOp } from './op-needs.ts'
-import { PushCloseCode, SOCKET_DRAINED_BYTES_MAX, UNREAD_RESPONSE_BYTES_MAX } from './socket-bounds.ts'
+import { authorizeClientOp } from './op-authorization.ts'
+import { PushCloseCode, SOCKET_DRAINED_BYTES_MAX, UNREAD_RESPONSE_BYTES_MAX } from './socket-limits.ts'
 import {
   createInitialCredit,
   unknownMemberSubscriptionError,

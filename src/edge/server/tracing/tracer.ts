@@ -16,7 +16,7 @@ import {
 } from '../../http/index.ts'
 import type { RouteMatch } from '../route.ts'
 import { Problem } from '../../wire/index.ts'
-import type { SpanExporter } from './span-export.ts'
+import type { SpanExporter } from './span-exporter.ts'
 
 const SPAN_KINDS = { server: 2, client: 3, producer: 4, consumer: 5 } as const
 const ERROR_STATUS = { code: 2 }

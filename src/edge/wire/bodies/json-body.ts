@@ -6,8 +6,8 @@ import type { Codec } from '../../../core/ports/index.ts'
 import { createJsonWordView, skipJsonSpace, skipJsonString, skipJsonValue } from '../../../core/record/index.ts'
 import { jsonStringEquals, parseJsonStringSpan } from '../json/json-text.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
-import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-fault.ts'
-import { JsonRecordParser } from './record-envelope.ts'
+import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-error.ts'
+import { JsonRecordParser } from './json-record-parser.ts'
 import type { RecordSink } from './record-sink.ts'
 
 const QUOTE = 0x22

@@ -16,12 +16,12 @@ import { ByteWriter } from '../json/byte-writer.ts'
 import { PointerSearch } from '../json/json-pointer.ts'
 import { parseJsonStringSpan, decodeUtf8Span } from '../json/json-text.ts'
 import { removeJsonLineBreaks } from '../json/line-breaks.ts'
-import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-fault.ts'
-import { LineBodyParser } from './lined-body.ts'
-import { JsonRecordParser } from './record-envelope.ts'
+import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-error.ts'
+import { LineBodyParser } from './line-body-parser.ts'
+import { JsonRecordParser } from './json-record-parser.ts'
 import type { RecordParameters } from './record-parameters.ts'
 import type { RecordSink } from './record-sink.ts'
-import { TagListCache } from './tag-texts.ts'
+import { TagListCache } from './tag-list-cache.ts'
 
 const QUOTE = 0x22
 const MINUS = 0x2d

@@ -1,6 +1,6 @@
 // The fields that a produced record may have, and the errors for unknown fields.
 
-import { createBodyError, type BodyValidationError, jsonPointerSegment } from '../problems/body-fault.ts'
+import { createBodyError, type BodyValidationError, jsonPointerSegment } from '../problems/body-error.ts'
 import { nearestName } from '../problems/nearest-name.ts'
 
 /** Field numbers, which are also the bit positions in a parser's mask of seen fields. */

@@ -13,7 +13,7 @@ import {
 } from '../../../core/record/index.ts'
 import type { ByteWriter } from '../json/byte-writer.ts'
 import { parseJsonSpan } from '../json/json-text.ts'
-import { createBodyError, type BodyValidationError, jsonPointerSegment } from '../problems/body-fault.ts'
+import { createBodyError, type BodyValidationError, jsonPointerSegment } from '../problems/body-error.ts'
 
 const QUOTE = 0x22
 const OPEN_OBJECT = 0x7b

@@ -4,7 +4,7 @@
 import { limits } from '../../../core/base/index.ts'
 import { RecordAttribute, RecordSpans, validateRecordTag, validateRecordTimestamp } from '../../../core/record/index.ts'
 import { ByteWriter } from '../json/byte-writer.ts'
-import { createBodyError, type BodyValidationError } from '../problems/body-fault.ts'
+import { createBodyError, type BodyValidationError } from '../problems/body-error.ts'
 import { encodeHeaders } from './record-headers.ts'
 
 export interface RecordParameterInput {

@@ -11,8 +11,8 @@ import {
 } from '../../../core/record/index.ts'
 import { parseJsonStringSpan } from '../json/json-text.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
-import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-fault.ts'
-import { JsonRecordParser } from './record-envelope.ts'
+import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-error.ts'
+import { JsonRecordParser } from './json-record-parser.ts'
 
 const COMMA = 0x2c
 const COLON = 0x3a

@@ -4,7 +4,7 @@
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 import { TIMESTAMP_IN_SECONDS_MAX, TIMESTAMP_IN_SECONDS_MIN } from '../../../core/record/index.ts'
-import { ProblemSchema } from './problem-shape.ts'
+import { ProblemSchema } from './problem-schema.ts'
 import { Base64TextSchema, ResourceNameSchema } from './text-patterns.ts'
 import { PartitionNumber, TopicName } from './topics.ts'
 

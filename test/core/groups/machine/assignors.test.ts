@@ -5,7 +5,7 @@ import { PartitionSet } from '../../../../src/core/groups/machine/partition-set.
 import { rangeAssignment } from '../../../../src/core/groups/machine/assign/range.ts'
 import { type AssignorMember, stickyAssignment } from '../../../../src/core/groups/machine/assign/sticky.ts'
 import type { Assignment } from '../../../../src/core/groups/index.ts'
-import { topicIdFromLetter } from './group-rig.ts'
+import { topicIdFromLetter } from './group-machine-rig.ts'
 
 type AssignmentsByMember = ReadonlyMap<string, Assignment>
 

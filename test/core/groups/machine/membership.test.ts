@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import { GroupMachineRig, topicIdFromLetter } from './group-rig.ts'
+import { GroupMachineRig, topicIdFromLetter } from './group-machine-rig.ts'
 
 const ORDERS = topicIdFromLetter('o')
 

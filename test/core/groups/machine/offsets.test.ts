@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import { GroupMachineRig, START_TIME_MS, topicIdFromLetter } from './group-rig.ts'
+import { GroupMachineRig, START_TIME_MS, topicIdFromLetter } from './group-machine-rig.ts'
 
 const ORDERS = topicIdFromLetter('o')
 

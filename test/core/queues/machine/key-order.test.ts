@@ -4,7 +4,7 @@
 import { expect, test } from 'bun:test'
 import type { DeliveryReceipt } from '../../../../src/core/queues/index.ts'
 import { fc } from '../../../fast-check.ts'
-import { ALL_DEAD_RECORDS, TEST_QUEUE_NAME, QueueMachineRig } from './queue-rig.ts'
+import { ALL_DEAD_RECORDS, TEST_QUEUE_NAME, QueueMachineRig } from './queue-machine-rig.ts'
 
 const offsets = (taken: readonly DeliveryReceipt[]): number[] => taken.map(({ offset }) => offset)
 

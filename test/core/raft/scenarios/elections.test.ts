@@ -1,7 +1,7 @@
 // Minimal scenarios for edge cases in Raft elections. Longer scenarios are in `../transcripts/`.
 
 import { describe, expect, test } from 'bun:test'
-import { RaftClusterRig, testReplicaIdOf } from '../bench.ts'
+import { RaftClusterRig, testReplicaIdOf } from '../raft-rig.ts'
 
 const roles = (bench: RaftClusterRig) => [...bench.replicas.values()].map(({ raft }) => raft.role)
 const commits = (bench: RaftClusterRig) => [...bench.replicas.values()].map(({ raft }) => raft.commitIndex)
@@ -27,17 +27,15 @@ describe('Raft elections', () => {
   test('a replica sends a vote response only after the vote is persisted', () => {
     const bench = new RaftClusterRig(3)
     bench.at(1).held = true
-    bench
-      .raft(1)
-      .step({
-        from: testReplicaIdOf(2),
-        to: testReplicaIdOf(1),
-        term: 2,
-        kind: 'vote',
-        lastIndex: 1,
-        lastTerm: 1,
-        transfer: false,
-      })
+    bench.raft(1).step({
+      from: testReplicaIdOf(2),
+      to: testReplicaIdOf(1),
+      term: 2,
+      kind: 'vote',
+      lastIndex: 1,
+      lastTerm: 1,
+      transfer: false,
+    })
     expect(bench.work(1)).toEqual([])
     bench.at(1).finishVote()
     expect(bench.work(1).map(({ kind }) => kind)).toEqual(['vote-reply'])

@@ -2,7 +2,7 @@
 // `../transcripts/`.
 
 import { describe, expect, test } from 'bun:test'
-import { RaftClusterRig, testReplicaIdOf } from '../bench.ts'
+import { RaftClusterRig, testReplicaIdOf } from '../raft-rig.ts'
 
 describe('a Raft replica that lost acknowledged entries', () => {
   function damaged(): RaftClusterRig {
@@ -21,17 +21,15 @@ describe('a Raft replica that lost acknowledged entries', () => {
     bench.tick(3, 60)
     expect([bench.raft(3).role, bench.raft(3).abstaining]).toEqual(['follower', true])
     for (const kind of ['pre-vote', 'vote'] as const)
-      bench
-        .raft(3)
-        .step({
-          from: testReplicaIdOf(2),
-          to: testReplicaIdOf(3),
-          term: 9,
-          kind,
-          lastIndex: 99,
-          lastTerm: 8,
-          transfer: true,
-        })
+      bench.raft(3).step({
+        from: testReplicaIdOf(2),
+        to: testReplicaIdOf(3),
+        term: 9,
+        kind,
+        lastIndex: 99,
+        lastTerm: 8,
+        transfer: true,
+      })
     const answers = bench.work(3).filter((message) => 'granted' in message)
     expect(answers.map((message) => 'granted' in message && message.granted)).toEqual([false, false])
   })

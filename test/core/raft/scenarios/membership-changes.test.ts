@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from 'bun:test'
 import { nodeIdOf, replicaIdOf } from '../../../../src/core/raft/index.ts'
-import { RaftClusterRig, testReplicaIdOf } from '../bench.ts'
+import { RaftClusterRig, testReplicaIdOf } from '../raft-rig.ts'
 
 describe('Raft membership changes', () => {
   test('removing a voter commits a pending entry if the smaller quorum already has it', () => {
@@ -62,24 +62,20 @@ describe('Raft membership changes', () => {
 
   test('an observer does not loop between two replicas that name each other as leader', () => {
     const bench = new RaftClusterRig(3, { voters: [1, 2] })
-    bench
-      .raft(3)
-      .step({
-        from: testReplicaIdOf(1),
-        to: testReplicaIdOf(3),
-        term: 0,
-        kind: 'leader-hint',
-        leader: testReplicaIdOf(2),
-      })
-    bench
-      .raft(3)
-      .step({
-        from: testReplicaIdOf(2),
-        to: testReplicaIdOf(3),
-        term: 0,
-        kind: 'leader-hint',
-        leader: testReplicaIdOf(1),
-      })
+    bench.raft(3).step({
+      from: testReplicaIdOf(1),
+      to: testReplicaIdOf(3),
+      term: 0,
+      kind: 'leader-hint',
+      leader: testReplicaIdOf(2),
+    })
+    bench.raft(3).step({
+      from: testReplicaIdOf(2),
+      to: testReplicaIdOf(3),
+      term: 0,
+      kind: 'leader-hint',
+      leader: testReplicaIdOf(1),
+    })
     expect(bench.work(3).map(({ kind, to }) => [kind, to])).toEqual([['follow', testReplicaIdOf(2)]])
   })
 

@@ -1,7 +1,7 @@
 // Minimal scenarios for edge cases in ReadIndex reads. Longer scenarios are in `../transcripts/`.
 
 import { describe, expect, test } from 'bun:test'
-import { RaftClusterRig, testReplicaIdOf } from '../bench.ts'
+import { RaftClusterRig, testReplicaIdOf } from '../raft-rig.ts'
 
 describe('Raft ReadIndex', () => {
   test('a new leader serves no read until it has committed an entry in its own term', () => {

@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from 'bun:test'
 import { type RaftEntry, lastIndexOf } from '../../../../src/core/raft/index.ts'
-import { RaftClusterRig, testReplicaIdOf } from '../bench.ts'
+import { RaftClusterRig, testReplicaIdOf } from '../raft-rig.ts'
 
 describe('Raft replication', () => {
   test('a leader counts its own copy toward the quorum only once it is durable, even as the only voter', () => {

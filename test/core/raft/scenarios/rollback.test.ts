@@ -1,7 +1,7 @@
 // Tests a voter that restarts from an earlier state of its data folder.
 
 import { describe, expect, test } from 'bun:test'
-import { RaftClusterRig, testReplicaIdOf } from '../bench.ts'
+import { RaftClusterRig, testReplicaIdOf } from '../raft-rig.ts'
 
 /** Backs up the replica's stored state. Returns a function that restores the backup and restarts the replica. */
 function backUp(bench: RaftClusterRig, node: number): () => void {

@@ -1,7 +1,7 @@
 // Minimal scenarios for edge cases with snapshots. Longer scenarios are in `../transcripts/`.
 
 import { describe, expect, test } from 'bun:test'
-import { RaftClusterRig, testReplicaIdOf } from '../bench.ts'
+import { RaftClusterRig, testReplicaIdOf } from '../raft-rig.ts'
 
 describe('Raft snapshots', () => {
   test('a snapshot carries the voter set, and a replica outside that set stays an observer', () => {

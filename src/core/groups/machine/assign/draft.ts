@@ -9,9 +9,9 @@
 
 import { limits } from '../../../base/index.ts'
 import type { Assignment } from '../view.ts'
-import type { InjectedGroupBug } from '../planted.ts'
+import type { InjectedGroupBug } from '../injected-bugs.ts'
 import type { ConsumerGroupState } from '../state/group.ts'
-import { OwnedPartitions } from '../state/holding.ts'
+import { OwnedPartitions } from '../state/owned-partitions.ts'
 import type { GroupStateRecord, GroupRecord, AssignedPartitions, MemberStateRecord } from '../state/records.ts'
 import type { GroupTopic, GroupTopicLookup } from '../state/topics.ts'
 import { isSameAssignment, PartitionSet } from '../partition-set.ts'

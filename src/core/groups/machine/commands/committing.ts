@@ -2,7 +2,7 @@
 // their group or topic is deleted or their retention expires.
 
 import { limits } from '../../../base/index.ts'
-import { scheduleOffsetsExpiry, renewSessionTimers } from '../state/clocks.ts'
+import { scheduleOffsetsExpiry, renewSessionTimers } from '../state/timers.ts'
 import type { ConsumerGroupState, GroupMemberState } from '../state/group.ts'
 import type { GroupRecord, CommittedOffsetRecord, PendingOffsetRecord } from '../state/records.ts'
 import type {

@@ -6,7 +6,7 @@ import type { Decision } from '../../../machine/index.ts'
 import { type GroupDraftOptions, GroupDraft } from '../assign/draft.ts'
 import { buildPlanRequest, type MemberSubscription } from '../assign/plan.ts'
 import type { ConsumerGroupState, GroupMemberState } from '../state/group.ts'
-import { groupLeaderOf, buildMemberView } from '../state/present.ts'
+import { groupLeaderOf, buildMemberView } from '../state/build-views.ts'
 import type { GroupStateRecord, GroupRecord, MemberStateRecord } from '../state/records.ts'
 import type {
   CallerIdentity,

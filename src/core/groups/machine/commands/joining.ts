@@ -4,7 +4,7 @@
 import { limits } from '../../../base/index.ts'
 import type { GroupDraft } from '../assign/draft.ts'
 import { isSameList } from '../partition-set.ts'
-import { renewSessionTimers } from '../state/clocks.ts'
+import { renewSessionTimers } from '../state/timers.ts'
 import type { ConsumerGroupState } from '../state/group.ts'
 import type { MemberStateRecord } from '../state/records.ts'
 import type { JoinCommand } from '../commands.ts'

@@ -1,6 +1,6 @@
 // Decides heartbeats and leaves, and removes members whose session, poll or rebalance timeout has expired.
 
-import { renewSessionTimers } from '../state/clocks.ts'
+import { renewSessionTimers } from '../state/timers.ts'
 import type { ConsumerGroupState, GroupMemberState } from '../state/group.ts'
 import type { GroupCommand, HeartbeatCommand, LeaveCommand, RenewSessionCommand } from '../commands.ts'
 import {

@@ -2,7 +2,7 @@
 // each assigned partition. A member polls sequentially, so it is not processing any records during a poll.
 
 import type { TopicId } from '../../../base/index.ts'
-import { renewSessionTimers } from '../state/clocks.ts'
+import { renewSessionTimers } from '../state/timers.ts'
 import type { ConsumerGroupState, GroupMemberState } from '../state/group.ts'
 import type { CommittedOffsetRecord } from '../state/records.ts'
 import type { GroupReply, AssignedPosition, Membership, PollCommand, UndecidedPartition } from '../commands.ts'

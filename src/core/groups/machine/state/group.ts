@@ -2,8 +2,8 @@
 // and drafts can share them.
 
 import type { TopicId } from '../../../base/index.ts'
-import { OwnedPartitions } from './holding.ts'
-import { buildGroupView, buildMemberView } from './present.ts'
+import { OwnedPartitions } from './owned-partitions.ts'
+import { buildGroupView, buildMemberView } from './build-views.ts'
 import type {
   GroupStateRecord,
   MemberStateRecord,

@@ -16,9 +16,9 @@ import {
   type ResponseReservation,
 } from '../../../http/index.ts'
 import type { ParsedFetchRequest } from './fetch-call.ts'
-import { FetchResponseBuilder } from './fetch-gathering.ts'
-import { fetchPositionHeaders, refusalIfAllPartitionsFailed } from './fetch-place.ts'
-import { authorizeFetchSession } from './fetch-patience.ts'
+import { FetchResponseBuilder } from './fetch-response-builder.ts'
+import { fetchPositionHeaders, refusalIfAllPartitionsFailed } from './fetch-position.ts'
+import { authorizeFetchSession } from './fetch-waiter.ts'
 import { LineStream } from './line-stream.ts'
 
 const CHUNK_BYTES_MAX = 256 * 1024

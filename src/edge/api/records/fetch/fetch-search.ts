@@ -27,9 +27,9 @@ import {
   parseTagParams,
   parseUntilParam,
 } from './fetch-call.ts'
-import { FetchResponseBuilder } from './fetch-gathering.ts'
-import { authorizeFetchSession } from './fetch-patience.ts'
-import { refusalIfAllPartitionsFailed } from './fetch-place.ts'
+import { FetchResponseBuilder } from './fetch-response-builder.ts'
+import { authorizeFetchSession } from './fetch-waiter.ts'
+import { refusalIfAllPartitionsFailed } from './fetch-position.ts'
 import { LineStream } from './line-stream.ts'
 
 const SEARCH_PARAMETERS = [

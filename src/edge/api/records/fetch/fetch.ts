@@ -15,9 +15,9 @@ import {
 } from '../../../http/index.ts'
 import { type ParsedFetchRequest, parseFetchRequest } from './fetch-call.ts'
 import { streamFollowResponse } from './fetch-follow.ts'
-import { FetchResponseBuilder } from './fetch-gathering.ts'
-import { FetchWaiter } from './fetch-patience.ts'
-import { fetchPositionHeaders, formatFetchPositionJson, refusalIfAllPartitionsFailed } from './fetch-place.ts'
+import { FetchResponseBuilder } from './fetch-response-builder.ts'
+import { FetchWaiter } from './fetch-waiter.ts'
+import { fetchPositionHeaders, formatFetchPositionJson, refusalIfAllPartitionsFailed } from './fetch-position.ts'
 
 /**
  * How long to wait for data from a remote leader. After this time, its partitions are reported with an error and the

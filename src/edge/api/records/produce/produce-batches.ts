@@ -19,7 +19,7 @@ import {
   QueryParams,
   type RouteParams,
 } from '../../../http/index.ts'
-import { produceSuccessResponse, produceErrorResponse } from './produce-answer.ts'
+import { produceSuccessResponse, produceErrorResponse } from './produce-response.ts'
 import { parseProduceOptions } from './produce-call.ts'
 
 const BATCH_TYPE = 'application/vnd.naru.batch'

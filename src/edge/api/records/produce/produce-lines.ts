@@ -8,7 +8,7 @@ import {
   RawLineParser,
 } from '../../../wire/index.ts'
 import { type DataPathDeps, type RequestHeaderMap, negotiateFormat } from '../../../http/index.ts'
-import type { ProduceBodyFormat } from './produce-answer.ts'
+import type { ProduceBodyFormat } from './produce-response.ts'
 import type { ParsedProduceRequest } from './produce-call.ts'
 
 export function createLineBodyParser(

@@ -25,7 +25,7 @@ import {
   restoreIdleTimeout,
 } from '../../../http/index.ts'
 import { LineStream } from '../fetch/line-stream.ts'
-import { produceSuccessResponse, formatProduceResultJson } from './produce-answer.ts'
+import { produceSuccessResponse, formatProduceResultJson } from './produce-response.ts'
 import type { ParsedProduceRequest } from './produce-call.ts'
 import { createLineBodyParser, reportedBodyFormat, prefersNdjson } from './produce-lines.ts'
 

@@ -21,9 +21,9 @@ import {
   type DataPathDeps,
   type RouteParams,
 } from '../../../http/index.ts'
-import { produceSuccessResponse, produceErrorResponse, type ProduceBodyFormat } from './produce-answer.ts'
+import { produceSuccessResponse, produceErrorResponse, type ProduceBodyFormat } from './produce-response.ts'
 import { type ParsedProduceRequest, parseProduceRequest } from './produce-call.ts'
-import { produceDelayed } from './produce-later.ts'
+import { produceDelayed } from './produce-delayed.ts'
 import { createLineBodyParser, reportedBodyFormat, prefersNdjson } from './produce-lines.ts'
 import { streamProduce } from './produce-stream.ts'
 

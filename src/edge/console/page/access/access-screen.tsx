@@ -3,9 +3,9 @@
 
 import { useState } from 'preact/hooks'
 import type { Access, Key, KeyList, NewKey } from '../../../../../openapi/client/types.gen.ts'
-import { toAbsoluteUrl, apiPath } from '../api/address.ts'
-import { usePolledResource } from '../api/answer.ts'
-import { sendJson } from '../api/ask.ts'
+import { toAbsoluteUrl, apiPath } from '../api/urls.ts'
+import { usePolledResource } from '../api/polling.ts'
+import { sendJson } from '../api/request.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'
 import { ConfirmDialog } from '../parts/confirm.tsx'

@@ -3,7 +3,7 @@
 
 import { useState } from 'preact/hooks'
 import type { AccessTold, Key } from '../../../../../openapi/client/types.gen.ts'
-import { JSON_TYPE, sendJson } from '../api/ask.ts'
+import { JSON_TYPE, sendJson } from '../api/request.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { useAsyncAction } from '../parts/action.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'

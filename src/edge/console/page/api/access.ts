@@ -3,7 +3,7 @@
 
 import { signal } from '@preact/signals'
 import type { Grant, WhoAmI } from '../../../../../openapi/client/types.gen.ts'
-import { fetchJson } from './ask.ts'
+import { fetchJson } from './request.ts'
 import { apiKeyPrompt } from './key.ts'
 
 type Action = Grant['actions'][number]

@@ -1,8 +1,8 @@
 // Builds the curl commands that are equivalent to the console's requests. All user input is quoted, so that a shell
 // never executes it.
 
-import { toAbsoluteUrl } from './address.ts'
-import { JSON_TYPE, type ApiRequestOptions } from './ask.ts'
+import { toAbsoluteUrl } from './urls.ts'
+import { JSON_TYPE, type ApiRequestOptions } from './request.ts'
 
 /**
  * Builds the curl command for a request. Non-JSON bodies use `--data-raw`, which does not treat a leading `@` as a file

@@ -2,8 +2,8 @@
 // brokers, so rates and counts are summed, and latencies use the maximum.
 
 import type { Stats } from '../../../../../openapi/client/types.gen.ts'
-import { usePolledResource } from '../api/answer.ts'
-import { withQueryParams } from '../api/address.ts'
+import { usePolledResource } from '../api/polling.ts'
+import { withQueryParams } from '../api/urls.ts'
 
 type Values = readonly (number | null)[]
 

@@ -2,7 +2,7 @@
 // configured.
 
 import type { Archive as ArchiveAnswer } from '../../../../../openapi/client/types.gen.ts'
-import { usePolledResource } from '../api/answer.ts'
+import { usePolledResource } from '../api/polling.ts'
 import { formatBytes, formatDuration } from '../parts/format.ts'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 

@@ -2,16 +2,16 @@
 
 import type { Broker, Stats } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnCluster } from '../api/access.ts'
-import { apiPath } from '../api/address.ts'
-import { usePolledResource } from '../api/answer.ts'
-import { sendJson } from '../api/ask.ts'
+import { apiPath } from '../api/urls.ts'
+import { usePolledResource } from '../api/polling.ts'
+import { sendJson } from '../api/request.ts'
 import { TimeSeriesChart } from '../charts/chart.tsx'
 import { buildChartSeries, useStats } from '../charts/series.ts'
 import { useAsyncAction } from '../parts/action.ts'
 import { LabeledValue } from '../parts/figure.tsx'
 import { formatBytes, formatCount, formatCountWithNoun, formatDuration } from '../parts/format.ts'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
-import { buildRouteLink } from '../place.ts'
+import { buildRouteLink } from '../router.ts'
 import { LogEventTable } from './events.tsx'
 
 const EVENTS_SHOWN = 50

@@ -1,11 +1,11 @@
 // The table of brokers. Data that only a broker itself has, such as its disk usage, is fetched separately for each row.
 
 import type { Broker, BrokerList } from '../../../../../openapi/client/types.gen.ts'
-import { apiPath } from '../api/address.ts'
-import { usePolledResource } from '../api/answer.ts'
+import { apiPath } from '../api/urls.ts'
+import { usePolledResource } from '../api/polling.ts'
 import { formatBytes, formatCount, formatDuration } from '../parts/format.ts'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
-import { buildRouteLink } from '../place.ts'
+import { buildRouteLink } from '../router.ts'
 
 type Row = BrokerList['brokers'][number]
 

@@ -3,7 +3,7 @@
 import { useState } from 'preact/hooks'
 import type { Balance, Cluster } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnCluster } from '../api/access.ts'
-import { sendJson } from '../api/ask.ts'
+import { sendJson } from '../api/request.ts'
 import { useAsyncAction } from '../parts/action.ts'
 import { Dialog } from '../parts/dialog.tsx'
 import { formatCountWithNoun } from '../parts/format.ts'

@@ -2,18 +2,18 @@
 
 import type { BrokerList, Cluster, HealthReport } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnCluster } from '../api/access.ts'
-import { usePolledResource } from '../api/answer.ts'
+import { usePolledResource } from '../api/polling.ts'
 import { formatCount } from '../parts/format.ts'
 import { LabeledValue } from '../parts/figure.tsx'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { Tabs } from '../parts/tabs.tsx'
-import { buildRouteLink } from '../place.ts'
+import { buildRouteLink } from '../router.ts'
 import { HealthFindings } from './findings.tsx'
 import { ArchiveStatusTable } from './archive.tsx'
 import { BrokerTable } from './brokers.tsx'
 import { RebalanceButton, FeatureLevelUpgradeNotice } from './cluster-actions.tsx'
 import { LimitsTable } from './limits.tsx'
-import { ReassignmentTable } from './moves.tsx'
+import { ReassignmentTable } from './reassignments.tsx'
 import { BrokerSettingsView } from './settings.tsx'
 
 export function ClusterScreen({ part }: { part: string | undefined }) {

@@ -1,8 +1,8 @@
 // Lists a broker's recent log events, newest first.
 
 import type { EventList } from '../../../../../openapi/client/types.gen.ts'
-import { withQueryParams } from '../api/address.ts'
-import { usePolledResource } from '../api/answer.ts'
+import { withQueryParams } from '../api/urls.ts'
+import { usePolledResource } from '../api/polling.ts'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { RelativeTime } from '../parts/time.tsx'

@@ -3,7 +3,7 @@
 import { Fragment } from 'preact'
 import type { Finding, HealthCause, HealthReport } from '../../../../../openapi/client/types.gen.ts'
 import { formatDuration } from '../parts/format.ts'
-import { buildRouteLink } from '../place.ts'
+import { buildRouteLink } from '../router.ts'
 
 /** Related findings with one of these codes are shown as a single line of topic names. */
 const TOPIC_LISTS: Readonly<Partial<Record<Finding['code'], string>>> = {

@@ -1,7 +1,7 @@
 // Lists every effective limit under the name that error responses use for it.
 
 import { useState } from 'preact/hooks'
-import { usePolledResource } from '../api/answer.ts'
+import { usePolledResource } from '../api/polling.ts'
 import { formatBytes, formatCount, formatExactDuration } from '../parts/format.ts'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'

@@ -2,13 +2,13 @@
 
 import { useState } from 'preact/hooks'
 import type { BrokerList, BrokerSetting, BrokerSettings } from '../../../../../openapi/client/types.gen.ts'
-import { withQueryParams } from '../api/address.ts'
-import { usePolledResource } from '../api/answer.ts'
+import { withQueryParams } from '../api/urls.ts'
+import { usePolledResource } from '../api/polling.ts'
 import { LabeledValue } from '../parts/figure.tsx'
 import { escapeBidiControls } from '../parts/format.ts'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
-import { navigateTo, linkWithQuery, currentRoute } from '../place.ts'
+import { navigateTo, linkWithQuery, currentRoute } from '../router.ts'
 
 /** Settings change only when a broker starts, so they are polled infrequently. */
 const POLL_INTERVAL_MS = 30_000

@@ -2,7 +2,7 @@
 
 import type { GroupList, GroupStats } from '../../../../../openapi/client/types.gen.ts'
 import { formatCount, formatDuration } from '../parts/format.ts'
-import type { SortableColumn } from '../parts/long-list.tsx'
+import type { SortableColumn } from '../parts/paged-list.tsx'
 import { GroupStateLabel } from './group-state.tsx'
 
 type GroupRow = GroupList['groups'][number]

@@ -10,9 +10,9 @@ import type {
   TopicPartitions,
 } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnCluster, isAllowedOnGroup } from '../api/access.ts'
-import { apiPath, withQueryParams } from '../api/address.ts'
-import { usePolledResource } from '../api/answer.ts'
-import { sendJson } from '../api/ask.ts'
+import { apiPath, withQueryParams } from '../api/urls.ts'
+import { usePolledResource } from '../api/polling.ts'
+import { sendJson } from '../api/request.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { TimeSeriesChart } from '../charts/chart.tsx'
 import { buildChartSeries, useStats } from '../charts/series.ts'
@@ -22,9 +22,9 @@ import { formatCount, formatCountWithNoun, formatDuration } from '../parts/forma
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { RelativeTime } from '../parts/time.tsx'
-import { navigateTo, buildRouteLink } from '../place.ts'
+import { navigateTo, buildRouteLink } from '../router.ts'
 import { GroupStateLabel } from './group-state.tsx'
-import { totalLag, explainGroupLag } from './reasons.ts'
+import { totalLag, explainGroupLag } from './lag-causes.ts'
 import { ResetOffsetsDialog } from './reset-dialog.tsx'
 
 const POLL_INTERVAL_MS = 2_000

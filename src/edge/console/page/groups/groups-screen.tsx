@@ -1,11 +1,11 @@
 // The screen that lists all consumer groups and their lag.
 
 import type { GroupList } from '../../../../../openapi/client/types.gen.ts'
-import { toAbsoluteUrl, apiPath } from '../api/address.ts'
+import { toAbsoluteUrl, apiPath } from '../api/urls.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'
-import { PagedList } from '../parts/long-list.tsx'
+import { PagedList } from '../parts/paged-list.tsx'
 import { EmptyState } from '../parts/notice.tsx'
-import { buildRouteLink } from '../place.ts'
+import { buildRouteLink } from '../router.ts'
 import { groupColumns } from './group-columns.tsx'
 
 export function GroupsScreen() {

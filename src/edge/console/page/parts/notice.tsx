@@ -1,7 +1,7 @@
 // Placeholders for the loading, empty and error states of a view.
 
 import type { ComponentChildren } from 'preact'
-import { ApiError } from '../api/ask.ts'
+import { ApiError } from '../api/request.ts'
 
 /** A loading indicator. The style sheet delays its appearance, so that fast responses cause no flicker. */
 export function LoadingIndicator() {

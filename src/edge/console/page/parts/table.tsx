@@ -4,8 +4,8 @@
 
 import type { ComponentChildren } from 'preact'
 import { useRef } from 'preact/hooks'
-import { navigateTo } from '../place.ts'
-import { useVirtualRows } from './rows-in-view.ts'
+import { navigateTo } from '../router.ts'
+import { useVirtualRows } from './virtual-rows.ts'
 
 export interface TableColumn<Row> {
   readonly title: ComponentChildren

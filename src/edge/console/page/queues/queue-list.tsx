@@ -1,14 +1,14 @@
 // Lists the queues of a topic with their counts of waiting, in-flight and dead records.
 
 import type { Queue, QueueList } from '../../../../../openapi/client/types.gen.ts'
-import { toAbsoluteUrl, apiPath } from '../api/address.ts'
-import { usePolledResource } from '../api/answer.ts'
+import { toAbsoluteUrl, apiPath } from '../api/urls.ts'
+import { usePolledResource } from '../api/polling.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'
 import { formatCount } from '../parts/format.ts'
 import { EmptyState, LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { RelativeTime } from '../parts/time.tsx'
-import { buildRouteLink } from '../place.ts'
+import { buildRouteLink } from '../router.ts'
 
 const COLUMNS: readonly TableColumn<Queue>[] = [
   { title: 'Queue', kind: 'name', cell: ({ queue }) => queue },

@@ -4,9 +4,9 @@
 import { useState } from 'preact/hooks'
 import type { HeldRecords, Queue, Settled } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnTopic } from '../api/access.ts'
-import { apiPath, withQueryParams } from '../api/address.ts'
-import { usePolledResource } from '../api/answer.ts'
-import { sendJson } from '../api/ask.ts'
+import { apiPath, withQueryParams } from '../api/urls.ts'
+import { usePolledResource } from '../api/polling.ts'
+import { sendJson } from '../api/request.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { recordKeyText, formatRecordPosition, parseRecordsResponse, type ConsoleRecord } from '../api/record.ts'
 import { useAsyncAction } from '../parts/action.ts'
@@ -15,7 +15,7 @@ import { formatCount, formatCountWithNoun, formatExactDuration } from '../parts/
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { RelativeTime, TimeOfDay } from '../parts/time.tsx'
-import { buildRouteLink, linkWithQuery, currentRoute } from '../place.ts'
+import { buildRouteLink, linkWithQuery, currentRoute } from '../router.ts'
 import { ValuePreview } from '../records/record-table.tsx'
 
 type UnacknowledgedRecord = ConsoleRecord & Pick<HeldRecords['records'][number], 'state' | 'attempts' | 'reason'>

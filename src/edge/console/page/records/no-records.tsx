@@ -2,11 +2,11 @@
 
 import type { Topic } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnTopic } from '../api/access.ts'
-import { apiPath } from '../api/address.ts'
+import { apiPath } from '../api/urls.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'
 import { EmptyState } from '../parts/notice.tsx'
-import { linkWithQuery } from '../place.ts'
+import { linkWithQuery } from '../router.ts'
 import type { RecordQuery } from './use-records.ts'
 
 export function EmptyRecordList({ topic, query }: { topic: Topic; query: RecordQuery }) {

@@ -3,17 +3,17 @@
 
 import { useEffect, useState } from 'preact/hooks'
 import type { Produced, Topic } from '../../../../../openapi/client/types.gen.ts'
-import { recordsPath, withQueryParams } from '../api/address.ts'
-import { fetchJson, JSON_TYPE, type ApiRequestOptions } from '../api/ask.ts'
+import { recordsPath, withQueryParams } from '../api/urls.ts'
+import { fetchJson, JSON_TYPE, type ApiRequestOptions } from '../api/request.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { type ConsoleRecord, recordValueText } from '../api/record.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'
 import { formatDateTime, timeZoneLabel } from '../parts/format.ts'
 import { Icon } from '../parts/icon.tsx'
 import { ErrorNotice } from '../parts/notice.tsx'
-import { buildRouteLink, linkWithQuery } from '../place.ts'
+import { buildRouteLink, linkWithQuery } from '../router.ts'
 import { linkToRecord } from './record-table.tsx'
-import { parseTagList } from './record-tools.tsx'
+import { parseTagList } from './record-toolbar.tsx'
 
 interface Draft {
   readonly value: string

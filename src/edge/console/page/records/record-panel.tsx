@@ -3,15 +3,15 @@
 
 import { useEffect, useState } from 'preact/hooks'
 import { isAllowedOnTopic } from '../api/access.ts'
-import { apiPath } from '../api/address.ts'
+import { apiPath } from '../api/urls.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { formatRecordPosition, type ConsoleRecord } from '../api/record.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'
 import { formatTimeAgo, formatDateTime, escapeBidiControls, timeZoneLabel } from '../parts/format.ts'
 import { Icon } from '../parts/icon.tsx'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
-import { linkWithQuery } from '../place.ts'
-import { fetchRecordAt } from './reader.ts'
+import { linkWithQuery } from '../router.ts'
+import { fetchRecordAt } from './merged-reader.ts'
 import { linkToRecord, TagBadge } from './record-table.tsx'
 import { RecordValueViewer } from './record-value.tsx'
 

@@ -5,7 +5,7 @@ import { recordKeyText, formatRecordPosition, type ConsoleRecord, recordValueTex
 import { escapeBidiControls, timeZoneLabel } from '../parts/format.ts'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { TimeOfDay } from '../parts/time.tsx'
-import { linkWithQuery } from '../place.ts'
+import { linkWithQuery } from '../router.ts'
 import type { LiveTail } from './tail.ts'
 
 /** Maximum number of characters of a value that a row shows. */

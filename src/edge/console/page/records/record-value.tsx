@@ -1,7 +1,7 @@
 // Displays a record's value as a JSON tree, as text or as raw bytes.
 
 import { useEffect, useState } from 'preact/hooks'
-import { fetchBytes } from '../api/ask.ts'
+import { fetchBytes } from '../api/request.ts'
 import { type ConsoleRecord, recordValueText } from '../api/record.ts'
 import { CopyButton } from '../parts/code-line.tsx'
 import { formatBytes, escapeBidiControls } from '../parts/format.ts'

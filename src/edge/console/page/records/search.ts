@@ -3,10 +3,10 @@
 
 import { signal } from '@preact/signals'
 import type { SearchLine } from '../../../../../openapi/client/types.gen.ts'
-import { apiPath, withQueryParams } from '../api/address.ts'
-import { fetchLines, ApiError } from '../api/ask.ts'
+import { apiPath, withQueryParams } from '../api/urls.ts'
+import { fetchLines, ApiError } from '../api/request.ts'
 import { parseConsoleRecord, type ConsoleRecord } from '../api/record.ts'
-import { VALUE_PREVIEW_SIZE } from './reader.ts'
+import { VALUE_PREVIEW_SIZE } from './merged-reader.ts'
 
 export interface TopicSearchOptions {
   readonly topic: string

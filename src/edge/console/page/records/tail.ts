@@ -2,7 +2,12 @@
 // is paused, and new records are buffered and counted until it resumes.
 
 import { signal } from '@preact/signals'
-import { LiveSubscription, type SubscriptionState, type PositionReset, type SubscriptionOptions } from '../api/live.ts'
+import {
+  LiveSubscription,
+  type SubscriptionState,
+  type PositionReset,
+  type SubscriptionOptions,
+} from '../api/live-subscription.ts'
 import type { ConsoleRecord } from '../api/record.ts'
 
 /** Maximum number of records displayed, and also the maximum number buffered. */

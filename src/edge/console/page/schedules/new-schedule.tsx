@@ -1,8 +1,8 @@
 // A dialog that creates a recurring schedule from a topic, a record value and an interval or cron expression.
 
 import { useState } from 'preact/hooks'
-import { apiPath } from '../api/address.ts'
-import { JSON_TYPE, sendJson } from '../api/ask.ts'
+import { apiPath } from '../api/urls.ts'
+import { JSON_TYPE, sendJson } from '../api/request.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { useAsyncAction } from '../parts/action.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'

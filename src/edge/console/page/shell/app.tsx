@@ -2,10 +2,10 @@
 
 import { useEffect, useState } from 'preact/hooks'
 import { currentUser } from '../api/access.ts'
-import { brokerUnreachableSince } from '../api/ask.ts'
+import { brokerUnreachableSince } from '../api/request.ts'
 import { apiKeyPrompt } from '../api/key.ts'
 import { formatTimeOfDay } from '../parts/format.ts'
-import { buildRouteLink, currentRoute } from '../place.ts'
+import { buildRouteLink, currentRoute } from '../router.ts'
 import { ApiKeyDialog } from './key-dialog.tsx'
 import { NavigationSidebar } from './navigation.tsx'
 import { SearchPalette } from './palette.tsx'

@@ -3,11 +3,11 @@
 import { useEffect } from 'preact/hooks'
 import type { HealthReport } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnCluster, currentUser } from '../api/access.ts'
-import { usePolledResource } from '../api/answer.ts'
+import { usePolledResource } from '../api/polling.ts'
 import { rootCausesOf } from '../cluster/findings.tsx'
 import { Icon } from '../parts/icon.tsx'
 import { timeZoneLabel } from '../parts/format.ts'
-import { buildRouteLink, currentRoute } from '../place.ts'
+import { buildRouteLink, currentRoute } from '../router.ts'
 import { setTheme, setTimeZone, selectedTheme, selectedTimeZone } from '../preferences.ts'
 import { visibleViews } from './views.ts'
 

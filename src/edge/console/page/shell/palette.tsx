@@ -3,10 +3,10 @@
 
 import { useState } from 'preact/hooks'
 import type { GroupList, TopicList } from '../../../../../openapi/client/types.gen.ts'
-import { usePolledResource } from '../api/answer.ts'
-import { withQueryParams } from '../api/address.ts'
+import { usePolledResource } from '../api/polling.ts'
+import { withQueryParams } from '../api/urls.ts'
 import { Dialog } from '../parts/dialog.tsx'
-import { navigateTo, buildRouteLink } from '../place.ts'
+import { navigateTo, buildRouteLink } from '../router.ts'
 import { visibleViews } from './views.ts'
 
 interface SearchResult {

@@ -2,7 +2,7 @@
 
 import { useEffect } from 'preact/hooks'
 import { Dialog } from '../parts/dialog.tsx'
-import { replaceRouteQuery, navigateTo, buildRouteLink } from '../place.ts'
+import { replaceRouteQuery, navigateTo, buildRouteLink } from '../router.ts'
 import { visibleViews } from './views.ts'
 
 const SHORTCUTS: readonly (readonly [string, string])[] = [

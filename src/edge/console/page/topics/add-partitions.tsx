@@ -3,8 +3,8 @@
 
 import { useState } from 'preact/hooks'
 import type { Topic } from '../../../../../openapi/client/types.gen.ts'
-import { apiPath } from '../api/address.ts'
-import { JSON_TYPE, sendJson } from '../api/ask.ts'
+import { apiPath } from '../api/urls.ts'
+import { JSON_TYPE, sendJson } from '../api/request.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { useAsyncAction } from '../parts/action.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'

@@ -1,6 +1,6 @@
 // The Connect tab of a topic, with code snippets that already contain the topic name and the broker's URL.
 
-import { toAbsoluteUrl, apiPath } from '../api/address.ts'
+import { toAbsoluteUrl, apiPath } from '../api/urls.ts'
 import { buildStreamingCurlCommand, buildCurlCommand } from '../api/curl.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'
 

@@ -2,14 +2,14 @@
 // broker.
 
 import { useState } from 'preact/hooks'
-import { apiPath } from '../api/address.ts'
-import { JSON_TYPE, sendJson } from '../api/ask.ts'
+import { apiPath } from '../api/urls.ts'
+import { JSON_TYPE, sendJson } from '../api/request.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { useAsyncAction } from '../parts/action.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'
 import { Dialog } from '../parts/dialog.tsx'
 import { ErrorNotice } from '../parts/notice.tsx'
-import { navigateTo, buildRouteLink } from '../place.ts'
+import { navigateTo, buildRouteLink } from '../router.ts'
 
 export function CreateTopicDialog({ onClose }: { onClose: () => void }) {
   const [name, setName] = useState('')

@@ -7,7 +7,7 @@ import { TimeSeriesChart } from '../charts/chart.tsx'
 import { buildChartSeries, useStats } from '../charts/series.ts'
 import { formatCount } from '../parts/format.ts'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
-import { buildRouteLink } from '../place.ts'
+import { buildRouteLink } from '../router.ts'
 import { AddPartitionsDialog } from './add-partitions.tsx'
 import { TOPIC_HEALTH_LABELS } from './topic-columns.tsx'
 

@@ -2,9 +2,9 @@
 
 import type { Scheduled as ScheduledRecord } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnTopic } from '../api/access.ts'
-import { apiPath, withQueryParams } from '../api/address.ts'
-import { usePolledResource } from '../api/answer.ts'
-import { sendJson } from '../api/ask.ts'
+import { apiPath, withQueryParams } from '../api/urls.ts'
+import { usePolledResource } from '../api/polling.ts'
+import { sendJson } from '../api/request.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { recordKeyText, parseRecordsResponse, type ConsoleRecord } from '../api/record.ts'
 import { useAsyncAction } from '../parts/action.ts'

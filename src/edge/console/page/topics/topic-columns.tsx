@@ -2,7 +2,7 @@
 
 import type { TopicList, TopicStats } from '../../../../../openapi/client/types.gen.ts'
 import { formatBytes, formatCount, formatRate } from '../parts/format.ts'
-import type { SortableColumn } from '../parts/long-list.tsx'
+import type { SortableColumn } from '../parts/paged-list.tsx'
 import { RelativeTime } from '../parts/time.tsx'
 
 type TopicRow = TopicList['topics'][number]

@@ -4,8 +4,8 @@
 import { useState } from 'preact/hooks'
 import type { Topic } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnTopic } from '../api/access.ts'
-import { apiPath } from '../api/address.ts'
-import { JSON_TYPE, sendJson } from '../api/ask.ts'
+import { apiPath } from '../api/urls.ts'
+import { JSON_TYPE, sendJson } from '../api/request.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { useAsyncAction } from '../parts/action.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'
@@ -14,7 +14,7 @@ import { Dialog } from '../parts/dialog.tsx'
 import { formatBytes, formatCountWithNoun, formatExactDuration } from '../parts/format.ts'
 import { ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
-import { navigateTo, buildRouteLink } from '../place.ts'
+import { navigateTo, buildRouteLink } from '../router.ts'
 
 interface Setting {
   readonly name: string

@@ -2,11 +2,11 @@
 
 import type { TopicList } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnSomeTopic } from '../api/access.ts'
-import { PagedList } from '../parts/long-list.tsx'
-import { replaceRouteQuery, buildRouteLink, linkWithQuery, currentRoute } from '../place.ts'
+import { PagedList } from '../parts/paged-list.tsx'
+import { replaceRouteQuery, buildRouteLink, linkWithQuery, currentRoute } from '../router.ts'
 import { CreateTopicDialog } from './create-topic.tsx'
 import { DeleteTopicsButton } from './delete-topics.tsx'
-import { GettingStarted } from './first-minute.tsx'
+import { GettingStarted } from './getting-started.tsx'
 import { topicColumns } from './topic-columns.tsx'
 
 export function TopicsScreen() {

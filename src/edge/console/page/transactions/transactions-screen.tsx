@@ -3,16 +3,16 @@
 
 import { useState } from 'preact/hooks'
 import type { Transaction, TransactionList } from '../../../../../openapi/client/types.gen.ts'
-import { apiPath, withQueryParams } from '../api/address.ts'
-import { usePolledResource } from '../api/answer.ts'
-import { sendJson } from '../api/ask.ts'
+import { apiPath, withQueryParams } from '../api/urls.ts'
+import { usePolledResource } from '../api/polling.ts'
+import { sendJson } from '../api/request.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { isAllowedOnCluster } from '../api/access.ts'
 import { ConfirmDialog } from '../parts/confirm.tsx'
 import { formatCountWithNoun, formatDuration } from '../parts/format.ts'
 import { EmptyState, LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
-import { linkWithQuery, currentRoute } from '../place.ts'
+import { linkWithQuery, currentRoute } from '../router.ts'
 
 const STATES = [
   ['open', 'Open'],

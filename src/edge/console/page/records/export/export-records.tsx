@@ -7,8 +7,8 @@ import { useAsyncAction } from '../../parts/action.ts'
 import { Dialog, useIsDialogOpen } from '../../parts/dialog.tsx'
 import { formatBytes, formatCountWithNoun } from '../../parts/format.ts'
 import { ErrorNotice } from '../../parts/notice.tsx'
-import { fetchRecordAt } from '../reader.ts'
-import { CSV_HEADER, formatCsvLine, formatNdjsonLine } from './lines.ts'
+import { fetchRecordAt } from '../merged-reader.ts'
+import { CSV_HEADER, formatCsvLine, formatNdjsonLine } from './export-formats.ts'
 
 const EXPORT_FORMATS = {
   ndjson: { type: 'application/x-ndjson', head: '', lineOf: formatNdjsonLine },

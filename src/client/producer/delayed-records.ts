@@ -1,0 +1,69 @@
+// Schedules and cancels delayed records. Each record has an id, which makes the requests idempotent, so they are
+// retried until the outcome is known.
+
+import { cancelScheduled, produce, type ProduceBody } from '../../../openapi/client/index.ts'
+import { NaruError } from '../naru-error.ts'
+import { randomName } from '../random-name.ts'
+import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
+import { recordJsonFields } from './record-text.ts'
+import { type RetriedRequestContext, sendWithRetries } from './retried-request.ts'
+
+/** A record for {@link Producer.schedule}. Set exactly one of `delayMs` and `deliverAt`. */
+export interface DelayedRecord extends Omit<ProducerRecord, 'partition'> {
+  /** The delay before delivery, in milliseconds. */
+  delayMs?: number
+  /** The delivery time, in milliseconds since the Unix epoch. */
+  deliverAt?: number
+  /** The ID of the delayed record. Scheduling the same ID again replaces the pending record. Default: a random ID. */
+  scheduleId?: string
+}
+
+/** @deprecated Use {@link DelayedRecord}. */
+export interface LaterRecord extends DelayedRecord {}
+
+/** The result of {@link Producer.schedule}. */
+export interface ScheduledRecord {
+  /** The topic to which the record will be delivered. */
+  readonly topic: string
+  /** The ID to pass to {@link Producer.cancel}. */
+  readonly id: string
+  /** The delivery time, in milliseconds since the Unix epoch. Null if the record has already been delivered. */
+  readonly deliverAt: number | null
+}
+
+const encoder = new TextEncoder()
+
+export async function scheduleDelayedRecord(
+  topic: string,
+  record: DelayedRecord,
+  context: RetriedRequestContext & { readonly encoder: RecordEncoder },
+): Promise<ScheduledRecord> {
+  const { delayMs, deliverAt, scheduleId: id = randomName() } = record
+  const time = JSON.stringify({ scheduleId: id, delayMs, deliverAt }).slice(0, -1)
+  const body = encoder.encode(`${time}${recordJsonFields(record, context.encoder.encode(record, true))}}`)
+  try {
+    const { scheduled = [] } = await sendWithRetries(context, 'request', (signal) =>
+      produce({
+        client: context.brokers.client(),
+        path: { topic },
+        // The body is already serialized, so every retry sends the same bytes.
+        body: body as unknown as ProduceBody,
+        bodySerializer: null,
+        signal,
+      }),
+    )
+    return { topic, id, deliverAt: scheduled[0]?.deliverAt ?? null }
+  } catch (error) {
+    // An earlier attempt succeeded although its response was lost, and the record has since been delivered.
+    const isKept = error instanceof NaruError && error.code === 'already-delivered' && error.outcome === 'unknown'
+    if (isKept) return { topic, id, deliverAt: null }
+    throw error
+  }
+}
+
+/** Cancels a delayed record. Resolves once the record is guaranteed not to be delivered. */
+export async function cancelDelayedRecord(topic: string, id: string, context: RetriedRequestContext): Promise<void> {
+  await sendWithRetries(context, 'request', (signal) =>
+    cancelScheduled({ client: context.brokers.client(), path: { topic, scheduled: id }, signal }),
+  )
+}

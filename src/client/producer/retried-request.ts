@@ -1,0 +1,77 @@
+// Retries a request until its outcome is known. The request carries a unique id, so the broker applies it only once.
+
+import { Backoff, sleep } from '../backoff.ts'
+import { type BrokerResponse, toBrokerResponse, type BrokerSelector, thrownMessage } from '../brokers.ts'
+import { NaruError } from '../naru-error.ts'
+import type { StopSignal } from '../stop.ts'
+import { withRequestTimeout } from '../request-timeout.ts'
+
+export interface RetriedRequestContext {
+  readonly brokers: BrokerSelector
+  readonly settings: { readonly deliveryTimeoutMs: number; readonly requestTimeoutMs: number }
+  readonly stopping: StopSignal
+  requested(isRetry: boolean): void
+}
+
+const RETRY_FIRST_MS = 50
+const RETRY_LONGEST_MS = 2_000
+
+/**
+ * Sends an idempotent request with retries. Rejects on a non-retryable error or after `deliveryTimeoutMs`. `operation`
+ * describes the request in error messages.
+ */
+export async function sendWithRetries<Data>(
+  context: RetriedRequestContext,
+  operation: string,
+  send: (signal: AbortSignal) => Parameters<typeof toBrokerResponse<Data>>[0],
+): Promise<Data> {
+  const { brokers, settings, stopping } = context
+  const deadlineMs = Date.now() + settings.deliveryTimeoutMs
+  const backoff = new Backoff(RETRY_FIRST_MS, RETRY_LONGEST_MS)
+  let isUncertain = false
+  for (let isRetry = false; ; isRetry = true) {
+    context.requested(isRetry)
+    const { url } = brokers
+    // A retry gets the full timeout, because the network may just be slow.
+    const watched = isUncertain ? null : brokers.urlToMonitor(url)
+    const answer = await withRequestTimeout(
+      settings.requestTimeoutMs,
+      stopping,
+      (signal) => toBrokerResponse(send(signal)),
+      watched,
+    )
+    if (answer.kind === 'done') return answer.data
+    if (answer.kind === 'lost') {
+      isUncertain = true
+      brokers.markFailed(url)
+    } else {
+      if (answer.problem.outcome !== 'none') isUncertain = true
+      // The broker may reject a request before checking its id, so the outcome of an earlier attempt remains unknown.
+      if (!answer.problem.retryable) throw NaruError.of(answer.problem, isUncertain ? 'unknown' : 'none')
+    }
+    const waitMs = backoff.next(answer.kind === 'refused' ? answer.retryAfterMs : 0)
+    const isInTime = Date.now() + waitMs < deadlineMs
+    if (isInTime) await sleep(waitMs, stopping)
+    if (!isInTime || stopping.aborted) throw deliveryTimeoutError(answer, isUncertain, context, operation)
+  }
+}
+
+function deliveryTimeoutError(
+  answer: Exclude<BrokerResponse<unknown>, { kind: 'done' }>,
+  isUncertain: boolean,
+  { settings, stopping, brokers }: RetriedRequestContext,
+  operation: string,
+): NaruError {
+  const reason = answer.kind === 'refused' ? NaruError.of(answer.problem) : brokers.unreachableError(answer.error)
+  const why = stopping.aborted
+    ? `The producer was closed before the ${operation} completed`
+    : `The ${operation} timed out after ${settings.deliveryTimeoutMs} ms`
+  const advice = isUncertain
+    ? 'It may have been applied, so check before you retry'
+    : 'It was not applied, so it is safe to retry'
+  return new NaruError(
+    stopping.aborted ? 'closed' : 'delivery-timeout',
+    `${why}. ${advice}. Last error: ${thrownMessage(reason)}`,
+    { outcome: isUncertain ? 'unknown' : 'none', retryable: true, problem: reason.problem, cause: reason },
+  )
+}

@@ -1,0 +1,360 @@
+// The ordered send queue of one partition. Up to `inFlightMax` batches are in flight at once. The broker uses sequence
+// numbers to preserve order and detect duplicates, so a batch whose response is lost is retried until its outcome is
+// known.
+//
+// If a batch fails permanently, later batches cannot be appended under the same producer id, because of the sequence
+// gap. The queue then waits for all in-flight outcomes, obtains a new producer id and renumbers the remaining batches.
+
+import { produceBatches, type Problem } from '../../../openapi/client/index.ts'
+import { BatchBuilder, type BatchWriterCodec, setProducerSequence, type RecordSpans } from '../../core/record/index.ts'
+import { Backoff, sleep } from '../backoff.ts'
+import { type BrokerResponse, toBrokerResponse, type BrokerSelector, thrownMessage } from '../brokers.ts'
+import { NaruError } from '../naru-error.ts'
+import type { StopSignal } from '../stop.ts'
+import { withRequestTimeout } from '../request-timeout.ts'
+import { gzipBatch } from './codec.ts'
+import { PendingBatch } from './pending-batch.ts'
+
+/** The producer id and epoch, by which the broker detects duplicate batches. */
+export interface ClientProducerIdentity {
+  readonly producerId: number
+  readonly producerEpoch: number
+}
+
+export interface SendQueueSettings {
+  readonly lingerMs: number
+  readonly batchBytes: number
+  readonly isCompressed: boolean
+  readonly inFlightMax: number
+  readonly deliveryTimeoutMs: number
+  readonly requestTimeoutMs: number
+  readonly acks: 'all' | '1' | '0'
+}
+
+/** State and callbacks shared by all send queues of a producer. */
+export interface SendQueueContext {
+  readonly settings: SendQueueSettings
+  readonly codec: BatchWriterCodec
+  readonly brokers: BrokerSelector
+  /** Aborts requests when the producer is stopped. */
+  readonly stopping: StopSignal
+  /**
+   * Obtains a new producer id. Resolves to null if idempotence is off, in which case batches with an unknown outcome
+   * are not retried.
+   */
+  freshIdentity(): Promise<ClientProducerIdentity | null>
+  sent(batch: PendingBatch, isRepeat: boolean): void
+  settled(batch: PendingBatch, error: NaruError | null): void
+}
+
+const SEQUENCE_MODULUS = 0x1_0000_0000
+/** The result reported with `acks` 0, for which the broker returns no offset. */
+const UNKNOWN_POSITION = { baseOffset: -1, appendedAt: -1 }
+const RETRY_FIRST_MS = 50
+const RETRY_LONGEST_MS = 2_000
+
+/**
+ * The result of a send attempt. `gone`: the batch is settled. `aside`: it was not appended and will be renumbered.
+ * `again`: retry it.
+ */
+type AttemptResult = 'gone' | 'aside' | 'again'
+
+export class PartitionSendQueue {
+  readonly topic: string
+  readonly partition: number
+  readonly #context: SendQueueContext
+  readonly #builder: BatchBuilder
+  #openBatch: PendingBatch | null = null
+  #linger: ReturnType<typeof setTimeout> | null = null
+  /** Complete batches that have not been sent yet, oldest first. */
+  #queue: PendingBatch[] = []
+  #inFlight: PendingBatch[] = []
+  #toRenumber: PendingBatch[] = []
+  #identity: ClientProducerIdentity | null
+  #nextSequence = 0
+  #sentCount = 0
+  /**
+   * Whether the broker has acknowledged a batch with this producer id. Until then, only one batch is in flight at a
+   * time.
+   */
+  #isIdentityConfirmed: boolean
+  #needsNewIdentity = false
+  /** The URL of the partition leader, from topic metadata or a leader hint. Null if unknown. */
+  #leaderUrl: string | null = null
+
+  constructor(
+    context: SendQueueContext,
+    topic: string,
+    partition: number,
+    identity: ClientProducerIdentity | null,
+    leaderUrl: string | null,
+  ) {
+    this.#leaderUrl = leaderUrl
+    this.topic = topic
+    this.partition = partition
+    this.#context = context
+    this.#identity = identity
+    this.#isIdentityConfirmed = identity === null
+    this.#builder = new BatchBuilder(context.codec, context.settings.batchBytes)
+  }
+
+  /** Appends a record and returns the batch that contains it as its last record. */
+  add(record: RecordSpans, nowMs: number): PendingBatch {
+    if (this.#openBatch !== null && !this.#builder.add(record, nowMs)) this.finish()
+    if (this.#openBatch === null) {
+      this.#builder.add(record, nowMs)
+      const deadlineMs = nowMs + this.#context.settings.deliveryTimeoutMs
+      this.#openBatch = new PendingBatch(this.topic, this.partition, deadlineMs, this.#queue.length > 0)
+      this.#linger = setTimeout(() => this.finish(), this.#context.settings.lingerMs)
+    }
+    this.#openBatch.recordCount++
+    return this.#openBatch
+  }
+
+  /** Updates the leader URL from topic metadata. */
+  setLeaderUrl(leaderUrl: string | null): void {
+    this.#leaderUrl = this.#context.brokers.usableLeaderUrl(leaderUrl)
+  }
+
+  /** Whether a batch is open for more records. */
+  get hasOpenBatch(): boolean {
+    return this.#openBatch !== null
+  }
+
+  /** Closes the open batch and queues it for sending. */
+  finish(): void {
+    const batch = this.#openBatch
+    if (batch === null) return
+    this.#openBatch = null
+    clearTimeout(this.#linger!)
+    this.#linger = null
+    batch.sequence = this.#nextSequence
+    this.#nextSequence = (this.#nextSequence + batch.recordCount) % SEQUENCE_MODULUS
+    batch.bytes = this.#builder.finish(
+      this.#identity === null ? {} : { ...this.#identity, baseSequence: batch.sequence },
+    )
+    this.#queue.push(batch)
+    this.#pump()
+  }
+
+  get batches(): readonly PendingBatch[] {
+    return [...this.#inFlight, ...this.#toRenumber, ...this.#queue]
+  }
+
+  /**
+   * Sends queued batches. The broker deduplicates only the last few batches, so no batch is sent more than
+   * `inFlightMax` ahead of the oldest unsettled one.
+   */
+  #pump(): void {
+    const inFlightMax = this.#isIdentityConfirmed && this.#identity !== null ? this.#context.settings.inFlightMax : 1
+    while (!this.#needsNewIdentity && this.#queue.length > 0) {
+      if (this.#inFlight.length > 0 && this.#sentCount - this.#inFlight[0].ordinal >= inFlightMax) return
+      const batch = this.#queue.shift()!
+      batch.ordinal = this.#sentCount++
+      this.#inFlight.push(batch)
+      void this.#deliver(batch)
+    }
+  }
+
+  /** Sends a batch, and retries until its outcome is known or its deadline passes. */
+  async #deliver(batch: PendingBatch): Promise<void> {
+    if (this.#context.settings.isCompressed && !batch.isCompressed) {
+      batch.bytes = await gzipBatch(batch.bytes, this.#context.codec)
+      batch.isCompressed = true
+    }
+    const backoff = new Backoff(RETRY_FIRST_MS, RETRY_LONGEST_MS)
+    let verdict: AttemptResult = 'again'
+    for (let attempts = 0; verdict === 'again'; attempts++) {
+      if (this.#needsNewIdentity && !batch.isUncertain) verdict = 'aside'
+      else {
+        this.#context.sent(batch, attempts > 0)
+        verdict = await this.#handleResponse(batch, await this.#attempt(batch), backoff)
+      }
+    }
+    this.#inFlight.splice(this.#inFlight.indexOf(batch), 1)
+    if (verdict === 'aside') this.#toRenumber.push(batch)
+    if (this.#needsNewIdentity && this.#inFlight.length === 0) await this.#resetIdentity()
+    this.#pump()
+  }
+
+  /** Sends the batch once, directly to the leader if it is known. */
+  async #attempt(batch: PendingBatch): Promise<BrokerResponse<{ baseOffset: number; appendedAt: number }>> {
+    const { brokers, settings, stopping } = this.#context
+    const url = this.#leaderUrl ?? brokers.url
+    const identity = this.#identity
+    // Abandon a hung broker early only if the batch can be retried. A retry gets the full timeout, because the network
+    // may just be slow.
+    const watched = identity === null || batch.isUncertain ? null : brokers.urlToMonitor(url)
+    const send = (signal: AbortSignal) =>
+      toBrokerResponse(
+        produceBatches({
+          client: brokers.client(url),
+          path: { topic: this.topic, partition: this.partition },
+          query: { acks: settings.acks },
+          // The generated type accepts only a `Blob` for binary bodies, but a byte array is valid and avoids copies.
+          body: batch.bytes as unknown as Blob,
+          signal,
+          headers:
+            identity === null
+              ? {}
+              : {
+                  'Producer-Id': identity.producerId,
+                  'Producer-Epoch': identity.producerEpoch,
+                  'Producer-Seq': batch.sequence,
+                },
+        }),
+      )
+    const response = await withRequestTimeout(settings.requestTimeoutMs, stopping, send, watched)
+    if (response.kind !== 'done') {
+      this.#leaderUrl = response.kind === 'lost' ? null : brokers.usableLeaderUrl(response.leaderUrl)
+      // If the broker cannot accept the batch and gives no leader hint, try another broker next.
+      if (this.#leaderUrl === null && (response.kind === 'lost' || response.problem.retryable)) brokers.markFailed(url)
+      return response
+    }
+    this.#leaderUrl = brokers.usableLeaderUrl(response.leaderUrl) ?? this.#leaderUrl
+    const first = response.data.partitions?.[0]
+    if (first !== undefined) return { ...response, data: first }
+    if (settings.acks === '0') return { ...response, data: UNKNOWN_POSITION }
+    return { kind: 'lost', error: new Error('the produce response contains no offsets') }
+  }
+
+  /** Decides whether to settle, retry or renumber a batch after a send attempt. */
+  async #handleResponse(
+    batch: PendingBatch,
+    response: BrokerResponse<{ baseOffset: number; appendedAt: number }>,
+    backoff: Backoff,
+  ) {
+    switch (response.kind) {
+      case 'done':
+        this.#isIdentityConfirmed = true
+        batch.succeed(response.data)
+        this.#context.settled(batch, null)
+        return 'gone'
+      case 'refused':
+        return this.#handleRejection(batch, response.problem, backoff, response.retryAfterMs)
+      case 'lost': {
+        batch.isUncertain = true
+        const reason = this.#context.brokers.unreachableError(response.error)
+        if (this.#identity === null) return this.#failBatch(batch, reason)
+        return this.#waitForRetry(batch, reason, backoff.next())
+      }
+    }
+  }
+
+  /**
+   * Handles a rejected batch. If its outcome is unknown, it is retried only with a producer id, because it could
+   * otherwise be stored twice.
+   */
+  #handleRejection(
+    batch: PendingBatch,
+    problem: Problem,
+    backoff: Backoff,
+    retryAfterMs: number,
+  ): AttemptResult | Promise<AttemptResult> {
+    if (this.#identity !== null && (problem.code === 'gap' || isProducerIdInvalid(problem))) {
+      return this.#outOfSequence(batch, problem)
+    }
+    if (problem.outcome !== 'none') batch.isUncertain = true
+    const reason = NaruError.of(problem, batch.isUncertain ? 'unknown' : problem.outcome)
+    const mayRepeat =
+      problem.retryable && this.#context.settings.acks !== '0' && (this.#identity !== null || !batch.isUncertain)
+    if (!mayRepeat) return this.#failBatch(batch, reason)
+    return this.#waitForRetry(batch, reason, backoff.next(retryAfterMs))
+  }
+
+  /**
+   * Handles a sequence gap or an invalid producer id. A gap proves that the batch was not appended. So does an invalid
+   * id, unless an earlier attempt had an unknown outcome.
+   */
+  async #outOfSequence(batch: PendingBatch, problem: Problem): Promise<AttemptResult> {
+    const before = this.#inFlight[this.#inFlight.indexOf(batch) - 1]
+    if (problem.code === 'gap' && isSequenceBefore(batch.sequence, Number(problem['expectedSeq']))) {
+      return this.#failBatch(batch, NaruError.of(problem, 'unknown'))
+    }
+    if (before !== undefined) {
+      await before.settled
+      return this.#needsNewIdentity && problem.code === 'gap' ? this.#setAside(batch) : 'again'
+    }
+    if (isProducerIdInvalid(problem) && batch.isUncertain) {
+      return this.#failBatch(batch, NaruError.of(problem, 'unknown'))
+    }
+    this.#needsNewIdentity = true
+    return this.#setAside(batch)
+  }
+
+  /** Marks a batch as definitely not stored, to be resent under a new producer id. */
+  #setAside(batch: PendingBatch): AttemptResult {
+    batch.isUncertain = false
+    return 'aside'
+  }
+
+  /** Waits before a retry, or fails the batch if its deadline would pass first. */
+  async #waitForRetry(batch: PendingBatch, reason: NaruError, waitMs: number): Promise<AttemptResult> {
+    const leftMs = batch.deadlineMs - Date.now()
+    if (leftMs > waitMs) await sleep(waitMs, this.#context.stopping)
+    if (leftMs <= waitMs || this.#context.stopping.aborted)
+      return this.#failBatch(batch, deliveryTimeoutError(batch, reason, this.#context))
+    return 'again'
+  }
+
+  /** Fails a batch. Later batches would leave a sequence gap, so the queue must switch to a new producer id. */
+  #failBatch(batch: PendingBatch, error: NaruError): AttemptResult {
+    if (this.#identity !== null) this.#needsNewIdentity = true
+    batch.fail(error)
+    this.#context.settled(batch, error)
+    return 'gone'
+  }
+
+  /** Obtains a new producer id and renumbers the unsent batches. Called when no batch is in flight. */
+  async #resetIdentity(): Promise<void> {
+    const aside = this.#toRenumber.sort((a, b) => (isSequenceBefore(a.sequence, b.sequence) ? -1 : 1))
+    this.#toRenumber = []
+    this.#queue.unshift(...aside)
+    try {
+      this.#identity = await this.#context.freshIdentity()
+    } catch (error) {
+      const failure = error instanceof NaruError ? error : this.#context.brokers.unreachableError(error)
+      const reason = new NaruError(failure.code, failure.message, { outcome: 'none', retryable: true, cause: error })
+      for (const batch of this.#queue.splice(0)) this.#failBatch(batch, reason)
+    }
+    this.#nextSequence = 0
+    this.#isIdentityConfirmed = false
+    this.#needsNewIdentity = false
+    for (const batch of this.#queue) {
+      batch.sequence = this.#nextSequence
+      this.#nextSequence = (this.#nextSequence + batch.recordCount) % SEQUENCE_MODULUS
+      setProducerSequence(batch.bytes, { ...this.#identity!, baseSequence: batch.sequence }, this.#context.codec)
+    }
+  }
+}
+
+function deliveryTimeoutError(
+  batch: PendingBatch,
+  reason: NaruError,
+  { settings, stopping }: SendQueueContext,
+): NaruError {
+  const why = stopping.aborted
+    ? 'The producer was closed before the broker acknowledged'
+    : `Timed out after ${settings.deliveryTimeoutMs} ms waiting for the broker to acknowledge`
+  const outcome = batch.isUncertain ? 'unknown' : 'none'
+  const advice =
+    outcome === 'none'
+      ? 'The records were not stored, so it is safe to send them again'
+      : 'The records may have been stored, so sending them again could create duplicates'
+  const about = `${batch.recordCount} records for partition ${batch.partition} of topic "${batch.topic}"`
+  return new NaruError(
+    stopping.aborted ? 'closed' : 'delivery-timeout',
+    `${why} ${about}. ${advice}. Last error: ${thrownMessage(reason)}`,
+    { outcome, retryable: true, problem: reason.problem, cause: reason },
+  )
+}
+
+function isSequenceBefore(sequence: number, other: number): boolean {
+  const distance = (other - sequence + SEQUENCE_MODULUS) % SEQUENCE_MODULUS
+  return distance > 0 && distance < SEQUENCE_MODULUS / 2
+}
+
+/** Whether the producer id is unknown to the broker, or was issued under an API key that has since been replaced. */
+function isProducerIdInvalid(problem: Problem): boolean {
+  return problem.code === 'unknown-producer' || (problem.code === 'not-allowed' && 'producerId' in problem)
+}

@@ -1,0 +1,298 @@
+// Per-topic producer state: the writable partitions and a send queue for each. Records that arrive before the metadata
+// is loaded, or while the buffer is full, wait here in order.
+
+import { getTopic, produce, type Topic } from '../../../openapi/client/index.ts'
+import { Deque } from '../../core/base/index.ts'
+import { slotOfKey, SlotTable } from '../../core/record/index.ts'
+import { Backoff, sleep } from '../backoff.ts'
+import { type BrokerResponse, toBrokerResponse } from '../brokers.ts'
+import { NaruError } from '../naru-error.ts'
+import { withRequestTimeout } from '../request-timeout.ts'
+import type { ProducerBufferBudget } from './budget.ts'
+import { type ClientProducerIdentity, PartitionSendQueue, type SendQueueContext } from './send-queue.ts'
+import type { PendingBatch } from './pending-batch.ts'
+import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
+
+/** State and callbacks shared by all topics of a producer. */
+export interface TopicProducerContext extends SendQueueContext {
+  readonly encoder: RecordEncoder
+  readonly budget: ProducerBufferBudget
+  readonly createsTopics: boolean
+  /** How long the partition metadata of a topic is cached. */
+  readonly metadataMs: number
+  identity(): Promise<ClientProducerIdentity | null>
+}
+
+/** A record that is waiting for topic metadata or buffer space. */
+export class WaitingRecord {
+  readonly record: ProducerRecord
+  readonly deadlineMs: number
+  /** Resolves when the record has been added to a batch or rejected. */
+  readonly settled: Promise<void>
+  readonly #placed: (batch: PendingBatch) => void
+  readonly #refused: (error: NaruError) => void
+  #settle!: () => void
+
+  constructor(
+    record: ProducerRecord,
+    deadlineMs: number,
+    placed: (batch: PendingBatch) => void,
+    refused: (error: NaruError) => void,
+  ) {
+    this.record = record
+    this.deadlineMs = deadlineMs
+    this.#placed = placed
+    this.#refused = refused
+    this.settled = new Promise((resolve) => (this.#settle = resolve))
+  }
+
+  placed(batch: PendingBatch): void {
+    this.#placed(batch)
+    this.#settle()
+  }
+
+  refuse(error: NaruError): void {
+    this.#refused(error)
+    this.#settle()
+  }
+}
+
+/** Per-record overhead that counts against the buffer limit, in addition to the payload. */
+const RECORD_OVERHEAD_BYTES = 48
+
+/** The cached partition metadata of a topic. */
+interface TopicMetadata {
+  readonly partitions: readonly number[]
+  /** The leader URL of each partition. Null if the broker is standalone. */
+  readonly leaderUrls: ReadonlyMap<number, string | null>
+  readonly slots: SlotTable
+  readonly identity: ClientProducerIdentity | null
+  readonly loadedAtMs: number
+}
+
+/** Routes the records of one topic to per-partition send queues, which are created on demand. */
+export class TopicSendQueues {
+  readonly name: string
+  readonly #context: TopicProducerContext
+  readonly #budget: ProducerBufferBudget
+  readonly #encoder: RecordEncoder
+  readonly #queues = new Map<number, PartitionSendQueue>()
+  /** Send queues of deleted partitions that still have unsettled batches. */
+  #retiredQueues: readonly PartitionSendQueue[] = []
+  readonly #waiting = new Deque<WaitingRecord>()
+  #expiry: ReturnType<typeof setTimeout> | null = null
+  #route: TopicMetadata | null = null
+  #isLoading = false
+  #wasDeleted = false
+  /** The send queue that receives keyless records until its batch is closed. */
+  #sticky: PartitionSendQueue | null = null
+
+  constructor(name: string, context: TopicProducerContext) {
+    this.name = name
+    this.#context = context
+    this.#budget = context.budget
+    this.#encoder = context.encoder
+  }
+
+  /** All batches whose outcome is not yet known. */
+  get batches(): readonly PendingBatch[] {
+    return [...this.#queues.values(), ...this.#retiredQueues].flatMap((lane) => lane.batches)
+  }
+
+  get waitingCount(): number {
+    return this.#waiting.count
+  }
+
+  /** The newest waiting record. */
+  get lastWaiting(): WaitingRecord | undefined {
+    return this.#waiting.last()
+  }
+
+  /** Adds a record to a batch and returns the batch. Returns null if the record must wait. Throws if it is invalid. */
+  take(record: ProducerRecord): PendingBatch | null {
+    if (this.#route === null || this.#waiting.count > 0 || !this.#budget.hasCapacity) return null
+    return this.#addToBatch(record, this.#route)
+  }
+
+  /** Queues a record until metadata and buffer space are available, or until its deadline passes. */
+  wait(waiting: WaitingRecord): void {
+    this.#waiting.push(waiting)
+    this.#expiry ??= setTimeout(() => this.#expire(), Math.max(waiting.deadlineMs - Date.now(), 0))
+    if (this.#route === null) void this.#load()
+  }
+
+  /** Moves waiting records into batches while the buffer has space. */
+  resume(): void {
+    while (this.#route !== null && this.#waiting.count > 0 && this.#budget.hasCapacity) {
+      const waiting = this.#waiting.shift()!
+      try {
+        waiting.placed(this.#addToBatch(waiting.record, this.#route))
+      } catch (error) {
+        if (!(error instanceof NaruError)) throw error
+        waiting.refuse(error)
+      }
+    }
+    if (this.#waiting.count === 0 && this.#expiry !== null) {
+      clearTimeout(this.#expiry)
+      this.#expiry = null
+    }
+  }
+
+  /** Closes the open batches of all partitions, for a flush. */
+  finish(): void {
+    for (const lane of this.#queues.values()) lane.finish()
+  }
+
+  /** Invalidates the partition metadata, so that it is reloaded before the next record is sent. */
+  invalidateMetadata(): void {
+    this.#route = null
+  }
+
+  /** Discards all state after the topic was deleted. A new topic with the same name is treated as a different topic. */
+  forget(): void {
+    this.finish()
+    this.#route = null
+    this.#wasDeleted = true
+    this.#retiredQueues = [...this.#queues.values(), ...this.#retiredQueues].filter((lane) => lane.batches.length > 0)
+    this.#queues.clear()
+    this.#sticky = null
+  }
+
+  refuseAll(error: NaruError): void {
+    for (let waiting = this.#waiting.shift(); waiting !== undefined; waiting = this.#waiting.shift())
+      waiting.refuse(error)
+    this.resume()
+  }
+
+  /** Selects a partition and adds the record to its open batch. Throws if the record is invalid. */
+  #addToBatch(record: ProducerRecord, route: TopicMetadata): PendingBatch {
+    const spans = this.#encoder.encode(record)
+    const nowMs = Date.now()
+    const { partition } = record
+    let lane: PartitionSendQueue
+    if (partition !== undefined) {
+      if (!route.partitions.includes(partition)) throw unknownPartitionError(this.name, partition, route)
+      lane = this.#queueFor(partition, route)
+    } else if (spans.keyStart >= 0) {
+      lane = this.#queueFor(route.slots.partitionOf(slotOfKey(spans.key, spans.keyStart, spans.keyEnd)), route)
+    } else {
+      lane = this.#stickyQueue(route)
+    }
+    const costBytes = spans.payloadBytes + RECORD_OVERHEAD_BYTES
+    const batch = lane.add(spans, nowMs)
+    batch.costBytes += costBytes
+    this.#budget.usedBytes += costBytes
+    if (nowMs - route.loadedAtMs > this.#context.metadataMs && !this.#isLoading) void this.#load()
+    return batch
+  }
+
+  #queueFor(partition: number, { identity, leaderUrls }: TopicMetadata): PartitionSendQueue {
+    let lane = this.#queues.get(partition)
+    if (lane === undefined) {
+      lane = new PartitionSendQueue(this.#context, this.name, partition, identity, leaderUrls.get(partition) ?? null)
+      this.#queues.set(partition, lane)
+    }
+    return lane
+  }
+
+  /**
+   * Sticky partitioning: keyless records go to one partition until its batch is closed, and then to the next, so that
+   * batches fill up.
+   */
+  #stickyQueue(route: TopicMetadata): PartitionSendQueue {
+    const { partitions } = route
+    const isActive = this.#sticky !== null && partitions.includes(this.#sticky.partition)
+    if (this.#sticky !== null && isActive && this.#sticky.hasOpenBatch) return this.#sticky
+    const at =
+      this.#sticky === null
+        ? Math.floor(Math.random() * partitions.length)
+        : partitions.indexOf(this.#sticky.partition) + 1
+    this.#sticky = this.#queueFor(partitions[at % partitions.length], route)
+    return this.#sticky
+  }
+
+  /** Loads the partitions and their leaders. Existing send queues keep running in the meantime. */
+  async #load(): Promise<void> {
+    if (this.#isLoading) return
+    this.#isLoading = true
+    try {
+      const topic = await this.#fetchMetadata()
+      const identity =
+        this.#route?.identity ?? (await (this.#wasDeleted ? this.#context.freshIdentity() : this.#context.identity()))
+      const partitions = topic.partitions.filter(({ state }) => state === 'active').map(({ partition }) => partition)
+      const { brokers } = this.#context
+      const leaderUrls = new Map(
+        topic.partitions.map(({ partition, leaderUrl }) => [partition, brokers.usableLeaderUrl(leaderUrl)] as const),
+      )
+      for (const lane of this.#queues.values()) lane.setLeaderUrl(leaderUrls.get(lane.partition) ?? null)
+      this.#route = { partitions, leaderUrls, slots: new SlotTable(partitions), identity, loadedAtMs: Date.now() }
+    } catch (error) {
+      if (!(error instanceof NaruError)) throw error
+      // Existing send queues continue with the cached metadata. Only waiting records fail.
+      if (this.#route === null) this.refuseAll(error)
+      else this.#route = { ...this.#route, loadedAtMs: Date.now() }
+    } finally {
+      this.#isLoading = false
+    }
+    this.resume()
+  }
+
+  /** Fetches the topic metadata. Retries across brokers until it succeeds or no record is waiting for it. */
+  async #fetchMetadata(): Promise<Topic> {
+    const { brokers, settings, stopping } = this.#context
+    const backoff = new Backoff(50, 2_000)
+    for (;;) {
+      const url = brokers.url
+      const ask = (signal: AbortSignal) => this.#requestMetadata(url, signal)
+      const answer = await withRequestTimeout(settings.requestTimeoutMs, stopping, ask, brokers.urlToMonitor(url))
+      if (answer.kind === 'done') return answer.data
+      if (answer.kind === 'lost') brokers.markFailed(url)
+      if (answer.kind === 'refused' && !answer.problem.retryable) throw NaruError.of(answer.problem)
+      await sleep(backoff.next(answer.kind === 'refused' ? answer.retryAfterMs : 0), stopping)
+      // Stop retrying once the deadlines of all waiting records have passed.
+      if (stopping.aborted || (this.#waiting.count === 0 && this.#route === null)) {
+        throw answer.kind === 'lost' ? brokers.unreachableError(answer.error) : NaruError.of(answer.problem)
+      }
+    }
+  }
+
+  async #requestMetadata(url: string, signal: AbortSignal): Promise<BrokerResponse<Topic>> {
+    const asked = { client: this.#context.brokers.client(url), path: { topic: this.name }, signal }
+    const answer = await toBrokerResponse<Topic>(getTopic(asked))
+    const isMissing = answer.kind === 'refused' && answer.problem.code === 'unknown-topic'
+    if (!isMissing || !this.#context.createsTopics) return answer
+    // The broker decides whether producing creates a topic, and with which settings.
+    const created = await toBrokerResponse(produce({ ...asked, body: { records: [] } }))
+    return created.kind === 'done' ? toBrokerResponse<Topic>(getTopic(asked)) : created
+  }
+
+  #expire(): void {
+    this.#expiry = null
+    const nowMs = Date.now()
+    for (let first = this.#waiting.first(); first !== undefined; first = this.#waiting.first()) {
+      if (first.deadlineMs > nowMs) {
+        this.#expiry = setTimeout(() => this.#expire(), first.deadlineMs - nowMs)
+        return
+      }
+      this.#waiting.shift()
+      first.refuse(waitTimeoutError(this.name, this.#route === null))
+    }
+  }
+}
+
+function waitTimeoutError(topic: string, isUnknown: boolean): NaruError {
+  const why = isUnknown
+    ? `could not fetch the metadata of topic "${topic}". Check that a broker is running and that the URL is correct.`
+    : 'timed out waiting for buffer space. Produce more slowly or increase bufferBytes.'
+  return new NaruError(isUnknown ? 'unreachable' : 'buffer-full', `The record was not sent: ${why}`, {
+    outcome: 'none',
+    retryable: true,
+  })
+}
+
+function unknownPartitionError(topic: string, partition: number, { partitions }: TopicMetadata): NaruError {
+  const message =
+    `Invalid record: topic "${topic}" has no active partition ${partition} (active partitions: ` +
+    `${partitions.join(', ')})`
+  return new NaruError('invalid-record', message, { outcome: 'none', retryable: false })
+}

@@ -1,0 +1,74 @@
+// Takes state machine snapshots on followers, so that a follower can become the leader without replaying a long log. No
+// state machine stays in memory: one is periodically built from the last snapshot and the newer records, saved and
+// discarded.
+
+import type { Expirable, Timers } from '../timers/index.ts'
+import type { RecordCodec, StoredRecord } from '../machine/index.ts'
+import type { FollowerReplica } from '../replicas/index.ts'
+import { StateSnapshotStore, type StateSnapshotStoreContext, snapshotRenewalIntervalMs } from './machine-snapshots.ts'
+import { readStateLog } from './partition-state-log.ts'
+
+const SNAPSHOT_CHECK_INTERVAL_MS = 5_000
+
+/** The part of `StateMachine` that is needed to take a snapshot. */
+interface SnapshotSource<Rec> {
+  apply(record: Rec, offset: number): unknown
+  snapshot(): Iterable<Rec>
+}
+
+export interface FollowerSnapshotterContext<Rec> extends StateSnapshotStoreContext {
+  readonly timers: Timers
+  /** Log growth that triggers a new snapshot. */
+  readonly snapshotBytes: number
+  readonly followed: () => Iterable<FollowerReplica>
+  readonly create: () => SnapshotSource<Rec>
+  readonly records: RecordCodec<Rec>
+}
+
+export class FollowerSnapshotter<Rec> implements Expirable {
+  readonly #context: FollowerSnapshotterContext<Rec>
+
+  constructor(context: FollowerSnapshotterContext<Rec>) {
+    this.#context = context
+  }
+
+  start(): void {
+    const { timers } = this.#context
+    timers.at(timers.nowMs() + SNAPSHOT_CHECK_INTERVAL_MS, this)
+  }
+
+  expire(): void {
+    void this.#saveDue().finally(() => this.start())
+  }
+
+  async #saveDue(): Promise<void> {
+    for (const replica of [...this.#context.followed()]) {
+      try {
+        await this.#saveIfDue(replica)
+      } catch (error) {
+        const { folder, hasEnded } = replica
+        if (!hasEnded) this.#context.events.warn('machine-snapshot-failed', { folder, why: String(error) })
+      }
+    }
+  }
+
+  async #saveIfDue(replica: FollowerReplica): Promise<void> {
+    const { create, records, batchEncoder: pen, clock, snapshotBytes } = this.#context
+    if (replica.hasEnded || replica.bytes < snapshotBytes) return
+    const snapshots = new StateSnapshotStore(this.#context, replica)
+    const { nextOffset = replica.startOffset, bytes = 0, savedAt = Infinity } = snapshots.newest ?? {}
+    const isOld = clock.now() - savedAt >= snapshotRenewalIntervalMs(replica) && replica.highWatermark > nextOffset
+    if (!isOld && replica.bytesBetween(nextOffset, replica.highWatermark) < Math.max(snapshotBytes, bytes)) return
+    const machine = create()
+    const end = replica.highWatermark
+    const from = await snapshots.read((stored) => void machine.apply(records.decode(stored), 0))
+    await readStateLog(replica, pen.codec, from ?? replica.startOffset, end, (stored, offset) => {
+      machine.apply(records.decode(stored), offset)
+    })
+    await snapshots.save(end, encodeRecords(machine.snapshot(), records))
+  }
+}
+
+function* encodeRecords<Rec>(all: Iterable<Rec>, records: RecordCodec<Rec>): Iterable<StoredRecord> {
+  for (const record of all) yield records.encode(record)
+}

@@ -1,0 +1,70 @@
+// Fetches the end offsets of partitions from their leaders, for `from: latest` and for lag on remote partitions. Each
+// lookup opens a read at the leader and closes it as soon as the offsets arrive.
+
+import type { TopicId } from '../base/index.ts'
+import type { GroupTopicLookup } from './machine/state/topics.ts'
+import type { PartitionEnd } from './machine/commands.ts'
+import type { FetchRequest, FetchRefusal } from '../contracts/index.ts'
+import type { FetchHost } from '../fetch/index.ts'
+import type { GroupsRefusal } from './requests.ts'
+import { leaderEpochBeforeOffset } from './fetch-positions.ts'
+
+export const LATEST_FETCH_REQUEST: FetchRequest = {
+  topics: [],
+  partition: null,
+  start: { kind: 'latest' },
+  until: null,
+  clamp: true,
+}
+
+/** The start and end offsets of a partition as consumers see them. */
+export interface ConsumerOffsetBounds {
+  readonly logStartOffset: number
+  readonly highWatermark: number
+  /** The offset at which a `latest` consumer starts. `leaderEpoch` is the epoch of the preceding record. */
+  readonly nextOffset: number
+  readonly leaderEpoch: number | null
+  /** The offset after the last consumable record. Lag is measured against it. */
+  readonly visibleEnd: number
+}
+
+/** Fetches the start and end offsets of a partition from its leader. */
+export async function fetchOffsetBounds(
+  host: FetchHost,
+  topicId: TopicId,
+  partition: number,
+): Promise<ConsumerOffsetBounds | FetchRefusal> {
+  const route = host.route(topicId)
+  if (route?.has(partition) !== true) return { kind: 'loading' }
+  const position = await host.positionIn(route, partition, { ...LATEST_FETCH_REQUEST, topics: [route.topic.name] })
+  if (!('reader' in position)) return position
+  const { offset: nextOffset, reader: place, problem } = position
+  const { startOffset: logStartOffset, highWatermark, visibleEnd } = place
+  const leaderEpoch = leaderEpochBeforeOffset(place, nextOffset)
+  place.leave()
+  return problem ?? { logStartOffset, highWatermark, nextOffset, leaderEpoch, visibleEnd }
+}
+
+/**
+ * Fetches the end offsets of the remotely led partitions of these topics, keyed by `<topic id>/<partition>`. See
+ * `Join.ends`.
+ */
+export async function fetchRemoteEndOffsets(
+  host: FetchHost,
+  topics: GroupTopicLookup,
+  names: readonly string[],
+): Promise<ReadonlyMap<string, PartitionEnd> | GroupsRefusal> {
+  const ends = new Map<string, PartitionEnd>()
+  for (const name of names) {
+    const topic = topics.topicNamed(name)
+    if (topic === null) continue
+    const elsewhere = topic.partitions.filter((partition) => topics.endOffset(topic.id, partition) === null)
+    const found = await Promise.all(elsewhere.map((partition) => fetchOffsetBounds(host, topic.id, partition)))
+    for (const [i, end] of found.entries()) {
+      if ('kind' in end) return { kind: 'unreadable', refusal: end }
+      const { nextOffset, leaderEpoch } = end
+      ends.set(`${topic.id}/${elsewhere[i]}`, { nextOffset, leaderEpoch })
+    }
+  }
+  return ends
+}

@@ -1,0 +1,93 @@
+// Opens a fetch position in each of a member's partitions, at the committed offset or at the first record if there is
+// none. An out-of-range offset is clamped to the log and reported as a jump, or rejected if the group uses `from:
+// none`. The commit's leader epoch is validated like a cursor's: if the committed records were truncated, the group
+// resumes at the truncation offset.
+
+import type { GroupReply, AssignedPosition, OffsetCommit } from './machine/commands.ts'
+import type { FetchPosition, FetchRequest, FetchStart, PartitionReader, FetchRefusal } from '../contracts/index.ts'
+import type { FetchHost } from '../fetch/index.ts'
+import type { Replica } from '../replicas/index.ts'
+import type { GroupsRefusal } from './requests.ts'
+
+export type GroupPollReply = Extract<GroupReply, { kind: 'polled' }>
+
+export interface AssignedFetchPositions {
+  readonly positions: FetchPosition[]
+  /** Offsets that were moved back because of a log truncation. The poll must commit them before it responds. */
+  readonly cut: readonly OffsetCommit[]
+}
+
+/**
+ * Opens all positions concurrently. An unavailable leader does not delay other partitions and is retried for the
+ * duration of the poll.
+ */
+export async function openAssignedPositions(
+  host: FetchHost,
+  polled: GroupPollReply,
+  isUncommitted: boolean,
+): Promise<AssignedFetchPositions | GroupsRefusal> {
+  const { group, settings } = polled
+  const unset = settings.from === 'none' ? polled.positions.find(({ nextOffset }) => nextOffset === null) : undefined
+  if (unset !== undefined) {
+    return { kind: 'no-position', group, topicId: unset.topicId, partition: unset.partition }
+  }
+  const clamp = settings.from !== 'none'
+  const opened = await Promise.all(polled.positions.map((held) => openPosition(host, held, { clamp, isUncommitted })))
+  const positions: FetchPosition[] = []
+  const cut: OffsetCommit[] = []
+  let refusal: FetchRefusal | null = null
+  for (const [i, position] of opened.entries()) {
+    // The partition was removed or is not open yet. The member will soon receive a new assignment.
+    if (position === null) continue
+    if (!('reader' in position)) {
+      refusal ??= position
+      continue
+    }
+    positions.push(position)
+    const { topicId, partition, nextOffset } = polled.positions[i]
+    const { offset, reader: place, problem } = position
+    if (problem !== null || nextOffset === null || offset >= nextOffset) continue
+    cut.push({ topicId, partition, nextOffset: offset, leaderEpoch: leaderEpochBeforeOffset(place, offset) })
+  }
+  if (refusal === null) return { positions, cut }
+  for (const { reader: place } of positions) place.leave()
+  return { kind: 'unreadable', refusal }
+}
+
+/** Opens one position. Returns null if the topic or partition was removed or is not open on this broker. */
+async function openPosition(
+  host: FetchHost,
+  { topicId, partition, nextOffset, leaderEpoch }: AssignedPosition,
+  how: Pick<FetchRequest, 'clamp' | 'isUncommitted'>,
+): Promise<FetchPosition | FetchRefusal | null> {
+  const route = host.route(topicId)
+  if (route?.has(partition) !== true) return null
+  const entry = { topicId, partition, offset: nextOffset ?? 0, epoch: leaderEpoch }
+  const start: FetchStart = nextOffset === null ? { kind: 'earliest' } : { kind: 'cursor', entries: [entry] }
+  const request = { topics: [], partition: null, start, until: null, ...how, isStanding: true }
+  const position = await host.positionIn(route, partition, request)
+  const isGone = 'kind' in position && (position.kind === 'unknown-topic' || position.kind === 'unknown-partition')
+  return isGone ? null : position
+}
+
+/** Returns the committed offset, or the truncation offset if the log has since been truncated below it. */
+export function offsetAfterTruncation(
+  replica: Replica,
+  { nextOffset, leaderEpoch }: { nextOffset: number; leaderEpoch: number | null },
+): number {
+  if (leaderEpoch === null) return nextOffset
+  const end = replica.endOffsetOfEpoch(leaderEpoch)
+  return end === null ? nextOffset : Math.min(nextOffset, end.endOffset)
+}
+
+/**
+ * Returns the leader epoch of the record before `nextOffset`. Returns null if the log starts at or after that offset or
+ * the epoch is not known locally.
+ */
+export function leaderEpochBeforeOffset(
+  place: Pick<PartitionReader, 'startOffset' | 'epochAt'>,
+  nextOffset: number,
+): number | null {
+  const epoch = nextOffset > place.startOffset ? place.epochAt(nextOffset - 1) : -1
+  return epoch < 0 ? null : epoch
+}

@@ -1,0 +1,92 @@
+// Decides rebalances that follow a topic change, continue a partially applied decision, apply the group leader's plan,
+// or replace a plan that timed out.
+
+import type { GroupCommand, GroupReply, PutPlanCommand } from './commands.ts'
+import { tombstonesForDeletedTopics } from './commands/committing.ts'
+import {
+  createGroupDraft,
+  type GroupDecisionContext,
+  type GroupDecision,
+  findActiveMember,
+  groupRecordOf,
+  rejectGroupCommand,
+} from './commands/decision.ts'
+import { scheduleGroupRefresh, renewSessionTimers } from './state/timers.ts'
+import type { ConsumerGroupState } from './state/group.ts'
+import { groupLeaderOf } from './state/build-views.ts'
+import { isSameAssignment, PartitionSet } from './partition-set.ts'
+import { validateAssignmentPlan } from './assign/plan.ts'
+
+/** Reconciles the group with the topic metadata and applies any changes that an earlier decision deferred. */
+export function decideRefreshGroup(group: ConsumerGroupState, context: GroupDecisionContext): GroupDecision {
+  const removed = tombstonesForDeletedTopics(group, context)
+  const reply = { kind: 'refreshed' } as const
+  if (removed.length > 0) {
+    // The tombstones alone may fill a batch, so the rebalance follows in the next decision.
+    return { records: removed, reply, timers: [scheduleGroupRefresh(group.name)] }
+  }
+  const draft = createGroupDraft(group, context)
+  const { epoch, plannedEpoch, isCut, settings } = groupRecordOf(group)
+  if (plannedEpoch < epoch && (isCut || settings.assignor !== 'leader')) draft.computeTargets()
+  else if (group.members.size > 0 && !coversTopics(group, context)) {
+    draft.nextEpoch()
+    draft.computeTargets()
+  }
+  draft.reconcile()
+  return { records: draft.records(), reply }
+}
+
+/**
+ * Applies the group leader's plan. An invalid plan is rejected, and the sticky assignor is used for this epoch instead.
+ */
+export function decideAssignmentPlan(
+  group: ConsumerGroupState,
+  command: PutPlanCommand,
+  context: GroupDecisionContext,
+): GroupDecision {
+  const { member: name, epoch } = command
+  const member = findActiveMember(group, name)
+  if (member === null) return rejectGroupCommand({ kind: 'unknown-member', group: group.name, member: name })
+  const record = groupRecordOf(group)
+  const leader = groupLeaderOf(record)
+  if (leader !== name) return rejectGroupCommand({ kind: 'not-leader-member', group: group.name, member: name, leader })
+  const timers = renewSessionTimers(member.record, 0, false)
+  const stale = { kind: 'stale-plan' as const, group: group.name, epoch, currentEpoch: record.epoch }
+  if (epoch !== record.epoch) return rejectGroupCommand(stale)
+  const draft = createGroupDraft(group, context)
+  const plan = validateAssignmentPlan(command.plan, [...draft.members.values()], context.topics)
+  if (record.plannedEpoch === record.epoch) {
+    // A retry of the accepted plan succeeds again. A different plan for the same epoch is stale.
+    const isRepeat =
+      plan instanceof Map && [...plan].every(([of, part]) => isSameAssignment(part, draft.members.get(of)!.target))
+    return isRepeat ? { records: [], reply: { kind: 'planned', epoch }, timers } : rejectGroupCommand(stale)
+  }
+  const reply: GroupReply =
+    plan instanceof Map ? { kind: 'planned', epoch } : { kind: 'invalid-plan', group: group.name, epoch, fault: plan }
+  draft.target(plan instanceof Map ? plan : draft.sticky())
+  draft.reconcile()
+  return { records: draft.records(), reply, timers }
+}
+
+/** Falls back to the sticky assignor for this epoch, because the group leader did not submit its plan in time. */
+export function decidePlanExpiry(
+  group: ConsumerGroupState,
+  { epoch }: Extract<GroupCommand, { kind: 'plan-expired' }>,
+  context: GroupDecisionContext,
+): GroupDecision {
+  const record = groupRecordOf(group)
+  if (record.epoch !== epoch || record.plannedEpoch === epoch) return { records: [], reply: { kind: 'timed' } }
+  const draft = createGroupDraft(group, context)
+  draft.target(draft.sticky())
+  draft.reconcile()
+  return { records: draft.records(), reply: { kind: 'timed' } }
+}
+
+/** Whether the members' targets together cover exactly the partitions of the subscribed topics. */
+function coversTopics(group: ConsumerGroupState, { topics }: GroupDecisionContext): boolean {
+  const targets = PartitionSet.of(...[...group.members.values()].map(({ record }) => record.target))
+  const names = new Set([...group.members.values()].flatMap(({ record }) => record.topics))
+  const existing = [...names].flatMap((name) => topics.topicNamed(name) ?? [])
+  const all = PartitionSet.of(existing.map(({ id, partitions }) => ({ topicId: id, partitions })))
+  return isSameAssignment(targets.toAssignment(), all.toAssignment())
+}

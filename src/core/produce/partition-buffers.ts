@@ -1,0 +1,143 @@
+// Assigns the records of one produce request to partitions. Each target partition has a buffer with the open batch, the
+// batches waiting to be appended and the result. The partition comes from the URL or from the record's key. Records
+// without a key are distributed in blocks if the request has an Idempotency-Key. Otherwise they go to a sticky
+// partition, which changes with each batch of a stream.
+
+import { SHARED_HEADERS_LEVEL } from '../cluster/index.ts'
+import { type BatchBuilder, type RecordSpans, slotOfKey } from '../record/index.ts'
+import type { PartitionResult, PartitionWriter } from '../contracts/index.ts'
+import type { TopicRoute } from '../replicas/index.ts'
+import type { PreviousAttempt } from './idempotency.ts'
+import { TransactionalPartitionWriter } from './transactional-writer.ts'
+import type { ProduceHost, ProduceRequest } from './request.ts'
+
+const IDEMPOTENT_BLOCK_RECORDS = 1_000
+
+export class PartitionBuffer {
+  batches: Uint8Array[] | null = null
+  firstRecords: number[] | null = null
+  result: PartitionResult | null = null
+  /** Index within the request of the open batch's first record. */
+  firstRecord = 0
+  /**
+   * For a request with an Idempotency-Key: the index of the next record within this partition. `batchOrdinal` is the
+   * index of the open batch's first record.
+   */
+  ordinal = 0
+  batchOrdinal = 0
+  digest = 0n
+
+  constructor(
+    readonly writer: PartitionWriter,
+    readonly builder: BatchBuilder,
+  ) {}
+}
+
+export class PartitionBuffers {
+  /** The buffers, in order of creation. */
+  readonly list: PartitionBuffer[] = []
+  /** The partition that was not found in the last failed lookup. */
+  missing = -1
+  readonly #host: ProduceHost
+  readonly #request: ProduceRequest
+  readonly #previousAttempt: PreviousAttempt | null
+  #route: TopicRoute
+  readonly #byPartition: (PartitionBuffer | undefined)[] = []
+  /** Caches the buffer of the latest record, because most requests use only one. */
+  #latest: PartitionBuffer | null = null
+  #sticky: PartitionBuffer | null = null
+  #areBuildersReleased = false
+
+  constructor(host: ProduceHost, request: ProduceRequest, route: TopicRoute, held: PreviousAttempt | null) {
+    this.#host = host
+    this.#request = request
+    this.#route = route
+    this.#previousAttempt = held
+  }
+
+  get route(): TopicRoute {
+    return this.#route
+  }
+
+  /** Returns the buffer for the record at `index`. Returns null and sets `missing` if the partition does not exist. */
+  bufferFor(record: RecordSpans, index: number): PartitionBuffer | null {
+    const { active } = this.#route
+    if (this.#request.partition !== null) return this.#latest ?? this.#open(this.#request.partition)
+    if (active.length === 1) return this.#latest ?? this.#at(active[0])
+    if (record.keyStart >= 0) {
+      return this.#at(this.#route.slots.partitionOf(slotOfKey(record.key, record.keyStart, record.keyEnd)))
+    }
+    if (this.#previousAttempt !== null) {
+      const block = Math.floor(index / IDEMPOTENT_BLOCK_RECORDS)
+      return this.#at(active[(this.#previousAttempt.spread + block) % active.length])
+    }
+    this.#sticky ??= this.#at(active[this.#host.nextSticky() % active.length])
+    return this.#sticky
+  }
+
+  /**
+   * Clears the sticky partition if it is the full one and the request is a stream. Returns true if the keyless record
+   * must be routed again.
+   */
+  rotateSticky(full: PartitionBuffer, record: RecordSpans): boolean {
+    if (this.#sticky !== full || !this.#request.streaming || record.keyStart >= 0) return false
+    this.#sticky = null
+    return true
+  }
+
+  /** Refreshes the route of a streaming request, because partitions may have been added or be retiring. */
+  refreshRoute(): void {
+    if (!this.#request.streaming || this.#request.partition !== null || this.#previousAttempt !== null) return
+    const route = this.#host.route(this.#route.topic.id)
+    if (route === null || route === this.#route || route.active.length === 0) return
+    this.#route = route
+    this.#latest = null
+    this.#sticky = null
+  }
+
+  /** Returns the batch builders to the pool. No records can be added afterwards. */
+  releaseBuilders(): void {
+    if (this.#areBuildersReleased) return
+    this.#areBuildersReleased = true
+    for (const { builder } of this.list) {
+      builder.clear()
+      this.#host.builders.release(builder)
+    }
+  }
+
+  /** Releases the builders and the partition writers when the request ends. */
+  end(): void {
+    this.releaseBuilders()
+    for (const { writer: place } of this.list) place.end()
+  }
+
+  /**
+   * Returns the partition's buffer. A request uses only one per partition, because two paths to another broker could
+   * reorder records.
+   */
+  #at(partition: number): PartitionBuffer | null {
+    if (this.#latest?.writer.partition === partition) return this.#latest
+    const known = this.#byPartition[partition]
+    return known === undefined ? this.#open(partition) : (this.#latest = known)
+  }
+
+  #open(partition: number): PartitionBuffer | null {
+    const found = this.#route.replica(partition) ?? this.#host.openRemoteWriter(this.#route, partition, this.#request)
+    if (found === null) {
+      this.missing = partition
+      return null
+    }
+    const { transaction = null } = this.#request
+    const place =
+      transaction === null
+        ? found
+        : new TransactionalPartitionWriter(this.#host, this.#route.topic.id, found, transaction)
+    const { headers = null } = this.#host.featureLevel < SHARED_HEADERS_LEVEL ? {} : this.#request
+    const buffer = new PartitionBuffer(place, this.#host.builders.take(headers))
+    if (this.#request.idempotency !== null) buffer.digest = this.#request.idempotency.bodySeed
+    this.list.push(buffer)
+    this.#byPartition[partition] = buffer
+    this.#latest = buffer
+    return buffer
+  }
+}

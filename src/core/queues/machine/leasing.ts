@@ -1,0 +1,136 @@
+// Leases records to a receiver, first redeliveries and then the next records of a partition. In a cluster, the lease is
+// replicated before delivery, so that after a failover no other receiver gets the records until it expires. A
+// standalone broker writes the lease slightly later, and often not at all because the acknowledgement arrives first. A
+// crash loses these recent leases, and their records become ready as if they had not been delivered.
+
+import { isBugInjected, limits } from '../../base/index.ts'
+import type { NextQueueRecords, LeaseRecordsCommand, LeasedRecord } from './commands.ts'
+import type { QueueDecision } from './decision.ts'
+import { UnacknowledgedDraft } from './unacknowledged-draft.ts'
+import { deadGroupLeaseName, type QueueState } from './queue.ts'
+import type { UnacknowledgedRecord } from './records.ts'
+import { DEAD_RECORDS_RETAINED_MAX } from './settings.ts'
+
+export function decideLeaseRecords(queue: QueueState, take: LeaseRecordsCommand): QueueDecision {
+  const known = queue.partitions.get(take.partition)
+  const from = known?.nextOffset ?? 0
+  if (take.next !== null && take.next.from !== from) return { records: [], reply: { kind: 'moved' } }
+  const taking = new LeaseBuilder(queue, take)
+  taking.leaseRedeliveries()
+  const capacity = limits.QUEUE_HELD_MAX - (known?.unacknowledgedCount ?? 0)
+  const nextOffset = take.next === null ? from : taking.leaseUnread(take.next, capacity)
+  const records = taking.draft.records()
+  if (nextOffset !== from) {
+    const { topicId, queue: name, partition } = take
+    records.push({ kind: 'place', topicId, queue: name, partition, nextOffset })
+  }
+  // With at-most-once delivery, the acknowledgement must be durable before the records are sent.
+  return { records, reply: { kind: 'taken', records: taking.taken, nextOffset }, isLazy: !take.isDone }
+}
+
+const TTL_EXPIRED_REASON = 'the ttl of the record expired'
+
+function readyState(keyHash: number | undefined): UnacknowledgedRecord {
+  const held: UnacknowledgedRecord = { state: 'ready', attempts: 0, lease: null, timer: null, timerMs: 0, reason: null }
+  return keyHash === undefined ? held : { ...held, keyHash }
+}
+
+class LeaseBuilder {
+  readonly draft: UnacknowledgedDraft
+  readonly taken: LeasedRecord[] = []
+  readonly #queue: QueueState
+  readonly #take: LeaseRecordsCommand
+  /**
+   * Shared lease states by attempt number, so that adjacent records form one run. Records with an ordered key get a
+   * copy.
+   */
+  readonly #leased: UnacknowledgedRecord[] = []
+  /** Keys for which this decision leaves an unacknowledged record, which blocks the key's next record. */
+  readonly #keys = new Set<number>()
+  readonly #expired: ReadonlySet<number> | null
+  /** How many more expired records may be retained as dead. Limited only if the queue has no dead-letter topic. */
+  #expiredMax = Infinity
+
+  constructor(queue: QueueState, take: LeaseRecordsCommand) {
+    this.#expired = take.expired.length === 0 ? null : new Set(take.expired)
+    this.draft = new UnacknowledgedDraft(queue)
+    this.#queue = queue
+    this.#take = take
+    const dead = queue.partitions.get(take.partition)?.held.dead ?? 0
+    if (queue.record!.settings.deadLetter === null) this.#expiredMax = DEAD_RECORDS_RETAINED_MAX - dead
+  }
+
+  leaseRedeliveries(): void {
+    const { partition, again, gone, recordsMax } = this.#take
+    for (const offset of gone) {
+      if (this.draft.isFull) return
+      if (this.draft.get(partition, offset)?.state === 'ready') this.draft.set(partition, offset, null)
+    }
+    for (const offset of again) {
+      if (this.draft.isFull || this.taken.length >= recordsMax) return
+      const held = this.draft.get(partition, offset)
+      const isTwice = NARU_PLANTS && isBugInjected('lease-twice') && held?.state === 'leased'
+      if (held === null || (held.state !== 'ready' && !isTwice)) continue
+      const { keyHash } = held
+      if (this.#expired?.has(offset) === true) {
+        this.#expire(offset, held)
+        continue
+      }
+      const isNext =
+        keyHash === undefined ||
+        (!this.#keys.has(keyHash) && this.#queue.keyOrder?.isNext(keyHash, partition, offset) !== false)
+      if (isNext) this.#leaseRecord(offset, held.attempts + 1, keyHash)
+    }
+  }
+
+  /**
+   * Processes unread records and returns the queue's new position. `capacity` is the number of additional
+   * unacknowledged records that the partition may hold.
+   */
+  leaseUnread({ offsets, keyHashes, nextOffset }: NextQueueRecords, capacity: number): number {
+    const { partition, recordsMax } = this.#take
+    for (const [i, offset] of offsets.entries()) {
+      if (this.draft.isFull || i >= capacity) return offset
+      const keyHash = keyHashes[i] ?? undefined
+      if (this.#expired?.has(offset) === true) {
+        this.#expire(offset, readyState(keyHash))
+        continue
+      }
+      const isBlocked =
+        !(NARU_PLANTS && isBugInjected('ignore-key-order')) &&
+        keyHash !== undefined &&
+        (this.#keys.has(keyHash) || this.#queue.keyOrder?.isBusy(keyHash, partition) === true)
+      if (isBlocked || this.taken.length >= recordsMax) this.#markReady(offset, keyHash)
+      else this.#leaseRecord(offset, 1, keyHash)
+    }
+    return nextOffset
+  }
+
+  /** Marks a record as ready without leasing it, so that a later receiver can take it. */
+  #markReady(offset: number, keyHash: number | undefined): void {
+    this.draft.set(this.#take.partition, offset, readyState(keyHash))
+    if (keyHash !== undefined) this.#keys.add(keyHash)
+  }
+
+  #expire(offset: number, held: UnacknowledgedRecord): void {
+    const { partition } = this.#take
+    const lease = deadGroupLeaseName(this.#take.lease)
+    const isKept = this.#expiredMax-- > 0
+    this.draft.set(partition, offset, isKept ? { ...held, state: 'dead', lease, reason: TTL_EXPIRED_REASON } : null)
+  }
+
+  #leaseRecord(offset: number, attempt: number, keyHash: number | undefined): void {
+    const { partition, isDone } = this.#take
+    this.taken.push({ offset, attempt })
+    const isPassed = NARU_PLANTS && isBugInjected('pass-leased') && offset % 4 === 0
+    if (isDone || isPassed) return this.draft.set(partition, offset, null)
+    const leased = (this.#leased[attempt] ??= this.#leasedFor(attempt))
+    this.draft.set(partition, offset, keyHash === undefined ? leased : { ...leased, keyHash })
+    if (keyHash !== undefined) this.#keys.add(keyHash)
+  }
+
+  #leasedFor(attempts: number): UnacknowledgedRecord {
+    const { lease, leaseMs: timerMs } = this.#take
+    return { state: 'leased', attempts, lease, timer: lease, timerMs, reason: null }
+  }
+}

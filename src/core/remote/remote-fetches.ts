@@ -1,0 +1,81 @@
+// Creates the streaming fetches from other brokers. They draw their credit from one budget, which bounds the buffered
+// bytes regardless of the number of sessions.
+
+import { Budget, limits } from '../base/index.ts'
+import type { TopicImage } from '../cluster/index.ts'
+import type { ReadMode, FetchRefusal } from '../contracts/index.ts'
+import {
+  type ResolvedFetchRange,
+  type RemoteFetchOptions,
+  RemoteFetch,
+  type RemoteFetchContext,
+} from './remote-fetch.ts'
+
+/** How long `open` waits for the leader before it returns an error. */
+const OPEN_TIMEOUT_MS = 2_000
+const FROM_START = { start: { kind: 'earliest' }, until: null, clamp: false } as const
+
+export class RemoteFetchManager {
+  readonly #context: RemoteFetchContext
+  readonly #budget = new Budget('reads at other brokers', limits.PLACE_READ_BYTES_MAX)
+
+  constructor(context: Omit<RemoteFetchContext, 'fork' | 'onEnd'>) {
+    this.#context = {
+      ...context,
+      fork: (topic, partition, mode) => this.#createFetch(topic, partition, mode),
+      onEnd: () => this.#budget.release(limits.PLACE_CREDIT_BYTES_MAX),
+    }
+  }
+
+  /** The total credit that is currently granted. */
+  get usedBytes(): number {
+    return this.#budget.used
+  }
+
+  get limitBytes(): number {
+    return this.#budget.limit
+  }
+
+  /**
+   * Opens a fetch and waits a limited time for the leader. If the leader is unavailable, the result is `not-leader`,
+   * but the fetch stays open and keeps retrying for long-lived sessions.
+   */
+  async open(
+    topic: TopicImage,
+    partition: number,
+    options: RemoteFetchOptions,
+  ): Promise<{ read: RemoteFetch; placed: ResolvedFetchRange | FetchRefusal } | FetchRefusal> {
+    if (!this.#budget.tryTake(limits.PLACE_CREDIT_BYTES_MAX)) return { kind: 'busy', topic: topic.name }
+    const read = new RemoteFetch(this.#context, topic, partition, options)
+    const { timers } = this.#context
+    const timer = timers.at(timers.nowMs() + OPEN_TIMEOUT_MS, { expire: () => read.timeOutOpen() })
+    const placed = await read.open()
+    timers.cancel(timer)
+    return { read, placed }
+  }
+
+  /** Opens a fetch of a new partition from its first record. */
+  openAtStart(topic: TopicImage, partition: number, mode: ReadMode): RemoteFetch {
+    const read = this.#createFetch(topic, partition, mode)
+    void read.open()
+    return read
+  }
+
+  /** Opens a fetch that continues at the offset that a previous reader reached. */
+  openAt(
+    topic: TopicImage,
+    partition: number,
+    { offset, epoch }: { offset: number; epoch: number | null },
+    mode: ReadMode,
+  ): RemoteFetch {
+    const read = this.#createFetch(topic, partition, mode)
+    read.openAt(offset, epoch)
+    return read
+  }
+
+  /** Creates a fetch for an existing session. It counts against the budget but may exceed it. */
+  #createFetch(topic: TopicImage, partition: number, mode: ReadMode): RemoteFetch {
+    this.#budget.take(limits.PLACE_CREDIT_BYTES_MAX)
+    return new RemoteFetch(this.#context, topic, partition, { ...FROM_START, ...mode })
+  }
+}

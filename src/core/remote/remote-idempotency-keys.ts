@@ -1,0 +1,170 @@
+// Handles Idempotency-Key requests for topics with several leaders. A request locks the key at the leader of the lowest
+// partition, and then queries each other leader once for records stored under the key. If a leader cannot respond, the
+// request fails without appending, because an earlier attempt cannot be ruled out.
+
+import type { TopicImage } from '../cluster/index.ts'
+import type { Timers } from '../timers/index.ts'
+import type { ProduceRefusal, StoredKeyPart } from '../contracts/index.ts'
+import type { LeaderLocator } from './locator.ts'
+import type { PeerResponseItem, PeerRequestItem, WireKeyPart } from './message.ts'
+import type { PeerDataTransport } from './peer-data-transport.ts'
+
+/** How long to wait for the key's lock, which another request may hold. */
+const LOCK_TIMEOUT_MS = 15_000
+const LOOKUP_TIMEOUT_MS = 5_000
+/** How long to keep retrying if a partition's leader is unavailable. */
+const LEADER_WAIT_TIMEOUT_MS = 5_000
+const LEADER_RETRY_INTERVAL_MS = 50
+/** The placeholder broker id for partitions that have no leader. */
+const NO_LEADER = -1
+
+interface RemoteIdempotencyKeysContext {
+  readonly peers: PeerDataTransport
+  readonly locator: LeaderLocator
+  readonly timers: Timers
+}
+
+export interface IdempotencyKeyRequest {
+  readonly keyHash: Uint8Array
+  /** The monotonic deadline of the request, or infinity if the client set no timeout. */
+  readonly byMs: number
+}
+
+export class RemoteIdempotencyKeys {
+  readonly #context: RemoteIdempotencyKeysContext
+
+  constructor(context: RemoteIdempotencyKeysContext) {
+    this.#context = context
+  }
+
+  /** Locks the key at the partition's leader. Resolves to a function that releases the lock, or to an error. */
+  async lock(
+    topic: TopicImage,
+    partition: number,
+    { keyHash, byMs }: IdempotencyKeyRequest,
+  ): Promise<(() => void) | ProduceRefusal> {
+    const { peers } = this.#context
+    const result = await this.#requestWithRetry(topic, partition, { withinMs: LOCK_TIMEOUT_MS, byMs }, (id) => {
+      const { id: topicId, nextPartition: partitionCount } = topic
+      return { kind: 'hold-key', id, topicId, partition, keyHash: keyHash.toHex(), partitionCount }
+    })
+    if ('kind' in result) return result
+    const { leader, answer } = result
+    if (answer.kind === 'key-held') return () => peers.send(leader, { kind: 'free-key', id: answer.id })
+    return this.#context.locator.notLeaderRefusal(topic.id, topic.name, partition)
+  }
+
+  /** Collects the records stored under the key in the partitions for which `isRemote` returns true. */
+  async findRemoteParts(
+    topic: TopicImage,
+    isRemote: (partition: number) => boolean,
+    request: IdempotencyKeyRequest,
+  ): Promise<StoredKeyPart[] | ProduceRefusal> {
+    const byLeader = new Map<number, number[]>()
+    for (const { partition } of topic.partitions) {
+      if (!isRemote(partition)) continue
+      const location = this.#context.locator.locate(topic.id, topic.name, partition)
+      const leader = location.kind === 'led' ? location.nodeId : NO_LEADER
+      byLeader.set(leader, [...(byLeader.get(leader) ?? []), partition])
+    }
+    const result = await Promise.all([...byLeader.values()].map((asked) => this.#queryLeader(topic, asked, request)))
+    const parts: StoredKeyPart[] = []
+    for (const one of result) {
+      if ('kind' in one) return one
+      parts.push(...one)
+    }
+    return parts
+  }
+
+  async #queryLeader(
+    topic: TopicImage,
+    partitions: readonly number[],
+    { keyHash, byMs }: IdempotencyKeyRequest,
+  ): Promise<StoredKeyPart[] | ProduceRefusal> {
+    const result = await this.#requestWithRetry(topic, partitions[0], { withinMs: LOOKUP_TIMEOUT_MS, byMs }, (id) => {
+      return { kind: 'ask-key', id, topicId: topic.id, keyHash: keyHash.toHex() }
+    })
+    if ('kind' in result) return result
+    const { answer } = result
+    // If leadership moved meanwhile, fail. The client's retry queries the new leaders.
+    const isAll = answer.kind === 'key-told' && partitions.every((partition) => answer.partitions.includes(partition))
+    if (!isAll) return this.#context.locator.notLeaderRefusal(topic.id, topic.name, partitions[0])
+    return answer.held.filter(({ partition }) => partitions.includes(partition)).map(fromWireKeyPart)
+  }
+
+  /** Sends a request to a partition's leader. Retries for a limited time if there is no leader or it is not ready. */
+  async #requestWithRetry(
+    topic: TopicImage,
+    partition: number,
+    { withinMs, byMs }: { withinMs: number; byMs: number },
+    itemOf: (id: number) => PeerRequestItem,
+  ): Promise<{ leader: number; answer: PeerResponseItem } | ProduceRefusal> {
+    const { timers } = this.#context
+    const reachByMs = Math.min(timers.nowMs() + LEADER_WAIT_TIMEOUT_MS, byMs)
+    for (;;) {
+      const leader = this.#leaderOf(topic, partition)
+      const answer =
+        typeof leader === 'number'
+          ? await this.#requestOnce(topic, partition, leader, Math.min(withinMs, byMs - timers.nowMs()), itemOf)
+          : null
+      if (typeof leader === 'number' && answer !== null && answer.kind !== 'refused') return { leader, answer }
+      const refusal = answer?.kind === 'refused' ? answer.refusal : null
+      if (refusal !== null && !isTransient(refusal)) return refusal
+      if (timers.nowMs() >= reachByMs || !this.#context.locator.hasSamePartitionCount(topic))
+        return this.#context.locator.notLeaderRefusal(topic.id, topic.name, partition)
+      await new Promise<void>(
+        (resolve) => void timers.at(timers.nowMs() + LEADER_RETRY_INTERVAL_MS, { expire: resolve }),
+      )
+    }
+  }
+
+  #leaderOf({ id, name }: TopicImage, partition: number): number | ProduceRefusal {
+    const { peers, locator } = this.#context
+    const location = locator.locate(id, name, partition)
+    if (location.kind === 'led' && peers.isUp(location.nodeId)) return location.nodeId
+    return locator.notLeaderRefusal(id, name, partition)
+  }
+
+  /**
+   * Sends one request. Resolves to null on timeout or a leader change, and then releases any lock that is granted late.
+   */
+  async #requestOnce(
+    topic: TopicImage,
+    partition: number,
+    leader: number,
+    withinMs: number,
+    itemOf: (id: number) => PeerRequestItem,
+  ): Promise<PeerResponseItem | null> {
+    const { peers, locator } = this.#context
+    let requestId = -1
+    let giveUp!: (answer: null) => void
+    const hasMoved = new Promise<null>((resolve) => (giveUp = resolve))
+    const listener = {
+      topicId: topic.id,
+      topicChanged: () => {
+        const location = locator.locate(topic.id, topic.name, partition)
+        if (location.kind !== 'led' || location.nodeId !== leader) giveUp(null)
+      },
+    }
+    locator.addListener(listener)
+    const answer = await Promise.race([hasMoved, peers.request(leader, withinMs, (id) => itemOf((requestId = id)))])
+    locator.removeListener(listener)
+    if (answer === null) peers.send(leader, { kind: 'free-key', id: requestId })
+    return answer
+  }
+}
+
+function isTransient({ kind }: ProduceRefusal): boolean {
+  return kind === 'not-leader' || kind === 'loading' || kind === 'closing'
+}
+
+function fromWireKeyPart({
+  partition,
+  firstAppendedMs,
+  partitionCount,
+  nextOrdinal,
+  ranges,
+}: WireKeyPart): StoredKeyPart {
+  const held = { partitionCount, nextOrdinal, ranges: ranges.map((one) => ({ ...one, digest: BigInt(one.digest) })) }
+  return { partition, firstAppendedMs, held }
+}

@@ -1,0 +1,357 @@
+// A partition that is open on this broker in any role. Its files stay open across role changes. While this broker is
+// the leader, the produce and fetch paths use it through a `Replica`, which is created for each period of leadership.
+
+import type { TopicId } from '../base/index.ts'
+import {
+  isEligibleReplica,
+  isLastEligibleReplica,
+  minInSyncReplicas,
+  type PartitionImage,
+  type TopicConfig,
+  type TopicImage,
+} from '../cluster/index.ts'
+import type { LeaderAssignment, ReplicaLagLimits, Partition, PartitionChange } from '../partition/index.ts'
+import type { ReplicaRefusal } from '../contracts/index.ts'
+import { FollowerReplica } from './follower-replica.ts'
+import { Replica, type ReplicaContext } from './replica.ts'
+import type { DataFolderState } from './start-history.ts'
+
+/** Receives the events of replicated partitions. The replication module is the only implementation. */
+export interface ReplicationListener {
+  /** Called when the partition's role, leader or assignment changes, or when it closes. */
+  onRoleChanged(held: LocalPartition): void
+  /** Called on the leader after an append. */
+  onAppended(held: LocalPartition): void
+  /** Called on the leader after the high watermark advances. */
+  onCommitted(held: LocalPartition): void
+  /** Called on a follower after it syncs records to disk. */
+  onSynced(held: LocalPartition): void
+  /** Called after the log is truncated, when fetching can resume from the new end offset. */
+  onTruncated(held: LocalPartition): void
+  /** Called when an append fails because the disk is full. */
+  onDiskFull(held: LocalPartition): void
+}
+
+/** The role that the metadata assigns to this broker for a partition. */
+type PartitionRole =
+  | { readonly kind: 'leader'; readonly assignment: LeaderAssignment }
+  | { readonly kind: 'follower'; readonly leaderEpoch: number }
+
+/** The reasons why a replica that was just opened may be incomplete. */
+interface OpenConditions {
+  readonly isRenewed?: boolean
+  readonly mayLack?: boolean
+  readonly folderState?: DataFolderState
+}
+
+/** The consequences of an unfinished repair for a corrupt replica. `ReplicaRepairManager` sets them. */
+export interface RepairState {
+  /** Whether another replica may still supply the corrupt batches. */
+  readonly isPossible: boolean
+  readonly staysInSync: boolean
+  /** Whether readers wait for the repair even if this is the last eligible replica. */
+  readonly holdsReaders: boolean
+  /** Whether the leader is known to be intact, so that this replica may be replaced by a copy of it. */
+  readonly allowsRebuild: boolean
+}
+
+const NEW_REPAIR: RepairState = { isPossible: true, staysInSync: true, holdsReaders: true, allowsRebuild: false }
+
+export class LocalPartition {
+  readonly topicId: TopicId
+  readonly partition: number
+  /** The partition's metadata as of the last applied change. Null until the first role is assigned. */
+  image: PartitionImage | null = null
+  /** The leader replica, or null if this broker is not the leader. */
+  replica: Replica | null = null
+  /** Serves nearest-replica reads. Null if this broker is the leader, or is out of sync while a leader exists. */
+  followed: FollowerReplica | null = null
+  isClosed = false
+  /** Number of log comparison checks in this leader epoch. See `isComparingLogs`. */
+  comparisonChecks = 0
+  /** The maximum lag of an in-sync follower. */
+  lagBounds: ReplicaLagLimits = { lagMsMax: Infinity, lagMessagesMax: -1 }
+  readonly live: Partition
+  topic: TopicImage
+  /** The current role, or null if none has been assumed. */
+  #role: PartitionRole | null = null
+  #replicates = false
+  #isRebuilding: boolean
+  #repair: RepairState | null = null
+  #blockedReaders: PromiseWithResolvers<void> | null = null
+  #mayLackTail: boolean
+  #folderState: DataFolderState
+  readonly #context: ReplicaContext
+  readonly #listener: ReplicationListener
+
+  constructor(
+    topic: TopicImage,
+    partition: number,
+    live: Partition,
+    context: ReplicaContext,
+    listener: ReplicationListener,
+    { isRenewed = false, mayLack = false, folderState = 'current' }: OpenConditions = {},
+  ) {
+    this.#folderState = folderState
+    this.#isRebuilding = isRenewed
+    this.#mayLackTail = mayLack
+    this.topic = topic
+    this.topicId = topic.id
+    this.partition = partition
+    this.live = live
+    this.#context = context
+    this.#listener = listener
+  }
+
+  /**
+   * Whether this replica replaces a corrupt one and has not yet caught up with the leader. The metadata may still list
+   * it as in sync because of its predecessor, but it must not become the leader.
+   */
+  get isRebuilding(): boolean {
+    if (this.#isRebuilding && this.live.following?.hasAllCommitted === true) this.#isRebuilding = false
+    return this.#isRebuilding
+  }
+
+  /**
+   * The state of the repair in progress. Null if the replica is intact, has no other replica, or the cluster is below
+   * feature level 6.
+   */
+  get repair(): RepairState | null {
+    return this.#repair
+  }
+
+  /** Starts or updates the repair state. Null ends it. */
+  setRepair(change: Partial<RepairState> | null): void {
+    this.#repair = change === null ? null : { ...(this.#repair ?? NEW_REPAIR), ...change }
+    const released = this.#repair?.holdsReaders === true ? null : this.#blockedReaders
+    this.#blockedReaders =
+      this.#repair?.holdsReaders === true ? (this.#blockedReaders ?? Promise.withResolvers()) : null
+    this.#updateReaderState()
+    released?.resolve()
+    if (this.isClosed) return
+    if (released !== null || change === null) (this.replica ?? this.followed)?.moved()
+    // A follower stops fetching while it is corrupt.
+    if (change === null) this.#listener.onTruncated(this)
+  }
+
+  /** Whether this is the last eligible replica, so that no other is guaranteed to have its records. */
+  get isLastCopy(): boolean {
+    return this.image !== null && isLastEligibleReplica(this.image, this.#context.nodeId)
+  }
+
+  /**
+   * Whether this replica is the leader but may lack acknowledged records. It serves no requests until it has compared
+   * its log with the other replicas (see `compareLogs`).
+   */
+  get isComparingLogs(): boolean {
+    return (this.#mayLackTail || this.isUnverified) && (this.live.inSync?.hasFollowers ?? false)
+  }
+
+  /**
+   * Whether a power loss or recovery may have removed the end of the log, and the replica has not been in sync since.
+   */
+  get mayLackTail(): boolean {
+    return this.#mayLackTail
+  }
+
+  /** Whether the data folder may be an older copy, and this log has not been checked against another replica since. */
+  get isUnverified(): boolean {
+    return this.#folderState !== 'current'
+  }
+
+  /**
+   * Whether the data folder is known to be an older copy, and this log has not been checked against another replica
+   * since.
+   */
+  get isRolledBack(): boolean {
+    return this.#folderState === 'rolled-back'
+  }
+
+  /**
+   * Marks the log as complete after no reachable replica was found to have more records, and starts serving if this is
+   * the leader.
+   */
+  markComplete(): void {
+    this.#clearSuspicion()
+    this.live.inSync?.resetProgressBeyond(this.live.endOffset)
+    if (this.#role?.kind === 'leader' && !this.isClosed) this.#startLeading()
+  }
+
+  /** The broker to fetch from. Null if there is no leader or this broker is the leader. */
+  get leader(): number | null {
+    return this.live.following === null || this.isClosed ? null : (this.image?.leader ?? null)
+  }
+
+  /**
+   * Whether a metadata change leaves the role unaffected, for example because it concerns another partition of the
+   * topic.
+   */
+  keepsRole(topic: TopicImage, image: PartitionImage, replicates: boolean): boolean {
+    if (this.#role === null || this.image !== image) return false
+    return this.topic.config === topic.config && this.#replicates === replicates
+  }
+
+  /** Applies the role that the metadata assigns. See `isAssignedToBroker` for `replicates`. */
+  async applyRole(topic: TopicImage, image: PartitionImage, replicates: boolean): Promise<void> {
+    const as = deriveRole(topic, image, this.#context.nodeId, replicates)
+    this.topic = topic
+    this.#replicates = replicates
+    // A sole replica is complete by definition.
+    const isSoleReplica = as.kind === 'leader' && as.assignment.replicas.length === 1
+    if (isSoleReplica || this.#isInSync) this.#clearSuspicion()
+    // A leader adds a replica to the ISR only if it has every committed record.
+    const { nodeId } = this.#context
+    const hasJoined = as.kind === 'follower' && image.isr.includes(nodeId) && this.image?.isr.includes(nodeId) === false
+    if (hasJoined) this.#folderState = 'current'
+    const isSame = this.image?.leader === image.leader && this.#role !== null && isSameRole(this.#role, as)
+    this.image = image
+    if (this.live.leaderEpoch !== image.leaderEpoch) this.comparisonChecks = 0
+    if (isSame) return this.#updateFollowerReplica(topic)
+    this.#role = null
+    if (as.kind === 'follower') {
+      this.#stopLeading('lead-ended')
+      if (this.live.becomeFollower(as.leaderEpoch, image.lossAcceptedEpoch) === 'follows') this.#role = as
+    } else if (this.isRebuilding) {
+      this.#stopLeading('lead-ended')
+    } else if ((await this.live.becomeLeader(as.assignment)) === 'leads') {
+      this.#role = as
+      if (!this.isComparingLogs) this.#startLeading()
+    }
+    this.#updateFollowerReplica(topic)
+    this.#listener.onRoleChanged(this)
+  }
+
+  /**
+   * Whether this corrupt follower may be rebuilt from the leader. It may not while the metadata lists it as eligible,
+   * because it could hold the only copy of some records.
+   */
+  canBeRebuilt(nodeId: number): boolean {
+    const { image, live } = this
+    if (image === null || live.damage === null || live.isOfOtherHistory || live.following === null) return false
+    return image.leader !== null && !isEligibleReplica(image, nodeId) && (this.#repair?.allowsRebuild ?? true)
+  }
+
+  /** Whether this replica is intact, is in the ISR, and either leads or has synced all committed records. */
+  isIntactAndInSync(nodeId: number): boolean {
+    const { image, live } = this
+    if (image === null || live.damage !== null || !image.isr.includes(nodeId)) return false
+    return live.isLeading || (live.following?.hasAllCommitted ?? false)
+  }
+
+  configure(config: TopicConfig): void {
+    this.live.configure(config)
+    this.lagBounds = { lagMsMax: config.replicaLagMsMax, lagMessagesMax: config.replicaLagMessagesMax }
+  }
+
+  onChange(change: Exclude<PartitionChange, 'damaged'>): void {
+    switch (change) {
+      case 'committed':
+        this.followed?.moved()
+        if (this.replica === null) return
+        this.replica.moved()
+        this.#listener.onCommitted(this)
+        return
+      case 'appended':
+        this.#listener.onAppended(this)
+        return
+      case 'synced':
+        this.#listener.onSynced(this)
+        return
+      case 'cut':
+        this.#listener.onTruncated(this)
+        return
+      case 'refused':
+        this.#listener.onDiskFull(this)
+    }
+  }
+
+  /** Stops serving reads and writes. `end` is the reason reported to callers. */
+  stopServing(end: ReplicaRefusal['kind']): void {
+    this.isClosed = true
+    this.#stopLeading(end)
+    this.#closeFollowerReplica(end)
+    this.#listener.onRoleChanged(this)
+  }
+
+  close(): Promise<void> {
+    return this.live.close()
+  }
+
+  /**
+   * Updates the repair and last-copy state of the readable replica. Readers at a corrupt batch wait for failover if
+   * another replica exists.
+   */
+  #updateReaderState(): void {
+    const { isLastCopy } = this
+    const read = this.replica ?? this.followed
+    if (read !== null) read.repairing = this.#blockedReaders?.promise ?? null
+    if (read === null || read.isLastCopy === isLastCopy) return
+    read.isLastCopy = isLastCopy
+    if (this.live.damage !== null) read.moved()
+  }
+
+  #updateFollowerReplica(topic: TopicImage): void {
+    const { image, live } = this
+    const isNearEnough = image !== null && (image.leader === null || image.isr.includes(this.#context.nodeId))
+    if (this.#role?.kind !== 'follower' || !isNearEnough) this.#closeFollowerReplica('lead-ended')
+    else this.followed ??= new FollowerReplica(topic, this.partition, live, this.#context)
+    this.#updateReaderState()
+  }
+
+  #closeFollowerReplica(end: ReplicaRefusal['kind']): void {
+    this.followed?.endReads(end)
+    this.followed = null
+  }
+
+  /** Whether this follower is in the ISR and has all committed records. */
+  get #isInSync(): boolean {
+    return this.image?.isr.includes(this.#context.nodeId) === true && this.live.following?.hasAllCommitted === true
+  }
+
+  #clearSuspicion(): void {
+    this.#mayLackTail = false
+    this.#folderState = 'current'
+    this.live.forgetCut()
+  }
+
+  #startLeading(): void {
+    this.replica ??= new Replica(this.topic, this.partition, this.live, this.#context)
+    this.#updateReaderState()
+  }
+
+  #stopLeading(end: ReplicaRefusal['kind']): void {
+    this.replica?.stopServing(end)
+    this.replica = null
+  }
+}
+
+function isSameRole(a: PartitionRole, b: PartitionRole): boolean {
+  if (a.kind === 'follower') return b.kind === 'follower' && a.leaderEpoch === b.leaderEpoch
+  if (b.kind === 'follower') return false
+  const { leaderEpoch, partitionEpoch, replicas, isr, minInSync } = a.assignment
+  return (
+    leaderEpoch === b.assignment.leaderEpoch &&
+    partitionEpoch === b.assignment.partitionEpoch &&
+    minInSync === b.assignment.minInSync &&
+    replicas.join() === b.assignment.replicas.join() &&
+    isr.join() === b.assignment.isr.join()
+  )
+}
+
+/**
+ * Whether the metadata assigns a replica to the broker. `replicates` is true if the feature level supports replication.
+ * Otherwise only the leader has a replica.
+ */
+export function isAssignedToBroker(nodeId: number, { leader, replicas }: PartitionImage, replicates: boolean): boolean {
+  return leader === nodeId || (replicates && replicas.includes(nodeId))
+}
+
+/** Derives the role of a broker that has a replica of the partition. */
+function deriveRole(topic: TopicImage, image: PartitionImage, nodeId: number, replicates: boolean): PartitionRole {
+  const { leader, leaderEpoch, partitionEpoch, replicas, isr } = image
+  if (leader !== nodeId) return { kind: 'follower', leaderEpoch }
+  const assignment: LeaderAssignment = replicates
+    ? { leaderEpoch, partitionEpoch, replicas, isr, minInSync: minInSyncReplicas(topic, image) }
+    : { leaderEpoch, partitionEpoch, replicas: [nodeId], isr: [nodeId], minInSync: 1 }
+  return { kind: 'leader', assignment }
+}

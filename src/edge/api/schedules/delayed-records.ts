@@ -1,0 +1,214 @@
+// Schedules the delayed records of a produce request, for any transport. Each record can set its own delivery time, and
+// the request can set a default for the others.
+
+import { limits } from '../../../core/base/index.ts'
+import type { Broker } from '../../../core/broker/index.ts'
+import { LateTransaction, runOneShot } from '../../../core/transactions/index.ts'
+import type { ProduceRefusal } from '../../../core/contracts/index.ts'
+import type { ProduceRequest } from '../../../core/produce/index.ts'
+import { type SchedulesRefusal, ScheduleSession } from '../../../core/schedules/index.ts'
+import type { RecordSpans } from '../../../core/record/index.ts'
+import {
+  type RecordDelayFields,
+  type RecordSink,
+  type BodyValidationError,
+  Problem,
+  bodyErrorToProblem,
+} from '../../wire/index.ts'
+import { scheduleRemainingRecords } from './schedule-remaining.ts'
+import { scheduleRefusalToProblem } from './schedule-problems.ts'
+import type { StoredDelayedRecords } from './scheduled-format.ts'
+import { DryRunScheduleSession } from './dry-run-session.ts'
+
+/** How long a retry waits for an earlier request with the same Idempotency-Key to finish. */
+const DUPLICATE_WAIT_MS = 15_000
+const encoder = new TextEncoder()
+
+/** How far in the past a delivery time may be. The tolerance allows for clock skew and network latency. */
+const PAST_DELIVERY_TOLERANCE_MS = 60_000
+
+export interface DelayedProduceResult<Taken> extends StoredDelayedRecords {
+  /** The body format that `read` returned. */
+  readonly taken: Taken
+  readonly count: number
+  readonly created: boolean
+  /** True if an earlier request with the same Idempotency-Key already stored the records. */
+  readonly replayed: boolean
+}
+
+/**
+ * Schedules the records that `read` adds to the sink. Resolves once all are stored, or to an error if the request
+ * fails.
+ */
+export async function scheduleDelayedRecords<Taken extends string>(
+  broker: Pick<Broker, 'schedules' | 'transactions' | 'codec' | 'image' | 'nowMs'>,
+  request: ProduceRequest,
+  defaults: RecordDelayFields | null,
+  body: Uint8Array,
+  read: (sink: RecordSink) => Taken | BodyValidationError,
+): Promise<DelayedProduceResult<Taken> | Problem> {
+  const { acks, transaction = null, expectOffset, producer, idempotency, topic } = request
+  if (acks !== 'all' || expectOffset !== null || producer !== null || transaction !== null)
+    return unsupportedOptionsProblem()
+  const key = idempotency?.keyHash.toHex() ?? null
+  // Validate the records first, because a rejected request must not create its topic.
+  if (broker.image.topicNamed(topic) === null) {
+    const trial = new DryRunScheduleSession(broker.codec, broker.nowMs())
+    const tried = new DelayedRecordSink(trial, defaults, key)
+    const fault = read(tried)
+    const problem =
+      typeof fault === 'string' ? (tried.problem ?? trial.problem ?? tried.pastTimeProblem) : bodyErrorToProblem(fault)
+    if (problem !== null) return problem
+  }
+  const session = await broker.schedules.open({ ...request, idempotency: null })
+  if (!(session instanceof ScheduleSession)) return scheduleRefusalToProblem(session, topic)
+  const sink = new DelayedRecordSink(session, defaults, key)
+  const taken = read(sink)
+  if (typeof taken !== 'string') return bodyErrorToProblem(taken)
+  if (sink.problem !== null) return sink.problem
+  if (session.refusal !== null) return scheduleRefusalToProblem(session.refusal, topic)
+  const { records, nowMs, created } = session
+  let places: readonly number[] = []
+  const store = async (): Promise<DelayedProduceRefusal | null> => {
+    if (sink.pastTimeProblem !== null || records.count === 0) return sink.pastTimeProblem
+    const first = await session.finish()
+    const kept = key === null ? first : await scheduleRemainingRecords(broker.schedules, session, key, first)
+    if (!('places' in kept)) return kept
+    places = kept.places
+    return null
+  }
+  const meaning = [request.partition, defaults]
+  const done =
+    idempotency === null ? await store() : await scheduleIdempotently(broker, request, session, meaning, body, store)
+  if (done instanceof Problem) return done
+  if (done !== null && 'kind' in done) return scheduleRefusalToProblem(done, topic)
+  const { askedAt, replayed } = done ?? { askedAt: nowMs, replayed: false }
+  return { taken, count: records.count, created, replayed, topic, parts: records.parts, places, askedAt }
+}
+
+type DelayedProduceRefusal = SchedulesRefusal | ProduceRefusal | Problem
+
+/**
+ * Runs `store` in a dedicated transaction that records the idempotency key and the time of the first attempt. All
+ * delays are measured from that time.
+ */
+async function scheduleIdempotently(
+  { codec, transactions }: Pick<Broker, 'transactions' | 'codec'>,
+  { idempotency, timeoutMs }: ProduceRequest,
+  { topic, nowMs }: ScheduleSession,
+  meaning: readonly unknown[],
+  body: Uint8Array,
+  store: () => Promise<DelayedProduceRefusal | null>,
+): Promise<{ readonly askedAt: number; readonly replayed: boolean } | DelayedProduceRefusal> {
+  const { keyHash, bodySeed } = idempotency!
+  // Scope the key to the topic id, so that a recreated topic with the same name has its own keys.
+  const ofTopic = codec.sha256(encoder.encode(`${topic.id}/${keyHash.toHex()}`)).subarray(0, 16)
+  const seed = codec.xxHash64(encoder.encode(JSON.stringify(meaning)), bodySeed)
+  let isStored = false
+  const outcome = await runOneShot(transactions, {
+    sessions: [],
+    transaction: new LateTransaction(),
+    offsets: null,
+    timeoutMs: timeoutMs ?? DUPLICATE_WAIT_MS,
+    request: { keyHash: ofTopic.toHex(), digest: codec.xxHash64(body, seed).toString(16) },
+    resultOf: () => String(nowMs),
+    additionalStep: async () => {
+      const refusal = await store()
+      isStored = refusal === null
+      return refusal
+    },
+  })
+  if (outcome.kind === 'committed') return { askedAt: Number(outcome.result), replayed: outcome.isRepeat }
+  // The transaction did not commit, but the records were stored. A retry finds them by their ids.
+  if (isStored) return { kind: 'unknown-outcome' }
+  // The transaction commits no offsets, so this cannot be a consumer group refusal.
+  return outcome.refusal as DelayedProduceRefusal
+}
+
+/** A record sink that determines the delivery time and id of each record. */
+class DelayedRecordSink implements RecordSink {
+  problem: Problem | null = null
+  /**
+   * Set if a record's delivery time is in the past. The error does not apply to the retry of a request that was stored
+   * before that time.
+   */
+  pastTimeProblem: Problem | null = null
+  readonly #session: ScheduleSession | DryRunScheduleSession
+  readonly #defaults: RecordDelayFields | null
+  readonly #key: string | null
+  readonly #ids = new Set<string>()
+
+  /**
+   * `key` is used to derive ids for records that have none, so that a retry replaces them instead of adding duplicates.
+   */
+  constructor(
+    session: ScheduleSession | DryRunScheduleSession,
+    defaults: RecordDelayFields | null,
+    key: string | null,
+  ) {
+    this.#key = key
+    this.#session = session
+    this.#defaults = defaults
+  }
+
+  add(record: RecordSpans): void {
+    this.#add(record, null)
+  }
+
+  addDelayed(record: RecordSpans, own: RecordDelayFields): void {
+    this.#add(record, own)
+  }
+
+  #add(record: RecordSpans, own: RecordDelayFields | null): void {
+    if (this.problem !== null) return
+    const { nowMs } = this.#session
+    const index = this.#session.records.count
+    const all = this.#defaults
+    const hasTime = own !== null && (own.delayMs !== null || own.deliverAt !== null)
+    const { delayMs, deliverAt } = (hasTime ? own : all) ?? { delayMs: null, deliverAt: null }
+    const dueMs = deliverAt ?? (delayMs === null ? Number.NaN : nowMs + delayMs)
+    const fault = validateDeliveryTime(dueMs, nowMs)
+    if (dueMs < nowMs - PAST_DELIVERY_TOLERANCE_MS) {
+      const detail = `the delivery time ${new Date(dueMs).toISOString()} is in the past`
+      this.pastTimeProblem ??= Problem.at(`/records/${index}`, detail)
+    }
+    if (fault !== null) {
+      this.problem = Problem.at(`/records/${index}`, fault)
+    } else if ((all?.scheduleId ?? null) !== null && index > 0) {
+      this.problem = new Problem(
+        'invalid',
+        'The scheduleId parameter applies to a single record. To name several records, set scheduleId on each one ' +
+          'in the body.',
+      )
+    } else {
+      const id = own?.scheduleId ?? all?.scheduleId ?? (this.#key === null ? null : `${this.#key}.${index}`)
+      if (id !== null && this.#ids.has(id)) {
+        this.problem = Problem.at(
+          `/records/${index}/scheduleId`,
+          'duplicates the scheduleId of another record in this request',
+        )
+        return
+      }
+      if (id !== null) this.#ids.add(id)
+      this.#session.add(record, id, dueMs, deliverAt === null ? delayMs! : undefined)
+    }
+  }
+}
+
+function validateDeliveryTime(dueMs: number, nowMs: number): string | null {
+  if (Number.isNaN(dueMs)) {
+    return (
+      'has no delivery time, but other records in the request are delayed. Send it in a separate request, or pass ' +
+      'delay=0s.'
+    )
+  }
+  if (dueMs > nowMs + limits.SCHEDULE_MS_MAX) return 'the delivery time must be at most one year in the future'
+  return null
+}
+
+function unsupportedOptionsProblem(): Problem {
+  const detail =
+    'Delayed records require acks=all and cannot use a transaction, If-Match or Producer-* headers. Use a ' +
+    'scheduleId to make retries safe.'
+  return new Problem('invalid', detail)
+}

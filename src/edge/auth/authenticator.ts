@@ -1,0 +1,439 @@
+// Authentication. This is the only code that reads credentials. It runs before routing on every transport, and turns
+// the Authorization header into a `Caller` or an error.
+//
+// It uses this broker's metadata image, so a key change takes effect as soon as the image contains it. Long-lived
+// connections are notified of each change and stop any activity that is no longer allowed.
+
+import { randomBytes } from 'node:crypto'
+import { ALL_GRANTS, isTopicActionAllowed } from '../../core/access/index.ts'
+import { isBugInjected } from '../../core/base/index.ts'
+import {
+  ACCESS_LEVEL,
+  type AccessImage,
+  ADMIN_PRINCIPAL,
+  ANONYMOUS_PRINCIPAL,
+  grantsOf,
+  PRINCIPAL_BINDING_LEVEL,
+  type KeyImage,
+} from '../../core/cluster/index.ts'
+import type { Clock } from '../../core/ports/index.ts'
+import { Problem } from '../wire/index.ts'
+import { Caller, type CallerPermissions, credentialProblem } from './caller.ts'
+import type { ForwardingSigner, SignedRequestTarget } from './forwarding-signature.ts'
+import { isSameHash, type ParsedApiKey, parseApiKey } from './key-text.ts'
+import { AccessMetadataRefresher } from './latest-access.ts'
+import { serializeTokenIdentity, type TokenIdentity, parseTokenIdentity } from './identity.ts'
+import type { JwtVerifier } from './jwt-verifier.ts'
+import { parseUnverifiedTicket, isTicketSignatureValid, type ReadTicket, encodeTicket } from './ticket.ts'
+
+/** The parts of a broker that the authenticator depends on. */
+export interface AuthenticatorDeps {
+  readonly image: { readonly access: AccessImage; readonly featureLevel: number }
+  /** Sets the callback that runs whenever the access metadata changes. */
+  set onAccess(told: () => void)
+  /** Cluster membership. While the broker holds its lease, it is receiving metadata changes. */
+  readonly member: {
+    readonly hasLease: boolean
+    /** Resolves when this broker has applied all metadata changes acknowledged before the call. */
+    catchUp(): Promise<unknown>
+  }
+  nowMs(): number
+}
+
+/** Maximum number of callers cached by Authorization header. The cache is cleared when it is full. */
+const CALLER_CACHE_MAX = 10_000
+/** Number of watchers notified per event-loop tick. */
+const WATCHERS_PER_TICK = 500
+/** How often the broker's lease is checked while there are watchers. */
+const LEASE_CHECK_INTERVAL_MS = 250
+/** Matches a JWT, which has three dot-separated parts. API keys contain no dots. */
+const JWT_PATTERN = /^[\w-]+\.[\w-]+\.[\w-]+$/
+/** Upper bound for an expiry timer, because timers overflow after a few weeks. */
+const TIMER_MS_MAX = 24 * 60 * 60_000
+
+export class RequestAuthenticator {
+  readonly #source: AuthenticatorDeps
+  readonly #clock: Clock
+  #adminKey: ParsedApiKey | null
+  readonly #marks: ForwardingSigner | null
+  readonly #anonymous: Caller
+  readonly #callerCache = new Map<string, Caller>()
+  readonly #watchers = new Set<() => void>()
+  #isMonitoringLease = false
+  readonly #latest: AccessMetadataRefresher
+  readonly #tokens: JwtVerifier | null
+  /** Signs tickets for JWT callers on a standalone broker that has no admin key file. */
+  readonly #ticketKey = randomBytes(32).toString('hex')
+  /** Incremented whenever the admin key file or the issuer file changes. */
+  #trustEpoch = 0
+  /** A caller without permissions, used if authentication was skipped or failed. */
+  readonly unauthorizedCaller = Caller.fixed(ANONYMOUS_PRINCIPAL, [], false)
+
+  /**
+   * `adminKey` comes from the admin key file. `marks` is null on a standalone broker. `tokens` is null if no JWT issuer
+   * is configured.
+   */
+  constructor(
+    source: AuthenticatorDeps,
+    clock: Clock,
+    adminKey: ParsedApiKey | null,
+    marks: ForwardingSigner | null = null,
+    tokens: JwtVerifier | null = null,
+  ) {
+    this.#marks = marks
+    this.#tokens = tokens
+    this.#source = source
+    this.#clock = clock
+    this.#adminKey = adminKey
+    this.#anonymous = this.#caller(ANONYMOUS_PRINCIPAL, ({ mode, anonymous }) =>
+      validPermissions(mode, anonymous, null),
+    )
+    this.#latest = new AccessMetadataRefresher(clock, () => source.member.catchUp())
+    source.onAccess = () => this.#notifyWatchers([...this.#watchers], 0)
+  }
+
+  /**
+   * Waits for the latest access metadata. Call this before rejecting a request, because another broker may have just
+   * granted the permission.
+   */
+  awaitLatestAccess(): Promise<void> {
+    return this.#latest.refresh()
+  }
+
+  /**
+   * Whether an Authorization header is meant for something else, such as a proxy in front of an open cluster. A header
+   * that looks like a key, or like a token of a configured issuer, is always checked.
+   */
+  ignores(authorization: string): boolean {
+    if (!this.isOpen || this.#callerCache.has(authorization)) return false
+    if (/^bearer +naru_/i.test(authorization)) return false
+    return this.#tokens === null || !JWT_PATTERN.test(parseBearerToken(authorization) ?? '')
+  }
+
+  /** Whether every request needs a credential, because access is required and anonymous callers have no grants. */
+  get requiresCredentials(): boolean {
+    const { mode, anonymous } = this.#source.image.access
+    return mode === 'required' && anonymous.length === 0
+  }
+
+  get isOpen(): boolean {
+    return this.#source.image.access.mode !== 'required'
+  }
+
+  /** Authenticates the value of an Authorization header against the local metadata and cache. */
+  authenticate(authorization: string | undefined): Caller | Problem {
+    if (authorization === undefined) return this.#anonymous
+    const known = this.#callerCache.get(authorization)
+    if (known !== undefined) return known.permissions.ended ?? known
+    const caller = this.#read(authorization)
+    if (caller instanceof Problem) return caller
+    const { ended } = caller.permissions
+    if (ended !== null) return ended
+    this.#remember(authorization, caller)
+    return caller
+  }
+
+  /**
+   * Verifies a JWT's signature and caches its caller, so that `authenticate` accepts it afterwards. Call this before
+   * rejecting a credential. Returns null if the JWT is valid or the credential is not a JWT.
+   */
+  async verifyJwt(authorization: string): Promise<Problem | null> {
+    const token = parseBearerToken(authorization)
+    if (this.#tokens === null || token === null || !JWT_PATTERN.test(token)) return null
+    if (this.#callerCache.get(authorization)?.permissions.ended === null) return null
+    const identity = await this.#tokens.verify(token, this.#source.nowMs())
+    if (identity instanceof Problem) return identity
+    this.#remember(authorization, this.callerForIdentity(serializeTokenIdentity(identity)))
+    return null
+  }
+
+  /** Like `authenticate`, but also verifies new JWTs and retries with the latest metadata before rejecting. */
+  async authenticateWithRefresh(authorization: string): Promise<Caller | Problem> {
+    const unproven = await this.verifyJwt(authorization)
+    if (unproven !== null) return unproven
+    const admitted = this.authenticate(authorization)
+    if (!(admitted instanceof Problem)) return admitted
+    await this.awaitLatestAccess()
+    return this.authenticate(authorization)
+  }
+
+  /** Replaces the admin key after its file changed. The previous key becomes invalid immediately. */
+  replaceAdminKey(key: ParsedApiKey): void {
+    this.#adminKey = key
+    this.trustChanged()
+  }
+
+  /** Re-evaluates all callers after the admin key file or the issuer file changed. */
+  trustChanged(): void {
+    this.#trustEpoch++
+    this.#notifyWatchers([...this.#watchers], 0)
+  }
+
+  #remember(authorization: string, caller: Caller): void {
+    if (this.#callerCache.size >= CALLER_CACHE_MAX) this.#callerCache.clear()
+    this.#callerCache.set(authorization, caller)
+  }
+
+  /** Authenticates a ticket. The caller acts as the ticket's issuer, restricted to reading the ticket's topics. */
+  authenticateTicket(text: string): Caller | Problem {
+    const ticket = parseUnverifiedTicket(text)
+    if (ticket === null) return credentialProblem('token-invalid', 'The ticket is malformed')
+    const caller = this.#ticketCaller(ticket, text)
+    return caller.permissions.ended ?? caller
+  }
+
+  /**
+   * Uses the ticket text as the caller's identity, so that other brokers apply the same topic restriction to forwarded
+   * requests.
+   */
+  #ticketCaller(ticket: ReadTicket, text: string): Caller {
+    const principal = parseTokenIdentity(ticket.identity)?.principal ?? ticket.identity
+    return this.#caller(principal, (access, nowMs) => this.#ticketPermissions(access, ticket, text, nowMs), text)
+  }
+
+  /** Issues a ticket on behalf of the caller for topics that it may read. */
+  issueTicket({ identity }: Caller, topics: readonly string[], expiresAt: number): string {
+    const [hash] = this.#hashesOf(this.#source.image.access, identity, this.#source.nowMs())
+    return encodeTicket({ identity, topics, expiresAt }, hash)
+  }
+
+  #ticketPermissions(access: AccessImage, ticket: ReadTicket, text: string, nowMs: number): CallerPermissions {
+    const { identity, topics } = ticket
+    const issuer = this.#identityPermissions(access, identity, nowMs)
+    if (issuer.ended !== null) return issuer
+    if (ticket.expiresAt <= nowMs) return invalidPermissions('token-expired', 'The ticket has expired')
+    if (!this.#hashesOf(access, identity, nowMs).some((hash) => isTicketSignatureValid(text, hash))) {
+      return invalidPermissions(
+        'token-invalid',
+        'The ticket signature is invalid, or the key that created the ticket has been rotated',
+      )
+    }
+    const readable = topics.filter((topic) => issuer.isFree || isTopicActionAllowed(issuer.grants, 'read', topic))
+    const expiresAt = Math.min(ticket.expiresAt, issuer.expiresAt ?? ticket.expiresAt)
+    return {
+      grants: [{ actions: ['read'], topics: readable }],
+      isFree: false,
+      expiresAt,
+      ended: null,
+      allowed: new WeakSet(),
+    }
+  }
+
+  /**
+   * Returns the hashes of a principal's valid secrets, newest first. Anonymous callers get an empty secret, because
+   * forging it gains nothing.
+   */
+  #hashesOf({ keys }: AccessImage, principal: string, nowMs: number): readonly string[] {
+    if (parseTokenIdentity(principal) !== null)
+      return this.#marks?.ticketKeys ?? [this.#adminKey?.hash ?? this.#ticketKey]
+    if (principal === ANONYMOUS_PRINCIPAL) return ['']
+    if (principal === ADMIN_PRINCIPAL) return this.#adminKey === null ? [] : [this.#adminKey.hash]
+    const secrets = keys.get(principal.slice('key:'.length))?.secrets ?? []
+    return secrets.filter(({ until }) => until === null || until > nowMs).map(({ hash }) => hash)
+  }
+
+  /** Authenticates a request that another broker forwarded, by its forwarding signature. */
+  authenticateForwarded(mark: string, request: SignedRequestTarget): Caller | Problem {
+    // Older brokers do not sign forwarded requests. At feature levels that allow such brokers, access is always open.
+    if (this.#source.image.featureLevel < ACCESS_LEVEL) return this.#anonymous
+    const identity = this.#marks?.verify(mark, request) ?? null
+    if (identity === null)
+      return new Problem(
+        'not-allowed',
+        'The request claims to be forwarded by a broker of this cluster, but its forwarding signature is invalid',
+      )
+    return this.callerForIdentity(identity)
+  }
+
+  /** Returns the caller for an already authenticated identity, which need not be connected to this broker. */
+  callerForIdentity(identity: string): Caller {
+    if (identity === ANONYMOUS_PRINCIPAL) return this.#anonymous
+    const ticket = parseUnverifiedTicket(identity)
+    if (ticket !== null) return this.#ticketCaller(ticket, identity)
+    const principal = parseTokenIdentity(identity)?.principal ?? identity
+    return this.#caller(principal, (access, nowMs) => this.#identityPermissions(access, identity, nowMs), identity)
+  }
+
+  #identityPermissions(access: AccessImage, identity: string, nowMs: number): CallerPermissions {
+    const ofToken = parseTokenIdentity(identity)
+    return ofToken === null
+      ? principalPermissions(access, identity, nowMs)
+      : this.#jwtPermissions(access, ofToken, nowMs)
+  }
+
+  #jwtPermissions({ mode }: AccessImage, identity: TokenIdentity, nowMs: number): CallerPermissions {
+    const grants = this.#tokens?.grantsOf(identity) ?? null
+    if (grants === null) return invalidPermissions('token-invalid', 'The token was not issued by a trusted issuer')
+    if (identity.expiresAt <= nowMs) return invalidPermissions('token-expired', 'The token has expired')
+    return validPermissions(mode, grants, identity.expiresAt)
+  }
+
+  /** Returns the forwarding signature to send to another broker with this caller's request. */
+  signForwarded({ identity }: Caller, request: SignedRequestTarget): string {
+    const isKnown = this.#source.image.featureLevel >= ACCESS_LEVEL
+    return isKnown && this.#marks !== null ? this.#marks.sign(identity, request) : 'true'
+  }
+
+  /**
+   * Calls `onChange` whenever the caller's permissions may have changed, and returns a function that unsubscribes.
+   * Every long-lived request is watched, so this also counts it against the caller's quota.
+   */
+  watch(caller: Caller, onChange: () => void): () => void {
+    this.#watchers.add(onChange)
+    this.#monitorLease()
+    caller.allowance?.countLongLived(1)
+    let cancel = (): void => {}
+    const arm = (): void => {
+      const { expiresAt } = caller.permissions
+      if (expiresAt === null) return
+      const waitMs = Math.min(Math.max(expiresAt - this.#source.nowMs(), 0), TIMER_MS_MAX)
+      cancel = this.#clock.wakeAt(this.#clock.monotonic() + waitMs, () => {
+        onChange()
+        if (this.#watchers.has(onChange) && caller.permissions.ended === null) arm()
+      })
+    }
+    arm()
+    return () => {
+      if (this.#watchers.delete(onChange)) caller.allowance?.countLongLived(-1)
+      cancel()
+    }
+  }
+
+  /**
+   * Polls the broker's lease and notifies watchers when it expires, because the broker then no longer receives
+   * revocations.
+   */
+  #monitorLease(): void {
+    if (this.#isMonitoringLease || this.#watchers.size === 0) return
+    this.#isMonitoringLease = true
+    const { member } = this.#source
+    const hadLease = member.hasLease
+    this.#clock.wakeAt(this.#clock.monotonic() + LEASE_CHECK_INTERVAL_MS, () => {
+      this.#isMonitoringLease = false
+      if (hadLease && !member.hasLease) this.#notifyWatchers([...this.#watchers], 0)
+      this.#monitorLease()
+    })
+  }
+
+  #notifyWatchers(watchers: readonly (() => void)[], from: number): void {
+    const next = from + WATCHERS_PER_TICK
+    for (const onChange of watchers.slice(from, next)) if (this.#watchers.has(onChange)) onChange()
+    if (next < watchers.length) this.#clock.yieldToEventLoop(() => this.#notifyWatchers(watchers, next))
+  }
+
+  #read(authorization: string): Caller | Problem {
+    const token = parseBearerToken(authorization)
+    if (token === null)
+      return credentialProblem('token-invalid', 'The Authorization header must have the form: Bearer <key>')
+    if (JWT_PATTERN.test(token)) {
+      return credentialProblem(
+        'token-invalid',
+        'This broker does not accept JWTs. To accept them, configure an issuer with --jwt-file.',
+      )
+    }
+    const parts = parseApiKey(token)
+    if (parts === null)
+      return credentialProblem('token-invalid', 'The API key is malformed. Check that it was copied completely.')
+    if (this.#adminKey !== null && isSameHash(this.#adminKey.hash, parts.hash)) {
+      return this.#caller(ADMIN_PRINCIPAL, ({ mode }) => {
+        const isCurrent = this.#adminKey?.hash === parts.hash
+        return isCurrent
+          ? validPermissions(mode, ALL_GRANTS, null)
+          : invalidPermissions('token-invalid', 'The API key is unknown or has been revoked')
+      })
+    }
+    return this.#caller(`key:${parts.id}`, (access, nowMs) => apiKeyPermissions(access, parts, nowMs))
+  }
+
+  /**
+   * Creates a caller whose permissions are cached, and recomputed when the metadata changes or the credential expires.
+   */
+  #caller(
+    principal: string,
+    evaluate: (access: AccessImage, nowMs: number) => CallerPermissions,
+    identity: string = principal,
+  ): Caller {
+    const source = this.#source
+    let trustEpoch = this.#trustEpoch
+    let judgedBy = source.image.access
+    let judged = evaluate(judgedBy, source.nowMs())
+    const judgeNow = (): CallerPermissions => {
+      const { access } = source.image
+      const { expiresAt } = judged
+      const isOld = access !== judgedBy || trustEpoch !== this.#trustEpoch
+      if (isOld || (expiresAt !== null && expiresAt <= source.nowMs())) {
+        judgedBy = access
+        trustEpoch = this.#trustEpoch
+        judged = evaluate(access, source.nowMs())
+      }
+      // Two cases need no lease. The admin key is not in the metadata log, so the cluster cannot have revoked it. And
+      // if no key exists, no client can have enabled authentication.
+      const isOpen = judged.isFree && access.keys.size === 0 && this.#adminKey === null
+      const isUpToDate = isOpen || principal === ADMIN_PRINCIPAL || source.member.hasLease
+      return isUpToDate || (NARU_PLANTS && isBugInjected('allow-without-lease')) ? judged : OUT_OF_CONTACT
+    }
+    const secrets = (): readonly string[] => {
+      const { access, featureLevel } = source.image
+      const isDistinguished = principal !== ANONYMOUS_PRINCIPAL && featureLevel >= PRINCIPAL_BINDING_LEVEL
+      return isDistinguished ? this.#hashesOf(access, identity, source.nowMs()) : []
+    }
+    return new Caller({ principal, identity, secrets }, judgeNow)
+  }
+}
+
+/** Extracts the credential from a `Bearer` header. Returns null for any other header. */
+function parseBearerToken(authorization: string): string | null {
+  return /^bearer +([!-~]+)$/i.exec(authorization)?.[1] ?? null
+}
+
+function validPermissions(
+  mode: AccessImage['mode'],
+  grants: CallerPermissions['grants'],
+  expiresAt: number | null,
+  quota?: CallerPermissions['quota'],
+): CallerPermissions {
+  return { grants, isFree: mode !== 'required', expiresAt, ended: null, quota, allowed: new WeakSet() }
+}
+
+function principalPermissions(access: AccessImage, principal: string, nowMs: number): CallerPermissions {
+  const grants = grantsOf(access, principal, nowMs)
+  if (grants === null) return invalidPermissions('token-invalid', 'The API key is unknown or has been revoked')
+  const key = access.keys.get(principal.slice('key:'.length))
+  return validPermissions(access.mode, grants, key?.expiresAt ?? null, key?.quota)
+}
+
+function apiKeyPermissions({ mode, keys }: AccessImage, { id, hash }: ParsedApiKey, nowMs: number): CallerPermissions {
+  const key = keys.get(id)
+  const secret = key?.secrets.find((known) => isSameHash(known.hash, hash))
+  if (key === undefined || secret === undefined)
+    return invalidPermissions('token-invalid', 'The API key is unknown or has been revoked')
+  const expiresAt = earliestExpiry(key, secret.until)
+  if (expiresAt !== null && expiresAt <= nowMs) return invalidPermissions('token-expired', 'The API key has expired')
+  return validPermissions(mode, key.grants, expiresAt, key.quota)
+}
+
+/**
+ * The permissions of a caller while the broker has no lease: none, because the key may have been revoked in the
+ * meantime.
+ */
+const OUT_OF_CONTACT: CallerPermissions = {
+  grants: [],
+  isFree: false,
+  expiresAt: null,
+  allowed: new WeakSet(),
+  ended: new Problem(
+    'no-leader',
+    'The broker has lost contact with the cluster and cannot verify permissions. Retry shortly or on another ' +
+      'broker.',
+  ),
+}
+
+function invalidPermissions(code: 'token-invalid' | 'token-expired', detail: string): CallerPermissions {
+  return { grants: [], isFree: false, expiresAt: null, ended: credentialProblem(code, detail), allowed: new WeakSet() }
+}
+
+/** Returns the earlier of the key's expiry and that of a rotated secret, or null if neither expires. */
+function earliestExpiry({ expiresAt }: KeyImage, until: number | null): number | null {
+  if (expiresAt === null || until === null) return expiresAt ?? until
+  return Math.min(expiresAt, until)
+}

@@ -1,0 +1,286 @@
+// The HTTP client that commands use to call a broker. It uses only the public API, so curl can do anything that a
+// command can. Error responses are thrown with the broker's message, and connection failures with advice for the user.
+//
+// If several brokers are given, the client uses the first that is ready and chooses again if it stops responding. If
+// none is ready, each request goes to one that responds. A request is never sent twice, because a request without a
+// response may have been applied.
+
+import { readSecretFile } from '../host/index.ts'
+import { describeCertificateError } from './certificate-error.ts'
+import { CommandError, EXIT_CODES, UsageError } from './output.ts'
+import { loadActiveProfile } from './profile.ts'
+
+const KEY_FILE_VARIABLE = 'NARU_KEY_FILE'
+const SERVER_VARIABLE = process.env['NARU_SERVER'] || null
+const profile = SERVER_VARIABLE === null ? loadActiveProfile() : null
+/** URL of a local broker on the default port. */
+export const LOCAL_BROKER_URL = 'http://localhost:7070'
+/** Default value of `--server`: `NARU_SERVER`, then the selected profile, then the local broker. */
+export const DEFAULT_SERVER_URL =
+  SERVER_VARIABLE ?? (profile instanceof CommandError ? null : profile?.server) ?? LOCAL_BROKER_URL
+
+/** Timeout for the readiness probes that choose one of several brokers. */
+const READINESS_PROBE_TIMEOUT_MS = 5_000
+
+/** Maps an HTTP error status to an exit code. The status alone determines whether a retry is worthwhile. */
+function exitCodeOf(status: number): number {
+  if (status === 401 || status === 403) return EXIT_CODES.notAllowed
+  return [429, 503, 504].includes(status) ? EXIT_CODES.tryAgain : EXIT_CODES.failed
+}
+
+/** An error response from the broker, with the broker's message. */
+export class BrokerResponseError extends CommandError {
+  constructor(
+    /** The problem code, or an empty string if the response was not a problem document. */
+    readonly code: string,
+    /** Whether the same request may succeed later. */
+    readonly isRetryable: boolean,
+    message: string,
+    status: number,
+    /** The ID that identifies the request in the broker's log. */
+    readonly requestId: string | null = null,
+  ) {
+    super(message, exitCodeOf(status))
+  }
+}
+
+export interface ApiClientOptions {
+  /** One or more comma-separated broker URLs as entered by the user. The scheme is optional. */
+  server: string
+  /**
+   * Path of the API key file. Defaults to `NARU_KEY_FILE`, then to the profile's key file. Without one, no key is sent.
+   */
+  keyFile?: string
+  /** Timeout for each request, in milliseconds. Unlimited if omitted. */
+  timeout?: number
+  /** Whether to use HTTP/2 exclusively. Bun's client supports it only over TLS. */
+  http2?: boolean
+}
+
+/** The `--key-file` option of every command that contacts a broker. */
+export const KEY_FILE_OPTION = [
+  '--key-file <file>',
+  `file that contains the API key (or set ${KEY_FILE_VARIABLE})`,
+] as const
+
+export class ApiClient {
+  /** Base URLs of the brokers, without a trailing slash. */
+  readonly bases: readonly string[]
+  /** The API key, or undefined if none is configured. */
+  readonly key: string | undefined
+  readonly #keyFile: string
+  readonly #timeoutMs: number | undefined
+  readonly #protocol: { protocol: 'http2' } | null
+  #chosen: BrokerChoice | null = null
+
+  constructor(options: ApiClientOptions) {
+    const { server, keyFile = process.env[KEY_FILE_VARIABLE] ?? keyFileFor(server), timeout, http2 = false } = options
+    this.#protocol = http2 ? { protocol: 'http2' } : null
+    this.#timeoutMs = timeout
+    // The profile could not be loaded, so the intended cluster is unknown.
+    if (profile instanceof CommandError && server === DEFAULT_SERVER_URL) throw profile
+    this.#keyFile = keyFile ?? ''
+    this.key = this.#keyFile === '' ? undefined : readKeyFile(this.#keyFile)
+    this.bases = server.split(',').map(parseBaseUrl)
+    for (const base of this.bases) bypassProxyForLoopback(base)
+    if (http2 && !this.bases.every(usesTls)) throw new UsageError('--http2 requires an https:// broker URL')
+  }
+
+  /** Base URL of the broker that currently receives requests. */
+  get base(): string {
+    return this.#chosen?.base ?? this.bases[0]
+  }
+
+  /**
+   * Creates a client for another broker of the same cluster. Throws if an API key used over TLS would be sent without
+   * TLS.
+   */
+  forBroker(server: string, timeoutMs: number): ApiClient {
+    if (this.key !== undefined && usesTls(this.base) && !usesTls(server)) {
+      throw new CommandError(`refusing to send the API key to ${server}, which does not use TLS`)
+    }
+    return new ApiClient({ server, keyFile: this.#keyFile, timeout: this.#timeoutMs ?? timeoutMs })
+  }
+
+  /**
+   * Sends a request and returns the parsed JSON response. Throws `BrokerResponseError` if the broker rejects the
+   * request.
+   */
+  async call<Answer>(
+    method: string,
+    path: string,
+    body?: unknown,
+    parse: (text: string) => unknown = JSON.parse,
+  ): Promise<Answer> {
+    const response = await this.send(path, {
+      method,
+      ...(body === undefined ? null : { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }),
+    })
+    const text = await response.text().catch(() => {
+      throw new CommandError(`the response from ${this.base} was interrupted`, EXIT_CODES.tryAgain)
+    })
+    try {
+      return (text === '' ? null : parse(text)) as Answer
+    } catch {
+      throw new CommandError(`the server at ${this.base} is not a Naru broker: its response is not JSON`)
+    }
+  }
+
+  /**
+   * Sends a request and returns the response with its body unread. Throws `BrokerResponseError` if the status is not
+   * 2xx.
+   */
+  async send(path: string, init: RequestInit): Promise<Response> {
+    let response: Response
+    const signal = this.#timeoutMs === undefined ? null : AbortSignal.timeout(this.#timeoutMs)
+    const either = signal && init.signal ? AbortSignal.any([signal, init.signal]) : (init.signal ?? signal)
+    if (this.bases.length > 1 && this.#chosen?.isReady !== true) this.#chosen = await chooseBroker(this.bases, either)
+    const { base } = this
+    const target = this.#chosen?.base ?? this.bases.join(' or ')
+    try {
+      response = await fetch(base + path, this.#withAuthorization({ ...this.#protocol, ...init, signal: either }))
+    } catch (error) {
+      this.#chosen = null
+      if (signal?.aborted === true) {
+        const outcomeHint = init.method === 'GET' ? '' : '; the broker may still have applied the request'
+        throw new CommandError(
+          `request to ${target} timed out after ${this.#timeoutMs} ms${outcomeHint}`,
+          EXIT_CODES.tryAgain,
+        )
+      }
+      if (error instanceof Error && error.name === 'AbortError') throw error
+      if (error instanceof Error && 'code' in error && error.code === 'HTTP2Unsupported') {
+        throw new CommandError(`the server at ${base} does not support HTTP/2`)
+      }
+      const fault = await describeCertificateError(base, error)
+      if (fault !== null) throw new CommandError(fault)
+      const hint =
+        'check that it is running (naru serve) and that --server is correct (https:// if the broker uses TLS)'
+      throw new CommandError(`cannot connect to a broker at ${target}: ${hint}`, EXIT_CODES.tryAgain)
+    }
+    if (!response.ok) throw await parseErrorResponse(response)
+    return response
+  }
+
+  #withAuthorization(init: RequestInit): RequestInit {
+    if (this.key === undefined) return init
+    const headers = new Headers(init.headers)
+    headers.set('authorization', `Bearer ${this.key}`)
+    return { ...init, headers }
+  }
+}
+
+function usesTls(base: string): boolean {
+  return /^https:/i.test(base)
+}
+
+function parseBaseUrl(server: string): string {
+  const base = (server.includes('://') ? server.trim() : `http://${server.trim()}`).replace(/\/+$/, '')
+  if (/^https?:\/\//i.test(base) && URL.canParse(base)) return base
+  throw new CommandError(
+    `invalid --server URL "${server}": expected a URL such as http://localhost:7070`,
+    EXIT_CODES.usage,
+  )
+}
+
+/**
+ * The problem codes of a failed readiness probe, most preferred first. A broker that has not joined a cluster returns
+ * `loading`.
+ */
+const FALLBACK_ORDER = ['no-leader', 'shutting-down', 'loading']
+
+interface BrokerChoice {
+  readonly base: string
+  readonly isReady: boolean
+}
+
+/**
+ * Probes all brokers concurrently and returns the first that is ready. If none is, returns the best one that responded,
+ * or null if none responded.
+ */
+function chooseBroker(bases: readonly string[], given: AbortSignal | null): Promise<BrokerChoice | null> {
+  const signal = AbortSignal.any([AbortSignal.timeout(READINESS_PROBE_TIMEOUT_MS), ...(given === null ? [] : [given])])
+  const codes = new Map<string, string>()
+  const ifReady = async (base: string): Promise<BrokerChoice> => {
+    const response = await fetch(`${base}/readyz`, { signal })
+    if (response.ok) return { base, isReady: true }
+    const refusal = await parseErrorResponse(response)
+    codes.set(base, refusal.code)
+    throw refusal
+  }
+  return Promise.any(bases.map(ifReady)).catch(() => {
+    const ranked = FALLBACK_ORDER.flatMap((code) => bases.filter((base) => codes.get(base) === code))
+    const base = ranked.at(0) ?? bases.find((other) => codes.has(other))
+    return base === undefined ? null : { base, isReady: false }
+  })
+}
+
+/** Returns the selected profile's key file, but only if `server` is that profile's broker. */
+function keyFileFor(server: string): string | undefined {
+  if (profile instanceof CommandError || server !== profile?.server) return undefined
+  return profile.keyFile ?? undefined
+}
+
+function readKeyFile(path: string): string {
+  const read = readSecretFile(path)
+  if (read.kind === 'unusable') throw new CommandError(`cannot use the key file: ${read.why}`)
+  // Other characters are invalid in a header, and the resulting error would look like a connection failure.
+  if (!/^[!-~]+$/.test(read.text)) throw new CommandError(`cannot use the key file: ${path} must contain only the key`)
+  return read.text
+}
+
+const LOOPBACK = /^(localhost|.*\.localhost|127(\.[0-9]+){3}|\[::1\])$/
+
+/**
+ * Adds a loopback address to `NO_PROXY`, because a proxy cannot reach this host's loopback interface. Bun reads the
+ * variable for every request.
+ */
+export function bypassProxyForLoopback(base: string): void {
+  const { hostname } = new URL(base)
+  if (!LOOPBACK.test(hostname)) return
+  const before = process.env['NO_PROXY'] ?? process.env['no_proxy'] ?? ''
+  const after = [before, hostname].filter((part) => part !== '').join(',')
+  process.env['NO_PROXY'] = after
+  process.env['no_proxy'] = after
+}
+
+/** Builds an error from a problem document (RFC 9457) or from any other error response, such as a proxy's. */
+async function parseErrorResponse(response: Response): Promise<BrokerResponseError> {
+  const text = await response.text()
+  try {
+    const problem = JSON.parse(text) as ProblemFields
+    const summary = problem.detail ?? problem.title ?? `status ${response.status}`
+    // The first field error often repeats the detail, so omit duplicates.
+    const others = (problem.errors ?? []).filter(
+      ({ pointer, message }) => !summary.includes(pointer) || !summary.includes(message),
+    )
+    return new BrokerResponseError(
+      problem.code ?? '',
+      problem.retryable === true,
+      [summary, ...others.map(({ pointer, message }) => `${pointer}: ${message}`)].join('; '),
+      response.status,
+      response.headers.get('naru-request-id'),
+    )
+  } catch {
+    return new BrokerResponseError(
+      '',
+      false,
+      `the server returned status ${response.status}: ${text.slice(0, 200).replaceAll(/\s+/g, ' ')}`,
+      response.status,
+    )
+  }
+}
+
+/** The fields of a problem document that the CLI uses. */
+interface ProblemFields {
+  code?: string
+  retryable?: boolean
+  title?: string
+  detail?: string
+  errors?: ProblemError[]
+}
+
+interface ProblemError {
+  pointer: string
+  message: string
+}

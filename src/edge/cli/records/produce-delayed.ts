@@ -1,0 +1,72 @@
+// `naru produce --delay` and `--at`: schedules the lines of standard input for delayed delivery. Each request is stored
+// atomically. A request with an unknown outcome ends the command, because a retry could schedule duplicates.
+
+import { limits } from '../../../core/base/index.ts'
+import { CommandError, printJson, printSummary, formatRecordCount } from '../output.ts'
+import { ApiClient } from '../api-client.ts'
+import { produceLinesPath, linesContentType, type UploadOptions } from './produce-upload.ts'
+
+/** Maximum size of a request body. A longer line is sent in its own request. */
+const REQUEST_BYTES_MAX = 256 * 1024
+const REQUEST_LINES_MAX = limits.SCHEDULED_PER_REQUEST_MAX
+const LINE_FEED = 0x0a
+
+export interface DelayedProduceOptions extends UploadOptions {
+  delay?: string
+  at?: string
+  scheduleId?: string
+}
+
+export async function produceDelayed(topic: string, options: DelayedProduceOptions): Promise<void> {
+  const { delay, at, scheduleId } = options
+  const path = produceLinesPath(topic, options, {
+    ...(delay === undefined ? null : { delay }),
+    ...(at === undefined ? null : { at }),
+    ...(scheduleId === undefined ? null : { scheduleId }),
+  })
+  const remote = new ApiClient(options)
+  const headers = { 'content-type': linesContentType(options) }
+  let count = 0
+  for await (const body of splitIntoRequests(Bun.stdin.stream())) {
+    try {
+      const init = { method: 'POST', body, headers }
+      const response = await remote.send(path, init)
+      count += ((await response.json()) as { count: number }).count
+    } catch (error) {
+      throw new CommandError(
+        `${error instanceof Error ? error.message : String(error)} (${formatRecordCount(count)} scheduled before the ` +
+          'error)',
+      )
+    }
+  }
+  if (options.json === true) return printJson({ done: true, topic, count })
+  printSummary(`${formatRecordCount(count)} scheduled for delivery to ${topic}`)
+}
+
+/** Splits the input into request bodies of complete lines. */
+async function* splitIntoRequests(input: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array<ArrayBuffer>> {
+  let buffered = new Uint8Array(0)
+  for await (const chunk of input) {
+    const longer = new Uint8Array(buffered.length + chunk.length)
+    longer.set(buffered)
+    longer.set(chunk, buffered.length)
+    buffered = longer
+    for (let end = findRequestEnd(buffered); end > 0; end = findRequestEnd(buffered)) {
+      yield buffered.slice(0, end)
+      buffered = buffered.slice(end)
+    }
+  }
+  if (buffered.length > 0) yield buffered
+}
+
+/** Returns the end position of the next request body, or 0 if more input is needed to complete it. */
+function findRequestEnd(bytes: Uint8Array): number {
+  let end = 0
+  let lines = 0
+  for (let at = bytes.indexOf(LINE_FEED); at >= 0; at = bytes.indexOf(LINE_FEED, at + 1)) {
+    if (at >= REQUEST_BYTES_MAX && end > 0) return end
+    end = at + 1
+    if (++lines === REQUEST_LINES_MAX) return end
+  }
+  return bytes.length > REQUEST_BYTES_MAX ? end : 0
+}

@@ -1,0 +1,130 @@
+// Polls the API resources that are currently displayed. Polling pauses in hidden tabs and backs off after errors. Views
+// of the same resource share one poll, and an unchanged response causes no render. Recent responses are cached, so that
+// a revisited view appears immediately.
+
+import { useEffect, useState } from 'preact/hooks'
+import { fetchText } from './request.ts'
+import { apiKeyVersion } from './key.ts'
+
+export interface PolledResource<Answer> {
+  /** The latest successful response, or null before the first one. It is kept if later requests fail. */
+  readonly answer: Answer | null
+  /** The error of the latest request, or null if it succeeded. */
+  readonly problem: Error | null
+  /** Polls immediately, for example after the user has made a change. */
+  readonly reload: () => void
+}
+
+type ParseResponse<Answer> = (text: string) => Answer
+/** Receives the response text when it changes, or the error when a request fails. */
+type Listener = (text: string | null, problem: Error | null) => void
+
+const POLL_INTERVAL_MS = 5_000
+const POLL_INTERVAL_MS_MAX = 60_000
+/**
+ * Poll interval for lists that are not sorted by name. The broker must scan every entry to sort them, and it samples
+ * rates only every ten seconds.
+ */
+export const SORTED_LIST_POLL_INTERVAL_MS = 15_000
+const CACHE_ENTRIES_MAX = 50
+
+/**
+ * Polls the relative path `to`, or nothing if it is null. `read` parses responses that contain records and must be the
+ * same function on every render.
+ */
+export function usePolledResource<Answer>(
+  to: string | null,
+  everyMs = POLL_INTERVAL_MS,
+  read: ParseResponse<Answer> = JSON.parse,
+): PolledResource<Answer> {
+  const [state, setState] = useState<State<Answer>>(() => stateOf(to, read))
+  useEffect(() => {
+    if (to === null) return
+    const listener: Listener = (text, problem) =>
+      setState((before) => {
+        const answer = text === null ? (before.to === to ? before : stateOf(to, read)).answer : read(text)
+        return { to, answer, problem }
+      })
+    const poll = polls.get(to) ?? new Poll(to)
+    return poll.listen(listener, everyMs)
+  }, [to, everyMs])
+  const { answer, problem } = state.to === to ? state : stateOf(to, read)
+  return { answer, problem, reload: () => to !== null && polls.get(to)?.refresh() }
+}
+
+type State<Answer> = Omit<PolledResource<Answer>, 'reload'> & { readonly to: string | null }
+
+function stateOf<Answer>(to: string | null, read: ParseResponse<Answer>): State<Answer> {
+  const text = to === null ? undefined : responseCache.get(to)
+  return { to, answer: text === undefined ? null : read(text), problem: null }
+}
+
+/** Cached response texts by path, least recently fetched first. */
+const responseCache = new Map<string, string>()
+
+function cacheResponse(to: string, text: string): void {
+  responseCache.delete(to)
+  responseCache.set(to, text)
+  if (responseCache.size > CACHE_ENTRIES_MAX) responseCache.delete(responseCache.keys().next().value!)
+}
+
+/** The active polls by path. */
+const polls = new Map<string, Poll>()
+
+class Poll {
+  readonly #to: string
+  /** Maps each listener to its requested poll interval in milliseconds. */
+  readonly #listeners = new Map<Listener, number>()
+  #failures = 0
+  #timer = 0
+  #requestSequence = 0
+
+  constructor(to: string) {
+    this.#to = to
+    polls.set(to, this)
+    this.refresh()
+  }
+
+  /** Adds a listener and returns a function that removes it. The poll stops when its last listener is removed. */
+  listen(listener: Listener, everyMs: number): () => void {
+    this.#listeners.set(listener, everyMs)
+    return () => {
+      this.#listeners.delete(listener)
+      if (this.#listeners.size > 0) return
+      clearTimeout(this.#timer)
+      polls.delete(this.#to)
+    }
+  }
+
+  refresh(): void {
+    clearTimeout(this.#timer)
+    void this.#fetch()
+  }
+
+  async #fetch(): Promise<void> {
+    const sequence = ++this.#requestSequence
+    const [text, problem] = await fetchText(this.#to).then(
+      (answered) => [answered, null] as const,
+      (error: Error) => [null, error] as const,
+    )
+    // Discard the response if the poll has stopped or a newer request has started.
+    if (polls.get(this.#to) !== this || sequence !== this.#requestSequence) return
+    const hasChanged = problem !== null || this.#failures > 0 || text !== responseCache.get(this.#to)
+    if (text !== null) cacheResponse(this.#to, text)
+    this.#failures = problem === null ? 0 : this.#failures + 1
+    if (hasChanged) for (const listener of this.#listeners.keys()) listener(text, problem)
+    if (document.visibilityState !== 'visible') return
+    const everyMs = Math.min(...this.#listeners.values()) * 2 ** this.#failures
+    this.#timer = window.setTimeout(() => this.refresh(), Math.min(everyMs, POLL_INTERVAL_MS_MAX))
+  }
+}
+
+function refreshAll(): void {
+  for (const poll of polls.values()) poll.refresh()
+}
+
+// Poll again after a key change, because the new key may allow requests that were rejected.
+apiKeyVersion.subscribe(refreshAll)
+document.addEventListener('visibilitychange', () => {
+  if (document.visibilityState === 'visible') refreshAll()
+})

@@ -1,0 +1,103 @@
+// A paginated list that the broker filters and sorts. The filter and sort order are stored in the URL.
+
+import type { ComponentChildren } from 'preact'
+import { useRef } from 'preact/hooks'
+import { SORTED_LIST_POLL_INTERVAL_MS, usePolledResource } from '../api/polling.ts'
+import { withQueryParams } from '../api/urls.ts'
+import { replaceRouteQuery, linkWithQuery, currentRoute } from '../router.ts'
+import { LoadingIndicator, ErrorNotice } from './notice.tsx'
+import { type TableColumn, DataTable } from './table.tsx'
+
+export interface SortableColumn<Row> extends TableColumn<Row> {
+  /** The value of the route's `sort` parameter for this column. Omitted if the column is not sortable. */
+  readonly by?: string
+}
+
+interface PagedListProps<Answer, Row> {
+  readonly title: string
+  readonly path: string
+  readonly rowsOf: (answer: Answer) => readonly Row[]
+  readonly columns: readonly SortableColumn<Row>[]
+  readonly nameOf: (row: Row) => string
+  readonly linkOf: (row: Row) => string
+  /** Content shown if the unfiltered list is empty. */
+  readonly empty: ComponentChildren
+  /** Action buttons shown next to the title. */
+  readonly children?: ComponentChildren
+  /** Renders bulk actions for the rows that match the filter. It receives no rows if the filter is empty. */
+  readonly withFound?: (rows: readonly Row[], reload: () => void) => ComponentChildren
+}
+
+const PAGE_ROWS = 500
+
+export function PagedList<Answer extends { readonly after: string | null }, Row>(props: PagedListProps<Answer, Row>) {
+  const { title, path, rowsOf, columns, nameOf, linkOf, empty, children, withFound } = props
+  const { query } = currentRoute.value
+  const [q, sort, after] = ['q', 'sort', 'after'].map((name) => query.get(name) ?? '')
+  const { answer, problem, reload } = usePolledResource<Answer>(
+    withQueryParams(path, { stats: 'true', q, sort, after, limit: PAGE_ROWS }),
+    sort === '' ? undefined : SORTED_LIST_POLL_INTERVAL_MS,
+  )
+  // Keep the previous response until the next arrives, so that the list does not flicker while the user types.
+  const shown = useRef<Answer | null>(null)
+  shown.current = answer ?? shown.current
+  const rows = shown.current === null ? null : rowsOf(shown.current)
+  const isEmpty = rows?.length === 0 && q === '' && after === ''
+  return (
+    <section class="screen">
+      <header class="head">
+        <h1>{title}</h1>
+        <input
+          type="search"
+          placeholder="Filter by name"
+          aria-label={`Filter ${title.toLowerCase()} by name`}
+          value={q}
+          onInput={({ currentTarget }) => replaceRouteQuery({ q: currentTarget.value, after: null })}
+        />
+        {withFound?.(q === '' || answer === null ? [] : rowsOf(answer), reload)}
+        {children}
+      </header>
+      <ErrorNotice error={problem} onRetry={reload} />
+      {rows === null && problem === null && <LoadingIndicator />}
+      {isEmpty && empty}
+      {rows !== null && !isEmpty && (
+        <DataTable
+          label={title}
+          columns={columns.map((column) => ({
+            ...column,
+            title: <SortHeader column={column} sort={sort || 'name'} />,
+          }))}
+          rows={rows}
+          keyOf={nameOf}
+          linkOf={linkOf}
+          fills
+          foot={<PagingFooter after={shown.current?.after ?? null} q={rows.length === 0 ? q : ''} />}
+        />
+      )}
+    </section>
+  )
+}
+
+function SortHeader<Row>({ column: { title, by }, sort }: { column: SortableColumn<Row>; sort: string }) {
+  if (by === undefined) return <>{title}</>
+  return (
+    <a
+      href={linkWithQuery({ sort: by === 'name' ? null : by, after: null })}
+      aria-current={by === sort}
+      title="Sort by this column"
+    >
+      {title}
+      {by === sort && (by === 'name' ? ' ↑' : ' ↓')}
+    </a>
+  )
+}
+
+function PagingFooter({ after, q }: { after: string | null; q: string }) {
+  if (q !== '') return <p class="foot">No names contain “{q}”.</p>
+  if (after === null) return null
+  return (
+    <p class="foot">
+      <a href={linkWithQuery({ after })}>Next page</a>
+    </p>
+  )
+}

@@ -1,0 +1,62 @@
+// Submits a topic command to the controller and converts the reply to a topic description or a problem.
+
+import type { Broker } from '../../../core/broker/index.ts'
+import type { TopicCommand, TopicImage } from '../../../core/cluster/index.ts'
+import type { Caller } from '../../auth/index.ts'
+import { type Problem, refusalToProblem, topicView } from '../../wire/index.ts'
+import { jsonResponse, problemResponse } from '../responses.ts'
+import type { ControlPathDeps } from './table.ts'
+
+export async function submitTopicCommand(path: ControlPathDeps, command: TopicCommand): Promise<Response> {
+  return topicReplyResponse(path, await path.broker.submit(command))
+}
+
+/**
+ * Checks that the broker may copy records to `topics` on the caller's behalf. Missing topics also need the create
+ * permission, because the first copy creates them. Returns null if allowed.
+ */
+export async function authorizeCopyTargets(
+  { broker }: ControlPathDeps,
+  caller: Caller,
+  topics: readonly string[],
+): Promise<Problem | null> {
+  const denied = caller.topicsRefusal('write', topics)
+  const mayNotCreate = (): Problem | null =>
+    caller.topicsRefusal(
+      'create',
+      topics.filter((topic) => broker.image.topicNamed(topic) === null),
+    )
+  if (denied !== null || mayNotCreate() === null) return denied
+  // The topic may have just been created through another broker.
+  await broker.member.catchUp()
+  return mayNotCreate()
+}
+
+/** Returns a response that describes the topic's current state. */
+export async function topicResponse({ broker }: ControlPathDeps, topic: TopicImage, status = 200): Promise<Response> {
+  const statuses = await broker.statuses(topic)
+  return jsonResponse(topicView(broker.image, topic, broker.metadataRouteOf(topic), statuses), status)
+}
+
+export async function topicReplyResponse(
+  path: ControlPathDeps,
+  reply: Awaited<ReturnType<Broker['submit']>>,
+): Promise<Response> {
+  switch (reply.kind) {
+    case 'created':
+    case 'exists':
+    case 'altered':
+    case 'grown':
+    case 'retiring': {
+      const topic = path.broker.image.topicById(reply.topic.id)
+      if (topic === null) return problemResponse(refusalToProblem({ kind: 'unknown-topic', name: reply.topic.name }))
+      return topicResponse(path, topic, reply.kind === 'created' ? 201 : 200)
+    }
+    case 'deleted':
+      return jsonResponse({ topic: reply.topic.name, topicId: reply.topic.id })
+    case 'producer-ids':
+      return jsonResponse({ producerId: reply.firstId, producerEpoch: 0 }, 201)
+    default:
+      return problemResponse(refusalToProblem(reply))
+  }
+}

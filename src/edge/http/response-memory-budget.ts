@@ -1,0 +1,312 @@
+// Limits the memory of responses that clients have not yet received. A response stays in memory if its client does not
+// read, so there is a broker-wide budget and a per-connection limit. Above either, a fetch is rejected with `busy` and
+// has no effect.
+//
+// Bun reports the completion of an individual response only for streams: it pulls the next chunk when the socket has
+// accepted the previous one, and cancels the stream on disconnect. For buffered responses it reports only how many are
+// unsent. Buffered responses are faster and almost always sent immediately, so they are used while few are unsent, and
+// each is counted at the size of the largest. All other responses are streamed and counted exactly.
+
+import { Budget, limits } from '../../core/base/index.ts'
+import type { PrincipalQuota, Caller } from '../auth/index.ts'
+import { type ByteWriter, Problem } from '../wire/index.ts'
+import { bodyResponse, jsonTextResponse } from './responses.ts'
+import type { ResponseBufferPool } from './response-buffer-pool.ts'
+
+/** The part of the budget that is reserved for buffered responses. */
+const BUFFERED_TOTAL_BYTES_MAX = 64 * 1024 * 1024
+/** Responses up to this size are always buffered, because a stream would use more memory than the response. */
+const SMALL_BYTES_MAX = 16 * 1024
+const STREAM_CHUNK_BYTES = 256 * 1024
+/** Bun always sends a body of up to this size in the same write as the headers. */
+const JOINED_BYTES_MAX = 15 * 1024
+/** Maximum size for a direct stream. Above it, copying the body costs more than sending the headers in many packets. */
+const DIRECT_BYTES_MAX = 1024 * 1024
+const JSON_TYPE = 'application/json'
+const LINES_TYPE = 'application/x-ndjson'
+
+/** The connection information that Bun's server provides. */
+export interface ServerConnectionInfo {
+  /** The number of requests, across all connections, whose response has not been completely sent. */
+  readonly pendingRequests: number
+  requestIP(request: Request): { readonly address: string; readonly port: number } | null
+}
+
+/** The request for which a response is being built. */
+interface TrackedRequest {
+  readonly request: Request
+  readonly connection: ServerConnectionInfo | null
+  readonly caller: Caller
+}
+
+export class ResponseMemoryBudget {
+  readonly #counted = new Budget('answers in flight', limits.ANSWER_BYTES_MAX - BUFFERED_TOTAL_BYTES_MAX)
+  readonly #bytesByConnection = new Map<string, number>()
+  /** The server that accepted the requests. Null for in-process requests, whose responses are received immediately. */
+  #connection: ServerConnectionInfo | null = null
+  /** The number of requests still in their handler. Bun counts them as pending, so they are subtracted. */
+  #handled = 0
+  /** The number of open response streams, which Bun also counts as pending. */
+  #streams = 0
+  readonly buffers: ResponseBufferPool
+  readonly #pushedStreams: () => number
+  /** An upper bound on the size of any buffered response that may be unsent. */
+  #largestBuffered = 0
+  #latest: Request | null = null
+
+  /** `pushedStreams` returns the number of open event streams, which Bun also counts as pending requests. */
+  constructor(buffers: ResponseBufferPool, pushedStreams: () => number) {
+    this.buffers = buffers
+    this.#pushedStreams = pushedStreams
+  }
+
+  /** An upper bound on the total size of unsent responses. */
+  get usedBytes(): number {
+    return this.#counted.used + Math.min(BUFFERED_TOTAL_BYTES_MAX, this.#unsentCount() * this.#largestBuffered)
+  }
+
+  /**
+   * Whether any response is being counted exactly. This is rare, and checking it is cheaper than computing a connection
+   * key.
+   */
+  get hasCounted(): boolean {
+    return this.#counted.used > 0
+  }
+
+  requestStarted(request: Request): void {
+    this.#handled++
+    this.#latest = request
+  }
+
+  /** Whether another request has arrived since this one, which implies that it completes in a later event-loop tick. */
+  isLate(request: Request): boolean {
+    return this.#latest !== request
+  }
+
+  requestEnded(): void {
+    this.#handled--
+  }
+
+  streamOpened(): void {
+    this.#streams++
+  }
+
+  streamClosed(): void {
+    this.#streams--
+  }
+
+  reserve({ request, connection, caller }: TrackedRequest): ResponseReservation {
+    if (connection !== null) this.#connection = connection
+    return new ResponseReservation(this, request, connection, caller.allowance)
+  }
+
+  isFullFor(key: string | null): boolean {
+    if (this.#counted.isFull) return true
+    return key !== null && (this.#bytesByConnection.get(key) ?? 0) >= limits.CONNECTION_ANSWER_BYTES_MAX
+  }
+
+  fits(key: string | null, bytes: number): boolean {
+    if (this.#counted.used > 0 && this.#counted.used + bytes > this.#counted.limit) return false
+    if (key === null) return true
+    const used = this.#bytesByConnection.get(key) ?? 0
+    return used === 0 || used + bytes <= limits.CONNECTION_ANSWER_BYTES_MAX
+  }
+
+  /** Adds `bytes`, which may be negative, to the broker-wide and per-connection usage. */
+  add(key: string | null, bytes: number): void {
+    if (bytes > 0) this.#counted.take(bytes)
+    else this.#counted.release(-bytes)
+    if (key === null) return
+    const left = (this.#bytesByConnection.get(key) ?? 0) + bytes
+    if (left > 0) this.#bytesByConnection.set(key, left)
+    else this.#bytesByConnection.delete(key)
+  }
+
+  canSendBuffered(bytes: number): boolean {
+    if (bytes <= SMALL_BYTES_MAX) return true
+    const unsent = this.#unsentCount()
+    if (unsent === 0) this.#largestBuffered = 0
+    return (unsent + 1) * Math.max(this.#largestBuffered, bytes) <= BUFFERED_TOTAL_BYTES_MAX
+  }
+
+  recordBuffered(bytes: number): void {
+    this.#largestBuffered = Math.max(this.#largestBuffered, bytes)
+  }
+
+  #unsentCount(): number {
+    if (this.#connection === null) return 0
+    const onPurpose = this.#handled + this.#streams + this.#pushedStreams()
+    return Math.max(0, this.#connection.pendingRequests - onPurpose)
+  }
+}
+
+/** Tracks the memory of one response, from the start of encoding until it has been sent. */
+export class ResponseReservation {
+  readonly #budget: ResponseMemoryBudget
+  readonly #request: Request
+  readonly #connection: ServerConnectionInfo | null
+  /** The client's address and port, looked up only when bytes must be counted. */
+  #key: string | null = null
+  #bytes = 0
+  #buffer: ByteWriter | null = null
+  #isSending = false
+  readonly #allowance: PrincipalQuota | null
+
+  constructor(
+    answers: ResponseMemoryBudget,
+    request: Request,
+    connection: ServerConnectionInfo | null,
+    allowance: PrincipalQuota | null,
+  ) {
+    this.#allowance = allowance
+    this.#budget = answers
+    this.#request = request
+    this.#connection = connection
+  }
+
+  /** Whether the broker-wide budget or this connection's limit is exhausted. */
+  get isFull(): boolean {
+    return this.#budget.hasCounted && this.#budget.isFullFor(this.#keyOf())
+  }
+
+  /** Records the size encoded so far, even if it exceeds the budget. Called before each yield during encoding. */
+  set(bytes: number): void {
+    if (bytes === this.#bytes) return
+    const key = this.#keyOf()
+    this.#budget.add(key, bytes - this.#bytes)
+    this.#bytes = bytes
+  }
+
+  /** Whether a response of about `bytes` may be built or sent. */
+  admits(bytes: number): boolean {
+    if (this.isFull || this.#isOverQuota()) return false
+    return this.#budget.canSendBuffered(bytes) || this.#budget.fits(this.#keyOf(), bytes - this.#bytes)
+  }
+
+  refusal(): Problem {
+    const over = this.#allowance?.refusal('fetchBytes') ?? null
+    if (over !== null) return over
+    const bytesMax = limits.ANSWER_BYTES_MAX
+    const connectionBytesMax = limits.CONNECTION_ANSWER_BYTES_MAX
+    return new Problem(
+      'busy',
+      `Responses that clients have not read yet have reached the limit of ${bytesMax} bytes per broker or ` +
+        `${connectionBytesMax} bytes per connection. The request had no effect. Retry shortly.`,
+      { bytesMax, connectionBytesMax },
+    )
+  }
+
+  /** Returns an empty buffer for the response. It returns to the pool after sending, or on `releaseBuffer` or `end`. */
+  buffer(): ByteWriter {
+    this.#buffer ??= this.#budget.buffers.take()
+    this.#buffer.clear()
+    return this.#buffer
+  }
+
+  /** Returns the buffer to the pool, for example while the request waits for records. */
+  releaseBuffer(): void {
+    if (this.#buffer !== null) this.#budget.buffers.release(this.#buffer)
+    this.#buffer = null
+    this.set(0)
+  }
+
+  /** Creates a JSON response from the buffer's contents. */
+  json(): Response {
+    const bytes = this.#buffer!.view()
+    const body = this.#trySendBuffered(bytes.length) ? this.#bufferedBody(bytes) : this.#stream(bytes)
+    return body === bytes ? jsonTextResponse(bytes) : bodyResponse(body, JSON_TYPE)
+  }
+
+  lines(headers: Readonly<Record<string, string>>): Response {
+    const bytes = this.#buffer!.view()
+    return bodyResponse(
+      this.#trySendBuffered(bytes.length) ? this.#bufferedBody(bytes) : this.#stream(bytes),
+      LINES_TYPE,
+      headers,
+    )
+  }
+
+  /** Creates a response from a copy of `bytes`. */
+  send(bytes: Uint8Array, contentType: string, headers: Readonly<Record<string, string>>): Response {
+    const body = this.#trySendBuffered(bytes.length) ? this.#bufferedBody(bytes) : this.#stream(bytes.slice())
+    return bodyResponse(body, contentType, headers)
+  }
+
+  /** Must be called when the handler finishes. Releases the buffer unless the response is being streamed. */
+  end(): void {
+    if (!this.#isSending) this.releaseBuffer()
+  }
+
+  #isOverQuota(): boolean {
+    return this.#allowance !== null && this.#allowance.waitMs('fetchBytes') > 0
+  }
+
+  /**
+   * Charges the fetch quota and returns whether the response may be sent buffered. Called once, with the final size.
+   */
+  #trySendBuffered(bytes: number): boolean {
+    this.#allowance?.take('fetchBytes', bytes)
+    if (!this.#budget.canSendBuffered(bytes)) return false
+    this.#budget.recordBuffered(bytes)
+    return true
+  }
+
+  /**
+   * Returns the body of a buffered response, which copies `bytes`. If a large response is returned in a later tick than
+   * its request, Bun sends its headers in about thirty packets, unless the body is a direct stream.
+   */
+  #bufferedBody(bytes: Uint8Array): Uint8Array | ReadableStream<Uint8Array> {
+    if (bytes.length <= JOINED_BYTES_MAX || bytes.length > DIRECT_BYTES_MAX) return bytes
+    if (!this.#budget.isLate(this.#request)) return bytes
+    const copy = bytes.slice() as Uint8Array<ArrayBuffer>
+    return new ReadableStream<Uint8Array>({
+      type: 'direct',
+      pull(controller) {
+        void controller.write(copy)
+        void controller.end()
+      },
+    })
+  }
+
+  /**
+   * Streams `bytes` in chunks. They must not change until the last chunk is pulled. Bun copies any part that the socket
+   * does not accept immediately.
+   */
+  #stream(bytes: Uint8Array): ReadableStream<Uint8Array> {
+    let at = 0
+    this.#isSending = true
+    this.set(this.#buffer?.bytes.length ?? bytes.length)
+    this.#budget.streamOpened()
+    return new ReadableStream<Uint8Array>(
+      {
+        pull: (controller) => {
+          if (at < bytes.length) {
+            const end = Math.min(at + STREAM_CHUNK_BYTES, bytes.length)
+            controller.enqueue(bytes.subarray(at, end))
+            at = end
+            return
+          }
+          // Bun pulls once more after the socket has accepted the last chunk.
+          controller.close()
+          this.#sent()
+        },
+        cancel: () => this.#sent(),
+      },
+      { highWaterMark: 0 },
+    )
+  }
+
+  #sent(): void {
+    if (!this.#isSending) return
+    this.#isSending = false
+    this.#budget.streamClosed()
+    this.releaseBuffer()
+  }
+
+  #keyOf(): string | null {
+    if (this.#key !== null || this.#connection === null) return this.#key
+    const from = this.#connection.requestIP(this.#request)
+    this.#key = from === null ? '' : `${from.address} ${from.port}`
+    return this.#key
+  }
+}

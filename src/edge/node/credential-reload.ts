@@ -1,0 +1,112 @@
+// Reloads the files that an operator can replace while the broker runs: TLS certificates, JWT issuers, the admin key
+// and the cluster secret. They are checked on SIGHUP and also periodically, because renewal tools rarely send a signal.
+
+import type { Events } from '../../core/ports/index.ts'
+import { type RequestAuthenticator, type ParsedApiKey, readAdminKey, type JwtVerifier } from '../auth/index.ts'
+import type { Config } from '../config.ts'
+import { TlsCertificateStore } from '../host/index.ts'
+import type { HttpServer } from '../server/index.ts'
+import type { ClusterSecrets } from '../peer/index.ts'
+import { StartupError, INVALID_CONFIGURATION } from './startup-error.ts'
+
+const RELOAD_INTERVAL_MS = 60_000
+
+/** Loads the TLS certificates. Returns null if TLS is not configured. Throws `StartupError` if they are unusable. */
+export function loadCertificates({ tlsCert, tlsKey, tlsClientCa }: Config): TlsCertificateStore | null {
+  if (tlsCert === '') return null
+  try {
+    return new TlsCertificateStore({ certPath: tlsCert, keyPath: tlsKey, clientCaPath: tlsClientCa })
+  } catch (error) {
+    throw new StartupError(`TLS: ${error instanceof Error ? error.message : String(error)}`, INVALID_CONFIGURATION)
+  }
+}
+
+/**
+ * Returns a function that reloads the TLS certificates. If a reload fails, the server keeps using the previous ones.
+ */
+export function createCertificateReloader(
+  certificates: TlsCertificateStore,
+  server: Pick<HttpServer, 'renewTls'>,
+  events: Events,
+): () => void {
+  let isDue = false
+  return () => {
+    const renewal = certificates.renew(Date.now())
+    if (renewal.kind === 'unusable') return events.error('tls-not-reloaded', { why: renewal.why })
+    isDue ||= renewal.kind === 'changed'
+    if (!isDue) return
+    try {
+      server.renewTls()
+      isDue = false
+      events.info('tls-reloaded', { notAfter: new Date(certificates.notAfterMs).toISOString() })
+    } catch (error) {
+      events.error('tls-not-reloaded', { why: String(error) })
+    }
+  }
+}
+
+/** Returns a function that reloads the file of trusted JWT issuers. */
+export function createIssuerReloader(
+  tokens: JwtVerifier,
+  gate: Pick<RequestAuthenticator, 'trustChanged'>,
+  events: Events,
+): () => void {
+  return createFileReloader('issuers', events, () => {
+    const hasChanged = tokens.renew()
+    if (hasChanged) gate.trustChanged()
+    return hasChanged
+  })
+}
+
+/** Returns a function that reloads the admin key file. */
+export function createAdminKeyReloader(
+  path: string,
+  key: ParsedApiKey,
+  gate: Pick<RequestAuthenticator, 'replaceAdminKey'>,
+  events: Events,
+): () => void {
+  let { hash } = key
+  return createFileReloader('admin-key', events, () => {
+    const read = readAdminKey(path)
+    if (read.kind === 'unusable') throw new Error(read.why)
+    const hasChanged = read.key.hash !== hash
+    hash = read.key.hash
+    if (hasChanged) gate.replaceAdminKey(read.key)
+    return hasChanged
+  })
+}
+
+/** Returns a function that reloads the cluster secret file. Established peer connections stay open. */
+export function createClusterSecretReloader(secrets: ClusterSecrets, events: Events): () => void {
+  return createFileReloader('cluster-secret', events, () => secrets.reload())
+}
+
+/** Wraps a reload function with logging. If the file cannot be read, the previous contents stay in effect. */
+function createFileReloader(
+  what: 'issuers' | 'admin-key' | 'cluster-secret',
+  events: Events,
+  renew: () => boolean,
+): () => void {
+  return () => {
+    try {
+      if (renew()) events.info(`${what}-reloaded`)
+    } catch (error) {
+      events.error(`${what}-not-reloaded`, { why: error instanceof Error ? error.message : String(error) })
+    }
+  }
+}
+
+/**
+ * Calls each function periodically and on SIGHUP, and returns a function that stops the calls. On a terminal, SIGHUP
+ * means that the terminal has closed, so it still terminates the process.
+ */
+export function scheduleReloads(renewals: readonly (() => void)[]): () => void {
+  const reloadAll = (): void => renewals.forEach((renew) => renew())
+  const timer = setInterval(reloadAll, RELOAD_INTERVAL_MS)
+  timer.unref()
+  if (!process.stderr.isTTY) process.on('SIGHUP', reloadAll)
+  return () => {
+    clearInterval(timer)
+    process.off('SIGHUP', reloadAll)
+  }
+}

@@ -1,0 +1,124 @@
+// Forwards client requests to another broker over the peer link and receives the responses.
+
+import type { Peer } from '../../../core/ports/index.ts'
+import { type ForwardedBody, BODY_CHUNK_BYTES_MAX, IncomingBodyChunks, OutgoingBodyChunks } from './body-chunks.ts'
+import type {
+  ForwardedMethod,
+  ForwardingHeader,
+  ForwardingHeaderOfKind,
+  ForwardingMessageSender,
+} from './request-message.ts'
+
+/** Indicates that the request was not sent at all. It has the same `code` as a refused connection in `fetch`. */
+class PeerUnreachableError extends Error {
+  readonly code = 'ConnectionRefused'
+}
+
+const EMPTY_BODY = new Uint8Array(0)
+
+interface PendingRequest {
+  readonly to: number
+  readonly pieces: IncomingBodyChunks
+  onResponse(head: ForwardingHeaderOfKind<'answer'>, bytes: Uint8Array): void
+  fail(error: Error): void
+  /** Called when the remote broker is ready for the next chunk of the request body. */
+  onChunkConsumed(): void
+}
+
+export class ForwardedRequestClient {
+  readonly #channel: ForwardingMessageSender
+  readonly #pending = new Map<number, PendingRequest>()
+  #nextId = 0
+
+  constructor(lane: ForwardingMessageSender) {
+    this.#channel = lane
+  }
+
+  /** Sends a request to broker `to`, like `fetch`. Rejects if the connection is lost before the response arrives. */
+  fetch(to: number, target: string, { method = 'GET', headers, body, signal }: RequestInit): Promise<Response> {
+    if (!this.#channel.isUp(to)) return Promise.reject(new PeerUnreachableError(`there is no connection to node ${to}`))
+    const id = this.#nextId++
+    return new Promise<Response>((resolve, reject) => {
+      const pieces = new IncomingBodyChunks(
+        () => this.#channel.sendHeader(to, { kind: 'next', id }),
+        () => this.#cancel(id),
+      )
+      this.#pending.set(id, {
+        to,
+        pieces,
+        onResponse: ({ status, headers: given, more }, bytes) => {
+          pieces.put(bytes, more)
+          const isEmpty = !more && bytes.length === 0
+          resolve(new Response(isEmpty ? null : pieces.readable, { status, headers: given }))
+        },
+        fail: (error) => {
+          pieces.fail(error)
+          reject(error)
+        },
+        onChunkConsumed: () => {},
+      })
+      signal?.addEventListener('abort', () => this.#cancel(id))
+      const requestHeader = { kind: 'ask', id, method: method as ForwardedMethod, target } as const
+      const given = [...new Headers(headers)] as [string, string][]
+      this.#send(to, { ...requestHeader, headers: given, more: false }, (body ?? null) as ForwardedBody | null).catch(
+        (error: Error) => this.#finish(id, error),
+      )
+    })
+  }
+
+  onMessage({ nodeId }: Peer, head: ForwardingHeader, bytes: Uint8Array): void {
+    const pending = this.#pending.get(head.id)
+    if (pending?.to !== nodeId) return
+    switch (head.kind) {
+      case 'took':
+        return pending.onChunkConsumed()
+      case 'answer':
+        pending.onResponse(head, bytes)
+        return head.more ? undefined : this.#finish(head.id, null)
+      case 'piece':
+        pending.pieces.put(bytes, head.more)
+        return head.more ? undefined : this.#finish(head.id, null)
+      case 'broke':
+        return this.#finish(head.id, new Error('the remote broker aborted the response'))
+      default:
+    }
+  }
+
+  onDown(nodeId: number): void {
+    const error = new Error(`the connection to node ${nodeId} was lost`)
+    for (const [id, { to }] of [...this.#pending]) if (to === nodeId) this.#finish(id, error)
+  }
+
+  async #send(to: number, requestHeader: ForwardingHeaderOfKind<'ask'>, body: ForwardedBody | null): Promise<void> {
+    const { id } = requestHeader
+    if (body === null || (body instanceof Uint8Array && body.length <= BODY_CHUNK_BYTES_MAX)) {
+      return this.#channel.send(to, requestHeader, body ?? EMPTY_BODY)
+    }
+    await this.#channel.send(to, { ...requestHeader, more: true }, EMPTY_BODY)
+    const source = new OutgoingBodyChunks(body)
+    for (let piece = await source.next(); piece !== null; piece = await source.next()) {
+      const pending = this.#pending.get(id)
+      // The request was completed or cancelled before its body was fully sent.
+      if (pending === undefined) return source.cancel()
+      const taken = new Promise<void>((took) => (pending.onChunkConsumed = took))
+      await this.#channel.send(to, { kind: 'body', id, more: true }, piece)
+      await taken
+    }
+    await this.#channel.send(to, { kind: 'body', id, more: false }, EMPTY_BODY)
+  }
+
+  #cancel(id: number): void {
+    const pending = this.#pending.get(id)
+    if (pending === undefined) return
+    this.#channel.sendHeader(pending.to, { kind: 'gone', id })
+    this.#finish(id, new Error('the request was cancelled'))
+  }
+
+  /** Removes a pending request. `error` is null if the response was received completely. */
+  #finish(id: number, error: Error | null): void {
+    const pending = this.#pending.get(id)
+    this.#pending.delete(id)
+    pending?.onChunkConsumed()
+    if (error !== null) pending?.fail(error)
+  }
+}

@@ -1,0 +1,123 @@
+// Serves client requests that other brokers forward over the peer link, by passing them to the local HTTP handler.
+
+import type { Peer } from '../../../core/ports/index.ts'
+import { IncomingBodyChunks, OutgoingBodyChunks } from './body-chunks.ts'
+import type { ForwardingHeader, ForwardingHeaderOfKind, ForwardingMessageSender } from './request-message.ts'
+
+const IN_FLIGHT_REQUESTS_MAX = 10_000
+const EMPTY_BODY = new Uint8Array(0)
+
+interface InFlightRequest {
+  readonly from: number
+  /** The request body, which arrives in chunks. */
+  readonly pieces: IncomingBodyChunks
+  readonly abort: AbortController
+  /** Called when the forwarding broker requests the next chunk of the response. */
+  next(): void
+}
+
+export class ForwardedRequestServer {
+  readonly #channel: ForwardingMessageSender
+  /** In-flight requests, keyed by the forwarding broker's node id and its request id. */
+  readonly #inFlight = new Map<string, InFlightRequest>()
+  /** The local HTTP handler. Null while this broker is starting. */
+  handler: ((request: Request) => Response | Promise<Response>) | null = null
+
+  constructor(lane: ForwardingMessageSender) {
+    this.#channel = lane
+  }
+
+  onMessage({ nodeId }: Peer, head: ForwardingHeader, bytes: Uint8Array): void {
+    const key = `${nodeId} ${head.id}`
+    switch (head.kind) {
+      case 'ask':
+        return void this.#handleRequest(nodeId, key, head, bytes)
+      case 'body':
+        return this.#inFlight.get(key)?.pieces.put(bytes, head.more)
+      case 'next':
+        return this.#inFlight.get(key)?.next()
+      case 'gone':
+        return this.#abortRequest(key)
+      default:
+    }
+  }
+
+  onDown(nodeId: number): void {
+    for (const [key, { from }] of [...this.#inFlight]) if (from === nodeId) this.#abortRequest(key)
+  }
+
+  async #handleRequest(
+    from: number,
+    key: string,
+    requestHeader: ForwardingHeaderOfKind<'ask'>,
+    first: Uint8Array,
+  ): Promise<void> {
+    const { id, method, target, headers, more } = requestHeader
+    const { handler } = this
+    if (handler === null || this.#inFlight.size >= IN_FLIGHT_REQUESTS_MAX || this.#inFlight.has(key)) {
+      return this.#channel.sendHeader(from, { kind: 'broke', id })
+    }
+    const pieces = new IncomingBodyChunks(
+      () => this.#channel.sendHeader(from, { kind: 'took', id }),
+      () => {},
+    )
+    const inFlight: InFlightRequest = { from, pieces, abort: new AbortController(), next: () => {} }
+    this.#inFlight.set(key, inFlight)
+    const body = more ? pieces.readable : first.length === 0 ? null : (first as Uint8Array<ArrayBuffer>)
+    const { signal } = inFlight.abort
+    try {
+      const init = { method, headers, signal, ...(body !== null && { body, duplex: 'half' }) }
+      await this.#sendResponse(
+        from,
+        id,
+        inFlight,
+        await handler(new Request(`http://broker${target}`, init as RequestInit)),
+      )
+    } catch {
+      this.#channel.sendHeader(from, { kind: 'broke', id })
+    } finally {
+      this.#inFlight.delete(key)
+    }
+  }
+
+  async #sendResponse(
+    to: number,
+    id: number,
+    inFlight: InFlightRequest,
+    { status, headers, body }: Response,
+  ): Promise<void> {
+    const { signal } = inFlight.abort
+    const source = new OutgoingBodyChunks(body ?? EMPTY_BODY)
+    signal.addEventListener('abort', () => {
+      source.cancel()
+      inFlight.next()
+    })
+    let piece = await source.next()
+    let following = source.next()
+    // Most responses have a single chunk. If the stream has already ended, send the entire response in one message.
+    const isComplete = piece === null || (await Promise.race([following, Bun.sleep(0)])) === null
+    const responseHeader = {
+      kind: 'answer',
+      id,
+      status,
+      headers: [...headers] as [string, string][],
+      more: !isComplete,
+    } as const
+    await this.#channel.send(to, responseHeader, piece ?? EMPTY_BODY)
+    for (let more = responseHeader.more; more;) {
+      await new Promise<void>((next) => (inFlight.next = next))
+      if (signal.aborted) return
+      piece = await following
+      more = piece !== null
+      if (more) following = source.next()
+      await this.#channel.send(to, { kind: 'piece', id, more }, piece ?? EMPTY_BODY)
+    }
+  }
+
+  #abortRequest(key: string): void {
+    const inFlight = this.#inFlight.get(key)
+    this.#inFlight.delete(key)
+    inFlight?.abort.abort()
+    inFlight?.pieces.fail(new Error('the forwarding broker disconnected'))
+  }
+}

@@ -1,0 +1,60 @@
+// Caches recently encoded chunks by filter and start position. Subscriptions that reach the same position reuse the
+// chunk, so a thousand reconnecting clients cost little more than copying it. The cache has a byte limit and evicts the
+// oldest entries first. Chunks are not cached for a filter with only one subscription, because reusing the memory
+// immediately is about 25% faster.
+
+import type { PartitionReader } from '../../../core/contracts/index.ts'
+import type { RecordChunk } from './chunk.ts'
+
+const CACHE_BYTES_MAX = 8 * 1024 * 1024
+/** Maximum size of a cached chunk. A larger one would evict many others. */
+const CACHED_CHUNK_BYTES_MAX = 1024 * 1024
+
+/** The offset range by which a chunk advances one partition. `index` identifies the position in the fetch session. */
+export interface PositionAdvance {
+  readonly index: number
+  readonly place: PartitionReader
+  readonly from: number
+  readonly to: number
+}
+
+export interface CachedChunk {
+  readonly chunk: RecordChunk
+  readonly moves: readonly PositionAdvance[]
+}
+
+export class ChunkCache {
+  readonly #chunks = new Map<string, CachedChunk>()
+  readonly #readerCounts = new Map<string, number>()
+  #bytes = 0
+
+  /** Registers a subscription that reads with this key. */
+  join(key: string): void {
+    this.#readerCounts.set(key, (this.#readerCounts.get(key) ?? 0) + 1)
+  }
+
+  leave(key: string): void {
+    const left = (this.#readerCounts.get(key) ?? 0) - 1
+    if (left > 0) this.#readerCounts.set(key, left)
+    else this.#readerCounts.delete(key)
+  }
+
+  /** Returns the cached chunk that starts at this position, if there is one. */
+  get(positionKey: string): CachedChunk | undefined {
+    return this.#chunks.get(positionKey)
+  }
+
+  /** Caches a chunk for other subscriptions that reach the same position. */
+  put(key: string, positionKey: string, cached: CachedChunk): void {
+    const { memoryBytes: memoryBytes } = cached.chunk
+    const isOnlyReader = (this.#readerCounts.get(key) ?? 0) < 2
+    if (isOnlyReader || memoryBytes > CACHED_CHUNK_BYTES_MAX || this.#chunks.has(positionKey)) return
+    this.#chunks.set(positionKey, cached)
+    this.#bytes += memoryBytes
+    for (const [oldest, { chunk: unit }] of this.#chunks) {
+      if (this.#bytes <= CACHE_BYTES_MAX) break
+      this.#chunks.delete(oldest)
+      this.#bytes -= unit.memoryBytes
+    }
+  }
+}

@@ -1,0 +1,356 @@
+// Reads a fetch session in chunks. A chunk collects stored batches from the partitions of one topic, encoded as JSON,
+// until the frame is large enough to send. A batch is split only if it does not fit in a frame, so that its bytes are
+// normally read once.
+//
+// If an offset cannot be read, the reader reports a reset and continues at the nearest readable offset. If the topic
+// has been deleted, the reader ends.
+
+import type { Lent, TopicId } from '../../../core/base/index.ts'
+import type { FetchPosition, OffsetJump, PartitionReader, WakeReason } from '../../../core/contracts/index.ts'
+import type { FetchSession, FetchReadOutcome } from '../../../core/fetch/index.ts'
+import { hasTtl } from '../../../core/record/index.ts'
+import {
+  ByteWriter,
+  fetchSessionCursor,
+  type InflatedBatch,
+  type Problem,
+  refusalToProblem,
+  type RecordsJsonWriter,
+  type OffsetResetView,
+  toOffsetResetView,
+} from '../../wire/index.ts'
+import { type PositionAdvance, ChunkCache } from './chunk-cache.ts'
+import { recordsFramePrefix, recordsFrameSuffix, RecordChunk } from './chunk.ts'
+
+/** Target size of one read. A read returns complete batches up to this size, or a single larger batch. */
+const READ_BYTES = 128 * 1024
+/** Target size of a chunk. No more batches are added once it is reached. */
+const CHUNK_TARGET_BYTES = 256 * 1024
+/** Maximum stored bytes scanned for one chunk, so that a filter with few matches does not block the event loop. */
+const SCAN_BYTES_MAX = 2 * 1024 * 1024
+/** Maximum bytes decompressed for one chunk. This takes a few milliseconds. */
+const INFLATED_BYTES_MAX = 1024 * 1024
+const POOLED_BUFFERS_MAX = 16
+
+const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
+
+export interface OffsetResetStep extends OffsetResetView {
+  readonly kind: 'reset'
+  readonly cursor: string
+}
+
+/**
+ * The final step of a reader. Either the topic was deleted, or an offset is unreadable and the reader may not skip it.
+ */
+export interface UnreadableStep {
+  readonly kind: 'gone'
+  readonly problem: Problem
+}
+
+export type ChunkReaderStep = RecordChunk | OffsetResetStep | UnreadableStep
+
+/** A chunk that is being built. */
+interface ChunkDraft {
+  /** The frame written so far. Its records start at `headBytes`. */
+  out: ByteWriter
+  headBytes: number
+  topicId: TopicId | null
+  topic: string
+  recordCount: number
+  scannedBytes: number
+  inflatedBytes: number
+  isFull: boolean
+  /** True if some records have a TTL. Such a chunk is not cached, because it could be delivered after they expire. */
+  hasTtl: boolean
+}
+
+/** The encoder, cache and output buffers that all chunk readers share. Encoding is synchronous, so sharing is safe. */
+export class ChunkDraftPool {
+  readonly records: RecordsJsonWriter
+  /** Maximum size of a chunk. Only a chunk with a single oversized record exceeds it. */
+  readonly chunkBytesMax: number
+  readonly chunkCache = new ChunkCache()
+  readonly #freeBuffers: ByteWriter[] = []
+
+  constructor(records: RecordsJsonWriter, chunkBytesMax: number) {
+    this.records = records
+    this.chunkBytesMax = chunkBytesMax
+  }
+
+  /** Returns an empty draft, reusing a pooled output buffer if one is available. */
+  acquire(): ChunkDraft {
+    const out = this.#freeBuffers.pop() ?? new ByteWriter(CHUNK_TARGET_BYTES)
+    out.clear()
+    return {
+      out,
+      headBytes: 0,
+      topicId: null,
+      topic: '',
+      recordCount: 0,
+      scannedBytes: 0,
+      inflatedBytes: 0,
+      isFull: false,
+      hasTtl: false,
+    }
+  }
+
+  /** Returns the output buffer of a finished draft to the pool. */
+  release({ out }: ChunkDraft): void {
+    if (this.#freeBuffers.length < POOLED_BUFFERS_MAX && out.bytes.length <= 2 * this.chunkBytesMax)
+      this.#freeBuffers.push(out)
+  }
+}
+
+/** A batch that is too large to decompress on the event loop. */
+interface LargeBatch {
+  /** The fetch position at which the batch was read. */
+  readonly position: FetchPosition
+  /** An owned copy of the batch's bytes. */
+  readonly batch: Uint8Array
+  /** The decompressed records, or null until decompression finishes. */
+  inflated: InflatedBatch | null
+}
+
+export class ChunkReader {
+  /** Identifies the partitions and the filter. Readers with the same key can share chunks. */
+  readonly key: string
+  /** Name of the subscription for which frames are encoded. Frames for other subscriptions are derived from them. */
+  readonly #sub: string
+  readonly #drafts: ChunkDraftPool
+  readonly #session: FetchSession
+  readonly #tags: ReadonlySet<string> | null
+  /** If true, the reader skips unreadable offsets and continues at the nearest readable record. */
+  readonly #skipsUnreadable: boolean
+  readonly #unreportedJumps: OffsetJump[] = []
+  /** The offset of each position before the latest step. */
+  #previousOffsets: number[] = []
+  #cursor: string | null = null
+  /** Cache key of the chunk being built, made from the reader's key and the start cursor. */
+  #cacheKey = ''
+  #large: LargeBatch | null = null
+
+  constructor(
+    drafts: ChunkDraftPool,
+    session: FetchSession,
+    tags: ReadonlySet<string> | null,
+    { key, sub, jumps = true }: { key: string; sub: string; jumps?: boolean },
+  ) {
+    this.#skipsUnreadable = jumps
+    this.key = key
+    this.#sub = sub
+    this.#drafts = drafts
+    this.#session = session
+    this.#tags = tags
+  }
+
+  /** The cursor after the latest step. */
+  get cursor(): string {
+    this.#cursor ??= fetchSessionCursor(this.#session)
+    return this.#cursor
+  }
+
+  /** True if all committed records have been read. */
+  get isCaughtUp(): boolean {
+    return this.#session.isCaughtUp
+  }
+
+  /** Returns the next step, or null if there is currently nothing to read. */
+  next(): ChunkReaderStep | null | Promise<ChunkReaderStep | null> {
+    this.#session.refreshPartitions()
+    this.#previousOffsets = this.#session.positions.map(({ offset }) => offset)
+    const step = this.#nextResetOrEnd()
+    if (step !== null || this.#session.ready() === null) return step
+    this.#cacheKey = this.key + this.cursor
+    return this.#takeFromCache() ?? this.#gather(this.#drafts.acquire())
+  }
+
+  /** Resolves when more records may be available. */
+  wait(): Promise<WakeReason> {
+    return this.#session.wait(Number.POSITIVE_INFINITY)
+  }
+
+  /** Yields to the event loop, so that other connections are served before this reader continues. */
+  yieldToEventLoop(): Promise<void> {
+    return this.#session.yieldToEventLoop()
+  }
+
+  cancelWait(): void {
+    this.#session.cancelWait()
+  }
+
+  /** Closes the underlying fetch session. */
+  close(): void {
+    this.#session.close()
+  }
+
+  /** Creates another reader at the position before the latest step. */
+  fork(): ChunkReader {
+    const session = this.#session.fork(this.#previousOffsets)
+    return new ChunkReader(this.#drafts, session, this.#tags, {
+      key: this.key,
+      sub: this.#sub,
+      jumps: this.#skipsUnreadable,
+    })
+  }
+
+  /** Returns true if both readers are at the same offset in every partition. */
+  isAt({ positions: theirs }: ChunkReader): boolean {
+    const mine = this.positions
+    return mine.length === theirs.length && mine.every((position, i) => isSamePosition(position, theirs[i], theirs))
+  }
+
+  get positions(): readonly FetchPosition[] {
+    return this.#session.positions
+  }
+
+  /**
+   * Advances past the cached chunk for the current position and returns it. Returns null if there is no usable cached
+   * chunk.
+   */
+  #takeFromCache(): RecordChunk | null {
+    const cached = this.#drafts.chunkCache.get(this.#cacheKey)
+    if (cached === undefined || !cached.moves.every((move) => canApplyAdvance(move, this.positions[move.index])))
+      return null
+    for (const { index, to } of cached.moves) {
+      this.#session.advance(this.positions[index], { nextOffset: to, corruptUntilOffset: -1 })
+    }
+    this.#cursor = cached.chunk.cursor
+    this.#large = null
+    return cached.chunk.asCaughtUp(this.#session.isAtEnd)
+  }
+
+  /** Adds batches from successive partitions until the chunk is full or no more data is available. */
+  #gather(draft: ChunkDraft): ChunkReaderStep | null | Promise<ChunkReaderStep | null> {
+    while (!draft.isFull) {
+      const large = this.#large
+      if (large !== null && large.inflated === null) return this.#gatherInflated(draft, large)
+      const position = large?.position ?? this.#session.ready()
+      if (position === null || (draft.topicId !== null && draft.topicId !== position.topic.id)) break
+      const taken = this.#session.read(position, READ_BYTES, (bytes): undefined =>
+        this.#appendBatches(draft, position, bytes),
+      )
+      if (taken instanceof Promise) return this.#gatherAfterRead(draft, taken)
+      if (taken !== 'batches') this.#large = null
+      if (taken === 'nothing') break
+    }
+    return this.#finish(draft)
+  }
+
+  /** Decompresses a large batch off the event loop, then continues building the chunk. */
+  async #gatherInflated(draft: ChunkDraft, large: LargeBatch): Promise<ChunkReaderStep | null> {
+    large.inflated = await this.#drafts.records.inflate(large.batch)
+    return this.#gather(draft)
+  }
+
+  async #gatherAfterRead(draft: ChunkDraft, late: Promise<FetchReadOutcome>): Promise<ChunkReaderStep | null> {
+    const taken = await late
+    if (taken !== 'batches') this.#large = null
+    return taken === 'nothing' ? this.#finish(draft) : this.#gather(draft)
+  }
+
+  #appendBatches(draft: ChunkDraft, position: FetchPosition, bytes: Lent<Uint8Array>): undefined {
+    const { topic, reader: place } = position
+    const { records, chunkBytesMax: chunkBytesMax } = this.#drafts
+    const { out, recordCount } = draft
+    if (draft.topicId === null) {
+      draft.topicId = topic.id
+      draft.topic = topic.name
+      out.text(recordsFramePrefix(this.#sub, topic.name))
+      draft.headBytes = out.length
+    }
+    const written = records.write(out, bytes, {
+      form: 'records',
+      topic: null,
+      partition: place.partition,
+      fromOffset: position.offset,
+      untilOffset: position.untilOffset,
+      recordsMax: Number.POSITIVE_INFINITY,
+      bytesMax: draft.headBytes + chunkBytesMax - out.length,
+      recordsBefore: recordCount,
+      wantedTags: this.#tags,
+      inflatedBytesMax: INFLATED_BYTES_MAX - draft.inflatedBytes,
+      inflated: this.#large?.position === position ? this.#large.inflated : null,
+    })
+    // If a frame ends in the middle of a large batch, the batch is retained for the next frame.
+    if (written.largeBatch !== null) this.#large = { position, batch: written.largeBatch, inflated: null }
+    else if (!written.isFull) this.#large = null
+    draft.inflatedBytes += written.inflatedBytes
+    draft.recordCount += written.recordCount
+    draft.scannedBytes += bytes.length
+    draft.hasTtl ||= hasTtl(bytes)
+    this.#session.advance(position, written)
+    draft.isFull =
+      written.isFull ||
+      out.length >= draft.headBytes + CHUNK_TARGET_BYTES ||
+      draft.scannedBytes >= SCAN_BYTES_MAX ||
+      draft.inflatedBytes >= INFLATED_BYTES_MAX
+  }
+
+  /** Completes the frame and returns the chunk. A chunk with no matching records still advances the cursor. */
+  #finish(draft: ChunkDraft): ChunkReaderStep | null {
+    const { out, topic, recordCount, scannedBytes } = draft
+    if (scannedBytes === 0) {
+      this.#drafts.release(draft)
+      return this.#nextResetOrEnd()
+    }
+    this.#cursor = null
+    const { cursor } = this
+    const isCaughtUp = this.#session.isAtEnd
+    const recordsBytes = out.length - draft.headBytes
+    out.text(recordsFrameSuffix(cursor, isCaughtUp))
+    const frame = recordCount === 0 ? '' : decoder.decode(out.view())
+    this.#drafts.release(draft)
+    const unit = new RecordChunk({ topic, sub: this.#sub, frame, recordsBytes, recordCount, cursor, isCaughtUp })
+    if (recordCount > 0 && !draft.hasTtl)
+      this.#drafts.chunkCache.put(this.key, this.#cacheKey, { chunk: unit, moves: this.#listAdvances() })
+    return unit
+  }
+
+  /** Lists how far the chunk advanced each position, for the cache entry. */
+  #listAdvances(): PositionAdvance[] {
+    const moves: PositionAdvance[] = []
+    for (const [index, { reader: place, offset: to }] of this.positions.entries()) {
+      const from = this.#previousOffsets[index] ?? 0
+      if (to > from) moves.push({ index, place, from, to })
+    }
+    return moves
+  }
+
+  /**
+   * Returns the next unreported offset reset, or a `gone` step if a partition cannot be read. Returns null if there is
+   * neither.
+   */
+  #nextResetOrEnd(): OffsetResetStep | UnreadableStep | null {
+    if (this.#skipsUnreadable && this.#session.skipUnreadable()) this.#cursor = null
+    this.#unreportedJumps.push(...this.#session.takeJumps())
+    const jump = this.#unreportedJumps.shift()
+    if (jump !== undefined) return { kind: 'reset', ...toOffsetResetView(jump), cursor: this.cursor }
+    for (const { problem } of this.#session.positions) {
+      if (problem !== null) return { kind: 'gone', problem: refusalToProblem(problem) }
+    }
+    return null
+  }
+}
+
+/**
+ * Returns true if the other reader is at the same offset in the partition of `mine`. Both lists have the same order
+ * unless partitions were added, so `theirs` is tried first.
+ */
+function isSamePosition(mine: FetchPosition, theirs: FetchPosition, all: readonly FetchPosition[]): boolean {
+  const same = isSamePartition(mine.reader, theirs.reader)
+    ? theirs
+    : all.find(({ reader: place }) => isSamePartition(mine.reader, place))
+  return same !== undefined && same.offset === mine.offset && same.problem === null && mine.problem === null
+}
+
+/** Compares partitions by topic id and number, because each session has its own handle for a remote partition. */
+function isSamePartition(mine: PartitionReader, theirs: PartitionReader): boolean {
+  return mine.topicId === theirs.topicId && mine.partition === theirs.partition
+}
+
+/** Returns true if an advance recorded by another session can be applied to this position. */
+function canApplyAdvance({ place: moved, from, to }: PositionAdvance, position: FetchPosition | undefined): boolean {
+  if (position === undefined || position.offset !== from || position.problem !== null) return false
+  const { reader: place } = position
+  return isSamePartition(moved, place) && !place.isRemoved && from >= place.startOffset && to <= place.highWatermark
+}

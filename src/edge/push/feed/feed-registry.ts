@@ -1,0 +1,45 @@
+// The registry of shared feeds, keyed by the partitions and the filter that each feed reads.
+
+import { SharedFeed, type FeedMember } from './feed.ts'
+import type { ChunkReader } from './chunk-reader.ts'
+
+export class SharedFeedRegistry {
+  readonly #feeds = new Map<string, SharedFeed>()
+  readonly #yieldToEventLoop: () => Promise<void>
+
+  constructor(turn: () => Promise<void>) {
+    this.#yieldToEventLoop = turn
+  }
+
+  /** Number of active feeds. */
+  get count(): number {
+    return this.#feeds.size
+  }
+
+  /**
+   * Adds `member` to the feed at the position of `reader`, creating the feed if necessary. `reader` must be caught up,
+   * and the feed takes ownership of it. If the existing feed is at another position, returns a promise instead; the
+   * caller can retry when it resolves.
+   */
+  join(member: FeedMember, reader: ChunkReader): SharedFeed | Promise<void> {
+    const { key } = reader
+    const known = this.#feeds.get(key)
+    if (known !== undefined) {
+      if (known.isAt(reader)) {
+        known.add(member)
+        reader.close()
+        return known
+      }
+      // If both are at the end but their positions differ, the reader includes a newly added partition, so a new feed
+      // replaces this one.
+      if (!known.isAtEnd) return known.whenIdle()
+    }
+    const feed = new SharedFeed(reader, this.#yieldToEventLoop, (ended) => {
+      if (this.#feeds.get(key) === ended) this.#feeds.delete(key)
+    })
+    this.#feeds.set(key, feed)
+    feed.add(member)
+    void feed.run()
+    return feed
+  }
+}

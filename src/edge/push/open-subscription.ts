@@ -1,0 +1,79 @@
+// Opens the fetch session for a subscription. An ordinary fetch rejects offsets that no longer exist. A subscription
+// instead continues at the nearest existing offset and reports a reset, so that a client that resumes after a long time
+// needs no special handling.
+
+import { limits } from '../../core/base/index.ts'
+import type { Broker } from '../../core/broker/index.ts'
+import type { FetchRequest, FetchStart, ReadMode } from '../../core/contracts/index.ts'
+import { FetchSession } from '../../core/fetch/index.ts'
+import { fetchSessionCursor, Problem, refusalToProblem, toOffsetResetView } from '../wire/index.ts'
+import type { PushContext } from './context.ts'
+import type { SubscriptionCredit } from './feed/credit.ts'
+import { type SubscriptionOutlet, Subscription } from './subscription.ts'
+import { type OffsetResetStep, ChunkReader } from './feed/chunk-reader.ts'
+
+/** Describes the records that a subscription reads. It is a fetch with no end offset. */
+export interface PushRequest extends ReadMode {
+  readonly topics: readonly string[]
+  /** The partition to read, or null for all partitions of each topic. */
+  readonly partition: number | null
+  readonly start: FetchStart
+  readonly tags: ReadonlySet<string> | null
+}
+
+export interface OpenedPushSession {
+  readonly session: FetchSession
+  /** One reset for each requested offset that no longer exists. */
+  readonly resets: readonly OffsetResetStep[]
+}
+
+export async function openPushSession(broker: Broker, request: PushRequest): Promise<OpenedPushSession | Problem> {
+  const { start } = request
+  const opened = await broker.openFetch(toFetchRequest(request, start))
+  if (!(opened instanceof FetchSession)) return refusalToProblem(opened)
+  const partitions = opened.positions.length
+  if (partitions > limits.FETCH_PARTITIONS_MAX) {
+    opened.close()
+    return tooManyPartitions(partitions)
+  }
+  const cursor = fetchSessionCursor(opened)
+  const resets = opened
+    .takeJumps()
+    .map((jump): OffsetResetStep => ({ kind: 'reset', ...toOffsetResetView(jump), cursor }))
+  return { session: opened, resets }
+}
+
+export function createSubscription(
+  context: PushContext,
+  outlet: SubscriptionOutlet,
+  { name, credit }: { name: string; credit: SubscriptionCredit | null },
+  request: PushRequest,
+  opened: OpenedPushSession,
+): Subscription {
+  const reader = new ChunkReader(context.drafts, opened.session, request.tags, {
+    key: readKey(request, opened),
+    sub: name,
+  })
+  return new Subscription(name, credit, reader, outlet, context)
+}
+
+/** Returns a key that is equal for subscriptions that read the same partitions with the same filter and read mode. */
+function readKey({ partition, tags, isNearest, isUncommitted }: PushRequest, { session }: OpenedPushSession): string {
+  const ids = new Set(session.positions.map(({ topic }) => topic.id))
+  const wanted = tags === null ? null : [...tags].sort()
+  return JSON.stringify([[...ids], partition, wanted, isNearest, isUncommitted])
+}
+
+function toFetchRequest({ topics, partition, isNearest, isUncommitted }: PushRequest, start: FetchStart): FetchRequest {
+  return { topics, partition, start, until: null, clamp: true, isStanding: true, isNearest, isUncommitted }
+}
+
+function tooManyPartitions(partitions: number): Problem {
+  const partitionsMax = limits.FETCH_PARTITIONS_MAX
+  return new Problem(
+    'limit-reached',
+    `The subscription covers ${partitions} partitions, but the limit is ${partitionsMax}. Subscribe to fewer ` +
+      'topics, or to each partition separately.',
+    { partitions, partitionsMax },
+  )
+}

@@ -1,0 +1,293 @@
+// Decides which requests another broker must handle, and tracks the forwarded requests in flight. At feature levels
+// with remote partition access, produce and fetch handlers contact the partition leaders directly, and only requests
+// about partition status and coordinator state are forwarded. At lower levels, produce and fetch requests are forwarded
+// too.
+//
+// The client receives the leader's response with a `Naru-Leader` header, so that it can connect there directly. A
+// request is forwarded at most once: a broker that receives a forwarded request and is not the leader returns an error.
+
+import type { Broker } from '../../../core/broker/index.ts'
+import type { Caller } from '../../auth/index.ts'
+import { Problem, refusalToProblem } from '../../wire/index.ts'
+import { groupRefusalToProblem } from '../../api/groups/index.ts'
+import { queueRefusalToProblem } from '../../api/queues/index.ts'
+import { scheduleRefusalToProblem } from '../../api/schedules/index.ts'
+import {
+  type RouteParams,
+  type RouteTarget,
+  problemResponse,
+  problemOfResponse,
+  type RequestCall,
+  type RequestHeaderMap,
+  FORWARDED_HEADER,
+  FORWARDED_TOPIC_CREATED,
+} from '../../http/index.ts'
+import { removeTicketParam } from '../door/authorise.ts'
+import type { Route } from '../route.ts'
+import { ForwardedRequest, type ForwardedRequestDeps } from './forwarded-request.ts'
+
+const GROUPS_TOPIC = '__groups'
+const QUEUES_TOPIC = '__queues'
+const SCHEDULES_TOPIC = '__schedules'
+
+/** Kinds of routes that the receiving broker handles by contacting the partition leaders. */
+const REMOTE_PARTITION_ROUTES: ReadonlySet<RouteTarget> = new Set<RouteTarget>([
+  'topic',
+  'partition',
+  'topics',
+  'topic-view',
+])
+
+export class RequestForwarder {
+  readonly #broker: Broker
+  readonly #context: ForwardedRequestDeps
+  readonly #inFlight = new Set<ForwardedRequest>()
+
+  constructor(broker: Broker, context: ForwardedRequestDeps) {
+    this.#broker = broker
+    this.#context = context
+  }
+
+  /**
+   * Returns the call to handle locally, or the response if the request was forwarded or rejected. Metadata reads
+   * reflect every change that any broker acknowledged before the request, such as a topic just created through another
+   * broker.
+   */
+  forwardIfRemote(
+    route: Route,
+    address: RouteParams,
+    call: RequestCall,
+  ): RequestCall | Promise<Response | RequestCall> {
+    const { leader } = route
+    if (leader === 'any') return call
+    if (leader === 'group') return this.#routeGroup(route, address, call)
+    if (leader === 'queue') return this.#routeQueue(route, address, call)
+    if (leader === 'scheduled') return this.#routeDelayedRecords(address, call)
+    if (leader === 'schedule') return this.#routeSchedule(route, address, call)
+    const topics = topicsOf(leader, address, call)
+    if (topics === null) return call
+    // Fast path for almost every produce and fetch request, with no asynchronous step.
+    if (!isMetadataRoute(route) && this.#usesRemotePartitions(route) && this.#hasTopics(topics)) return call
+    return this.#routeTopics(route, address, call, topics)
+  }
+
+  async #routeTopics(
+    route: Route,
+    address: RouteParams,
+    call: RequestCall,
+    topics: readonly string[],
+  ): Promise<Response | RequestCall> {
+    const broker = this.#broker
+    const isMetadataRead = isMetadataRoute(route)
+    if (isMetadataRead || !this.#hasTopics(topics)) {
+      const refusal = await broker.member.catchUp()
+      if (refusal !== null) return problemResponse(refusalToProblem(refusal))
+    }
+    // The handler creates a missing topic after it has validated the body.
+    if (this.#usesRemotePartitions(route)) return call
+    let localCall = call
+    if (route.createsTopic === true && broker.autoCreates && !this.#hasTopics(topics)) {
+      // If the topic is rejected for another reason, the produce handler reports the error.
+      const made = await broker.submit({ kind: 'create-topic', name: address.topic, isAuto: true })
+      if (made.kind === 'no-controller' || made.kind === 'unknown-outcome')
+        return problemResponse(refusalToProblem(made))
+      if (made.kind === 'created')
+        localCall = { ...call, headers: { ...call.headers, [FORWARDED_HEADER]: FORWARDED_TOPIC_CREATED } }
+    }
+    const other = broker.checkLocalLeadership(topics, address.partition)
+    if (other === null) return localCall
+    if (other.kind !== 'not-leader' || other.leader === null)
+      return isMetadataRead ? localCall : problemResponse(refusalToProblem(other))
+    if (call.headers[FORWARDED_HEADER] !== undefined) return problemResponse(refusalToProblem(other))
+    const { address: url } = other.leader
+    const { partition } = address
+    return this.#send(localCall, url, () => leaderUrl(broker.checkLocalLeadership(topics, partition)) === url)
+  }
+
+  /**
+   * Post-processes a local response. An `unknown-topic` error is checked against the latest metadata. Any other
+   * response gets a `Naru-Leader` header if one other broker leads all requested partitions.
+   */
+  finalizeLocalResponse(
+    route: Route,
+    address: RouteParams,
+    call: RequestCall,
+    response: Response,
+  ): Response | Promise<Response> {
+    const topics = this.#usesRemotePartitions(route) ? topicsOf(route.leader, address, call) : null
+    if (topics === null) return response
+    const problem = problemOfResponse(response)
+    if (problem?.code === 'unknown-topic' && problem.outcome === 'none')
+      return this.#confirmUnknownTopic(topics, response)
+    const other = this.#broker.checkLocalLeadership(topics, address.partition)
+    if (other?.kind === 'not-leader' && other.leader !== null) response.headers.set('naru-leader', other.leader.address)
+    return response
+  }
+
+  /**
+   * Confirms an `unknown-topic` error against the latest metadata, because clients do not retry it. A lagging broker
+   * may have resolved the name to a topic that has since been deleted and recreated.
+   */
+  async #confirmUnknownTopic(topics: readonly string[], response: Response): Promise<Response> {
+    const broker = this.#broker
+    const refusal = await broker.member.catchUp()
+    if (refusal !== null) return problemResponse(refusalToProblem(refusal))
+    if (!this.#hasTopics(topics)) return response
+    return problemResponse(
+      new Problem('no-leader', 'The topic was just recreated. The request had no effect. Retry shortly.'),
+    )
+  }
+
+  #hasTopics(topics: readonly string[]): boolean {
+    return topics.every((topic) => this.#broker.image.topicNamed(topic) !== null)
+  }
+
+  /**
+   * Returns true if the route's handler contacts the leader of each partition, so that the request is not forwarded.
+   */
+  #usesRemotePartitions({ leader }: Route): boolean {
+    return this.#broker.spansBrokers && REMOTE_PARTITION_ROUTES.has(leader)
+  }
+
+  /**
+   * Routes a group request to its coordinator, the leader of the group's partition of `__groups`. The first request
+   * that can create a group also creates that topic.
+   */
+  async #routeGroup({ method }: Route, { group }: RouteParams, call: RequestCall): Promise<Response | RequestCall> {
+    const broker = this.#broker
+    const { groups, image } = broker
+    if (image.topicNamed(GROUPS_TOPIC) === null) {
+      const refusal = await broker.member.catchUp()
+      if (refusal !== null) return problemResponse(refusalToProblem(refusal))
+      const createError = method === 'PUT' ? await groups.ensureTopic() : null
+      if (createError !== null) return problemResponse(groupRefusalToProblem(createError, broker.image))
+    }
+    // A request to list groups is handled locally, and its handler queries the other coordinators.
+    const other = group === '' ? null : groups.remoteCoordinator(group)
+    if (other === null) return call
+    const { leader } = other
+    if (leader === null || call.headers[FORWARDED_HEADER] !== undefined)
+      return problemResponse(groupRefusalToProblem(other, broker.image))
+    const { address } = leader
+    return this.#send(call, address, () => groups.remoteCoordinator(group)?.leader?.address === address)
+  }
+
+  /**
+   * Routes a queue request to its coordinator, the leader of the queue's partition of `__queues`. The first request
+   * that creates a queue also creates that topic.
+   */
+  async #routeQueue({ method }: Route, address: RouteParams, call: RequestCall): Promise<Response | RequestCall> {
+    const broker = this.#broker
+    const { queues } = broker
+    const { topic, queue } = address
+    if (broker.image.topicNamed(topic) === null || broker.image.topicNamed(QUEUES_TOPIC) === null) {
+      const refusal = await broker.member.catchUp()
+      if (refusal !== null) return problemResponse(refusalToProblem(refusal))
+      const isCreating = method === 'PUT' && broker.image.topicNamed(topic) !== null
+      const createError = isCreating ? await queues.ensureTopic() : null
+      if (createError !== null) return problemResponse(queueRefusalToProblem(createError, topic))
+    }
+    // A request to list queues is handled locally, and its handler queries the other coordinators.
+    const other = queue === '' ? null : queues.remoteCoordinator(address)
+    if (other === null) return call
+    const { leader } = other
+    if (leader === null || call.headers[FORWARDED_HEADER] !== undefined)
+      return problemResponse(queueRefusalToProblem(other, topic))
+    return this.#send(call, leader.address, () => queues.remoteCoordinator(address)?.leader?.address === leader.address)
+  }
+
+  /** Routes a request about a topic's delayed records to the leader of the corresponding partition of `__schedules`. */
+  async #routeDelayedRecords({ topic }: RouteParams, call: RequestCall): Promise<Response | RequestCall> {
+    const broker = this.#broker
+    const { schedules } = broker
+    if (broker.image.topicNamed(topic) === null || broker.image.topicNamed(SCHEDULES_TOPIC) === null) {
+      const refusal = await broker.member.catchUp()
+      if (refusal !== null) return problemResponse(refusalToProblem(refusal))
+    }
+    const find = (): ReturnType<typeof schedules.elsewhere> => {
+      const image = broker.image.topicNamed(topic)
+      return image === null ? null : schedules.elsewhere(image.id)
+    }
+    const other = find()
+    if (other === null) return call
+    const { leader } = other
+    if (leader === null || call.headers[FORWARDED_HEADER] !== undefined)
+      return problemResponse(scheduleRefusalToProblem(other, topic))
+    return this.#send(call, leader.address, () => find()?.leader?.address === leader.address)
+  }
+
+  /**
+   * Routes a request about a recurring schedule to the leader of its partition of `__schedules`. The first request that
+   * creates a schedule also creates that topic.
+   */
+  async #routeSchedule(
+    { method }: Route,
+    { schedule }: RouteParams,
+    call: RequestCall,
+  ): Promise<Response | RequestCall> {
+    const broker = this.#broker
+    const { crons } = broker.schedules
+    if (broker.image.topicNamed(SCHEDULES_TOPIC) === null) {
+      const refusal = await broker.member.catchUp()
+      if (refusal !== null) return problemResponse(refusalToProblem(refusal))
+      const createError = method === 'PUT' ? await broker.schedules.make() : null
+      if (createError !== null) return problemResponse(scheduleRefusalToProblem(createError, ''))
+    }
+    // A request to list schedules is handled locally, and its handler queries the other coordinators.
+    const other = schedule === '' ? null : crons.remoteCoordinator(schedule)
+    if (other === null) return call
+    const { leader } = other
+    if (leader === null || call.headers[FORWARDED_HEADER] !== undefined)
+      return problemResponse(scheduleRefusalToProblem(other, ''))
+    return this.#send(call, leader.address, () => crons.remoteCoordinator(schedule)?.leader?.address === leader.address)
+  }
+
+  /**
+   * Sends a client's request to the broker at `address`. Used by handlers that merge the responses of several brokers.
+   */
+  queryBroker(request: Request, caller: Caller, address: string): Promise<Response> {
+    const { pathname, search } = new URL(request.url)
+    const headers = request.headers.toJSON() as RequestHeaderMap
+    // The forwarding signature identifies the caller, so the other broker does not need the ticket.
+    const queryText = removeTicketParam(search.slice(1))
+    const call = { request, caller, headers, path: pathname, queryText, connection: null, span: null }
+    return this.#send(call, address, () => true)
+  }
+
+  /**
+   * Prepares for shutdown. In-flight reads are rejected, writes get a short grace period, and streams end like local
+   * streams.
+   */
+  stop(drainMs: number): void {
+    for (const forwarded of this.#inFlight) forwarded.stop(drainMs)
+  }
+
+  #send(call: RequestCall, address: string, isStillLeader: () => boolean): Promise<Response> {
+    const forwarded = new ForwardedRequest(this.#context, call, address, isStillLeader)
+    this.#inFlight.add(forwarded)
+    return forwarded.run(() => this.#inFlight.delete(forwarded))
+  }
+}
+
+function isMetadataRoute({ leader }: Route): boolean {
+  return leader === 'metadata' || leader === 'topic-view'
+}
+
+function leaderUrl(other: ReturnType<Broker['checkLocalLeadership']>): string | null {
+  return other?.kind === 'not-leader' ? (other.leader?.address ?? null) : null
+}
+
+/**
+ * Returns the topics that a request refers to. Returns null if the `topics` parameter is missing, which the handler
+ * rejects.
+ */
+function topicsOf(leader: RouteTarget, { topic }: RouteParams, { queryText }: RequestCall): readonly string[] | null {
+  switch (leader) {
+    case 'metadata':
+      return []
+    case 'topics':
+      return new URLSearchParams(queryText).get('topics')?.split(',') ?? null
+    default:
+      return [topic]
+  }
+}

@@ -1,0 +1,327 @@
+// Parses one JSON record in place: `{key | keyBase64, value | valueBase64 | tombstone, headers, tags, timestamp,
+// ttlMs}`.
+//
+// The fields are first located and syntax-checked, and then interpreted. As with `JSON.parse`, the last of duplicate
+// fields wins and names may contain escapes. The value is stored as sent, except that line breaks between tokens are
+// removed.
+//
+// `read` fills `record`. Its spans point into the input or a scratch buffer, and are valid until the next `read`.
+
+import { isValidResourceName, limits } from '../../../core/base/index.ts'
+import {
+  RecordAttribute,
+  RecordSpans,
+  validateSurrogatePairs,
+  validateRecordTimestamp,
+  validateRecordTtl,
+} from '../../../core/record/index.ts'
+import { ByteWriter } from '../json/byte-writer.ts'
+import { parseJsonSpan, parseJsonStringSpan, decodeUtf8Span } from '../json/json-text.ts'
+import { removeJsonLineBreaks } from '../json/line-breaks.ts'
+import { createBodyError, type BodyValidationError } from '../problems/body-error.ts'
+import { RecordField, RECORD_FIELD_NAMES, type RecordFieldNumber } from './record-fields.ts'
+import { readJsonRecordHeaders } from './record-headers.ts'
+import { RecordFieldScanner } from './record-field-scanner.ts'
+import type { RecordDelayFields, RecordSink } from './record-sink.ts'
+import { TagListCache } from './tag-list-cache.ts'
+
+const QUOTE = 0x22
+const ZERO = 0x30
+/** Integers with up to this many digits are represented exactly. */
+const DIGITS_MAX = 15
+/** Bit masks of fields. Almost all records match one of the first two. */
+const VALUE_ONLY = 1 << RecordField.value
+const KEY_AND_VALUE = VALUE_ONLY | (1 << RecordField.key)
+const KEYS = (1 << RecordField.key) | (1 << RecordField.keyBase64)
+const VALUES = VALUE_ONLY | (1 << RecordField.valueBase64) | (1 << RecordField.tombstone)
+const DELAY_FIELDS = (1 << RecordField.delayMs) | (1 << RecordField.deliverAt) | (1 << RecordField.scheduleId)
+
+export class JsonRecordParser {
+  readonly record = new RecordSpans()
+  /** The error from the last failed `read`, with a pointer relative to the record. */
+  fault: BodyValidationError | null = null
+  /** The caller may set this to false if the input has no line breaks, to skip scanning for them. */
+  mayHoldBreaks = true
+  #bytes: Uint8Array = new Uint8Array(0)
+  #words: Int32Array = new Int32Array(0)
+  readonly #fields = new RecordFieldScanner()
+  /** Scratch buffer for decoded data. It starts empty because few records need it. */
+  readonly #scratch = new ByteWriter(0)
+  readonly #tags = new TagListCache()
+
+  /** Sets whether records may have `topic` and `partition` fields. */
+  set namesTopic(namesTopic: boolean) {
+    this.#fields.namesTopic = namesTopic
+  }
+
+  /** The topic of the last parsed record, or null if it is missing or not a string. */
+  get topic(): string | null {
+    const value = this.#fields.has(RecordField.topic) ? this.#jsonOf(RecordField.topic) : null
+    return typeof value === 'string' ? value : null
+  }
+
+  /** The partition of the last parsed record. Null if it is absent, and negative if it is invalid. */
+  get partition(): number | null {
+    if (!this.#fields.has(RecordField.partition)) return null
+    const value = this.#jsonOf(RecordField.partition)
+    return Number.isSafeInteger(value) ? Number(value) : -1
+  }
+
+  /** Whether the last parsed record has `delayMs`, `deliverAt` or `scheduleId`. */
+  get isDelayed(): boolean {
+    return (this.#fields.seen & DELAY_FIELDS) !== 0
+  }
+
+  /** Passes the last parsed record to `sink`. `start…end` is its text in `source`. Returns an error or null. */
+  emitTo(sink: RecordSink, source: Uint8Array, start: number, end: number): BodyValidationError | null {
+    if (!this.isDelayed) {
+      sink.add(this.record, source, start, end)
+      return null
+    }
+    if (sink.addDelayed === undefined) {
+      const field = RECORD_FIELD_NAMES[31 - Math.clz32(this.#fields.seen & DELAY_FIELDS)]
+      return createBodyError(
+        'later',
+        `/${field}`,
+        'delayed records are accepted only in a JSON body sent to POST /v1/topics/{topic}/records',
+      )
+    }
+    const later = this.#readDelayFields()
+    if ('code' in later) return later
+    sink.addDelayed(this.record, later)
+    return null
+  }
+
+  #readDelayFields(): RecordDelayFields | BodyValidationError {
+    const [delayMs, deliverAt] = [RecordField.delayMs, RecordField.deliverAt].map((field) => {
+      if (!this.#fields.has(field)) return null
+      const value = this.#jsonOf(field)
+      return Number.isSafeInteger(value) && Number(value) >= 0 ? Number(value) : Number.NaN
+    })
+    const scheduleId = this.#fields.has(RecordField.scheduleId) ? this.#jsonOf(RecordField.scheduleId) : null
+    if (Number.isNaN(delayMs))
+      return createBodyError('invalid', '/delayMs', 'must be a non-negative integer number of milliseconds')
+    if (Number.isNaN(deliverAt)) return createBodyError('invalid', '/deliverAt', 'must be a Unix time in milliseconds')
+    if (delayMs !== null && deliverAt !== null) {
+      return createBodyError('invalid', '/deliverAt', 'delayMs and deliverAt cannot be used together')
+    }
+    if (scheduleId !== null && (typeof scheduleId !== 'string' || !isValidResourceName(scheduleId))) {
+      return createBodyError('invalid', '/scheduleId', 'must have 1 to 249 characters from A-Z a-z 0-9 . _ -')
+    }
+    return { delayMs, deliverAt, scheduleId }
+  }
+
+  #jsonOf(field: RecordFieldNumber): unknown {
+    return parseScalar(this.#bytes, this.#fields.startOf(field), this.#fields.endOf(field))
+  }
+
+  /** Sets the input. `words` is a 32-bit view of `bytes`. Error positions are relative to `origin`. */
+  setInput(bytes: Uint8Array, words: Int32Array, origin = 0): void {
+    this.#bytes = bytes
+    this.#words = words
+    this.#fields.setInput(bytes, words, origin)
+  }
+
+  /** Parses the record that starts at `at`. Returns the position after it, or -1 after setting `fault`. */
+  read(at: number, end: number): number {
+    const after = this.#fields.find(at, end)
+    if (after < 0) {
+      this.fault = this.#fields.fault
+      return -1
+    }
+    this.#scratch.length = 0
+    this.record.clear()
+    const { seen } = this.#fields
+    if (seen === VALUE_ONLY || seen === KEY_AND_VALUE) {
+      this.#takeValue()
+      return seen === VALUE_ONLY || this.#takeKey() ? after : -1
+    }
+    return this.#takeAll() ? after : -1
+  }
+
+  /** The general path, for records with more than a key and a value. Checks for mutually exclusive fields first. */
+  #takeAll(): boolean {
+    const seen = this.#fields.seen
+    if ((seen & KEYS) === KEYS) return this.#refuse('keyBase64', 'key and keyBase64 cannot be used together')
+    const values = seen & VALUES
+    if (values === 0) {
+      return this.#refuse('value', 'a record requires value (which may be null), valueBase64 or tombstone')
+    }
+    if ((values & (values - 1)) !== 0) {
+      const last = RECORD_FIELD_NAMES[31 - Math.clz32(values)]
+      return this.#refuse(last, 'only one of value, valueBase64 and tombstone is allowed')
+    }
+    if (this.#fields.has(RecordField.key) && !this.#takeKey()) return false
+    if (this.#fields.has(RecordField.keyBase64) && !this.#takeKeyBase64()) return false
+    if (this.#fields.has(RecordField.value)) this.#takeValue()
+    if (this.#fields.has(RecordField.valueBase64) && !this.#takeValueBase64()) return false
+    if (this.#fields.has(RecordField.tombstone) && !this.#takeTombstone()) return false
+    if (this.#fields.has(RecordField.tags) && !this.#takeTags()) return false
+    if (this.#fields.has(RecordField.timestamp) && !this.#takeTimestamp()) return false
+    if (this.#fields.has(RecordField.ttlMs) && !this.#takeTtl()) return false
+    return !this.#fields.has(RecordField.headers) || this.#takeHeaders()
+  }
+
+  #takeValue(): void {
+    const record = this.record
+    const bytes = this.#bytes
+    const start = this.#fields.startOf(RecordField.value)
+    const end = this.#fields.endOf(RecordField.value)
+    record.attributes = RecordAttribute.json
+    record.value = bytes
+    record.valueStart = start
+    record.valueEnd = end
+    if (this.mayHoldBreaks) removeJsonLineBreaks(record, this.#scratch)
+  }
+
+  #takeKey(): boolean {
+    const record = this.record
+    const bytes = this.#bytes
+    const start = this.#fields.startOf(RecordField.key)
+    const end = this.#fields.endOf(RecordField.key)
+    if (bytes[start] !== QUOTE) return this.#refuse('key', 'must be a string; use keyBase64 for a binary key')
+    if (this.#fields.isPlain(RecordField.key)) {
+      record.key = bytes
+      record.keyStart = start + 1
+      record.keyEnd = end - 1
+    } else {
+      const key = parseJsonStringSpan(bytes, start, end)
+      const fault = validateSurrogatePairs(key)
+      if (fault !== null) return this.#refuse('key', fault)
+      record.keyStart = this.#scratch.length
+      this.#scratch.text(key)
+      record.key = this.#scratch.bytes
+      record.keyEnd = this.#scratch.length
+    }
+    return this.#checkKeyBytes('key')
+  }
+
+  #takeKeyBase64(): boolean {
+    const record = this.record
+    const start = this.#scratch.length
+    if (!this.#decodeBase64(RecordField.keyBase64)) return false
+    record.key = this.#scratch.bytes
+    record.keyStart = start
+    record.keyEnd = this.#scratch.length
+    return this.#checkKeyBytes('keyBase64')
+  }
+
+  #checkKeyBytes(field: string): boolean {
+    if (this.record.keyEnd - this.record.keyStart <= limits.KEY_BYTES_MAX) return true
+    this.fault = createBodyError('too-large', `/${field}`, `the key exceeds the limit of ${limits.KEY_BYTES_MAX} bytes`)
+    return false
+  }
+
+  #takeValueBase64(): boolean {
+    const record = this.record
+    const start = this.#scratch.length
+    if (!this.#decodeBase64(RecordField.valueBase64)) return false
+    record.value = this.#scratch.bytes
+    record.valueStart = start
+    record.valueEnd = this.#scratch.length
+    return true
+  }
+
+  #takeTombstone(): boolean {
+    if (this.#sourceOf(RecordField.tombstone) !== 'true') {
+      return this.#refuse('tombstone', 'must be true; omit it if the record has a value')
+    }
+    if (this.record.keyStart < 0) return this.#refuse('tombstone', 'a tombstone requires a key')
+    this.record.attributes = RecordAttribute.tombstone
+    return true
+  }
+
+  #takeTags(): boolean {
+    const tags = this.#tags.read(
+      this.#bytes,
+      this.#fields.startOf(RecordField.tags),
+      this.#fields.endOf(RecordField.tags),
+    )
+    if (Array.isArray(tags)) {
+      this.record.tags = tags
+      return true
+    }
+    this.fault = tags as BodyValidationError
+    return false
+  }
+
+  #takeTimestamp(): boolean {
+    const ms = numberAt(
+      this.#bytes,
+      this.#fields.startOf(RecordField.timestamp),
+      this.#fields.endOf(RecordField.timestamp),
+    )
+    const fault = validateRecordTimestamp(ms)
+    if (fault !== null) return this.#refuse('timestamp', fault)
+    this.record.timestamp = ms
+    return true
+  }
+
+  #takeTtl(): boolean {
+    const ttlMs = numberAt(this.#bytes, this.#fields.startOf(RecordField.ttlMs), this.#fields.endOf(RecordField.ttlMs))
+    const fault = validateRecordTtl(ttlMs)
+    if (fault !== null) return this.#refuse('ttlMs', fault)
+    this.record.ttlMs = ttlMs
+    return true
+  }
+
+  #takeHeaders(): boolean {
+    const start = this.#fields.startOf(RecordField.headers)
+    const end = this.#fields.endOf(RecordField.headers)
+    this.fault = readJsonRecordHeaders(this.#bytes, start, end, this.#words, this.record, this.#scratch)
+    return this.fault === null
+  }
+
+  /** Decodes standard base64, with or without padding. Rejects whitespace, which the decoder would ignore. */
+  #decodeBase64(field: RecordFieldNumber): boolean {
+    const start = this.#fields.startOf(field)
+    const end = this.#fields.endOf(field)
+    if (this.#bytes[start] === QUOTE) {
+      const text = parseJsonStringSpan(this.#bytes, start, end)
+      const own = this.#scratch
+      own.reserve(text.length)
+      try {
+        if (!/\s/.test(text)) {
+          own.length += own.bytes.subarray(own.length).setFromBase64(text, { lastChunkHandling: 'loose' }).written
+          return true
+        }
+      } catch {}
+    }
+    return this.#refuse(RECORD_FIELD_NAMES[field], 'must be valid base64 (RFC 4648, standard alphabet)')
+  }
+
+  #sourceOf(field: RecordFieldNumber): string {
+    return decodeUtf8Span(this.#bytes, this.#fields.startOf(field), this.#fields.endOf(field))
+  }
+
+  #refuse(field: string, message: string): false {
+    this.fault = createBodyError('invalid', `/${field}`, message)
+    return false
+  }
+}
+
+/** Parses a scanned JSON value as a number. Returns NaN if it has another type. */
+function numberAt(bytes: Uint8Array, start: number, end: number): number {
+  if (end - start > DIGITS_MAX) return numberOf(bytes, start, end)
+  let value = 0
+  for (let at = start; at < end; at++) {
+    const digit = bytes[at] - ZERO
+    if (digit < 0 || digit > 9) return numberOf(bytes, start, end)
+    value = value * 10 + digit
+  }
+  return value
+}
+
+/**
+ * Parses a field that must be a scalar. Returns undefined for arrays and objects without parsing them, because they can
+ * be huge.
+ */
+function parseScalar(bytes: Uint8Array, start: number, end: number): unknown {
+  return '[{'.includes(String.fromCharCode(bytes[start])) ? undefined : parseJsonSpan(bytes, start, end)
+}
+
+function numberOf(bytes: Uint8Array, start: number, end: number): number {
+  const value = parseScalar(bytes, start, end)
+  // Adding 0 normalizes negative zero.
+  return typeof value === 'number' ? value + 0 : Number.NaN
+}

@@ -1,0 +1,118 @@
+// Base class for parsing a line-oriented body as its chunks arrive. Memory use is bounded by the longest line. Lines
+// end with LF or CRLF, and the last line needs no terminator. Errors report the line number, including blank lines.
+//
+// Lines are parsed in place, and only a line that spans chunks is copied. Subclasses interpret each line.
+
+import { limits } from '../../../core/base/index.ts'
+import { createJsonWordView } from '../../../core/record/index.ts'
+import { asPlainUint8Array } from '../json/plain-bytes.ts'
+import { createBodyError, type BodyValidationError } from '../problems/body-error.ts'
+
+const LINE_FEED = 0x0a
+const CARRIAGE_RETURN = 0x0d
+const NO_BYTES = new Uint8Array(0)
+
+export abstract class LineBodyParser {
+  /** The number of lines read or started so far. */
+  lineCount = 0
+  /** The number of records passed to the sink so far. */
+  recordCount = 0
+  /** Buffers an incomplete line. `#partialLineBytes` is the length in use. */
+  #partialLine: Uint8Array = NO_BYTES
+  #partialLineBytes = 0
+  #error: BodyValidationError | null = null
+
+  /**
+   * Parses a chunk. Returns the first error, after which all input is ignored, or null. The caller may reuse `chunk`
+   * afterwards.
+   */
+  push(chunk: Uint8Array): BodyValidationError | null {
+    if (this.#error !== null || chunk.length === 0) return this.#error
+    const bytes = asPlainUint8Array(chunk)
+    let at = 0
+    if (this.#partialLineBytes > 0) {
+      const lineFeed = bytes.indexOf(LINE_FEED)
+      at = lineFeed < 0 ? bytes.length : lineFeed + 1
+      this.#appendPartialLine(bytes, 0, at)
+      if (lineFeed >= 0) this.#readPartialLine()
+    }
+    if (this.#error === null && at < bytes.length) this.#readChunk(bytes, at)
+    return this.#error
+  }
+
+  /** Ends the input and parses the last line, which may lack a terminator. */
+  end(): BodyValidationError | null {
+    return this.#partialLineBytes > 0 ? this.push(Uint8Array.of(LINE_FEED)) : this.#error
+  }
+
+  /** Sets the buffer from which lines are read until the next call. `words` is a 32-bit view of the same bytes. */
+  protected abstract setBuffer(bytes: Uint8Array, words: Int32Array): void
+
+  /**
+   * Validates the encoding of many lines at once, which is cheaper. If it returns false, `readLine` must check each
+   * line to find the invalid one.
+   */
+  protected abstract prevalidate(bytes: Uint8Array, start: number, end: number): boolean
+
+  /** Parses one line, without its terminator. `prevalidate` is the result of `prevalidate` for the enclosing range. */
+  protected abstract readLine(start: number, end: number, prevalidate: boolean): BodyValidationError | null
+
+  #readChunk(bytes: Uint8Array, at: number): void {
+    const completeEnd = bytes.lastIndexOf(LINE_FEED) + 1
+    if (completeEnd > at) {
+      this.#readLines(bytes, createJsonWordView(bytes), at, completeEnd)
+      if (this.#error !== null) return
+      at = completeEnd
+    }
+    if (at < bytes.length) this.#appendPartialLine(bytes, at, bytes.length)
+  }
+
+  #readPartialLine(): void {
+    const end = this.#partialLineBytes
+    this.#partialLineBytes = 0
+    if (this.#error === null) this.#readLines(this.#partialLine, createJsonWordView(this.#partialLine), 0, end)
+  }
+
+  /** Parses the complete lines in `start…end`. */
+  #readLines(bytes: Uint8Array, words: Int32Array, start: number, end: number): void {
+    this.setBuffer(bytes, words)
+    const prevalidate = this.prevalidate(bytes, start, end)
+    while (start < end) {
+      const lineFeed = bytes.indexOf(LINE_FEED, start)
+      const lineEnd = lineFeed > start && bytes[lineFeed - 1] === CARRIAGE_RETURN ? lineFeed - 1 : lineFeed
+      this.lineCount++
+      const fault = lineEnd - start > limits.LINE_BYTES_MAX ? tooLong() : this.readLine(start, lineEnd, prevalidate)
+      if (fault !== null) {
+        this.#refuse(fault)
+        return
+      }
+      start = lineFeed + 1
+    }
+  }
+
+  /** Appends to the incomplete line. A line that already exceeds the limit is rejected without waiting for its end. */
+  #appendPartialLine(bytes: Uint8Array, start: number, end: number): void {
+    const keptBytes = this.#partialLineBytes + end - start
+    // Allow two extra bytes for the line terminator.
+    if (keptBytes > limits.LINE_BYTES_MAX + 2) {
+      this.lineCount++
+      this.#refuse(tooLong())
+      return
+    }
+    if (keptBytes > this.#partialLine.length) {
+      const wider = new Uint8Array(Math.max(this.#partialLine.length * 2, keptBytes))
+      wider.set(this.#partialLine.subarray(0, this.#partialLineBytes))
+      this.#partialLine = wider
+    }
+    this.#partialLine.set(bytes.subarray(start, end), this.#partialLineBytes)
+    this.#partialLineBytes = keptBytes
+  }
+
+  #refuse(fault: BodyValidationError): void {
+    this.#error = { ...fault, line: this.lineCount, record: this.recordCount }
+  }
+}
+
+function tooLong(): BodyValidationError {
+  return createBodyError('too-large', '', `the line exceeds the limit of ${limits.LINE_BYTES_MAX} bytes`)
+}

@@ -1,0 +1,38 @@
+// Tests that a coordinator that has lost records stops retrying a transaction marker that the partition can never
+// accept.
+
+import { expect, test } from 'bun:test'
+import type { AppendPipeContext } from '../../../src/core/remote/append-pipe.ts'
+import { EndTeller } from '../../../src/core/transactions/marker-writer.ts'
+import type { TopicRoutes } from '../../../src/core/replicas/topic-routes.ts'
+import { createTransactionMarker } from '../../../src/core/record/index.ts'
+import type { TransactionChanged } from '../../../src/core/transactions/index.ts'
+import { hostCodec } from '../../../src/edge/host/index.ts'
+import { RemotePartitionRig } from '../remote/remote-partition-rig.ts'
+
+test.each([
+  ['a later transaction of the same producer has ended', 7],
+  ['the transaction was committed', 5],
+])("stops retrying an abort marker if the partition's log shows that %s", (_, epoch) => {
+  const rig = new RemotePartitionRig().create('t')
+  const { routes } = rig.leader
+  const { id: topicId } = rig.topic('t')
+  const marker = createTransactionMarker(hostCodec, { producerId: 3, producerEpoch: epoch, isCommitted: true, atMs: 0 })
+  expect(routes.route(topicId)!.replica(0)!.append(marker, null).kind).toBe('appended')
+  rig.pass(10)
+  const teller = new EndTeller({
+    clock: rig.clock,
+    codec: hostCodec,
+    timers: rig.leader.timers,
+    routes: routes as TopicRoutes,
+    pipes: {} as AppendPipeContext,
+    isUpToDate: () => Promise.resolve(true),
+    settleGroup: () => Promise.resolve(true),
+  })
+  const aborted = { producerId: 3, producerEpoch: 5, state: 'aborting', groups: [] }
+  const partitions = [{ topicId, partitions: [0] }]
+  let isTold = false
+  void teller.tell({ ...aborted, partitions } as unknown as TransactionChanged, () => false).then(() => (isTold = true))
+  rig.pass(10_000)
+  expect(isTold).toBe(true)
+})
