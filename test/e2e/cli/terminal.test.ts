@@ -208,7 +208,7 @@ test.each([
   async (line, isColoured) => {
     // The broker exits right after it starts logging, because the port is in use.
     const serving = new Terminal(`unset NO_COLOR; ${line} --data "$HOME/coloured" --port ${broker.port}`)
-    expect((await serving.shows(/starting[^]*listened/)).includes('\u001B[36m')).toBe(isColoured)
+    expect((await serving.shows(/starting[^]*in use/)).includes('\u001B[36m')).toBe(isColoured)
     await serving.ends()
   },
   180_000,

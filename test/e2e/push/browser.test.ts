@@ -209,9 +209,9 @@ describe('browser subscriptions', () => {
       await Promise.all(tabs.map((page) => openConsoleLiveView(page, topic)))
       await topic.produce(30)
       for (const page of tabs) {
-        await page.getByLabel('Value').fill(String(topic.count++))
+        await page.getByRole('textbox', { name: 'Value' }).fill(String(topic.count++))
         // Use the keyboard, because a click waits for animation frames and a background tab gets only one per second.
-        await page.getByLabel('Value').press('Control+Enter')
+        await page.getByRole('textbox', { name: 'Value' }).press('Control+Enter')
       }
       await Promise.all(tabs.map((page) => expectAllRecordsInOrder(topic, () => readDisplayedRecords(page))))
       await context.close()
