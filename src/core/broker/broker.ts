@@ -19,14 +19,14 @@ import type { FetchSession } from '../fetch/index.ts'
 import type { GroupService } from '../groups/index.ts'
 import type { GroupRetries } from '../redelivery/index.ts'
 import type { QueueService } from '../queues/index.ts'
-import type { Schedules } from '../schedules/index.ts'
+import type { ScheduleService } from '../schedules/index.ts'
 import type { BatchBuilderPool, ProduceOutcome, ProduceRequest, ProduceSession } from '../produce/index.ts'
 import { type TopicRoute, type TopicStats, computeTopicStats, type BrokerThroughputMetrics } from '../replicas/index.ts'
 import type { ReplicationStatus } from '../replication/index.ts'
 import type { ReplicaRepairManager } from '../repair/index.ts'
 import { type BrokerOptions, type BrokerComponents, startBrokerComponents } from './start.ts'
 import { type BrokerStatus, collectBrokerStatus } from './status.ts'
-import type { Transactions } from '../transactions/index.ts'
+import type { TransactionService } from '../transactions/index.ts'
 
 /** A local partition replica that contains batches with an invalid checksum. */
 export interface CorruptPartition {
@@ -49,8 +49,8 @@ export class Broker {
   /** Retries the records that group members failed to process. */
   readonly retries: GroupRetries
   readonly queues: QueueService
-  readonly schedules: Schedules
-  readonly transactions: Transactions
+  readonly schedules: ScheduleService
+  readonly transactions: TransactionService
   readonly archives: ArchiveService
   readonly repairs: ReplicaRepairManager
   readonly member: ClusterMember

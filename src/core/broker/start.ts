@@ -56,12 +56,18 @@ import {
 } from '../replicas/index.ts'
 import { GroupRetries } from '../redelivery/index.ts'
 import { createQueueTopicLookup, QueueService, QUEUE_PROTOCOL } from '../queues/index.ts'
-import { Schedules, SCHEDULE_PROTOCOL } from '../schedules/index.ts'
+import { ScheduleService, SCHEDULE_PROTOCOL } from '../schedules/index.ts'
 import { ReplicationManager } from '../replication/index.ts'
 import { BrokerLifecycle } from './status.ts'
 import { SteadyClock } from './steady-clock.ts'
 import { TopicCommands } from './topic-commands.ts'
-import { EndTeller, LostEnds, LateTransaction, Transactions, TRANSACTION_PROTOCOL } from '../transactions/index.ts'
+import {
+  TransactionMarkerWriter,
+  LostMarkerRepair,
+  DeferredTransactionHandle,
+  TransactionService,
+  TRANSACTION_PROTOCOL,
+} from '../transactions/index.ts'
 import { PeerCommandRegistry } from '../coordinator/index.ts'
 
 export interface BrokerOptions {
@@ -135,8 +141,8 @@ export interface BrokerComponents {
   readonly groups: GroupService
   readonly queues: QueueService
   readonly retries: GroupRetries
-  readonly schedules: Schedules
-  readonly transactions: Transactions
+  readonly schedules: ScheduleService
+  readonly transactions: TransactionService
   readonly archives: ArchiveService
   /** Records whether the broker shut down cleanly. Null on a standalone broker. */
   readonly cleanStop: CleanShutdownMarker | null
@@ -314,7 +320,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     keys: new RemoteIdempotencyKeys(remoteDeps),
     submit: (command) => topicCommands.submit(command),
     refusalIn: async (transaction) => {
-      return transaction === null || transaction instanceof LateTransaction
+      return transaction === null || transaction instanceof DeferredTransactionHandle
         ? null
         : transactions.join(transaction, [], [])
     },
@@ -353,13 +359,13 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     routes,
     hasLease: () => member.hasLease,
   }
-  const transactions: Transactions = new Transactions({
+  const transactions: TransactionService = new TransactionService({
     nodeId,
     ...coordinated,
     groups,
-    askOther: commands.register(TRANSACTION_PROTOCOL, (command) => transactions.ask(command)),
+    askOther: commands.register(TRANSACTION_PROTOCOL, (command) => transactions.handleLocally(command)),
     ...internal,
-    teller: new EndTeller({
+    teller: new TransactionMarkerWriter({
       clock,
       codec,
       timers,
@@ -391,10 +397,10 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     hasLease: () => member.hasLease,
   })
 
-  const schedules: Schedules = new Schedules({
+  const schedules: ScheduleService = new ScheduleService({
     ...coordinated,
     producePath,
-    askOther: commands.register(SCHEDULE_PROTOCOL, (command) => schedules.keepHere(command)),
+    askOther: commands.register(SCHEDULE_PROTOCOL, (command) => schedules.scheduleForwarded(command)),
     pipes: remoteDeps,
     meter: options.meter,
     disk,
@@ -484,7 +490,15 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   queues.start()
   schedules.start()
   transactions.start()
-  new LostEnds({ clock, codec, timers, events, routes, transactions, held: () => replicas.localPartitions() }).start()
+  new LostMarkerRepair({
+    clock,
+    codec,
+    timers,
+    events,
+    routes,
+    transactions,
+    held: () => replicas.localPartitions(),
+  }).start()
   archives.start()
   member.start()
   lifecycle.phase = 'ready'

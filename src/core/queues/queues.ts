@@ -25,8 +25,8 @@ import { type FetchPath, type FetchHost, UnreadTimeCache } from '../fetch/index.
 import { fetchOffsetBounds } from '../groups/index.ts'
 import { TopicRoute, type TopicRoutes } from '../replicas/index.ts'
 import type { ProducePath } from '../produce/index.ts'
-import type { Schedules } from '../schedules/index.ts'
-import type { Transactions } from '../transactions/index.ts'
+import type { ScheduleService } from '../schedules/index.ts'
+import type { TransactionService } from '../transactions/index.ts'
 import {
   type AppendedRange,
   type QueueDelivery,
@@ -51,8 +51,8 @@ import type { QueueCommandSender } from './peer-commands.ts'
 /** The broker services that the queue service depends on. */
 export interface QueueServiceOptions extends CoordinatorRegistryContext {
   readonly producePath: ProducePath
-  readonly transactions: Transactions
-  readonly schedules: Schedules
+  readonly transactions: TransactionService
+  readonly schedules: ScheduleService
   readonly createTopic: (name: string) => Promise<unknown>
   readonly fetchPath: FetchHost & Pick<FetchPath, 'trim'>
   readonly groups: RequiredOffsetSources

@@ -4,20 +4,25 @@
 
 import { limits, readVarint, varintBytes, varintEnd, writeVarint, type TopicId } from '../base/index.ts'
 import type { Codec } from '../ports/index.ts'
-import { type NewScheduled, ScheduledWriter, type SchedulesRefusal, type Schedules } from '../schedules/index.ts'
+import {
+  type ScheduledRecordBuffer,
+  ScheduledRecordWriter,
+  type SchedulesRefusal,
+  type ScheduleService,
+} from '../schedules/index.ts'
 import { appendedAtOf, RecordReader, type RecordSpans, ttlMsOf } from '../record/index.ts'
 import type { FetchHost } from '../fetch/index.ts'
 import { type ProducePath, ProduceSession } from '../produce/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
-import { LateTransaction, runOneShot, type Transactions } from '../transactions/index.ts'
+import { DeferredTransactionHandle, runOneShotTransaction, type TransactionService } from '../transactions/index.ts'
 import { readRecordsAtOffsets } from './record-reading.ts'
 
 export interface RecordCopierContext {
   readonly fetchPath: FetchHost
   readonly producePath: Pick<ProducePath, 'open'>
-  readonly transactions: Transactions
+  readonly transactions: TransactionService
   readonly codec: Codec
-  readonly schedules: Pick<Schedules, 'keep'>
+  readonly schedules: Pick<ScheduleService, 'keep'>
   /** Creates the destination topic on first use. */
   readonly createTopic: (name: string) => Promise<unknown>
 }
@@ -93,7 +98,7 @@ export class RecordCopier {
     const [first] = recordsIn(batches, codec)
     if (first === undefined) return { kind: 'gone' }
     const { topic, delayMs = 0 } = request.copyOf(first)
-    const transaction = new LateTransaction()
+    const transaction = new DeferredTransactionHandle()
     const session = await this.#open(topic, transaction)
     if (session === null) return RETRY_LATER
     if (!(session instanceof ProduceSession)) {
@@ -104,7 +109,7 @@ export class RecordCopier {
     const nowMs = fetchPath.nowMs()
     const copiedAtMs = request.isKept ? null : nowMs + delayMs
     const refused: RefusedCopy[] = []
-    const later = new ScheduledWriter(codec, { scheduledAt: nowMs, topicId: session.topic.id, partition: null })
+    const later = new ScheduledRecordWriter(codec, { scheduledAt: nowMs, topicId: session.topic.id, partition: null })
     const delayed = later.written
     for (const record of recordsIn(batches, codec, copiedAtMs)) {
       putHeaders(record, request.copyOf(record).headers)
@@ -118,7 +123,7 @@ export class RecordCopier {
     const isNow = session.recordCount > 0
     if (!isNow) session.abandon()
     if (!isNow && delayed.count === 0) return { kind: 'copied', result: '', refused, gone }
-    const outcome = await runOneShot(transactions, {
+    const outcome = await runOneShotTransaction(transactions, {
       sessions: isNow ? [session] : [],
       transaction,
       offsets: null,
@@ -147,7 +152,7 @@ export class RecordCopier {
   }
 
   /** Opens a produce session. Returns an error if the topic name is unusable, or null if the caller should retry. */
-  async #open(topic: string, transaction: LateTransaction): Promise<ProduceSession | ProduceRefusal | null> {
+  async #open(topic: string, transaction: DeferredTransactionHandle): Promise<ProduceSession | ProduceRefusal | null> {
     const { producePath, createTopic } = this.#context
     const session = await producePath.open({
       topic,
@@ -172,7 +177,7 @@ export class RecordCopier {
    * Schedules the delayed copies. Returns null if they are scheduled, or if an earlier attempt scheduled them and they
    * were already delivered.
    */
-  async #schedule(topicId: TopicId, delayed: NewScheduled): Promise<SchedulesRefusal | null> {
+  async #schedule(topicId: TopicId, delayed: ScheduledRecordBuffer): Promise<SchedulesRefusal | null> {
     if (delayed.count === 0) return null
     const kept = await this.#context.schedules.keep(topicId, delayed)
     return kept.kind === 'kept-scheduled' || kept.kind === 'scheduled-ended' ? null : kept

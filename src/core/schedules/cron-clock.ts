@@ -4,9 +4,9 @@
 import type { TopicId } from '../base/index.ts'
 import type { TimerHandle } from '../timers/index.ts'
 import { RecordSpans } from '../record/index.ts'
-import type { CronChanged } from './machine/records.ts'
-import type { NewScheduled } from './machine/scheduled-record-buffer.ts'
-import { readScheduled, scheduledFields, ScheduledWriter } from './machine/scheduled-record.ts'
+import type { CronScheduleRecord } from './machine/records.ts'
+import type { ScheduledRecordBuffer } from './machine/scheduled-record-buffer.ts'
+import { decodeScheduledRecord, decodeScheduledFields, ScheduledRecordWriter } from './machine/scheduled-record.ts'
 import { validateRecordForTopic } from '../produce/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
@@ -74,7 +74,7 @@ export class CronTrigger {
  */
 export async function fireCron(
   host: Pick<ScheduledDeliveryHost, 'clock' | 'codec' | 'cronTimes' | 'routes' | 'events' | 'submit'>,
-  cron: CronChanged,
+  cron: CronScheduleRecord,
   dueAt: number | null,
 ): Promise<SchedulesRefusal | ProduceRefusal | null> {
   const { clock, cronTimes, routes, events } = host
@@ -83,7 +83,7 @@ export async function fireCron(
   const stored = Uint8Array.fromBase64(cron.record)
   const topic = routes.image.topicNamed(cron.topic)
   if (topic === null) events.warn('schedule-without-topic', { schedule: name, topic: cron.topic })
-  const topicId = topic?.id ?? scheduledFields(stored).topicId
+  const topicId = topic?.id ?? decodeScheduledFields(stored).topicId
   const route = topic === null ? null : routes.dataRoute(topicId)
   if (topic !== null && route === null) return { kind: 'loading' }
   const refusal = route === null ? null : validateCronRecord(route, stored, routes.image.featureLevel)
@@ -101,7 +101,7 @@ export async function fireCron(
  */
 export function validateCronRecord(route: TopicRoute, stored: Uint8Array, featureLevel: number): ProduceRefusal | null {
   const record = new RecordSpans()
-  readScheduled(stored, record)
+  decodeScheduledRecord(stored, record)
   return validateRecordForTopic(route, record, 0, featureLevel)
 }
 
@@ -114,12 +114,12 @@ export function buildCronRecords(
   topicId: TopicId,
   times: readonly number[],
   { clock, codec }: Pick<ScheduledDeliveryHost, 'clock' | 'codec'>,
-): NewScheduled {
+): ScheduledRecordBuffer {
   const record = new RecordSpans()
-  readScheduled(stored, record)
+  decodeScheduledRecord(stored, record)
   const scheduledAt = clock.now()
   if (record.timestamp === 0) record.timestamp = scheduledAt
-  const writer = new ScheduledWriter(codec, { scheduledAt, topicId, partition: null })
+  const writer = new ScheduledRecordWriter(codec, { scheduledAt, topicId, partition: null })
   for (const deliverAt of times) writer.add(record, null, deliverAt)
   return writer.written
 }

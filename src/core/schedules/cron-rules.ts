@@ -2,7 +2,7 @@
 
 import { limits } from '../base/index.ts'
 import type { CronEvaluator } from '../ports/index.ts'
-import type { CronChanged, CronRule, MissedTimes } from './machine/records.ts'
+import type { CronScheduleRecord, CronRule, MissedOccurrencePolicy } from './machine/records.ts'
 
 /** An occurrence counts as missed if it has not fired within this time. */
 const MISSED_AFTER_MS = 60_000
@@ -33,7 +33,11 @@ export function nextCronOccurrences(times: CronEvaluator, rule: CronRule, afterM
  * Whether the stored next occurrence was computed with a clock that ran ahead and therefore skips future occurrences.
  * Differences below a minute are ignored, because each small clock correction would otherwise fire an occurrence twice.
  */
-export function skipsFutureOccurrence(times: CronEvaluator, { rule, nextAt }: CronChanged, nowMs: number): boolean {
+export function skipsFutureOccurrence(
+  times: CronEvaluator,
+  { rule, nextAt }: CronScheduleRecord,
+  nowMs: number,
+): boolean {
   const next = nextCronOccurrence(times, rule, nowMs + MISSED_AFTER_MS)
   return next !== null && (nextAt === null || next < nextAt)
 }
@@ -45,7 +49,7 @@ export function skipsFutureOccurrence(times: CronEvaluator, { rule, nextAt }: Cr
 export function dueCronOccurrences(
   times: CronEvaluator,
   rule: CronRule,
-  missed: MissedTimes,
+  missed: MissedOccurrencePolicy,
   dueAt: number | null,
   nowMs: number,
 ): { readonly due: readonly number[]; readonly nextAt: number | null } {

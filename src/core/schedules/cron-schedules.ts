@@ -4,9 +4,9 @@
 import type { TopicId } from '../base/index.ts'
 import type { Clock, Codec, CronEvaluator, Events } from '../ports/index.ts'
 import type { RecordSpans } from '../record/index.ts'
-import type { CronChanged, CronRule, MissedTimes } from './machine/records.ts'
+import type { CronScheduleRecord, CronRule, MissedOccurrencePolicy } from './machine/records.ts'
 import type { CronReply, ScheduleCommand } from './machine/commands.ts'
-import { scheduledBatch, ScheduledWriter } from './machine/scheduled-record.ts'
+import { buildScheduledRecordBatch, ScheduledRecordWriter } from './machine/scheduled-record.ts'
 import type { CoordinatorRegistry, NotCoordinatorRefusal } from '../coordinator/index.ts'
 import type { TopicRoutes } from '../replicas/index.ts'
 import type { SchedulesRefusal } from './requests.ts'
@@ -22,15 +22,15 @@ export interface CronSchedulesContext {
   readonly events: Events
   readonly routes: TopicRoutes
   readonly coordinators: CoordinatorRegistry<ScheduleCoordinator>
-  make(): Promise<SchedulesRefusal | null>
+  ensureTopic(): Promise<SchedulesRefusal | null>
 }
 
 export interface PutCronRequest {
   readonly name: string
   readonly rule: CronRule
-  readonly missed: MissedTimes
+  readonly missed: MissedOccurrencePolicy
   readonly topic: string
-  /** The template record, in the format that `ScheduledWriter` produces. */
+  /** The template record, in the format that `ScheduledRecordWriter` produces. */
   readonly record: Uint8Array
 }
 
@@ -38,7 +38,7 @@ export type CronsRefusal =
   SchedulesRefusal | ProduceRefusal | Exclude<CronReply, { kind: 'cron-put' | 'cron-changed' | 'cron-deleted' }>
 
 /** A recurring schedule with the derived fields that the API returns. */
-export interface CronScheduleView extends Omit<CronChanged, 'record'> {
+export interface CronScheduleView extends Omit<CronScheduleRecord, 'record'> {
   /** Whether the topic exists. If not, occurrences produce no record. */
   readonly hasTopic: boolean
   /** Whether the topic's current settings reject the record. */
@@ -79,12 +79,12 @@ export class CronSchedules {
 
   /** Encodes a record as the template for a schedule's occurrences. */
   encodeTemplate(topicId: TopicId, record: RecordSpans): Uint8Array {
-    const writer = new ScheduledWriter(this.#context.codec, { scheduledAt: 0, topicId, partition: null })
+    const writer = new ScheduledRecordWriter(this.#context.codec, { scheduledAt: 0, topicId, partition: null })
     writer.add(record, null, 0)
     return writer.written.parts[0].stored(0)
   }
 
-  #toView({ record, ...cron }: CronChanged): CronScheduleView {
+  #toView({ record, ...cron }: CronScheduleRecord): CronScheduleView {
     const { cronTimes, clock, codec, routes } = this.#context
     const { image } = routes
     const topic = image.topicNamed(cron.topic)
@@ -92,7 +92,7 @@ export class CronSchedules {
     const stored = Uint8Array.fromBase64(record)
     const isRefused = route !== null && validateCronRecord(route, stored, image.featureLevel) !== null
     const nextTimes = cron.isPaused ? [] : nextTimesOf(cronTimes, cron.rule, clock.now(), LISTED_OCCURRENCES)
-    return { ...cron, hasTopic: topic !== null, isRefused, nextTimes, batch: scheduledBatch(stored, codec) }
+    return { ...cron, hasTopic: topic !== null, isRefused, nextTimes, batch: buildScheduledRecordBatch(stored, codec) }
   }
 
   /** Creates or replaces a schedule. A paused schedule stays paused, and an identical definition changes nothing. */
@@ -103,13 +103,13 @@ export class CronSchedules {
     ...rest
   }: PutCronRequest): Promise<{ isNew: boolean; cron: CronScheduleView } | CronsRefusal> {
     const { clock, cronTimes } = this.#context
-    const refusal = await this.#context.make()
+    const refusal = await this.#context.ensureTopic()
     if (refusal !== null) return refusal
     for (;;) {
       const found = await this.#catchUp(name)
       if (!('cron' in found) && found.kind !== 'unknown-cron') return found
       const createdAt = clock.now()
-      const cron: CronChanged = {
+      const cron: CronScheduleRecord = {
         kind: 'cron',
         name,
         rule,
@@ -132,7 +132,7 @@ export class CronSchedules {
     return 'cron' in found ? { cron: this.#toView(found.cron) } : found
   }
 
-  async #find(name: string): Promise<{ cron: CronChanged } | CronsRefusal> {
+  async #find(name: string): Promise<{ cron: CronScheduleRecord } | CronsRefusal> {
     const settled = await this.#submit(name, { kind: 'settle' })
     if (settled.kind !== 'done') return settled as CronsRefusal
     const cron = this.#context.coordinators.localCoordinator(keyOf(name))?.machine.crons.byName.get(name)
@@ -142,7 +142,7 @@ export class CronSchedules {
   /**
    * Fires all due occurrences and then returns the schedule. They must use the old definition, whatever change follows.
    */
-  async #catchUp(name: string): Promise<{ cron: CronChanged } | CronsRefusal> {
+  async #catchUp(name: string): Promise<{ cron: CronScheduleRecord } | CronsRefusal> {
     for (;;) {
       const found = await this.#find(name)
       if (!('cron' in found)) return found

@@ -4,15 +4,15 @@ import type { TopicId } from '../base/index.ts'
 import type { ScheduleMachine } from './machine/schedule-machine.ts'
 import { CronTrigger } from './cron-clock.ts'
 import type { ScheduledDeliveryContext, ScheduledDeliveryHost } from './delivery-host.ts'
-import type { StoredRecords } from './stored-records.ts'
-import { TopicDelivery } from './topic-delivery.ts'
+import type { ScheduledRecordReader } from './stored-records.ts'
+import { ScheduledTopicDelivery } from './topic-delivery.ts'
 
 const START_RETRY_INTERVAL_MS = 100
 
 export class ScheduledDeliveries {
   readonly machine: ScheduleMachine
   readonly #host: ScheduledDeliveryHost
-  readonly #topics = new Map<TopicId, TopicDelivery>()
+  readonly #topics = new Map<TopicId, ScheduledTopicDelivery>()
   readonly #crons: CronTrigger
   #hasBegun = false
   #isBeginning = false
@@ -21,7 +21,7 @@ export class ScheduledDeliveries {
   constructor(
     context: ScheduledDeliveryContext,
     machine: ScheduleMachine,
-    stored: StoredRecords,
+    stored: ScheduledRecordReader,
     submit: ScheduledDeliveryHost['submit'],
   ) {
     this.machine = machine
@@ -83,11 +83,11 @@ export class ScheduledDeliveries {
     this.#crons.wake()
   }
 
-  #deliveryOf(topicId: TopicId): TopicDelivery | null {
+  #deliveryOf(topicId: TopicId): ScheduledTopicDelivery | null {
     const topic = this.machine.topic(topicId)
     if (topic === null) return null
     let delivery = this.#topics.get(topicId)
-    if (delivery === undefined) this.#topics.set(topicId, (delivery = new TopicDelivery(this.#host, topic)))
+    if (delivery === undefined) this.#topics.set(topicId, (delivery = new ScheduledTopicDelivery(this.#host, topic)))
     return delivery
   }
 }

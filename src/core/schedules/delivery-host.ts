@@ -9,8 +9,8 @@ import type { CoordinatorRefusal } from '../coordinator/index.ts'
 import type { AppendPipeContext } from '../remote/index.ts'
 import type { ProducePath } from '../produce/index.ts'
 import type { TopicRoutes } from '../replicas/index.ts'
-import type { ScheduleTraffic } from './schedule-metrics.ts'
-import type { StoredRecords } from './stored-records.ts'
+import type { ScheduleMetrics } from './schedule-metrics.ts'
+import type { ScheduledRecordReader } from './stored-records.ts'
 
 export interface ScheduledDeliveryContext {
   readonly clock: Clock
@@ -23,13 +23,13 @@ export interface ScheduledDeliveryContext {
   readonly producePath: Pick<ProducePath, 'appendRefusal' | 'builders'>
   /** Used to append to partitions that other brokers lead. */
   readonly pipes: AppendPipeContext
-  readonly traffic: ScheduleTraffic
+  readonly traffic: ScheduleMetrics
 }
 
 export interface ScheduledDeliveryHost extends ScheduledDeliveryContext {
   /** The most recently loaded state machine. If an append is lost, it is replaced and deliveries restart. */
   readonly machine: ScheduleMachine
-  readonly stored: StoredRecords
+  readonly stored: ScheduledRecordReader
   readonly isOver: boolean
   /** Submits a command and resolves to its reply once the result is committed. */
   submit(command: ScheduleCommand): Promise<ScheduleReply | CoordinatorRefusal>

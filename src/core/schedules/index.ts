@@ -1,10 +1,15 @@
 export type { ScheduledListCursor, PendingScheduledRecord, ScheduledRecordRef, SchedulesRefusal } from './requests.ts'
 export type { CronsRefusal, CronScheduleView } from './cron-schedules.ts'
 export type { ScheduleCommand, ScheduleReply } from './machine/commands.ts'
-export { NewScheduled, ScheduledPart } from './machine/scheduled-record-buffer.ts'
-export { type CronRule, type MissedTimes, type ScheduleRecord, scheduleRecords } from './machine/records.ts'
+export { ScheduledRecordBuffer, ScheduledRecordChunk } from './machine/scheduled-record-buffer.ts'
+export {
+  type CronRule,
+  type MissedOccurrencePolicy,
+  type ScheduleRecord,
+  scheduleRecordCodec,
+} from './machine/records.ts'
 export { ScheduleMachine } from './machine/schedule-machine.ts'
-export { readScheduled, scheduledFields, ScheduledWriter } from './machine/scheduled-record.ts'
-export { ScheduleSession } from './schedule-session.ts'
-export { Schedules } from './schedules.ts'
+export { decodeScheduledRecord, decodeScheduledFields, ScheduledRecordWriter } from './machine/scheduled-record.ts'
+export { DelayedProduceSession } from './schedule-session.ts'
+export { ScheduleService } from './schedules.ts'
 export { SCHEDULE_PROTOCOL } from './peer-commands.ts'

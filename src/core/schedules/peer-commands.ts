@@ -3,7 +3,7 @@
 import { isTopicIdField, type RemoteCoordinatorCall, type PeerProtocol } from '../coordinator/index.ts'
 import { storedFieldValidators } from '../machine/index.ts'
 import type { StoreScheduledRequest, StoreScheduledResult, SchedulesRefusal } from './requests.ts'
-import { isScheduledText } from './machine/records.ts'
+import { isValidScheduledBase64 } from './machine/records.ts'
 import { SCHEDULE_REPLIES } from './peer-replies.ts'
 
 type SchedulePeerCommand = { readonly kind: 'keep-scheduled' } & StoreScheduledRequest
@@ -14,7 +14,7 @@ export type ScheduleCommandSender = RemoteCoordinatorCall<
 >
 
 const { isWhole, orNull, listOf, objectOf } = storedFieldValidators
-const isScheduled = (value: unknown): boolean => typeof value === 'string' && isScheduledText(value)
+const isScheduled = (value: unknown): boolean => typeof value === 'string' && isValidScheduledBase64(value)
 
 export const SCHEDULE_PROTOCOL: PeerProtocol<SchedulePeerCommand> = {
   commands: {

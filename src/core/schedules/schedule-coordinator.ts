@@ -6,7 +6,7 @@ import { SCHEDULES_TOPIC } from '../cluster/index.ts'
 import type { Disk } from '../ports/index.ts'
 import type { ScheduleCommand, ScheduleReply } from './machine/commands.ts'
 import { ScheduleMachine } from './machine/schedule-machine.ts'
-import { type ScheduleRecord, scheduleRecords } from './machine/records.ts'
+import { type ScheduleRecord, scheduleRecordCodec } from './machine/records.ts'
 import {
   Coordinator,
   type CoordinatorRefusal,
@@ -16,7 +16,7 @@ import {
 import type { Replica } from '../replicas/index.ts'
 import type { ScheduledDeliveryContext } from './delivery-host.ts'
 import { ScheduledDeliveries } from './deliveries.ts'
-import { StoredRecords } from './stored-records.ts'
+import { ScheduledRecordReader } from './stored-records.ts'
 
 /** Dependencies shared by all schedule coordinators of a broker. */
 export interface ScheduleCoordinatorContext extends ScheduledDeliveryContext {
@@ -29,7 +29,7 @@ export interface ScheduleCoordinatorContext extends ScheduledDeliveryContext {
 }
 
 export class ScheduleCoordinator {
-  readonly stored: StoredRecords
+  readonly stored: ScheduledRecordReader
   readonly #context: ScheduleCoordinatorContext
   readonly #coordinator: Coordinator<ScheduleCommand, ScheduleRecord, ScheduleReply, null>
   /** The most recent state machine, which may still be loading. */
@@ -39,7 +39,11 @@ export class ScheduleCoordinator {
   constructor(replica: Replica, context: ScheduleCoordinatorContext) {
     this.#context = context
     const { clock, timers, codec, events, batchEncoder, disk, snapshotBytes, notCoordinator, hasLease } = context
-    this.stored = new StoredRecords(replica, codec, () => new Promise((resolve) => clock.yieldToEventLoop(resolve)))
+    this.stored = new ScheduledRecordReader(
+      replica,
+      codec,
+      () => new Promise((resolve) => clock.yieldToEventLoop(resolve)),
+    )
     this.#machine = new ScheduleMachine(clock.now())
     this.#coordinator = new Coordinator({
       topic: SCHEDULES_TOPIC,
@@ -51,7 +55,7 @@ export class ScheduleCoordinator {
       batchEncoder,
       hasLease,
       create: () => (this.#machine = new ScheduleMachine(clock.now())),
-      records: scheduleRecords,
+      records: scheduleRecordCodec,
       snapshots: { disk, everyBytes: snapshotBytes },
       onView: () => this.#wake(),
       onLoaded: () => this.#wake(),

@@ -2,7 +2,7 @@
 
 import type { Histogram, Meter } from '../ports/index.ts'
 
-export class ScheduleTraffic {
+export class ScheduleMetrics {
   delivered = 0
   /** Number of records discarded because their topic was deleted. */
   dropped = 0
@@ -12,7 +12,7 @@ export class ScheduleTraffic {
     this.#lateness = meter.histogram('naru_schedule_lateness_seconds')
   }
 
-  deliveredAfter(lateMs: number): void {
+  recordDelivery(lateMs: number): void {
     this.delivered++
     this.#lateness.observe(Math.max(0, lateMs) / 1_000)
   }

@@ -5,35 +5,35 @@ import { limits } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { Codec } from '../ports/index.ts'
 import { SharedHeaderMerger, type RecordSpans } from '../record/index.ts'
-import type { NewScheduled, SpareParts } from './machine/scheduled-record-buffer.ts'
-import { ScheduledWriter } from './machine/scheduled-record.ts'
+import type { ScheduledRecordBuffer, PartBufferPool } from './machine/scheduled-record-buffer.ts'
+import { ScheduledRecordWriter } from './machine/scheduled-record.ts'
 import { validateRecordForTopic, type ProduceRequest } from '../produce/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
 import type { StoreScheduledResult, SchedulesRefusal } from './requests.ts'
 
-export interface ScheduleHost {
+export interface DelayedProduceHost {
   readonly codec: Codec
-  readonly spare: SpareParts
+  readonly spare: PartBufferPool
   /** The feature level of the cluster. */
   readonly featureLevel: number
   /** Resolves to true if `timeoutMs` passes before the promise settles. */
   expired(promise: Promise<unknown>, timeoutMs: number): Promise<boolean>
-  schedule(topic: TopicImage, records: NewScheduled): Promise<StoreScheduledResult | SchedulesRefusal>
+  schedule(topic: TopicImage, records: ScheduledRecordBuffer): Promise<StoreScheduledResult | SchedulesRefusal>
 }
 
-export class ScheduleSession {
+export class DelayedProduceSession {
   readonly topic: TopicImage
   readonly created: boolean
   readonly nowMs: number
   refusal: ProduceRefusal | SchedulesRefusal | null = null
-  readonly #host: ScheduleHost
+  readonly #host: DelayedProduceHost
   readonly #route: TopicRoute
   readonly #request: ProduceRequest
-  readonly #writer: ScheduledWriter
+  readonly #writer: ScheduledRecordWriter
   readonly #sharing = new SharedHeaderMerger()
 
-  constructor(host: ScheduleHost, route: TopicRoute, request: ProduceRequest, created: boolean, nowMs: number) {
+  constructor(host: DelayedProduceHost, route: TopicRoute, request: ProduceRequest, created: boolean, nowMs: number) {
     this.#host = host
     this.#route = route
     this.#request = request
@@ -41,14 +41,14 @@ export class ScheduleSession {
     this.created = created
     this.nowMs = nowMs
     const { partition } = request
-    this.#writer = new ScheduledWriter(
+    this.#writer = new ScheduledRecordWriter(
       host.codec,
       { scheduledAt: nowMs, topicId: route.topic.id, partition },
       host.spare,
     )
   }
 
-  get records(): NewScheduled {
+  get records(): ScheduledRecordBuffer {
     return this.#writer.written
   }
 

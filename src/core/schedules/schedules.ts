@@ -7,10 +7,10 @@
 import { isBugInjected, limits, type TopicId } from '../base/index.ts'
 import { REMOTE_SCHEDULING_LEVEL, SCHEDULES_LEVEL, SCHEDULES_TOPIC, type TopicImage } from '../cluster/index.ts'
 import type { Meter } from '../ports/index.ts'
-import { addStored, scheduledBatch, scheduledFields } from './machine/scheduled-record.ts'
-import { NewScheduled, NO_DELAY, SpareParts } from './machine/scheduled-record-buffer.ts'
+import { appendEncodedScheduled, buildScheduledRecordBatch, decodeScheduledFields } from './machine/scheduled-record.ts'
+import { ScheduledRecordBuffer, NO_DELAY, PartBufferPool } from './machine/scheduled-record-buffer.ts'
 import { ScheduleMachine } from './machine/schedule-machine.ts'
-import { type ScheduleRecord, scheduleRecords } from './machine/records.ts'
+import { type ScheduleRecord, scheduleRecordCodec } from './machine/records.ts'
 import {
   CoordinatorRegistry,
   type CoordinatorRegistryContext,
@@ -31,11 +31,11 @@ import type {
 } from './requests.ts'
 import { CronSchedules } from './cron-schedules.ts'
 import { ScheduleCoordinator, type ScheduleCoordinatorContext } from './schedule-coordinator.ts'
-import { ScheduleSession } from './schedule-session.ts'
-import { ScheduleTraffic } from './schedule-metrics.ts'
+import { DelayedProduceSession } from './schedule-session.ts'
+import { ScheduleMetrics } from './schedule-metrics.ts'
 import type { ScheduleCommandSender } from './peer-commands.ts'
 
-export interface SchedulesOptions
+export interface ScheduleServiceOptions
   extends CoordinatorRegistryContext, Omit<ScheduleCoordinatorContext, 'batchEncoder' | 'notCoordinator' | 'traffic'> {
   readonly meter: Meter
   readonly producePath: ProducePath
@@ -44,21 +44,21 @@ export interface SchedulesOptions
 
 const LISTED_BYTES = limits.FETCH_BYTES_DEFAULT
 /** Number of records read at a time for a listing. It is small, because each may have the maximum record size. */
-const READ_AT_ONCE = 16
+const RECORDS_PER_LIST_READ = 16
 
-export class Schedules {
+export class ScheduleService {
   /** Delivery counters for the metrics endpoint. */
-  readonly traffic: ScheduleTraffic
-  readonly #options: SchedulesOptions
+  readonly traffic: ScheduleMetrics
+  readonly #options: ScheduleServiceOptions
   readonly crons: CronSchedules
   readonly #coordinators: CoordinatorRegistry<ScheduleCoordinator>
   readonly #followed: FollowerSnapshotter<ScheduleRecord>
-  readonly #spare = new SpareParts()
+  readonly #spare = new PartBufferPool()
 
-  constructor(options: SchedulesOptions) {
+  constructor(options: ScheduleServiceOptions) {
     const { codec, clock } = options
     this.#options = options
-    this.traffic = new ScheduleTraffic(options.meter)
+    this.traffic = new ScheduleMetrics(options.meter)
     const context: ScheduleCoordinatorContext = {
       ...options,
       traffic: this.traffic,
@@ -74,9 +74,13 @@ export class Schedules {
       ...context,
       followed: () => this.#coordinators.followed(),
       create: () => new ScheduleMachine(clock.now()),
-      records: scheduleRecords,
+      records: scheduleRecordCodec,
     })
-    this.crons = new CronSchedules({ ...options, coordinators: this.#coordinators, make: () => this.make() })
+    this.crons = new CronSchedules({
+      ...options,
+      coordinators: this.#coordinators,
+      ensureTopic: () => this.ensureTopic(),
+    })
   }
 
   /** Starts loading and delivering the scheduled records of the `__schedules` partitions that this broker leads. */
@@ -100,7 +104,7 @@ export class Schedules {
   }
 
   /** Creates `__schedules` if it does not exist. Resolves to null on success. */
-  async make(): Promise<SchedulesRefusal | null> {
+  async ensureTopic(): Promise<SchedulesRefusal | null> {
     const { featureLevel } = this.#options.routes.image
     if (featureLevel < SCHEDULES_LEVEL) return { kind: 'schedules-need-upgrade', featureLevel, needed: SCHEDULES_LEVEL }
     return this.#coordinators.ensureTopic()
@@ -109,13 +113,13 @@ export class Schedules {
   /**
    * Starts a produce request with delayed records on any broker. The topic is auto-created as for an ordinary produce.
    */
-  async open(request: ProduceRequest): Promise<ScheduleSession | ProduceRefusal | SchedulesRefusal> {
+  async open(request: ProduceRequest): Promise<DelayedProduceSession | ProduceRefusal | SchedulesRefusal> {
     const { producePath, routes, clock, codec } = this.#options
     const opened = await producePath.open(request)
     if (!(opened instanceof ProduceSession)) return opened
     opened.abandon()
     const { topic, created } = opened
-    const refusal = await this.make()
+    const refusal = await this.ensureTopic()
     if (refusal !== null) return refusal
     const route = routes.dataRoute(topic.id)
     if (route === null) return { kind: 'loading' }
@@ -130,16 +134,16 @@ export class Schedules {
       spare: this.#spare,
       featureLevel: routes.image.featureLevel,
       expired: (promise: Promise<unknown>, timeoutMs: number) => producePath.timesOut(promise, timeoutMs),
-      schedule: ({ id }: TopicImage, records: NewScheduled) => this.keep(id, records),
+      schedule: ({ id }: TopicImage, records: ScheduledRecordBuffer) => this.keep(id, records),
     }
-    return new ScheduleSession(host, route, request, created, clock.now())
+    return new DelayedProduceSession(host, route, request, created, clock.now())
   }
 
   /**
    * Returns a `not-coordinator` error if another broker coordinates the topic's scheduled records. Returns null if this
    * broker does, or if `__schedules` does not exist yet.
    */
-  elsewhere(topicId: TopicId): NotCoordinatorRefusal | null {
+  remoteCoordinator(topicId: TopicId): NotCoordinatorRefusal | null {
     return this.#coordinators.remoteCoordinator(topicId)
   }
 
@@ -147,32 +151,38 @@ export class Schedules {
    * Stores the delayed records at the topic's schedule coordinator, which may be another broker. All are stored or
    * none. Resolves when they are committed.
    */
-  async keep(topicId: TopicId, records: NewScheduled): Promise<StoreScheduledResult | SchedulesRefusal> {
-    const refusal = await this.make()
+  async keep(topicId: TopicId, records: ScheduledRecordBuffer): Promise<StoreScheduledResult | SchedulesRefusal> {
+    const refusal = await this.ensureTopic()
     if (refusal !== null) return refusal
-    const elsewhere = this.elsewhere(topicId)
-    if (elsewhere === null) return this.#keep(topicId, records)
+    const remoteCoordinator = this.remoteCoordinator(topicId)
+    if (remoteCoordinator === null) return this.#scheduleLocally(topicId, records)
     const { askOther, routes } = this.#options
-    if (routes.image.featureLevel < REMOTE_SCHEDULING_LEVEL) return elsewhere
+    if (routes.image.featureLevel < REMOTE_SCHEDULING_LEVEL) return remoteCoordinator
     const sent = records.parts.flatMap((part) =>
       part.delays.map((delayMs, i) => {
         return { record: part.stored(i).toBase64(), delayMs: delayMs === NO_DELAY ? null : delayMs }
       }),
     )
-    return askOther(elsewhere, { kind: 'keep-scheduled', topicId, records: sent })
+    return askOther(remoteCoordinator, { kind: 'keep-scheduled', topicId, records: sent })
   }
 
   /** Stores delayed records that another broker has forwarded. */
-  async keepHere({ topicId, records }: StoreScheduledRequest): Promise<StoreScheduledResult | SchedulesRefusal> {
+  async scheduleForwarded({
+    topicId,
+    records,
+  }: StoreScheduledRequest): Promise<StoreScheduledResult | SchedulesRefusal> {
     const nowMs = this.#options.clock.now()
-    const kept = new NewScheduled()
+    const kept = new ScheduledRecordBuffer()
     for (const { record, delayMs } of records) {
-      addStored(kept, Uint8Array.fromBase64(record), delayMs === null ? null : nowMs + delayMs)
+      appendEncodedScheduled(kept, Uint8Array.fromBase64(record), delayMs === null ? null : nowMs + delayMs)
     }
-    return this.elsewhere(topicId) ?? this.#keep(topicId, kept)
+    return this.remoteCoordinator(topicId) ?? this.#scheduleLocally(topicId, kept)
   }
 
-  async #keep(topicId: TopicId, { parts }: NewScheduled): Promise<StoreScheduledResult | SchedulesRefusal> {
+  async #scheduleLocally(
+    topicId: TopicId,
+    { parts }: ScheduledRecordBuffer,
+  ): Promise<StoreScheduledResult | SchedulesRefusal> {
     const coordinator = await this.#coordinators.of(topicId, true)
     if (!(coordinator instanceof ScheduleCoordinator)) return coordinator ?? { kind: 'coordinator-loading' }
     const requestIds = parts.length === 1 ? [] : parts.flatMap(({ ids }) => ids.filter((id) => id !== null))
@@ -202,20 +212,20 @@ export class Schedules {
     const settled = await coordinator.submit({ kind: 'settle' })
     if (settled.kind !== 'done') return settled as SchedulesRefusal
     const { machine } = coordinator
-    const place = 'id' in name ? machine.placeOf(topicId, name.id) : name.place
+    const place = 'id' in name ? machine.positionOfId(topicId, name.id) : name.place
     if (place === undefined) return { kind: 'unknown-scheduled' }
     const id = 'id' in name ? name.id : null
     const isBoundToo = NARU_PLANTS && isBugInjected('cancel-bound') && machine.isBound(place)
     const isWaiting = machine.isWaiting(place) || isBoundToo
-    const ended = machine.endOf(place)
+    const ended = machine.outcomeAt(place)
     if (ended !== null && ended.topicId === topicId) return { kind: 'scheduled-ended', id, ended }
-    const values = await this.#storedAt(coordinator, [place])
+    const values = await this.#readCommitted(coordinator, [place])
     if ('kind' in values) return values
     const [value] = values
     if (value === null) return { kind: 'unknown-scheduled' }
-    const fields = scheduledFields(value)
+    const fields = decodeScheduledFields(value)
     if (fields.topicId !== topicId || (id === null && fields.id !== null)) return { kind: 'unknown-scheduled' }
-    return isWaiting ? this.#found(place, value) : { kind: 'scheduled-ended', id, ended: null }
+    return isWaiting ? this.#toPendingRecord(place, value) : { kind: 'scheduled-ended', id, ended: null }
   }
 
   /** Cancels a scheduled record, which is then never delivered. The call is idempotent. */
@@ -238,7 +248,7 @@ export class Schedules {
    * Reads records in their stored format. Waits for them to commit first, because the state machine may be ahead of the
    * readable log.
    */
-  async #storedAt(
+  async #readCommitted(
     coordinator: ScheduleCoordinator,
     places: readonly number[],
   ): Promise<(Uint8Array | null)[] | SchedulesRefusal> {
@@ -269,15 +279,15 @@ export class Schedules {
     const listed = waiting.slice(0, limit)
     const scheduled: PendingScheduledRecord[] = []
     let bytes = 0
-    for (let at = 0; at < listed.length; at += READ_AT_ONCE) {
-      const some = listed.slice(at, at + READ_AT_ONCE).map(({ place }) => place)
-      const values = await this.#storedAt(coordinator, some)
+    for (let at = 0; at < listed.length; at += RECORDS_PER_LIST_READ) {
+      const some = listed.slice(at, at + RECORDS_PER_LIST_READ).map(({ place }) => place)
+      const values = await this.#readCommitted(coordinator, some)
       if ('kind' in values) return values
       for (const [i, value] of values.entries()) {
         if (value === null) continue
         bytes += value.length
         if (bytes > LISTED_BYTES && scheduled.length > 0) return { scheduled, after: listed[at + i - 1] }
-        scheduled.push(this.#found(some[i], value))
+        scheduled.push(this.#toPendingRecord(some[i], value))
       }
     }
     return { scheduled, after: waiting.length > limit ? listed.at(-1)! : null }
@@ -292,11 +302,11 @@ export class Schedules {
   ): Promise<readonly ScheduledListCursor[]> {
     let waiting: ScheduledListCursor[] = []
     const sort = (): void => {
-      waiting = waiting.sort(inOrder).slice(0, limit)
+      waiting = waiting.sort(compareByDueTime).slice(0, limit)
     }
-    const steps = machine.topic(topicId)?.due.steps(after?.dueMs ?? 0, untilMs, limit, (dueMs, place) => {
+    const steps = machine.topic(topicId)?.due.scanRange(after?.dueMs ?? 0, untilMs, limit, (dueMs, place) => {
       const one = { dueMs, place }
-      if (!machine.isWaiting(place) || (after !== null && inOrder(one, after) <= 0)) return false
+      if (!machine.isWaiting(place) || (after !== null && compareByDueTime(one, after) <= 0)) return false
       waiting.push(one)
       if (waiting.length >= limit * 2 + 1_000) sort()
       return true
@@ -306,8 +316,8 @@ export class Schedules {
     return waiting
   }
 
-  #found(place: number, value: Uint8Array): PendingScheduledRecord {
-    return { ...scheduledFields(value), place, batch: scheduledBatch(value, this.#options.codec) }
+  #toPendingRecord(place: number, value: Uint8Array): PendingScheduledRecord {
+    return { ...decodeScheduledFields(value), place, batch: buildScheduledRecordBatch(value, this.#options.codec) }
   }
 
   /** Number of records that are due but not delivered. It stays high only while a partition rejects appends. */
@@ -325,6 +335,6 @@ export class Schedules {
   }
 }
 
-function inOrder(a: ScheduledListCursor, b: ScheduledListCursor): number {
+function compareByDueTime(a: ScheduledListCursor, b: ScheduledListCursor): number {
   return a.dueMs - b.dueMs || a.place - b.place
 }

@@ -3,14 +3,14 @@
 import type { Lent } from '../base/index.ts'
 import { type Codec, DiskError } from '../ports/index.ts'
 import { RecordReader } from '../record/index.ts'
-import { isScheduled } from './machine/scheduled-record.ts'
+import { isScheduledRecordValue } from './machine/scheduled-record.ts'
 import type { Replica } from '../replicas/index.ts'
 
 /** Number of reads between yields to the event loop, which take about two milliseconds. */
-const READS_PER_TURN = 50
-const AT_ONCE = 64
+const READS_PER_YIELD = 50
+const CONCURRENT_READS_MAX = 64
 
-export class StoredRecords {
+export class ScheduledRecordReader {
   readonly #replica: Replica
   readonly #codec: Codec
   readonly #yieldToEventLoop: () => Promise<void>
@@ -32,47 +32,47 @@ export class StoredRecords {
    * Records that are due together are usually scattered, so batches are read in log order. Several reads run
    * concurrently, because after a restart or compaction each goes to the disk.
    */
-  async read(places: readonly number[]): Promise<(Uint8Array | null)[]> {
-    const sorted = places.toSorted((a, b) => a - b)
-    const length = Math.ceil(sorted.length / AT_ONCE)
+  async read(positions: readonly number[]): Promise<(Uint8Array | null)[]> {
+    const sorted = positions.toSorted((a, b) => a - b)
+    const length = Math.ceil(sorted.length / CONCURRENT_READS_MAX)
     const parts: number[][] = []
     for (let from = 0; from < sorted.length; from += length) parts.push(sorted.slice(from, from + length))
     const values = (await Promise.all(parts.map((part) => this.#readInOrder(part)))).flat()
-    const byPlace = new Map(sorted.map((place, i) => [place, values[i]]))
-    return places.map((place) => byPlace.get(place)!)
+    const byPlace = new Map(sorted.map((position, i) => [position, values[i]]))
+    return positions.map((position) => byPlace.get(position)!)
   }
 
-  async #readInOrder(places: readonly number[]): Promise<(Uint8Array | null)[]> {
+  async #readInOrder(positions: readonly number[]): Promise<(Uint8Array | null)[]> {
     const values: (Uint8Array | null)[] = []
-    const use = (batch: Lent<Uint8Array>): undefined => this.#take(batch, places, values)
-    for (let reads = 1; values.length < places.length; reads++) {
+    const use = (batch: Lent<Uint8Array>): undefined => this.#take(batch, positions, values)
+    for (let reads = 1; values.length < positions.length; reads++) {
       const before = values.length
       try {
-        const lending = this.#replica.lend(places[before], 1, use, true)
+        const lending = this.#replica.lend(positions[before], 1, use, true)
         if (lending instanceof Promise) await lending
       } catch (error) {
         if (!(error instanceof DiskError)) throw error
       }
       if (values.length === before) values.push(null)
-      if (reads % READS_PER_TURN === 0) await this.#yieldToEventLoop()
+      if (reads % READS_PER_YIELD === 0) await this.#yieldToEventLoop()
     }
     return values
   }
 
   /** Copies the next requested records from this batch, for as long as their positions ascend within it. */
-  #take(batch: Uint8Array, places: readonly number[], values: (Uint8Array | null)[]): undefined {
+  #take(batch: Uint8Array, positions: readonly number[], values: (Uint8Array | null)[]): undefined {
     const reader = this.#reader
     if (!reader.open(batch, 0, this.#codec)) return
-    for (let place = places[values.length]; ;) {
-      reader.skipTo(place)
+    for (let position = positions[values.length]; ;) {
+      reader.skipTo(position)
       const record = reader.next()
       if (record === null) return
       const value = record.value.subarray(record.valueStart, record.valueEnd)
-      const isThere = record.offset === place && isScheduled(value)
-      values.push(isThere ? value.slice() : null)
-      const next = places[values.length]
-      if (!isThere || next === undefined || next <= place) return
-      place = next
+      const exists = record.offset === position && isScheduledRecordValue(value)
+      values.push(exists ? value.slice() : null)
+      const next = positions[values.length]
+      if (!exists || next === undefined || next <= position) return
+      position = next
     }
   }
 }

@@ -9,8 +9,13 @@
 
 import { Deque, isBugInjected, limits } from '../base/index.ts'
 import { RecordSpans } from '../record/index.ts'
-import { readScheduled, scheduledFields, scheduledTags, scheduledTtlMs } from './machine/scheduled-record.ts'
-import type { TargetChanged, TargetName } from './machine/records.ts'
+import {
+  decodeScheduledRecord,
+  decodeScheduledFields,
+  scheduledTags,
+  scheduledTtlMs,
+} from './machine/scheduled-record.ts'
+import type { DeliveryTargetRecord, DeliveryTargetId } from './machine/records.ts'
 import type { PartitionWriter, PartitionAppendResult } from '../contracts/index.ts'
 import { AppendPipe } from '../remote/index.ts'
 import { awaitCommittedAppend } from '../produce/index.ts'
@@ -22,10 +27,10 @@ import type { ScheduledDeliveryHost } from './delivery-host.ts'
 const BATCH_RECORDS = 1_000
 const BATCH_BYTES = limits.BATCH_BYTES_MAX / 4
 /** Initial backoff after a failure. It doubles with each consecutive failure. */
-const AGAIN_MS_MIN = 20
-const AGAIN_MS_MAX = 1_000
+const BACKOFF_MS_MIN = 20
+const BACKOFF_MS_MAX = 1_000
 
-export interface TargetListener {
+export interface PartitionDeliveryListener {
   /** Called when the target can accept more records. */
   drained(): void
   /** Called with the undelivered positions when the partition no longer accepts records. */
@@ -34,21 +39,21 @@ export interface TargetListener {
 
 type Reply = Awaited<ReturnType<ScheduledDeliveryHost['submit']>>
 
-export class TargetDelivery {
+export class ScheduledPartitionDelivery {
   readonly #host: ScheduledDeliveryHost
-  readonly #name: TargetName
-  readonly #listener: TargetListener
+  readonly #name: DeliveryTargetId
+  readonly #listener: PartitionDeliveryListener
   /** Positions of the due records that are not bound yet, in delivery order. */
   readonly #queue = new Deque<number>()
   /** Cached record data by position. It is cleared while the partition is stuck. */
   readonly #values = new Map<number, Uint8Array>()
   readonly #record = new RecordSpans()
   /** The batch that was most recently marked as delivered. */
-  #marked: TargetChanged | null = null
+  #marked: DeliveryTargetRecord | null = null
   #isRunning = false
   #failures = 0
 
-  constructor(host: ScheduledDeliveryHost, name: TargetName, listener: TargetListener) {
+  constructor(host: ScheduledDeliveryHost, name: DeliveryTargetId, listener: PartitionDeliveryListener) {
     this.#host = host
     this.#name = name
     this.#listener = listener
@@ -91,29 +96,29 @@ export class TargetDelivery {
         return
       }
       if (target === 'again') {
-        await this.#failed()
+        await this.#backOff()
         continue
       }
       // The batch is still bound, so its confirmation was rejected. Back off before resending it.
-      if (this.#isMarked(target)) await this.#failed()
-      const batch = await this.#batchOf(target)
+      if (this.#isMarked(target)) await this.#backOff()
+      const batch = await this.#buildBatch(target)
       if (batch === null) {
-        await this.#failed()
+        await this.#backOff()
         continue
       }
-      const fate = await this.#append(target, batch)
-      if (fate.kind === 'kept') this.#mark(target, fate.baseOffset)
-      else if (fate.kind === 'forgotten') await this.#renumber()
-      else if (fate.kind === 'retired') await this.#retire(target)
-      else if (fate.kind === 'gone') return
-      else await this.#failed()
+      const outcome = await this.#append(target, batch)
+      if (outcome.kind === 'kept') this.#mark(target, outcome.baseOffset)
+      else if (outcome.kind === 'forgotten') await this.#renumber()
+      else if (outcome.kind === 'retired') await this.#retire(target)
+      else if (outcome.kind === 'gone') return
+      else await this.#backOff()
     }
   }
 
   // --- bind ----------------------------------------------------------------------------------------------------------
 
   /** Binds the next batch. Returns `nothing` if all records are delivered, or `again` if it must be retried. */
-  async #bind(): Promise<TargetChanged | 'nothing' | 'again'> {
+  async #bind(): Promise<DeliveryTargetRecord | 'nothing' | 'again'> {
     const host = this.#host
     let freshProducerId: number | null = null
     for (;;) {
@@ -197,7 +202,7 @@ export class TargetDelivery {
    * Builds the batch for a binding, which is identical on every broker. Returns null if a record is currently
    * unreadable.
    */
-  async #batchOf({ places, producerId, producerEpoch, sequence }: TargetChanged): Promise<Uint8Array | null> {
+  async #buildBatch({ places, producerId, producerEpoch, sequence }: DeliveryTargetRecord): Promise<Uint8Array | null> {
     const { producePath, events } = this.#host
     await this.#load(places)
     const unread = places.find((place) => !this.#values.has(place))
@@ -209,7 +214,7 @@ export class TargetDelivery {
     const builder = builders.take()
     try {
       for (const place of places) {
-        readScheduled(this.#values.get(place)!, this.#record)
+        decodeScheduledRecord(this.#values.get(place)!, this.#record)
         if (builder.add(this.#record, 0)) continue
         // An earlier version bound this record and may already have sent the batch without it.
         events.error('delivery-failed', { topicId: this.#name.topicId, why: `record ${place} did not fit its batch` })
@@ -221,13 +226,13 @@ export class TargetDelivery {
     }
   }
 
-  async #append({ sequence }: TargetChanged, batch: Uint8Array): Promise<ScheduledBatchOutcome> {
+  async #append({ sequence }: DeliveryTargetRecord, batch: Uint8Array): Promise<ScheduledBatchOutcome> {
     const { routes } = this.#host
     const { topicId, partition } = this.#name
     if (routes.image.isDeleted(topicId)) return { kind: 'gone' }
     const route = routes.dataRoute(topicId)
     if (route === null) return { kind: 'unknown' }
-    const place = this.#placeIn(route)
+    const place = this.#openWriter(route)
     const refusal = route.acksRefusal('all', partition) ?? this.#host.producePath.appendRefusal(place)
     try {
       const offered: PartitionAppendResult =
@@ -238,7 +243,7 @@ export class TargetDelivery {
     }
   }
 
-  #placeIn(route: TopicRoute): PartitionWriter {
+  #openWriter(route: TopicRoute): PartitionWriter {
     const { partition } = this.#name
     return (
       route.replica(partition) ??
@@ -252,14 +257,14 @@ export class TargetDelivery {
    * Records the delivery without waiting for the commit. If the command fails, the batch stays bound and is resent as a
    * harmless duplicate. The next binding follows it in the log.
    */
-  #mark(target: TargetChanged, baseOffset: number | null): void {
+  #mark(target: DeliveryTargetRecord, baseOffset: number | null): void {
     const { places, producerEpoch, sequence } = target
     const { clock, traffic } = this.#host
     const nowMs = clock.now()
     const isFirst = !this.#isMarked(target)
     const ids = places.map((place) => {
-      const { id, deliverAt } = scheduledFields(this.#values.get(place)!)
-      if (isFirst) traffic.deliveredAfter(nowMs - deliverAt)
+      const { id, deliverAt } = decodeScheduledFields(this.#values.get(place)!)
+      if (isFirst) traffic.recordDelivery(nowMs - deliverAt)
       this.#values.delete(place)
       return id
     })
@@ -268,19 +273,19 @@ export class TargetDelivery {
     void this.#host.submit({ kind: 'handed-over', ...this.#name, producerEpoch, sequence, ids, baseOffset })
   }
 
-  #isMarked({ producerEpoch, sequence }: TargetChanged): boolean {
+  #isMarked({ producerEpoch, sequence }: DeliveryTargetRecord): boolean {
     return this.#marked?.producerEpoch === producerEpoch && this.#marked.sequence === sequence
   }
 
   // --- failures ------------------------------------------------------------------------------------------------------
 
-  async #failed(): Promise<void> {
+  async #backOff(): Promise<void> {
     this.#failures++
     if (this.isStuck) {
       this.#values.clear()
       this.#listener.drained()
     }
-    await this.#host.wait(Math.min(AGAIN_MS_MIN * 2 ** (this.#failures - 1), AGAIN_MS_MAX))
+    await this.#host.wait(Math.min(BACKOFF_MS_MIN * 2 ** (this.#failures - 1), BACKOFF_MS_MAX))
   }
 
   /**
@@ -289,22 +294,22 @@ export class TargetDelivery {
    */
   async #renumber(): Promise<void> {
     const reply = await this.#host.submit({ kind: 'renumber', ...this.#name })
-    if (reply.kind !== 'handing-over') await this.#failed()
+    if (reply.kind !== 'handing-over') await this.#backOff()
   }
 
   /**
    * Returns the records to be routed to another partition. It then backs off, because they are routed here again until
    * this broker also learns of the retirement.
    */
-  async #retire({ places }: TargetChanged): Promise<void> {
+  async #retire({ places }: DeliveryTargetRecord): Promise<void> {
     const host = this.#host
     while (!host.isOver) {
       const reply = await host.submit({ kind: 'take-back', ...this.#name })
       if (reply.kind === 'done') break
-      await this.#failed()
+      await this.#backOff()
     }
     this.#listener.retired([...places, ...this.takeAll()])
-    await this.#failed()
+    await this.#backOff()
   }
 
   /** Empties the queue and returns its positions, so that the records can be rerouted or dropped. */

@@ -3,31 +3,31 @@
 
 import type { TimerHandle, Expirable } from '../timers/index.ts'
 import { RecordSpans, slotOfKey } from '../record/index.ts'
-import { readScheduled, scheduledFields } from './machine/scheduled-record.ts'
+import { decodeScheduledRecord, decodeScheduledFields } from './machine/scheduled-record.ts'
 import type { TopicSchedule } from './machine/topic-schedule.ts'
 import type { TopicRoute } from '../replicas/index.ts'
 import type { ScheduledDeliveryHost } from './delivery-host.ts'
-import { TargetDelivery, type TargetListener } from './target-delivery.ts'
+import { ScheduledPartitionDelivery, type PartitionDeliveryListener } from './target-delivery.ts'
 
 /** Maximum number of records taken from the timing wheel at a time. */
-const DUE_AT_ONCE = 1_000
+const DUE_RECORDS_PER_STEP = 1_000
 /**
  * Maximum number of records queued for healthy partitions, because millions may be due after downtime. The rest stay on
  * the wheel.
  */
 const QUEUED_MAX = 5_000
-const AGAIN_MS = 100
+const RETRY_INTERVAL_MS = 100
 /** Delay before an unreadable record is retried. Other records do not wait for it. */
-const UNREADABLE_MS = 30_000
-const STALE_MIN = 100_000
+const UNREADABLE_RETRY_DELAY_MS = 30_000
+const STALE_ENTRIES_SWEEP_MIN = 100_000
 /** Maximum interval between checks of the wall clock, which may jump. */
-const LOOK_MS = 10_000
+const CLOCK_CHECK_INTERVAL_MS = 10_000
 
-export class TopicDelivery implements Expirable, TargetListener {
+export class ScheduledTopicDelivery implements Expirable, PartitionDeliveryListener {
   readonly #host: ScheduledDeliveryHost
   readonly #topic: TopicSchedule
   /** The delivery of each target partition. */
-  readonly #targets = new Map<number, TargetDelivery>()
+  readonly #targets = new Map<number, ScheduledPartitionDelivery>()
   /** Positions taken from the wheel that could not be routed because the topic was deleted. */
   readonly #unrouted: number[] = []
   readonly #record = new RecordSpans()
@@ -35,7 +35,7 @@ export class TopicDelivery implements Expirable, TargetListener {
   #isRunning = false
   #isWoken = false
   /** Round-robin counter that spreads batches of records without a key over the partitions. */
-  #turn = 0
+  #roundRobin = 0
 
   constructor(host: ScheduledDeliveryHost, topic: TopicSchedule) {
     this.#host = host
@@ -90,7 +90,7 @@ export class TopicDelivery implements Expirable, TargetListener {
   async #takeDue(): Promise<void> {
     const { clock, machine } = this.#host
     while (this.#queuedCount < QUEUED_MAX && !this.#host.isOver) {
-      const { places, isMore } = this.#topic.due.take(clock.now(), DUE_AT_ONCE)
+      const { places, isMore } = this.#topic.due.take(clock.now(), DUE_RECORDS_PER_STEP)
       const waiting = places.filter((place) => machine.isWaiting(place))
       if (waiting.length > 0) await this.#deliver(waiting)
       if (!isMore) return
@@ -104,7 +104,7 @@ export class TopicDelivery implements Expirable, TargetListener {
    */
   async #sweep(): Promise<void> {
     const topic = this.#topic
-    if (topic.staleCount < STALE_MIN || topic.staleCount < topic.due.count / 2) return
+    if (topic.staleCount < STALE_ENTRIES_SWEEP_MIN || topic.staleCount < topic.due.count / 2) return
     topic.staleCount = 0
     for (const _ of topic.due.sweep()) await this.#host.wait(0)
   }
@@ -129,7 +129,7 @@ export class TopicDelivery implements Expirable, TargetListener {
     const { nextMs } = this.#topic.due
     // No timer is needed, because new records or a drained partition wake this delivery.
     if (nextMs === Number.POSITIVE_INFINITY || this.#queuedCount >= QUEUED_MAX) return
-    const afterMs = Math.min(Math.max(0, nextMs - clock.now()), LOOK_MS)
+    const afterMs = Math.min(Math.max(0, nextMs - clock.now()), CLOCK_CHECK_INTERVAL_MS)
     this.#timer = timers.at(timers.nowMs() + afterMs, this)
   }
 
@@ -141,7 +141,7 @@ export class TopicDelivery implements Expirable, TargetListener {
     const isRecent = (place: number): boolean => place >= host.stored.committedEnd
     while (places.some(isRecent) && (await host.submit({ kind: 'settle' })).kind !== 'done') {
       if (host.isOver) return
-      await host.wait(AGAIN_MS)
+      await host.wait(RETRY_INTERVAL_MS)
     }
     const values = await host.stored.read(places)
     const route = await this.#route()
@@ -150,12 +150,12 @@ export class TopicDelivery implements Expirable, TargetListener {
       this.#isWoken = true
       return
     }
-    const sticky = route.active[this.#turn++ % route.active.length]
-    const used = new Set<TargetDelivery>()
+    const sticky = route.active[this.#roundRobin++ % route.active.length]
+    const used = new Set<ScheduledPartitionDelivery>()
     for (const [i, value] of values.entries()) {
       if (value === null) {
         host.events.error('scheduled-unreadable', { topicId: this.#topic.topicId, place: places[i] })
-        this.#topic.due.add(host.clock.now() + UNREADABLE_MS, places[i])
+        this.#topic.due.add(host.clock.now() + UNREADABLE_RETRY_DELAY_MS, places[i])
         continue
       }
       const target = this.#target(this.#partitionOf(value, route, sticky))
@@ -172,24 +172,24 @@ export class TopicDelivery implements Expirable, TargetListener {
     while (!host.isOver && !host.routes.image.isDeleted(topicId)) {
       const route = host.routes.dataRoute(topicId)
       if (route !== null && route.active.length > 0) return route
-      await host.wait(AGAIN_MS)
+      await host.wait(RETRY_INTERVAL_MS)
     }
     return null
   }
 
   #partitionOf(value: Uint8Array, { active, slots }: TopicRoute, sticky: number): number {
-    const { partition } = scheduledFields(value)
+    const { partition } = decodeScheduledFields(value)
     if (partition !== null && active.includes(partition)) return partition
     if (active.length === 1) return active[0]
-    readScheduled(value, this.#record)
+    decodeScheduledRecord(value, this.#record)
     const { key, keyStart, keyEnd } = this.#record
     return keyStart < 0 ? sticky : slots.partitionOf(slotOfKey(key, keyStart, keyEnd))
   }
 
-  #target(partition: number): TargetDelivery {
+  #target(partition: number): ScheduledPartitionDelivery {
     let target = this.#targets.get(partition)
     if (target === undefined) {
-      target = new TargetDelivery(this.#host, { topicId: this.#topic.topicId, partition }, this)
+      target = new ScheduledPartitionDelivery(this.#host, { topicId: this.#topic.topicId, partition }, this)
       this.#targets.set(partition, target)
     }
     return target
@@ -211,18 +211,18 @@ export class TopicDelivery implements Expirable, TargetListener {
     await drop([...bound, ...this.#unrouted])
     for (const target of this.#targets.values()) await drop(target.takeAll())
     for (let isMore = true; isMore && !host.isOver;) {
-      const due = topic.due.take(Number.MAX_SAFE_INTEGER, DUE_AT_ONCE)
+      const due = topic.due.take(Number.MAX_SAFE_INTEGER, DUE_RECORDS_PER_STEP)
       await drop(due.places)
       isMore = due.isMore
     }
-    if (!host.isOver) host.machine.leave(topic)
+    if (!host.isOver) host.machine.removeTopic(topic)
   }
 
   async #untilDone(command: Parameters<ScheduledDeliveryHost['submit']>[0]): Promise<void> {
     while (!this.#host.isOver) {
       const reply = await this.#host.submit(command)
       if (reply.kind === 'done') return
-      await this.#host.wait(AGAIN_MS)
+      await this.#host.wait(RETRY_INTERVAL_MS)
     }
   }
 }

@@ -9,18 +9,18 @@ import type { Timers } from '../timers/index.ts'
 import type { OpenTransaction } from '../partition/index.ts'
 import type { Clock, Codec, Events } from '../ports/index.ts'
 import { createTransactionMarker } from '../record/index.ts'
-import { isComplete } from './machine/transaction-machine.ts'
+import { isTransactionComplete } from './machine/transaction-machine.ts'
 import { awaitCommittedAppend } from '../produce/index.ts'
 import type { LocalPartition, Replica, TopicRoutes } from '../replicas/index.ts'
-import type { Transactions } from './transactions.ts'
+import type { TransactionService } from './transactions.ts'
 
-export interface LostEndsContext {
+export interface LostMarkerRepairContext {
   readonly clock: Clock
   readonly codec: Codec
   readonly timers: Timers
   readonly events: Events
   readonly routes: Pick<TopicRoutes, 'image'>
-  readonly transactions: Pick<Transactions, 'describe'>
+  readonly transactions: Pick<TransactionService, 'describe'>
   held(): Iterable<LocalPartition>
 }
 
@@ -28,29 +28,29 @@ export interface LostEndsContext {
  * Interval between checks. A transaction is queried if it is open at two consecutive checks, which exceeds most
  * transaction timeouts.
  */
-const LOOK_MS = 60_000
+const CHECK_INTERVAL_MS = 60_000
 
 /**
  * The outcome of a transaction. `open` means that it is not complete, and `not-known` that the coordinators are
  * unavailable.
  */
-type Fate = 'committed' | 'aborted' | 'open' | 'not-known'
+type TransactionOutcome = 'committed' | 'aborted' | 'open' | 'not-known'
 
-export class LostEnds {
-  readonly #context: LostEndsContext
+export class LostMarkerRepair {
+  readonly #context: LostMarkerRepairContext
   /** The transactions that were open at the previous check. */
   #open = new Set<string>()
 
-  constructor(context: LostEndsContext) {
+  constructor(context: LostMarkerRepairContext) {
     this.#context = context
   }
 
   start(): void {
     const { timers } = this.#context
-    timers.at(timers.nowMs() + LOOK_MS, { expire: () => void this.#look().finally(() => this.start()) })
+    timers.at(timers.nowMs() + CHECK_INTERVAL_MS, { expire: () => void this.#check().finally(() => this.start()) })
   }
 
-  async #look(): Promise<void> {
+  async #check(): Promise<void> {
     const open = new Set<string>()
     const old: { readonly replica: Replica; readonly transaction: OpenTransaction }[] = []
     await forEachTimeSliced(this.#context.clock, this.#context.held(), ({ replica, live }) => {
@@ -62,11 +62,11 @@ export class LostEnds {
       }
     })
     this.#open = open
-    for (const { replica, transaction } of old) await this.#endLost(replica, transaction)
+    for (const { replica, transaction } of old) await this.#repairMarker(replica, transaction)
   }
 
-  async #endLost(replica: Replica, transaction: OpenTransaction): Promise<void> {
-    const fate = await this.#fateOf(transaction)
+  async #repairMarker(replica: Replica, transaction: OpenTransaction): Promise<void> {
+    const fate = await this.#queryOutcome(transaction)
     if (fate === 'open' || fate === 'not-known') return
     const { codec, clock, events } = this.#context
     const { producerId, producerEpoch } = transaction
@@ -77,12 +77,12 @@ export class LostEnds {
   }
 
   /** Queries every coordinator for the outcome, because a partition does not know which one owns the transaction. */
-  async #fateOf({ producerId, producerEpoch }: OpenTransaction): Promise<Fate> {
+  async #queryOutcome({ producerId, producerEpoch }: OpenTransaction): Promise<TransactionOutcome> {
     const { routes, transactions } = this.#context
     const coordinators = routes.image.topicNamed(TRANSACTIONS_TOPIC)?.nextPartition ?? 0
     for (let coordinator = 0; coordinator < coordinators; coordinator++) {
       const found = await transactions.describe(coordinator, { producerId, producerEpoch, token: null })
-      if ('state' in found) return isComplete(found) ? (found.state as Fate) : 'open'
+      if ('state' in found) return isTransactionComplete(found) ? (found.state as TransactionOutcome) : 'open'
       if (found.kind === 'transaction-ended') return found.isCommitted ? 'committed' : 'aborted'
       if (found.kind === 'transaction-expired') return 'aborted'
       if (found.kind !== 'unknown-transaction') return 'not-known'

@@ -6,14 +6,14 @@ import type { TopicId } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Codec } from '../ports/index.ts'
 import { createTransactionMarker } from '../record/index.ts'
-import type { TransactionChanged } from './machine/records.ts'
+import type { TransactionStateRecord } from './machine/records.ts'
 import { wasCommitted } from './machine/transaction-machine.ts'
 import type { PartitionWriter } from '../contracts/index.ts'
 import { AppendPipe, type AppendPipeContext } from '../remote/index.ts'
 import { awaitCommittedAppend } from '../produce/index.ts'
 import type { TopicRoutes } from '../replicas/index.ts'
 
-export interface EndTellerContext {
+export interface TransactionMarkerWriterContext {
   readonly clock: Clock
   readonly codec: Codec
   readonly timers: Timers
@@ -30,13 +30,13 @@ export interface EndTellerContext {
 }
 
 /** Initial backoff for a participant that could not be notified. It doubles with each failure. */
-const AGAIN_MS_MIN = 20
-const AGAIN_MS_MAX = 2_000
+const BACKOFF_MS_MIN = 20
+const BACKOFF_MS_MAX = 2_000
 
-export class EndTeller {
-  readonly #context: EndTellerContext
+export class TransactionMarkerWriter {
+  readonly #context: TransactionMarkerWriterContext
 
-  constructor(context: EndTellerContext) {
+  constructor(context: TransactionMarkerWriterContext) {
     this.#context = context
   }
 
@@ -44,26 +44,26 @@ export class EndTeller {
    * Notifies all participants. Resolves when all have confirmed, or when `isOver` returns true and another coordinator
    * takes over.
    */
-  async tell(transaction: TransactionChanged, isOver: () => boolean): Promise<void> {
+  async notifyParticipants(transaction: TransactionStateRecord, isOver: () => boolean): Promise<void> {
     const { producerId, producerEpoch, partitions, groups } = transaction
     const isCommitted = wasCommitted(transaction)
     const end = { producerId, producerEpoch, isCommitted }
-    const told: Promise<void>[] = []
+    const notifications: Promise<void>[] = []
     for (const { topicId, partitions: list } of partitions) {
       for (const partition of list) {
-        told.push(this.#untilKnown(() => this.#tellPartition(topicId, partition, end), isOver))
+        notifications.push(this.#retryUntilConfirmed(() => this.#writeMarker(topicId, partition, end), isOver))
       }
     }
     for (const group of groups) {
-      told.push(this.#untilKnown(() => this.#context.settleGroup(group, end), isOver))
+      notifications.push(this.#retryUntilConfirmed(() => this.#context.settleGroup(group, end), isOver))
     }
-    await Promise.all(told)
+    await Promise.all(notifications)
   }
 
-  async #untilKnown(tell: () => Promise<boolean>, isOver: () => boolean): Promise<void> {
+  async #retryUntilConfirmed(notifyParticipants: () => Promise<boolean>, isOver: () => boolean): Promise<void> {
     const { timers } = this.#context
-    for (let waitMs = AGAIN_MS_MIN; !isOver(); waitMs = Math.min(waitMs * 2, AGAIN_MS_MAX)) {
-      if (await tell()) return
+    for (let waitMs = BACKOFF_MS_MIN; !isOver(); waitMs = Math.min(waitMs * 2, BACKOFF_MS_MAX)) {
+      if (await notifyParticipants()) return
       await new Promise<void>((resolve) => timers.at(timers.nowMs() + waitMs, { expire: resolve }))
     }
   }
@@ -73,7 +73,7 @@ export class EndTeller {
    * conflicting outcome or a later producer epoch also counts as success, because the transaction is not open there.
    * That happens if the coordinator's state was rolled back, for example by a manual election.
    */
-  async #tellPartition(
+  async #writeMarker(
     topicId: TopicId,
     partition: number,
     end: { producerId: number; producerEpoch: number; isCommitted: boolean },
@@ -85,10 +85,10 @@ export class EndTeller {
     if (!topic.partitions.some((one) => one.partition === partition)) return partition < topic.nextPartition
     const replica = routes.route(topicId)?.replica(partition) ?? null
     if (replica === null && !routes.forwardsPerPartition) return false
-    const place: PartitionWriter = replica ?? new AppendPipe(pipes, topic, partition, { acks: 'all', timeoutMs: null })
+    const writer: PartitionWriter = replica ?? new AppendPipe(pipes, topic, partition, { acks: 'all', timeoutMs: null })
     const marker = createTransactionMarker(codec, { ...end, atMs: clock.now() })
-    const offered = await awaitCommittedAppend(place, place.append(marker, null))
-    place.end()
+    const offered = await awaitCommittedAppend(writer, writer.append(marker, null))
+    writer.end()
     const { kind } = offered.kind === 'refused' ? offered.refusal : offered
     return kind === 'kept' || kind === 'transaction-ended' || kind === 'producer-fenced'
   }

@@ -8,14 +8,20 @@
 
 import type { ProduceOutcome, ProduceSession } from '../produce/index.ts'
 import type { ProduceRefusal, TransactionHandle, TransactionsRefusal } from '../contracts/index.ts'
-import type { BeginAsk, Begun, Ended, OffsetsAsk, OffsetsRefusal } from './requests.ts'
-import type { Transactions } from './transactions.ts'
+import type {
+  BeginTransactionRequest,
+  TransactionBeginResult,
+  TransactionEndResult,
+  TransactionOffsetsRequest,
+  TransactionOffsetsRefusal,
+} from './requests.ts'
+import type { TransactionService } from './transactions.ts'
 
 /**
  * A transaction handle for produce sessions that are opened before the transaction begins. They append nothing until it
  * is filled in.
  */
-export class LateTransaction implements TransactionHandle {
+export class DeferredTransactionHandle implements TransactionHandle {
   coordinator = -1
   producerId = -1
   producerEpoch = -1
@@ -32,12 +38,12 @@ export class LateTransaction implements TransactionHandle {
  */
 const GRACE_MS = 1_000
 
-export interface OneShot<Besides = never> {
+export interface OneShotTransaction<Besides = never> {
   /** Produce sessions that were opened with `transaction` and contain all their records. */
   readonly sessions: readonly ProduceSession[]
-  readonly transaction: LateTransaction
-  readonly offsets: OffsetsAsk | null
-  readonly request: BeginAsk['request']
+  readonly transaction: DeferredTransactionHandle
+  readonly offsets: TransactionOffsetsRequest | null
+  readonly request: BeginTransactionRequest['request']
   readonly timeoutMs: number
   /** Builds the result that is stored and returned for retries of the request. */
   readonly resultOf: (outcomes: readonly ProduceOutcome[]) => string
@@ -55,7 +61,7 @@ export interface OneShot<Besides = never> {
 
 interface Refused<Besides> {
   readonly kind: 'refused'
-  readonly refusal: ProduceRefusal | OffsetsRefusal | Besides
+  readonly refusal: ProduceRefusal | TransactionOffsetsRefusal | Besides
 }
 
 export type OneShotOutcome<Besides = never> =
@@ -66,9 +72,9 @@ export type OneShotOutcome<Besides = never> =
    */
   | (Refused<Besides> & { readonly isUndecided: boolean })
 
-export async function runOneShot<Besides = never>(
-  transactions: Transactions,
-  shot: OneShot<Besides>,
+export async function runOneShotTransaction<Besides = never>(
+  transactions: TransactionService,
+  shot: OneShotTransaction<Besides>,
 ): Promise<OneShotOutcome<Besides>> {
   const { sessions, transaction, request, timeoutMs } = shot
   const { timers } = transactions
@@ -80,14 +86,14 @@ export async function runOneShot<Besides = never>(
     session.partitions.map((partition) => ({ topicId: session.topic.id, partition })),
   )
   const runner = transactions.newRunner()
-  const begin = (): Promise<Begun | TransactionsRefusal> =>
+  const begin = (): Promise<TransactionBeginResult | TransactionsRefusal> =>
     transactions.begin({ name: null, runner, timeoutMs, waitMs: timeoutMs, partitions, request })
   const begun = await inTime(begin())
   if (begun?.kind !== 'begun') {
     for (const session of sessions) session.abandon()
     if (begun?.kind === 'request-kept') return { kind: 'committed', result: begun.result, isRepeat: true }
     if (runner !== undefined) {
-      void untilKnown(transactions, timeoutMs, begun, async () => {
+      void retryUntilOutcomeKnown(transactions, timeoutMs, begun, async () => {
         const late = await begin()
         return late.kind === 'begun' ? end(transactions, late.handle, null, 0) : late
       })
@@ -98,7 +104,7 @@ export async function runOneShot<Besides = never>(
   const appended = (await inTime(append(transactions, shot, () => (timers.nowMs() > untilMs ? late : null)))) ?? late
   const result = appended.kind === 'appended' ? shot.resultOf(appended.outcomes) : null
   const ended = await inTime(end(transactions, transaction, result, leftMs()))
-  void untilKnown(transactions, timeoutMs, ended, () => end(transactions, transaction, result, 0))
+  void retryUntilOutcomeKnown(transactions, timeoutMs, ended, () => end(transactions, transaction, result, 0))
   if (appended.kind === 'refused') return { ...appended, isUndecided: false }
   if (ended?.kind === 'ended') return { kind: 'committed', result: result!, isRepeat: false }
   const refusal = ended ?? { kind: 'unknown-outcome' }
@@ -109,8 +115,8 @@ export async function runOneShot<Besides = never>(
  * Adds the offsets and appends the records of the transaction. Starts no further step after the request has timed out.
  */
 async function append<Besides>(
-  transactions: Transactions,
-  { sessions, transaction, offsets, more, additionalStep: besides }: OneShot<Besides>,
+  transactions: TransactionService,
+  { sessions, transaction, offsets, more, additionalStep: besides }: OneShotTransaction<Besides>,
   lateness: () => Refused<never> | null,
 ): Promise<{ readonly kind: 'appended'; readonly outcomes: readonly ProduceOutcome[] } | Refused<Besides>> {
   const refuse = (refused: Refused<Besides>): Refused<Besides> => {
@@ -135,25 +141,25 @@ async function append<Besides>(
  * Repeats a call with an unknown outcome for as long as the transaction may be open. The client has stopped waiting,
  * but its retries and readers are still blocked.
  */
-async function untilKnown(
-  { timers }: Transactions,
+async function retryUntilOutcomeKnown(
+  { timers }: TransactionService,
   openMs: number,
-  answer: Begun | Ended | TransactionsRefusal | null,
-  ask: () => Promise<Begun | Ended | TransactionsRefusal>,
+  response: TransactionBeginResult | TransactionEndResult | TransactionsRefusal | null,
+  send: () => Promise<TransactionBeginResult | TransactionEndResult | TransactionsRefusal>,
 ): Promise<void> {
   const untilMs = timers.nowMs() + openMs
-  for (let last = answer; timers.nowMs() < untilMs && (last === null || last.kind === 'unknown-outcome');) {
-    last = await ask()
+  for (let last = response; timers.nowMs() < untilMs && (last === null || last.kind === 'unknown-outcome');) {
+    last = await send()
   }
 }
 
 /** Commits the transaction, or aborts it if `result` is null. If the abort is lost, the transaction times out. */
 function end(
-  transactions: Transactions,
+  transactions: TransactionService,
   { coordinator, producerId, producerEpoch, token }: TransactionHandle,
   result: string | null,
   waitMs: number,
-): Promise<Ended | TransactionsRefusal> {
+): Promise<TransactionEndResult | TransactionsRefusal> {
   const isCommitted = result !== null
   const id = { producerId, producerEpoch, token }
   return transactions.end(coordinator, { id, by: 'holder', isCommitted, result, waitMs: isCommitted ? waitMs : 0 })

@@ -3,37 +3,44 @@
 import { isTopicIdField, type RemoteCoordinatorCall, type PeerProtocol } from '../coordinator/index.ts'
 import { storedFieldValidators } from '../machine/index.ts'
 import type { TransactionsRefusal } from '../contracts/index.ts'
-import type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, JoinAsk } from './requests.ts'
+import type {
+  BeginTransactionRequest,
+  TransactionBeginResult,
+  DescribedTransaction,
+  EndTransactionRequest,
+  TransactionEndResult,
+  JoinTransactionRequest,
+} from './requests.ts'
 import { TRANSACTION_REPLIES } from './peer-replies.ts'
 
 /** Addresses a command to the coordinator of one partition of `__transactions`. */
-interface OfTransactions {
+interface CoordinatorAddress {
   readonly coordinator: number
 }
 
-export type TransactionsCommand =
-  | ({ readonly kind: 'begin-transaction' } & OfTransactions & BeginAsk)
-  | ({ readonly kind: 'join-transaction' } & OfTransactions & JoinAsk)
-  | ({ readonly kind: 'end-transaction' } & OfTransactions & EndAsk)
-  | ({ readonly kind: 'describe-transaction' } & OfTransactions & Pick<EndAsk, 'id'>)
+export type TransactionPeerCommand =
+  | ({ readonly kind: 'begin-transaction' } & CoordinatorAddress & BeginTransactionRequest)
+  | ({ readonly kind: 'join-transaction' } & CoordinatorAddress & JoinTransactionRequest)
+  | ({ readonly kind: 'end-transaction' } & CoordinatorAddress & EndTransactionRequest)
+  | ({ readonly kind: 'describe-transaction' } & CoordinatorAddress & Pick<EndTransactionRequest, 'id'>)
 
 interface Replies {
-  'begin-transaction': Begun | TransactionsRefusal
+  'begin-transaction': TransactionBeginResult | TransactionsRefusal
   'join-transaction': { kind: 'joined' } | TransactionsRefusal
-  'end-transaction': Ended | TransactionsRefusal
+  'end-transaction': TransactionEndResult | TransactionsRefusal
   'describe-transaction': { kind: 'described'; transaction: DescribedTransaction } | TransactionsRefusal
 }
 
-export type TransactionsReply<Command extends TransactionsCommand> = Replies[Command['kind']]
+export type TransactionPeerReply<Command extends TransactionPeerCommand> = Replies[Command['kind']]
 
-export type TransactionCommandSender = RemoteCoordinatorCall<TransactionsCommand, Replies>
+export type TransactionCommandSender = RemoteCoordinatorCall<TransactionPeerCommand, Replies>
 
 const { isWhole, isFlag, isText, orNull, optional, oneOf, listOf, objectOf } = storedFieldValidators
 const areJoined = listOf(objectOf({ topicId: isTopicIdField, partition: isWhole }))
 const transactionId = { producerId: isWhole, producerEpoch: isWhole, token: isText }
 const isAnyId = objectOf({ ...transactionId, token: orNull(isText) })
 
-export const TRANSACTION_PROTOCOL: PeerProtocol<TransactionsCommand> = {
+export const TRANSACTION_PROTOCOL: PeerProtocol<TransactionPeerCommand> = {
   commands: {
     'begin-transaction': {
       coordinator: isWhole,

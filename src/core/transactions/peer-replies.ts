@@ -4,7 +4,7 @@ import { limits } from '../base/index.ts'
 import type { ReplyChecks } from '../coordinator/index.ts'
 import { messageChecks } from '../remote/index.ts'
 import type { TransactionsRefusal } from '../contracts/index.ts'
-import type { Begun, Ended } from './requests.ts'
+import type { TransactionBeginResult, TransactionEndResult } from './requests.ts'
 
 const { isBoolean, isCount, isId, isPartition, isText, isTime, listOf, nullable, oneOf, shaped } = messageChecks
 
@@ -27,19 +27,20 @@ const isDescribed = shaped({
   timeoutMs: isCount,
 })
 
-export const TRANSACTION_REPLIES: ReplyChecks<Begun | Ended | { kind: 'joined' | 'described' } | TransactionsRefusal> =
-  {
-    begun: { handle: isHandle, expiresAt: isTime },
-    'request-kept': { result: (value) => typeof value === 'string' },
-    joined: {},
-    ended: { isCommitted: isBoolean, isVisible: isBoolean },
-    described: { transaction: isDescribed },
-    'unknown-transaction': {},
-    'transaction-fenced': { currentEpoch: isCount },
-    'transaction-ended': { isCommitted: isBoolean, by: oneOf(...ENDINGS) },
-    'transaction-expired': {},
-    'transaction-pending': { producerId: isCount, producerEpoch: isCount },
-    'transaction-too-large': { what: oneOf('partitions', 'groups'), max: isCount },
-    'too-many-transactions': { transactionsMax: isCount },
-    'request-conflict': {},
-  }
+export const TRANSACTION_REPLIES: ReplyChecks<
+  TransactionBeginResult | TransactionEndResult | { kind: 'joined' | 'described' } | TransactionsRefusal
+> = {
+  begun: { handle: isHandle, expiresAt: isTime },
+  'request-kept': { result: (value) => typeof value === 'string' },
+  joined: {},
+  ended: { isCommitted: isBoolean, isVisible: isBoolean },
+  described: { transaction: isDescribed },
+  'unknown-transaction': {},
+  'transaction-fenced': { currentEpoch: isCount },
+  'transaction-ended': { isCommitted: isBoolean, by: oneOf(...ENDINGS) },
+  'transaction-expired': {},
+  'transaction-pending': { producerId: isCount, producerEpoch: isCount },
+  'transaction-too-large': { what: oneOf('partitions', 'groups'), max: isCount },
+  'too-many-transactions': { transactionsMax: isCount },
+  'request-conflict': {},
+}

@@ -2,30 +2,30 @@
 
 import type { TransactionId } from '../base/index.ts'
 import type { OffsetCommit, GroupsRefusal } from '../groups/index.ts'
-import type { EndTransaction, JoinedPartition, RequestDigest } from './machine/commands.ts'
-import type { Runner, TransactionChanged } from './machine/records.ts'
+import type { EndTransactionCommand, TransactionPartition, RequestDigest } from './machine/commands.ts'
+import type { TransactionRunner, TransactionStateRecord } from './machine/records.ts'
 import type { TransactionHandle } from '../contracts/index.ts'
 
 /** Wraps the error with which a group rejected the offsets of a transaction. */
-export interface OffsetsRefusal {
+export interface TransactionOffsetsRefusal {
   readonly kind: 'offsets-refused'
   readonly refusal: GroupsRefusal
 }
 
-export interface BeginAsk {
+export interface BeginTransactionRequest {
   readonly name: string | null
   /** The calling principal, if principals are distinguished. Transaction names are scoped to their principal. */
   readonly owner?: string | undefined
   /** Set if this broker runs the transaction from begin to end. */
-  readonly runner?: Runner | undefined
+  readonly runner?: TransactionRunner | undefined
   readonly timeoutMs: number
   /** How long to wait for an earlier transaction with the same name or idempotency key to end. */
   readonly waitMs: number
-  readonly partitions: readonly JoinedPartition[]
+  readonly partitions: readonly TransactionPartition[]
   readonly request: RequestDigest | null
 }
 
-export type Begun =
+export type TransactionBeginResult =
   | { readonly kind: 'begun'; readonly handle: TransactionHandle; readonly expiresAt: number }
   /** An earlier request with the same idempotency key has already committed with this result. */
   | { readonly kind: 'request-kept'; readonly result: string }
@@ -34,28 +34,28 @@ export type Begun =
  * The result of ending a transaction. `isVisible` is true once every partition and group has received the outcome, so
  * that readers see it.
  */
-export interface Ended {
+export interface TransactionEndResult {
   readonly kind: 'ended'
   readonly isCommitted: boolean
   readonly isVisible: boolean
 }
 
-export interface JoinAsk {
+export interface JoinTransactionRequest {
   readonly id: TransactionId
-  readonly partitions: readonly JoinedPartition[]
+  readonly partitions: readonly TransactionPartition[]
   readonly groups: readonly string[]
 }
 
-export interface EndAsk {
-  readonly id: EndTransaction['id']
-  readonly by: EndTransaction['by']
+export interface EndTransactionRequest {
+  readonly id: EndTransactionCommand['id']
+  readonly by: EndTransactionCommand['by']
   readonly isCommitted: boolean
   /** The result to return for retries of a one-shot transaction. */
   readonly result: string | null
   readonly waitMs: number
 }
 
-export interface OffsetsAsk {
+export interface TransactionOffsetsRequest {
   readonly group: string
   readonly member: string | null
   readonly generation: number | null
@@ -66,7 +66,7 @@ export interface OffsetsAsk {
 
 /** The description of a transaction that is shown to operators. */
 export interface DescribedTransaction extends Pick<
-  TransactionChanged,
+  TransactionStateRecord,
   ('producerId' | 'producerEpoch' | 'name' | 'state' | 'by') | ('partitions' | 'groups' | 'startedAt' | 'timeoutMs')
 > {
   readonly coordinator: number

@@ -7,10 +7,20 @@ import { TRANSACTIONS_TOPIC } from '../cluster/index.ts'
 import type { ProducerIdAllocator } from '../control/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Codec, Events, Random } from '../ports/index.ts'
-import type { FreshProducer, JoinedPartition, TransactionCommand, TransactionReply } from './machine/commands.ts'
-import { hasJoined } from './machine/joining.ts'
-import { isComplete, TransactionMachine, type TransactionsView } from './machine/transaction-machine.ts'
-import { type Runner, type TransactionChanged, transactionRecords, type TransactionsRecord } from './machine/records.ts'
+import type {
+  UnusedProducerId,
+  TransactionPartition,
+  TransactionCommand,
+  TransactionReply,
+} from './machine/commands.ts'
+import { includesPartition } from './machine/joining.ts'
+import { isTransactionComplete, TransactionMachine, type TransactionsView } from './machine/transaction-machine.ts'
+import {
+  type TransactionRunner,
+  type TransactionStateRecord,
+  transactionRecordCodec,
+  type TransactionsRecord,
+} from './machine/records.ts'
 import {
   Coordinator,
   type CoordinatorRefusal,
@@ -18,11 +28,18 @@ import {
   type StateBatchEncoder,
 } from '../coordinator/index.ts'
 import type { Replica } from '../replicas/index.ts'
-import type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, JoinAsk } from './requests.ts'
-import type { EndTeller } from './marker-writer.ts'
-import type { TransactionTraffic } from './transaction-metrics.ts'
+import type {
+  BeginTransactionRequest,
+  TransactionBeginResult,
+  DescribedTransaction,
+  EndTransactionRequest,
+  TransactionEndResult,
+  JoinTransactionRequest,
+} from './requests.ts'
+import type { TransactionMarkerWriter } from './marker-writer.ts'
+import type { TransactionMetrics } from './transaction-metrics.ts'
 import type { TransactionsRefusal } from '../contracts/index.ts'
-import type { TransactionsCommand, TransactionsReply } from './peer-commands.ts'
+import type { TransactionPeerCommand, TransactionPeerReply } from './peer-commands.ts'
 
 /** Dependencies shared by all transaction coordinators of a broker. */
 export interface TransactionCoordinatorContext {
@@ -33,27 +50,27 @@ export interface TransactionCoordinatorContext {
   readonly timers: Timers
   readonly producerIds: ProducerIdAllocator
   readonly pen: StateBatchEncoder
-  readonly teller: EndTeller
-  readonly traffic: TransactionTraffic
+  readonly teller: TransactionMarkerWriter
+  readonly traffic: TransactionMetrics
   readonly notCoordinator: (partition: number) => NotCoordinatorRefusal
   readonly hasLease: () => boolean
   /** Whether a broker was fenced or restarted after it began a transaction. */
-  readonly isGone: (runner: Runner) => boolean
+  readonly isGone: (runner: TransactionRunner) => boolean
   readonly countsRows: () => boolean
 }
 
 /** Tracks whether all participants of a decided transaction have been notified. */
-interface Telling {
+interface NotificationProgress {
   isOver: boolean
 }
 
 /** A request that waits until all participants have received a transaction's outcome. */
 interface Waiter {
   readonly producerEpoch: number
-  settle(isTold: boolean): void
+  settle(isNotified: boolean): void
 }
 
-const INSIST_AGAIN_MS = 1_000
+const SUBMIT_RETRY_INTERVAL_MS = 1_000
 const encoder = new TextEncoder()
 
 export class TransactionCoordinator {
@@ -64,7 +81,7 @@ export class TransactionCoordinator {
   /** The latest committed view, or null until the state is loaded. */
   #view: TransactionsView | null = null
   /** Notification progress by producer id, tracked until the transaction is complete. */
-  readonly #telling = new Map<number, Telling>()
+  readonly #notifications = new Map<number, NotificationProgress>()
   readonly #waiters = new Map<number, Set<Waiter>>()
 
   constructor(replica: Replica, context: TransactionCoordinatorContext) {
@@ -83,10 +100,10 @@ export class TransactionCoordinator {
       hasLease,
       create: () =>
         new TransactionMachine({ tokenOf: (...of) => this.#tokenOf(...of), countsRows: context.countsRows }),
-      records: transactionRecords,
+      records: transactionRecordCodec,
       onView: (view) => this.#onCommitted(view),
       onLoaded: () => {},
-      onEnded: () => this.#letGo(),
+      onEnded: () => this.#failWaiters(),
       notCoordinator: () => notCoordinator(replica.partition),
     })
   }
@@ -101,7 +118,7 @@ export class TransactionCoordinator {
     return hexOf(codec.sha256(encoder.encode(`${secret}/${producerId}/${producerEpoch}`)).subarray(0, 8))
   }
 
-  ask(command: TransactionsCommand): Promise<TransactionsReply<TransactionsCommand>> {
+  handle(command: TransactionPeerCommand): Promise<TransactionPeerReply<TransactionPeerCommand>> {
     switch (command.kind) {
       case 'begin-transaction':
         return this.#begin(command)
@@ -115,11 +132,11 @@ export class TransactionCoordinator {
   }
 
   /** Begins a transaction, after waiting for any earlier one with the same name or key to end. */
-  async #begin(ask: BeginAsk): Promise<Begun | TransactionsRefusal> {
-    const { waitMs, name, owner, runner, timeoutMs, partitions, request } = ask
+  async #begin(handle: BeginTransactionRequest): Promise<TransactionBeginResult | TransactionsRefusal> {
+    const { waitMs, name, owner, runner, timeoutMs, partitions, request } = handle
     const { timers, producerIds, random } = this.#context
     const untilMs = timers.nowMs() + waitMs
-    let fresh: FreshProducer | null = null
+    let fresh: UnusedProducerId | null = null
     let waitedFor = ''
     for (;;) {
       const reply = await this.#submit({ kind: 'begin', name, owner, runner, timeoutMs, partitions, request, fresh })
@@ -137,7 +154,7 @@ export class TransactionCoordinator {
           const other = `${producerId} ${producerEpoch}`
           const isNext = other !== waitedFor
           waitedFor = other
-          if (isNext && (await this.#isTold(reply, untilMs - timers.nowMs()))) break
+          if (isNext && (await this.#waitUntilNotified(reply, untilMs - timers.nowMs()))) break
           if (this.#coordinator.hasEnded) return this.#context.notCoordinator(this.partition)
           return { kind: 'transaction-pending', producerId, producerEpoch }
         }
@@ -149,7 +166,7 @@ export class TransactionCoordinator {
     }
   }
 
-  async #join({ id, partitions, groups }: JoinAsk): Promise<{ kind: 'joined' } | TransactionsRefusal> {
+  async #join({ id, partitions, groups }: JoinTransactionRequest): Promise<{ kind: 'joined' } | TransactionsRefusal> {
     if (this.#hasJoined(id, partitions, groups)) return { kind: 'joined' }
     return (await this.#submit({ kind: 'join', id, partitions, groups })) as { kind: 'joined' } | TransactionsRefusal
   }
@@ -158,32 +175,42 @@ export class TransactionCoordinator {
    * Fast path that checks whether the participants are already in the committed state. A concurrent decision is safe:
    * records that arrive after the marker are rejected, and earlier ones share the transaction's outcome.
    */
-  #hasJoined(id: TransactionId, partitions: readonly JoinedPartition[], groups: readonly string[]): boolean {
+  #hasJoined(id: TransactionId, partitions: readonly TransactionPartition[], groups: readonly string[]): boolean {
     const known = this.#view?.get(String(id.producerId))
     if (known?.state !== 'open' || known.producerEpoch !== id.producerEpoch) return false
     if (this.#tokenOf(known.secret, id.producerId, id.producerEpoch) !== id.token) return false
-    return partitions.every((one) => hasJoined(known, one)) && groups.every((group) => known.groups.includes(group))
+    return (
+      partitions.every((one) => includesPartition(known, one)) && groups.every((group) => known.groups.includes(group))
+    )
   }
 
-  async #end({ id, by, isCommitted, result, waitMs }: EndAsk): Promise<Ended | TransactionsRefusal> {
-    if (NARU_PLANTS && isBugInjected('mark-undecided')) this.#tellUndecided(id, isCommitted)
+  async #end({
+    id,
+    by,
+    isCommitted,
+    result,
+    waitMs,
+  }: EndTransactionRequest): Promise<TransactionEndResult | TransactionsRefusal> {
+    if (NARU_PLANTS && isBugInjected('mark-undecided')) this.#notifyBeforeDecision(id, isCommitted)
     const reply = await this.#submit({ kind: 'end', id, by, isCommitted, result })
     if (reply.kind !== 'ended') return reply as TransactionsRefusal
-    const isVisible = reply.isComplete || (await this.#isTold(id, waitMs))
+    const isVisible = reply.isComplete || (await this.#waitUntilNotified(id, waitMs))
     if (!isVisible && this.#coordinator.hasEnded) return this.#context.notCoordinator(this.partition)
     return { kind: 'ended', isCommitted, isVisible }
   }
 
-  #tellUndecided({ producerId, producerEpoch }: EndAsk['id'], isCommitted: boolean): void {
+  #notifyBeforeDecision({ producerId, producerEpoch }: EndTransactionRequest['id'], isCommitted: boolean): void {
     const known = this.#view?.get(String(producerId))
     if (known?.state !== 'open' || known.producerEpoch !== producerEpoch) return
     const state = isCommitted ? 'committing' : 'aborting'
-    void this.#context.teller.tell({ ...known, state }, () => this.#coordinator.hasEnded)
+    void this.#context.teller.notifyParticipants({ ...known, state }, () => this.#coordinator.hasEnded)
   }
 
   async #describe({
     id,
-  }: Pick<EndAsk, 'id'>): Promise<{ kind: 'described'; transaction: DescribedTransaction } | TransactionsRefusal> {
+  }: Pick<EndTransactionRequest, 'id'>): Promise<
+    { kind: 'described'; transaction: DescribedTransaction } | TransactionsRefusal
+  > {
     const reply = await this.#submit({ kind: 'describe', id })
     if (reply.kind !== 'described') return reply as TransactionsRefusal
     return { kind: 'described', transaction: this.#described(reply.transaction) }
@@ -194,7 +221,7 @@ export class TransactionCoordinator {
     for (const transaction of this.#view?.values() ?? []) yield this.#described(transaction)
   }
 
-  #described(transaction: TransactionChanged): DescribedTransaction {
+  #described(transaction: TransactionStateRecord): DescribedTransaction {
     const { producerId, producerEpoch, name, state, by, partitions, groups, startedAt, timeoutMs } = transaction
     const { partition: coordinator } = this
     return { producerId, producerEpoch, coordinator, name, state, by, partitions, groups, startedAt, timeoutMs }
@@ -206,22 +233,22 @@ export class TransactionCoordinator {
   }
 
   /** Resolves to whether all participants have received the transaction's outcome within `waitMs`. */
-  #isTold(
+  #waitUntilNotified(
     { producerId, producerEpoch }: Pick<TransactionId, 'producerId' | 'producerEpoch'>,
     waitMs: number,
   ): boolean | Promise<boolean> {
     const { timers } = this.#context
     const transaction = this.#view?.get(String(producerId))
     if (transaction === undefined || hasEndedFor(transaction, producerEpoch)) return true
-    if (this.#telling.get(producerId)?.isOver === true) return true
+    if (this.#notifications.get(producerId)?.isOver === true) return true
     return new Promise((resolve) => {
       const waiters = this.#waiters.get(producerId) ?? new Set()
       this.#waiters.set(producerId, waiters)
-      const settle = (isTold: boolean): void => {
+      const settle = (isNotified: boolean): void => {
         timers.cancel(late)
         waiters.delete(waiter)
         if (waiters.size === 0) this.#waiters.delete(producerId)
-        resolve(isTold)
+        resolve(isNotified)
       }
       const waiter: Waiter = { producerEpoch, settle }
       const late = timers.at(timers.nowMs() + waitMs, { expire: () => settle(false) })
@@ -233,13 +260,13 @@ export class TransactionCoordinator {
    * Aborts the one-shot transactions of fenced or restarted brokers, which would otherwise block readers until they
    * time out.
    */
-  endOrphaned(): void {
+  abortOrphaned(): void {
     for (const transaction of this.#view?.values() ?? []) this.#endOrphan(transaction)
   }
 
-  #endOrphan({ producerId, producerEpoch, state, runner }: TransactionChanged): void {
+  #endOrphan({ producerId, producerEpoch, state, runner }: TransactionStateRecord): void {
     if (state !== 'open' || runner === undefined || !this.#context.isGone(runner)) return
-    this.#insist({ kind: 'orphaned', producerId, producerEpoch })
+    this.#submitWithRetry({ kind: 'orphaned', producerId, producerEpoch })
   }
 
   close(): Promise<void> {
@@ -253,29 +280,29 @@ export class TransactionCoordinator {
     else
       view.forEachDifference(before, (_key, now, earlier) => {
         if (now === undefined) return
-        this.#context.traffic.changed(earlier, now)
+        this.#context.traffic.recordStateChange(earlier, now)
         this.#changed(now)
       })
   }
 
-  #changed(transaction: TransactionChanged): void {
+  #changed(transaction: TransactionStateRecord): void {
     const { producerId, producerEpoch, state } = transaction
-    this.#wake(producerId, isComplete(transaction) ? producerEpoch : producerEpoch - 1)
-    if (state === 'open' || isComplete(transaction)) this.#telling.delete(producerId)
-    else if (!this.#telling.has(producerId)) void this.#tell(transaction)
+    this.#wake(producerId, isTransactionComplete(transaction) ? producerEpoch : producerEpoch - 1)
+    if (state === 'open' || isTransactionComplete(transaction)) this.#notifications.delete(producerId)
+    else if (!this.#notifications.has(producerId)) void this.#notifyParticipants(transaction)
     this.#endOrphan(transaction)
   }
 
   /** Sends the outcome of a decided transaction to all participants and then marks it complete. */
-  async #tell(transaction: TransactionChanged): Promise<void> {
+  async #notifyParticipants(transaction: TransactionStateRecord): Promise<void> {
     const { producerId, producerEpoch } = transaction
-    const telling: Telling = { isOver: false }
-    this.#telling.set(producerId, telling)
+    const progress: NotificationProgress = { isOver: false }
+    this.#notifications.set(producerId, progress)
     const isOver = (): boolean => this.#coordinator.hasEnded
-    await this.#context.teller.tell(transaction, isOver)
+    await this.#context.teller.notifyParticipants(transaction, isOver)
     if (isOver()) return
-    telling.isOver = true
-    this.#insist({ kind: 'complete', producerId, producerEpoch })
+    progress.isOver = true
+    this.#submitWithRetry({ kind: 'complete', producerId, producerEpoch })
     this.#wake(producerId, producerEpoch)
   }
 
@@ -287,7 +314,7 @@ export class TransactionCoordinator {
   }
 
   /** Fails all waiters when leadership ends. They retry at the next coordinator, which resumes the notifications. */
-  #letGo(): void {
+  #failWaiters(): void {
     for (const waiters of this.#waiters.values()) for (const waiter of waiters) waiter.settle(false)
   }
 
@@ -296,17 +323,17 @@ export class TransactionCoordinator {
    * No client would retry it, and a name cannot begin another transaction until `complete` is stored. A later
    * coordinator derives the same work from the state.
    */
-  #insist(command: TransactionCommand): void {
+  #submitWithRetry(command: TransactionCommand): void {
     const { timers } = this.#context
     void this.#submit(command).then(({ kind }) => {
       if (kind === 'done' || kind === 'coordinator-offline' || this.#coordinator.hasEnded) return
-      timers.at(timers.nowMs() + INSIST_AGAIN_MS, { expire: () => this.#insist(command) })
+      timers.at(timers.nowMs() + SUBMIT_RETRY_INTERVAL_MS, { expire: () => this.#submitWithRetry(command) })
     })
   }
 }
 
-function hasEndedFor(transaction: TransactionChanged, producerEpoch: number): boolean {
-  return transaction.producerEpoch > producerEpoch || isComplete(transaction)
+function hasEndedFor(transaction: TransactionStateRecord, producerEpoch: number): boolean {
+  return transaction.producerEpoch > producerEpoch || isTransactionComplete(transaction)
 }
 
 function randomBytes(random: Random, count: number): Uint8Array {

@@ -8,19 +8,27 @@ import {
   TRANSACTIONS_LEVEL,
   TRANSACTIONS_TOPIC,
 } from '../cluster/index.ts'
-import { isComplete } from './machine/transaction-machine.ts'
-import type { JoinedPartition } from './machine/commands.ts'
-import type { Runner } from './machine/records.ts'
+import { isTransactionComplete } from './machine/transaction-machine.ts'
+import type { TransactionPartition } from './machine/commands.ts'
+import type { TransactionRunner } from './machine/records.ts'
 import type { Timers } from '../timers/index.ts'
 import { CoordinatorRegistry, type CoordinatorRegistryContext, StateBatchEncoder } from '../coordinator/index.ts'
 import type { NotCoordinatorRefusal, TransactionHandle, TransactionsRefusal } from '../contracts/index.ts'
 import type { GroupService } from '../groups/index.ts'
-import type { BeginAsk, Begun, DescribedTransaction, EndAsk, Ended, OffsetsAsk, OffsetsRefusal } from './requests.ts'
+import type {
+  BeginTransactionRequest,
+  TransactionBeginResult,
+  DescribedTransaction,
+  EndTransactionRequest,
+  TransactionEndResult,
+  TransactionOffsetsRequest,
+  TransactionOffsetsRefusal,
+} from './requests.ts'
 import { TransactionCoordinator, type TransactionCoordinatorContext } from './transaction-coordinator.ts'
-import { TransactionTraffic } from './transaction-metrics.ts'
-import type { TransactionCommandSender, TransactionsCommand, TransactionsReply } from './peer-commands.ts'
+import { TransactionMetrics } from './transaction-metrics.ts'
+import type { TransactionCommandSender, TransactionPeerCommand, TransactionPeerReply } from './peer-commands.ts'
 
-export interface TransactionsOptions
+export interface TransactionServiceOptions
   extends
     CoordinatorRegistryContext,
     Omit<TransactionCoordinatorContext, 'pen' | 'notCoordinator' | 'traffic' | 'isGone' | 'countsRows'> {
@@ -31,20 +39,20 @@ export interface TransactionsOptions
 }
 
 /** How long a call is retried while no coordinator is available. */
-const REACH_MS = 5_000
-const AGAIN_MS = 50
+const COORDINATOR_WAIT_MS = 5_000
+const COORDINATOR_RETRY_INTERVAL_MS = 50
 
-export class Transactions {
+export class TransactionService {
   /** Transaction counters for the metrics endpoint. */
-  readonly traffic = new TransactionTraffic()
-  readonly #options: TransactionsOptions
+  readonly traffic = new TransactionMetrics()
+  readonly #options: TransactionServiceOptions
   readonly #coordinators: CoordinatorRegistry<TransactionCoordinator>
   /** Round-robin counter that spreads transactions without a name or key over the local coordinators. */
-  #turn = 0
+  #roundRobin = 0
   /** One callback per in-flight remote call, which checks whether its coordinator has moved. */
-  readonly #asking = new Set<() => void>()
+  readonly #remoteCallChecks = new Set<() => void>()
 
-  constructor(options: TransactionsOptions) {
+  constructor(options: TransactionServiceOptions) {
     this.#options = options
     const { codec, clock } = options
     const context: TransactionCoordinatorContext = {
@@ -73,12 +81,12 @@ export class Transactions {
   topicChanged(topic: string): void {
     if (topic !== TRANSACTIONS_TOPIC) return
     this.#coordinators.syncWithMetadata()
-    for (const look of this.#asking) look()
+    for (const checkLeader of this.#remoteCallChecks) checkLeader()
   }
 
   /** Called when brokers are fenced or restart. Aborts their one-shot transactions. */
   brokersChanged(): void {
-    for (const coordinator of this.#coordinators.all()) coordinator.endOrphaned()
+    for (const coordinator of this.#coordinators.all()) coordinator.abortOrphaned()
   }
 
   /** Stops accepting commands. Resolves when every appended record is committed or lost. */
@@ -90,7 +98,7 @@ export class Transactions {
    * Identifies this broker as the runner of a one-shot transaction. Returns undefined if it is fenced or the feature
    * level is too low.
    */
-  newRunner(): Runner | undefined {
+  newRunner(): TransactionRunner | undefined {
     const { nodeId, routes, random } = this.#options
     const { featureLevel, nextEpoch } = routes.image
     const isUp = routes.image.broker(nodeId)?.isFenced === false
@@ -102,7 +110,7 @@ export class Transactions {
   /**
    * Whether a runner was fenced or has restarted. Returns false if the metadata image is older than the transaction.
    */
-  #isGone({ nodeId, epoch }: Runner): boolean {
+  #isGone({ nodeId, epoch }: TransactionRunner): boolean {
     const { image } = this.#options.routes
     if (image.nextEpoch < epoch) return false
     const broker = image.broker(nodeId)
@@ -111,15 +119,15 @@ export class Transactions {
 
   // --- producer API --------------------------------------------------------------------------------------------------
 
-  async begin(ask: BeginAsk): Promise<Begun | TransactionsRefusal> {
+  async begin(handleLocally: BeginTransactionRequest): Promise<TransactionBeginResult | TransactionsRefusal> {
     const { featureLevel } = this.#options.routes.image
     if (featureLevel < TRANSACTIONS_LEVEL) {
       return { kind: 'transactions-need-upgrade', featureLevel, needed: TRANSACTIONS_LEVEL }
     }
     const refusal = await this.#coordinators.ensureTopic()
     if (refusal !== null) return refusal
-    const coordinator = this.#partitionFor(ask)
-    const begun = await this.#ask({ kind: 'begin-transaction', coordinator, ...ask })
+    const coordinator = this.#partitionFor(handleLocally)
+    const begun = await this.#callCoordinator({ kind: 'begin-transaction', coordinator, ...handleLocally })
     return begun.kind === 'transaction-pending' ? { ...begun, coordinator } : begun
   }
 
@@ -129,23 +137,26 @@ export class Transactions {
    */
   async join(
     { coordinator, producerId, producerEpoch, token }: TransactionHandle,
-    partitions: readonly JoinedPartition[],
+    partitions: readonly TransactionPartition[],
     groups: readonly string[],
   ): Promise<TransactionsRefusal | null> {
     const id = { producerId, producerEpoch, token }
-    const reply = await this.#ask({ kind: 'join-transaction', coordinator, id, partitions, groups })
+    const reply = await this.#callCoordinator({ kind: 'join-transaction', coordinator, id, partitions, groups })
     return reply.kind === 'joined' ? null : reply
   }
 
   /** Adds group offsets that take effect when the transaction commits. */
   async hold(
     handle: TransactionHandle,
-    ask: OffsetsAsk,
-  ): Promise<{ kind: 'held' } | OffsetsRefusal | TransactionsRefusal> {
-    const refusal = await this.join(handle, [], [ask.group])
+    handleLocally: TransactionOffsetsRequest,
+  ): Promise<{ kind: 'held' } | TransactionOffsetsRefusal | TransactionsRefusal> {
+    const refusal = await this.join(handle, [], [handleLocally.group])
     if (refusal !== null) return refusal
     const { producerId, producerEpoch, coordinator } = handle
-    const held = await this.#options.groups.hold({ ...ask, transaction: { producerId, producerEpoch, coordinator } })
+    const held = await this.#options.groups.hold({
+      ...handleLocally,
+      transaction: { producerId, producerEpoch, coordinator },
+    })
     return held.kind === 'held' ? held : { kind: 'offsets-refused', refusal: held }
   }
 
@@ -153,28 +164,31 @@ export class Transactions {
    * Commits or aborts a transaction. Resolves once the decision is committed and either all participants have received
    * it or `waitMs` has passed.
    */
-  end(coordinator: number, ask: EndAsk): Promise<Ended | TransactionsRefusal> {
-    return this.#ask({ kind: 'end-transaction', coordinator, ...ask })
+  end(coordinator: number, handleLocally: EndTransactionRequest): Promise<TransactionEndResult | TransactionsRefusal> {
+    return this.#callCoordinator({ kind: 'end-transaction', coordinator, ...handleLocally })
   }
 
   // --- operator API --------------------------------------------------------------------------------------------------
 
-  async describe(coordinator: number, id: EndAsk['id']): Promise<DescribedTransaction | TransactionsRefusal> {
-    const reply = await this.#ask({ kind: 'describe-transaction', coordinator, id })
+  async describe(
+    coordinator: number,
+    id: EndTransactionRequest['id'],
+  ): Promise<DescribedTransaction | TransactionsRefusal> {
+    const reply = await this.#callCoordinator({ kind: 'describe-transaction', coordinator, id })
     return reply.kind === 'described' ? reply.transaction : reply
   }
 
   /** Whether all participants have received the transaction's outcome. Also false if the coordinator is unavailable. */
   async isOver({ coordinator, ...id }: Omit<TransactionHandle, 'token'>): Promise<boolean> {
     const found = await this.describe(coordinator, { ...id, token: null })
-    if ('state' in found) return isComplete(found)
+    if ('state' in found) return isTransactionComplete(found)
     // A producer id is reused or expired only after its previous transaction is complete.
     if (found.kind === 'unknown-transaction') return this.#isCoordinator(coordinator)
     return found.kind === 'transaction-ended' || found.kind === 'transaction-expired'
   }
 
   /** Returns the addresses of the other brokers that coordinate transactions. */
-  others(): ReturnType<CoordinatorRegistry<TransactionCoordinator>['remoteAddresses']> {
+  otherCoordinators(): ReturnType<CoordinatorRegistry<TransactionCoordinator>['remoteAddresses']> {
     return this.#coordinators.remoteAddresses()
   }
 
@@ -186,11 +200,11 @@ export class Transactions {
   // --- coordinators --------------------------------------------------------------------------------------------------
 
   /** Chooses the coordinator partition by name or key. Without either, prefers a local coordinator that can commit. */
-  #partitionFor({ name, request }: BeginAsk): number {
+  #partitionFor({ name, request }: BeginTransactionRequest): number {
     const text = name ?? request?.keyHash ?? null
     if (text !== null) return this.#coordinators.partitionOf(text) ?? 0
     const here = [...this.#coordinators.all()].filter(({ canCommit }) => canCommit)
-    return here.length === 0 ? 0 : here[this.#turn++ % here.length].partition
+    return here.length === 0 ? 0 : here[this.#roundRobin++ % here.length].partition
   }
 
   /**
@@ -198,19 +212,23 @@ export class Transactions {
    * lost: a retry sees the earlier result, and a transaction that was begun twice times out. A `begin` with a key is
    * retried only if it has a runner, because it would otherwise wait for its own first attempt.
    */
-  async #ask<Command extends TransactionsCommand>(command: Command): Promise<TransactionsReply<Command>> {
+  async #callCoordinator<Command extends TransactionPeerCommand>(
+    command: Command,
+  ): Promise<TransactionPeerReply<Command>> {
     const { timers } = this.#options
-    const isRepeatable =
+    const isIdempotent =
       command.kind !== 'begin-transaction' || command.request === null || command.runner !== undefined
-    for (const untilMs = timers.nowMs() + REACH_MS; ;) {
-      const here = await this.ask(command)
-      const reply = here.kind === 'not-coordinator' ? await this.#askOther(here, command) : here
-      const isPassing =
-        (reply.kind === 'unknown-outcome' && isRepeatable) ||
+    for (const untilMs = timers.nowMs() + COORDINATOR_WAIT_MS; ;) {
+      const here = await this.handleLocally(command)
+      const reply = here.kind === 'not-coordinator' ? await this.#callRemoteCoordinator(here, command) : here
+      const isTransient =
+        (reply.kind === 'unknown-outcome' && isIdempotent) ||
         reply.kind === 'not-coordinator' ||
         reply.kind === 'coordinator-loading'
-      if (!isPassing || timers.nowMs() >= untilMs) return reply
-      await new Promise<void>((resolve) => timers.at(timers.nowMs() + AGAIN_MS, { expire: resolve }))
+      if (!isTransient || timers.nowMs() >= untilMs) return reply
+      await new Promise<void>((resolve) =>
+        timers.at(timers.nowMs() + COORDINATOR_RETRY_INTERVAL_MS, { expire: resolve }),
+      )
     }
   }
 
@@ -218,36 +236,36 @@ export class Transactions {
    * Calls a remote coordinator, and gives up once leadership moves, because a hung broker keeps its connection open
    * without responding.
    */
-  async #askOther<Command extends TransactionsCommand>(
+  async #callRemoteCoordinator<Command extends TransactionPeerCommand>(
     asked: NotCoordinatorRefusal,
     command: Command,
-  ): Promise<TransactionsReply<Command> | { kind: 'unknown-outcome' }> {
-    let look!: () => void
+  ): Promise<TransactionPeerReply<Command> | { kind: 'unknown-outcome' }> {
+    let checkLeader!: () => void
     const hasMoved = new Promise<{ kind: 'unknown-outcome' }>((resolve) => {
-      look = () => {
+      checkLeader = () => {
         const { leader } = this.#coordinators.notCoordinator(command.coordinator)
         if (leader?.nodeId !== asked.leader?.nodeId) resolve({ kind: 'unknown-outcome' })
       }
     })
-    this.#asking.add(look)
+    this.#remoteCallChecks.add(checkLeader)
     const reply = await Promise.race([this.#options.askOther(asked, command), hasMoved])
-    this.#asking.delete(look)
+    this.#remoteCallChecks.delete(checkLeader)
     return reply
   }
 
   /** Runs a command on a local coordinator without forwarding it. Also serves commands from other brokers. */
-  ask<Command extends TransactionsCommand>(command: Command): Promise<TransactionsReply<Command>> {
-    return this.#askHere(command) as Promise<TransactionsReply<Command>>
+  handleLocally<Command extends TransactionPeerCommand>(command: Command): Promise<TransactionPeerReply<Command>> {
+    return this.#dispatchLocally(command) as Promise<TransactionPeerReply<Command>>
   }
 
-  async #askHere(command: TransactionsCommand): Promise<TransactionsReply<TransactionsCommand>> {
+  async #dispatchLocally(command: TransactionPeerCommand): Promise<TransactionPeerReply<TransactionPeerCommand>> {
     // Another broker may have just created the topic, so check that the metadata is current.
     if (!this.#isCoordinator(command.coordinator)) {
       if (!(await this.#options.isUpToDate())) return { kind: 'coordinator-loading' }
       if (!this.#isCoordinator(command.coordinator)) return { kind: 'unknown-transaction' }
     }
     const found = await this.#coordinators.at(command.coordinator)
-    return found instanceof TransactionCoordinator ? found.ask(command) : found
+    return found instanceof TransactionCoordinator ? found.handle(command) : found
   }
 
   #isCoordinator(partition: number): boolean {

@@ -2,7 +2,7 @@
 // coordinator.
 
 import { expect, test } from 'bun:test'
-import { Transactions, type TransactionsOptions } from '../../../src/core/transactions/transactions.ts'
+import { TransactionService, type TransactionServiceOptions } from '../../../src/core/transactions/transactions.ts'
 import { TRANSACTIONS_TOPIC } from '../../../src/core/cluster/index.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
@@ -45,7 +45,7 @@ test.each([
     askOther: ({ leader: asked }: { leader: typeof HANGING_BROKER }) =>
       asked.nodeId === NEXT_COORDINATOR.nodeId ? Promise.resolve(BEGUN_RESPONSE) : new Promise(() => {}),
   }
-  const transactions = new Transactions(options as unknown as TransactionsOptions)
+  const transactions = new TransactionService(options as unknown as TransactionServiceOptions)
   const begun = transactions.begin({
     name: null,
     timeoutMs: 60_000,

@@ -3,12 +3,12 @@ import { topicIdFromRandomBytes } from '../../../src/core/base/ids.ts'
 import type { TopicId } from '../../../src/core/base/index.ts'
 import { ScheduledDeliveries } from '../../../src/core/schedules/deliveries.ts'
 import type { ScheduledDeliveryContext, ScheduledDeliveryHost } from '../../../src/core/schedules/delivery-host.ts'
-import type { StoredRecords } from '../../../src/core/schedules/stored-records.ts'
-import { TargetDelivery } from '../../../src/core/schedules/target-delivery.ts'
-import { TopicDelivery } from '../../../src/core/schedules/topic-delivery.ts'
+import type { ScheduledRecordReader } from '../../../src/core/schedules/stored-records.ts'
+import { ScheduledPartitionDelivery } from '../../../src/core/schedules/target-delivery.ts'
+import { ScheduledTopicDelivery } from '../../../src/core/schedules/topic-delivery.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
 import { BatchBuilder, RecordSpans } from '../../../src/core/record/index.ts'
-import { ScheduledWriter, ScheduleMachine } from '../../../src/core/schedules/index.ts'
+import { ScheduledRecordWriter, ScheduleMachine } from '../../../src/core/schedules/index.ts'
 import { TopicSchedule } from '../../../src/core/schedules/machine/topic-schedule.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
@@ -20,7 +20,7 @@ test('a schedule coordinator that was loaded without a lease starts delivering o
   const deliveries = new ScheduledDeliveries(
     { clock, timers: new Timers(clock) } as unknown as ScheduledDeliveryContext,
     new ScheduleMachine(clock.now()),
-    {} as StoredRecords,
+    {} as ScheduledRecordReader,
     () => {
       if (!hasLease) return Promise.resolve({ kind: 'not-coordinator', leader: null })
       answered++
@@ -57,7 +57,7 @@ test('backs off between retries if a full disk rejects the renumbering of a sche
     },
     producePath: { builders: { take: () => ({ finish: () => new Uint8Array(0), clear() {} }), give() {} } },
   }
-  new TargetDelivery(host as unknown as ScheduledDeliveryHost, name, { drained() {}, retired() {} }).run()
+  new ScheduledPartitionDelivery(host as unknown as ScheduledDeliveryHost, name, { drained() {}, retired() {} }).run()
   clock.pass(1_000)
   expect(refused).toBeWithin(2, 10)
 })
@@ -65,7 +65,7 @@ test('backs off between retries if a full disk rejects the renumbering of a sche
 test('redirects a scheduled record that a retiring partition rejected once the local metadata shows the retirement', () => {
   const clock = new SimClock()
   const topicId = topicIdFromRandomBytes(new Uint8Array(20).fill(7))
-  const writer = new ScheduledWriter(hostCodec, { scheduledAt: 1, topicId, partition: 1 })
+  const writer = new ScheduledRecordWriter(hostCodec, { scheduledAt: 1, topicId, partition: 1 })
   writer.add(new RecordSpans(), null, 1)
   const topic = new TopicSchedule(topicId, clock.now(), () => true)
   topic.due.add(clock.now(), 0)
@@ -96,7 +96,7 @@ test('redirects a scheduled record that a retiring partition rejected once the l
     routes: { image: { isDeleted: () => false }, dataRoute: () => route },
     producePath: { builders: { take: () => new BatchBuilder(hostCodec), give() {} } },
   }
-  new TopicDelivery(host as unknown as ScheduledDeliveryHost, topic).wake()
+  new ScheduledTopicDelivery(host as unknown as ScheduledDeliveryHost, topic).wake()
   clock.pass(1_000)
   expect(takenBack).toBeWithin(1, 10)
   route.active = [0]

@@ -2,7 +2,7 @@
 // changes to their topic.
 
 import { expect, test } from 'bun:test'
-import { ScheduleSession } from '../../../src/core/schedules/index.ts'
+import { DelayedProduceSession } from '../../../src/core/schedules/index.ts'
 import { RecordSpans } from '../../../src/core/record/index.ts'
 import { loseAllUnsynced } from '../../sim/disk.ts'
 import { BrokerRig, buildProduceRequest } from '../../support/broker-rig.ts'
@@ -26,9 +26,9 @@ function openScheduleSession(
   rig: BrokerRig,
   records: readonly DelayedTestRecord[],
   partition: number | null = null,
-): ScheduleSession {
+): DelayedProduceSession {
   const session = rig.run(rig.broker.schedules.open(buildProduceRequest('t', { partition })))
-  if (!(session instanceof ScheduleSession)) throw new Error(session.kind)
+  if (!(session instanceof DelayedProduceSession)) throw new Error(session.kind)
   for (const { value, delayMs, key, id = null } of records) {
     const record = new RecordSpans()
     record.value = encoder.encode(value)

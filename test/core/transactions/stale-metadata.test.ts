@@ -1,38 +1,38 @@
 // Tests a broker that receives a transaction request before its metadata contains the transactions topic.
 
 import { expect, test } from 'bun:test'
-import { Transactions, type TransactionsOptions } from '../../../src/core/transactions/transactions.ts'
+import { TransactionService, type TransactionServiceOptions } from '../../../src/core/transactions/transactions.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 
 const id = { producerId: 7, producerEpoch: 1, token: null }
 const describeCommand = { kind: 'describe-transaction', coordinator: 0, id } as const
 
 /**
- * Creates `Transactions` on a broker with stale metadata. After it catches up, the transactions topic has `partitions`
+ * Creates `TransactionService` on a broker with stale metadata. After it catches up, the transactions topic has `partitions`
  * partitions, led by another broker. If `partitions` is null, the broker cannot catch up.
  */
-function createWithStaleMetadata(partitions: number | null): Transactions {
+function createWithStaleMetadata(partitions: number | null): TransactionService {
   let nextPartition = 0
   const image = { topicNamed: () => (nextPartition === 0 ? null : { nextPartition }) }
   const elsewhere = () => ({ kind: 'not-leader', leader: { nodeId: 2, address: 'two' } })
-  return new Transactions({
+  return new TransactionService({
     codec: hostCodec,
     routes: { image, elsewhere },
     isUpToDate: () => {
       nextPartition = partitions ?? 0
       return Promise.resolve(partitions !== null)
     },
-  } as unknown as TransactionsOptions)
+  } as unknown as TransactionServiceOptions)
 }
 
 test('a broker refreshes its metadata before it responds with unknown-transaction', async () => {
-  expect(await createWithStaleMetadata(1).ask(describeCommand)).toEqual({
+  expect(await createWithStaleMetadata(1).handleLocally(describeCommand)).toEqual({
     kind: 'not-coordinator',
     leader: { nodeId: 2, address: 'two' },
   })
-  expect(await createWithStaleMetadata(0).ask(describeCommand)).toEqual({ kind: 'unknown-transaction' })
+  expect(await createWithStaleMetadata(0).handleLocally(describeCommand)).toEqual({ kind: 'unknown-transaction' })
 })
 
 test('a broker responds with coordinator-loading if it cannot refresh its metadata', async () => {
-  expect(await createWithStaleMetadata(null).ask(describeCommand)).toEqual({ kind: 'coordinator-loading' })
+  expect(await createWithStaleMetadata(null).handleLocally(describeCommand)).toEqual({ kind: 'coordinator-loading' })
 })

@@ -8,7 +8,7 @@ import {
   TransactionCoordinator,
   type TransactionCoordinatorContext,
 } from '../../../src/core/transactions/transaction-coordinator.ts'
-import { TransactionTraffic } from '../../../src/core/transactions/transaction-metrics.ts'
+import { TransactionMetrics } from '../../../src/core/transactions/transaction-metrics.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
@@ -35,7 +35,7 @@ function createCoordinator(clock: SimClock, replica: FakeReplica, tell: () => Pr
       random: new SimRandom(1, 'secrets'),
       timers: new Timers(clock),
       pen: new StateBatchEncoder(hostCodec, clock),
-      traffic: new TransactionTraffic(),
+      traffic: new TransactionMetrics(),
       hasLease: () => true,
       events: { info: () => {}, warn: () => {}, error: () => {} },
       producerIds: { next: () => Promise.resolve({ producerId: nextId++, producerEpoch: 0 }) },
@@ -53,7 +53,7 @@ test("a transaction name becomes usable again once the coordinator's log accepts
     replica.isRefusing = true
     return Promise.resolve()
   })
-  const ask = (command: Parameters<TransactionCoordinator['ask']>[0]) => clock.run(coordinator.ask(command))
+  const ask = (command: Parameters<TransactionCoordinator['handle']>[0]) => clock.run(coordinator.handle(command))
 
   const begun = ask(BEGIN_COMMAND)
   if (begun.kind !== 'begun') throw new Error(begun.kind)
@@ -72,15 +72,15 @@ test('requests that wait for a transaction to complete fail with not-coordinator
   const clock = new SimClock()
   const replica = new FakeReplica()
   const coordinator = createCoordinator(clock, replica, () => new Promise(() => {}))
-  const begun = clock.run(coordinator.ask(BEGIN_COMMAND))
+  const begun = clock.run(coordinator.handle(BEGIN_COMMAND))
   if (begun.kind !== 'begun') throw new Error(begun.kind)
   const { coordinator: partition, ...id } = begun.handle
   clock.run(
-    coordinator.ask({ kind: 'join-transaction', coordinator: partition, id, partitions: [], groups: ['billing'] }),
+    coordinator.handle({ kind: 'join-transaction', coordinator: partition, id, partitions: [], groups: ['billing'] }),
   )
   const end = { id, by: 'holder', isCommitted: true, result: null, waitMs: 60_000 } as const
-  const ended = coordinator.ask({ kind: 'end-transaction', coordinator: partition, ...end })
-  const next = coordinator.ask({ ...BEGIN_COMMAND, waitMs: 60_000 })
+  const ended = coordinator.handle({ kind: 'end-transaction', coordinator: partition, ...end })
+  const next = coordinator.handle({ ...BEGIN_COMMAND, waitMs: 60_000 })
   clock.pass(1_000)
   replica.isRemoved = true
   replica.onMove?.()
@@ -93,14 +93,16 @@ test('three requests with the same idempotency key wait for each other, even if 
   const clock = new SimClock()
   const coordinator = createCoordinator(clock, new FakeReplica(), () => Promise.resolve())
   const begin = (request: { keyHash: string; digest: string } | null) =>
-    coordinator.ask({ ...BEGIN_COMMAND, name: null, waitMs: 30_000, request })
+    coordinator.handle({ ...BEGIN_COMMAND, name: null, waitMs: 30_000, request })
   const begun = (reply: Awaited<ReturnType<typeof begin>>) => {
     if (reply.kind !== 'begun') throw new Error(reply.kind)
     return reply.handle
   }
   const end = ({ coordinator: partition, ...id }: ReturnType<typeof begun>, result: string | null): void => {
     const ask = { id, by: 'holder', isCommitted: result !== null, result, waitMs: 100 } as const
-    expect(clock.run(coordinator.ask({ kind: 'end-transaction', coordinator: partition, ...ask })).kind).toBe('ended')
+    expect(clock.run(coordinator.handle({ kind: 'end-transaction', coordinator: partition, ...ask })).kind).toBe(
+      'ended',
+    )
   }
   // Give the two producer ids different epochs by running one more transaction on one of them.
   const other = begun(clock.run(begin(null)))

@@ -3,10 +3,10 @@
 
 import { expect, test } from 'bun:test'
 import type { AppendPipeContext } from '../../../src/core/remote/append-pipe.ts'
-import { EndTeller } from '../../../src/core/transactions/marker-writer.ts'
+import { TransactionMarkerWriter } from '../../../src/core/transactions/marker-writer.ts'
 import type { TopicRoutes } from '../../../src/core/replicas/topic-routes.ts'
 import { createTransactionMarker } from '../../../src/core/record/index.ts'
-import type { TransactionChanged } from '../../../src/core/transactions/index.ts'
+import type { TransactionStateRecord } from '../../../src/core/transactions/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { RemotePartitionRig } from '../remote/remote-partition-rig.ts'
 
@@ -20,7 +20,7 @@ test.each([
   const marker = createTransactionMarker(hostCodec, { producerId: 3, producerEpoch: epoch, isCommitted: true, atMs: 0 })
   expect(routes.route(topicId)!.replica(0)!.append(marker, null).kind).toBe('appended')
   rig.pass(10)
-  const teller = new EndTeller({
+  const teller = new TransactionMarkerWriter({
     clock: rig.clock,
     codec: hostCodec,
     timers: rig.leader.timers,
@@ -32,7 +32,9 @@ test.each([
   const aborted = { producerId: 3, producerEpoch: 5, state: 'aborting', groups: [] }
   const partitions = [{ topicId, partitions: [0] }]
   let isTold = false
-  void teller.tell({ ...aborted, partitions } as unknown as TransactionChanged, () => false).then(() => (isTold = true))
+  void teller
+    .notifyParticipants({ ...aborted, partitions } as unknown as TransactionStateRecord, () => false)
+    .then(() => (isTold = true))
   rig.pass(10_000)
   expect(isTold).toBe(true)
 })

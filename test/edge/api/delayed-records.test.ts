@@ -3,7 +3,7 @@
 
 import { expect, test } from 'bun:test'
 import { RecordSpans } from '../../../src/core/record/index.ts'
-import { NewScheduled } from '../../../src/core/schedules/index.ts'
+import { ScheduledRecordBuffer } from '../../../src/core/schedules/index.ts'
 import { scheduleDelayedRecords } from '../../../src/edge/api/schedules/index.ts'
 import { BrokerRig, buildProduceRequest, buildIdempotencyKey } from '../../support/broker-rig.ts'
 
@@ -61,7 +61,7 @@ test.each([
     }
     const keep = schedules.keep.bind(schedules)
     schedules.keep = async (topicId, { parts }) => {
-      await keep(topicId, Object.assign(new NewScheduled(), { parts: parts.slice(0, partsKept) }))
+      await keep(topicId, Object.assign(new ScheduledRecordBuffer(), { parts: parts.slice(0, partsKept) }))
       return { kind: 'unknown-outcome' }
     }
     expect(send()).toMatchObject({ outcome: 'unknown' })

@@ -8,7 +8,7 @@
 import type { TopicId } from '../../../src/core/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
-import { ScheduleSession } from '../../../src/core/schedules/index.ts'
+import { DelayedProduceSession } from '../../../src/core/schedules/index.ts'
 import { RecordSpans } from '../../../src/core/record/index.ts'
 import {
   buildFetchRequest,
@@ -78,7 +78,7 @@ class Scheduler implements SimBrokerClient {
 
   async #schedule(site: SimClientContext): Promise<void> {
     const session = await site.broker.schedules.open(buildProduceRequest(TOPIC))
-    if (!(session instanceof ScheduleSession)) return site.note(`schedules nothing: ${session.kind}`)
+    if (!(session instanceof DelayedProduceSession)) return site.note(`schedules nothing: ${session.kind}`)
     const wanted: TrackedDelayedRecord[] = []
     const earlier: TrackedDelayedRecord[] = []
     for (let left = this.#random.int(1, 6); left > 0; left--) {

@@ -4,7 +4,7 @@
 import { isBugInjected } from '../../../src/core/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
-import { LateTransaction, runOneShot } from '../../../src/core/transactions/index.ts'
+import { DeferredTransactionHandle, runOneShotTransaction } from '../../../src/core/transactions/index.ts'
 import { ProduceSession } from '../../../src/core/produce/index.ts'
 import type { TransactionHandle } from '../../../src/core/contracts/index.ts'
 import {
@@ -279,7 +279,7 @@ class OneShotClient extends TransactionClient {
   async act(site: SimClientContext): Promise<void> {
     const request = (this.#request ??= this.#next())
     const { attempt, parts } = request
-    const transaction = new LateTransaction()
+    const transaction = new DeferredTransactionHandle()
     const sessions: ProduceSession[] = []
     for (const { place, ids } of parts) {
       const [topic, partition] = place
@@ -295,7 +295,7 @@ class OneShotClient extends TransactionClient {
       sessions.push(session)
     }
     const key = { keyHash: buildIdempotencyKey(attempt.name).keyHash.toHex(), digest: attempt.name }
-    const answer = runOneShot(site.broker.transactions, {
+    const answer = runOneShotTransaction(site.broker.transactions, {
       sessions,
       transaction,
       offsets: null,

@@ -2,14 +2,14 @@
 // is its unique sequence number in the state machine's log.
 
 import type { TopicId } from '../../base/index.ts'
-import type { ScheduledPart } from './scheduled-record-buffer.ts'
-import type { CronChanged, Ended, TargetChanged, TargetName } from './records.ts'
+import type { ScheduledRecordChunk } from './scheduled-record-buffer.ts'
+import type { CronScheduleRecord, ScheduledOutcomeRecord, DeliveryTargetRecord, DeliveryTargetId } from './records.ts'
 
 /** Stores records atomically. A record replaces any pending record with the same id. */
 export interface ScheduleRecordsCommand {
   readonly kind: 'schedule'
   readonly topicId: TopicId
-  readonly parts: readonly ScheduledPart[]
+  readonly parts: readonly ScheduledRecordChunk[]
   /**
    * All ids of a request that is split over several commands. Nothing is stored if any of them was already delivered or
    * cancelled.
@@ -26,7 +26,7 @@ export interface CancelScheduledCommand {
 }
 
 /** Binds records to a target partition. After this they can no longer be cancelled or replaced. */
-export interface BindToPartitionCommand extends TargetName {
+export interface BindToPartitionCommand extends DeliveryTargetId {
   readonly kind: 'hand-over'
   /** The positions of the records in delivery order. Records that were cancelled in the meantime are skipped. */
   readonly places: readonly number[]
@@ -38,7 +38,8 @@ export interface BindToPartitionCommand extends TargetName {
 }
 
 /** Confirms that the most recently bound records are committed in the target partition. */
-export interface ConfirmDeliveryCommand extends TargetName, Pick<TargetChanged, 'producerEpoch' | 'sequence'> {
+export interface ConfirmDeliveryCommand
+  extends DeliveryTargetId, Pick<DeliveryTargetRecord, 'producerEpoch' | 'sequence'> {
   readonly kind: 'handed-over'
   /** The ids of the records in delivery order. */
   readonly ids: readonly (string | null)[]
@@ -56,7 +57,7 @@ export interface FireCronCommand {
    */
   readonly dueAt: number | null
   readonly topicId: TopicId
-  readonly parts: readonly ScheduledPart[]
+  readonly parts: readonly ScheduledRecordChunk[]
   readonly lastAt: number | null
   readonly nextAt: number | null
 }
@@ -65,18 +66,18 @@ export type CronCommand =
   | {
       readonly kind: 'put-cron'
       readonly name: string
-      readonly cron: CronChanged
+      readonly cron: CronScheduleRecord
       /**
        * The schedule that `cron` was derived from. If it has changed since, `nextAt` may be an occurrence that has
        * already fired.
        */
-      readonly before: CronChanged | null
+      readonly before: CronScheduleRecord | null
     }
   | { readonly kind: 'pause-cron'; readonly name: string; readonly isPaused: boolean; readonly nextAt: number | null }
   | { readonly kind: 'delete-cron'; readonly name: string }
 
 export type CronReply =
-  | { readonly kind: 'cron-put'; readonly isNew: boolean; readonly cron: CronChanged }
+  | { readonly kind: 'cron-put'; readonly isNew: boolean; readonly cron: CronScheduleRecord }
   /** The schedule was changed concurrently or has fired. The caller must reread it and retry. */
   | { readonly kind: 'cron-changed' }
   | { readonly kind: 'cron-deleted' }
@@ -92,12 +93,12 @@ export type ScheduleCommand =
    * Assigns new sequence numbers to the bound records, because the partition has expired the producer's state and does
    * not contain them.
    */
-  | ({ readonly kind: 'renumber' } & TargetName)
+  | ({ readonly kind: 'renumber' } & DeliveryTargetId)
   /**
    * Unbinds the records so that they go to another partition, because the target no longer accepts records and does not
    * contain them.
    */
-  | ({ readonly kind: 'take-back' } & TargetName)
+  | ({ readonly kind: 'take-back' } & DeliveryTargetId)
   /** Discards the scheduled records of a deleted topic. */
   | { readonly kind: 'drop'; readonly topicId: TopicId; readonly places: readonly number[] }
   | { readonly kind: 'drop-targets'; readonly topicId: TopicId }
@@ -110,7 +111,7 @@ export type ScheduleCommand =
 
 export type ScheduleRefusal =
   /** The record was already delivered or cancelled, or is being delivered. */
-  | { readonly kind: 'scheduled-ended'; readonly id: string | null; readonly ended: Ended | null }
+  | { readonly kind: 'scheduled-ended'; readonly id: string | null; readonly ended: ScheduledOutcomeRecord | null }
   | { readonly kind: 'unknown-scheduled' }
   | { readonly kind: 'too-many-scheduled'; readonly scheduledMax: number }
 
@@ -121,7 +122,7 @@ export type ScheduleReply =
    */
   | { readonly kind: 'scheduled'; readonly firstPlace: number; readonly hasReplaced: boolean }
   | { readonly kind: 'cancelled' }
-  | { readonly kind: 'handing-over'; readonly target: TargetChanged }
+  | { readonly kind: 'handing-over'; readonly target: DeliveryTargetRecord }
   /** None of the affected records is pending any more. */
   | { readonly kind: 'nothing' }
   | { readonly kind: 'needs-producer-id' }

@@ -3,12 +3,12 @@
 
 import type { Decision } from '../../machine/index.ts'
 import type { CronCommand, CronReply, ScheduleCommand } from './commands.ts'
-import type { CronChanged, ScheduleRecord } from './records.ts'
+import type { CronScheduleRecord, ScheduleRecord } from './records.ts'
 
 export type CronDecision = Decision<ScheduleRecord, CronReply, ScheduleCommand>
 
-export class Crons {
-  readonly byName = new Map<string, CronChanged>()
+export class CronScheduleState {
+  readonly byName = new Map<string, CronScheduleRecord>()
   /** Names of the schedules that changed since the last call to `takeChanged`. */
   readonly #changed = new Set<string>()
 
@@ -21,27 +21,28 @@ export class Crons {
   decide(command: CronCommand, cronsMax: number): CronDecision {
     const cron = this.byName.get(command.name)
     if (command.kind === 'put-cron') {
-      if ((cron ?? null) !== command.before) return answered({ kind: 'cron-changed' })
+      if ((cron ?? null) !== command.before) return replyOnly({ kind: 'cron-changed' })
       if (cron === undefined) {
-        if (this.byName.size >= cronsMax) return answered({ kind: 'too-many-crons', cronsMax })
+        if (this.byName.size >= cronsMax) return replyOnly({ kind: 'too-many-crons', cronsMax })
         return { records: [command.cron], reply: { kind: 'cron-put', isNew: true, cron: command.cron } }
       }
-      if (meaningOf(cron) === meaningOf(command.cron)) return answered({ kind: 'cron-put', isNew: false, cron })
+      if (serializeDefinition(cron) === serializeDefinition(command.cron))
+        return replyOnly({ kind: 'cron-put', isNew: false, cron })
       const { lastAt, createdAt, isPaused } = cron
       const put = { ...command.cron, lastAt, createdAt, isPaused, nextAt: isPaused ? null : command.cron.nextAt }
       return { records: [put], reply: { kind: 'cron-put', isNew: false, cron: put } }
     }
-    if (cron === undefined) return answered({ kind: 'unknown-cron', name: command.name })
+    if (cron === undefined) return replyOnly({ kind: 'unknown-cron', name: command.name })
     if (command.kind === 'delete-cron') {
       return { records: [{ kind: 'cron-removed', name: command.name }], reply: { kind: 'cron-deleted' } }
     }
     const { isPaused, nextAt } = command
-    if (cron.isPaused === isPaused) return answered({ kind: 'cron-put', isNew: false, cron })
+    if (cron.isPaused === isPaused) return replyOnly({ kind: 'cron-put', isNew: false, cron })
     const changed = { ...cron, isPaused, nextAt }
     return { records: [changed], reply: { kind: 'cron-put', isNew: false, cron: changed } }
   }
 
-  apply(record: CronChanged | { readonly kind: 'cron-removed'; readonly name: string }): void {
+  apply(record: CronScheduleRecord | { readonly kind: 'cron-removed'; readonly name: string }): void {
     if (record.kind === 'cron') this.byName.set(record.name, record)
     else this.byName.delete(record.name)
     this.#changed.add(record.name)
@@ -49,11 +50,11 @@ export class Crons {
 }
 
 /** Serializes the client-defined fields of a schedule for comparison. */
-function meaningOf({ rule, missed, topic, record }: CronChanged): string {
+function serializeDefinition({ rule, missed, topic, record }: CronScheduleRecord): string {
   const { cron, everyMs, timeZone, from, until } = rule
   return JSON.stringify([cron, everyMs, timeZone, from, until, missed, topic, record])
 }
 
-function answered(reply: CronReply): CronDecision {
+function replyOnly(reply: CronReply): CronDecision {
   return { records: [], reply }
 }

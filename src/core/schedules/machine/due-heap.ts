@@ -2,7 +2,7 @@
 
 export class DueHeap {
   readonly #times: number[] = []
-  readonly #places: number[] = []
+  readonly #positions: number[] = []
 
   get count(): number {
     return this.#times.length
@@ -13,28 +13,28 @@ export class DueHeap {
     return this.#times[0] ?? Number.POSITIVE_INFINITY
   }
 
-  push(dueMs: number, place: number): void {
+  push(dueMs: number, position: number): void {
     const times = this.#times
-    const places = this.#places
+    const places = this.#positions
     let at = times.length
     while (at > 0) {
       const above = (at - 1) >>> 1
-      if (times[above] < dueMs || (times[above] === dueMs && places[above] < place)) break
+      if (times[above] < dueMs || (times[above] === dueMs && places[above] < position)) break
       times[at] = times[above]
       places[at] = places[above]
       at = above
     }
     times[at] = dueMs
-    places[at] = place
+    places[at] = position
   }
 
   /** Removes the earliest entry and returns its position. The heap must not be empty. */
   pop(): number {
     const times = this.#times
-    const places = this.#places
+    const places = this.#positions
     const first = places[0]
     const dueMs = times.pop()!
-    const place = places.pop()!
+    const position = places.pop()!
     const count = times.length
     if (count === 0) return first
     let at = 0
@@ -42,18 +42,18 @@ export class DueHeap {
       let below = at * 2 + 1
       if (below >= count) break
       if (below + 1 < count && isBefore(times, places, below + 1, below)) below++
-      if (times[below] > dueMs || (times[below] === dueMs && places[below] > place)) break
+      if (times[below] > dueMs || (times[below] === dueMs && places[below] > position)) break
       times[at] = times[below]
       places[at] = places[below]
       at = below
     }
     times[at] = dueMs
-    places[at] = place
+    places[at] = position
     return first
   }
 
-  each(visit: (dueMs: number, place: number) => void): void {
-    for (const [at, dueMs] of this.#times.entries()) visit(dueMs, this.#places[at])
+  each(visit: (dueMs: number, position: number) => void): void {
+    for (const [at, dueMs] of this.#times.entries()) visit(dueMs, this.#positions[at])
   }
 }
 

@@ -12,10 +12,10 @@
 
 import { Deque, isBugInjected } from '../../base/index.ts'
 import { DueHeap } from './due-heap.ts'
-import { PackedTimes, type TimesPiece, type VisitTime } from './packed-times.ts'
+import { PackedDueTimes, type PackedTimesChunk, type DueEntryVisitor } from './packed-times.ts'
 
 /** A chunk of the entries of one wheel slot, as stored in a snapshot. */
-export interface DuePiece extends TimesPiece {
+export interface DueWheelChunk extends PackedTimesChunk {
   readonly level: number
   readonly slot: number
   /** Lower bound on the due times in the slot. */
@@ -29,11 +29,11 @@ export interface DuePiece extends TimesPiece {
 const SLOT_MS = [2 ** 12, 2 ** 18, 2 ** 24] as const
 const SLOTS = 64
 /** For each level, how long before its first entry is due a slot cascades. */
-const AHEAD_MS = [1_000, 30_000, 60_000] as const
+const CASCADE_LEAD_MS = [1_000, 30_000, 60_000] as const
 /** Entries due within this time go directly to the heap. */
-const NEAR_MS = 2_000
+const HEAP_HORIZON_MS = 2_000
 /** Number of entries processed per step, which takes about a millisecond. */
-const MOVED_PER_STEP = 10_000
+const ENTRIES_PER_STEP = 10_000
 
 export class DueWheel {
   count = 0
@@ -43,7 +43,7 @@ export class DueWheel {
   /** Entries that were taken, as alternating due times and positions. */
   readonly #taken = new Deque<number>()
   /** The slots of each level, keyed by start time divided by slot length. */
-  readonly #levels: readonly Map<number, PackedTimes>[] = SLOT_MS.map(() => new Map<number, PackedTimes>())
+  readonly #levels: readonly Map<number, PackedDueTimes>[] = SLOT_MS.map(() => new Map<number, PackedDueTimes>())
 
   constructor(nowMs: number, isWanted: (place: number) => boolean) {
     this.#nowMs = nowMs
@@ -53,7 +53,7 @@ export class DueWheel {
   add(dueMs: number, place: number): void {
     this.count++
     const aheadMs = dueMs - this.#nowMs
-    if (aheadMs < NEAR_MS) this.#near.push(dueMs, place)
+    if (aheadMs < HEAP_HORIZON_MS) this.#near.push(dueMs, place)
     else if (aheadMs < SLOT_MS[0] * SLOTS) this.#put(0, dueMs, place)
     else this.#put(aheadMs < SLOT_MS[1] * SLOTS ? 1 : 2, dueMs, place)
   }
@@ -66,7 +66,7 @@ export class DueWheel {
     if (NARU_PLANTS && isBugInjected('deliver-slot-early')) nowMs += SLOT_MS[0]
     this.#nowMs = nowMs
     const places: number[] = []
-    if (!this.#empty(nowMs)) return { places, isMore: true }
+    if (!this.#cascade(nowMs)) return { places, isMore: true }
     while (this.#near.firstMs <= nowMs && places.length < countMax) {
       const dueMs = this.#near.firstMs
       const place = this.#near.pop()
@@ -81,7 +81,7 @@ export class DueWheel {
   get nextMs(): number {
     let nextMs = this.#near.firstMs
     for (const [level, slots] of this.#levels.entries()) {
-      for (const { earliestMs } of slots.values()) nextMs = Math.min(nextMs, earliestMs - AHEAD_MS[level])
+      for (const { earliestMs } of slots.values()) nextMs = Math.min(nextMs, earliestMs - CASCADE_LEAD_MS[level])
     }
     return nextMs
   }
@@ -91,7 +91,7 @@ export class DueWheel {
    * the earliest `countMin` for which `visit` returns true. The first step takes a snapshot, and each step takes about
    * a millisecond.
    */
-  *steps(
+  *scanRange(
     fromMs: number,
     untilMs: number,
     countMin: number,
@@ -99,7 +99,7 @@ export class DueWheel {
   ): Iterable<void> {
     let count = 0
     let reachedMs = Number.NEGATIVE_INFINITY
-    const counted: VisitTime = (dueMs, place) => {
+    const counted: DueEntryVisitor = (dueMs, place) => {
       if (dueMs < fromMs || dueMs >= untilMs || !visit(dueMs, place)) return
       reachedMs = Math.max(reachedMs, dueMs)
       count++
@@ -108,7 +108,7 @@ export class DueWheel {
       Array.from(level).flatMap(([number, slot]) => ((number + 1) * SLOT_MS[i] > fromMs ? [slot.copy()] : [])),
     )
     this.#near.each(counted)
-    let left = MOVED_PER_STEP
+    let left = ENTRIES_PER_STEP
     for (const slot of slots.sort((a, b) => a.earliestMs - b.earliestMs)) {
       if (slot.earliestMs >= untilMs || (count >= countMin && slot.earliestMs > reachedMs)) return
       while (slot.count > 0) {
@@ -117,7 +117,7 @@ export class DueWheel {
         left -= before - slot.count
         if (left > 0) continue
         yield
-        left = MOVED_PER_STEP
+        left = ENTRIES_PER_STEP
       }
     }
   }
@@ -127,9 +127,9 @@ export class DueWheel {
     for (const slots of this.#levels) {
       for (const [number, slot] of [...slots]) {
         // Pending entries are reinserted at the end of their slot.
-        for (let left = slot.count; left > 0 && slots.get(number) === slot; left -= MOVED_PER_STEP) {
+        for (let left = slot.count; left > 0 && slots.get(number) === slot; left -= ENTRIES_PER_STEP) {
           const before = slot.count
-          slot.take(Math.min(left, MOVED_PER_STEP), (dueMs, place) => {
+          slot.take(Math.min(left, ENTRIES_PER_STEP), (dueMs, place) => {
             if (this.#isWanted(place)) slot.add(dueMs, place)
           })
           this.count -= before - slot.count
@@ -143,7 +143,7 @@ export class DueWheel {
    * Snapshots all pending entries, and possibly stale ones, for another wheel's `addPiece`. Each iteration step takes
    * about a millisecond.
    */
-  capture(): Iterable<DuePiece> {
+  capture(): Iterable<DueWheelChunk> {
     const slots = this.#levels.flatMap((level, i) =>
       Array.from(level, ([slot, times]) => ({ level: i, slot, times: times.copy() })),
     )
@@ -153,7 +153,7 @@ export class DueWheel {
     return capturedPieces(slots, others)
   }
 
-  addPiece({ level, slot, earliestMs, count, bytes }: DuePiece): void {
+  addPiece({ level, slot, earliestMs, count, bytes }: DueWheelChunk): void {
     this.count += count
     this.#slot(level, slot).addPiece({ count, bytes }, earliestMs)
   }
@@ -179,10 +179,10 @@ export class DueWheel {
     this.#slot(level, Math.floor(dueMs / SLOT_MS[level])).add(dueMs, place)
   }
 
-  #slot(level: number, number: number): PackedTimes {
+  #slot(level: number, number: number): PackedDueTimes {
     const slots = this.#levels[level]
     let slot = slots.get(number)
-    if (slot === undefined) slots.set(number, (slot = new PackedTimes(number * SLOT_MS[level])))
+    if (slot === undefined) slots.set(number, (slot = new PackedDueTimes(number * SLOT_MS[level])))
     return slot
   }
 
@@ -190,16 +190,16 @@ export class DueWheel {
    * Cascades the slots that are due soon. Returns false if it is not finished, in which case no entries may be taken
    * yet.
    */
-  #empty(nowMs: number): boolean {
-    let left = MOVED_PER_STEP
+  #cascade(nowMs: number): boolean {
+    let left = ENTRIES_PER_STEP
     for (let level = SLOT_MS.length - 1; level >= 0; level--) {
       const slots = this.#levels[level]
-      const down: VisitTime =
+      const down: DueEntryVisitor =
         level === 0
           ? (dueMs, place) => this.#near.push(dueMs, place)
           : (dueMs, place) => this.#put(level - 1, dueMs, place)
       for (const [number, slot] of slots) {
-        if (slot.earliestMs > nowMs + AHEAD_MS[level]) continue
+        if (slot.earliestMs > nowMs + CASCADE_LEAD_MS[level]) continue
         const before = slot.count
         slot.take(left, down)
         left -= before - slot.count
@@ -214,19 +214,19 @@ export class DueWheel {
 interface CapturedSlot {
   readonly level: number
   readonly slot: number
-  readonly times: PackedTimes
+  readonly times: PackedDueTimes
 }
 
 /** Encodes captured slots and loose entries as chunks. `others` holds alternating due times and positions. */
-function* capturedPieces(slots: readonly CapturedSlot[], others: readonly number[]): Iterable<DuePiece> {
+function* capturedPieces(slots: readonly CapturedSlot[], others: readonly number[]): Iterable<DueWheelChunk> {
   for (const { level, slot, times } of slots) {
     const { earliestMs } = times
     for (const piece of times.pieces()) yield { level, slot, earliestMs, ...piece }
   }
-  for (let from = 0; from < others.length; from += MOVED_PER_STEP * 2) {
+  for (let from = 0; from < others.length; from += ENTRIES_PER_STEP * 2) {
     // A wheel whose current time is in the distant past puts every entry in its coarsest level.
     const some = new DueWheel(Number.NEGATIVE_INFINITY, () => true)
-    const end = Math.min(from + MOVED_PER_STEP * 2, others.length)
+    const end = Math.min(from + ENTRIES_PER_STEP * 2, others.length)
     for (let i = from; i < end; i += 2) some.add(others[i], others[i + 1])
     yield* some.capture()
   }

@@ -6,10 +6,10 @@
 
 import { readVarint, unzigzag, varintEnd, writeVarint, zigzag } from '../../base/index.ts'
 
-export type VisitTime = (dueMs: number, place: number) => void
+export type DueEntryVisitor = (dueMs: number, place: number) => void
 
 /** A chunk of packed entries that can be decoded independently. */
-export interface TimesPiece {
+export interface PackedTimesChunk {
   readonly count: number
   readonly bytes: Uint8Array
 }
@@ -19,20 +19,20 @@ const PIECE_BYTES_MIN = 64
 /** Maximum chunk size. It is small, because a topic may have thousands of partly filled slots. */
 const PIECE_BYTES_MAX = 8 * 1024
 
-export class PackedTimes {
+export class PackedDueTimes {
   count = 0
   earliestMs = Number.POSITIVE_INFINITY
   readonly #startMs: number
   /** The completed chunks. Each may have unused bytes at its end. */
-  readonly #full: TimesPiece[] = []
+  readonly #full: PackedTimesChunk[] = []
   #open = new Uint8Array(PIECE_BYTES_MIN)
   #openBytes = 0
   #openCount = 0
-  #lastPlace = 0
+  #lastPosition = 0
   /** The read cursor in the first chunk: bytes consumed, entries consumed and the last position read. */
   #takenBytes = 0
   #takenCount = 0
-  #takenPlace = 0
+  #takenPosition = 0
 
   constructor(startMs: number) {
     this.#startMs = startMs
@@ -40,22 +40,22 @@ export class PackedTimes {
 
   /** Appends an entry. `dueMs` must be within the slot. */
   add(dueMs: number, place: number): void {
-    if (this.#openBytes + ENTRY_BYTES_MAX > this.#open.length) this.#makeRoom()
+    if (this.#openBytes + ENTRY_BYTES_MAX > this.#open.length) this.#grow()
     const open = this.#open
-    const at = writeVarint(open, this.#openBytes, zigzag(place - this.#lastPlace))
+    const at = writeVarint(open, this.#openBytes, zigzag(place - this.#lastPosition))
     const afterMs = dueMs - this.#startMs
     open[at] = afterMs
     open[at + 1] = afterMs >>> 8
     open[at + 2] = afterMs >>> 16
     this.#openBytes = at + 3
     this.#openCount++
-    this.#lastPlace = place
+    this.#lastPosition = place
     this.count++
     if (dueMs < this.earliestMs) this.earliestMs = dueMs
   }
 
   /** Appends a chunk that `pieces` returned for a slot with the same start. Takes ownership of its bytes. */
-  addPiece(piece: TimesPiece, earliestMs: number): void {
+  addPiece(piece: PackedTimesChunk, earliestMs: number): void {
     if (this.#openCount > 0) this.#endPiece(PIECE_BYTES_MIN)
     this.#full.push(piece)
     this.count += piece.count
@@ -63,46 +63,46 @@ export class PackedTimes {
   }
 
   /** Removes and visits up to `countMax` entries from the front. */
-  take(countMax: number, visit: VisitTime): void {
+  take(countMax: number, visit: DueEntryVisitor): void {
     for (let left = Math.min(countMax, this.count); left > 0; left--) {
       if (this.#takenCount === this.#full[0]?.count) {
         this.#full.shift()
-        this.#takenBytes = this.#takenCount = this.#takenPlace = 0
+        this.#takenBytes = this.#takenCount = this.#takenPosition = 0
       }
       const bytes = this.#full[0]?.bytes ?? this.#open
-      this.#takenPlace += unzigzag(readVarint(bytes, this.#takenBytes, bytes.length))
+      this.#takenPosition += unzigzag(readVarint(bytes, this.#takenBytes, bytes.length))
       const at = varintEnd
       this.#takenBytes = at + 3
       this.#takenCount++
       this.count--
-      visit(this.#startMs + bytes[at] + bytes[at + 1] * 2 ** 8 + bytes[at + 2] * 2 ** 16, this.#takenPlace)
+      visit(this.#startMs + bytes[at] + bytes[at + 1] * 2 ** 8 + bytes[at + 2] * 2 ** 16, this.#takenPosition)
     }
   }
 
   /** Returns a copy that can be consumed independently. It shares the underlying bytes, which never change. */
-  copy(): PackedTimes {
-    const copy = new PackedTimes(this.#startMs)
+  copy(): PackedDueTimes {
+    const copy = new PackedDueTimes(this.#startMs)
     copy.#full.push(...this.#full, { count: this.#openCount, bytes: this.#open.subarray(0, this.#openBytes) })
     copy.#takenBytes = this.#takenBytes
     copy.#takenCount = this.#takenCount
-    copy.#takenPlace = this.#takenPlace
+    copy.#takenPosition = this.#takenPosition
     copy.count = this.count
     copy.earliestMs = this.earliestMs
     return copy
   }
 
   /** Yields all remaining entries as chunks. Must be called on a copy, which is unusable afterwards. */
-  *pieces(): Iterable<TimesPiece> {
+  *pieces(): Iterable<PackedTimesChunk> {
     const [first, ...others] = this.#full
     if (this.#takenCount > 0) {
-      const rest = new PackedTimes(this.#startMs)
+      const rest = new PackedDueTimes(this.#startMs)
       this.take(first.count - this.#takenCount, (dueMs, place) => rest.add(dueMs, place))
       yield* rest.copy().pieces()
     } else if (first.count > 0) yield first
     for (const piece of others) if (piece.count > 0) yield piece
   }
 
-  #makeRoom(): void {
+  #grow(): void {
     if (this.#open.length === PIECE_BYTES_MAX) {
       this.#endPiece(PIECE_BYTES_MAX)
       return
@@ -119,6 +119,6 @@ export class PackedTimes {
   #endPiece(nextBytes: number): void {
     this.#full.push({ count: this.#openCount, bytes: this.#open })
     this.#open = new Uint8Array(nextBytes)
-    this.#openBytes = this.#openCount = this.#lastPlace = 0
+    this.#openBytes = this.#openCount = this.#lastPosition = 0
   }
 }

@@ -19,16 +19,16 @@ import {
   type StoredRunVisitor,
 } from '../../machine/index.ts'
 import { RecordSpans } from '../../record/index.ts'
-import { NO_DELAY, ScheduledPart } from './scheduled-record-buffer.ts'
-import { isScheduled, readScheduled, scheduledFields } from './scheduled-record.ts'
-import { decodeSnapshotRecord, encodeSnapshotRecord, type SnapshotRecord } from './snapshot-records.ts'
+import { NO_DELAY, ScheduledRecordChunk } from './scheduled-record-buffer.ts'
+import { isScheduledRecordValue, decodeScheduledRecord, decodeScheduledFields } from './scheduled-record.ts'
+import { decodeSnapshotRecord, encodeSnapshotRecord, type ScheduleSnapshotRecord } from './snapshot-records.ts'
 
 /** Whether Base64 text from another broker is a scheduled record that this version can deliver. */
-export function isScheduledText(text: string): boolean {
+export function isValidScheduledBase64(text: string): boolean {
   try {
     const bytes = Uint8Array.fromBase64(text)
-    readScheduled(bytes, new RecordSpans())
-    scheduledFields(bytes)
+    decodeScheduledRecord(bytes, new RecordSpans())
+    decodeScheduledFields(bytes)
     return true
   } catch {
     return false
@@ -36,7 +36,7 @@ export function isScheduledText(text: string): boolean {
 }
 
 /** Identifies the partition to which scheduled records are delivered. */
-export interface TargetName {
+export interface DeliveryTargetId {
   readonly topicId: TopicId
   readonly partition: number
 }
@@ -44,15 +44,15 @@ export interface TargetName {
 /**
  * Records that were scheduled together. Each is a separate log record, at consecutive positions starting from `place`.
  */
-export interface Scheduled {
+export interface ScheduledRecordsAdded {
   readonly kind: 'scheduled'
   readonly place: number
   readonly topicId: TopicId
-  readonly part: ScheduledPart
+  readonly part: ScheduledRecordChunk
 }
 
 /** The outcome of a scheduled record. It is retained for a day if the record had an id or was cancelled. */
-export interface Ended {
+export interface ScheduledOutcomeRecord {
   readonly kind: 'ended'
   readonly place: number
   readonly topicId: TopicId
@@ -71,7 +71,7 @@ export interface Ended {
  * The delivery state of one target partition, to which the state machine writes as an idempotent producer. The batch in
  * `places` starts at `sequence` in `producerEpoch`, and the next batch continues after it.
  */
-export interface TargetChanged extends TargetName {
+export interface DeliveryTargetRecord extends DeliveryTargetId {
   readonly kind: 'target'
   readonly producerId: number
   readonly producerEpoch: number
@@ -94,14 +94,14 @@ export interface CronRule {
 }
 
 /** The policy for occurrences that were missed while no broker was running. */
-export type MissedTimes = 'skip' | 'once' | 'all'
+export type MissedOccurrencePolicy = 'skip' | 'once' | 'all'
 
 /** The stored state of a recurring schedule. */
-export interface CronChanged {
+export interface CronScheduleRecord {
   readonly kind: 'cron'
   readonly name: string
   readonly rule: CronRule
-  readonly missed: MissedTimes
+  readonly missed: MissedOccurrencePolicy
   readonly topic: string
   /** The template record in its stored format (scheduled-record.ts), encoded as Base64. */
   readonly record: string
@@ -114,18 +114,18 @@ export interface CronChanged {
 }
 
 export type ScheduleRecord =
-  | Scheduled
-  | Ended
+  | ScheduledRecordsAdded
+  | ScheduledOutcomeRecord
   | { readonly kind: 'removed'; readonly place: number }
-  | TargetChanged
-  | ({ readonly kind: 'target-removed' } & TargetName)
-  | CronChanged
+  | DeliveryTargetRecord
+  | ({ readonly kind: 'target-removed' } & DeliveryTargetId)
+  | CronScheduleRecord
   | { readonly kind: 'cron-removed'; readonly name: string }
-  | SnapshotRecord
+  | ScheduleSnapshotRecord
 
 const { isWhole, isFlag, isText, orNull, oneOf, listOf, objectOf } = storedFieldValidators
 
-const ENDED = {
+const OUTCOME_CHECKS = {
   topicId: (value: unknown) => typeof value === 'string' && isTopicId(value),
   id: orNull(isText),
   endedAt: isWhole,
@@ -133,8 +133,8 @@ const ENDED = {
   partition: orNull(isWhole),
   offset: orNull(isWhole),
 }
-const TARGET = { producerId: isWhole, producerEpoch: isWhole, sequence: isWhole, places: listOf(isWhole) }
-const CRON = {
+const TARGET_CHECKS = { producerId: isWhole, producerEpoch: isWhole, sequence: isWhole, places: listOf(isWhole) }
+const CRON_CHECKS = {
   rule: objectOf({
     cron: orNull(isText),
     everyMs: orNull(isWhole),
@@ -157,29 +157,29 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
 const KEY = /^(?:s\/(\d{1,16})|t\/([a-z2-7]{20})\/(\d{1,5})|c\/([A-Za-z0-9._-]{1,249}))$/
 
-export const scheduleRecords = {
+export const scheduleRecordCodec = {
   encode(record: ScheduleRecord): StoredRecord {
     switch (record.kind) {
       case 'scheduled':
         return { key: null, value: null, run: new ScheduledRun(record) }
       case 'ended': {
         const { kind: _, place, ...value } = record
-        return stored(`s/${place}`, value)
+        return encodeJsonRecord(`s/${place}`, value)
       }
       case 'removed':
-        return stored(`s/${record.place}`, null)
+        return encodeJsonRecord(`s/${record.place}`, null)
       case 'target': {
         const { kind: _, topicId, partition, ...value } = record
-        return stored(`t/${topicId}/${partition}`, value)
+        return encodeJsonRecord(`t/${topicId}/${partition}`, value)
       }
       case 'target-removed':
-        return stored(`t/${record.topicId}/${record.partition}`, null)
+        return encodeJsonRecord(`t/${record.topicId}/${record.partition}`, null)
       case 'cron': {
         const { kind: _, name, ...value } = record
-        return stored(`c/${name}`, value)
+        return encodeJsonRecord(`c/${name}`, value)
       }
       case 'cron-removed':
-        return stored(`c/${record.name}`, null)
+        return encodeJsonRecord(`c/${record.name}`, null)
       default:
         return encodeSnapshotRecord(record)
     }
@@ -187,10 +187,10 @@ export const scheduleRecords = {
 
   /** Decodes a stored record. Throws `UnreadableRecordError` if its key or value is invalid. */
   decode({ key, value }: StoredRecord): ScheduleRecord {
-    const scheduledPlace = key !== null && value !== null && isScheduled(value) ? placeOfKey(key) : -1
+    const scheduledPlace = key !== null && value !== null && isScheduledRecordValue(value) ? parsePositionKey(key) : -1
     if (scheduledPlace >= 0) {
-      const { topicId, id, deliverAt } = scheduledFields(value!)
-      const part = new ScheduledPart(value!)
+      const { topicId, id, deliverAt } = decodeScheduledFields(value!)
+      const part = new ScheduledRecordChunk(value!)
       part.add(value!.length, id, deliverAt, NO_DELAY)
       return { kind: 'scheduled', place: scheduledPlace, topicId, part }
     }
@@ -201,18 +201,29 @@ export const scheduleRecords = {
     const [, placeText, topicText, partitionText, name] = found as unknown as (string | undefined)[]
     if (name !== undefined) {
       if (value === null) return { kind: 'cron-removed', name }
-      return { kind: 'cron', name, ...(parseStoredJson('cron', value, CRON) as Omit<CronChanged, 'kind' | 'name'>) }
+      return {
+        kind: 'cron',
+        name,
+        ...(parseStoredJson('cron', value, CRON_CHECKS) as Omit<CronScheduleRecord, 'kind' | 'name'>),
+      }
     }
     if (placeText === undefined) {
       const topicId = topicText as TopicId
       const partition = Number(partitionText)
       if (value === null) return { kind: 'target-removed', topicId, partition }
-      const target = parseStoredJson('target', value, TARGET) as Omit<TargetChanged, 'kind' | keyof TargetName>
+      const target = parseStoredJson('target', value, TARGET_CHECKS) as Omit<
+        DeliveryTargetRecord,
+        'kind' | keyof DeliveryTargetId
+      >
       return { kind: 'target', topicId, partition, ...target }
     }
     const place = Number(placeText)
     if (value === null) return { kind: 'removed', place }
-    return { kind: 'ended', place, ...(parseStoredJson('ended', value, ENDED) as Omit<Ended, 'kind' | 'place'>) }
+    return {
+      kind: 'ended',
+      place,
+      ...(parseStoredJson('ended', value, OUTCOME_CHECKS) as Omit<ScheduledOutcomeRecord, 'kind' | 'place'>),
+    }
   },
 }
 
@@ -221,9 +232,9 @@ class ScheduledRun implements StoredRecordRun {
   readonly count: number
   readonly bytes: number
   readonly #place: number
-  readonly #part: ScheduledPart
+  readonly #part: ScheduledRecordChunk
 
-  constructor({ place, part }: Scheduled) {
+  constructor({ place, part }: ScheduledRecordsAdded) {
     this.#place = place
     this.#part = part
     this.count = part.count
@@ -234,7 +245,7 @@ class ScheduledRun implements StoredRecordRun {
     const part = this.#part
     const key = new Uint8Array(KEY_BYTES_MAX)
     for (let i = 0; i < this.count; i++) {
-      visit(key, writeKeyOfPlace(key, this.#place + i), part.bytes, part.startOf(i), part.endOf(i))
+      visit(key, writePositionKey(key, this.#place + i), part.bytes, part.startOf(i), part.endOf(i))
     }
   }
 }
@@ -243,7 +254,7 @@ class ScheduledRun implements StoredRecordRun {
  * Writes the key for a position and returns its length. It avoids string conversion, because it runs for every
  * scheduled record.
  */
-function writeKeyOfPlace(key: Uint8Array, place: number): number {
+function writePositionKey(key: Uint8Array, place: number): number {
   let length = 3
   for (let above = place; above >= 10; above = Math.floor(above / 10)) length++
   key[0] = 0x73
@@ -257,7 +268,7 @@ function writeKeyOfPlace(key: Uint8Array, place: number): number {
 }
 
 /** Parses the position from a key. Returns -1 if it is not the key of a scheduled record. */
-function placeOfKey(key: Uint8Array): number {
+function parsePositionKey(key: Uint8Array): number {
   if (key.length < 3 || key.length > KEY_BYTES_MAX || key[0] !== 0x73 || key[1] !== 0x2f) return -1
   let place = 0
   for (let at = 2; at < key.length; at++) {
@@ -268,6 +279,6 @@ function placeOfKey(key: Uint8Array): number {
   return place
 }
 
-function stored(key: string, value: object | null): StoredRecord {
+function encodeJsonRecord(key: string, value: object | null): StoredRecord {
   return { key: encoder.encode(key), value: value === null ? null : encoder.encode(JSON.stringify(value)) }
 }

@@ -19,34 +19,40 @@ import type {
   ScheduleCommand,
   ScheduleReply,
 } from './commands.ts'
-import { Crons } from './crons.ts'
-import type { DuePiece } from './due-wheel.ts'
-import type { NamedPlace } from './scheduled-id-index.ts'
-import { type PlacePage, PlaceSet } from './position-set.ts'
-import type { Ended, Scheduled, ScheduleRecord, TargetChanged, TargetName } from './records.ts'
+import { CronScheduleState } from './crons.ts'
+import type { DueWheelChunk } from './due-wheel.ts'
+import type { ScheduledIdEntry } from './scheduled-id-index.ts'
+import { type PositionBitsetPage, PositionBitset } from './position-set.ts'
+import type {
+  ScheduledOutcomeRecord,
+  ScheduledRecordsAdded,
+  ScheduleRecord,
+  DeliveryTargetRecord,
+  DeliveryTargetId,
+} from './records.ts'
 import { TopicSchedule } from './topic-schedule.ts'
 
 type ScheduleDecision = Decision<ScheduleRecord, ScheduleReply, ScheduleCommand>
 
-const SEQUENCES = 0x1_0000_0000
+const SEQUENCE_MODULUS = 0x1_0000_0000
 /** The initial producer epoch and sequence. Epoch 0 is reserved for client producers. */
-const FIRST_NUMBER = { producerEpoch: 1, sequence: 0 }
+const INITIAL_PRODUCER_STATE = { producerEpoch: 1, sequence: 0 }
 /** How long the outcome of a scheduled record (delivered or cancelled) is retained. */
-const ENDED_KEPT_MS = 24 * 60 * 60_000
-const FORGOTTEN_PER_DECISION = 1_000
+const OUTCOME_RETENTION_MS = 24 * 60 * 60_000
+const OUTCOMES_EXPIRED_PER_DECISION = 1_000
 const NAMES_PER_RECORD = 1_000
 
 export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRecord, ScheduleReply, null> {
   readonly #nowMs: number
   readonly #topics = new Map<TopicId, TopicSchedule>()
-  readonly #waiting = new PlaceSet()
+  readonly #waiting = new PositionBitset()
   /** Positions of records that are bound to a partition but not confirmed as delivered. */
   readonly #bound = new Set<number>()
   /** Retained outcomes by position, oldest first. */
-  readonly #ended = new Map<number, Ended>()
+  readonly #ended = new Map<number, ScheduledOutcomeRecord>()
   /** Topics that received new records since the last call to `takeWoken`. */
   readonly #woken = new Set<TopicSchedule>()
-  readonly crons = new Crons()
+  readonly crons = new CronScheduleState()
   #producerId: number | null = null
 
   /** `nowMs` is the wall-clock time and is used only as an optimization for the timing wheels. */
@@ -82,7 +88,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   }
 
   /** Returns the outcome of the record at this position, or null if it has none yet or the outcome has expired. */
-  endOf(place: number): Ended | null {
+  outcomeAt(place: number): ScheduledOutcomeRecord | null {
     return this.#ended.get(place) ?? null
   }
 
@@ -90,7 +96,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
    * Returns the position of the latest record with this id, whether pending or ended. Returns undefined if the id is
    * unknown or has expired.
    */
-  placeOf(topicId: TopicId, id: string): number | undefined {
+  positionOfId(topicId: TopicId, id: string): number | undefined {
     const place = this.#topics.get(topicId)?.ids.get(id)
     // A record that was rolled back with its request leaves a stale id entry.
     return place === undefined || this.#waiting.has(place) || this.#ended.has(place) ? place : undefined
@@ -109,12 +115,12 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
       case 'cancel':
         return this.#decideCancel(command, now)
       case 'hand-over':
-        return this.#decideHandOver(command)
+        return this.#decideBind(command)
       case 'handed-over':
-        return this.#decideHandedOver(command, now)
+        return this.#decideConfirmDelivery(command, now)
       case 'renumber': {
         const target = this.#boundTo(command)
-        if (target === null) return answered({ kind: 'nothing' })
+        if (target === null) return replyOnly({ kind: 'nothing' })
         const renumbered = { ...target, producerEpoch: target.producerEpoch + 1, sequence: 0 }
         return { records: [renumbered], reply: { kind: 'handing-over', target: renumbered } }
       }
@@ -135,7 +141,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
       case 'delete-cron':
         return this.crons.decide(command, limits.CRONS_MAX)
       case 'settle':
-        return answered({ kind: 'done' })
+        return replyOnly({ kind: 'done' })
       case 'forget':
         return this.#decideForget(now)
       default:
@@ -156,7 +162,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
         if (isCancelled) this.#topicOf(topicId).staleCount++
         if (id !== null) this.#topicOf(topicId).ids.set(id, place)
         this.#ended.set(place, record)
-        return this.#ended.size === 1 ? [forgetAfter(ENDED_KEPT_MS)] : NO_TIMERS
+        return this.#ended.size === 1 ? [forgetAfter(OUTCOME_RETENTION_MS)] : NO_TIMERS
       }
       case 'removed': {
         const ended = this.#ended.get(record.place)
@@ -207,13 +213,13 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   }
 
   /** Removes the state of a deleted topic that has no pending records left. */
-  leave({ topicId }: TopicSchedule): void {
+  removeTopic({ topicId }: TopicSchedule): void {
     this.#topics.delete(topicId)
   }
 
   // --- pending records -----------------------------------------------------------------------------------------------
 
-  #addScheduled({ topicId, place: firstPlace, part }: Scheduled): void {
+  #addScheduled({ topicId, place: firstPlace, part }: ScheduledRecordsAdded): void {
     const topic = this.#topicOf(topicId)
     for (let i = 0; i < part.count; i++) {
       const place = firstPlace + i
@@ -229,11 +235,11 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   #decideSchedule({ topicId, parts, requestIds = [] }: ScheduleRecordsCommand, nextOffset: number): ScheduleDecision {
     const scheduledMax = limits.SCHEDULED_MAX
     const count = parts.reduce((sum, part) => sum + part.count, 0)
-    if (this.#waiting.size + count > scheduledMax) return answered({ kind: 'too-many-scheduled', scheduledMax })
+    if (this.#waiting.size + count > scheduledMax) return replyOnly({ kind: 'too-many-scheduled', scheduledMax })
     for (const id of requestIds) {
-      const place = this.placeOf(topicId, id)
+      const place = this.positionOfId(topicId, id)
       if (place !== undefined && !this.isWaiting(place)) {
-        return answered({ kind: 'scheduled-ended', id, ended: this.endOf(place) })
+        return replyOnly({ kind: 'scheduled-ended', id, ended: this.outcomeAt(place) })
       }
     }
     let hasReplaced = false
@@ -245,9 +251,9 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
       records.push({ kind: 'scheduled', place, topicId, part })
       for (const id of part.ids) {
         if (id !== null) {
-          const earlier = given.get(id) ?? this.placeOf(topicId, id)
+          const earlier = given.get(id) ?? this.positionOfId(topicId, id)
           if (earlier !== undefined && !given.has(id) && !this.isWaiting(earlier)) {
-            return answered({ kind: 'scheduled-ended', id, ended: this.endOf(earlier) })
+            return replyOnly({ kind: 'scheduled-ended', id, ended: this.outcomeAt(earlier) })
           }
           hasReplaced ||= earlier !== undefined && !given.has(id)
           if (earlier !== undefined) replaced.push({ kind: 'removed', place: earlier })
@@ -262,7 +268,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
 
   #decideFire({ name, dueAt, topicId, parts, lastAt, nextAt }: FireCronCommand, nextOffset: number): ScheduleDecision {
     const cron = this.crons.byName.get(name)
-    if (cron === undefined || cron.isPaused || cron.nextAt !== dueAt) return answered({ kind: 'nothing' })
+    if (cron === undefined || cron.isPaused || cron.nextAt !== dueAt) return replyOnly({ kind: 'nothing' })
     const scheduled = this.#decideSchedule({ kind: 'schedule', topicId, parts }, nextOffset)
     if (scheduled.reply.kind !== 'scheduled') return scheduled
     const fired = { ...cron, lastAt: lastAt ?? cron.lastAt, nextAt }
@@ -270,13 +276,13 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   }
 
   #decideCancel({ topicId, id, place: given }: CancelScheduledCommand, endedAt: number): ScheduleDecision {
-    const place = id === null ? given : this.placeOf(topicId, id)
-    if (place === undefined) return answered({ kind: 'unknown-scheduled' })
-    const ended = this.endOf(place)
-    if (ended?.isCancelled === true) return answered({ kind: 'cancelled' })
+    const place = id === null ? given : this.positionOfId(topicId, id)
+    if (place === undefined) return replyOnly({ kind: 'unknown-scheduled' })
+    const ended = this.outcomeAt(place)
+    if (ended?.isCancelled === true) return replyOnly({ kind: 'cancelled' })
     const isBoundToo = NARU_PLANTS && isBugInjected('cancel-bound') && this.#waiting.has(place)
-    if (!this.isWaiting(place) && !isBoundToo) return answered({ kind: 'scheduled-ended', id, ended })
-    const cancelled: Ended = {
+    if (!this.isWaiting(place) && !isBoundToo) return replyOnly({ kind: 'scheduled-ended', id, ended })
+    const cancelled: ScheduledOutcomeRecord = {
       kind: 'ended',
       place,
       topicId,
@@ -286,21 +292,21 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
       partition: null,
       offset: null,
     }
-    return { records: [cancelled, ...this.#oldest(1)], reply: { kind: 'cancelled' } }
+    return { records: [cancelled, ...this.#evictOldestOutcomes(1)], reply: { kind: 'cancelled' } }
   }
 
   // --- bound records -------------------------------------------------------------------------------------------------
 
-  #decideHandOver({ topicId, partition, places, freshProducerId }: BindToPartitionCommand): ScheduleDecision {
+  #decideBind({ topicId, partition, places, freshProducerId }: BindToPartitionCommand): ScheduleDecision {
     const before = this.#topics.get(topicId)?.targets.get(partition)
     // Only one batch is in flight per partition. It is resent until its delivery is confirmed.
-    if (before !== undefined && before.places.length > 0) return answered({ kind: 'handing-over', target: before })
+    if (before !== undefined && before.places.length > 0) return replyOnly({ kind: 'handing-over', target: before })
     const waiting = places.filter((place) => this.isWaiting(place))
-    if (waiting.length === 0) return answered({ kind: 'nothing' })
+    if (waiting.length === 0) return replyOnly({ kind: 'nothing' })
     const producerId = before?.producerId ?? this.#producerId ?? freshProducerId
-    if (producerId === null) return answered({ kind: 'needs-producer-id' })
-    const { producerEpoch, sequence } = before ?? FIRST_NUMBER
-    const target: TargetChanged = {
+    if (producerId === null) return replyOnly({ kind: 'needs-producer-id' })
+    const { producerEpoch, sequence } = before ?? INITIAL_PRODUCER_STATE
+    const target: DeliveryTargetRecord = {
       kind: 'target',
       topicId,
       partition,
@@ -312,22 +318,31 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     return { records: [target], reply: { kind: 'handing-over', target } }
   }
 
-  #decideHandedOver(command: ConfirmDeliveryCommand, endedAt: number): ScheduleDecision {
+  #decideConfirmDelivery(command: ConfirmDeliveryCommand, endedAt: number): ScheduleDecision {
     const { topicId, partition, ids, baseOffset } = command
     const target = this.#boundTo(command)
     const isThis = target?.producerEpoch === command.producerEpoch && target.sequence === command.sequence
-    if (target === null || !isThis) return answered({ kind: 'nothing' })
+    if (target === null || !isThis) return replyOnly({ kind: 'nothing' })
     const records: ScheduleRecord[] = []
     for (const [i, place] of target.places.entries()) {
       const id = ids[i]
       const offset = baseOffset === null ? null : baseOffset + i
-      const ended: Ended = { kind: 'ended', place, topicId, id, endedAt, isCancelled: false, partition, offset }
+      const ended: ScheduledOutcomeRecord = {
+        kind: 'ended',
+        place,
+        topicId,
+        id,
+        endedAt,
+        isCancelled: false,
+        partition,
+        offset,
+      }
       records.push(id === null ? { kind: 'removed', place } : ended)
     }
-    const sequence = (target.sequence + target.places.length) % SEQUENCES
+    const sequence = (target.sequence + target.places.length) % SEQUENCE_MODULUS
     records.push({ ...target, sequence, places: [] })
     const endedCount = ids.filter((id) => id !== null).length
-    return { records: [...records, ...this.#oldest(endedCount)], reply: { kind: 'done' } }
+    return { records: [...records, ...this.#evictOldestOutcomes(endedCount)], reply: { kind: 'done' } }
   }
 
   #decideDropTargets(topicId: TopicId): ScheduleDecision {
@@ -339,12 +354,12 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   }
 
   /** Returns the target's state if a batch is bound to it, or otherwise null. */
-  #boundTo({ topicId, partition }: TargetName): TargetChanged | null {
+  #boundTo({ topicId, partition }: DeliveryTargetId): DeliveryTargetRecord | null {
     const target = this.#topics.get(topicId)?.targets.get(partition)
     return target === undefined || target.places.length === 0 ? null : target
   }
 
-  #putTarget(record: TargetChanged): void {
+  #putTarget(record: DeliveryTargetRecord): void {
     const topic = this.#topicOf(record.topicId)
     this.#unbind(record)
     for (const place of record.places) this.#bound.add(place)
@@ -352,14 +367,14 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     this.#producerId = record.producerId
   }
 
-  #unbind({ topicId, partition }: TargetName): void {
+  #unbind({ topicId, partition }: DeliveryTargetId): void {
     for (const place of this.#topics.get(topicId)?.targets.get(partition)?.places ?? []) this.#bound.delete(place)
   }
 
   // --- outcomes ------------------------------------------------------------------------------------------------------
 
   /** Returns tombstones for the oldest outcomes if `added` new ones would exceed the limit. */
-  #oldest(added: number): ScheduleRecord[] {
+  #evictOldestOutcomes(added: number): ScheduleRecord[] {
     const count = this.#ended.size + added - limits.SCHEDULED_ENDED_MAX
     if (count <= 0) return []
     return Array.from(this.#ended.keys().take(count), (place) => ({ kind: 'removed', place }))
@@ -368,17 +383,17 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   #decideForget(now: number): ScheduleDecision {
     const records: ScheduleRecord[] = []
     for (const { place, endedAt } of this.#ended.values()) {
-      if (endedAt > now - ENDED_KEPT_MS && endedAt <= now) {
-        return { records, reply: { kind: 'done' }, timers: [forgetAfter(endedAt + ENDED_KEPT_MS - now)] }
+      if (endedAt > now - OUTCOME_RETENTION_MS && endedAt <= now) {
+        return { records, reply: { kind: 'done' }, timers: [forgetAfter(endedAt + OUTCOME_RETENTION_MS - now)] }
       }
       records.push({ kind: 'removed', place })
-      if (records.length === FORGOTTEN_PER_DECISION) break
+      if (records.length === OUTCOMES_EXPIRED_PER_DECISION) break
     }
     const isMore = this.#ended.size > records.length
     return { records, reply: { kind: 'done' }, timers: isMore ? [forgetAfter(0)] : NO_TIMERS }
   }
 
-  #forget({ place, topicId, id }: Ended): void {
+  #forget({ place, topicId, id }: ScheduledOutcomeRecord): void {
     this.#ended.delete(place)
     const ids = this.#topics.get(topicId)?.ids
     if (id !== null && ids?.get(id) === place) ids.delete(id)
@@ -395,20 +410,20 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
 
 interface CapturedTopic {
   readonly topicId: TopicId
-  readonly due: Iterable<DuePiece>
-  readonly ids: Iterable<NamedPlace>
-  readonly targets: readonly TargetChanged[]
+  readonly due: Iterable<DueWheelChunk>
+  readonly ids: Iterable<ScheduledIdEntry>
+  readonly targets: readonly DeliveryTargetRecord[]
 }
 
 function* snapshotRecords(
-  pages: readonly PlacePage[],
+  pages: readonly PositionBitsetPage[],
   topics: readonly CapturedTopic[],
   others: readonly ScheduleRecord[],
 ): Iterable<ScheduleRecord> {
   for (const page of pages) yield { kind: 'waiting-places', page }
   for (const { topicId, due, ids, targets } of topics) {
     for (const piece of due) yield { kind: 'due-times', topicId, piece }
-    let places: NamedPlace[] = []
+    let places: ScheduledIdEntry[] = []
     for (const named of ids) {
       if (places.push(named) < NAMES_PER_RECORD) continue
       yield { kind: 'named-places', topicId, places }
@@ -424,6 +439,6 @@ function forgetAfter(afterMs: number): TimerChange<ScheduleCommand> {
   return { timer: 'forget', afterMs, command: { kind: 'forget' } }
 }
 
-function answered(reply: ScheduleReply): ScheduleDecision {
+function replyOnly(reply: ScheduleReply): ScheduleDecision {
   return { records: [], reply }
 }

@@ -1,10 +1,10 @@
 // Maps client-assigned ids of scheduled records to their log positions. A snapshot needs no copy, because changes made
 // during it record the previous value.
 
-export type NamedPlace = readonly [id: string, place: number]
+export type ScheduledIdEntry = readonly [id: string, place: number]
 
-export class NamedPlaces {
-  readonly #places = new Map<string, number>()
+export class ScheduledIdIndex {
+  readonly #positions = new Map<string, number>()
   /**
    * The previous values of entries changed during the current snapshot, with undefined for new entries. Null if no
    * snapshot is in progress.
@@ -12,39 +12,39 @@ export class NamedPlaces {
   #before: Map<string, number | undefined> | null = null
 
   get size(): number {
-    return this.#places.size
+    return this.#positions.size
   }
 
   get(id: string): number | undefined {
-    return this.#places.get(id)
+    return this.#positions.get(id)
   }
 
   set(id: string, place: number): void {
-    this.#note(id)
-    this.#places.set(id, place)
+    this.#savePrevious(id)
+    this.#positions.set(id, place)
   }
 
   delete(id: string): void {
-    this.#note(id)
-    this.#places.delete(id)
+    this.#savePrevious(id)
+    this.#positions.delete(id)
   }
 
   /** Starts a snapshot of the current entries. It must be fully iterated before the next snapshot starts. */
-  capture(): Iterable<NamedPlace> {
+  capture(): Iterable<ScheduledIdEntry> {
     this.#before = new Map()
     return this.#captured(this.#before)
   }
 
-  *#captured(before: ReadonlyMap<string, number | undefined>): Iterable<NamedPlace> {
+  *#captured(before: ReadonlyMap<string, number | undefined>): Iterable<ScheduledIdEntry> {
     try {
-      for (const named of this.#places) if (!before.has(named[0])) yield named
+      for (const named of this.#positions) if (!before.has(named[0])) yield named
       for (const [id, place] of before) if (place !== undefined) yield [id, place]
     } finally {
       this.#before = null
     }
   }
 
-  #note(id: string): void {
-    if (this.#before !== null && !this.#before.has(id)) this.#before.set(id, this.#places.get(id))
+  #savePrevious(id: string): void {
+    if (this.#before !== null && !this.#before.has(id)) this.#before.set(id, this.#positions.get(id))
   }
 }

@@ -13,7 +13,7 @@ const SPARE_PARTS_MAX = 128
 const NO_BYTES = new Uint8Array(0)
 
 /** A pool of part buffers, reused because allocating memory costs more than writing the records. */
-export class SpareParts {
+export class PartBufferPool {
   readonly #idle: Uint8Array[] = []
 
   /** Returns a buffer, which may still contain old data. */
@@ -26,18 +26,18 @@ export class SpareParts {
   }
 }
 
-export class NewScheduled {
-  readonly parts: ScheduledPart[] = []
+export class ScheduledRecordBuffer {
+  readonly parts: ScheduledRecordChunk[] = []
   count = 0
   bytes = 0
-  readonly #spare: SpareParts
+  readonly #spare: PartBufferPool
 
-  constructor(spare = new SpareParts()) {
+  constructor(spare = new PartBufferPool()) {
     this.#spare = spare
   }
 
   /** Returns a part with at least `bytesMax` free bytes. The caller writes a record at its end and then calls `add`. */
-  partFor(bytesMax: number): ScheduledPart {
+  partFor(bytesMax: number): ScheduledRecordChunk {
     const last = this.parts.at(-1)
     if (last !== undefined) {
       const bytes = last.end + bytesMax
@@ -45,7 +45,9 @@ export class NewScheduled {
         last.moveTo(this.#memoryFor(bytes, 4 * last.bytes.length))
       if (bytes <= last.bytes.length) return last
     }
-    const part = new ScheduledPart(this.#memoryFor(bytesMax, last === undefined ? PART_BYTES_MIN : PART_BYTES_MAX))
+    const part = new ScheduledRecordChunk(
+      this.#memoryFor(bytesMax, last === undefined ? PART_BYTES_MIN : PART_BYTES_MAX),
+    )
     this.parts.push(part)
     return part
   }
@@ -70,7 +72,7 @@ export class NewScheduled {
   }
 }
 
-export class ScheduledPart {
+export class ScheduledRecordChunk {
   bytes: Uint8Array
   /** The byte position after the last record. */
   end = 0

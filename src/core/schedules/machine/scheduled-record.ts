@@ -30,7 +30,7 @@ import {
   RecordSpans,
   writeRecord,
 } from '../../record/index.ts'
-import { NewScheduled, NO_DELAY, type SpareParts } from './scheduled-record-buffer.ts'
+import { ScheduledRecordBuffer, NO_DELAY, type PartBufferPool } from './scheduled-record-buffer.ts'
 
 export interface ScheduledFields {
   readonly topicId: TopicId
@@ -43,9 +43,9 @@ export interface ScheduledFields {
 }
 
 /** The fields shared by all scheduled records that one writer encodes. */
-export type ScheduledWith = Pick<ScheduledFields, 'scheduledAt' | 'topicId' | 'partition'>
+export type SharedScheduledFields = Pick<ScheduledFields, 'scheduledAt' | 'topicId' | 'partition'>
 
-const FORM = 1
+const FORMAT_VERSION = 1
 const TTL_AT = 1
 const DELIVER_AT = 2
 const SCHEDULED_AT = 10
@@ -64,8 +64,8 @@ const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
  * Encodes the scheduled records of one request for one topic. A `scheduledAt` of 0 creates a template for a recurring
  * schedule.
  */
-export class ScheduledWriter {
-  readonly written: NewScheduled
+export class ScheduledRecordWriter {
+  readonly written: ScheduledRecordBuffer
   readonly #codec: Codec
   readonly #scheduledAt: number
   /** The fixed prefix of every record. Only the delivery time and the TTL flag are set per record. */
@@ -73,13 +73,13 @@ export class ScheduledWriter {
   /** The encoded `naru-scheduled-at` header that is added to every record. */
   readonly #header: Uint8Array
 
-  constructor(codec: Codec, { scheduledAt, topicId, partition }: ScheduledWith, spare?: SpareParts) {
-    this.written = new NewScheduled(spare)
+  constructor(codec: Codec, { scheduledAt, topicId, partition }: SharedScheduledFields, spare?: PartBufferPool) {
+    this.written = new ScheduledRecordBuffer(spare)
     this.#codec = codec
     this.#scheduledAt = scheduledAt
-    this.#header = scheduledAt === 0 ? NO_HEADER : headerOf(HEADER, String(scheduledAt))
+    this.#header = scheduledAt === 0 ? NO_HEADER : encodeHeader(HEADER, String(scheduledAt))
     this.#head = new Uint8Array(ID_AT)
-    this.#head[0] = FORM
+    this.#head[0] = FORMAT_VERSION
     writeU64(this.#head, SCHEDULED_AT, scheduledAt)
     writeU32(this.#head, PARTITION_AT, partition === null ? 0 : partition + 1)
     this.#head.set(encoder.encode(topicId), TOPIC_ID_AT)
@@ -144,15 +144,15 @@ export class ScheduledWriter {
   }
 }
 
-export function isScheduled(value: Uint8Array): boolean {
-  return value[0] === FORM
+export function isScheduledRecordValue(value: Uint8Array): boolean {
+  return value[0] === FORMAT_VERSION
 }
 
 /** Decodes the scheduling fields of a stored record. Throws `UnreadableRecordError` if the format is not supported. */
-export function scheduledFields(value: Uint8Array): ScheduledFields {
+export function decodeScheduledFields(value: Uint8Array): ScheduledFields {
   const topicId = decoder.decode(value.subarray(TOPIC_ID_AT, ID_AT))
   const idEnd = ID_AT + 1 + value[ID_AT]
-  if (value[0] !== FORM || value[TTL_AT] > 1 || !isTopicId(topicId) || idEnd >= value.length) {
+  if (value[0] !== FORMAT_VERSION || value[TTL_AT] > 1 || !isTopicId(topicId) || idEnd >= value.length) {
     throw new UnreadableRecordError('the delayed record has a format that this version does not support')
   }
   const partition = readU32(value, PARTITION_AT)
@@ -166,11 +166,11 @@ export function scheduledFields(value: Uint8Array): ScheduledFields {
 }
 
 /** Appends an already validated record in its stored format. `dueAt` overrides its delivery time unless it is null. */
-export function addStored(to: NewScheduled, value: Uint8Array, dueAt: number | null): void {
+export function appendEncodedScheduled(to: ScheduledRecordBuffer, value: Uint8Array, dueAt: number | null): void {
   const { bytes, end } = to.partFor(value.length)
   bytes.set(value, end)
   if (dueAt !== null) writeU64(bytes, end + DELIVER_AT, dueAt)
-  const { id, deliverAt } = scheduledFields(value)
+  const { id, deliverAt } = decodeScheduledFields(value)
   to.add(value.length, id, dueAt ?? deliverAt, NO_DELAY)
 }
 
@@ -193,7 +193,7 @@ export function scheduledTags(value: Uint8Array): readonly string[] {
  * Decodes the payload, tags and TTL into `record`, whose spans then point into `value`. `value` was validated when it
  * was loaded.
  */
-export function readScheduled(value: Uint8Array, record: RecordSpans): void {
+export function decodeScheduledRecord(value: Uint8Array, record: RecordSpans): void {
   let at = ID_AT + 1 + value[ID_AT]
   for (let left = value[at++]; left > 0; left--) at += 1 + value[at]
   if (readRecord(value, at, value.length, 0, readU64(value, SCHEDULED_AT), record) < 0) {
@@ -204,15 +204,15 @@ export function readScheduled(value: Uint8Array, record: RecordSpans): void {
 }
 
 /** Builds an unstamped batch with only this record, for code that renders records from batches. */
-export function scheduledBatch(value: Uint8Array, codec: Codec): Uint8Array {
+export function buildScheduledRecordBatch(value: Uint8Array, codec: Codec): Uint8Array {
   const record = new RecordSpans()
-  readScheduled(value, record)
+  decodeScheduledRecord(value, record)
   const builder = new BatchBuilder(codec)
   builder.add(record, 0)
   return builder.finish()
 }
 
-function headerOf(name: string, text: string): Uint8Array {
+function encodeHeader(name: string, text: string): Uint8Array {
   const parts = [encoder.encode(name), encoder.encode(text)]
   const bytes = new Uint8Array(parts.reduce((sum, part) => sum + varintBytes(part.length) + part.length, 0))
   let at = 0

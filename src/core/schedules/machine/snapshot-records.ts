@@ -7,21 +7,21 @@
 
 import { isTopicId, readU64, type TopicId, writeU64 } from '../../base/index.ts'
 import { type StoredRecord, UnreadableRecordError } from '../../machine/index.ts'
-import type { DuePiece } from './due-wheel.ts'
-import type { NamedPlace } from './scheduled-id-index.ts'
-import type { PlacePage } from './position-set.ts'
+import type { DueWheelChunk } from './due-wheel.ts'
+import type { ScheduledIdEntry } from './scheduled-id-index.ts'
+import type { PositionBitsetPage } from './position-set.ts'
 
-export type SnapshotRecord =
-  | { readonly kind: 'waiting-places'; readonly page: PlacePage }
-  | { readonly kind: 'due-times'; readonly topicId: TopicId; readonly piece: DuePiece }
-  | { readonly kind: 'named-places'; readonly topicId: TopicId; readonly places: readonly NamedPlace[] }
+export type ScheduleSnapshotRecord =
+  | { readonly kind: 'waiting-places'; readonly page: PositionBitsetPage }
+  | { readonly kind: 'due-times'; readonly topicId: TopicId; readonly piece: DueWheelChunk }
+  | { readonly kind: 'named-places'; readonly topicId: TopicId; readonly places: readonly ScheduledIdEntry[] }
 
-const PLACE_BYTES = 8
+const POSITION_BYTES = 8
 const KEY = /^(?:w\/(\d{1,12})|d\/([a-z2-7]{20})\/(\d)\/(\d{1,16})\/(\d{1,10})\/(\d{1,16})|n\/([a-z2-7]{20}))$/
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
-export function encodeSnapshotRecord(record: SnapshotRecord): StoredRecord {
+export function encodeSnapshotRecord(record: ScheduleSnapshotRecord): StoredRecord {
   switch (record.kind) {
     case 'waiting-places':
       return { key: encoder.encode(`w/${record.page.number}`), value: record.page.bits, isBinary: true }
@@ -36,13 +36,13 @@ export function encodeSnapshotRecord(record: SnapshotRecord): StoredRecord {
 }
 
 /** Decodes a snapshot record. Throws `UnreadableRecordError` if its key is unknown. */
-export function decodeSnapshotRecord(key: string, value: Uint8Array): SnapshotRecord {
+export function decodeSnapshotRecord(key: string, value: Uint8Array): ScheduleSnapshotRecord {
   const [, page, dueTopic, level, slot, count, earliestMs, namedTopic] = (KEY.exec(key) ?? []) as (string | undefined)[]
   if (page !== undefined) return { kind: 'waiting-places', page: { number: Number(page), bits: value } }
   const topicId = dueTopic ?? namedTopic ?? ''
   if (!isTopicId(topicId)) throw new UnreadableRecordError(`key ${JSON.stringify(key)} is not known to this version`)
   if (namedTopic !== undefined) return { kind: 'named-places', topicId, places: decodeNames(value) }
-  const piece: DuePiece = {
+  const piece: DueWheelChunk = {
     level: Number(level),
     slot: Number(slot),
     count: Number(count),
@@ -52,23 +52,23 @@ export function decodeSnapshotRecord(key: string, value: Uint8Array): SnapshotRe
   return { kind: 'due-times', topicId, piece }
 }
 
-function encodeNames(places: readonly NamedPlace[]): Uint8Array {
-  const value = new Uint8Array(places.reduce((sum, [id]) => sum + PLACE_BYTES + 1 + id.length, 0))
+function encodeNames(places: readonly ScheduledIdEntry[]): Uint8Array {
+  const value = new Uint8Array(places.reduce((sum, [id]) => sum + POSITION_BYTES + 1 + id.length, 0))
   let at = 0
   for (const [id, place] of places) {
     writeU64(value, at, place)
-    value[at + PLACE_BYTES] = id.length
-    at += PLACE_BYTES + 1
+    value[at + POSITION_BYTES] = id.length
+    at += POSITION_BYTES + 1
     for (let i = 0; i < id.length; i++) value[at++] = id.charCodeAt(i)
   }
   return value
 }
 
-function decodeNames(value: Uint8Array): NamedPlace[] {
-  const places: NamedPlace[] = []
+function decodeNames(value: Uint8Array): ScheduledIdEntry[] {
+  const places: ScheduledIdEntry[] = []
   for (let at = 0; at < value.length;) {
-    const idAt = at + PLACE_BYTES + 1
-    const end = idAt + value[at + PLACE_BYTES]
+    const idAt = at + POSITION_BYTES + 1
+    const end = idAt + value[at + POSITION_BYTES]
     places.push([decoder.decode(value.subarray(idAt, end)), readU64(value, at)])
     at = end
   }

@@ -3,19 +3,19 @@
 
 import type { TopicId } from '../../base/index.ts'
 import { DueWheel } from './due-wheel.ts'
-import { NamedPlaces } from './scheduled-id-index.ts'
-import type { TargetChanged } from './records.ts'
+import { ScheduledIdIndex } from './scheduled-id-index.ts'
+import type { DeliveryTargetRecord } from './records.ts'
 
 export class TopicSchedule {
   readonly topicId: TopicId
   /** The due times, including stale entries for records that are no longer pending. See `ScheduleMachine.isWaiting`. */
   readonly due: DueWheel
   /** Positions by id, including ended records whose outcome is still retained. */
-  readonly ids = new NamedPlaces()
+  readonly ids = new ScheduledIdIndex()
   /** Approximate number of entries in `due` whose records were cancelled or replaced. */
   staleCount = 0
   /** The delivery state of each target partition. */
-  readonly targets = new Map<number, TargetChanged>()
+  readonly targets = new Map<number, DeliveryTargetRecord>()
 
   constructor(topicId: TopicId, nowMs: number, isWanted: (place: number) => boolean) {
     this.topicId = topicId

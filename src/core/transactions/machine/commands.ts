@@ -2,13 +2,13 @@
 // changed. All commands except `begin` are idempotent.
 
 import type { TopicId, TransactionEndCause, TransactionId, TransactionRefusal } from '../../base/index.ts'
-import type { Runner, TransactionChanged } from './records.ts'
+import type { TransactionRunner, TransactionStateRecord } from './records.ts'
 
 /**
  * Begins a transaction. An open transaction with the same name is aborted first, because its producer has been
  * replaced.
  */
-export interface Begin {
+export interface BeginTransactionCommand {
   readonly kind: 'begin'
   readonly name: string | null
   /**
@@ -17,23 +17,23 @@ export interface Begin {
    */
   readonly owner?: string | undefined
   /** The broker that runs the transaction, if it is a one-shot transaction. */
-  readonly runner?: Runner | undefined
+  readonly runner?: TransactionRunner | undefined
   readonly timeoutMs: number
   /** Used if no existing producer id can be reused. If it is needed but null, the reply is `needs-producer-id`. */
-  readonly fresh: FreshProducer | null
+  readonly fresh: UnusedProducerId | null
   /** Partitions to add to the transaction immediately. */
-  readonly partitions: readonly JoinedPartition[]
+  readonly partitions: readonly TransactionPartition[]
   /** The idempotency key of a retryable one-shot transaction, or otherwise null. */
   readonly request: RequestDigest | null
 }
 
 /** An unused producer id and the secret from which its tokens are derived, as 128 random bits in hex. */
-export interface FreshProducer {
+export interface UnusedProducerId {
   readonly producerId: number
   readonly secret: string
 }
 
-export interface JoinedPartition {
+export interface TransactionPartition {
   readonly topicId: TopicId
   readonly partition: number
 }
@@ -48,15 +48,15 @@ export interface RequestDigest {
  * Adds partitions and groups to a transaction. They may receive records or offsets only after this is committed, which
  * guarantees that they also receive the outcome.
  */
-export interface JoinTransaction {
+export interface JoinTransactionCommand {
   readonly kind: 'join'
   readonly id: TransactionId
-  readonly partitions: readonly JoinedPartition[]
+  readonly partitions: readonly TransactionPartition[]
   readonly groups: readonly string[]
 }
 
 /** Commits or aborts a transaction. */
-export interface EndTransaction {
+export interface EndTransactionCommand {
   readonly kind: 'end'
   /** Identifies the transaction. Only the producer that owns it must supply the token. */
   readonly id: Omit<TransactionId, 'token'> & { readonly token: string | null }
@@ -67,10 +67,10 @@ export interface EndTransaction {
 }
 
 export type TransactionCommand =
-  | Begin
-  | JoinTransaction
-  | EndTransaction
-  | { readonly kind: 'describe'; readonly id: EndTransaction['id'] }
+  | BeginTransactionCommand
+  | JoinTransactionCommand
+  | EndTransactionCommand
+  | { readonly kind: 'describe'; readonly id: EndTransactionCommand['id'] }
   /** Records that every partition and group has received the outcome. */
   | { readonly kind: 'complete'; readonly producerId: number; readonly producerEpoch: number }
   /** Aborts a one-shot transaction whose broker was fenced or restarted. */
@@ -94,6 +94,6 @@ export type TransactionReply =
    * the outcome.
    */
   | { readonly kind: 'ended'; readonly isCommitted: boolean; readonly isComplete: boolean }
-  | { readonly kind: 'described'; readonly transaction: TransactionChanged }
+  | { readonly kind: 'described'; readonly transaction: TransactionStateRecord }
   | { readonly kind: 'done' }
   | TransactionRefusal

@@ -2,19 +2,19 @@
 // it receives any data.
 
 import { limits, type TransactionRefusal } from '../../base/index.ts'
-import type { JoinedPartition } from './commands.ts'
-import type { TopicPartitions, TransactionChanged } from './records.ts'
+import type { TransactionPartition } from './commands.ts'
+import type { TopicPartitions, TransactionStateRecord } from './records.ts'
 
 /**
  * Returns the transaction with the participants added, the same object if it already has them all, or an error if a
  * limit is exceeded.
  */
-export function joinedWith(
-  transaction: TransactionChanged,
-  partitions: readonly JoinedPartition[],
+export function addParticipants(
+  transaction: TransactionStateRecord,
+  partitions: readonly TransactionPartition[],
   groups: readonly string[],
-): TransactionChanged | Extract<TransactionRefusal, { kind: 'transaction-too-large' }> {
-  const missing = partitions.filter((one) => !hasJoined(transaction, one))
+): TransactionStateRecord | Extract<TransactionRefusal, { kind: 'transaction-too-large' }> {
+  const missing = partitions.filter((one) => !includesPartition(transaction, one))
   const missingGroups = groups.filter((group) => !transaction.groups.includes(group))
   if (missing.length === 0 && missingGroups.length === 0) return transaction
   const joined = withPartitions(transaction.partitions, missing)
@@ -28,11 +28,14 @@ export function joinedWith(
   return { ...transaction, partitions: joined, groups: allGroups }
 }
 
-export function hasJoined({ partitions }: TransactionChanged, { topicId, partition }: JoinedPartition): boolean {
+export function includesPartition(
+  { partitions }: TransactionStateRecord,
+  { topicId, partition }: TransactionPartition,
+): boolean {
   return partitions.some((topic) => topic.topicId === topicId && topic.partitions.includes(partition))
 }
 
-function withPartitions(before: readonly TopicPartitions[], more: readonly JoinedPartition[]): TopicPartitions[] {
+function withPartitions(before: readonly TopicPartitions[], more: readonly TransactionPartition[]): TopicPartitions[] {
   const topics = new Map(before.map(({ topicId, partitions }) => [topicId, new Set(partitions)]))
   for (const { topicId, partition } of more) {
     const known = topics.get(topicId)

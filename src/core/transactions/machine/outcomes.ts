@@ -3,27 +3,27 @@
 // any rate. Outcomes are lost only after about a thousand alternations between commit and abort.
 
 /** Maximum length of the encoded history. */
-const CHARS_MAX = 2_048
+const HISTORY_CHARS_MAX = 2_048
 /** Maximum number of outcomes at feature levels without run-length encoding, where each takes one character. */
 const UNCOUNTED_MAX = 64
 
-const ROW = /([ca])(\d*)/g
+const RUN_PATTERN = /([ca])(\d*)/g
 
-export function withOutcome(outcomes: string, isCommitted: boolean, countsRows: boolean): string {
+export function prependOutcome(outcomes: string, isCommitted: boolean, countsRows: boolean): string {
   const outcome = isCommitted ? 'c' : 'a'
   if (!countsRows) return (outcome + outcomes).slice(0, UNCOUNTED_MAX)
   const [row = '', of = '', count = ''] = /^([ca])(\d*)/.exec(outcomes) ?? []
   const next = of === outcome ? `${outcome}${countOf(count) + 1}${outcomes.slice(row.length)}` : outcome + outcomes
-  return next.length > CHARS_MAX ? next.replace(/[ca]\d*$/, '') : next
+  return next.length > HISTORY_CHARS_MAX ? next.replace(/[ca]\d*$/, '') : next
 }
 
 /**
  * Whether the transaction that ended `before` epochs before the newest one committed. Returns null if it is no longer
  * in the history.
  */
-export function outcomeOf(outcomes: string, before: number): boolean | null {
+export function lookUpPastOutcome(outcomes: string, before: number): boolean | null {
   let seen = 0
-  for (const [, outcome, count] of outcomes.matchAll(ROW)) {
+  for (const [, outcome, count] of outcomes.matchAll(RUN_PATTERN)) {
     seen += countOf(count)
     if (before < seen) return outcome === 'c'
   }

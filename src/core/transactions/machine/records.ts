@@ -26,7 +26,7 @@ export type TransactionState = 'open' | 'committing' | 'aborting' | 'committed' 
  * The broker that runs a one-shot transaction, and the next metadata epoch when it began. Only this broker can commit
  * the transaction, so it is aborted if the broker is fenced or restarts at that epoch or later.
  */
-export interface Runner {
+export interface TransactionRunner {
   readonly nodeId: number
   readonly epoch: number
   /**
@@ -42,7 +42,7 @@ export interface TopicPartitions {
 }
 
 /** The stored state of a producer id's latest transaction. */
-export interface TransactionChanged {
+export interface TransactionStateRecord {
   readonly kind: 'transaction'
   readonly producerId: number
   readonly producerEpoch: number
@@ -52,7 +52,7 @@ export interface TransactionChanged {
   /** The principal that began a named transaction, if principals are distinguished. */
   readonly owner?: string | undefined
   /** The broker that runs a one-shot transaction. Absent if a client ends the transaction. */
-  readonly runner?: Runner | undefined
+  readonly runner?: TransactionRunner | undefined
   readonly state: TransactionState
   /** The actor or event that ended the transaction, or null while it is open. */
   readonly by: TransactionEndCause | null
@@ -70,7 +70,7 @@ export interface TransactionChanged {
 }
 
 /** The stored state of a one-shot transaction with an Idempotency-Key. */
-export interface RequestChanged {
+export interface IdempotentRequestRecord {
   readonly kind: 'request'
   readonly keyHash: string
   readonly digest: string
@@ -81,15 +81,15 @@ export interface RequestChanged {
 }
 
 export type TransactionsRecord =
-  | TransactionChanged
-  | RequestChanged
+  | TransactionStateRecord
+  | IdempotentRequestRecord
   | { readonly kind: 'transaction-removed'; readonly producerId: number }
   | { readonly kind: 'request-removed'; readonly keyHash: string }
 
 const { isWhole, isText, optional, orNull, oneOf, listOf, objectOf } = storedFieldValidators
 const isNameText = (value: unknown): boolean => typeof value === 'string' && isValidResourceName(value)
 
-const VALUES = {
+const VALUE_CHECKS = {
   transaction: {
     producerEpoch: isWhole,
     secret: isText,
@@ -119,21 +119,21 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
 const KEY = /^(?:id\/(\d{1,16})|key\/([0-9a-f]{32}))$/
 
-export const transactionRecords = {
+export const transactionRecordCodec = {
   encode(record: TransactionsRecord): StoredRecord {
     switch (record.kind) {
       case 'transaction': {
         const { kind: _, producerId, ...value } = record
-        return stored(`id/${producerId}`, value)
+        return encodeJsonRecord(`id/${producerId}`, value)
       }
       case 'request': {
         const { kind: _, keyHash, ...value } = record
-        return stored(`key/${keyHash}`, value)
+        return encodeJsonRecord(`key/${keyHash}`, value)
       }
       case 'transaction-removed':
-        return stored(`id/${record.producerId}`, null)
+        return encodeJsonRecord(`id/${record.producerId}`, null)
       case 'request-removed':
-        return stored(`key/${record.keyHash}`, null)
+        return encodeJsonRecord(`key/${record.keyHash}`, null)
     }
   },
 
@@ -149,18 +149,22 @@ export const transactionRecords = {
       return {
         kind: 'transaction',
         producerId,
-        ...parsed<Omit<TransactionChanged, 'kind' | 'producerId'>>('transaction', value),
+        ...parseValue<Omit<TransactionStateRecord, 'kind' | 'producerId'>>('transaction', value),
       }
     }
     if (value === null) return { kind: 'request-removed', keyHash: keyHash! }
-    return { kind: 'request', keyHash: keyHash!, ...parsed<Omit<RequestChanged, 'kind' | 'keyHash'>>('request', value) }
+    return {
+      kind: 'request',
+      keyHash: keyHash!,
+      ...parseValue<Omit<IdempotentRequestRecord, 'kind' | 'keyHash'>>('request', value),
+    }
   },
 }
 
-function stored(key: string, value: object | null): StoredRecord {
+function encodeJsonRecord(key: string, value: object | null): StoredRecord {
   return { key: encoder.encode(key), value: value === null ? null : encoder.encode(JSON.stringify(value)) }
 }
 
-function parsed<Value>(kind: keyof typeof VALUES, bytes: Uint8Array): Value {
-  return parseStoredJson(kind, bytes, VALUES[kind]) as Value
+function parseValue<Value>(kind: keyof typeof VALUE_CHECKS, bytes: Uint8Array): Value {
+  return parseStoredJson(kind, bytes, VALUE_CHECKS[kind]) as Value
 }

@@ -19,19 +19,19 @@ import {
 } from '../../base/index.ts'
 import { type Decision, type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
 import type {
-  Begin,
-  EndTransaction,
-  JoinTransaction,
+  BeginTransactionCommand,
+  EndTransactionCommand,
+  JoinTransactionCommand,
   RequestDigest,
   TransactionCommand,
   TransactionReply,
 } from './commands.ts'
-import { joinedWith } from './joining.ts'
-import { outcomeOf, withOutcome } from './outcomes.ts'
-import type { RequestChanged, TransactionChanged, TransactionsRecord } from './records.ts'
+import { addParticipants } from './joining.ts'
+import { lookUpPastOutcome, prependOutcome } from './outcomes.ts'
+import type { IdempotentRequestRecord, TransactionStateRecord, TransactionsRecord } from './records.ts'
 
 /** The latest transaction of each producer id, keyed by the id in decimal. */
-export type TransactionsView = PersistentMap<TransactionChanged>
+export type TransactionsView = PersistentMap<TransactionStateRecord>
 
 export interface TransactionMachineOptions {
   /**
@@ -48,12 +48,12 @@ export interface TransactionMachineOptions {
  * outcomes are stored, so each is retained for at least that long.
  */
 const EPOCHS_PER_STRETCH = 32
-const OUTCOME_KEPT_MS = 120_000
+const OUTCOME_RETENTION_MS = 120_000
 /** Idle time after which an unnamed producer id expires. */
-const UNNAMED_KEPT_MS = 10 * 60_000
-const NAMED_KEPT_MS = 7 * 24 * 60 * 60_000
-const REQUEST_KEPT_MS = 24 * 60 * 60_000
-const TIME_OUT_LOOK_MS = 5_000
+const UNNAMED_ID_RETENTION_MS = 10 * 60_000
+const NAMED_ID_RETENTION_MS = 7 * 24 * 60 * 60_000
+const REQUEST_RETENTION_MS = 24 * 60 * 60_000
+const TIMEOUT_CHECK_INTERVAL_MS = 5_000
 
 type TransactionDecision = Decision<TransactionsRecord, TransactionReply, TransactionCommand>
 
@@ -72,9 +72,9 @@ export class TransactionMachine implements StateMachine<
   readonly #ready = new Set<number>()
   readonly #resting = new Set<number>()
   /** Idempotent requests by key hash, oldest first. */
-  readonly #requests = new Map<string, RequestChanged>()
+  readonly #requests = new Map<string, IdempotentRequestRecord>()
   /** Number of transactions that are not complete. */
-  #underWay = 0
+  #incompleteCount = 0
 
   constructor({ tokenOf, countsRows }: TransactionMachineOptions) {
     this.#tokenOf = tokenOf
@@ -90,38 +90,41 @@ export class TransactionMachine implements StateMachine<
       case 'end':
         return this.#decideEnd(command)
       case 'describe': {
-        const found = this.#found(command.id)
-        if ('secret' in found) return answered({ kind: 'described', transaction: found })
-        if (found.kind !== 'past') return answered(found)
-        return answered({ kind: 'transaction-ended', isCommitted: found.isCommitted, by: null })
+        const found = this.#lookUp(command.id)
+        if ('secret' in found) return replyOnly({ kind: 'described', transaction: found })
+        if (found.kind !== 'past') return replyOnly(found)
+        return replyOnly({ kind: 'transaction-ended', isCommitted: found.isCommitted, by: null })
       }
       case 'complete':
         return this.#decideComplete(command)
       case 'orphaned': {
         const transaction = this.#latest(command)
-        if (transaction?.state !== 'open') return answered({ kind: 'done' })
+        if (transaction?.state !== 'open') return replyOnly({ kind: 'done' })
         return { records: [ended(transaction, false, 'broker-gone')], reply: { kind: 'done' } }
       }
       case 'time-out': {
         const transaction = this.#latest(command)
-        if (transaction?.state !== 'open') return answered({ kind: 'done' })
+        if (transaction?.state !== 'open') return replyOnly({ kind: 'done' })
         // The start time came from a previous coordinator whose clock was ahead, so reset it.
         if (transaction.startedAt > now)
           return { records: [{ ...transaction, startedAt: now }], reply: { kind: 'done' } }
         const leftMs = transaction.startedAt + transaction.timeoutMs - now
         if (leftMs > 0) return { records: [], reply: { kind: 'done' }, timers: [timeOut(transaction, leftMs)] }
         const aborted = ended(transaction, false, 'time-out')
-        return { records: [aborted], reply: { kind: 'ended', isCommitted: false, isComplete: isComplete(aborted) } }
+        return {
+          records: [aborted],
+          reply: { kind: 'ended', isCommitted: false, isComplete: isTransactionComplete(aborted) },
+        }
       }
       case 'forget': {
         const transaction = this.#latest(command)
-        if (transaction === null || !isComplete(transaction)) return answered({ kind: 'done' })
+        if (transaction === null || !isTransactionComplete(transaction)) return replyOnly({ kind: 'done' })
         const { producerId } = transaction
         return { records: [{ kind: 'transaction-removed', producerId }], reply: { kind: 'done' } }
       }
       case 'forget-request': {
         const { keyHash } = command
-        if (!this.#requests.has(keyHash)) return answered({ kind: 'done' })
+        if (!this.#requests.has(keyHash)) return replyOnly({ kind: 'done' })
         return { records: [{ kind: 'request-removed', keyHash }], reply: { kind: 'done' } }
       }
       default:
@@ -133,15 +136,15 @@ export class TransactionMachine implements StateMachine<
     switch (record.kind) {
       case 'transaction': {
         const { producerId, name, owner } = record
-        this.#forget(producerId)
+        this.#unindex(producerId)
         this.#transactions = this.#transactions.with(String(producerId), record)
         if (name !== null) this.#byName.set(nameKey(name, owner), producerId)
-        else if (isComplete(record)) (isSpent(record) ? this.#resting : this.#ready).add(producerId)
-        if (!isComplete(record)) this.#underWay++
-        return [clockOf(record)]
+        else if (isTransactionComplete(record)) (isRateLimited(record) ? this.#resting : this.#ready).add(producerId)
+        if (!isTransactionComplete(record)) this.#incompleteCount++
+        return [timerChangeFor(record)]
       }
       case 'transaction-removed': {
-        this.#forget(record.producerId)
+        this.#unindex(record.producerId)
         this.#transactions = this.#transactions.without(String(record.producerId))
         return [{ timer: `id/${record.producerId}`, afterMs: null }]
       }
@@ -149,7 +152,9 @@ export class TransactionMachine implements StateMachine<
         const { keyHash } = record
         this.#requests.delete(keyHash)
         this.#requests.set(keyHash, record)
-        return [{ timer: `key/${keyHash}`, afterMs: REQUEST_KEPT_MS, command: { kind: 'forget-request', keyHash } }]
+        return [
+          { timer: `key/${keyHash}`, afterMs: REQUEST_RETENTION_MS, command: { kind: 'forget-request', keyHash } },
+        ]
       }
       case 'request-removed':
         this.#requests.delete(record.keyHash)
@@ -168,9 +173,9 @@ export class TransactionMachine implements StateMachine<
   }
 
   /** Removes a producer id from all indexes before its next record is applied. */
-  #forget(producerId: number): void {
+  #unindex(producerId: number): void {
     const before = this.#transactions.get(String(producerId))
-    if (before !== undefined && !isComplete(before)) this.#underWay--
+    if (before !== undefined && !isTransactionComplete(before)) this.#incompleteCount--
     const key = before === undefined || before.name === null ? '' : nameKey(before.name, before.owner)
     if (this.#byName.get(key) === producerId) this.#byName.delete(key)
     this.#ready.delete(producerId)
@@ -179,33 +184,34 @@ export class TransactionMachine implements StateMachine<
 
   // --- begin ---------------------------------------------------------------------------------------------------------
 
-  #decideBegin(command: Begin, now: number): TransactionDecision {
+  #decideBegin(command: BeginTransactionCommand, now: number): TransactionDecision {
     const { name, owner, request, runner } = command
     const earlier = request === null ? null : this.#earlierRequest(request, runner?.attempt)
-    if (earlier !== null) return answered(earlier)
-    const before = name === null ? this.#rested(now) : this.#named(name, owner)
-    if (before !== null && !isComplete(before)) {
+    if (earlier !== null) return replyOnly(earlier)
+    const before = name === null ? this.#findReusableId(now) : this.#named(name, owner)
+    if (before !== null && !isTransactionComplete(before)) {
       const { producerId, producerEpoch } = before
       const records = before.state === 'open' ? [ended(before, false, 'successor')] : []
       return { records, reply: { kind: 'wait-for', producerId, producerEpoch } }
     }
-    if (this.#underWay >= limits.TRANSACTIONS_PER_COORDINATOR_MAX) {
-      return answered({ kind: 'too-many-transactions', transactionsMax: limits.TRANSACTIONS_PER_COORDINATOR_MAX })
+    if (this.#incompleteCount >= limits.TRANSACTIONS_PER_COORDINATOR_MAX) {
+      return replyOnly({ kind: 'too-many-transactions', transactionsMax: limits.TRANSACTIONS_PER_COORDINATOR_MAX })
     }
     if (before === null && this.#transactions.size >= limits.TRANSACTION_IDS_PER_COORDINATOR_MAX) {
-      return answered({ kind: 'too-many-transactions', transactionsMax: limits.TRANSACTION_IDS_PER_COORDINATOR_MAX })
+      return replyOnly({ kind: 'too-many-transactions', transactionsMax: limits.TRANSACTION_IDS_PER_COORDINATOR_MAX })
     }
-    const begun = before === null ? firstOf(command, now) : nextOf(before, command, now, this.#countsRows())
-    if (begun === null) return answered({ kind: 'needs-producer-id' })
-    const transaction = joinedWith(begun, command.partitions, [])
-    if ('max' in transaction) return answered(transaction)
+    const begun =
+      before === null ? firstTransaction(command, now) : nextTransaction(before, command, now, this.#countsRows())
+    if (begun === null) return replyOnly({ kind: 'needs-producer-id' })
+    const transaction = addParticipants(begun, command.partitions, [])
+    if ('max' in transaction) return replyOnly(transaction)
     return {
       records: request === null ? [transaction] : [transaction, ...this.#requestRecords(request, transaction)],
       reply: this.#begun(transaction),
     }
   }
 
-  #begun({ producerId, producerEpoch, secret, startedAt, timeoutMs }: TransactionChanged): TransactionReply {
+  #begun({ producerId, producerEpoch, secret, startedAt, timeoutMs }: TransactionStateRecord): TransactionReply {
     const id = { producerId, producerEpoch, token: this.#tokenOf(secret, producerId, producerEpoch) }
     return { kind: 'begun', id, expiresAt: startedAt + timeoutMs }
   }
@@ -216,8 +222,8 @@ export class TransactionMachine implements StateMachine<
     if (known === undefined) return null
     const { producerId, producerEpoch, result } = known
     const transaction = this.#latest(known)
-    const isUnderWay = ['open', 'committing'].includes(transaction?.state ?? '')
-    if (result === null && !isUnderWay) return null
+    const isInProgress = ['open', 'committing'].includes(transaction?.state ?? '')
+    if (result === null && !isInProgress) return null
     if (known.digest !== digest) return { kind: 'request-conflict' }
     if (attempt !== undefined && transaction?.state === 'open' && transaction.runner?.attempt === attempt) {
       return this.#begun(transaction)
@@ -228,7 +234,7 @@ export class TransactionMachine implements StateMachine<
   /** Builds the record of an idempotent request, plus a tombstone for the oldest one if the limit is reached. */
   #requestRecords(
     { keyHash, digest }: RequestDigest,
-    { producerId, producerEpoch }: TransactionChanged,
+    { producerId, producerEpoch }: TransactionStateRecord,
   ): TransactionsRecord[] {
     const records: TransactionsRecord[] = [
       { kind: 'request', keyHash, digest, producerId, producerEpoch, result: null },
@@ -244,71 +250,76 @@ export class TransactionMachine implements StateMachine<
    * Finds the transaction with this name. One that was begun without an owner is taken over by the first principal that
    * uses the name.
    */
-  #named(name: string, owner: string | undefined): TransactionChanged | null {
+  #named(name: string, owner: string | undefined): TransactionStateRecord | null {
     const producerId = this.#byName.get(nameKey(name, owner)) ?? this.#byName.get(nameKey(name, undefined))
     return producerId === undefined ? null : this.#transactions.get(String(producerId))!
   }
 
   /** Returns the last transaction of an unnamed producer id that can be reused, or null if there is none. */
-  #rested(now: number): TransactionChanged | null {
+  #findReusableId(now: number): TransactionStateRecord | null {
     const [producerId] = this.#ready.size > 0 ? this.#ready : this.#resting
     const transaction = this.#transactions.get(String(producerId)) ?? null
-    if (transaction === null || (isSpent(transaction) && now - transaction.stretchAt < OUTCOME_KEPT_MS)) return null
+    if (transaction === null || (isRateLimited(transaction) && now - transaction.stretchAt < OUTCOME_RETENTION_MS))
+      return null
     return transaction
   }
 
   // --- join and end --------------------------------------------------------------------------------------------------
 
-  #decideJoin({ id, partitions, groups }: JoinTransaction): TransactionDecision {
-    const found = this.#found(id)
+  #decideJoin({ id, partitions, groups }: JoinTransactionCommand): TransactionDecision {
+    const found = this.#lookUp(id)
     if (!('secret' in found)) {
-      if (found.kind !== 'past') return answered(found)
+      if (found.kind !== 'past') return replyOnly(found)
       const { isCommitted, isNamed, currentEpoch } = found
-      if (isNamed && !isCommitted) return answered({ kind: 'transaction-fenced', currentEpoch })
-      return answered({ kind: 'transaction-ended', isCommitted, by: null })
+      if (isNamed && !isCommitted) return replyOnly({ kind: 'transaction-fenced', currentEpoch })
+      return replyOnly({ kind: 'transaction-ended', isCommitted, by: null })
     }
-    if (found.state !== 'open') return answered(refusalOf(found))
-    const joined = joinedWith(found, partitions, groups)
-    if ('max' in joined) return answered(joined)
+    if (found.state !== 'open') return replyOnly(refusalOf(found))
+    const joined = addParticipants(found, partitions, groups)
+    if ('max' in joined) return replyOnly(joined)
     return { records: joined === found ? [] : [joined], reply: { kind: 'joined' } }
   }
 
-  #decideEnd({ id, by, isCommitted, result }: EndTransaction): TransactionDecision {
-    const found = this.#found(id)
+  #decideEnd({ id, by, isCommitted, result }: EndTransactionCommand): TransactionDecision {
+    const found = this.#lookUp(id)
     if (!('secret' in found)) {
-      if (found.kind !== 'past') return answered(found)
-      if (found.isCommitted === isCommitted) return answered({ kind: 'ended', isCommitted, isComplete: true })
+      if (found.kind !== 'past') return replyOnly(found)
+      if (found.isCommitted === isCommitted) return replyOnly({ kind: 'ended', isCommitted, isComplete: true })
       const { isNamed, currentEpoch } = found
-      if (isNamed && isCommitted) return answered({ kind: 'transaction-fenced', currentEpoch })
-      return answered({ kind: 'transaction-ended', isCommitted: found.isCommitted, by: null })
+      if (isNamed && isCommitted) return replyOnly({ kind: 'transaction-fenced', currentEpoch })
+      return replyOnly({ kind: 'transaction-ended', isCommitted: found.isCommitted, by: null })
     }
     if (found.state !== 'open') {
-      if (wasCommitted(found) !== isCommitted) return answered(refusalOf(found))
-      return answered({ kind: 'ended', isCommitted, isComplete: isComplete(found) })
+      if (wasCommitted(found) !== isCommitted) return replyOnly(refusalOf(found))
+      return replyOnly({ kind: 'ended', isCommitted, isComplete: isTransactionComplete(found) })
     }
     const decided = ended(found, isCommitted, by)
     const records: TransactionsRecord[] = [decided]
     const request = found.request === null ? undefined : this.#requests.get(found.request)
     if (isCommitted && result !== null && request !== undefined) records.push({ ...request, result })
-    return { records, reply: { kind: 'ended', isCommitted, isComplete: isComplete(decided) } }
+    return { records, reply: { kind: 'ended', isCommitted, isComplete: isTransactionComplete(decided) } }
   }
 
   #decideComplete(command: { producerId: number; producerEpoch: number }): TransactionDecision {
     const transaction = this.#latest(command)
-    if (transaction === null || transaction.state === 'open' || isComplete(transaction)) {
-      return answered({ kind: 'done' })
+    if (transaction === null || transaction.state === 'open' || isTransactionComplete(transaction)) {
+      return replyOnly({ kind: 'done' })
     }
     const state = wasCommitted(transaction) ? 'committed' : 'aborted'
     return { records: [{ ...transaction, state }], reply: { kind: 'done' } }
   }
 
   /** Returns the transaction, or null if its producer id has begun a later one or has expired. */
-  #latest({ producerId, producerEpoch }: { producerId: number; producerEpoch: number }): TransactionChanged | null {
+  #latest({ producerId, producerEpoch }: { producerId: number; producerEpoch: number }): TransactionStateRecord | null {
     const transaction = this.#transactions.get(String(producerId))
     return transaction?.producerEpoch === producerEpoch ? transaction : null
   }
 
-  #found({ producerId, producerEpoch, token }: EndTransaction['id']): TransactionChanged | Past | TransactionRefusal {
+  #lookUp({
+    producerId,
+    producerEpoch,
+    token,
+  }: EndTransactionCommand['id']): TransactionStateRecord | PastTransaction | TransactionRefusal {
     const transaction = this.#transactions.get(String(producerId))
     if (transaction === undefined || producerEpoch > transaction.producerEpoch) return { kind: 'unknown-transaction' }
     if (token !== null && token !== this.#tokenOf(transaction.secret, producerId, producerEpoch)) {
@@ -316,26 +327,26 @@ export class TransactionMachine implements StateMachine<
     }
     const { producerEpoch: currentEpoch, past, name } = transaction
     if (producerEpoch === currentEpoch || (NARU_PLANTS && isBugInjected('end-any-epoch'))) return transaction
-    const isCommitted = outcomeOf(past, currentEpoch - producerEpoch - 1)
+    const isCommitted = lookUpPastOutcome(past, currentEpoch - producerEpoch - 1)
     if (isCommitted === null) return { kind: 'transaction-expired' }
     return { kind: 'past', isCommitted, isNamed: name !== null, currentEpoch }
   }
 }
 
 /** The outcome of an earlier transaction of a producer id. */
-interface Past {
+interface PastTransaction {
   readonly kind: 'past'
   readonly isCommitted: boolean
   readonly isNamed: boolean
   readonly currentEpoch: number
 }
 
-export function isComplete({ state }: Pick<TransactionChanged, 'state'>): boolean {
+export function isTransactionComplete({ state }: Pick<TransactionStateRecord, 'state'>): boolean {
   return state === 'committed' || state === 'aborted'
 }
 
 /** Whether a decided transaction was committed instead of aborted. */
-export function wasCommitted({ state }: TransactionChanged): boolean {
+export function wasCommitted({ state }: TransactionStateRecord): boolean {
   return state === 'committing' || state === 'committed'
 }
 
@@ -346,29 +357,36 @@ ${owner}`
 }
 
 /** Whether the producer id has used all epochs allowed within `OUTCOME_RETENTION_MS`. */
-function isSpent({ producerEpoch, stretchEpoch }: TransactionChanged): boolean {
+function isRateLimited({ producerEpoch, stretchEpoch }: TransactionStateRecord): boolean {
   return producerEpoch + 1 - stretchEpoch >= EPOCHS_PER_STRETCH
 }
 
 /** Builds the error for a command that arrives after the transaction was decided. */
-function refusalOf(transaction: TransactionChanged): TransactionRefusal {
+function refusalOf(transaction: TransactionStateRecord): TransactionRefusal {
   const { by, producerEpoch } = transaction
   if (by === 'successor') return { kind: 'transaction-fenced', currentEpoch: producerEpoch + 1 }
   return { kind: 'transaction-ended', isCommitted: wasCommitted(transaction), by }
 }
 
 /** Returns the transaction in its decided state. Without participants, it is complete immediately. */
-function ended(transaction: TransactionChanged, isCommitted: boolean, by: TransactionEndCause): TransactionChanged {
-  const isAlone = transaction.partitions.length === 0 && transaction.groups.length === 0
-  if (isCommitted) return { ...transaction, by, state: isAlone ? 'committed' : 'committing' }
-  return { ...transaction, by, state: isAlone ? 'aborted' : 'aborting' }
+function ended(
+  transaction: TransactionStateRecord,
+  isCommitted: boolean,
+  by: TransactionEndCause,
+): TransactionStateRecord {
+  const hasNoParticipants = transaction.partitions.length === 0 && transaction.groups.length === 0
+  if (isCommitted) return { ...transaction, by, state: hasNoParticipants ? 'committed' : 'committing' }
+  return { ...transaction, by, state: hasNoParticipants ? 'aborted' : 'aborting' }
 }
 
 /**
  * Builds the first transaction of a new producer id, or returns null if none was supplied. Epochs start at 1, because 0
  * is for non-transactional producers.
  */
-function firstOf({ name, owner, runner, timeoutMs, fresh, request }: Begin, now: number): TransactionChanged | null {
+function firstTransaction(
+  { name, owner, runner, timeoutMs, fresh, request }: BeginTransactionCommand,
+  now: number,
+): TransactionStateRecord | null {
   if (fresh === null) return null
   return {
     kind: 'transaction',
@@ -390,15 +408,15 @@ function firstOf({ name, owner, runner, timeoutMs, fresh, request }: Begin, now:
   }
 }
 
-function nextOf(
-  before: TransactionChanged,
-  { owner, runner, timeoutMs, request }: Begin,
+function nextTransaction(
+  before: TransactionStateRecord,
+  { owner, runner, timeoutMs, request }: BeginTransactionCommand,
   now: number,
   countsRows: boolean,
-): TransactionChanged {
+): TransactionStateRecord {
   const producerEpoch = before.producerEpoch + 1
-  const { stretchEpoch, stretchAt } = isSpent(before) ? { stretchEpoch: producerEpoch, stretchAt: now } : before
-  const past = withOutcome(before.past, wasCommitted(before), countsRows)
+  const { stretchEpoch, stretchAt } = isRateLimited(before) ? { stretchEpoch: producerEpoch, stretchAt: now } : before
+  const past = prependOutcome(before.past, wasCommitted(before), countsRows)
   return {
     ...before,
     producerEpoch,
@@ -421,20 +439,23 @@ function nextOf(
  * Schedules the next timeout check. Checks are periodic, because timers restart with each new coordinator while the
  * deadline does not.
  */
-function timeOut({ producerId, producerEpoch }: TransactionChanged, leftMs: number): TimerChange<TransactionCommand> {
-  const afterMs = Math.min(leftMs, TIME_OUT_LOOK_MS)
+function timeOut(
+  { producerId, producerEpoch }: TransactionStateRecord,
+  leftMs: number,
+): TimerChange<TransactionCommand> {
+  const afterMs = Math.min(leftMs, TIMEOUT_CHECK_INTERVAL_MS)
   return { timer: `id/${producerId}`, afterMs, command: { kind: 'time-out', producerId, producerEpoch } }
 }
 
-function clockOf(transaction: TransactionChanged): TimerChange<TransactionCommand> {
+function timerChangeFor(transaction: TransactionStateRecord): TimerChange<TransactionCommand> {
   const { producerId, producerEpoch, state, name, timeoutMs } = transaction
   const timer = `id/${producerId}`
   if (state === 'open') return timeOut(transaction, timeoutMs)
-  if (!isComplete(transaction)) return { timer, afterMs: null }
-  const afterMs = name === null ? UNNAMED_KEPT_MS : NAMED_KEPT_MS
+  if (!isTransactionComplete(transaction)) return { timer, afterMs: null }
+  const afterMs = name === null ? UNNAMED_ID_RETENTION_MS : NAMED_ID_RETENTION_MS
   return { timer, afterMs, command: { kind: 'forget', producerId, producerEpoch } }
 }
 
-function answered(reply: TransactionReply): TransactionDecision {
+function replyOnly(reply: TransactionReply): TransactionDecision {
   return { records: [], reply, timers: NO_TIMERS }
 }

@@ -10,7 +10,7 @@ import {
   skipJsonValue,
   validateRecordTimestamp,
 } from '../../../core/record/index.ts'
-import type { CronRule, MissedTimes } from '../../../core/schedules/index.ts'
+import type { CronRule, MissedOccurrencePolicy } from '../../../core/schedules/index.ts'
 import {
   type RecordSink,
   readJsonBody,
@@ -25,7 +25,7 @@ import { CronPutRequestSchema } from './cron-schemas.ts'
 export interface ParsedCronSchedule {
   readonly topic: string
   readonly rule: CronRule
-  readonly missed: MissedTimes
+  readonly missed: MissedOccurrencePolicy
   /** Parses the schedule's record and adds it to `sink`. Returns an error if the record is invalid. */
   readRecord(sink: RecordSink): Problem | null
 }

@@ -3,10 +3,10 @@
 
 import { limits } from '../../../core/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
-import { LateTransaction, runOneShot } from '../../../core/transactions/index.ts'
+import { DeferredTransactionHandle, runOneShotTransaction } from '../../../core/transactions/index.ts'
 import type { ProduceRefusal } from '../../../core/contracts/index.ts'
 import type { ProduceRequest } from '../../../core/produce/index.ts'
-import { type SchedulesRefusal, ScheduleSession } from '../../../core/schedules/index.ts'
+import { type SchedulesRefusal, DelayedProduceSession } from '../../../core/schedules/index.ts'
 import type { RecordSpans } from '../../../core/record/index.ts'
 import {
   type RecordDelayFields,
@@ -61,7 +61,7 @@ export async function scheduleDelayedRecords<Taken extends string>(
     if (problem !== null) return problem
   }
   const session = await broker.schedules.open({ ...request, idempotency: null })
-  if (!(session instanceof ScheduleSession)) return scheduleRefusalToProblem(session, topic)
+  if (!(session instanceof DelayedProduceSession)) return scheduleRefusalToProblem(session, topic)
   const sink = new DelayedRecordSink(session, defaults, key)
   const taken = read(sink)
   if (typeof taken !== 'string') return bodyErrorToProblem(taken)
@@ -95,7 +95,7 @@ type DelayedProduceRefusal = SchedulesRefusal | ProduceRefusal | Problem
 async function scheduleIdempotently(
   { codec, transactions }: Pick<Broker, 'transactions' | 'codec'>,
   { idempotency, timeoutMs }: ProduceRequest,
-  { topic, nowMs }: ScheduleSession,
+  { topic, nowMs }: DelayedProduceSession,
   meaning: readonly unknown[],
   body: Uint8Array,
   store: () => Promise<DelayedProduceRefusal | null>,
@@ -105,9 +105,9 @@ async function scheduleIdempotently(
   const ofTopic = codec.sha256(encoder.encode(`${topic.id}/${keyHash.toHex()}`)).subarray(0, 16)
   const seed = codec.xxHash64(encoder.encode(JSON.stringify(meaning)), bodySeed)
   let isStored = false
-  const outcome = await runOneShot(transactions, {
+  const outcome = await runOneShotTransaction(transactions, {
     sessions: [],
-    transaction: new LateTransaction(),
+    transaction: new DeferredTransactionHandle(),
     offsets: null,
     timeoutMs: timeoutMs ?? DUPLICATE_WAIT_MS,
     request: { keyHash: ofTopic.toHex(), digest: codec.xxHash64(body, seed).toString(16) },
@@ -133,7 +133,7 @@ class DelayedRecordSink implements RecordSink {
    * before that time.
    */
   pastTimeProblem: Problem | null = null
-  readonly #session: ScheduleSession | DryRunScheduleSession
+  readonly #session: DelayedProduceSession | DryRunScheduleSession
   readonly #defaults: RecordDelayFields | null
   readonly #key: string | null
   readonly #ids = new Set<string>()
@@ -142,7 +142,7 @@ class DelayedRecordSink implements RecordSink {
    * `key` is used to derive ids for records that have none, so that a retry replaces them instead of adding duplicates.
    */
   constructor(
-    session: ScheduleSession | DryRunScheduleSession,
+    session: DelayedProduceSession | DryRunScheduleSession,
     defaults: RecordDelayFields | null,
     key: string | null,
   ) {

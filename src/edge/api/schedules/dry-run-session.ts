@@ -1,10 +1,10 @@
-// A dry-run replacement for `ScheduleSession`, used if the topic does not exist yet. It applies the checks that are
+// A dry-run replacement for `DelayedProduceSession`, used if the topic does not exist yet. It applies the checks that are
 // common to all topics and stores nothing.
 
 import { limits, type TopicId } from '../../../core/base/index.ts'
 import type { Codec } from '../../../core/ports/index.ts'
 import type { RecordSpans } from '../../../core/record/index.ts'
-import { type NewScheduled, ScheduledWriter } from '../../../core/schedules/index.ts'
+import { type ScheduledRecordBuffer, ScheduledRecordWriter } from '../../../core/schedules/index.ts'
 import { RecordSizeCheckSink, type Problem } from '../../wire/index.ts'
 import { scheduleRefusalToProblem } from './schedule-problems.ts'
 
@@ -15,14 +15,18 @@ export class DryRunScheduleSession {
   readonly nowMs: number
   problem: Problem | null = null
   readonly #sizes = new RecordSizeCheckSink()
-  readonly #writer: ScheduledWriter
+  readonly #writer: ScheduledRecordWriter
 
   constructor(codec: Codec, nowMs: number) {
     this.nowMs = nowMs
-    this.#writer = new ScheduledWriter(codec, { scheduledAt: nowMs, topicId: PLACEHOLDER_TOPIC_ID, partition: null })
+    this.#writer = new ScheduledRecordWriter(codec, {
+      scheduledAt: nowMs,
+      topicId: PLACEHOLDER_TOPIC_ID,
+      partition: null,
+    })
   }
 
-  get records(): NewScheduled {
+  get records(): ScheduledRecordBuffer {
     return this.#writer.written
   }
 

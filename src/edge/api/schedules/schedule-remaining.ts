@@ -5,12 +5,16 @@
 // The later records are scheduled again and replace any pending copies.
 
 import type { Broker } from '../../../core/broker/index.ts'
-import { type ScheduleSession, NewScheduled, type ScheduledPart } from '../../../core/schedules/index.ts'
+import {
+  type DelayedProduceSession,
+  ScheduledRecordBuffer,
+  type ScheduledRecordChunk,
+} from '../../../core/schedules/index.ts'
 
-type ScheduleResult = Awaited<ReturnType<ScheduleSession['finish']>>
+type ScheduleResult = Awaited<ReturnType<DelayedProduceSession['finish']>>
 
 interface PartRecord {
-  readonly part: ScheduledPart
+  readonly part: ScheduledRecordChunk
   readonly i: number
 }
 
@@ -20,7 +24,7 @@ interface PartRecord {
  */
 export async function scheduleRemainingRecords(
   schedules: Broker['schedules'],
-  { topic, records }: ScheduleSession,
+  { topic, records }: DelayedProduceSession,
   key: string,
   first: ScheduleResult,
 ): Promise<ScheduleResult> {
@@ -41,8 +45,8 @@ export async function scheduleRemainingRecords(
   }
 }
 
-function copyRecords(records: readonly PartRecord[]): NewScheduled {
-  const copy = new NewScheduled()
+function copyRecords(records: readonly PartRecord[]): ScheduledRecordBuffer {
+  const copy = new ScheduledRecordBuffer()
   for (const { part, i } of records) {
     const stored = part.stored(i)
     const { bytes, end } = copy.partFor(stored.length)

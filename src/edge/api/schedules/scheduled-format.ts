@@ -8,7 +8,7 @@ import type {
   ScheduledListCursor,
   PendingScheduledRecord,
   ScheduledRecordRef,
-  ScheduledPart,
+  ScheduledRecordChunk,
 } from '../../../core/schedules/index.ts'
 import { isValidResourceName } from '../../../core/base/index.ts'
 import { ByteWriter, writeDecimal, type RecordsJsonWriter } from '../../wire/index.ts'
@@ -16,7 +16,7 @@ import { ByteWriter, writeDecimal, type RecordsJsonWriter } from '../../wire/ind
 /** The delayed records of a request after they have been stored. */
 export interface StoredDelayedRecords {
   readonly topic: string
-  readonly parts: readonly ScheduledPart[]
+  readonly parts: readonly ScheduledRecordChunk[]
   readonly places: readonly number[]
   /** The time of the request, from which the delays are measured. */
   readonly askedAt: number

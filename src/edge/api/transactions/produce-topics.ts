@@ -5,10 +5,10 @@ import { z } from '@hono/zod-openapi'
 import { isInternalName, isValidResourceName, limits } from '../../../core/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
 import {
-  LateTransaction,
+  DeferredTransactionHandle,
   type OneShotOutcome,
-  type OffsetsRefusal,
-  runOneShot,
+  type TransactionOffsetsRefusal,
+  runOneShotTransaction,
 } from '../../../core/transactions/index.ts'
 import { type ProduceOutcome, ProduceSession } from '../../../core/produce/index.ts'
 import type { ProduceRefusal } from '../../../core/contracts/index.ts'
@@ -136,7 +136,7 @@ async function runAtomicProduce(
   const denied =
     caller.topicsRefusal('write', topics) ?? (hasGroup ? caller.groupRefusal('consume', offsets.group) : null)
   if (denied !== null) return problemResponse(denied)
-  const transaction = new LateTransaction()
+  const transaction = new DeferredTransactionHandle()
   /** Opens a session for each of these destinations and adds its records. Returns the sessions, or the first error. */
   const open = async (some: readonly Destination[]): Promise<ProduceSession[] | Problem> => {
     const refusal = await openSessions(broker, caller, some, transaction, options)
@@ -163,7 +163,7 @@ async function runAtomicProduce(
   const opened = offsets instanceof Problem ? offsets : await open(parts.all.filter((part) => !toCreate.has(part)))
   // A retry with an idempotency key must return the original response, even if its topics have changed since.
   if (opened instanceof Problem && keyHash === null) return problemResponse(opened)
-  const outcome = await runOneShot<Problem>(broker.transactions, {
+  const outcome = await runOneShotTransaction<Problem>(broker.transactions, {
     transaction,
     timeoutMs,
     offsets: hasGroup ? offsets : null,
@@ -205,7 +205,7 @@ async function openSessions(
   broker: Broker,
   caller: Caller,
   parts: readonly Destination[],
-  transaction: LateTransaction,
+  transaction: DeferredTransactionHandle,
   { timeoutMs, headers }: AtomicProduceOptions,
 ): Promise<Problem | null> {
   for (const part of parts) {
@@ -233,7 +233,7 @@ function parseGroupOffsets(
   broker: Broker,
   caller: Caller,
   text: Uint8Array,
-): Parameters<typeof runOneShot>[1]['offsets'] | Problem {
+): Parameters<typeof runOneShotTransaction>[1]['offsets'] | Problem {
   const parsed = parseJsonWithSchema(
     OffsetsFieldSchema,
     Buffer.concat([Buffer.from('{"offsets":'), text, Buffer.from('}')]),
@@ -270,7 +270,7 @@ const TIMEOUT_REFUSAL_KINDS = ['ack-timeout', 'commit-unknown', 'leader-lost', '
  * Returns true if the transaction timed out or lost a broker before all its records were durable. A retry of the same
  * request may succeed.
  */
-function isTimeoutRefusal(refusal: ProduceRefusal | OffsetsRefusal): boolean {
+function isTimeoutRefusal(refusal: ProduceRefusal | TransactionOffsetsRefusal): boolean {
   const { kind } = refusal.kind === 'offsets-refused' ? refusal.refusal : refusal
   if (TIMEOUT_REFUSAL_KINDS.includes(kind)) return true
   return refusal.kind === 'transaction-ended' && !refusal.isCommitted && refusal.by !== 'operator'

@@ -311,7 +311,7 @@ async function listTransactions(
   const olderThanMs = query.duration('olderThan', 0, AGE_MS_MAX)
   if (olderThanMs instanceof Problem) return problemResponse(olderThanMs)
   const { transactions: own } = path.broker
-  const others = headers[FORWARDED_HEADER] === undefined ? own.others() : { addresses: [] }
+  const others = headers[FORWARDED_HEADER] === undefined ? own.otherCoordinators() : { addresses: [] }
   if ('kind' in others) return transactionErrorResponse(others)
   const found: TransactionView[] = []
   let isCut = false

@@ -204,9 +204,9 @@ export class RequestForwarder {
       const refusal = await broker.member.catchUp()
       if (refusal !== null) return problemResponse(refusalToProblem(refusal))
     }
-    const find = (): ReturnType<typeof schedules.elsewhere> => {
+    const find = (): ReturnType<typeof schedules.remoteCoordinator> => {
       const image = broker.image.topicNamed(topic)
-      return image === null ? null : schedules.elsewhere(image.id)
+      return image === null ? null : schedules.remoteCoordinator(image.id)
     }
     const other = find()
     if (other === null) return call
@@ -230,7 +230,7 @@ export class RequestForwarder {
     if (broker.image.topicNamed(SCHEDULES_TOPIC) === null) {
       const refusal = await broker.member.catchUp()
       if (refusal !== null) return problemResponse(refusalToProblem(refusal))
-      const createError = method === 'PUT' ? await broker.schedules.make() : null
+      const createError = method === 'PUT' ? await broker.schedules.ensureTopic() : null
       if (createError !== null) return problemResponse(scheduleRefusalToProblem(createError, ''))
     }
     // A request to list schedules is handled locally, and its handler queries the other coordinators.

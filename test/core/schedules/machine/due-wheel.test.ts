@@ -72,7 +72,7 @@ test('the timing wheel returns exactly the due entries, ordered by due time and 
           const untilMs = nowMs + one.ahead
           const fromMs = nowMs + one.from
           const visit = (dueMs: number, at: number): boolean => seen.push({ dueMs, place: at }) > 0
-          for (const _ of wheel.steps(fromMs, untilMs, one.limit, visit));
+          for (const _ of wheel.scanRange(fromMs, untilMs, one.limit, visit));
           const expected = waiting.filter(({ dueMs }) => dueMs >= fromMs && dueMs < untilMs).sort(compareEntries)
           expect(seen.sort(compareEntries).slice(0, one.limit)).toEqual(expected.slice(0, one.limit))
         }

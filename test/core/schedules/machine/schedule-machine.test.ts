@@ -6,14 +6,14 @@ import { limits, type TopicId } from '../../../../src/core/base/index.ts'
 import type { StoredRecord } from '../../../../src/core/machine/index.ts'
 import { RecordSpans } from '../../../../src/core/record/index.ts'
 import {
-  readScheduled,
+  decodeScheduledRecord,
   type ScheduleCommand,
   ScheduleMachine,
   type ScheduleRecord,
-  scheduleRecords,
+  scheduleRecordCodec,
   type ScheduleReply,
-  ScheduledWriter,
-  scheduledFields,
+  ScheduledRecordWriter,
+  decodeScheduledFields,
 } from '../../../../src/core/schedules/index.ts'
 import { hostCodec } from '../../../../src/edge/host/index.ts'
 import { fc } from '../../../fast-check.ts'
@@ -31,10 +31,10 @@ class ScheduleMachineRig {
   ask(command: ScheduleCommand): ScheduleReply {
     const { records, reply } = this.machine.decide(command, this.nowMs, this.log.length)
     for (const record of records) {
-      const stored = scheduleRecords.encode(record)
+      const stored = scheduleRecordCodec.encode(record)
       this.machine.apply(record, this.log.length)
       if (stored.run === undefined) {
-        expect(scheduleRecords.decode(stored)).toEqual(record)
+        expect(scheduleRecordCodec.decode(stored)).toEqual(record)
         this.log.push(stored)
       }
       stored.run?.each((key, keyEnd, value, valueStart, valueEnd) => {
@@ -45,7 +45,7 @@ class ScheduleMachineRig {
   }
 
   schedule(ids: readonly (string | null)[], deliverAt = NOW + HOUR_MS): ScheduleReply {
-    const writer = new ScheduledWriter(hostCodec, { scheduledAt: this.nowMs, topicId: TOPIC, partition: null })
+    const writer = new ScheduledRecordWriter(hostCodec, { scheduledAt: this.nowMs, topicId: TOPIC, partition: null })
     for (const id of ids) {
       const record = new RecordSpans()
       record.value = text.encode(id ?? 'none')
@@ -66,7 +66,7 @@ class ScheduleMachineRig {
     const latest = new Map(this.log.map(({ key }, offset) => [String(key), offset]))
     const machine = new ScheduleMachine(this.nowMs)
     for (const [offset, stored] of this.log.entries()) {
-      if (latest.get(String(stored.key)) === offset) machine.apply(scheduleRecords.decode(stored), offset)
+      if (latest.get(String(stored.key)) === offset) machine.apply(scheduleRecordCodec.decode(stored), offset)
     }
     return machine
   }
@@ -74,9 +74,9 @@ class ScheduleMachineRig {
   /** Builds a state machine from a snapshot and the log records from `nextOffset` onwards. */
   restore(snapshot: Iterable<ScheduleRecord>, nextOffset: number): ScheduleMachine {
     const machine = new ScheduleMachine(this.nowMs)
-    for (const record of snapshot) machine.apply(scheduleRecords.decode(scheduleRecords.encode(record)), 0)
+    for (const record of snapshot) machine.apply(scheduleRecordCodec.decode(scheduleRecordCodec.encode(record)), 0)
     for (const [offset, stored] of this.log.entries()) {
-      if (offset >= nextOffset) machine.apply(scheduleRecords.decode(stored), offset)
+      if (offset >= nextOffset) machine.apply(scheduleRecordCodec.decode(stored), offset)
     }
     return machine
   }
@@ -93,7 +93,7 @@ class ScheduleMachineRig {
     const places = [...this.log.keys()]
     return {
       waiting: places.filter((place) => machine.isWaiting(place)),
-      ended: places.map((place) => machine.endOf(place)).filter((ended) => ended !== null),
+      ended: places.map((place) => machine.outcomeAt(place)).filter((ended) => ended !== null),
       ids: [...(topic?.ids.capture() ?? [])].sort(([a], [b]) => (a < b ? -1 : 1)),
       targets: [...(topic?.targets ?? [])].sort(([a], [b]) => a - b),
     }
@@ -102,15 +102,15 @@ class ScheduleMachineRig {
 
 test('stores a scheduled record unchanged and adds a naru-scheduled-at header', () => {
   const fields = { topicId: TOPIC, scheduledAt: NOW, partition: 3 }
-  const writer = new ScheduledWriter(hostCodec, fields)
+  const writer = new ScheduledRecordWriter(hostCodec, fields)
   const record = new RecordSpans()
   Object.assign(record, { key: text.encode('key'), keyStart: 0, keyEnd: 3, tags: ['a', 'ß'], timestamp: NOW - 5 })
   Object.assign(record, { value: text.encode('xvalue'), valueStart: 1, valueEnd: 6 })
   writer.add(record, 'a.b', NOW + 9)
   const value = writer.written.parts[0].stored(0)
-  expect(scheduledFields(value)).toEqual({ ...fields, deliverAt: NOW + 9, id: 'a.b' })
+  expect(decodeScheduledFields(value)).toEqual({ ...fields, deliverAt: NOW + 9, id: 'a.b' })
   const read = new RecordSpans()
-  readScheduled(value, read)
+  decodeScheduledRecord(value, read)
   const textOf = (bytes: Uint8Array, start: number, end: number): string =>
     new TextDecoder().decode(bytes.subarray(start, end))
   expect(textOf(read.key, read.keyStart, read.keyEnd)).toBe('key')
@@ -196,7 +196,7 @@ test('binds each scheduled record to one batch at a time, numbers batches withou
         if (kind === 'schedule') rig.schedule([pick < 4 ? null : `id${pick}`, null])
         else if (kind === 'cancel') {
           const place = waiting[pick]
-          const id = place === undefined ? 'id7' : scheduledFields(rig.log[place].value!).id
+          const id = place === undefined ? 'id7' : decodeScheduledFields(rig.log[place].value!).id
           rig.ask({ kind, topicId: TOPIC, id, place: place ?? 0 })
         } else if (kind === 'pass') {
           rig.nowMs += pick * HOUR_MS
@@ -209,7 +209,7 @@ test('binds each scheduled record to one batch at a time, numbers batches withou
           for (const place of places) expect([machine.isWaiting(place), delivered.has(place)]).toEqual([false, false])
         } else if (kind === 'mark' && target !== undefined && target.places.length > 0) {
           const { producerEpoch, sequence, places } = target
-          const ids = places.map((place) => scheduledFields(rig.log[place].value!).id)
+          const ids = places.map((place) => decodeScheduledFields(rig.log[place].value!).id)
           const mark = { topicId: TOPIC, partition, producerEpoch, sequence, ids, baseOffset: 0 }
           // A `handed-over` command with the wrong sequence number, or a duplicate, has no effect.
           rig.ask({ kind: 'handed-over', ...mark, sequence: sequence + 1 })

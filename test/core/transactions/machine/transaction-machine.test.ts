@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'bun:test'
 import { limits, type TopicId, type TransactionId } from '../../../../src/core/base/index.ts'
 import { UnreadableRecordError } from '../../../../src/core/machine/index.ts'
-import { transactionRecords } from '../../../../src/core/transactions/index.ts'
+import { transactionRecordCodec } from '../../../../src/core/transactions/index.ts'
 import { TransactionMachineRig } from './transaction-rig.ts'
 
 const ORDERS = 'o'.repeat(20) as TopicId
@@ -276,11 +276,11 @@ describe('transaction record format', () => {
   const key = encoder.encode(`key/${'a'.repeat(32)}`)
 
   test('throws UnreadableRecord for a transaction record with an unknown key or an invalid value', () => {
-    expect(transactionRecords.decode({ key, value: encoder.encode(JSON.stringify(good)) })).toMatchObject(good)
+    expect(transactionRecordCodec.decode({ key, value: encoder.encode(JSON.stringify(good)) })).toMatchObject(good)
     for (const value of ['{', '[]', JSON.stringify({ ...good, more: 1 }), JSON.stringify({ ...good, digest: 1 })]) {
-      expect(() => transactionRecords.decode({ key, value: encoder.encode(value) })).toThrow(UnreadableRecordError)
+      expect(() => transactionRecordCodec.decode({ key, value: encoder.encode(value) })).toThrow(UnreadableRecordError)
     }
-    expect(() => transactionRecords.decode({ key: encoder.encode('other/1'), value: null })).toThrow(
+    expect(() => transactionRecordCodec.decode({ key: encoder.encode('other/1'), value: null })).toThrow(
       UnreadableRecordError,
     )
   })

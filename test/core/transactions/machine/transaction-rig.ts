@@ -5,7 +5,7 @@ import type { TransactionId } from '../../../../src/core/base/index.ts'
 import {
   type TransactionCommand,
   TransactionMachine,
-  transactionRecords,
+  transactionRecordCodec,
   type TransactionReply,
   type TransactionsRecord,
 } from '../../../../src/core/transactions/index.ts'
@@ -29,9 +29,9 @@ export class TransactionMachineRig {
     const { records, reply, timers = [] } = this.#machine.decide(command, this.now)
     this.#change(timers)
     for (const record of records) {
-      const stored = transactionRecords.encode(record)
+      const stored = transactionRecordCodec.encode(record)
       const key = new TextDecoder().decode(stored.key!)
-      const read = transactionRecords.decode(stored)
+      const read = transactionRecordCodec.decode(stored)
       if (stored.value === null) this.log.delete(key)
       else this.log.set(key, read)
       this.#change(this.#machine.apply(read))
