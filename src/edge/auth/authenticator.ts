@@ -277,6 +277,8 @@ export class RequestAuthenticator {
   /**
    * Calls `onChange` whenever the caller's permissions may have changed, and returns a function that unsubscribes.
    * Every long-lived request is watched, so this also counts it against the caller's quota.
+   *
+   * Earlier changes are not reported. A handler that has awaited anything since it was authorized must check again.
    */
   watch(caller: Caller, onChange: () => void): () => void {
     this.#watchers.add(onChange)

@@ -146,6 +146,15 @@ export class PushServer {
         ? opened
         : toStreamResponse(this.#createErrorStream(opened))
     }
+    // The caller may have lost its permission while the session was being opened.
+    const deniedAtStart = caller.topicsRefusal('read', pushRequest.topics)
+    if (deniedAtStart !== null) {
+      opened.session.close()
+      onEnd()
+      return PERMANENT_ERROR_STATUSES.has(deniedAtStart.status)
+        ? deniedAtStart
+        : toStreamResponse(this.#createErrorStream(deniedAtStart))
+    }
     const stream: PushEventStream = new PushEventStream(this.#context, caller.allowance, () => {
       unwatch()
       this.#onStreamEnded(stream)

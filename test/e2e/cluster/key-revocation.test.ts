@@ -92,3 +92,49 @@ test('revoking an API key ends its WebSockets, streams and long polls on every b
     remove()
   }
 }, 100_000)
+
+test('revoking an API key ends requests that are still waiting for a partition leader to open', async () => {
+  const { folder, remove } = createScratchFolder('revoked-opening')
+  const file = join(folder, 'admin.key')
+  const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
+  writeFileSync(file, admin, { mode: 0o600 })
+  const cluster = await ClusterProcesses.start(3, ['--access', 'open', '--admin-key-file', file])
+  try {
+    const controller = await cluster.controller()
+    const send = (key: string, method: string, path: string, body?: unknown, accept = '*/*'): Promise<Response> =>
+      fetch(cluster.urlOf(controller) + path, {
+        method,
+        headers: { authorization: `Bearer ${key}`, 'content-type': 'application/json', accept },
+        body: body === undefined ? null : JSON.stringify(body),
+        signal: AbortSignal.timeout(WAIT_TIMEOUT_MS),
+      })
+    const records = '/v1/topics/quiet/records'
+    await send(admin, 'PUT', '/v1/topics/quiet', { partitions: 3, replicationFactor: 1 })
+    await send(admin, 'PUT', '/v1/access', { mode: 'required' })
+    const grants = [{ actions: ['read'], topics: ['quiet'] }]
+    const created = await send(admin, 'POST', '/v1/keys', { name: 'reader', grants })
+    const { key, id } = (await created.json()) as { key: string; id: string }
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await send(key, 'GET', records)).ok)
+
+    // The requests pass authorization and then wait for the end offset of the paused broker's partition.
+    const paused = cluster.broker(IDS.find((other) => other !== controller)!).pid
+    process.kill(paused, 'SIGSTOP')
+    const paths = [`${records}?from=latest&wait=50s`, `${records}?from=latest&follow=true`, `${records}/stream`]
+    const codes = Promise.all(
+      paths.map((path) =>
+        send(key, 'GET', path, undefined, 'application/x-ndjson, text/event-stream')
+          .then((response) => response.text())
+          .then((text) => /token-invalid/.exec(text)?.[0] ?? text, String),
+      ),
+    )
+    await send(admin, 'GET', '/v1/keys')
+    const revoked = send(admin, 'DELETE', `/v1/keys/${id}`)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await send(key, 'GET', '/v1/topics')).status === 401)
+    process.kill(paused, 'SIGCONT')
+    expect((await revoked).status).toBe(200)
+    expect(await codes).toEqual(paths.map(() => 'token-invalid'))
+  } finally {
+    await cluster.end()
+    remove()
+  }
+}, 100_000)

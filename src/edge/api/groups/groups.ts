@@ -351,7 +351,7 @@ class ParkedHeartbeat implements LongPollOptions {
     this.#unwatch = this.#gate.watch(this.#call.caller, () => {
       if (this.denied !== null) cancel()
     })
-    if (request.signal.aborted) cancel()
+    if (request.signal.aborted || this.denied !== null) cancel()
   }
 
   end(): void {

@@ -62,7 +62,7 @@ export async function receiveFromQueue(
         onPark(end) {
           cancel = end
           signal.addEventListener('abort', cancel)
-          if (signal.aborted) cancel()
+          if (signal.aborted || denied() !== null) cancel()
         },
       },
     )

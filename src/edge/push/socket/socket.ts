@@ -124,10 +124,18 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     if (ended !== null)
       return this.#close(ended.body().retryable ? PushCloseCode.slow : PushCloseCode.credential, ended.code)
     for (const subscription of [...this.#subscriptions.values()]) {
-      const denied = authorizeClientOp(this.#caller.current, this.#openingOps.get(subscription)!)
-      if (denied === null) subscription.resume()
-      else this.sendEnd(subscription, denied)
+      if (!this.#endIfDenied(subscription)) subscription.resume()
     }
+  }
+
+  /**
+   * Ends a subscription and returns true if the caller no longer has permission for it. A subscription that opens
+   * asynchronously is checked once it is open, because `reauthorize` does not see it before then.
+   */
+  #endIfDenied(subscription: ActiveSubscription): boolean {
+    const denied = authorizeClientOp(this.#caller.current, this.#openingOps.get(subscription)!)
+    if (denied !== null) this.sendEnd(subscription, denied)
+    return denied !== null
   }
 
   /** Resumes the subscriptions if the send buffer has drained. Called when Bun has sent some buffered data. */
@@ -304,7 +312,7 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     this.#add(subscription, op)
     this.#send(encodeSubscribedMessage(id, fetchSessionCursor(opened.session), servingBrokerIds(opened.session)))
     for (const reset of opened.resets) this.sendReset(subscription, reset)
-    subscription.resume()
+    if (!this.#endIfDenied(subscription)) subscription.resume()
   }
 
   /** Joins a consumer group. If another socket has the same member name, it is fenced after the join succeeds. */
@@ -329,7 +337,7 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     earlier?.replaced()
     this.#add(member, op)
     this.#send(encodeJoinedMessage(op.id, generation))
-    member.start()
+    if (!this.#endIfDenied(member)) member.start()
   }
 
   #receive(op: ReceiveOp): void {

@@ -29,6 +29,12 @@ export function streamFollowResponse(
   session: FetchSession,
   call: RequestCall,
 ): Response {
+  // The caller may have lost its permission while the session was being opened.
+  const denied = authorizeFetchSession(call, session)
+  if (denied !== null) {
+    session.close()
+    return problemResponse(denied)
+  }
   const refusal = refusalIfAllPartitionsFailed(session)
   const share = path.responseMemory.reserve(call)
   if (refusal !== null || share.isFull) {

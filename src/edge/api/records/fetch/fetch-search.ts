@@ -69,6 +69,12 @@ export async function searchRecords(path: DataPathDeps, address: RouteParams, ca
   try {
     const session = await path.broker.openFetch(fetchCall.request)
     if (!(session instanceof FetchSession)) return problemResponse(refusalToProblem(session))
+    // The caller may have lost its permission while the session was being opened.
+    const denied = authorizeFetchSession(call, session)
+    if (denied !== null) {
+      session.close()
+      return problemResponse(denied)
+    }
     isStreaming = true
     return startSearch(path, fetchCall, session, call)
   } finally {

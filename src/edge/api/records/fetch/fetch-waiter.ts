@@ -44,6 +44,11 @@ export class FetchWaiter {
     while (!this.hasEnded && !session.isComplete && session.availableBytes() < this.#bytesMin) {
       if (this.#hasStatusChange()) return
       this.#watch()
+      // A permission that was lost while the session was being opened or read had no wait to cancel.
+      if (this.denied !== null) {
+        this.hasEnded = true
+        return
+      }
       const wake = await session.wait(this.#deadlineMs)
       this.hasEnded = wake !== 'advanced' || this.#path.broker.monotonicMs() >= this.#deadlineMs
     }
