@@ -818,14 +818,14 @@ export const createTicket = <ThrowOnError extends boolean = false>(options: Opti
 });
 
 /**
- * Get the access mode and the anonymous grants
+ * Get the access mode and the permissions of anonymous clients
  *
  * Returns whether the cluster requires authentication, and the grants that apply to requests without credentials.
  */
 export const getAccess = <ThrowOnError extends boolean = false>(options?: Options<GetAccessData, ThrowOnError>): RequestResult<GetAccessResponses, GetAccessErrors, ThrowOnError> => (options?.client ?? client).get<GetAccessResponses, GetAccessErrors, ThrowOnError>({ url: '/v1/access', ...options });
 
 /**
- * Change the access mode or the anonymous grants
+ * Change the access mode or the permissions of anonymous clients
  *
  * Turns authentication on or off, or sets the grants for requests without credentials. To prevent a lockout, only a key with the `access` permission can turn authentication on. The request is idempotent.
  */

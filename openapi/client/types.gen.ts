@@ -469,11 +469,11 @@ export type TopicCreate = {
  */
 export type TopicConfigPatch = {
     /**
-     * How long records are retained. A segment is deleted once its newest record was appended longer ago than this. -1 retains records forever.
+     * How long records are retained. A segment is deleted once its newest record is older than this, measured from the append time. -1 retains records forever.
      */
     retentionMs?: -1 | number;
     /**
-     * Size to retain per partition. The oldest segment is deleted while the remaining segments exceed this size. -1 means no size limit.
+     * Size to retain per partition. The oldest segment is deleted if the partition would still exceed this size without it. -1 means no size limit.
      */
     retentionBytes?: number;
     /**
@@ -517,7 +517,7 @@ export type TopicConfigPatch = {
      */
     compression?: 'producer' | 'none' | 'gzip' | 'zstd';
     /**
-     * How long the broker detects a retried request by its Idempotency-Key or producer sequence.
+     * Deduplication window. Within this time, the broker recognizes a retried request by its Idempotency-Key or producer sequence number.
      */
     idempotencyMs?: number;
     /**
@@ -525,11 +525,11 @@ export type TopicConfigPatch = {
      */
     archive?: 'off' | 'copy';
     /**
-     * How long the archive retains records. Older records are deleted from it once they are no longer on local disk. -1 retains them forever.
+     * How long the archive retains records. Older records are deleted from the archive once they are no longer on local disk. -1 retains them forever.
      */
     archiveRetentionMs?: -1 | number;
     /**
-     * Size that the archive retains per partition. The oldest records above this size are deleted from it once they are no longer on local disk. -1 means no size limit.
+     * Size that the archive retains per partition. If this size is exceeded, the oldest records are deleted from the archive, but only once they are no longer on local disk. -1 means no size limit.
      */
     archiveRetentionBytes?: number;
     /**
@@ -551,11 +551,11 @@ export type TopicAlter = {
  */
 export type TopicConfigChange = {
     /**
-     * How long records are retained. A segment is deleted once its newest record was appended longer ago than this. -1 retains records forever.
+     * How long records are retained. A segment is deleted once its newest record is older than this, measured from the append time. -1 retains records forever.
      */
     retentionMs?: -1 | number | null;
     /**
-     * Size to retain per partition. The oldest segment is deleted while the remaining segments exceed this size. -1 means no size limit.
+     * Size to retain per partition. The oldest segment is deleted if the partition would still exceed this size without it. -1 means no size limit.
      */
     retentionBytes?: number | null;
     /**
@@ -599,7 +599,7 @@ export type TopicConfigChange = {
      */
     compression?: 'producer' | 'none' | 'gzip' | 'zstd' | null;
     /**
-     * How long the broker detects a retried request by its Idempotency-Key or producer sequence.
+     * Deduplication window. Within this time, the broker recognizes a retried request by its Idempotency-Key or producer sequence number.
      */
     idempotencyMs?: number | null;
     /**
@@ -607,11 +607,11 @@ export type TopicConfigChange = {
      */
     archive?: 'off' | 'copy' | null;
     /**
-     * How long the archive retains records. Older records are deleted from it once they are no longer on local disk. -1 retains them forever.
+     * How long the archive retains records. Older records are deleted from the archive once they are no longer on local disk. -1 retains them forever.
      */
     archiveRetentionMs?: -1 | number | null;
     /**
-     * Size that the archive retains per partition. The oldest records above this size are deleted from it once they are no longer on local disk. -1 means no size limit.
+     * Size that the archive retains per partition. If this size is exceeded, the oldest records are deleted from the archive, but only once they are no longer on local disk. -1 means no size limit.
      */
     archiveRetentionBytes?: number | null;
     /**
@@ -698,7 +698,7 @@ export type GroupList = {
          */
         group: string;
         /**
-         * State of the group. `empty`: it has no members. `assigning`: it is waiting for the plan of the leader member. `reconciling`: partitions are moving between members. `stable`: every member has its target assignment.
+         * State of the group. `empty`: it has no members. `assigning`: it is waiting for the group leader to submit a partition assignment. `reconciling`: partitions are moving between members. `stable`: every member has its target assignment.
          */
         state: 'empty' | 'assigning' | 'reconciling' | 'stable';
         /**
@@ -741,7 +741,7 @@ export type Group = {
      */
     group: string;
     /**
-     * State of the group. `empty`: it has no members. `assigning`: it is waiting for the plan of the leader member. `reconciling`: partitions are moving between members. `stable`: every member has its target assignment.
+     * State of the group. `empty`: it has no members. `assigning`: it is waiting for the group leader to submit a partition assignment. `reconciling`: partitions are moving between members. `stable`: every member has its target assignment.
      */
     state: 'empty' | 'assigning' | 'reconciling' | 'stable';
     /**
@@ -777,7 +777,7 @@ export type Group = {
      */
     members: Array<GroupMember>;
     /**
-     * Every partition that the group subscribes to, is assigned or has a committed offset for.
+     * All partitions that belong to a subscribed topic, are assigned to a member, or have a committed offset.
      */
     partitions: Array<GroupPartition>;
 };
@@ -943,7 +943,7 @@ export type GroupMembership = {
 };
 
 /**
- * Input for an assignment plan. The leader member receives it when the group needs a new plan, and responds with `PUT /v1/groups/{group}/plan`.
+ * The data needed to compute a partition assignment. The group leader receives it when the group needs a new assignment, and submits the result with `PUT /v1/groups/{group}/plan`.
  */
 export type PlanRequest = {
     /**
@@ -1332,11 +1332,11 @@ export type Queue = {
      */
     order: 'none' | 'key';
     /**
-     * True if records are deleted from the topic once all queues and groups have finished them.
+     * True if records are deleted from the topic once all queues and consumer groups have finished processing them.
      */
     deleteDone: boolean;
     /**
-     * True if records whose ttl expires become dead instead of being skipped.
+     * True if records whose TTL expires are dead-lettered instead of being skipped.
      */
     deadLetterExpired: boolean;
     /**
@@ -1352,7 +1352,7 @@ export type Queue = {
      */
     oldestAt: string | null;
     /**
-     * Number of offsets that have not been delivered yet. Null if a partition leader is unavailable.
+     * Number of records that have not been delivered yet, calculated from offsets. Null if a partition leader is unavailable.
      */
     backlog: number | null;
     /**
@@ -1392,7 +1392,7 @@ export type Queue = {
          */
         isFull: boolean;
         /**
-         * Number of offsets that have not been delivered yet. Null if a partition leader is unavailable.
+         * Number of records that have not been delivered yet, calculated from offsets. Null if a partition leader is unavailable.
          */
         backlog: number | null;
         /**
@@ -1435,7 +1435,7 @@ export type QueuePut = {
      */
     attemptsMax?: number;
     /**
-     * Delay before redelivery after the first failure, the second and so on, in milliseconds. The last value repeats. Defaults to [1000, 5000, 30000, 120000].
+     * Redelivery delays in milliseconds. The first value applies after the first failure, the second after the second failure, and so on. The last value applies to all further failures. Defaults to [1000, 5000, 30000, 120000].
      */
     backoffMs?: Array<number>;
     /**
@@ -1443,7 +1443,7 @@ export type QueuePut = {
      */
     order?: 'none' | 'key';
     /**
-     * Delete records from the topic once all its queues have finished them and all its groups have consumed them. Must be the same for all queues of the topic. Defaults to false.
+     * If true, a record is deleted from the topic once every queue of the topic has finished processing it and every consumer group has consumed it. Must be the same for all queues of the topic. Defaults to false.
      */
     deleteDone?: boolean;
     /**
@@ -1451,7 +1451,7 @@ export type QueuePut = {
      */
     deadLetter?: string | null;
     /**
-     * If true, a record whose ttl expires before it is acknowledged becomes dead. If false (the default), it is skipped.
+     * If true, a record is dead-lettered if its TTL expires before it is acknowledged. If false (the default), it is skipped.
      */
     deadLetterExpired?: boolean;
 };
@@ -1658,7 +1658,7 @@ export type Schedule = {
      */
     missed: 'skip' | 'once' | 'all';
     /**
-     * State of the schedule. `ended`: it has no future runs. `no-topic`: runs are skipped until the topic exists. `refused`: runs are skipped because the topic rejects the record, for example a compacted topic and a record without a key.
+     * State of the schedule. `ended`: it has no future runs. `no-topic`: runs are skipped until the topic exists. `refused`: runs are skipped because the topic rejects the record. For example, a compacted topic rejects a record without a key.
      */
     state: 'active' | 'paused' | 'ended' | 'no-topic' | 'refused';
     /**
@@ -1921,7 +1921,7 @@ export type Transaction = {
      */
     state: 'open' | 'committing' | 'aborting' | 'committed' | 'aborted';
     /**
-     * What ended the transaction: its owner (`holder`), a newer client (`successor`), a timeout, an operator, or the loss of the broker that ran an atomic produce request (`broker-gone`). Null while it is open.
+     * What ended the transaction: its owner (`holder`), a client that began a new transaction with the same name (`successor`), a timeout, an operator, or the loss of the broker that ran an atomic produce request (`broker-gone`). Null while it is open.
      */
     endedBy: 'holder' | 'successor' | 'time-out' | 'operator' | 'broker-gone' | null;
     /**
@@ -1977,7 +1977,7 @@ export type TransactionEnded = {
      */
     state: 'committed' | 'aborted';
     /**
-     * True if the outcome has reached every partition and group. If false, consumers see it shortly. Records that follow another open transaction stay invisible until that one ends too.
+     * True if the commit or abort has been applied to every partition and consumer group in the transaction. If false, it is applied shortly. If an earlier transaction is still open in a partition, consumers cannot read the committed records there until that transaction ends.
      */
     visible: boolean;
 };
@@ -2025,7 +2025,7 @@ export type TransactionOffsets = {
          */
         metadata?: string;
         /**
-         * First offset that the transaction consumed, at most `nextOffset`. The request fails if another consumer has since committed past it. Earlier offsets count as consumed.
+         * First offset that the transaction consumed, at most `nextOffset`. The request fails if another consumer has committed a higher offset than this one. Committing the transaction also marks all earlier records as consumed.
          */
         from?: number;
     }>;
@@ -2679,7 +2679,7 @@ export type Balance = {
         to: number;
     }>;
     /**
-     * Number of moves that did not fit in this request. Repeat the request while it is above 0.
+     * Number of moves that remain because one request starts only a limited number. Repeat the request until no moves remain.
      */
     left: number;
     /**
@@ -2712,14 +2712,14 @@ export type Forgotten = {
      */
     broker: number;
     /**
-     * Number of partitions that still refer to the broker. Repeat the request while it is above 0.
+     * Number of partitions from whose metadata the broker has not been removed yet. Repeat the request until this number is 0.
      */
     left: number;
 };
 
 export type Replaced = {
     /**
-     * The broker ID under which an empty data directory can now join.
+     * ID of the replaced broker. A broker with an empty data directory can now join with this ID.
      */
     broker: number;
 };
@@ -2745,7 +2745,7 @@ export type Archive = {
          */
         address: string | null;
         /**
-         * `refused`: the storage denies access. `unavailable`: it does not respond. `foreign`: another cluster owns it. `emptied`: its objects have disappeared. In these states the broker uploads nothing and keeps its unarchived segments.
+         * State of the archive storage. `refused`: the storage denies access. `unavailable`: the storage does not respond. `foreign`: another cluster owns the archive. `emptied`: previously archived objects are missing. In these four states, the broker uploads nothing and keeps its unarchived segments.
          */
         state: 'ok' | 'none' | 'refused' | 'unavailable' | 'foreign' | 'emptied';
         /**
@@ -2774,11 +2774,11 @@ export type Archive = {
             oldestSeconds: number;
         };
         /**
-         * Committed records that a restore would lose now, including active segments, in the partitions that the broker leads. Absent if the broker runs an older version.
+         * Committed records that are not archived yet and so could not be restored. Covers the partitions that the broker leads, including their active segments. Absent if the broker runs an older version.
          */
         unarchived?: {
             /**
-             * Number of offsets, including transaction markers.
+             * Number of unarchived records, including transaction markers.
              */
             records: number;
             /**
@@ -2837,11 +2837,11 @@ export type Restored = {
      */
     bytes: number;
     /**
-     * Topics restored with their ids, offsets and records.
+     * Number of topics that were restored with their ids, offsets and records.
      */
     topics: number;
     /**
-     * Unarchived topics that were recreated without records.
+     * Number of topics that were recreated empty because their records were not archived.
      */
     emptyTopics: number;
     /**
@@ -2849,7 +2849,7 @@ export type Restored = {
      */
     groups: number;
     /**
-     * Objects left unused because their topic is unknown, they are unreadable, or they precede a gap.
+     * Number of archived objects that were not restored. An object is not restored if its topic is unknown, if it is unreadable, or if it comes before a gap in the archived offsets of its partition.
      */
     unknownObjects: number;
     /**
@@ -2872,7 +2872,7 @@ export type RestoreRequest = {
      */
     takeOver?: boolean;
     /**
-     * Skip corrupt, missing or unreadable objects, and the older records of their partitions. Skipped objects stay in the archive.
+     * Restore even if archived objects are corrupt, missing or unreadable. Each such object is skipped, together with all older records of the same partition. Skipped objects stay in the archive.
      */
     acceptDataLoss?: boolean;
 };
@@ -2915,7 +2915,7 @@ export type TopicVerification = {
              */
             offset: number;
             /**
-             * First offset after the range.
+             * First readable offset after the corrupt range.
              */
             nextReadableOffset: number;
         }>;
@@ -4054,7 +4054,7 @@ export type GroupPolled = {
      */
     records: Array<Record>;
     /**
-     * Position after the returned records. Pass it as `commit` in the next poll once they are processed. Empty if there is nothing to commit.
+     * Cursor that points past the returned records. After you process the records, pass the cursor as `commit` in the next poll. Empty if there is nothing to commit.
      */
     cursor: string;
     /**
@@ -4134,7 +4134,7 @@ export type Received = {
         leasedUntil?: number;
     }>;
     /**
-     * Estimated number of records available to receive now. Undelivered records are counted by their offsets.
+     * Estimated number of records available to receive now. The number of records that have never been delivered is calculated from offsets, so it can be too high.
      */
     ready: number;
     /**
@@ -4188,7 +4188,7 @@ export type ListTopicsData = {
          */
         stats?: boolean;
         /**
-         * Sort order. `name` is ascending. `records`, `bytes`, `in` and `out` (bytes per second) are descending, imply `stats=true` and work for up to 20000 matching topics.
+         * Sort order. `name` sorts in ascending order. `records`, `bytes`, `in` and `out` (incoming and outgoing bytes per second) sort in descending order. These four imply `stats=true` and are limited to 20000 matching topics.
          */
         sort?: 'name' | 'records' | 'bytes' | 'in' | 'out';
         /**
@@ -5471,7 +5471,7 @@ export type RetryRecordsError = RetryRecordsErrors[keyof RetryRecordsErrors];
 
 export type RetryRecordsResponses = {
     /**
-     * The records were copied. The member can now commit past them.
+     * The failed records were copied to the retry or dead-letter topic. The member can now commit offsets past them.
      */
     200: GroupRetried;
 };
@@ -8073,7 +8073,7 @@ export type ForgetBrokerError = ForgetBrokerErrors[keyof ForgetBrokerErrors];
 
 export type ForgetBrokerResponses = {
     /**
-     * The result of the removal. Repeat the request while `left` is above 0.
+     * The progress of the removal. Repeat the request until the `left` field (partitions still to be updated) is 0.
      */
     200: Forgotten;
 };
@@ -8155,11 +8155,11 @@ export type GetStatsData = {
          */
         topic?: string;
         /**
-         * Return the series of this consumer group, which its coordinator reports.
+         * Return the time series of this consumer group. Only the group coordinator reports them.
          */
         group?: string;
         /**
-         * How far back the series start. The step is 2 s for up to 10m, 30 s for up to 4h and 5 min for up to 7d.
+         * Time range to return, counted back from now. Data points are 2 seconds apart for a range of up to 10 minutes, 30 seconds apart for up to 4 hours, and 5 minutes apart for up to 7 days.
          */
         since?: string;
     };
@@ -9410,7 +9410,7 @@ export type VerifyArchiveError = VerifyArchiveErrors[keyof VerifyArchiveErrors];
 
 export type VerifyArchiveResponses = {
     /**
-     * The result for this page and the offset of the next one.
+     * The verification result for this page of archived objects, and the offset at which the next page starts.
      */
     200: Verified;
 };

@@ -460,8 +460,8 @@ function usableTransports({ transports, group }: ConsumerOptions): readonly Tran
   const usable = group === undefined ? supported : supported.filter((transport) => transport !== 'events')
   if (usable.length === 0)
     throw new TypeError(
-      `transports: none of [${requested.join(', ')}] is usable. websocket requires a runtime with WebSocket support, ` +
-        'and events cannot be used with group.',
+      `transports: none of [${requested.join(', ')}] is usable. The websocket transport requires a runtime ` +
+        'with WebSocket support. The events transport cannot be used with the group option.',
     )
   return usable
 }

@@ -185,9 +185,10 @@ export const SETTINGS = {
     argument: 'host:port,…',
     default: [],
     about:
-      'Comma-separated addresses of the initial brokers, the same on every broker. Requires --cluster-secret-file. ' +
-      'A broker with an empty data directory joins the cluster of any seed. A new cluster is created only if every ' +
-      'seed responds and is empty.',
+      'Comma-separated addresses of the initial brokers, the same on every broker. Requires ' +
+      '--cluster-secret-file. If any of these seed brokers already belongs to a cluster, a broker with an ' +
+      'empty data directory joins that cluster. A new cluster is created only if every seed responds and has ' +
+      'an empty data directory.',
   },
   nodeId: {
     ...numericSetting('number', 0, 1_000_000),
@@ -232,9 +233,10 @@ export const SETTINGS = {
     argument: 'lone|auto|hold',
     default: 'lone',
     about:
-      'When to raise the cluster to the newest feature level, which prevents a downgrade. lone: automatically ' +
-      'for a new cluster or a standalone broker; a multi-broker cluster needs naru cluster upgrade. auto: as ' +
-      'lone, and also once all brokers have supported the level for an hour. hold: never automatically.',
+      'Controls automatic upgrades to the newest feature level, after which brokers cannot be downgraded. ' +
+      '"lone" raises the level only for a new cluster or a standalone broker; for a multi-broker cluster, ' +
+      'run naru cluster upgrade. "auto" also raises the level of a multi-broker cluster, once all brokers ' +
+      'have supported it for an hour. "hold" never raises it automatically.',
   },
   replicationBytesPerS: {
     ...numericSetting('bytes', 0, 1024 * 1024 * MIB),
@@ -366,9 +368,9 @@ export const SETTINGS = {
     ...numericSetting('number', 0, 1_000_000),
     default: 0,
     about:
-      'Maximum requests per second to this broker for each principal, or for each IP address if requests have ' +
-      "no API key. Bursts of two seconds' quota are allowed. Further requests are rejected with status 429. 0 " +
-      'means unlimited.',
+      'Maximum requests per second to this broker for each principal, or for each IP address if requests ' +
+      'have no API key. A burst of up to twice this number is allowed. Further requests are rejected with ' +
+      'status 429. 0 means unlimited.',
   },
   quotaProduceBytesPerS: {
     ...numericSetting('bytes', 0, 1024 * 1024 * MIB),
@@ -428,7 +430,9 @@ export const SETTINGS = {
   slowRequestMs: {
     ...numericSetting('ms', 1, HOUR_MS),
     default: SECOND_MS,
-    about: 'Duration above which --access-log slow logs a request. Long polls and streams never count as slow.',
+    about:
+      'With --access-log slow, requests that take longer than this are logged. Long polls and streams never ' +
+      'count as slow.',
   },
   otlpEndpoint: {
     schema: z.string().regex(/^$|^https?:\/\/[^\s/?#]+/, 'expected a URL such as http://localhost:4318'),

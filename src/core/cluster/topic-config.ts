@@ -69,8 +69,8 @@ export const TOPIC_SETTINGS: TopicSettings = {
     max: YEARS_MS,
     orNone: true,
     about:
-      'How long records are retained. A segment is deleted once its newest record was appended longer ago than ' +
-      'this. -1 retains records forever.',
+      'How long records are retained. A segment is deleted once its newest record is older than this, ' +
+      'measured from the append time. -1 retains records forever.',
   },
   retentionBytes: {
     kind: 'integer',
@@ -80,8 +80,8 @@ export const TOPIC_SETTINGS: TopicSettings = {
     max: 2 ** 50,
     orNone: true,
     about:
-      'Size to retain per partition. The oldest segment is deleted while the remaining segments exceed this ' +
-      'size. -1 means no size limit.',
+      'Size to retain per partition. The oldest segment is deleted if the partition would still exceed this ' +
+      'size without it. -1 means no size limit.',
   },
   segmentBytes: {
     kind: 'integer',
@@ -184,7 +184,9 @@ export const TOPIC_SETTINGS: TopicSettings = {
     min: SECOND_MS,
     max: 30 * DAY_MS,
     orNone: false,
-    about: 'How long the broker detects a retried request by its Idempotency-Key or producer sequence.',
+    about:
+      'Deduplication window. Within this time, the broker recognizes a retried request by its ' +
+      'Idempotency-Key or producer sequence number.',
   },
   archive: {
     kind: 'choice',
@@ -203,8 +205,8 @@ export const TOPIC_SETTINGS: TopicSettings = {
     max: YEARS_MS,
     orNone: true,
     about:
-      'How long the archive retains records. Older records are deleted from it once they are no longer on local ' +
-      'disk. -1 retains them forever.',
+      'How long the archive retains records. Older records are deleted from the archive once they are no ' +
+      'longer on local disk. -1 retains them forever.',
   },
   archiveRetentionBytes: {
     kind: 'integer',
@@ -214,8 +216,8 @@ export const TOPIC_SETTINGS: TopicSettings = {
     max: 2 ** 50,
     orNone: true,
     about:
-      'Size that the archive retains per partition. The oldest records above this size are deleted from it once ' +
-      'they are no longer on local disk. -1 means no size limit.',
+      'Size that the archive retains per partition. If this size is exceeded, the oldest records are deleted ' +
+      'from the archive, but only once they are no longer on local disk. -1 means no size limit.',
   },
   archiveCaching: {
     kind: 'choice',

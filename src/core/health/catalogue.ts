@@ -83,19 +83,21 @@ export const FINDING_CATALOGUE = {
   'voter-count-mismatch': {
     severity: 'warning',
     means:
-      'The metadata quorum does not have the number of voters that suits the cluster: one for up to two brokers, ' +
-      'three for three or four, and five for more (three, if only that survives the loss of a rack). Until it does, ' +
-      'fewer broker failures than expected can stop the cluster.',
+      'The metadata quorum has the wrong number of voters, so the cluster may tolerate fewer broker failures ' +
+      'than expected. The target is 1 voter for 1 or 2 brokers, 3 voters for 3 or 4 brokers, and 5 voters ' +
+      'for larger clusters. A larger cluster uses 3 voters if 3 would survive the loss of a rack and 5 would ' +
+      'not.',
     doNext:
-      'The controller corrects this within seconds after brokers join or are removed. If the finding persists, run ' +
-      '`naru cluster status`, then start or forget the brokers that are down. Undo any manual change to the voters.',
+      'The controller corrects this within seconds after brokers join or are removed. If the finding ' +
+      'persists, run `naru cluster status`, then start the brokers that are down or remove them with `naru ' +
+      'cluster forget`. Undo any manual change to the voters.',
     prevent: 'After adding or removing a broker, wait until health is ok before you stop another one.',
   },
   'rack-loss-stops-writes': {
     severity: 'warning',
     means:
-      'One rack has so many of the voters, or of the replicas of a partition, that its failure would stop writes. ' +
-      'The cluster works normally until then.',
+      'The failure of a single rack would stop writes, because that rack hosts too many of the metadata ' +
+      "quorum's voters or too many replicas of a partition. The cluster works normally while the rack is up.",
     doNext:
       'If the cluster has only two racks, add a broker in a third. The controller then spreads the voters over the ' +
       'racks. If the finding names a topic, move one replica of each listed partition to another rack with naru ' +
@@ -108,8 +110,9 @@ export const FINDING_CATALOGUE = {
       'A broker cannot connect to another broker that is still registered as live. Requests that involve both ' +
       'brokers fail or are slow.',
     doNext:
-      'Check that broker BROKER is running. Then request its address, which `naru cluster status` shows, with curl ' +
-      'from the other broker hosts. Look for firewall, DNS and TLS certificate errors.',
+      'Check that broker BROKER is running. Then look up its address with `naru cluster status`, and try to ' +
+      'connect to that address with curl from the other broker hosts. Look for firewall, DNS and TLS ' +
+      'certificate errors.',
     prevent: 'Set `--advertise` to an address that all brokers and clients can reach.',
   },
   'clock-off': {
@@ -137,12 +140,12 @@ export const FINDING_CATALOGUE = {
       'has other replicas, the broker repairs the corrupt batches from them automatically. If no replica has them ' +
       'intact, the partition rejects writes.',
     doNext:
-      'Check the disk of broker BROKER with `dmesg` and `smartctl`. To read the records after the corruption, run ' +
-      "`naru consume TOPIC --partition PARTITION --from OFFSET`. To move a consumer group past it, stop the group's " +
-      "consumers and run `naru group reset GROUP --topic TOPIC --partition PARTITION --to OFFSET` with the group's " +
-      'name. Only if no replica has these records intact, ' +
-      'export the earlier records that you need, then delete them with ' +
-      '`naru topic trim TOPIC --partition PARTITION --before OFFSET` to allow writes again.',
+      'Check the disk of broker BROKER with `dmesg` and `smartctl`. To read the records after the ' +
+      'corruption, run `naru consume TOPIC --partition PARTITION --from OFFSET`. To move a consumer group ' +
+      "past the corruption, stop the group's consumers and run `naru group reset GROUP --topic TOPIC " +
+      "--partition PARTITION --to OFFSET` with the group's name. As a last resort, if no replica has an " +
+      'intact copy, run `naru topic trim TOPIC --partition PARTITION --before OFFSET` to allow writes again. ' +
+      'This deletes the corrupt records and all earlier records, so first export any that you need.',
     prevent: 'Use a replication factor above 1, and monitor the disks for errors.',
   },
   'disk-refusing': {
@@ -268,8 +271,9 @@ export const FINDING_CATALOGUE = {
     severity: 'warning',
     scope: 'queue',
     means:
-      'A queue has reached its limit of unacknowledged records (in flight, waiting for a retry, or dead) in a ' +
-      'partition. It delivers no new records from that partition until some are acknowledged.',
+      'A queue has reached its limit of unacknowledged records in a partition. Records count toward the ' +
+      'limit if they are in flight, waiting for a retry, or dead (failed permanently). The queue delivers no ' +
+      'new records from that partition until some are acknowledged.',
     doNext:
       'Run `naru queue records TOPIC QUEUE --state leased` to list the in-flight records and their lease expiry. ' +
       'Check that workers acknowledge the records they finish, and restart workers that hang. Unacknowledged ' +

@@ -48,7 +48,10 @@ export function addKeyCommand(program: Command): void {
       parseCommaList,
     )
     .option('--groups <patterns>', 'comma-separated consumer group names or prefixes ending in *', parseCommaList)
-    .option('--cluster', 'grant the actions on the cluster; required for monitor, operate and access')
+    .option(
+      '--cluster',
+      'grant the actions on the cluster itself; required if --actions includes monitor, operate or access',
+    )
     .option('--quota <amounts>', 'per-broker quotas for the key, such as requestsPerS=100,waiting=20', parseCommaList)
     .addHelpText('after', '\nExample:\n  naru key create shop --actions read,write --topics "orders,logs.*" > shop.key')
     .action(async (name: string, options: KeyOptions & GrantOptions) => {

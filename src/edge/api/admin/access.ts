@@ -115,7 +115,7 @@ export const accessOperations: readonly ControlOperation[] = [
     leader: 'metadata',
     needs: REQUIRED_PERMISSIONS,
     tag: 'access',
-    summary: 'Get the access mode and the anonymous grants',
+    summary: 'Get the access mode and the permissions of anonymous clients',
     responses: { 200: { about: 'The current access settings.', shape: AccessSchema } },
     problems: [],
     run: ({ broker }) => {
@@ -130,7 +130,7 @@ export const accessOperations: readonly ControlOperation[] = [
     leader: 'any',
     needs: REQUIRED_PERMISSIONS,
     tag: 'access',
-    summary: 'Change the access mode or the anonymous grants',
+    summary: 'Change the access mode or the permissions of anonymous clients',
     body: { shape: AccessPutSchema, isOptional: false },
     responses: { 200: { about: 'The updated access settings.', shape: AccessSchema } },
     problems: ACCESS_CHANGE_PROBLEMS,
@@ -373,8 +373,9 @@ async function awaitPropagation(path: ControlPathDeps, caller: Caller): Promise<
   if (late.size === 0) return null
   const brokers = [...late]
   const detail =
-    `The change was committed, but these brokers have not confirmed it: ${brokers.join(', ')}. A disconnected ` +
-    `broker starts rejecting all keys within ${LEASE_S} s and continues until it has caught up.`
+    `The change was committed, but these brokers have not confirmed it: ${brokers.join(', ')}. If a broker ` +
+    `is disconnected, it stops accepting API keys within ${LEASE_S} s. It accepts them again once it has ` +
+    'caught up with the cluster metadata.'
   return problemResponse(new Problem('outcome-unknown', detail, { brokers }, 'partial'))
 }
 

@@ -46,13 +46,14 @@ export const statsOperations: readonly ControlOperation[] = [
       },
       {
         name: 'group',
-        about: 'Return the series of this consumer group, which its coordinator reports.',
+        about: 'Return the time series of this consumer group. Only the group coordinator reports them.',
         shape: z.string(),
       },
       {
         name: 'since',
         about:
-          'How far back the series start. The step is 2 s for up to 10m, 30 s for up to 4h and 5 min for up to 7d.',
+          'Time range to return, counted back from now. Data points are 2 seconds apart for a range of up to 10 ' +
+          'minutes, 30 seconds apart for up to 4 hours, and 5 minutes apart for up to 7 days.',
         shape: durationTextSchema(STATS_WINDOW_MAX_MS).default('10m'),
       },
     ],

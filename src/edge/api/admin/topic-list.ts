@@ -62,8 +62,9 @@ export const topicListOperations: readonly ControlOperation[] = [
       {
         name: 'sort',
         about:
-          'Sort order. `name` is ascending. `records`, `bytes`, `in` and `out` (bytes per second) are ' +
-          `descending, imply \`stats=true\` and work for up to ${SORTED_TOPICS_MAX} matching topics.`,
+          'Sort order. `name` sorts in ascending order. `records`, `bytes`, `in` and `out` (incoming and ' +
+          'outgoing bytes per second) sort in descending order. These four imply `stats=true` and are limited to ' +
+          `${SORTED_TOPICS_MAX} matching topics.`,
         shape: z.enum(TOPIC_SORTS).default('name'),
       },
       { name: 'after', about: 'Pagination token: the `after` value of the previous page.', shape: z.string() },

@@ -46,7 +46,11 @@ export const archiveOperations: readonly ControlOperation[] = [
     summary: "Verify the checksums of a partition's archived objects, one page per request",
     body: { shape: ArchiveVerifyRequestSchema, isOptional: false },
     responses: {
-      200: { about: 'The result for this page and the offset of the next one.', shape: ArchiveVerifyResultSchema },
+      200: {
+        about:
+          'The verification result for this page of archived objects, and the offset at which the next page starts.',
+        shape: ArchiveVerifyResultSchema,
+      },
     },
     problems: ['malformed', 'invalid', 'unknown-topic', 'archive-conflict', 'archive-unavailable', 'loading'],
     run: verifyArchive,

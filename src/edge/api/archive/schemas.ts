@@ -15,8 +15,9 @@ export const ArchiveStatusSchema = z
           state: z
             .enum(['ok', 'none', 'refused', 'unavailable', 'foreign', 'emptied'])
             .describe(
-              '`refused`: the storage denies access. `unavailable`: it does not respond. `foreign`: another cluster owns it. ' +
-                '`emptied`: its objects have disappeared. In these states the broker uploads nothing and keeps its unarchived segments.',
+              'State of the archive storage. `refused`: the storage denies access. `unavailable`: the storage does ' +
+                'not respond. `foreign`: another cluster owns the archive. `emptied`: previously archived objects are ' +
+                'missing. In these four states, the broker uploads nothing and keeps its unarchived segments.',
             ),
           detail: z.string().nullable().describe('The latest error from the storage.'),
           since: z.iso
@@ -32,13 +33,13 @@ export const ArchiveStatusSchema = z
             .describe('Closed segments waiting for upload, in the partitions that the broker leads.'),
           unarchived: z
             .object({
-              records: z.int().describe('Number of offsets, including transaction markers.'),
+              records: z.int().describe('Number of unarchived records, including transaction markers.'),
               oldestSeconds: z.number().describe('Age of the oldest unarchived record, or 0 if there is none.'),
             })
             .optional()
             .describe(
-              'Committed records that a restore would lose now, including active segments, in the partitions that the broker ' +
-                'leads. Absent if the broker runs an older version.',
+              'Committed records that are not archived yet and so could not be restored. Covers the partitions that ' +
+                'the broker leads, including their active segments. Absent if the broker runs an older version.',
             ),
         }),
       )
@@ -80,7 +81,8 @@ export const ArchiveRestoreRequestSchema = z
       .boolean()
       .optional()
       .describe(
-        'Skip corrupt, missing or unreadable objects, and the older records of their partitions. Skipped objects stay in the archive.',
+        'Restore even if archived objects are corrupt, missing or unreadable. Each such object is skipped, ' +
+          'together with all older records of the same partition. Skipped objects stay in the archive.',
       ),
   })
   .openapi('RestoreRequest')
@@ -90,12 +92,17 @@ export const ArchiveRestoreProgressSchema = z
     state: z.enum(['running', 'done']).describe('While `running`, repeat the request to poll the progress.'),
     objects: z.int().describe('Number of objects read so far.'),
     bytes: z.int().describe('Size of the restored records so far.'),
-    topics: z.int().describe('Topics restored with their ids, offsets and records.'),
-    emptyTopics: z.int().describe('Unarchived topics that were recreated without records.'),
+    topics: z.int().describe('Number of topics that were restored with their ids, offsets and records.'),
+    emptyTopics: z
+      .int()
+      .describe('Number of topics that were recreated empty because their records were not archived.'),
     groups: z.int().describe('Number of consumer groups whose offsets were restored.'),
     unknownObjects: z
       .int()
-      .describe('Objects left unused because their topic is unknown, they are unreadable, or they precede a gap.'),
+      .describe(
+        'Number of archived objects that were not restored. An object is not restored if its topic is unknown, ' +
+          'if it is unreadable, or if it comes before a gap in the archived offsets of its partition.',
+      ),
     skippedObjects: z
       .array(z.string())
       .optional()

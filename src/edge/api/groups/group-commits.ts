@@ -10,9 +10,13 @@ export function parseCursorCommits(cursor: string, parameter: string): OffsetCom
   const commits: OffsetCommit[] = []
   for (const { topicId, partition, offset, epoch, read = null } of entries) {
     if (topicId === null) {
-      return new Problem('malformed', `${parameter} does not identify a topic. Use the cursor from a response.`, {
-        parameter,
-      })
+      return new Problem(
+        'malformed',
+        `The cursor in ${parameter} does not identify a topic. Use a cursor returned by a fetch or poll.`,
+        {
+          parameter,
+        },
+      )
     }
     const from = read === null ? null : offset - read
     commits.push({ topicId, partition, nextOffset: offset, leaderEpoch: epoch, metadata: null, from })

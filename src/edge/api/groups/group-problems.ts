@@ -168,9 +168,9 @@ const groupProblemMappers: GroupProblemMappers = {
     const { producerId, producerEpoch } = pending
     const transaction = formatShortTransactionId(pending)
     const detail =
-      `Transaction ${transaction} has a pending offset of group "${group}" for partition ${partition} of topic ` +
-      `"${topic}". Retry after it ends. A restarted consumer can join with takeOver to abort its previous ` +
-      'transaction.'
+      `Transaction ${transaction} has a pending offset commit for group "${group}" on partition ${partition} ` +
+      `of topic "${topic}". Retry after the transaction ends. A restarted consumer can join with takeOver to ` +
+      'abort its previous transaction.'
     return new Problem('offsets-pending', detail, { group, topic, partition, transaction, producerId, producerEpoch })
   },
   'nothing-to-reset': ({ group }) =>

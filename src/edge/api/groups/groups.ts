@@ -124,7 +124,12 @@ export const groupOperations: readonly ControlOperation[] = [
     summary: 'Send failed records to the retry topic of the group',
     body: { shape: GroupRetryRequestSchema, isOptional: false },
     responses: {
-      200: { about: 'The records were copied. The member can now commit past them.', shape: GroupRetryResponseSchema },
+      200: {
+        about:
+          'The failed records were copied to the retry or dead-letter topic. The member can now commit offsets ' +
+          'past them.',
+        shape: GroupRetryResponseSchema,
+      },
     },
     problems: [
       ...(['malformed', 'invalid', 'not-allowed', 'unknown-group', 'fenced', 'not-held', 'unknown-topic'] as const),
@@ -304,8 +309,8 @@ async function putPlan(path: ControlPathDeps, { address, caller, body }: Control
   const missing = reply.kind === 'invalid-plan' && reply.fault.kind === 'missing' ? reply.fault.topic : null
   if (missing === null || caller.mayOnTopic('describe', missing)) return groupErrorResponse(path, reply)
   const detail =
-    'The plan omits topics that members subscribe to and that you are not allowed to describe. The broker used the ' +
-    'sticky strategy instead of this plan.'
+    'The assignment plan omits some subscribed topics, which you do not have permission to describe. The ' +
+    'broker used the sticky strategy instead of this plan.'
   return problemResponse(new Problem('invalid-plan', detail, { group, epoch: given.epoch }))
 }
 

@@ -52,9 +52,9 @@ const Assignor = z.enum(['sticky', 'range', 'leader'])
 const GroupState = z
   .enum(['empty', 'assigning', 'reconciling', 'stable'])
   .describe(
-    'State of the group. `empty`: it has no members. `assigning`: it is waiting for the plan of the leader ' +
-      'member. `reconciling`: partitions are moving between members. `stable`: every member has its target ' +
-      'assignment.',
+    'State of the group. `empty`: it has no members. `assigning`: it is waiting for the group leader to ' +
+      'submit a partition assignment. `reconciling`: partitions are moving between members. `stable`: every ' +
+      'member has its target assignment.',
   )
 const MemberState = z
   .enum(['stable', 'revoking', 'waiting', 'away'])
@@ -265,8 +265,9 @@ export const OffsetCommitOpenApiSchema = z
 /** An offset that is committed as part of a transaction. */
 const TransactionalOffsetSchema = OffsetCommitSchema.extend({
   from: Offset.optional().describe(
-    'First offset that the transaction consumed, at most `nextOffset`. The request fails if another consumer has ' +
-      'since committed past it. Earlier offsets count as consumed.',
+    'First offset that the transaction consumed, at most `nextOffset`. The request fails if another ' +
+      'consumer has committed a higher offset than this one. Committing the transaction also marks all ' +
+      'earlier records as consumed.',
   ),
 })
 
@@ -360,8 +361,8 @@ const AssignmentPlanInputSchema = z
   })
   .openapi('PlanRequest', {
     description:
-      'Input for an assignment plan. The leader member receives it when the group needs a new plan, and responds ' +
-      'with `PUT /v1/groups/{group}/plan`.',
+      'The data needed to compute a partition assignment. The group leader receives it when the group needs ' +
+      'a new assignment, and submits the result with `PUT /v1/groups/{group}/plan`.',
   })
 
 export const GroupMembershipSchema = z
@@ -393,8 +394,8 @@ export const GroupPollResponseSchema = z
     cursor: z
       .string()
       .describe(
-        'Position after the returned records. Pass it as `commit` in the next poll once they are processed. Empty ' +
-          'if there is nothing to commit.',
+        'Cursor that points past the returned records. After you process the records, pass the cursor as ' +
+          '`commit` in the next poll. Empty if there is nothing to commit.',
       ),
     caughtUp: z.boolean().describe('True if the response reaches the end of every assigned partition.'),
     partitions: z
@@ -530,7 +531,9 @@ export const GroupSchema = z
     members: z.array(GroupMemberSchema).describe('The current members of the group.'),
     partitions: z
       .array(GroupPartitionSchema)
-      .describe('Every partition that the group subscribes to, is assigned or has a committed offset for.'),
+      .describe(
+        'All partitions that belong to a subscribed topic, are assigned to a member, or have a committed offset.',
+      ),
   })
   .openapi('Group')
 

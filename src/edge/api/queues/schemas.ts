@@ -54,8 +54,9 @@ const settings = {
     .max(limits.QUEUE_BACKOFFS_MAX)
     .optional()
     .describe(
-      'Delay before redelivery after the first failure, the second and so on, in milliseconds. The last value ' +
-        'repeats. Defaults to [1000, 5000, 30000, 120000].',
+      'Redelivery delays in milliseconds. The first value applies after the first failure, the second after ' +
+        'the second failure, and so on. The last value applies to all further failures. Defaults to [1000, ' +
+        '5000, 30000, 120000].',
     ),
   order: z
     .enum(['none', 'key'])
@@ -68,8 +69,9 @@ const settings = {
     .boolean()
     .optional()
     .describe(
-      'Delete records from the topic once all its queues have finished them and all its groups have consumed ' +
-        'them. Must be the same for all queues of the topic. Defaults to false.',
+      'If true, a record is deleted from the topic once every queue of the topic has finished processing it ' +
+        'and every consumer group has consumed it. Must be the same for all queues of the topic. Defaults to ' +
+        'false.',
     ),
   deadLetter: TopicName.nullable()
     .optional()
@@ -81,8 +83,8 @@ const settings = {
     .boolean()
     .optional()
     .describe(
-      'If true, a record whose ttl expires before it is acknowledged becomes dead. If false (the default), it is ' +
-        'skipped.',
+      'If true, a record is dead-lettered if its TTL expires before it is acknowledged. If false (the ' +
+        'default), it is skipped.',
     ),
 }
 
@@ -187,7 +189,8 @@ export function queueSocketMessageSchemas<Id extends z.ZodType<string>>(id: Id) 
 
 const counts = {
   backlog: Count.nullable().describe(
-    'Number of offsets that have not been delivered yet. Null if a partition leader is unavailable.',
+    'Number of records that have not been delivered yet, calculated from offsets. Null if a partition ' +
+      'leader is unavailable.',
   ),
   ready: Count.describe('Number of records that are ready for redelivery.'),
   leased: Count.describe('Number of records that are leased to receivers.'),
@@ -212,8 +215,13 @@ export const QueueSchema = z
       .describe('Delivery order. With `key`, records with the same key are delivered one at a time.'),
     deleteDone: z
       .boolean()
-      .describe('True if records are deleted from the topic once all queues and groups have finished them.'),
-    deadLetterExpired: z.boolean().describe('True if records whose ttl expires become dead instead of being skipped.'),
+      .describe(
+        'True if records are deleted from the topic once all queues and consumer groups have finished ' +
+          'processing them.',
+      ),
+    deadLetterExpired: z
+      .boolean()
+      .describe('True if records whose TTL expires are dead-lettered instead of being skipped.'),
     deadLetter: TopicName.nullable()
       .optional()
       .describe(
@@ -271,7 +279,8 @@ export const QueueReceiveResponseSchema = z
   .object({
     records: z.array(ReceivedRecordSchema).describe('The records delivered to this receiver.'),
     ready: Count.describe(
-      'Estimated number of records available to receive now. Undelivered records are counted by their offsets.',
+      'Estimated number of records available to receive now. The number of records that have never been ' +
+        'delivered is calculated from offsets, so it can be too high.',
     ),
     waiting: Count.describe('Number of failed records that are waiting for their next attempt.'),
     full: z

@@ -186,7 +186,9 @@ export const replicaOperations: readonly ControlOperation[] = [
     ],
     responses: {
       200: {
-        about: 'The result of the removal. Repeat the request while `left` is above 0.',
+        about:
+          'The progress of the removal. Repeat the request until the `left` field (partitions still to be ' +
+          'updated) is 0.',
         shape: BrokerRemovalSchema,
       },
     },

@@ -110,7 +110,12 @@ export const BalanceResultSchema = z
         }),
       )
       .describe('The leadership or replica moves.'),
-    left: z.int().describe('Number of moves that did not fit in this request. Repeat the request while it is above 0.'),
+    left: z
+      .int()
+      .describe(
+        'Number of moves that remain because one request starts only a limited number. Repeat the request ' +
+          'until no moves remain.',
+      ),
     dryRun: z.boolean().describe('True if this was a dry run and nothing was moved.'),
   })
   .openapi('Balance')
@@ -173,7 +178,11 @@ export const ReplaceBrokerRequestSchema = z
   .openapi('ReplaceRequest', { example: { acceptDataLoss: false } })
 
 export const ReplacedBrokerSchema = z
-  .object({ broker: z.int().describe('The broker ID under which an empty data directory can now join.') })
+  .object({
+    broker: z
+      .int()
+      .describe('ID of the replaced broker. A broker with an empty data directory can now join with this ID.'),
+  })
   .openapi('Replaced', { example: { broker: 1 } })
 
 export type ReplacedBrokerView = z.output<typeof ReplacedBrokerSchema>
@@ -183,7 +192,10 @@ export const BrokerRemovalSchema = z
     broker: z.int().describe('Id of the broker that is being removed.'),
     left: z
       .int()
-      .describe('Number of partitions that still refer to the broker. Repeat the request while it is above 0.'),
+      .describe(
+        'Number of partitions from whose metadata the broker has not been removed yet. Repeat the request ' +
+          'until this number is 0.',
+      ),
   })
   .openapi('Forgotten')
 

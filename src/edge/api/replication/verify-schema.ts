@@ -35,7 +35,7 @@ export const TopicVerificationSchema = z
             .array(
               z.object({
                 offset: z.int().describe('First unreadable offset.'),
-                nextReadableOffset: z.int().describe('First offset after the range.'),
+                nextReadableOffset: z.int().describe('First readable offset after the corrupt range.'),
               }),
             )
             .describe('The first 20 ranges that are still corrupt, anywhere in the replica.'),

@@ -64,8 +64,8 @@ export const CronScheduleSchema = z
       .enum(['active', 'paused', 'ended', 'no-topic', 'refused'])
       .describe(
         'State of the schedule. `ended`: it has no future runs. `no-topic`: runs are skipped until the topic ' +
-          'exists. `refused`: runs are skipped because the topic rejects the record, for example a compacted topic ' +
-          'and a record without a key.',
+          'exists. `refused`: runs are skipped because the topic rejects the record. For example, a compacted ' +
+          'topic rejects a record without a key.',
       ),
     nextTimes: z.array(Milliseconds).describe('The next five run times, in Unix milliseconds.'),
     lastAt: Milliseconds.optional().describe('Time of the last run that delivered a record, in Unix milliseconds.'),

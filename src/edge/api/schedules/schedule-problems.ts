@@ -18,7 +18,7 @@ export function scheduleRefusalToProblem(
       if (ended?.isCancelled === true) {
         return new Problem(
           'already-cancelled',
-          'The scheduled record was already cancelled. Its id can be reused after at most one day.',
+          'The scheduled record was already cancelled. Its id becomes available for reuse within one day.',
           {
             topic,
             ...named,

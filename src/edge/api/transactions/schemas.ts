@@ -60,8 +60,9 @@ export const TransactionOutcomeSchema = z
     visible: z
       .boolean()
       .describe(
-        'True if the outcome has reached every partition and group. If false, consumers see it shortly. Records ' +
-          'that follow another open transaction stay invisible until that one ends too.',
+        'True if the commit or abort has been applied to every partition and consumer group in the ' +
+          'transaction. If false, it is applied shortly. If an earlier transaction is still open in a partition, ' +
+          'consumers cannot read the committed records there until that transaction ends.',
       ),
   })
   .openapi('TransactionEnded')
@@ -89,8 +90,9 @@ export const TransactionSchema = z
       .enum(['holder', 'successor', 'time-out', 'operator', 'broker-gone'])
       .nullable()
       .describe(
-        'What ended the transaction: its owner (`holder`), a newer client (`successor`), a timeout, an operator, ' +
-          'or the loss of the broker that ran an atomic produce request (`broker-gone`). Null while it is open.',
+        'What ended the transaction: its owner (`holder`), a client that began a new transaction with the same ' +
+          'name (`successor`), a timeout, an operator, or the loss of the broker that ran an atomic produce ' +
+          'request (`broker-gone`). Null while it is open.',
       ),
     startedAt: z.iso.datetime().describe('Time when the transaction began.'),
     ageMs: z.int().describe('Time since the transaction began, in milliseconds.'),

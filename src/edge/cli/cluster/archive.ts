@@ -43,7 +43,8 @@ export function addArchiveCommands(program: Command): void {
     )
     .option(
       '--accept-data-loss',
-      'skip corrupt, missing or unreadable objects, and the older records of their partitions',
+      'skip archived objects that are corrupt, missing or unreadable; all older records of the same ' +
+        'partition are skipped too',
     )
     .option(...QUIET_OPTION)
     .addHelpText(
@@ -134,7 +135,10 @@ async function restore(options: Options & { takeOver?: boolean; acceptDataLoss?:
   if (emptyTopics > 0) lines.push(`Recreated ${formatCount(emptyTopics, 'unarchived topic')} without records.`)
   if (unknownObjects > 0) {
     const count = formatCount(unknownObjects, 'object')
-    lines.push(`Left ${count} in the archive unused (unknown topic, unreadable, or older than a gap).`)
+    lines.push(
+      `Did not restore ${count} from the archive (unknown topic, unreadable, or followed by a gap in the ` +
+        'offsets).',
+    )
   }
   lines.push(...skippedObjects.map((object) => `Skipped corrupt or unreadable object ${object}`))
   lines.push('Records after the last archived segment of each partition are lost.')

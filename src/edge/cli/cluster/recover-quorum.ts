@@ -14,7 +14,9 @@ interface RecoverQuorumOptions {
 export function addRecoverQuorumCommand(cluster: Command): void {
   cluster
     .command('recover-quorum')
-    .description('make a stopped broker a cluster of one after most voters are permanently lost')
+    .description(
+      'turn a stopped broker into a single-broker cluster after a majority of the voters is permanently lost',
+    )
     .requiredOption('--data <folder>', 'data directory of the surviving broker')
     .option('--accept-data-loss', 'perform the recovery (default: only report what would be kept and lost)')
     .option('--json', 'print JSON')

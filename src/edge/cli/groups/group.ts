@@ -64,8 +64,8 @@ export function addGroupCommand(program: Command): void {
   sub('reset <group>', 'reset the committed offsets of a group that has no members')
     .requiredOption(
       '--to <position>',
-      'new position: earliest, latest, -N for the last N records, @time such as @-24h, or an offset (with ' +
-        '--partition)',
+      'position to reset to: earliest, latest, -N (the last N records), @time (such as @-24h for 24 hours ' +
+        'ago), or an offset (requires --partition)',
     )
     .option('--topic <topic>', 'reset only this topic (default: every topic that the group has consumed)')
     .option('--partition <number>', 'limit the change to this partition of --topic', parseNonNegativeIntegerOption)

@@ -78,12 +78,13 @@ export function addQueueCommand(program: Command): void {
     .addOption(
       new Option(
         '--order <order>',
-        'delivery order; key delivers records with the same key one at a time, in order',
+        'delivery order; with "key", records that have the same key are delivered one at a time, in order',
       ).choices(['none', 'key']),
     )
     .option(
       '--delete-done',
-      'delete records from the topic once all its queues have finished them and all consumer groups have read them',
+      'delete records from the topic once every queue of the topic has processed them and every consumer ' +
+        'group has read them',
     )
     .option('--dead-letter <topic>', 'dead-letter topic (default: <topic>.<queue>.dead)')
     .option('--no-dead-letter', 'do not copy dead records to a dead-letter topic')

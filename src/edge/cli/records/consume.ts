@@ -40,8 +40,9 @@ export function addConsumeCommand(program: Command): void {
     .description('print the records of a topic, one per line')
     .option(
       '--from <position>',
-      'start position: earliest, latest, an offset (with --partition), -N for the last N records, or @time ' +
-        'such as @-24h; with --group: earliest, latest or none',
+      'where to start reading: earliest, latest, an offset (requires --partition), -N (the last N records) ' +
+        'or @time (such as @-24h for 24 hours ago). With --group, it applies only to partitions without a ' +
+        'committed offset, and must be earliest, latest or none (fail if no offset is committed)',
       'earliest',
     )
     .option('--until <position>', 'stop position: latest or @time')
@@ -54,15 +55,16 @@ export function addConsumeCommand(program: Command): void {
     .option('--tags <tags>', 'print only records that have one of these comma-separated tags')
     .option(
       '--search <term>',
-      'print only records that match key=…, contains=… or /json/pointer=…, in record format; repeat to require ' +
-        'several terms',
+      'print only records that match this filter: key=…, contains=… or /json/pointer=…. Repeat the option to ' +
+        'combine filters. Matches are printed as with --format record',
       (term: string, before: string[] | undefined) => [...(before ?? []), term],
     )
     .option('--partition <number>', 'read only this partition')
     .option('--limit <count>', 'stop after this many records')
     .option(
       '--isolation <level>',
-      'committed, or uncommitted to include records of open and aborted transactions',
+      'isolation level: committed or uncommitted; uncommitted also prints records of open and aborted ' +
+        'transactions',
       'committed',
     )
     .option(

@@ -158,8 +158,8 @@ export function parseCursorStart(cursor: string, parameter: string, oneTopic: bo
   if (!oneTopic && entries.some((entry) => entry.topicId === null)) {
     return new Problem(
       'malformed',
-      'A cursor of the form partition.offset applies to a single topic. To read several topics, use the cursor ' +
-        'from a response.',
+      'A cursor of the form partition.offset applies to a single topic. To read several topics, use the ' +
+        'cursor returned by a previous fetch.',
     )
   }
   return { kind: 'cursor', entries }
