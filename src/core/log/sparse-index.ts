@@ -14,17 +14,20 @@ export const INDEX_INTERVAL_BYTES = 32 * 1024
 const BLOCK_ENTRIES = 64
 const BLOCK_HEADER_BYTES = 8
 const ENTRY_BYTES = 20
-/** Values per row: offset, position and append time. */
+/** Number of values per index entry: offset, file position and append time. */
 const COLUMNS = 3
 
 export class SparseIndex {
   readonly path: string
   readonly #disk: Disk
   readonly #codec: Codec
-  /** The rows in memory: all rows if `isComplete`, and otherwise only those not yet written to the file. */
+  /**
+   * The index entries in memory. These are all entries if `isComplete`, and otherwise only those not yet written to the
+   * file.
+   */
   #rows = new Float64Array(0)
   #count = 0
-  /** Number of in-memory rows that are also in the file. */
+  /** Number of in-memory index entries that are also in the index file. */
   #writtenCount = 0
   #fileBytes: number
   #lastPosition = Number.NEGATIVE_INFINITY
@@ -76,7 +79,7 @@ export class SparseIndex {
     this.#isDetached = true
   }
 
-  /** Evicts the rows that are already in the file from memory. */
+  /** Frees the memory of the index entries that have already been written to the index file. */
   evict(): void {
     if (this.#writtenCount === 0) return
     this.#rows = this.#rows.slice(this.#writtenCount * COLUMNS, this.#count * COLUMNS)
@@ -126,7 +129,9 @@ export class SparseIndex {
     return new SparseIndex(this.#disk, this.#codec, this.path, true)
   }
 
-  /** Replaces the rows below `position` with those of `fresh`, and rewrites the file. */
+  /**
+   * Replaces the index entries below file position `position` with the entries of `fresh`, and rewrites the index file.
+   */
   replaceBelow(position: number, fresh: SparseIndex): void {
     const own = this.#rows.slice(0, this.#count * COLUMNS)
     this.#count = 0
@@ -138,7 +143,9 @@ export class SparseIndex {
     this.persist()
   }
 
-  /** Removes the rows at or after `position`. Rewrites the file if it contains any of them. */
+  /**
+   * Removes the index entries at or after file position `position`. Rewrites the index file if it contains any of them.
+   */
   truncateTo(position: number): void {
     let count = this.#count
     while (count > 0 && this.#rows[(count - 1) * COLUMNS + 1] >= position) count--
@@ -150,12 +157,12 @@ export class SparseIndex {
     this.persist()
   }
 
-  /** Returns the last row at or below `offset`, or -1. The index must be complete. */
+  /** Returns the number of the last index entry at or below `offset`, or -1. The entire index must be in memory. */
   rowOfOffset(offset: number): number {
     return this.#floor(0, offset)
   }
 
-  /** Returns the last row whose batch was appended before `ms`, or -1. */
+  /** Returns the number of the last index entry whose batch was appended before `ms`, or -1 if there is none. */
   rowBefore(ms: number): number {
     return this.#floor(2, ms - 1)
   }

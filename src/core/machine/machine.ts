@@ -54,13 +54,16 @@ export interface StoredRecord {
   readonly value: Uint8Array | null
   /** Marks a value that is not JSON. It is set when writing and is not restored when reading. */
   readonly isBinary?: true
-  /** A run of records that is written instead of this one. Runs never appear in reads or snapshots. */
+  /**
+   * If set, this object is only a placeholder, and the records in `run` are written to the log instead. Reads and
+   * snapshots never contain such placeholders.
+   */
   readonly run?: StoredRecordRun
 }
 
 /**
- * A run of non-JSON records that a state machine decides and applies as a unit, to avoid allocating thousands of
- * objects.
+ * A sequence of non-JSON records that a state machine handles as one unit. This avoids allocating an object for each of
+ * thousands of records.
  */
 export interface StoredRecordRun {
   readonly count: number

@@ -40,8 +40,8 @@ export interface StateMachineRuntimeOptions<Command, Rec, Reply, View> {
    */
   snapshotMs?: number
   /**
-   * Receives each committed view in order, with the offset below which it is complete. Also called if only that offset
-   * advanced.
+   * Called in order with each committed view of the state. The view reflects all records below offset `end`. Also
+   * called if `end` advanced and the view is unchanged.
    */
   onCommitted?: (view: View, end: number) => void
   /**
@@ -54,7 +54,10 @@ export interface StateMachineRuntimeOptions<Command, Rec, Reply, View> {
 
 export type RuntimePhase = 'loading' | 'following' | 'active' | 'failed' | 'closed'
 
-/** The result of a command or read. `refused` means that nothing was changed. For `lost`, see `outcome`. */
+/**
+ * The result of a command or read. `refused` means that nothing was changed. `lost` means that an append that the reply
+ * depends on was lost, and `outcome` indicates whether that append may still have been committed.
+ */
 export type SubmitResult<Reply> =
   | { kind: 'committed'; reply: Reply }
   | { kind: 'refused'; reason: Exclude<RuntimePhase, 'active'> | StateLogRefusal['kind'] }
@@ -440,7 +443,8 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
     this.#savedBytes = 0
     journal
       .saveSnapshot(capture.nextOffset, this.#encodedEach(capture.records))
-      // After `disk-full` the log keeps growing, and the next snapshot is attempted at the usual threshold.
+      // If the disk is too full for the snapshot, the log keeps growing. The next snapshot is attempted at the usual
+      // threshold.
       .finally(() => {
         this.#isSaving = false
       })

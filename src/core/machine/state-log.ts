@@ -55,9 +55,10 @@ export interface StateLogListener {
   onRestored(end: number): void
   onCommitted(end: number): void
   /**
-   * Called when the records from offset `from` on were removed and `endOffset` was lowered. With outcome `none`, the
-   * disk was full and they are stored nowhere. With `unknown`, another leader's log replaced them and they may still
-   * have been committed.
+   * Called when the records from offset `from` on were removed from the log and `endOffset` was lowered.
+   *
+   * If `outcome` is `none`, the disk was full and no broker stores the records. If it is `unknown`, another leader's
+   * log replaced them, and they may still have been committed.
    */
   onLost(from: number, outcome: 'none' | 'unknown'): void
 }

@@ -22,8 +22,8 @@ export type AppendRefusal =
   | { kind: 'offset-mismatch'; nextOffset: number }
   | { kind: 'producer-fenced'; currentEpoch: number }
   /**
-   * The sequence is not the expected one. If `isAhead`, the missing batches may still arrive. Otherwise this is an old
-   * batch that was stored long ago.
+   * The batch does not have the expected producer sequence number. If `isAhead` is true, the batches before it may
+   * still arrive. Otherwise it is a retry of a batch that was stored long ago.
    */
   | { kind: 'sequence-gap'; expectedSequence: number; isAhead: boolean }
   /** The producer has no state in this partition, or its state has expired, so it must start at sequence 0. */
@@ -32,5 +32,8 @@ export type AppendRefusal =
   | { kind: 'transaction-ended'; isCommitted: boolean; by: null }
   /** The partition has reached its limit of open and recently ended transactions. */
   | { kind: 'too-many-transactions' }
-  /** The Idempotency-Key was used with different records, or these records are not the next ones expected. */
+  /**
+   * The Idempotency-Key was already used with different records, or this batch does not directly follow the records
+   * already stored under the key.
+   */
   | { kind: 'key-conflict'; nextOrdinal: number }

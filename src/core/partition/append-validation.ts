@@ -77,7 +77,8 @@ function checkIdempotencyKey(state: ProducerState, batch: Uint8Array): AppendSuc
 }
 
 /**
- * Checks the expected offset against the end that readers see, which may be followed by markers and aborted records.
+ * Validates the expected offset of a conditional append against the offset after the last record that consumers can
+ * see. That offset can be below the log end, because transaction markers and aborted records are hidden.
  */
 function checkExpectedOffset(
   { transactions }: ProducerState,

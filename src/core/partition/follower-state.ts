@@ -118,9 +118,11 @@ export class FollowerState {
   }
 
   /**
-   * Whether this replica has synced everything that the leader had when it was elected, and therefore all records
-   * committed in earlier epochs. The high watermark cannot show this, because a new leader's high watermark waits for
-   * the ISR, which includes this replica.
+   * Whether this follower has synced every record that the leader had when it was elected. If so, it has all records
+   * committed in earlier epochs.
+   *
+   * The high watermark cannot be used for this check. A new leader's high watermark is too low until all in-sync
+   * replicas, including this one, have fetched from it.
    */
   get #hasEarlierEpochs(): boolean {
     const { log } = this.#context
@@ -195,7 +197,8 @@ export class FollowerState {
       if (path === null) return this.#stop(offset, highWatermark)
       events.warn('committed-records-set-aside', { folder: log.folder, from, highWatermark, path })
     }
-    // If the logs diverge below the start of this one, it is fetched again from the leader's start.
+    // If the logs diverge below the local log start offset, discard the entire local log and fetch it again from the
+    // leader.
     await (offset < log.startOffset ? log.resetTo(0) : log.truncateTo(offset))
     this.#context.onCommittedLost()
   }
@@ -228,8 +231,8 @@ export class FollowerState {
   }
 
   /**
-   * Handles a leader whose log starts in the middle of a batch: appends the entire batch to this empty log, then trims
-   * to the same offset.
+   * Handles the case in which the leader's log start offset lies in the middle of a batch. Appends that entire batch to
+   * the empty local log, and then trims the local log to the leader's start offset.
    */
   async #resetWithinBatch(baseOffset: number, bytes: Uint8Array): Promise<void> {
     const { log } = this.#context

@@ -20,8 +20,8 @@ type WhenCommitted = (lastOffset: number) => 'committed' | Promise<CommitOutcome
 /** Safety margin for predicting retention, because the log reads the clock slightly later than the partition does. */
 const RETENTION_MARGIN_MS = 60_000
 /**
- * Maximum wait for a commit. It blocks the maintenance of other partitions, and a follower may be cut off from its
- * leader for hours.
+ * Maximum time that maintenance waits for a commit. The wait is limited because it blocks the maintenance of other
+ * partitions, and a follower may be disconnected from its leader for hours.
  */
 const COMMIT_TIMEOUT_MS = 10_000
 
@@ -44,7 +44,7 @@ export class PartitionMaintenance {
     this.#sealedEnd = log.segments.list.length > 1 ? log.endOffset : 0
   }
 
-  /** Records that a segment ending at `end` (exclusive) was sealed. */
+  /** Called when the log rolls to a new segment. `end` is the offset after the last record of the sealed segment. */
   rolled(end: number): void {
     this.#sealedEnd = end
   }
@@ -57,7 +57,7 @@ export class PartitionMaintenance {
     await this.#runExclusive(async () => {
       const { clock, appendedAtMax } = this.#log
       if (this.#keeper.state === null) await this.#keeper.reload()
-      // As with a trim, old records are not deleted until their producer state can be saved.
+      // Retention may delete records only after the producer state derived from them has been saved in a snapshot.
       const isSaved = this.#keeper.savedEnd >= this.#retentionLimit(config, deletableBelow)
       const mayDelete = appliesRetention && (isSaved || (await this.#save()))
       await this.#log.maintain(mayDelete ? deletableBelow : 0)
@@ -68,8 +68,9 @@ export class PartitionMaintenance {
   }
 
   /**
-   * Durably deletes the offsets below `beforeOffset`. Resolves to `uncommitted`, without changes, if the required
-   * producer snapshot covers later batches that did not commit in time.
+   * Durably deletes the records below `beforeOffset`. If necessary, it first saves a snapshot of the producer state,
+   * which requires all appended batches to be committed. If they do not commit in time, it deletes nothing and resolves
+   * to `uncommitted`.
    */
   async trim(beforeOffset: number): Promise<TrimOutcome> {
     let outcome: TrimOutcome = 'trimmed'
@@ -96,13 +97,19 @@ export class PartitionMaintenance {
     return this.#exclusive.idle()
   }
 
-  /** Drops aborted transactions one run after their records were deleted, so that reads in progress can finish. */
+  /**
+   * Removes the state of aborted transactions whose records had already been deleted at the previous maintenance run.
+   * The delay lets reads in progress finish.
+   */
   #forgetAborted(): void {
     this.#keeper.transactions.forgetAborted(this.#settledEnd)
     this.#settledEnd = Math.max(this.#log.startOffset, this.#log.compactor.cleanEnd)
   }
 
-  /** Saves a snapshot after a deletion, because the disk may have been too full for one before it. */
+  /**
+   * Saves a producer snapshot after records were deleted, because the disk may have been too full for a snapshot
+   * before.
+   */
   async #saveAfterDeletion(): Promise<void> {
     if (this.#log.startOffset > this.#keeper.savedEnd) await this.#save()
   }

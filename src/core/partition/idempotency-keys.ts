@@ -13,7 +13,9 @@ export interface IdempotencyKeyRange {
   baseOffset: number
   lastOffset: number
   appendedAt: number
-  /** Digest of the request's records in this partition, up to and including the last record of this range. */
+  /**
+   * Digest of the records that the request sent to this partition, from its first record through the end of this range.
+   */
   digest: bigint
 }
 
@@ -29,8 +31,8 @@ export type IdempotencyCheckResult =
   { kind: 'next' } | { kind: 'duplicate'; range: IdempotencyKeyRange } | { kind: 'key-conflict'; nextOrdinal: number }
 
 /**
- * A limit on key ranges that all partitions of a broker share. While it is exceeded, a partition that appends evicts
- * its own oldest ranges.
+ * Limits how many batches with an Idempotency-Key all partitions of a broker track together. While the limit is
+ * exceeded, a partition that appends a batch evicts its own oldest entries.
  */
 export class IdempotencyKeyBudget {
   ranges = 0
@@ -38,7 +40,7 @@ export class IdempotencyKeyBudget {
   constructor(readonly rangesMax: number = limits.IDEMPOTENCY_RANGES_MAX) {}
 }
 
-/** The number of ranges that a partition may keep even if the shared budget is exceeded. */
+/** Number of batches with an Idempotency-Key that a partition may track even if the broker-wide limit is exceeded. */
 const GUARANTEED_RANGES = 1_000
 const NEXT: IdempotencyCheckResult = { kind: 'next' }
 
@@ -47,7 +49,7 @@ export class IdempotencyKeys {
   readonly #index = new IdempotencyKeyIndex(this.#ring)
   readonly #budget: IdempotencyKeyBudget
   readonly #rangesMax: number
-  /** The number of ranges evicted before their expiry since this state was loaded. */
+  /** Number of idempotency entries that were evicted before they expired, counted since this state was loaded. */
   forgottenEarly = 0
 
   constructor(budget = new IdempotencyKeyBudget(), rangesMax: number = limits.IDEMPOTENCY_RANGES_PER_PARTITION_MAX) {
@@ -62,7 +64,8 @@ export class IdempotencyKeys {
   /** Classifies a batch as new, a duplicate or a conflict, without changing the state. */
   check(entry: IdempotencyEntry, count: number): IdempotencyCheckResult {
     const latest = this.#find(entry.keyHash)
-    // Accept any ordinal for an unknown key, so that a long upload can continue after its earlier ranges have expired.
+    // If the key is unknown, accept the batch even if it is not the first of its request. This lets a long upload
+    // continue after the entries for its earlier batches have expired.
     if (latest < 0) return NEXT
     const ring = this.#ring
     const nextOrdinal = ring.word(latest, 10) + (ring.word(latest, 11) & 0xffff)
@@ -129,7 +132,7 @@ export class IdempotencyKeys {
     return this.#index.find(readU32(keyHash, 0), readU32(keyHash, 4), readU32(keyHash, 8), readU32(keyHash, 12))
   }
 
-  /** Returns the previous range of the same key, or -1. */
+  /** Returns the entry of the previous batch with the same idempotency key, or -1 if there is none. */
   #previousRange(range: number): number {
     const distance = this.#ring.word(range, 12)
     return distance === 0 || range - distance < this.#ring.first ? -1 : range - distance

@@ -42,13 +42,17 @@ export interface FollowerLogOffsets {
   readonly syncedEnd: number
   readonly startOffset: number
   /**
-   * Set if its log is not a prefix of the leader's: the leader epoch of its last record, or -1 if it is empty. Such a
-   * position is used to choose a leader, and commits nothing.
+   * Set only if the follower's log has diverged from the leader's. The value is the leader epoch of the follower's last
+   * record, or -1 if its log is empty. The offsets of a diverged follower are used only to choose a leader, and never
+   * advance the high watermark.
    */
   readonly divergentEpoch?: number | undefined
 }
 
-/** The end of a log, as it is compared with other replicas. `lastEpoch` is -1 if the log is empty. */
+/**
+ * The end offset and last leader epoch of a replica's log, used to compare replicas. `lastEpoch` is -1 for an empty
+ * log.
+ */
 export interface DivergentEnd {
   readonly lastEpoch: number
   readonly endOffset: number
@@ -188,8 +192,8 @@ export class InSyncSet {
   }
 
   /**
-   * Ignores the progress of followers that have diverged or are ahead of `endOffset`, where this leader continues.
-   * Their records belong to another history and do not count until they truncate and fetch again.
+   * Discards the recorded progress of followers that have diverged or are ahead of `endOffset`, the leader's log end.
+   * They have records that the leader lacks, so their progress does not count until they truncate and fetch again.
    */
   resetProgressBeyond(endOffset: number): void {
     for (const follower of this.#followers.values()) {
@@ -231,7 +235,8 @@ export class InSyncSet {
   }
 
   /**
-   * The highest log start offset among the followers. Any such trim was requested from this leader or an earlier one.
+   * The highest log start offset among the followers. It is safe to adopt, because followers trim their logs only if
+   * this leader or an earlier one received a request to do so.
    */
   get highestStart(): number {
     let start = 0
@@ -269,7 +274,7 @@ export class InSyncSet {
       if (!isr.includes(nodeId)) {
         if (NARU_PLANTS && isBugInjected('join-too-early'))
           return syncedEnd >= 0 && mayJoin(nodeId, follower.brokerEpoch)
-        // A divergent follower joins only to take over as the leader, which `mayJoin` decides.
+        // A follower with a diverged log may join the ISR only in order to become the leader. `mayJoin` checks that.
         const hasAll =
           follower.divergentEpoch !== undefined || syncedEnd >= Math.max(log.highWatermark, this.#epochStart)
         return hasAll && mayJoin(nodeId, follower.brokerEpoch)

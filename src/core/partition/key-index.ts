@@ -1,6 +1,8 @@
-// A hash index from an idempotency key to its latest range. It uses open addressing in 256 small tables that grow
-// independently, so a resize is always short. A slot stores the range number (mod 2^32 − 1, plus 1), or 0 if it is
-// empty. The key hash itself is stored in the ring.
+// A hash index from an idempotency key to the entry (range) that describes the latest batch stored under that key.
+//
+// It uses open addressing in 256 small tables that grow independently, so a resize is always short. A slot stores the
+// entry's number (mod 2^32 − 1, plus 1), or 0 if it is empty. The key hash is stored with the entry, in the ring buffer
+// of range-ring.ts.
 
 import type { RangeRing } from './range-ring.ts'
 
@@ -23,7 +25,10 @@ export class IdempotencyKeyIndex {
     this.#ring = ring
   }
 
-  /** Returns the latest range of the key whose hash is the four given words, or -1. */
+  /**
+   * Returns the entry of the latest batch stored under a key, or -1. The arguments are the four words of the key's
+   * hash.
+   */
   find(a: number, b: number, c: number, d: number): number {
     const shard = this.#shards?.[a >>> 24]
     if (shard === undefined) return NONE
@@ -31,7 +36,7 @@ export class IdempotencyKeyIndex {
     return shard.slots[slot] === 0 ? NONE : this.#rangeAt(shard, slot)
   }
 
-  /** Makes `range` the latest of its key. */
+  /** Makes entry `range` the latest entry of its idempotency key. */
   set(range: number): void {
     const a = this.#ring.word(range, 0)
     this.#shards ??= new Array<Shard | undefined>(SHARDS).fill(undefined)
@@ -42,7 +47,10 @@ export class IdempotencyKeyIndex {
     shard.slots[slot] = (range % NUMBERS) + 1
   }
 
-  /** Removes the key of `range` from the index, unless it has a later range. Call it before the range is evicted. */
+  /**
+   * Removes the idempotency key of entry `range` from the index, unless the key has a later entry. Call this before the
+   * entry is evicted.
+   */
   forget(range: number): void {
     const a = this.#ring.word(range, 0)
     const shard = this.#shards![a >>> 24]!

@@ -38,9 +38,12 @@ export interface PartitionOptions {
   mustExist?: boolean
   /** The first offset of a newly created log. Defaults to 0. */
   beginOffset?: number | undefined
-  /** The checkpoint from before the restart. It is ignored if the log no longer has that record. */
+  /**
+   * The high watermark that was checkpointed before the restart. It is ignored if the log no longer contains the last
+   * record that it covers.
+   */
   committed?: CommitPoint | undefined
-  /** Shared by all partitions of a broker. */
+  /** The limit on tracked idempotency keys that all partitions of a broker share. */
   keyBudget?: IdempotencyKeyBudget
 }
 

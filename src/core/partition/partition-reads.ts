@@ -195,7 +195,10 @@ export abstract class PartitionReads {
     return intact
   }
 
-  /** Reloads the producer and transaction state first, because it may have been loaded without the corrupt batches. */
+  /**
+   * Marks the repaired ranges as intact. It first reloads the producer and transaction state, because the previous load
+   * may have skipped the corrupt batches.
+   */
   async clearDamage(repaired: readonly LogCorruption[]): Promise<void> {
     await this.keeper.cut(this.log.endOffset, () => Promise.resolve())
     this.log.clearDamage(repaired)
@@ -241,8 +244,8 @@ export abstract class PartitionReads {
   }
 
   /**
-   * Returns a function that masks hidden batches, or null if no transaction reaches `from` or beyond. The current
-   * transaction state stays valid for a read that completes later.
+   * Returns a function that replaces control batches and aborted batches with empty ones. Returns null if the log has
+   * no transactional data at or after `from`. The function stays valid even if the read completes later.
    */
   #createMask(
     from: number,
@@ -269,11 +272,13 @@ export abstract class PartitionReads {
     const { startOffset, endOffset } = log
     if (offset < startOffset) return { kind: 'below-start' }
     if (NARU_PLANTS && isBugInjected('skip-epoch-check') && offset <= endOffset) return GOOD
-    // An empty log can start only after committed records, which this leader has, even if it was trimmed less.
+    // The follower's log is empty. All records below its start offset are committed, so the leader has them too and the
+    // logs cannot have diverged. This holds even if the leader's log starts earlier.
     if (lastEpoch < 0 && offset <= endOffset) return GOOD
-    // This log was reset to this offset and never had the earlier records, so it cannot verify the follower's history.
+    // The leader's log was reset to this offset and never had the earlier records, so the leader cannot check whether
+    // the follower's earlier records match.
     if (offset === startOffset && log.epochAt(offset - 1) < 0) return { kind: 'below-start' }
-    // An empty log has no epoch history, but every epoch ends at its end offset.
+    // If the leader's log is empty, it has no epoch history. Treat every epoch as ending at the log end offset.
     const latestEpoch = log.latestEpoch < 0 ? lastEpoch : log.latestEpoch
     const end = log.endOffsetOfEpoch(lastEpoch) ?? { epoch: latestEpoch, endOffset }
     return end.epoch < lastEpoch || end.endOffset < offset ? { kind: 'diverged', end } : GOOD

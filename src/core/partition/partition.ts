@@ -94,7 +94,10 @@ export class Partition extends PartitionReads implements LogListener {
     return isInLog && log.epochAt(point.offset - 1) === point.epoch ? point.offset : log.startOffset
   }
 
-  /** The value to checkpoint. Null if the log holds no record that is known to be committed. */
+  /**
+   * The high watermark and its leader epoch, for the checkpoint file. Null if no record in the log is known to be
+   * committed.
+   */
   get commitPoint(): CommitPoint | null {
     const offset = this.highWatermark
     return offset > this.log.startOffset ? { offset, epoch: this.log.epochAt(offset - 1) } : null
@@ -162,8 +165,8 @@ export class Partition extends PartitionReads implements LogListener {
     this.#leaderEpoch = assignment.leaderEpoch
     if (inSync === null) this.#role = null
     await this.#truncations.idle()
-    // Finish any disk-full rollback before fixing the epoch's start offset. Followers may have the discarded batches
-    // and would otherwise count as caught up.
+    // If a write failed on a full disk, wait until the log is rolled back before choosing the new epoch's start offset.
+    // Otherwise followers that still have the discarded batches would count as caught up.
     for (let refusing = this.log.writePending(); refusing !== null; refusing = this.log.writePending()) await refusing
     // Another role change may have happened during the wait.
     if (assignment.leaderEpoch !== this.#leaderEpoch) return 'stale-epoch'
@@ -177,8 +180,10 @@ export class Partition extends PartitionReads implements LogListener {
   }
 
   /**
-   * Follows the leader of `leaderEpoch`. Requests that wait for a commit end with an unknown outcome. Committed records
-   * from before `lossAcceptedEpoch` are set aside if the leader lacks them.
+   * Becomes a follower of the leader of `leaderEpoch`. Requests that wait for a commit end with an unknown outcome.
+   *
+   * `lossAcceptedEpoch` is the epoch in which an operator accepted data loss. If the leader lacks committed records
+   * from before that epoch, they are copied to a separate file and then truncated.
    */
   becomeFollower(leaderEpoch: number, lossAcceptedEpoch = -1): 'follows' | 'stale-epoch' {
     if (leaderEpoch === this.#leaderEpoch && this.following !== null) return 'follows'
@@ -206,8 +211,8 @@ export class Partition extends PartitionReads implements LogListener {
   }
 
   /**
-   * Logs and rejects a reused epoch. It comes from metadata that is older than this log, for example after its newest
-   * records were lost.
+   * Logs an error and rejects a leader epoch that the log has already used. This happens if the cluster metadata is
+   * older than the log, for example because the newest metadata records were lost.
    */
   #staleEpoch(leaderEpoch: number): 'stale-epoch' {
     const { folder, latestEpoch } = this.log
@@ -233,8 +238,9 @@ export class Partition extends PartitionReads implements LogListener {
   }
 
   /**
-   * Tombstones below this offset may expire: all assigned replicas have synced them, and the archive has no record that
-   * they delete.
+   * The offset below which compaction may remove expired tombstones. All assigned replicas have synced the log up to
+   * this offset. It is 0 while older records are in the archive, because the tombstones may still apply to those
+   * records.
    */
   get stableEnd(): number {
     if (this.isLeading && this.hasOlderArchived()) return 0
@@ -280,8 +286,8 @@ export class Partition extends PartitionReads implements LogListener {
   }
 
   /**
-   * Trims the log to the committed start offset of another replica: a follower to its leader's, and a leader to its
-   * followers' highest.
+   * Raises the log start offset to match another replica. A follower adopts the start offset of its leader, and a
+   * leader adopts the highest start offset of its followers.
    */
   async #raiseStart(startOffset: number): Promise<void> {
     this.#isRaising = true
@@ -301,7 +307,7 @@ export class Partition extends PartitionReads implements LogListener {
     this.watermark = new HighWatermark(this.log.startOffset)
   }
 
-  /** The log was truncated below the high watermark, which falls to the new end. */
+  /** Lowers the high watermark to the log end offset after committed records were truncated, and fails its waiters. */
   #onCommittedLost(): void {
     this.watermark.settleAll('lead-ended')
     this.watermark = new HighWatermark(Math.min(this.watermark.value, this.log.endOffset))
@@ -491,8 +497,8 @@ export class Partition extends PartitionReads implements LogListener {
   }
 
   onRefused(from: number): void {
-    // A follower whose log starts inside the leader's first batch stores that entire batch, so its high watermark is
-    // above the batch's base offset.
+    // If the leader's log starts in the middle of a batch, a follower stores that entire batch. The follower's high
+    // watermark can therefore be above `from`, the base offset of the discarded batch.
     const isEmptied = !this.isLeading && from === this.log.startOffset
     this.watermark.refuse(isEmptied ? Math.max(from, this.watermark.value) : from)
     if (this.isLeading) this.#synced.refuse(from)

@@ -71,12 +71,15 @@ export class ProducerStateManager {
     this.#transactions = state.transactions
   }
 
-  /** The next offset of the newest snapshot that is known to be synced. */
+  /** The end offset (exclusive) of the newest producer snapshot that is known to be synced. */
   get savedEnd(): number {
     return this.#snapshots.durableOffset
   }
 
-  /** The next offset of the oldest snapshot that a restart might load, or `Infinity` if there is none. */
+  /**
+   * The end offset (exclusive) of the oldest producer snapshot that a restart might load, or `Infinity` if there is
+   * none.
+   */
   get savedStart(): number {
     return this.#snapshots.oldestOffset
   }
@@ -93,7 +96,8 @@ export class ProducerStateManager {
   checksum(): number | null {
     const state = this.#state
     if (state === null) return null
-    // Exclude the epoch, because a replica whose log was reset after the last record has none.
+    // Leave the leader epoch out of the checksum. A replica whose log is empty after a reset has no epoch, so its
+    // checksum would differ from that of the other replicas.
     return producerSnapshotChecksum(captureProducerState(state, 0), this.#context.codec)
   }
 
@@ -165,7 +169,10 @@ export class ProducerStateManager {
     }
   }
 
-  /** Captures a snapshot after a segment roll, unless that would write more snapshot bytes than batch bytes. */
+  /**
+   * Captures the producer state for a snapshot after a segment roll. Skips this if fewer bytes were appended since the
+   * last snapshot than the size of that snapshot.
+   */
   rolled(): void {
     const state = this.#state
     if (state === null || this.#appendedBytes - this.#bytesAtSnapshot < this.#snapshots.newestBytes) return

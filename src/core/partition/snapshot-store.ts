@@ -32,11 +32,11 @@ interface VerifiedSnapshot {
 export class ProducerSnapshotStore {
   readonly #context: LogContext
   readonly #folder: string
-  /** The next offsets of the existing snapshots, in ascending order. */
+  /** The end offsets (exclusive) of the existing snapshots, in ascending order. */
   readonly #offsets: number[] = []
   /** The size of the newest snapshot. */
   newestBytes = 0
-  /** The next offset of the newest snapshot that is known to be synced. */
+  /** The end offset (exclusive) of the newest snapshot that is known to be synced. */
   durableOffset = 0
 
   constructor(context: LogContext, folder: string) {
@@ -44,12 +44,12 @@ export class ProducerSnapshotStore {
     this.#folder = folder
   }
 
-  /** The next offset of the newest snapshot, or 0 if there is none. */
+  /** The end offset (exclusive) of the newest snapshot, or 0 if there is none. */
   get newestOffset(): number {
     return this.#offsets.at(-1) ?? 0
   }
 
-  /** The next offset of the oldest snapshot, or `Infinity` if there is none. */
+  /** The end offset (exclusive) of the oldest snapshot, or `Infinity` if there is none. */
   get oldestOffset(): number {
     return this.#offsets[0] ?? Infinity
   }
@@ -80,8 +80,8 @@ export class ProducerSnapshotStore {
     const loaded = state ?? new ProducerState(0, budget)
     if (from < log.endOffset)
       await log.scan(from, log.endOffset, (bytes, at) => {
-        // A batch that starts before the snapshot is an empty placeholder from compaction that spans the snapshot's
-        // offset.
+        // Skip a batch that starts below the snapshot's end offset. It can only be an empty batch that compaction left
+        // in place of removed records.
         if (baseOffsetOf(bytes, at) >= loaded.nextOffset) loaded.apply(bytes, at, expiryMs)
       })
     loaded.nextOffset = log.endOffset
@@ -222,7 +222,8 @@ export class ProducerSnapshotStore {
     if (found === null) return null
     const { bytes, header } = found
     const end = log.endOffsetOfEpoch(header.epoch)
-    // An empty log has no epoch history. It was reset to this offset with this state.
+    // An empty log has no epoch history to check the snapshot against. If it starts at the snapshot's offset, it was
+    // reset together with this snapshot, so the snapshot is valid.
     const isBegun = log.latestEpoch < 0 && offset === log.startOffset
     if (!isBegun && (end === null || end.endOffset < offset)) return null
     this.newestBytes = bytes.length

@@ -66,8 +66,11 @@ export class AppendQueue {
   }
 
   /**
-   * Records an error. The first error wins, except that one with an unknown outcome replaces one with a known outcome.
-   * Records from the lowest `firstRecord` onwards are not known to be stored.
+   * Stores the error that the request will return. The first error is kept, unless its outcome is known and a later
+   * error has an unknown outcome.
+   *
+   * `firstRecord` is the index of the first affected record. The lowest such index is kept, because the records from
+   * there on may not be stored.
    */
   refuse(refusal: ProduceRefusal, firstRecord: number): void {
     if (this.refusal === null || (isOutcomeUnknown(refusal) && !isOutcomeUnknown(this.refusal))) this.refusal = refusal
@@ -75,8 +78,8 @@ export class AppendQueue {
   }
 
   /**
-   * Checks that all target partitions accept appends before any is written. Skips empty buffers, which a retry can
-   * have.
+   * Checks that all target partitions accept appends before any of them is written to. Skips partitions with no records
+   * to append, which occurs if an earlier attempt has already stored them.
    */
   checkPartitions(): void {
     for (const lane of this.#buffers) {

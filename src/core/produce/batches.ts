@@ -105,7 +105,7 @@ export async function appendBatches(
     const appended = await appendInSequence(host, writer, batch, expectOffset)
     if (appended.kind !== 'appended' && appended.kind !== 'duplicate' && appended.kind !== 'kept') {
       refused = appendResultToRefusal(appended, route.topic, writer.partition)
-      // The error reveals log state, which must be durable before the error is returned.
+      // The error may be caused by uncommitted batches, so wait for their outcome before returning it.
       await writer.settled()
       continue
     }
@@ -209,7 +209,7 @@ export async function appendInSequence(
     if (offered instanceof Promise) return offered
     if (offered.kind !== 'sequence-gap' || !offered.isAhead) return offered
     if (host.monotonicMs() >= deadlineMs) return offered
-    // A commit wakes this wait, and by then the preceding batch has been appended.
+    // Wait for the high watermark to advance and then retry, because the missing batch may have been appended by then.
     if ((await host.waitForAdvance(writer, deadlineMs)) !== 'advanced') return writer.append(batch, expectOffset)
   }
 }

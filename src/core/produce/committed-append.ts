@@ -3,8 +3,8 @@
 import type { PartitionWriter, PartitionAppendResult } from '../contracts/index.ts'
 
 /**
- * Resolves to `kept` once the batch is committed, or to the error. Any log state that the error reveals is committed
- * first.
+ * Resolves to `kept` once the batch is committed, or to an error. If the error depends on uncommitted batches, it is
+ * returned only after they are committed.
  */
 export async function awaitCommittedAppend(
   writer: PartitionWriter,

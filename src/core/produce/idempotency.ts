@@ -26,7 +26,7 @@ export async function findStoredKeyParts(
       parts.push({ partition: replica.partition, held, firstAppendedMs })
       const commit = replica.whenCommitted(held.ranges.at(-1)!.lastOffset)
       if (commit === 'committed') continue
-      // Records that were rolled back by a full disk are gone, which the next iteration detects.
+      // `disk-full` is not an error here. The records were rolled back, so the next iteration no longer finds them.
       commits.push(
         commit.then((outcome) =>
           outcome === 'committed' || outcome === 'disk-full' ? null : replica.refusalOf(outcome),
@@ -65,7 +65,10 @@ export class PreviousAttempt {
     return held !== undefined && ordinal < held.nextOrdinal
   }
 
-  /** Returns the digest up to and including this ordinal if a stored batch ends there, and null otherwise. */
+  /**
+   * If a stored batch ends with the request's record number `ordinal` in this partition, returns the digest of the
+   * records up to and including that one. Otherwise returns null.
+   */
   digestAt(partition: number, ordinal: number): bigint | null {
     const held = this.#byPartition.get(partition)
     if (held === undefined) return null

@@ -76,8 +76,9 @@ export class PartitionBuffers {
   }
 
   /**
-   * Clears the sticky partition if it is the full one and the request is a stream. Returns true if the keyless record
-   * must be routed again.
+   * Moves a streaming request to another sticky partition when the batch for the current one is full. Returns true if
+   * it did so, in which case the caller must choose a partition for `record` again. Applies only to records without a
+   * key.
    */
   rotateSticky(full: PartitionBuffer, record: RecordSpans): boolean {
     if (this.#sticky !== full || !this.#request.streaming || record.keyStart >= 0) return false

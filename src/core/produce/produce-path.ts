@@ -50,8 +50,8 @@ interface ProducePathContext {
   submit(command: TopicCommand): Promise<MetadataReply | PartitionLimitRefusal>
   joinTransaction: ProduceHost['joinTransaction']
   /**
-   * Returns the reason why a transaction accepts no records. Returns null if it accepts them, if there is no
-   * transaction, or if these records begin it.
+   * Returns an error if the transaction does not accept records. Returns null if it does, if the request has no
+   * transaction, or if this request begins the transaction.
    */
   refusalIn: (transaction: TransactionHandle | null) => Promise<ProduceRefusal | null>
 }
@@ -211,7 +211,8 @@ export class ProducePath implements ProduceHost {
     }
     let session: ProduceSession | null = null
     try {
-      // The topic may have changed during the wait. The key's lock is valid only for one partition count.
+      // The topic may have gained partitions during the wait. The lock on the idempotency key is valid only for the
+      // partition count with which it was requested.
       const route = this.#context.isReady()
         ? this.#context.routes.dataRouteOf(request.topic)
         : ({ kind: 'closing' } as const)
@@ -340,8 +341,8 @@ function hasSamePartitionCount(route: TopicRoute | RoutingRefusal, { id, nextPar
 }
 
 /**
- * Validates a producer id and epoch. By default only epoch 0 is valid, so that a producer id without an owner cannot be
- * fenced.
+ * Validates a producer id and epoch with the request's `producerRefusal` callback. Without that callback only epoch 0
+ * is accepted, so that a client cannot fence another client's producer by sending a higher epoch.
  */
 function validateProducerEpoch(request: ProduceRequest, producerId: number, epoch: number): ProduceRefusal | null {
   const { producerRefusal = (_, given) => (given > 0 ? 'producer-unknown' : null) } = request

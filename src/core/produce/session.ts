@@ -243,7 +243,8 @@ export class ProduceSession {
     const digest = this.#host.codec.xxHash64(source.subarray(start, end), buffer.digest)
     const ordinal = buffer.ordinal++
     if (!held.holds(buffer.writer.partition, ordinal)) {
-      // The open batch may have to be finished first, and its digest must exclude this record.
+      // Do not update the buffer's digest yet. If the record does not fit, the open batch is finished first, and the
+      // digest of that batch must not include this record.
       this.#pendingDigest = digest
       return false
     }

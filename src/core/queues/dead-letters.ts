@@ -72,8 +72,9 @@ export class DeadLetterWriter {
   /** Copies the given dead records. Resolves to false if some must be retried later. */
   async #copySome(queue: QueueState, topic: string, deaths: readonly DeadRecordGroup[]): Promise<boolean> {
     const { name } = queue
-    // Use `describe` as a read barrier, because an uncommitted death may be rolled back. A briefly disconnected broker
-    // rejects the command but may remain the coordinator.
+    // Use `describe` as a read barrier, because the change that marked the records as dead may be uncommitted and could
+    // be rolled back. If the command fails, retry later: a briefly disconnected broker rejects it but may remain the
+    // coordinator.
     const barrier = await this.#coordinator.submit({ kind: 'describe', ...name })
     if (barrier.kind !== 'described') return false
     const copied = await Promise.all(deaths.map((death) => this.#copyOne(queue, topic, death)))

@@ -112,8 +112,8 @@ export class QueueSource {
   }
 
   /**
-   * Synchronizes with the queue's current state. Must be called only after the state machine has decided all earlier
-   * proposals.
+   * Updates this source from the queue's current state and settings. Call it only after the state machine has decided
+   * all leases proposed earlier.
    */
   syncWithQueue(queue: QueueState, { tags, order, deadLetterExpired }: QueueSettings, recordsMax: number): void {
     this.#isOrdered = order === 'key'
@@ -247,8 +247,8 @@ export class QueueSource {
   // --- redeliveries --------------------------------------------------------------------------------------------------
 
   /**
-   * Reads the lowest run of records that are ready for redelivery. Returns null if there are none or they are currently
-   * unreadable.
+   * Reads the records that are ready for redelivery, starting at the lowest offset. Returns null if there are none or
+   * they are currently unreadable.
    */
   async #findRedeliveries(
     queue: QueueState,

@@ -200,8 +200,9 @@ export class QueueService {
         const isOther = isChecked && (isNew || (previousDeleteDone !== null && previousDeleteDone !== deleteDone))
         const differing = isOther ? await this.#trimmer.checkDeleteDoneConflict(name, deleteDone) : null
         if (differing?.kind !== 'queue-differs') return { isNew, queue: await this.#describeView(view) }
-        // Two coordinators made conflicting changes concurrently. Each checks again after its own write, so at least
-        // one sees the conflict and rolls back.
+        // Another coordinator concurrently gave a queue of this topic a different `deleteDone` setting. Each
+        // coordinator checks again after its own write, so at least one of them sees the conflict and undoes its
+        // change.
         if (isNew) await this.delete(request)
         else if (previousDeleteDone !== null)
           await this.#submit(name, { ...put, settings: { deleteDone: previousDeleteDone } })
@@ -351,7 +352,8 @@ export class QueueService {
       if (reply.kind !== 'dead-settled') return reply
       count += reply.count
       const { isMore, uncopied } = reply
-      // Records that die from now on are left to the next request.
+      // Limit the request to the records that are dead now. Records that become dead later are left for the next
+      // request.
       if (!isMore) countMax = Math.min(countMax, count + uncopied)
       if (count >= countMax) return { count, isMore }
       if (!isMore && !(await this.#waitForCopies(deadlineMs)))

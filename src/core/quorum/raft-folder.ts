@@ -79,7 +79,7 @@ export class RaftFolder implements RaftStore, LogListener {
   readonly #index: RaftEntryIndex
   /** The voter sets in the log's entries, in log order. */
   #memberships: RaftMembership[] = []
-  /** The newest snapshot that the log continues. */
+  /** The newest snapshot. The log contains all entries that follow it. */
   #snapshot: SnapshotHead | null
   #listener: RaftStoreListener | null = null
   /** The last synced index. Raft does not count entries above it as stored. */
@@ -240,7 +240,8 @@ export class RaftFolder implements RaftStore, LogListener {
    */
   #processQueue(): void {
     const { damage } = this.#log
-    // A read may have detected corruption while scanning to intact entries.
+    // A read may have found a corrupt part of the log on its way to the requested entries, even though the read
+    // succeeded.
     if (damage !== null) return this.#fail(new Error(`the metadata log cannot be read at offset ${damage.offset}`))
     while (this.#working === null && this.#work.length > 0) {
       const work = this.#work.shift()!

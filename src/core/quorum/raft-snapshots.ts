@@ -25,7 +25,7 @@ const NAME = /^(\d{20})\.snapshot$/
 const ANY_NAME = /^(\d{20})\.snapshot(\.new|\.received)?$/
 /** The number of records written before yielding to the event loop. */
 const RECORDS_PER_TURN = 1_000
-/** The older snapshot is a fallback in case the newest is unreadable. */
+/** Number of snapshots kept on disk. The second newest is a fallback in case the newest is unreadable. */
 const SNAPSHOTS_RETAINED = 2
 
 export class RaftSnapshots {
@@ -107,8 +107,9 @@ export class RaftSnapshots {
 
   /**
    * Reads a chunk of the newest snapshot for another broker. Returns null if the requested snapshot is not the newest.
-   * If the newest is corrupt, no follower could install it, so the previous one replaces it, provided that the log
-   * (`firstIndex`) reaches back that far.
+   *
+   * No follower could install a corrupt snapshot. If the newest one is corrupt, the previous one is therefore used from
+   * then on, provided that the log still has all entries after it. `firstIndex` is the first index of the log.
    */
   chunk(
     { index, term }: RaftLogPosition,

@@ -90,7 +90,8 @@ export class RaftStateLog implements StateLog, RaftDriverListener {
   static async open(setup: RaftStateLogOptions): Promise<RaftStateLog> {
     const { folder, replica, joins, isUsed, context, peers } = setup
     const store = await RaftFolder.open({ folder, replica, forms: joins ? [] : [replica], isUsed }, context)
-    // A replica saves a term before it accepts an entry of that term, so an older file has replaced the vote file.
+    // A replica saves a term in its vote file before it accepts an entry of that term. If the log has a later term, the
+    // vote file must have been replaced with an older copy.
     if (store.vote().term < (store.term(store.lastIndex()) ?? 0))
       throw unusableFolderError(`the vote file in ${folder} is older than the log`)
     const rollback = new RollbackFiles(folder, context, peers === NO_PEERS || store.lastIndex() === 0)
@@ -244,7 +245,8 @@ export class RaftStateLog implements StateLog, RaftDriverListener {
       this.onLeader?.(softState.leader)
     }
     const leads = softState.role === 'leader'
-    // The stored voter set was outdated, so this replica may never lead. It continues its start as a follower.
+    // A replica that started as the sole voter may never become leader if its stored voter set was outdated. Stop
+    // waiting for leadership, so that it finishes starting as a follower.
     if (!leads && (softState.leader !== null || this.driver.wasRolledBack)) this.#firstLeadership?.resolve()
     if (this.#isLeading && (!leads || softState.term !== this.#term)) this.#stopLeading('unknown')
     this.#term = softState.term

@@ -22,7 +22,10 @@ import {
 
 const ORIGIN = 'origin'
 const WITNESS = 'witness'
-/** Replaces the file id until the replica has caught up, so that a restart does not lift the restrictions. */
+/**
+ * The value written to the `origin` file, instead of the file id, until a rolled-back replica has caught up. It ensures
+ * that the replica is still treated as rolled back after a restart.
+ */
 const ROLLED_BACK = 'rolled-back'
 const FILE_BYTES_MAX = 16_384
 const WITNESSED_MAX = 64
@@ -36,8 +39,8 @@ export class RollbackFiles implements RollbackStore {
   #isRolledBack: boolean
 
   /**
-   * If `isTrusted`, a copied folder is accepted, because it has no log or there are no other brokers to compare it
-   * with.
+   * If `isTrusted` is true, a copied data folder is not treated as rolled back. This is for a folder without a log, and
+   * for a broker without peers to compare it with.
    */
   constructor(folder: string, context: Context, isTrusted: boolean) {
     this.#folder = folder
@@ -45,7 +48,8 @@ export class RollbackFiles implements RollbackStore {
     const origin = this.#read(ORIGIN)
     const fileId = origin === null ? null : this.#fileId(ORIGIN)
     this.#isRolledBack = !isTrusted && (origin === ROLLED_BACK || (fileId !== null && origin !== fileId))
-    // Keep the evidence: a power loss before `syncOrigin` could leave a replacement empty.
+    // Do not replace `origin` if it shows a rollback. A power loss before `syncOrigin` could leave the new file empty,
+    // and the rollback would go undetected.
     if (!this.#isRolledBack) this.#writeOrigin()
     const witnessed = this.#read(WITNESS)
     for (const entry of Array.isArray(witnessed) ? witnessed : []) {
@@ -86,7 +90,8 @@ export class RollbackFiles implements RollbackStore {
   witness(voter: ReplicaId, stored: RaftLogPosition): void {
     const known = this.#witnessed.get(voter)
     if (known !== undefined && !isPositionBefore(known, stored)) return
-    // The map is ordered by the last report. An earlier data folder of the same node never returns.
+    // Delete all entries of this node before inserting, so that the map stays ordered by the time of the last report.
+    // This also drops the node's earlier data folders, which never rejoin.
     for (const other of this.#witnessed.keys()) if (nodeIdOf(other) === nodeIdOf(voter)) this.#witnessed.delete(other)
     this.#witnessed.set(voter, stored)
     if (this.#witnessed.size > WITNESSED_MAX) this.#witnessed.delete(this.#witnessed.keys().next().value!)
@@ -112,7 +117,9 @@ export class RollbackFiles implements RollbackStore {
     if (isWritten !== true && !this.#isRolledBack && disk.exists(path)) ignoreDiskError(() => disk.remove(path))
   }
 
-  /** Calls `value` after the file has been created. */
+  /**
+   * Writes a line of JSON and its checksum to a file. `value` supplies the contents and is called once the file exists.
+   */
   #write(name: string, value: () => unknown): void {
     const file = this.#context.disk.open(`${this.#folder}/${name}`, 'create')
     try {

@@ -27,7 +27,7 @@ export async function openVoteFile(voteFile: VoteFile, log: Log, isFresh: boolea
         throw unusableFolderError(
           `the vote file in ${log.folder} belongs to replica ${found.state.replica}, but this broker is ${voteFile.replica}`,
         )
-      // A folder that has joined a cluster but received no entries yet must not form its own.
+      // A broker that has joined a cluster but has not received any entries yet must not form a new cluster.
       if (isFresh && forms && found.state.vote.term !== 1)
         throw new StartRefused(
           'this data directory belongs to a cluster: pass the address of one of its brokers with --seeds or --join',

@@ -360,7 +360,9 @@ export class RaftDriver implements RaftStoreListener {
     for (const voter of this.#raft?.voters ?? []) if (this.#connected.has(voter)) this.#sendWitness(voter)
   }
 
-  /** Stores and logs the start and the end of the restrictions on a rolled-back replica. */
+  /**
+   * Persists and logs the change when this replica starts or stops abstaining because its data folder was rolled back.
+   */
   #noteRollback(): void {
     if (this.#raft === null) return
     const { rollback, events } = this.#dependencies

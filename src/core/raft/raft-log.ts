@@ -213,7 +213,8 @@ export class RaftLog {
         this.#installing = null
         this.#durable = write.last
       } else if (this.#installing === null) {
-        // Writes from before a pending snapshot installation do not count.
+        // This branch is skipped while a snapshot installation is pending, because the snapshot replaces all earlier
+        // writes.
         this.#durable = Math.max(this.#durable, write.last)
       }
     }

@@ -37,8 +37,8 @@ export type BatchWriterCodec = Pick<Codec, 'copy' | 'crc32'> & Partial<Pick<Code
 
 const ALL_ONES = 0xffff_ffff
 /**
- * The leader's header fields are zero when the body checksum is computed. This seed cancels them out, so the CRC can
- * run over the entire batch without creating a subarray.
+ * A CRC seed that cancels out the leader's header fields, which are all zero when the body checksum is computed. With
+ * this seed, the CRC of the entire batch equals the CRC of the body, so no subarray has to be created.
  */
 const SEED_OVER_LEADER_FIELDS = 0xf907_faa3
 /** Upper bound on the size of a batch, excluding its tags and records. */

@@ -59,7 +59,7 @@ export class RecordSlicer {
   readonly #codec: Codec
   readonly #isExpired: BatchExpiryCheck
   readonly #batches: Uint8Array
-  /** Byte position of the current batch. `#isOpen` is true while the sieve is partway through it. */
+  /** Byte position of the current batch. `#isOpen` is true while only some of that batch's records have been read. */
   #at = 0
   #isOpen = false
   readonly #sieve = new BatchRecordFilter()

@@ -170,8 +170,8 @@ interface RecordLocation {
   readonly partition: number
   readonly offset: number
   /**
-   * The group's `begunAt`. It is part of the idempotency key, so a record that is reread after a reset can be retried
-   * again.
+   * The time at which the consumer group was created or last reset. It is part of the idempotency key, so a record that
+   * the group reads again after a reset can be retried again.
    */
   readonly begunAt: number | null
 }
@@ -184,7 +184,10 @@ function targetOf({ group, attemptsMax }: GroupRetryRequest, record: RecordSpans
   return { topic: attemptsMax > 0 && attempts >= attemptsMax ? dead : retry, attempts }
 }
 
-/** Builds the headers of a copy. The origin headers always refer to the first record, however often it is copied. */
+/**
+ * Builds the headers of a copied record. The origin headers always identify the original record, even in a copy of a
+ * copy.
+ */
 function headersOf(
   { reason }: GroupRetryRequest,
   location: RecordLocation,

@@ -97,7 +97,8 @@ export class AppendPipe implements PartitionWriter, TopicChangeListener {
   /** The batches that have no response yet, in order. */
   readonly #batches: ForwardedBatch[] = []
   /**
-   * The id of the current sequence of batches at the leader. Negative before the first send and after an interruption.
+   * The id under which the leader tracks the order of this request's batches. Negative before the first send and after
+   * an interruption.
    */
   #pipeId = -1
   #pipeTo = -1
@@ -193,7 +194,7 @@ export class AppendPipe implements PartitionWriter, TopicChangeListener {
     }
     const to = location.kind === 'led' && peers.isUp(location.nodeId) ? location.nodeId : null
     if (to === null || to !== this.#pipeTo || this.#pipeId < 0) {
-      // A new sequence starts only when no batch of the previous one is in flight.
+      // Start a new pipe only after every batch sent through the previous pipe has received a response.
       if (this.#batches.some(({ state }) => state === 'sent')) return false
       if (to === null) {
         this.#scheduleRetry()

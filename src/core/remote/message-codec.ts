@@ -288,7 +288,8 @@ function headOf({ item, bytes }: ItemWithPayload): PeerDataItem & { readonly pay
   if (bytes.length === 0) return item
   const payload = bytes.length
   if (item.kind !== 'append') return { ...item, payload }
-  // Every forwarded request has an `append` item, and listing its fields is faster than spreading them.
+  // This is a hot path, because every forwarded produce request has an `append` item. Copying the fields by name is
+  // faster than object spread.
   const { kind, id, topicId, partition, acks, timeoutMs, expectOffset, pipe } = item
   return { kind, id, topicId, partition, acks, timeoutMs, expectOffset, pipe, payload }
 }

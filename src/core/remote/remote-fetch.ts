@@ -75,7 +75,10 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
   visibleEnd = 0
   sealedEnd = 0
   #readableEnd = 0
-  /** The leader has not learned the commit point yet, so more may follow `#readableEnd`. */
+  /**
+   * True while a new leader's high watermark is only a lower bound, so committed records may exist beyond
+   * `#readableEnd`.
+   */
   #isEndUnknown = false
   readonly #context: RemoteFetchContext
   readonly #topic: string

@@ -73,7 +73,10 @@ export class RemoteFetchManager {
     return read
   }
 
-  /** Creates a fetch for an existing session. It counts against the budget but may exceed it. */
+  /**
+   * Creates a remote fetch for an existing session. Its buffer counts against the shared memory budget, but it is
+   * created even if the budget is exhausted.
+   */
   #createFetch(topic: TopicImage, partition: number, mode: ReadMode): RemoteFetch {
     this.#budget.take(limits.PLACE_CREDIT_BYTES_MAX)
     return new RemoteFetch(this.#context, topic, partition, { ...FROM_START, ...mode })

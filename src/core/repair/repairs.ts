@@ -21,8 +21,8 @@ const CONCURRENT_REQUESTS_MAX = 32
 const READ_BYTES = 1024 * 1024
 const READ_TIMEOUT_MS = 5_000
 /**
- * Size limit of one verify request. At this limit or the time limit below, it stops and waits for the repair of any
- * corruption found.
+ * Maximum number of bytes that one verify request checks. When the request reaches this limit or `VERIFY_MS`, it stops
+ * reading and waits for the repair of any corruption that it found.
  */
 const VERIFY_BYTES = 256 * 1024 * 1024
 const VERIFY_MS = 3_000
@@ -236,7 +236,8 @@ export class ReplicaRepairManager {
       const isIntact = body.kind === 'verified' && body.corrupt.length === 0 && !body.isRebuilding
       return isIntact && replica.leader === leader ? body : null
     }
-    // An offset past the end reads nothing, so a leader with known corruption is not rescanned at every retry.
+    // First verify an offset past the log end, which reads nothing and only reports known corruption. This avoids
+    // scanning a corrupt leader's entire log at every retry.
     if ((await verifyLeader(Number.MAX_SAFE_INTEGER)) === null) return false
     for (let offset: number | null = 0; offset !== null;) {
       const step = await verifyLeader(offset)

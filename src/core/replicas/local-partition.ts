@@ -67,7 +67,7 @@ export class LocalPartition {
   /** Serves nearest-replica reads. Null if this broker is the leader, or is out of sync while a leader exists. */
   followed: FollowerReplica | null = null
   isClosed = false
-  /** Number of log comparison checks in this leader epoch. See `isComparingLogs`. */
+  /** How often this leader has checked its followers' logs in the current leader epoch. See `isComparingLogs`. */
   comparisonChecks = 0
   /** The maximum lag of an in-sync follower. */
   lagBounds: ReplicaLagLimits = { lagMsMax: Infinity, lagMessagesMax: -1 }
@@ -278,8 +278,8 @@ export class LocalPartition {
   }
 
   /**
-   * Updates the repair and last-copy state of the readable replica. Readers at a corrupt batch wait for failover if
-   * another replica exists.
+   * Passes the repair state and `isLastCopy` on to the replica that serves reads. If another replica has the records,
+   * readers that reach a corrupt batch wait for a failover.
    */
   #updateReaderState(): void {
     const { isLastCopy } = this

@@ -26,11 +26,14 @@ export class PartitionFolders {
   /** Runs folder deletions one at a time in the background. */
   readonly #sweeps = new SerialExecutor()
   #isClosing = false
-  /** The suffix of the folder in use, keyed by the partition's first folder. Absent if the first folder is in use. */
+  /**
+   * The number in the name of each partition's current folder, keyed by the path of the partition's original folder.
+   * There is no entry if the original folder is still in use.
+   */
   readonly #latest = new Map<string, number>()
   /**
-   * The folders of corrupt replicas, keyed by the partition's first folder. Each is retained until its replacement is
-   * complete.
+   * The folder of each corrupt replica, keyed by the path of the partition's original folder. A corrupt folder is
+   * retained until the replica that replaces it is complete.
    */
   readonly #corruptFolders = new Map<string, string>()
 
@@ -73,8 +76,8 @@ export class PartitionFolders {
   }
 
   /**
-   * Finds the replaced folders of a topic. The latest folder of a partition is in use, and the oldest belongs to a
-   * corrupt replica.
+   * Finds the partitions of a topic that have more than one folder. The newest folder of such a partition is in use,
+   * and the oldest contains the corrupt replica that is being replaced.
    */
   #findReplacedFolders(topicId: TopicId): void {
     const numbers = new Map<string, number[]>()
@@ -121,8 +124,9 @@ export class PartitionFolders {
   }
 
   /**
-   * Deletes a corrupt folder once its replacement is complete. The deletion is synced, because the replacement would
-   * not be trusted if the folder reappeared after a power loss. Returns false if there is no corrupt folder.
+   * Deletes the folder of a corrupt replica once the replacement replica is complete. Returns false if there is no such
+   * folder. The deletion is synced: if the folder reappeared after a power loss, the replacement would be treated as
+   * incomplete.
    */
   removeCorrupt(topicId: TopicId, partition: number): boolean {
     const first = folderOf(topicId, partition)

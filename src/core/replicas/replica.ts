@@ -152,8 +152,8 @@ export class Replica extends ReadableReplica implements PartitionWriter {
   }
 
   /**
-   * Finds the start of the last `count` records, continuing into the archive if the local log has too few. Offsets can
-   * have gaps, so they may outnumber the records.
+   * Finds the first offset of the last `count` records, and continues into the archive if the local log has too few.
+   * The local log may have fewer records than offsets, because offsets can have gaps.
    */
   async #archivedLast(
     archive: ArchiveTier,

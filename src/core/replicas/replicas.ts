@@ -182,7 +182,8 @@ export class ReplicaManager {
   /** Makes a leader replica available to requests after its log has been confirmed as complete. */
   activateLeader(localPartitions: LocalPartition): Promise<void> {
     localPartitions.markComplete()
-    // After a cold start all partitions of a topic arrive together, and one pass over the topic serves them all.
+    // After a cold start, all partitions of a topic are activated at about the same time. Queue them, so that one route
+    // update covers them all.
     const { topicId } = localPartitions
     const isQueued = this.#pendingActivations.has(topicId)
     const shown = this.#pendingActivations.getOrInsertComputed(topicId, () => new Set()).add(localPartitions)
@@ -286,8 +287,8 @@ export class ReplicaManager {
   }
 
   /**
-   * Publishes the topic's route for the locally led partitions. If some are not open yet, the route covers only the
-   * preceding ones, as if the topic had not grown.
+   * Publishes the topic's route for the partitions that this broker leads. If one of them is not open yet, the route
+   * includes only the partitions before it, as if the later ones had not been added.
    */
   #publishRoute({ topic, wanted, held: localPartitions }: TopicUpdate): void {
     const led = wanted.filter(({ partition, leader }) => {

@@ -26,7 +26,8 @@ export function computeTopicStats(
   let lastAppendedAt = -1
   let isDamaged = false
   for (const replica of route?.replicas ?? []) {
-    // Until a new leader knows the commit point, its log end is closer to it than its high watermark.
+    // A new leader's high watermark may be far too low at first. Until it is accurate, the log end offset is a better
+    // estimate.
     records += (replica.isEndUnknown ? replica.endOffset : replica.highWatermark) - replica.startOffset
     bytes += replica.bytes
     lastAppendedAt = Math.max(lastAppendedAt, replica.lastAppendedAt ?? -1)

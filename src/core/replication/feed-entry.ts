@@ -30,8 +30,8 @@ export class FollowerPartitionState {
   }
 
   /**
-   * Restarts from a position that the follower reported. The offsets must be sent again if the epoch changed, or if the
-   * session is streaming, because the follower then discards in-flight responses.
+   * Restarts replication from a position that the follower reported. If the leader epoch changed or the session is
+   * streaming, the follower discards the responses in flight. The leader's log offsets are then sent again.
    */
   resetTo(position: ReplicaFetchEntry, isStreamed: boolean): void {
     if (isStreamed || position.leaderEpoch !== this.position?.leaderEpoch) this.sentOffsets = NO_OFFSETS_SENT
@@ -42,9 +42,11 @@ export class FollowerPartitionState {
   }
 
   /**
-   * Records that `ends` was sent, with batches up to `end` or with none. If the log ends with a batch of an earlier
-   * epoch, an empty response must follow, from which the follower learns that it has reached the start of this leader's
-   * epoch.
+   * Notes that a response with the leader's offsets `ends` was sent. `end` is the offset after its last batch, or null
+   * if it had no batches.
+   *
+   * If the leader's log ends with a batch of an earlier epoch, an empty response must follow that batch. It shows the
+   * follower that it has reached the start of the current epoch.
    */
   recordSent(ends: LeaderLogOffsets, end: number | null): void {
     const { live } = this.held!

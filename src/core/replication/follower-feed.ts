@@ -93,8 +93,8 @@ export class FollowerFeed {
    */
   readonly #states = new Map<string, ProducerStateStream>()
   /**
-   * The partitions in the latest response, which the follower may not have applied. The next field is that response's
-   * number.
+   * The partitions in the latest response, which the follower may not have applied yet. `#lastResponseNumber`
+   * identifies that response.
    */
   #unconfirmed: FollowerPartitionState[] = []
   #lastResponseNumber = 0
@@ -226,7 +226,7 @@ export class FollowerFeed {
     if (entry.position.leaderEpoch !== synced.leaderEpoch || synced.offset > entry.next) return
     this.#forget(entry, synced.offset)
     this.#reportProgress(entry, synced)
-    // A partition in the response that is being built continues after that response is sent.
+    // Do not queue a partition that is part of the response being built. It continues after that response is sent.
     if (!entry.isAwaitingPosition && entry.isBehind) this.#ready.add(entry)
   }
 
@@ -352,7 +352,8 @@ export class FollowerFeed {
       const { entry, response: answer } = one
       const bytes = answer.kind === 'batches' ? totalByteLength(answer.pieces) : 0
       entry.isAwaitingPosition = answer.kind !== 'batches' || bytes > 0
-      // An append during the read may have queued the partition again, but its position is about to change.
+      // An append during the read may have queued the partition again. Remove it, because nothing more can be sent
+      // until the follower reports its new position.
       if (entry.isAwaitingPosition) ready.delete(entry)
       gathered.push(one)
       return bytes
@@ -483,8 +484,9 @@ export class FollowerFeed {
     includesOffsets: boolean,
   ): ReplicaResponseEntry | null {
     const { live } = entry.held!
-    // The follower's log may end inside a batch that compaction merged from several empty ones, which requires a reset.
-    // An empty follower instead accepts the entire batch that contains the log start offset.
+    // Compaction can merge several empty batches into one, so the follower's log may end in the middle of a leader
+    // batch. The follower must then reset its log. An empty follower needs no reset, because it accepts the entire
+    // batch that contains the log start offset.
     const isEmpty = entry.position.lastEpoch < 0 && from === entry.position.offset
     if (pieces.length > 0 && baseOffsetOf(pieces[0], 0) < from && !isEmpty) return this.#nextStatePart(entry, live)
     const isTold = live.startOffset !== entry.sentOffsets.startOffset || (includesOffsets && entry.isStale)

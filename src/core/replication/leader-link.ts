@@ -170,7 +170,7 @@ export class LeaderLink {
     const { live } = held
     const { endOffset } = live
     if (entry.kind !== 'batches') this.#invalidatePosition(held)
-    // The operation that blocks appends will signal when fetching can resume.
+    // The log does not accept batches now, for example during a truncation. Fetching resumes when that operation ends.
     else if (live.following?.acceptsBatches !== true) return this.#invalidatePosition(held)
     const isAppended = this.#applyEntry(held, entry) && live.endOffset > endOffset
     if (entry.kind === 'batches' && entry.pieces[0].length > 0 && !isAppended) this.#invalidatePosition(held)
@@ -190,7 +190,8 @@ export class LeaderLink {
       const held = this.#context.localPartition(entry)
       if (held !== null && this.#followed.has(held) && this.#applyEntry(held, entry)) mustWait = true
     }
-    // Appended partitions are fetched again after their sync. The timer keeps a slow sync from delaying the others.
+    // A partition that appended batches sends its next fetch after it has synced them. The timer sends a fetch anyway,
+    // so that one slow sync does not delay the other partitions.
     if (!mustWait || this.#changed.size > 0) this.#scheduleFetch()
     else this.#arm(FETCH_RETRY_INTERVAL_MS, () => this.#sendFetch())
   }

@@ -38,13 +38,14 @@ export function compareLogs(
   const followers = partition.replicas.filter((nodeId) => inSync.has(nodeId))
   const eligible = followers.filter((nodeId) => isEligibleReplica(partition, nodeId))
   const hasWitness = !eligible.every(isSilent)
-  // Below level 6 a broker cannot prove a clean stop and an operator cannot end the wait, so the wait is always
-  // limited.
+  // Below feature level 6, a broker cannot prove that it stopped cleanly, and an operator cannot end the wait for other
+  // replicas. The leader therefore waits only for a limited time.
   const needsWitness = held.isUnverified && cluster.featureLevel >= RECOVERY_LEVEL
   const isLossAccepted = partition.lossAcceptedEpoch === partition.leaderEpoch
 
-  // If recovery truncated this log, it may have truncated others too, so one witness is not enough. A replica that went
-  // down in the same outage may not be eligible, because the controller fences absent brokers first after an outage.
+  // If crash recovery truncated this log, it may have truncated the logs of other replicas too, so a report from one of
+  // them is not enough. Also wait for replicas outside the ISR and ELR: after an outage the controller first fences the
+  // absent brokers, which can remove a replica that has the records.
   const holders = followers.filter((nodeId) => !partition.adding.includes(nodeId))
   const mayHaveTail = needsWitness && !isLossAccepted ? holders : eligible
   const required = live.isCutShort ? mayHaveTail.filter(isSilent) : needsWitness && !hasWitness ? eligible : []
@@ -67,8 +68,9 @@ export function compareLogs(
       !(isLive(nodeId) || (live.isCutShort ? mayHaveTail.includes(nodeId) : isEligible && needsWitness))
     )
       continue
-    // A replica that is not eligible may end with uncommitted records of a later epoch where committed ones belong. Its
-    // log is only safe if it extends this one. A longer log is still the best guess if this one is known to be suspect.
+    // A replica outside the ISR and ELR may have uncommitted records of a later epoch at offsets where committed
+    // records belong. Its log is therefore safe to choose only if it extends the local log. If the local log is
+    // suspected to be incomplete, any longer log is still the best choice.
     const isSuspect = held.mayLackTail || (held.isRolledBack && !hasWitness)
     const isExtension = end.lastEpoch === ownEpoch || end.lastEpoch < 0 || ownEpoch < 0
     if (!isEligible && !(end.endOffset > own.endOffset && (isExtension || isSuspect))) continue

@@ -251,7 +251,8 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
     const { inSync } = live
     if (inSync === null || !inSync.hasFollowers || this.#isClosed) return
     const comparison = this.#compare(held)
-    // A larger ISR would clear the ELR, and with it the list of replicas to wait for.
+    // Propose no ISR change while the leader waits for other replicas to report their logs. Growing the ISR would clear
+    // the eligible leader replicas (ELR), which are the replicas that it waits for.
     if (comparison?.kind === 'wait') return
     if (comparison?.kind === 'lead') this.#context.onLogConfirmed(held)
     const successor = comparison?.kind === 'hand-over' ? comparison.nodeId : null
@@ -291,8 +292,8 @@ function toProposalOutcome(reply: string): IsrProposalOutcome {
   switch (reply) {
     case 'not-eligible':
       return 'refused'
-    // An earlier attempt of a stale proposal may have changed the partition, so it stays pending until the metadata
-    // arrives.
+    // Even if this proposal was rejected as stale, an earlier attempt to send it may have succeeded. It therefore stays
+    // pending until the updated metadata arrives.
     case 'partition-altered':
     case 'stale-partition':
     case 'stale-broker':

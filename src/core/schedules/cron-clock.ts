@@ -37,8 +37,8 @@ export class CronTrigger {
   }
 
   /**
-   * Sets the timer of a schedule. `verifiedAt` is the wall-clock time at which its next occurrence was last verified,
-   * because the broker that computed it may have had a different clock.
+   * Sets the timer for a schedule's next occurrence. That occurrence must be verified, because another broker with a
+   * different clock may have computed it. `verifiedAt` is the wall-clock time of the last verification.
    */
   #arm(name: string, atLeastMs = 0, verifiedAt = Infinity): void {
     const { timers, clock, machine } = this.#host

@@ -53,8 +53,8 @@ export class DelayedProduceSession {
   }
 
   /**
-   * Validates and buffers a record. The caller must have validated `deliverAt`. For `delayMs`, see `delays` of the
-   * part.
+   * Validates and buffers a record. The caller must have validated `deliverAt`. `delayMs` is the delay from the
+   * record's arrival at the coordinator, or `NO_DELAY` if `deliverAt` applies.
    */
   add(record: RecordSpans, id: string | null, deliverAt: number, delayMs?: number): void {
     if (this.refusal !== null) return
@@ -81,7 +81,7 @@ export class DelayedProduceSession {
     const isLate = timeoutMs !== null && (await this.#host.expired(keeping, timeoutMs))
     if (isLate) return { kind: 'ack-timeout', timeoutMs }
     const kept = await keeping
-    // After any other outcome, a part may still be in flight or be resent, so its buffer must not be reused.
+    // Reuse the buffers only after success. After any other outcome, their data may still be in flight or be resent.
     if (kept.kind === 'kept-scheduled') this.records.release()
     return kept
   }

@@ -131,7 +131,8 @@ export class ScheduledPartitionDelivery {
         if (!('producerId' in next)) return 'again'
         freshProducerId = next.producerId
       } else if (reply.kind === 'handing-over') {
-        // A previously bound batch goes first, and records queued after it stay in the queue.
+        // The reply may contain a batch that was assigned to this partition earlier. Deliver that batch first, and
+        // leave the records that follow it in the queue.
         const bound = new Set(reply.target.places)
         this.#shift(places.slice(0, places.findLastIndex((place) => bound.has(place)) + 1), bound)
         return reply.target
@@ -144,7 +145,10 @@ export class ScheduledPartitionDelivery {
     }
   }
 
-  /** For an injected bug only: returns the binding as applied one tick later, even if it is not committed. */
+  /**
+   * Used only by an injected bug in simulations. Returns the batch assigned to this partition after one tick, without
+   * waiting for that assignment to commit.
+   */
   async #whenApplied(binding: Promise<Reply>): Promise<Reply> {
     await new Promise<void>((resolve) => this.#host.clock.yieldToEventLoop(resolve))
     const target = this.#host.machine.topic(this.#name.topicId)?.targets.get(this.#name.partition)
@@ -216,7 +220,8 @@ export class ScheduledPartitionDelivery {
       for (const place of places) {
         decodeScheduledRecord(this.#values.get(place)!, this.#record)
         if (builder.add(this.#record, 0)) continue
-        // An earlier version bound this record and may already have sent the batch without it.
+        // An older broker version assigned a record that does not fit in the batch. Leave it out, because that version
+        // may already have sent the batch without it.
         events.error('delivery-failed', { topicId: this.#name.topicId, why: `record ${place} did not fit its batch` })
       }
       return builder.finish({ producerId, producerEpoch, baseSequence: sequence })

@@ -33,8 +33,8 @@ export class DeferredTransactionHandle implements TransactionHandle {
 }
 
 /**
- * Extra time that a step gets beyond the request timeout. If all brokers respond, the step enforces that timeout
- * itself.
+ * Extra time that each step of the transaction gets beyond the request timeout. A step normally enforces the request
+ * timeout itself, so this matters only if a broker does not respond.
  */
 const GRACE_MS = 1_000
 
@@ -48,8 +48,8 @@ export interface OneShotTransaction<Besides = never> {
   /** Builds the result that is stored and returned for retries of the request. */
   readonly resultOf: (outcomes: readonly ProduceOutcome[]) => string
   /**
-   * Called once the offsets are pending, unless the request is a retry. Returns sessions for topics that are created
-   * only now, or an error that aborts the transaction.
+   * Called after the group offsets were added to the transaction, unless the request is a retry. Returns produce
+   * sessions for topics that are auto-created at this point, or an error that aborts the transaction.
    */
   readonly more?: () => Promise<readonly ProduceSession[] | Refused<Besides>>
   /**

@@ -95,8 +95,8 @@ export class TransactionService {
   }
 
   /**
-   * Identifies this broker as the runner of a one-shot transaction. Returns undefined if it is fenced or the feature
-   * level is too low.
+   * Returns the identity under which this broker runs a one-shot (single-request) transaction. Returns undefined if the
+   * broker is fenced or the feature level is too low.
    */
   newRunner(): TransactionRunner | undefined {
     const { nodeId, routes, random } = this.#options

@@ -74,7 +74,8 @@ export class DataFolder {
    */
   async replaceClusterId(clusterId: string): Promise<void> {
     const { disk } = this.#dependencies
-    // Two files that differ make the folder unusable, whereas a missing copy is restored at the next start.
+    // Delete the second identity file first. If a crash left two files that differ, the folder would be unusable,
+    // whereas a missing copy is restored at the next start.
     disk.remove(FILES[1])
     await disk.syncFolder(ROOT)
     for (const name of FILES) await write(this.#dependencies, name, { ...this.identity, clusterId }, true)

@@ -7,7 +7,7 @@ import { rebuildIndex } from '../read/index-rebuild.ts'
 import { findNextValidBatch, type ScanPosition, walkBatches } from '../batch-walk.ts'
 import type { Segment } from '../segment.ts'
 
-/** One step reads at most this much. It exceeds the largest batch, so every step makes progress. */
+/** Maximum number of bytes that one scan step reads. It exceeds the largest batch, so every step makes progress. */
 const WINDOW_BYTES = 2 * limits.BATCH_BYTES_MAX
 
 /** A corrupt or missing range of a segment. Both of its ends are batch boundaries. */
@@ -56,7 +56,8 @@ export class SegmentScan {
     const { index } = segment
     if (offset <= segment.base) return
     if (!(await index.load(segment.bytes))) await rebuildIndex(segment, this.endOffset, this.#codec)
-    // An index row may be stale or point into a corrupt range. The index may also be evicted during a read.
+    // An entry of the sparse index may be stale or point into a corrupt range, so try earlier entries too. The index
+    // may also be evicted from memory during a read.
     for (let back = 0; index.isComplete; back = 2 * back + 1) {
       const row = index.rowOfOffset(offset) - back
       if (row <= 0) return

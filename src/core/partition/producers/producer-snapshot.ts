@@ -39,7 +39,10 @@ const PRODUCER_BATCH_BYTES = 24
 const RANGE_BYTES = STORED_WORDS_PER_RANGE * 4
 const CRC_BYTES = 4
 const CHUNK_BYTES = 64 * 1024
-/** Ranges restored per step. A step takes tens of microseconds, or about a millisecond if a hash table grows. */
+/**
+ * Number of idempotency entries restored per step. A step takes tens of microseconds, or about a millisecond if a hash
+ * table grows.
+ */
 const RANGES_PER_STEP = 100
 
 export interface ProducerStateCapture {

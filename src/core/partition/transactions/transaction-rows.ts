@@ -13,7 +13,7 @@ import type { PartitionTransactions, TransactionsCapture } from './transactions.
 
 const HEAD_BYTES = 20
 const ROW_BYTES = 32
-/** Rows restored per step. A step takes tens of microseconds. */
+/** Number of transaction entries restored per step. A step takes tens of microseconds. */
 const ROWS_PER_STEP = 500
 
 const Kind = { open: 0, aborted: 1, committed: 2, inLog: 3 } as const

@@ -116,8 +116,9 @@ export class PartitionTransactions {
   }
 
   /**
-   * Validates a transaction marker. A transaction without batches here is still ended, because its batches may be in
-   * flight. A repeated marker is a duplicate, and a marker with the opposite outcome is refused.
+   * Validates a transaction marker. The marker is accepted even if the transaction has no batches in this partition,
+   * because they may still be in flight. A repeated marker is a duplicate, and a marker with the opposite outcome is
+   * rejected.
    */
   validateMarker(bytes: Uint8Array, at: number, appendedAt: number): AppendSuccess | AppendRefusal | null {
     const producerId = producerIdOf(bytes, at)
@@ -134,8 +135,8 @@ export class PartitionTransactions {
   }
 
   /**
-   * Whether one more transaction fits. The oldest ended one may be evicted, but only after the maximum transaction
-   * duration.
+   * Whether the partition can track one more transaction. At the limit, the oldest ended transaction may be evicted,
+   * but only if it ended longer ago than the maximum transaction duration.
    */
   #hasCapacity(appendedAt: number): boolean {
     if (this.#open.size + this.#ended.size < this.#max) return true

@@ -35,8 +35,8 @@ export interface LeaseRecordsCommand extends QueueName {
   /** Acknowledges the records immediately, for at-most-once delivery. */
   readonly isDone: boolean
   /**
-   * Maximum number of records to lease. Further records in `next`, which were read in case key order blocks some,
-   * become ready for other receivers.
+   * Maximum number of records to lease. `next` may contain more, because key order can block some of them. The surplus
+   * records become ready for other receivers.
    */
   readonly recordsMax: number
   /** Offsets of previously read records that are ready for redelivery. */
@@ -152,8 +152,8 @@ export type QueueRefusal =
   | { readonly kind: 'queue-differs'; readonly queue: string; readonly setting: 'order' | 'deleteDone' }
   | { readonly kind: 'too-many-queues'; readonly queuesMax: number }
   /**
-   * `uncopied` dead records must first be copied to the dead-letter topic. The operation succeeded for `count` other
-   * records.
+   * Some dead records were skipped because they are not yet copied to the dead-letter topic. `uncopied` is their
+   * number, and `count` is the number of records for which the operation succeeded.
    */
   | { readonly kind: 'uncopied'; readonly queue: string; readonly uncopied: number; readonly count: number }
 

@@ -41,11 +41,14 @@ class LeaseBuilder {
   readonly #queue: QueueState
   readonly #take: LeaseRecordsCommand
   /**
-   * Shared lease states by attempt number, so that adjacent records form one run. Records with an ordered key get a
-   * copy.
+   * The state objects for leased records, indexed by attempt number. Adjacent records share one object, so that they
+   * are stored as one offset range. In a key-ordered queue, a record with a key gets its own copy.
    */
   readonly #leased: UnacknowledgedRecord[] = []
-  /** Keys for which this decision leaves an unacknowledged record, which blocks the key's next record. */
+  /**
+   * The hashes of the keys that have an unacknowledged record after this decision. Later records with these keys must
+   * wait.
+   */
   readonly #keys = new Set<number>()
   readonly #expired: ReadonlySet<number> | null
   /** How many more expired records may be retained as dead. Limited only if the queue has no dead-letter topic. */

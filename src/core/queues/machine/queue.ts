@@ -163,7 +163,7 @@ export class QueueState {
   }
 }
 
-/** One dead record, or several that died together. `name` is never reused for a later group. */
+/** A group of records that one decision marked as dead. `name` identifies the group and is never reused. */
 export interface DeadRecordGroup {
   readonly partition: number
   readonly lease: string
@@ -173,8 +173,8 @@ export interface DeadRecordGroup {
 }
 
 /**
- * Lease suffix of records that died together. The value is part of the stored format and was originally used only for
- * expired records.
+ * Suffix of the lease name of records that were marked as dead together. It applies to all such records, not only to
+ * expired ones. The value is part of the stored format and must not change.
  */
 const SHARED_LEASE_SUFFIX = '.expired'
 

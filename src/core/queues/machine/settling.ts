@@ -114,7 +114,8 @@ export function decideQueueTimerExpiry(queue: QueueState, timer: string): QueueD
   const reply = { kind: 'time-taken' } as const
   for (const { partition, block, runs } of queue.timers.get(timer) ?? []) {
     if (draft.isFull) return { records: draft.records(), reply, timers: [queue.refireTimer(timer)] }
-    // Include the block in the name, because other blocks of this timer may be left to the next decision.
+    // Include the block number in the name of the group of dead records. This keeps the name unique if a later decision
+    // handles the remaining blocks of this timer.
     const failure = { delayMs: null, reason: LEASE_EXPIRED, timer, death: `${timer}.${block}` }
     for (const run of runs) {
       if (run.timer !== timer) continue

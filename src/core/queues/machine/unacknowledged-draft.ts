@@ -15,7 +15,7 @@ import {
  * exceed it.
  */
 const DRAFT_BYTES_MAX = 512 * 1024
-/** Estimated JSON size of a run, excluding its failure reason. */
+/** Estimated JSON size of one range of offsets with the same state, excluding its failure reason. */
 const RUN_BYTES = 220
 /** Maximum JSON size of one character of a failure reason. */
 const CHAR_BYTES = 6
@@ -33,7 +33,7 @@ export class UnacknowledgedDraft {
   #bytes = 0
   /** The most recently accessed block, cached because the next offset is probably adjacent. */
   #latest: DraftBlock | null = null
-  /** The most recently set state. Adjacent offsets that share it form one run. */
+  /** The record state that was set most recently. Adjacent offsets that share a state are stored as one range. */
   #last: UnacknowledgedRecord | null = null
 
   constructor(queue: QueueState) {

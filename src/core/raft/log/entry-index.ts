@@ -1,5 +1,5 @@
 // An in-memory index of the first index and term of each log entry, so that Raft can look them up without disk I/O. It
-// takes 16 bytes per entry and covers the entries after the older snapshot.
+// takes 16 bytes per entry. Two snapshots are kept on disk, and the index covers all entries after the older of them.
 
 import { assert } from '../../base/index.ts'
 

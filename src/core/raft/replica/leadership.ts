@@ -212,7 +212,8 @@ export class Leadership {
     progress.round = Math.max(progress.round, message.round)
     progress.abstaining = message.abstaining
     if (!message.abstaining) progress.supportedAt = this.#now
-    // A rolled-back follower abstains until it sees the other voters commit a new entry.
+    // A follower whose data folder was rolled back does not vote until it sees the other voters commit a new entry. If
+    // the log is idle, append a no-op so that it can vote again.
     else if (progress.match === this.#log.lastIndex && progress.match === this.#log.commit && this.#transfer === null)
       this.#append({ kind: 'noop' }, 1)
     progress.unpause()

@@ -46,9 +46,9 @@ export interface RaftDependencies {
   readonly options: RaftOptions
   readonly random: Random
   /**
-   * Set if this replica lost acknowledged entries, through corruption below the durable end. It is the former log end
-   * or any later position. The replica neither votes nor campaigns until it has all committed entries up to that
-   * position.
+   * Set if this replica lost acknowledged entries because synced data was corrupt. The value is the log end from before
+   * the loss, or any later position. The replica neither votes nor campaigns until it has all committed entries up to
+   * that position.
    */
   readonly abstainUntil?: RaftLogPosition | null
 }
@@ -94,7 +94,10 @@ export class Raft {
   /** The tick of the last leader message, granted vote or campaign start. */
   #electionTimerStart = 0
   #randomizedElectionTimeout = 0
-  /** The last index known to match the current leader's log. `#ackDue` is set until all of it has been acknowledged. */
+  /**
+   * The last index known to match the current leader's log. `#ackDue` is true until this replica has sent the leader an
+   * acknowledgement up to that index.
+   */
   #matchedIndex = 0
   #ackDue = false
   /** Replicas other than the voters from which this replica can request the log. */
@@ -391,7 +394,8 @@ export class Raft {
     if (this.#mayCampaign()) this.#becomePreCandidate()
     else {
       this.#resetElectionTimeout()
-      // Other rolled-back voters wait for the end of this log. The replies are not counted.
+      // Send pre-votes only to report this replica's log end, which other rolled-back voters need before they can vote.
+      // The replies are not counted.
       if (this.#rollback !== null && this.voters.includes(this.id)) this.#sendPreVotes()
     }
     // A voter whose campaigns keep failing may have been removed without learning of it.
@@ -481,7 +485,8 @@ export class Raft {
       this.#maySupport(message) &&
       this.#log.isUpToDate(message.lastIndex, message.lastTerm)
     this.#send(message.from, { kind: 'pre-vote-reply', granted }, granted ? message.term : this.term)
-    // The sender has missed its removal or is lagging after being added. The log will update it.
+    // The sender is not a voter: it has missed its removal, or it is lagging after being added. Send it the log, from
+    // which it learns the current voter set.
     if (this.#state.role === 'leader' && !this.voters.includes(message.from))
       this.#state.leadership.observe(message.from, message.lastIndex, false)
   }
@@ -621,8 +626,9 @@ export class Raft {
     if (message.commit > lastIndex && !this.abstaining) this.suspectRollback('leader')
     this.#log.commitTo(Math.min(message.commit, this.#matchedIndex))
     const { abstaining } = this
-    // Make the leader discard the earlier acknowledgement and compare the logs again. The leader treats the sender as
-    // abstaining until the next heartbeat reply, so that reply is sent second.
+    // The leader assumes that this replica has entries that it has not verified. Send `follow`, so that the leader
+    // discards the earlier acknowledgement and compares the logs again. After `follow`, the leader treats this replica
+    // as abstaining until its next heartbeat reply, so send that reply second.
     if (message.commit > this.#log.commit) this.#send(message.from, { kind: 'follow', lastIndex, mending: true })
     this.#send(message.from, { kind: 'heartbeat-reply', round: abstaining ? 0 : message.round, abstaining })
   }
@@ -699,7 +705,7 @@ export class Raft {
     if (this.votedFor === null) this.#vote = { term: this.term, votedFor: this.id }
   }
 
-  // Replicas that have lost contact with the leader or may not campaign
+  // --- Requesting the log, for a replica that has lost contact with the leader or may not campaign ---
 
   #requestLog(): void {
     const known = this.#leader === null ? [...new Set([...this.voters, ...this.#contacts])] : [this.#leader]

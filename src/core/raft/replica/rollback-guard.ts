@@ -35,7 +35,7 @@ export class RollbackGuard {
   /** A sole voter waits until this tick for voters that were added after its folder was copied. */
   readonly #soleVoterWaitsUntil: number
   #hasUnknownVoters: boolean
-  /** The commit index in the first append of the newest leader. */
+  /** The term and commit index in the first append message that this replica received from the newest leader. */
   #firstCommit: RaftLogPosition | null = null
 
   constructor(id: ReplicaId, evidence: RollbackEvidence, soleVoterWaitsUntil: number) {
@@ -62,14 +62,17 @@ export class RollbackGuard {
     if (this.#firstCommit?.term !== term) this.#firstCommit = { term, index: commit }
   }
 
-  /** Whether `committed`, the last committed and durable local entry, was committed after the leader's first append. */
+  /**
+   * Whether this replica stores an entry that the leader committed after it first sent an append message to this
+   * replica. `committed` is the last local entry that is both committed and durable.
+   */
   isCaughtUp(committed: RaftLogPosition): boolean {
     return committed.term === this.#firstCommit?.term && committed.index > this.#firstCommit.index
   }
 
   /**
-   * Whether all other voters have reported. A non-voter cannot know which voters were added with it, so it waits for a
-   * leader.
+   * Whether all other voters have reported their log ends. Always false if this replica is not a voter in its own log,
+   * because it then cannot know the current voter set and must wait for a leader.
    */
   hasPolled(voters: readonly ReplicaId[], now: number): boolean {
     if (!voters.includes(this.#id)) return false

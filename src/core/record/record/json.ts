@@ -219,7 +219,8 @@ export function skipUnescapedJsonText(
     // Mask the bytes of the first word that precede `at`, so that they count as plain text.
     let stops = stopBits(words[i] | ((1 << ((at & 3) << 3)) - 1))
     while (stops === 0 && ++i < wordsEnd) stops = stopBits(words[i])
-    // A borrow can cause false matches after the first real match, but never before it.
+    // Use the lowest set bit. The subtraction in `stopBits` can falsely flag bytes after the first real match, but
+    // never bytes before it.
     if (stops !== 0) return (i << 2) + ((31 - Math.clz32(stops & -stops)) >> 3)
     at = i << 2
   }

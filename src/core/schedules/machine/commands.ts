@@ -68,8 +68,8 @@ export type CronCommand =
       readonly name: string
       readonly cron: CronScheduleRecord
       /**
-       * The schedule that `cron` was derived from. If it has changed since, `nextAt` may be an occurrence that has
-       * already fired.
+       * The stored schedule as the caller read it before building `cron`. It is used to detect a concurrent change,
+       * after which `nextAt` could be an occurrence that has already fired.
        */
       readonly before: CronScheduleRecord | null
     }

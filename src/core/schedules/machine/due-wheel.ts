@@ -87,9 +87,11 @@ export class DueWheel {
   }
 
   /**
-   * Visits entries due from `fromMs` up to but excluding `untilMs`, in no particular order. The visited entries include
-   * the earliest `countMin` for which `visit` returns true. The first step takes a snapshot, and each step takes about
-   * a millisecond.
+   * Visits entries that are due from `fromMs` up to but excluding `untilMs`, in no particular order. `visit` returns
+   * true to accept an entry. The scan may skip late entries, but it always visits the earliest `countMin` accepted
+   * ones.
+   *
+   * The first step takes a snapshot of the wheel. Each step takes about a millisecond.
    */
   *scanRange(
     fromMs: number,
@@ -159,8 +161,8 @@ export class DueWheel {
   }
 
   /**
-   * Remembers a taken entry and rechecks two older ones, so that at most twice the number of pending entries are
-   * retained.
+   * Remembers an entry that `take` returned. Each call also rechecks two older entries and drops those that are no
+   * longer pending, so the list stays within twice the number of pending entries.
    */
   #remember(dueMs: number, place: number): void {
     const taken = this.#taken

@@ -6,7 +6,7 @@ export const NO_DELAY = -1
 
 const PART_BYTES_MIN = 256
 const PART_BYTES_MAX = 32 * 1024
-/** The first part grows in its own allocation up to this size, so that small requests use little memory. */
+/** The first chunk of a request starts small and grows up to this size, so that small requests use little memory. */
 const GROWN_BYTES_MAX = 4 * 1024
 /** Maximum number of pooled buffers, 4 MiB in total. */
 const SPARE_PARTS_MAX = 128
@@ -53,7 +53,8 @@ export class ScheduledRecordBuffer {
   }
 
   /**
-   * Registers the record that was just written at the end of the last part. For `delayMs`, see `delays` of the part.
+   * Registers the record that was just written at the end of the last chunk. `delayMs` is the delay from the record's
+   * arrival at the coordinator, or `NO_DELAY` if the absolute time `dueMs` applies.
    */
   add(bytes: number, id: string | null, dueMs: number, delayMs: number): void {
     this.parts.at(-1)!.add(bytes, id, dueMs, delayMs)

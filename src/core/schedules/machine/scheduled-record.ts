@@ -86,8 +86,8 @@ export class ScheduledRecordWriter {
   }
 
   /**
-   * Appends a record to `written`. Leaves `record` unchanged, because the caller may reuse it with another value. For
-   * `delayMs`, see `delays` of the part.
+   * Appends a record to `written`. Leaves `record` unchanged, because the caller may reuse it with another value.
+   * `delayMs` is the delay from the record's arrival at the coordinator, or `NO_DELAY` if `deliverAt` applies.
    */
   add(record: RecordSpans, id: string | null, deliverAt: number, delayMs = NO_DELAY): void {
     const { headers, headersStart, headersEnd, headerCount } = record

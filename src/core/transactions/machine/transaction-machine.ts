@@ -44,8 +44,9 @@ export interface TransactionMachineOptions {
 }
 
 /**
- * Maximum number of transactions that an unnamed producer id begins per `OUTCOME_RETENTION_MS`. At least twice as many
- * outcomes are stored, so each is retained for at least that long.
+ * Maximum number of transactions that the producer id of unnamed transactions may begin per `OUTCOME_RETENTION_MS`. The
+ * history stores at least twice this many outcomes, so every outcome stays available for at least
+ * `OUTCOME_RETENTION_MS`.
  */
 const EPOCHS_PER_STRETCH = 32
 const OUTCOME_RETENTION_MS = 120_000

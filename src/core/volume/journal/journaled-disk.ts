@@ -50,8 +50,8 @@ export class JournaledDisk implements Disk {
   readonly #journaledRanges = new JournaledRanges()
   readonly #removed = new RemovedPaths()
   /**
-   * Folders that were synced after the last deletion or rename of a journaled file in them. After a crash, their paths
-   * cannot refer to older files.
+   * The settled folders: those that were synced after the last deletion or rename of a journaled file in them. A crash
+   * cannot bring back a deleted or renamed file in such a folder.
    */
   readonly #settled = new PathMap<true>()
   #unlinkCount = 0
@@ -372,8 +372,8 @@ export class JournaledDisk implements Disk {
   }
 
   /**
-   * Syncs the folder. Returns a function that marks it as settled, unless a file was deleted or renamed during the
-   * sync.
+   * Syncs a folder. Returns a function that adds the folder to `#settled`. That function does nothing if any file was
+   * deleted or renamed since the sync began.
    */
   async #syncFolder(folder: string): Promise<() => void> {
     const namesGone = this.#unlinkCount
