@@ -169,7 +169,7 @@ export const leaveGroup = <ThrowOnError extends boolean = false>(options: Option
 /**
  * Join a consumer group
  *
- * Adds a member under a name that the client chooses, and creates the group if necessary. The response has the current assignment of the member, which can be empty until other members release partitions. Repeating the request is safe, and a changed request replaces the subscription.
+ * Adds a member under a name that the client chooses, and creates the group if necessary. The response has the current assignment of the member, which can be empty until other members release partitions. Repeating the request is safe. Joining again with different topics replaces the subscription of the member.
  */
 export const joinGroup = <ThrowOnError extends boolean = false>(options: Options<JoinGroupData, ThrowOnError>): RequestResult<JoinGroupResponses, JoinGroupErrors, ThrowOnError> => (options.client ?? client).put<JoinGroupResponses, JoinGroupErrors, ThrowOnError>({
     url: '/v1/groups/{group}/members/{member}',
@@ -211,7 +211,7 @@ export const retryRecords = <ThrowOnError extends boolean = false>(options: Opti
 /**
  * Submit a partition assignment as the group leader
  *
- * Submits the partition assignment of a group that uses `assignor: leader`. The leader member receives the members, partitions and epoch in the `plan` field of a join, heartbeat or poll response. If the plan is invalid, the broker uses the sticky strategy.
+ * Submits the partition assignment of a group that uses `assignor: leader`. The group leader computes the assignment from the members, partitions and epoch that it receives in the `plan` field of a join, heartbeat or poll response. If the submitted assignment is invalid, the broker assigns the partitions itself with the sticky strategy.
  */
 export const putPlan = <ThrowOnError extends boolean = false>(options: Options<PutPlanData, ThrowOnError>): RequestResult<PutPlanResponses, PutPlanErrors, ThrowOnError> => (options.client ?? client).put<PutPlanResponses, PutPlanErrors, ThrowOnError>({
     url: '/v1/groups/{group}/plan',
@@ -232,7 +232,7 @@ export const deleteGroupOffsets = <ThrowOnError extends boolean = false>(options
 /**
  * Get the committed offsets of a group
  *
- * Returns the committed offset and lag of each partition, including offsets that are pending in a transaction, and the committed offsets as one cursor.
+ * Returns the committed offset and lag of the group for each partition, and any offsets that are pending in a transaction. The response also has a cursor that encodes all the committed offsets.
  */
 export const getGroupOffsets = <ThrowOnError extends boolean = false>(options: Options<GetGroupOffsetsData, ThrowOnError>): RequestResult<GetGroupOffsetsResponses, GetGroupOffsetsErrors, ThrowOnError> => (options.client ?? client).get<GetGroupOffsetsResponses, GetGroupOffsetsErrors, ThrowOnError>({ url: '/v1/groups/{group}/offsets', ...options });
 
@@ -484,7 +484,7 @@ export const beginTransaction = <ThrowOnError extends boolean = false>(options?:
 /**
  * Get a transaction
  *
- * Returns the state of a transaction and the partitions and groups that it includes. The owner uses the full id. The short id from the transaction list requires the `monitor` permission.
+ * Returns the state of a transaction and the partitions and groups that it includes. The client that opened the transaction passes the full id that it received. A caller with the `monitor` permission can instead pass the short id shown by `GET /v1/transactions`.
  */
 export const getTransaction = <ThrowOnError extends boolean = false>(options: Options<GetTransactionData, ThrowOnError>): RequestResult<GetTransactionResponses, GetTransactionErrors, ThrowOnError> => (options.client ?? client).get<GetTransactionResponses, GetTransactionErrors, ThrowOnError>({ url: '/v1/transactions/{transaction}', ...options });
 
@@ -512,7 +512,7 @@ export const commitTransaction = <ThrowOnError extends boolean = false>(options:
 /**
  * Abort a transaction
  *
- * Aborts a transaction. Consumers with committed isolation never see its records, and its offsets are discarded. The request is idempotent. A caller with the `operate` permission can use the short id from the transaction list.
+ * Aborts a transaction. Consumers with committed isolation never see its records, and its offsets are discarded. The request is idempotent. A caller with the `operate` permission can abort another client's transaction by passing the short id shown by `GET /v1/transactions`.
  */
 export const abortTransaction = <ThrowOnError extends boolean = false>(options: Options<AbortTransactionData, ThrowOnError>): RequestResult<AbortTransactionResponses, AbortTransactionErrors, ThrowOnError> => (options.client ?? client).post<AbortTransactionResponses, AbortTransactionErrors, ThrowOnError>({ url: '/v1/transactions/{transaction}/abort', ...options });
 
@@ -575,7 +575,7 @@ export const getStats = <ThrowOnError extends boolean = false>(options?: Options
 /**
  * List recent log events of a broker
  *
- * Returns structured log events from the last 1,000 that a broker keeps in memory. Poll with `after` to follow the log.
+ * Returns recent structured log events. Each broker keeps its last 1,000 events in memory. To follow the log, repeat the request with `after` set to the id of the last event.
  */
 export const listEvents = <ThrowOnError extends boolean = false>(options?: Options<ListEventsData, ThrowOnError>): RequestResult<ListEventsResponses, ListEventsErrors, ThrowOnError> => (options?.client ?? client).get<ListEventsResponses, ListEventsErrors, ThrowOnError>({ url: '/v1/events', ...options });
 
@@ -603,7 +603,7 @@ export const listBrokers = <ThrowOnError extends boolean = false>(options?: Opti
 /**
  * Remove a broker from the controller quorum
  *
- * Removes a broker from the Raft quorum that stores the cluster metadata. If a live broker is not a voter, it can be promoted in its place. The request is idempotent.
+ * Removes a broker from the Raft quorum that stores the cluster metadata. Another live broker that is not yet a voter can be promoted to replace it. The request is idempotent.
  */
 export const removeVoter = <ThrowOnError extends boolean = false>(options: Options<RemoveVoterData, ThrowOnError>): RequestResult<RemoveVoterResponses, RemoveVoterErrors, ThrowOnError> => (options.client ?? client).delete<RemoveVoterResponses, RemoveVoterErrors, ThrowOnError>({ url: '/v1/cluster/voters/{broker}', ...options });
 
@@ -666,7 +666,7 @@ export const movePartitionLeader = <ThrowOnError extends boolean = false>(option
 /**
  * Force an out-of-sync replica to lead an offline partition
  *
- * Performs an unclean leader election for a partition that has no leader. Acknowledged records that the chosen replica does not have are lost. Use it only if no in-sync replica can be restarted. From feature level 6 on, you can also name the current leader of an under-replicated partition, if it waits for a replica that is lost or if a replica refuses to follow it. Replicas copy the committed records that they discard to their `set-aside` folder.
+ * Performs an unclean leader election for a partition that has no leader. Acknowledged records that the chosen replica does not have are lost. Use it only if no in-sync replica can be restarted. At feature level 6 or higher, you can also choose the current leader of an under-replicated partition, which makes its log authoritative. Do this if the leader is waiting for a lost replica, or if a follower refuses to replicate from it. A replica that must truncate committed records first saves a copy of them in its `set-aside` directory.
  */
 export const recoverPartition = <ThrowOnError extends boolean = false>(options: Options<RecoverPartitionData, ThrowOnError>): RequestResult<RecoverPartitionResponses, RecoverPartitionErrors, ThrowOnError> => (options.client ?? client).post<RecoverPartitionResponses, RecoverPartitionErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/recover',
@@ -701,7 +701,7 @@ export const balanceCluster = <ThrowOnError extends boolean = false>(options?: O
 /**
  * Stop draining a broker
  *
- * Allows a drained broker to lead partitions and receive replicas again, and stops the moves that the drain has in progress.
+ * Allows a drained broker to lead partitions and receive replicas again. Moves that the drain started and that are still in progress are stopped.
  */
 export const undrainBroker = <ThrowOnError extends boolean = false>(options: Options<UndrainBrokerData, ThrowOnError>): RequestResult<UndrainBrokerResponses, UndrainBrokerErrors, ThrowOnError> => (options.client ?? client).delete<UndrainBrokerResponses, UndrainBrokerErrors, ThrowOnError>({ url: '/v1/brokers/{broker}/drain', ...options });
 
@@ -743,7 +743,7 @@ export const getArchive = <ThrowOnError extends boolean = false>(options?: Optio
 /**
  * Verify the checksums of a partition's archived objects, one page per request
  *
- * Downloads archived objects of a partition and verifies their checksums. One request checks a limited number of objects. Repeat it with `from` set to `nextOffset` until that is null.
+ * Downloads archived objects of a partition and verifies their checksums. One request checks a limited number of objects. To continue, repeat the request with `from` set to the returned `nextOffset`, until `nextOffset` is null.
  */
 export const verifyArchive = <ThrowOnError extends boolean = false>(options: Options<VerifyArchiveData, ThrowOnError>): RequestResult<VerifyArchiveResponses, VerifyArchiveErrors, ThrowOnError> => (options.client ?? client).post<VerifyArchiveResponses, VerifyArchiveErrors, ThrowOnError>({
     url: '/v1/archive/verify',
@@ -771,7 +771,7 @@ export const restoreArchive = <ThrowOnError extends boolean = false>(options?: O
 /**
  * Verify and repair every replica of a partition
  *
- * Each replica of the partition reads its log from disk, verifies the checksums and repairs corrupt batches using other replicas. The reads are not throttled. One request verifies up to 256 MiB per replica. Repeat it with `from` set to `nextOffset` until that is null. Archived segments are not included.
+ * Each replica of the partition reads its log from disk, verifies the checksums and repairs corrupt batches using other replicas. The reads are not throttled. One request verifies up to 256 MiB per replica. To continue, repeat the request with `from` set to the returned `nextOffset`, until `nextOffset` is null. Archived segments are not included.
  */
 export const verifyTopic = <ThrowOnError extends boolean = false>(options: Options<VerifyTopicData, ThrowOnError>): RequestResult<VerifyTopicResponses, VerifyTopicErrors, ThrowOnError> => (options.client ?? client).post<VerifyTopicResponses, VerifyTopicErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/verify',
@@ -904,7 +904,7 @@ export const rotateKey = <ThrowOnError extends boolean = false>(options: Options
 /**
  * Fetch records from a topic
  *
- * Returns records from all partitions of a topic, with a cursor that marks the position after them. Pass the cursor in the next request to continue. The broker does not store this position; use a consumer group if it should.
+ * Returns records from all partitions of a topic, with a cursor that marks the position after them. Pass the cursor in the next request to continue. The broker does not store this position. To have the broker store it, use a consumer group.
  *
  * Set `wait` for long polling. With `Accept: application/x-ndjson`, the response has one line per record and the cursor is in the `Naru-Cursor` header.
  */
@@ -957,7 +957,7 @@ export const fetchBatches = <ThrowOnError extends boolean = false>(options: Opti
 /**
  * Produce binary record batches to a partition
  *
- * Appends record batches that the client has encoded in the binary storage format. The broker validates them and stores them as sent. Batches fetched from a topic can contain broker-only metadata, so copy topics with the JSON operations instead.
+ * Appends record batches that the client has encoded in the binary storage format. The broker validates them and stores them as sent. Do not use this operation to copy a topic, because fetched batches can contain metadata that only a broker may write. Fetch and produce JSON records instead.
  */
 export const produceBatches = <ThrowOnError extends boolean = false>(options: Options<ProduceBatchesData, ThrowOnError>): RequestResult<ProduceBatchesResponses, ProduceBatchesErrors, ThrowOnError> => (options.client ?? client).post<ProduceBatchesResponses, ProduceBatchesErrors, ThrowOnError>({
     bodySerializer: null,

@@ -2117,7 +2117,7 @@ export type Finding = {
          */
         partitions?: Array<number>;
         /**
-         * For corrupt records: the next readable offset in the first listed partition.
+         * If the finding reports corrupt records, the first readable offset after them. It refers to the first partition listed in `partitions`.
          */
         offset?: number;
         /**
@@ -2150,7 +2150,7 @@ export type Finding = {
      */
     runbook: string;
     /**
-     * For findings about partition replication: IDs of the brokers whose replicas are out of sync, or that can lead an offline partition once they are running.
+     * For an under-replicated partition, the IDs of the brokers whose replicas are out of sync. For an offline partition, the IDs of the brokers that can become its leader once they are running.
      */
     waitingForBrokers?: Array<number>;
 };
@@ -2181,7 +2181,7 @@ export type HealthCause = {
          */
         partitions?: Array<number>;
         /**
-         * For corrupt records: the next readable offset in the first listed partition.
+         * If the finding reports corrupt records, the first readable offset after them. It refers to the first partition listed in `partitions`.
          */
         offset?: number;
         /**
@@ -2214,7 +2214,7 @@ export type HealthCause = {
      */
     runbook: string;
     /**
-     * `cluster` for problems with brokers or replication. The other values mark application problems, such as dead records in a queue.
+     * Scope of the problem. `cluster` indicates a problem with brokers or replication. The other values indicate application problems, such as dead records in a queue.
      */
     scope: 'cluster' | 'topic' | 'group' | 'queue' | 'transaction';
     /**
@@ -2958,7 +2958,7 @@ export type WhoAmI = {
 };
 
 /**
- * A set of actions and the resources they are allowed on. Any action on a topic or group implies `describe` on it.
+ * A set of actions and the resources they are allowed on. Granting any action on a topic or group also grants the `describe` action on it.
  */
 export type Grant = {
     /**
@@ -3253,7 +3253,7 @@ export type PartitionResult = {
  */
 export type ProducedLine = (PartitionResult & {
     /**
-     * Zero-based index in the upload of the first record of this result.
+     * Position of the first record that this result covers, counted from 0 at the start of the upload.
      */
     firstRecord: number;
 }) | {
@@ -3765,7 +3765,7 @@ export type Fetched = {
      */
     cursor: string;
     /**
-     * True if the response reaches the end of the readable records, or the position in `until`. If a partition has `heldBy`, more records exist but are not readable yet.
+     * True if the response reaches the end of the readable records, or the end position given in the `until` parameter. It can be true while an open transaction blocks later records; the `heldBy` field of the partition is then set.
      */
     caughtUp: boolean;
     /**
@@ -3797,7 +3797,7 @@ export type Fetched = {
          */
         servedBy?: number;
         /**
-         * Present if an open transaction blocks the partition. Records from its first offset onward become readable when it ends.
+         * Present if an open transaction blocks the partition. Consumers cannot read past the first record of that transaction until it commits or aborts.
          */
         heldBy?: 'transaction';
         problem?: Problem;
@@ -3903,7 +3903,7 @@ export type Record = {
  */
 export type Event = {
     /**
-     * Type of the event, which is also its name.
+     * Type of the event. It equals the name in the `event:` line of the server-sent event.
      */
     type: 'position';
     /**
@@ -3912,7 +3912,7 @@ export type Event = {
     cursor: string;
 } | {
     /**
-     * Type of the event, which is also its name.
+     * Type of the event. It equals the name in the `event:` line of the server-sent event.
      */
     type: 'records';
     /**
@@ -3933,7 +3933,7 @@ export type Event = {
     caughtUp: boolean;
 } | {
     /**
-     * Type of the event, which is also its name.
+     * Type of the event. It equals the name in the `event:` line of the server-sent event.
      */
     type: 'reset';
     /**
@@ -3962,13 +3962,13 @@ export type Event = {
     cursor: string;
 } | {
     /**
-     * Type of the event, which is also its name.
+     * Type of the event. It equals the name in the `event:` line of the server-sent event.
      */
     type: 'problem';
     problem: Problem;
 } | {
     /**
-     * Type of the event, which is also its name.
+     * Type of the event. It equals the name in the `event:` line of the server-sent event.
      */
     type: 'drain';
     /**
@@ -10298,7 +10298,7 @@ export type FetchData = {
          */
         until?: string;
         /**
-         * If the start position is out of range, continue at the nearest record instead of failing. `resets` or the `Naru-Resets` header reports the new position.
+         * If the start position is out of range, continue at the nearest record instead of failing. The response reports the new position in its `resets` field or `Naru-Resets` header.
          */
         clamp?: boolean;
         /**
@@ -10314,11 +10314,11 @@ export type FetchData = {
          */
         wait?: string;
         /**
-         * Replica to read from. `nearest` prefers a replica on the receiving broker or in its rack, which may lag behind the leader; `caughtUp` then refers to that replica. `servedBy` or the `Naru-Served-By` header identifies its broker.
+         * Replica to read from. `nearest` prefers a replica on the broker that receives the request, or in the same rack. That replica may lag behind the leader, so `caughtUp` in the response means only that the end of that replica was reached. The `servedBy` field or the `Naru-Served-By` header identifies the broker that was read.
          */
         replica?: 'leader' | 'nearest';
         /**
-         * Isolation level. `committed` stops at the first record of an open transaction and reports this in `heldBy` or the `Naru-Held-By` header. A transaction that has just committed can become visible in its partitions at slightly different times. `uncommitted` also returns records of open and aborted transactions; aborted records are not retained by compaction or the archive.
+         * Isolation level. With `committed`, reading stops before the first record of an open transaction, and the response then has a `heldBy` field or a `Naru-Held-By` header. A commit can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open and aborted transactions. Compaction and archiving remove aborted records.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
@@ -10404,7 +10404,7 @@ export type FetchError = FetchErrors[keyof FetchErrors];
 
 export type FetchResponses = {
     /**
-     * The records, which may be none, and the cursor for the next fetch.
+     * The fetched records (possibly an empty list) and the cursor for the next fetch.
      */
     200: Fetched;
 };
@@ -10447,7 +10447,7 @@ export type ProduceData = {
          */
         at?: string;
         /**
-         * Id for a single delayed record. Sending the same id again replaces the record if it is still waiting. After delivery the id is rejected for one day, or until 50000 more named records have been delivered.
+         * Id for a single delayed record. Sending the same id again replaces the record if it is still waiting. After delivery, the id cannot be reused for one day. It becomes reusable sooner if 50000 more records with a `scheduleId` are delivered.
          */
         scheduleId?: string;
         /**
@@ -10479,7 +10479,7 @@ export type ProduceData = {
          */
         split?: 'lines';
         /**
-         * Meaning of each line in an `application/x-ndjson` body: a record value, or a complete record with key and headers.
+         * Selects how each line of an `application/x-ndjson` body is interpreted: as a record value, or as a complete record with key and headers.
          */
         format?: 'value' | 'record';
         /**
@@ -10594,7 +10594,7 @@ export type FetchPartitionData = {
          */
         until?: string;
         /**
-         * If the start position is out of range, continue at the nearest record instead of failing. `resets` or the `Naru-Resets` header reports the new position.
+         * If the start position is out of range, continue at the nearest record instead of failing. The response reports the new position in its `resets` field or `Naru-Resets` header.
          */
         clamp?: boolean;
         /**
@@ -10610,11 +10610,11 @@ export type FetchPartitionData = {
          */
         wait?: string;
         /**
-         * Replica to read from. `nearest` prefers a replica on the receiving broker or in its rack, which may lag behind the leader; `caughtUp` then refers to that replica. `servedBy` or the `Naru-Served-By` header identifies its broker.
+         * Replica to read from. `nearest` prefers a replica on the broker that receives the request, or in the same rack. That replica may lag behind the leader, so `caughtUp` in the response means only that the end of that replica was reached. The `servedBy` field or the `Naru-Served-By` header identifies the broker that was read.
          */
         replica?: 'leader' | 'nearest';
         /**
-         * Isolation level. `committed` stops at the first record of an open transaction and reports this in `heldBy` or the `Naru-Held-By` header. A transaction that has just committed can become visible in its partitions at slightly different times. `uncommitted` also returns records of open and aborted transactions; aborted records are not retained by compaction or the archive.
+         * Isolation level. With `committed`, reading stops before the first record of an open transaction, and the response then has a `heldBy` field or a `Naru-Held-By` header. A commit can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open and aborted transactions. Compaction and archiving remove aborted records.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
@@ -10700,7 +10700,7 @@ export type FetchPartitionError = FetchPartitionErrors[keyof FetchPartitionError
 
 export type FetchPartitionResponses = {
     /**
-     * The records, which may be none, and the cursor for the next fetch.
+     * The fetched records (possibly an empty list) and the cursor for the next fetch.
      */
     200: Fetched;
 };
@@ -10763,7 +10763,7 @@ export type ProduceToPartitionData = {
          */
         at?: string;
         /**
-         * Id for a single delayed record. Sending the same id again replaces the record if it is still waiting. After delivery the id is rejected for one day, or until 50000 more named records have been delivered.
+         * Id for a single delayed record. Sending the same id again replaces the record if it is still waiting. After delivery, the id cannot be reused for one day. It becomes reusable sooner if 50000 more records with a `scheduleId` are delivered.
          */
         scheduleId?: string;
         /**
@@ -10795,7 +10795,7 @@ export type ProduceToPartitionData = {
          */
         split?: 'lines';
         /**
-         * Meaning of each line in an `application/x-ndjson` body: a record value, or a complete record with key and headers.
+         * Selects how each line of an `application/x-ndjson` body is interpreted: as a record value, or as a complete record with key and headers.
          */
         format?: 'value' | 'record';
         /**
@@ -10910,7 +10910,7 @@ export type FetchBatchesData = {
          */
         until?: string;
         /**
-         * If the start position is out of range, continue at the nearest record instead of failing. `resets` or the `Naru-Resets` header reports the new position.
+         * If the start position is out of range, continue at the nearest record instead of failing. The response reports the new position in its `resets` field or `Naru-Resets` header.
          */
         clamp?: boolean;
         /**
@@ -10926,11 +10926,11 @@ export type FetchBatchesData = {
          */
         wait?: string;
         /**
-         * Replica to read from. `nearest` prefers a replica on the receiving broker or in its rack, which may lag behind the leader; `caughtUp` then refers to that replica. `servedBy` or the `Naru-Served-By` header identifies its broker.
+         * Replica to read from. `nearest` prefers a replica on the broker that receives the request, or in the same rack. That replica may lag behind the leader, so `caughtUp` in the response means only that the end of that replica was reached. The `servedBy` field or the `Naru-Served-By` header identifies the broker that was read.
          */
         replica?: 'leader' | 'nearest';
         /**
-         * Isolation level. `committed` stops at the first record of an open transaction and reports this in `heldBy` or the `Naru-Held-By` header. A transaction that has just committed can become visible in its partitions at slightly different times. `uncommitted` also returns records of open and aborted transactions; aborted records are not retained by compaction or the archive.
+         * Isolation level. With `committed`, reading stops before the first record of an open transaction, and the response then has a `heldBy` field or a `Naru-Held-By` header. A commit can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open and aborted transactions. Compaction and archiving remove aborted records.
          */
         isolation?: 'committed' | 'uncommitted';
     };
@@ -11141,7 +11141,7 @@ export type FetchTopicsData = {
          */
         until?: string;
         /**
-         * If the start position is out of range, continue at the nearest record instead of failing. `resets` or the `Naru-Resets` header reports the new position.
+         * If the start position is out of range, continue at the nearest record instead of failing. The response reports the new position in its `resets` field or `Naru-Resets` header.
          */
         clamp?: boolean;
         /**
@@ -11157,11 +11157,11 @@ export type FetchTopicsData = {
          */
         wait?: string;
         /**
-         * Replica to read from. `nearest` prefers a replica on the receiving broker or in its rack, which may lag behind the leader; `caughtUp` then refers to that replica. `servedBy` or the `Naru-Served-By` header identifies its broker.
+         * Replica to read from. `nearest` prefers a replica on the broker that receives the request, or in the same rack. That replica may lag behind the leader, so `caughtUp` in the response means only that the end of that replica was reached. The `servedBy` field or the `Naru-Served-By` header identifies the broker that was read.
          */
         replica?: 'leader' | 'nearest';
         /**
-         * Isolation level. `committed` stops at the first record of an open transaction and reports this in `heldBy` or the `Naru-Held-By` header. A transaction that has just committed can become visible in its partitions at slightly different times. `uncommitted` also returns records of open and aborted transactions; aborted records are not retained by compaction or the archive.
+         * Isolation level. With `committed`, reading stops before the first record of an open transaction, and the response then has a `heldBy` field or a `Naru-Held-By` header. A commit can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open and aborted transactions. Compaction and archiving remove aborted records.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
@@ -11247,7 +11247,7 @@ export type FetchTopicsError = FetchTopicsErrors[keyof FetchTopicsErrors];
 
 export type FetchTopicsResponses = {
     /**
-     * The records, which may be none, and the cursor for the next fetch.
+     * The fetched records (possibly an empty list) and the cursor for the next fetch.
      */
     200: Fetched;
 };
@@ -11370,11 +11370,11 @@ export type StreamData = {
          */
         from?: string;
         /**
-         * Replica to read from. `nearest` prefers a replica on the receiving broker or in its rack, which may lag behind the leader; `caughtUp` then refers to that replica. `servedBy` or the `Naru-Served-By` header identifies its broker.
+         * Replica to read from. `nearest` prefers a replica on the broker that receives the request, or in the same rack. That replica may lag behind the leader, so `caughtUp` in the response means only that the end of that replica was reached. The `servedBy` field or the `Naru-Served-By` header identifies the broker that was read.
          */
         replica?: 'leader' | 'nearest';
         /**
-         * Isolation level. `committed` stops at the first record of an open transaction and reports this in `heldBy` or the `Naru-Held-By` header. A transaction that has just committed can become visible in its partitions at slightly different times. `uncommitted` also returns records of open and aborted transactions; aborted records are not retained by compaction or the archive.
+         * Isolation level. With `committed`, reading stops before the first record of an open transaction, and the response then has a `heldBy` field or a `Naru-Held-By` header. A commit can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open and aborted transactions. Compaction and archiving remove aborted records.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
@@ -11470,11 +11470,11 @@ export type StreamTopicsData = {
          */
         from?: string;
         /**
-         * Replica to read from. `nearest` prefers a replica on the receiving broker or in its rack, which may lag behind the leader; `caughtUp` then refers to that replica. `servedBy` or the `Naru-Served-By` header identifies its broker.
+         * Replica to read from. `nearest` prefers a replica on the broker that receives the request, or in the same rack. That replica may lag behind the leader, so `caughtUp` in the response means only that the end of that replica was reached. The `servedBy` field or the `Naru-Served-By` header identifies the broker that was read.
          */
         replica?: 'leader' | 'nearest';
         /**
-         * Isolation level. `committed` stops at the first record of an open transaction and reports this in `heldBy` or the `Naru-Held-By` header. A transaction that has just committed can become visible in its partitions at slightly different times. `uncommitted` also returns records of open and aborted transactions; aborted records are not retained by compaction or the archive.
+         * Isolation level. With `committed`, reading stops before the first record of an open transaction, and the response then has a `heldBy` field or a `Naru-Held-By` header. A commit can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open and aborted transactions. Compaction and archiving remove aborted records.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
@@ -11589,7 +11589,7 @@ export type SearchData = {
          */
         until?: string;
         /**
-         * Isolation level. `committed` stops at the first record of an open transaction and reports this in `heldBy` or the `Naru-Held-By` header. A transaction that has just committed can become visible in its partitions at slightly different times. `uncommitted` also returns records of open and aborted transactions; aborted records are not retained by compaction or the archive.
+         * Isolation level. With `committed`, reading stops before the first record of an open transaction, and the response then has a `heldBy` field or a `Naru-Held-By` header. A commit can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open and aborted transactions. Compaction and archiving remove aborted records.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
@@ -11774,7 +11774,7 @@ export type PollData = {
          */
         generation?: number;
         /**
-         * Id of the transaction that consumes the records. The poll continues after the offsets pending in that transaction. Cannot be combined with `commit`.
+         * Id of the transaction that consumes the records. The poll starts at the offsets that were added to that transaction but are not committed yet. Cannot be combined with `commit`.
          */
         transaction?: string;
         /**
@@ -11786,7 +11786,7 @@ export type PollData = {
          */
         wait?: string;
         /**
-         * Isolation level. `committed` stops at the first record of an open transaction and reports this in `heldBy` or the `Naru-Held-By` header. A transaction that has just committed can become visible in its partitions at slightly different times. `uncommitted` also returns records of open and aborted transactions; aborted records are not retained by compaction or the archive.
+         * Isolation level. With `committed`, reading stops before the first record of an open transaction, and the response then has a `heldBy` field or a `Naru-Held-By` header. A commit can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open and aborted transactions. Compaction and archiving remove aborted records.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
@@ -11860,7 +11860,7 @@ export type PollError = PollErrors[keyof PollErrors];
 
 export type PollResponses = {
     /**
-     * The records, which may be none, and the state of the member.
+     * The fetched records (possibly an empty list) and the state of the group member.
      */
     200: GroupPolled;
 };
@@ -11951,7 +11951,7 @@ export type ReceiveError = ReceiveErrors[keyof ReceiveErrors];
 
 export type ReceiveResponses = {
     /**
-     * The leased records, which may be none. An NDJSON response has one record per line and reports `full` in the `Naru-Full` header.
+     * The leased records. The list can be empty. An NDJSON response has one record per line, and its `Naru-Full` header lists the partitions that have reached their limit of unacknowledged and dead records.
      */
     200: Received;
 };

@@ -190,8 +190,8 @@ export class ResponseReservation {
     const connectionBytesMax = limits.CONNECTION_ANSWER_BYTES_MAX
     return new Problem(
       'busy',
-      `Responses that clients have not read yet have reached the limit of ${bytesMax} bytes per broker or ` +
-        `${connectionBytesMax} bytes per connection. The request had no effect. Retry shortly.`,
+      `The buffer for unread responses is full (limit: ${bytesMax} bytes per broker, ${connectionBytesMax} ` +
+        'bytes per connection). The request had no effect. Retry shortly.',
       { bytesMax, connectionBytesMax },
     )
   }

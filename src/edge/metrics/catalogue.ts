@@ -59,7 +59,8 @@ export const METRIC_CATALOGUE = {
   naru_memory_bytes: gauge('Memory used by the JavaScript runtime in bytes, by kind.', 'kind'),
   naru_loop_lag_seconds: histogram('Event loop lag in seconds, measured with a 100 ms timer.', LAG_BUCKETS_SECONDS),
   naru_loop_step_seconds: histogram(
-    'Duration in seconds of the longest task that delayed the 100 ms event loop timer, by kind of task.',
+    'Duration in seconds of the longest task in each delayed event loop sample, by kind of task. Lag is ' +
+      'sampled every 100 ms.',
     LAG_BUCKETS_SECONDS,
     'kind',
   ),
@@ -93,8 +94,8 @@ export const METRIC_CATALOGUE = {
     'by',
   ),
   naru_budget_used_bytes: gauge(
-    'Bytes in use in each memory pool. A full pool rejects new requests, except the cache of recent writes, which' +
-      ' evicts entries.',
+    'Bytes in use in each memory pool. When a pool is full, the broker rejects requests that need it. The ' +
+      'cache of recent writes evicts entries instead.',
     'pool',
   ),
   naru_budget_limit_bytes: gauge('Capacity of each memory pool in bytes.', 'pool'),
@@ -187,7 +188,9 @@ export const METRIC_CATALOGUE = {
   naru_scrub_last_completed_timestamp_seconds: gauge(
     'Unix time at which the latest scrub pass completed, or 0 if none has completed since the broker started.',
   ),
-  naru_journal_used_bytes: gauge('Bytes used in the active half of the write-ahead journal.'),
+  naru_journal_used_bytes: gauge(
+    'Bytes used in the active half of the write-ahead journal. The broker writes to the two halves ' + 'alternately.',
+  ),
   naru_journal_size_bytes: gauge(
     'Size of each half of the write-ahead journal in bytes. 0 if the journal is disabled.',
   ),
@@ -273,9 +276,11 @@ export const METRIC_CATALOGUE = {
   naru_raft_has_controller: gauge('1 if this broker has a known controller, otherwise 0.'),
   naru_raft_is_controller: gauge('1 if this broker is the controller, otherwise 0.'),
   naru_raft_voters: gauge('Number of voters in the metadata quorum.'),
-  naru_raft_voters_target: gauge('Number of voters that suits the number of brokers and their racks.'),
+  naru_raft_voters_target: gauge(
+    'Target number of voters in the metadata quorum, derived from the number of brokers and their racks.',
+  ),
   naru_rack_loss_risks: gauge(
-    'Number of health findings that report that the loss of one rack would stop writes. Updated every 10 s.',
+    'Number of health check warnings that a single rack failure would stop writes. Updated every 10 s.',
   ),
   naru_raft_term: gauge('Current Raft term of the metadata quorum.'),
   naru_raft_commit_index: gauge('Highest committed index of the metadata log.'),

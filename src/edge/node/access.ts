@@ -166,8 +166,8 @@ function explainAccessModeFailure(why: string): string {
       return '--access required needs --admin-key-file, because creating the first API key requires an admin key'
     case 'level-too-low':
       return (
-        '--access required needs feature level 3. Start the broker without it, run naru cluster upgrade, and ' +
-        'then restart with it.'
+        '--access required needs feature level 3. Start the broker without --access, run naru cluster upgrade, ' +
+        'and then restart the broker with --access required.'
       )
     default:
       return `could not set the access mode of the cluster (${why}). Restart the broker to retry.`

@@ -49,7 +49,8 @@ export class WebSocketRouter {
     if (this.#peers === null) {
       return new Problem(
         'unsupported',
-        'This broker does not accept other brokers: start it with --cluster-secret-file',
+        'This broker does not accept connections from other brokers. To allow them, start it with ' +
+          '--cluster-secret-file',
       )
     }
     if (upgradePeerRequest(request, connection)) return null

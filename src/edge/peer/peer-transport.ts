@@ -48,9 +48,10 @@ export interface PeerTransportOptions extends PeerDialDeps {
 }
 
 const DUPLICATE_PROCESS_REASON =
-  'this data folder is in use by another process: stop the copy, or empty its folder and give it another --node-id'
+  'two brokers run on copies of one data directory: stop the copy, or restart it with an empty directory ' +
+  'and a new --node-id'
 const POSSIBLE_DUPLICATE_REASON =
-  'another process with this data folder was active a moment ago: checking whether it is still running'
+  'another broker process recently used the same data directory: checking whether that process is still ' + 'running'
 const CHANNELS: readonly PeerChannelName[] = ['control', 'bulk']
 const LIVENESS_CHECK_INTERVAL_MS = 500
 /**

@@ -330,7 +330,8 @@ export class PushGroupMember implements ActiveSubscription {
     if (this.#join.topics.length > 1 && positions.some(({ topicId }) => topicId === null)) {
       return Problem.at(
         '/cursor',
-        'a cursor of the form partition.offset applies to a single topic; use a cursor that the broker sent',
+        'a cursor of the form partition.offset applies to a single topic; for several topics, use a cursor that ' +
+          'the broker sent',
       )
     }
     const unseen = caller.positionsRefusal(positions, this.#context.broker.image)

@@ -223,7 +223,9 @@ function handleWebSocket(
   const query = QueryParams.parse(queryText, [])
   if (query instanceof Problem) return problemResponse(query)
   if (connection === null)
-    return problemResponse(new Problem('unsupported', 'WebSockets are not available without a network connection'))
+    return problemResponse(
+      new Problem('unsupported', 'Cannot upgrade to a WebSocket: the request has no network socket'),
+    )
   const refusal = push.upgrade(request, caller, headers['sec-websocket-protocol'], connection)
   // After an upgrade Bun ignores the returned Response.
   return refusal === null ? new Response(null) : problemResponse(refusal)

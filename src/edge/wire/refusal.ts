@@ -159,15 +159,15 @@ const rows: Rows = {
     ),
   'producer-unknown': () => {
     const detail =
-      'The partition does not know this producer id and epoch: they were not issued by this cluster, their state ' +
-      'has expired, or the first sequence number was not 0. Get a new id from POST /v1/producers and start at ' +
-      'sequence 0.'
+      'Unknown producer id and epoch for this partition. Either this cluster did not issue them, the producer ' +
+      'state has expired, or the first sequence number was not 0. Get a new id from POST /v1/producers and ' +
+      'start at sequence 0.'
     return new Problem('unknown-producer', detail)
   },
   'foreign-producer': ({ producerId }) => {
     const detail =
-      'This producer id was issued to different credentials, or to a key secret that has expired. Get a new id ' +
-      'from POST /v1/producers.'
+      'This producer id was issued to different credentials, or to an earlier secret of this API key that has ' +
+      'since expired. Get a new id from POST /v1/producers.'
     return new Problem('not-allowed', detail, { producerId })
   },
   'key-conflict': ({ first }) =>

@@ -34,7 +34,8 @@ export const transactionProblemBuilders: Rows = {
     new Problem('unknown-transaction', 'The transaction does not exist. The request had no effect.'),
   'transaction-fenced': ({ currentEpoch }) => {
     const detail =
-      'The transaction was aborted because another client took over its name or the partitions that it consumed'
+      'The transaction was aborted because another client took over the transaction name or the partitions ' +
+      'that the transaction was consuming'
     return new Problem('fenced', detail, { currentEpoch })
   },
   'transaction-ended': ({ isCommitted, by }) => {

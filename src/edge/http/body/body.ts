@@ -281,8 +281,8 @@ function stopping(): Problem {
 function tooLarge(bytes: number | null, bytesMax: number): Problem {
   return new Problem(
     'body-too-large',
-    `The request body exceeds the limit of ${bytesMax} bytes. To produce more to one topic, stream it as ` +
-      'application/x-ndjson or with split=lines.',
+    `The request body exceeds the limit of ${bytesMax} bytes. To send a larger body to one topic, stream it ` +
+      'as application/x-ndjson or with the query parameter split=lines.',
     bytes === null ? { bytesMax } : { bytes, bytesMax },
   )
 }

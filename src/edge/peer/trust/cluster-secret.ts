@@ -45,7 +45,8 @@ export class ClusterSecrets {
     // A mistake during a rotation must not turn the old and the new secret into a third one.
     if (!isSame && secrets[0].includes('\n') && !isWrapped(secrets[0])) {
       throw new Error(
-        `${this.#path} must have one or ${LINES_MAX} lines of at least ${SECRET_CHARS_MIN} characters each`,
+        `${this.#path} must contain one secret per line: at most ${LINES_MAX} secrets, each of at least ` +
+          `${SECRET_CHARS_MIN} characters`,
       )
     }
     this.#secrets = secrets
@@ -65,7 +66,10 @@ function readSecrets(path: string, isExposed: boolean): readonly string[] {
   // The last line of a wrapped secret may be too short to count as a secret of its own.
   const usable = isExposed && isWrapped(file.text) ? secrets.filter(looksRandom) : secrets
   if (isExposed && (usable.length === 0 || !usable.every(looksRandom))) {
-    throw new Error(`without --tls-cert the secret must be random. Generate one: openssl rand -hex 32 > ${path}`)
+    throw new Error(
+      'the cluster secret is too short or too repetitive. Without --tls-cert, an attacker on the network could ' +
+        `guess it, so it must be random. Generate a new secret: openssl rand -hex 32 > ${path}`,
+    )
   }
   return usable
 }

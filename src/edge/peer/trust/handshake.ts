@@ -235,7 +235,7 @@ export class AcceptorHandshake implements PeerHandshake {
       return refuse(PeerCloseCode.identity, clusterMismatchReason(self.clusterId, hello.clusterId))
     }
     if (!isNew && hello.directoryId === null)
-      return refuse(PeerCloseCode.malformed, 'the handshake names no data folder')
+      return refuse(PeerCloseCode.malformed, 'the handshake does not include a data directory id')
     const refused = this.#deps.validateHello(hello)
     if (refused !== null) return { kind: 'refuse', refused }
     const welcome = JSON.stringify({ kind: 'welcome', peers: this.#deps.peers() })

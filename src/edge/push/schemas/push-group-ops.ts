@@ -33,8 +33,8 @@ export const groupSubscribeFields = {
     ),
   sessionMs: DurationMsSchema.optional(),
   pollMs: DurationMsSchema.optional().describe(
-    'A member with uncommitted records is removed if it neither commits nor grants credit for this many ' +
-      'milliseconds.',
+    'Processing timeout in milliseconds. A member that has uncommitted records is removed from the group if ' +
+      'it sends no `commit` or `credit` message for this long.',
   ),
   rebalanceMs: DurationMsSchema.optional().describe(
     'Rebalance timeout in milliseconds. A member that has not released its revoked partitions within this time is ' +
@@ -59,8 +59,8 @@ export const documentedGroupSubscribeFields = {
     .enum(['earliest', 'latest', 'none'])
     .optional()
     .describe(
-      'Start position for partitions without a committed offset. `none` returns the error `no-position` instead. ' +
-        'Must be the same for all members.',
+      'Start position for partitions without a committed offset. With `none`, such a partition causes the ' +
+        'error `no-position`. Must be the same for all members.',
     ),
   delivery: groupSubscribeFields.delivery,
   assignor: groupSubscribeFields.assignor,

@@ -19,7 +19,12 @@ const Sub = z
   .string()
   .describe('Id of the subscription: the `id` of the `subscribe` or `receive` message that opened it.')
 const Milliseconds = z.int().min(0)
-const Generation = z.int().min(0).describe('Generation of the member. It changes with each change to its assignment.')
+const Generation = z
+  .int()
+  .min(0)
+  .describe(
+    'Generation number of the group member. It changes whenever the partition assignment of the member ' + 'changes.',
+  )
 
 const partitionFields = { topic: TopicName, partition: z.int().min(0).describe('Partition number, starting at 0.') }
 
@@ -118,8 +123,8 @@ export const ServerMessageSchema = z
       op: z.literal('error'),
       id: z.string().optional().describe('The `id` of the client message that this message responds to.'),
       sub: Sub.optional().describe(
-        'Id of the affected subscription. It is paused at `offset` after `record-too-large`, and has ended ' +
-          'otherwise.',
+        'Id of the affected subscription. If the error code is `record-too-large`, the subscription is paused at ' +
+          'the oversized record. After any other error, the subscription has ended.',
       ),
       problem: ProblemSchema,
     }),
@@ -133,7 +138,9 @@ export const ServerMessageSchema = z
   .openapi('ServerMessage')
 
 function eventType<Name extends string>(name: Name): z.ZodLiteral<Name> {
-  return z.literal(name).describe('Type of the event, which is also its name.')
+  return z
+    .literal(name)
+    .describe('Type of the event. It equals the name in the `event:` line of the server-sent event.')
 }
 
 export const ServerSentEventSchema = z

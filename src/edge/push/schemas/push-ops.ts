@@ -105,8 +105,8 @@ const SubscribeOp = z.strictObject({
     })
     .optional()
     .describe(
-      'Initial flow control credit. The broker sends records while both values are above 0. If omitted, it sends ' +
-        'as fast as the client reads.',
+      'Initial flow control credit. The broker sends records while the remaining `records` and `bytes` are ' +
+        'both above 0. If omitted, the broker sends as fast as the client reads.',
     ),
   ...groupSubscribeFields,
 })

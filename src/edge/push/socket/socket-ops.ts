@@ -61,7 +61,8 @@ function parseStartPosition({ topics, partition, cursor, from }: SubscribeOp, no
   if (topics.length > 1 && entries.some(({ topicId }) => topicId === null)) {
     return Problem.at(
       '/cursor',
-      'a cursor of the form partition.offset applies to a single topic; use a cursor that the broker sent',
+      'a cursor of the form partition.offset applies to a single topic; for several topics, use a cursor that ' +
+        'the broker sent',
     )
   }
   return { kind: 'cursor', entries }

@@ -361,7 +361,9 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     const target = { id: op.id ?? null, sub: op.sub }
     if (subscription === undefined) return this.#send(encodeErrorMessage(target, unknownSubscriptionError(op.sub)))
     if (subscription.grant(op.records, op.bytes)) return
-    const onMessage = `the subscription was opened without credit, or its credit would exceed ${limits.CREDIT_MAX}`
+    const onMessage =
+      'cannot add credit: the subscription was opened without credit, or its total credit would exceed ' +
+      `${limits.CREDIT_MAX}`
     this.#send(encodeErrorMessage(target, Problem.at('/records', onMessage)))
   }
 

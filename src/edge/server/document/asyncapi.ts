@@ -25,8 +25,9 @@ const SECURITY_SCHEMES = {
     type: 'http',
     scheme: 'bearer',
     description:
-      'An API key, or a JWT from an issuer that the broker trusts. Browsers cannot set this header on a WebSocket, ' +
-      'so they add the subprotocol `bearer.` followed by the base64url-encoded credential.',
+      'An API key, or a JWT from an issuer that the broker trusts. Browsers cannot set the `Authorization` ' +
+      'header on a WebSocket. Instead, they add the subprotocol `bearer.<credential>`, with the credential ' +
+      'encoded as base64url.',
   },
   ticket: {
     type: 'httpApiKey',

@@ -147,7 +147,7 @@ const streamProblems: readonly ProblemCode[] = [
 
 const fetchResponses = {
   200: {
-    about: 'The records, which may be none, and the cursor for the next fetch.',
+    about: 'The fetched records (possibly an empty list) and the cursor for the next fetch.',
     content: { 'application/json': FetchResponseSchema, 'application/x-ndjson': Line },
   },
 }
@@ -352,7 +352,9 @@ export const dataOperations: readonly DataOperation[] = [
     answers: {
       200: { about: 'Zero or more complete batches.', content: { 'application/vnd.naru.batch': Binary } },
       304: {
-        about: 'The archived batches match the ETag in `If-None-Match`. See the topic setting `archiveCaching`.',
+        about:
+          'Not modified: the requested batches are archived and their ETag matches `If-None-Match`, so the cached ' +
+          'copy is valid. See the topic setting `archiveCaching`.',
         content: {},
       },
     },
@@ -388,7 +390,7 @@ export const dataOperations: readonly DataOperation[] = [
     headers: [],
     answers: {
       200: {
-        about: 'The records, which may be none, and the state of the member.',
+        about: 'The fetched records (possibly an empty list) and the state of the group member.',
         content: { 'application/json': GroupPollResponseSchema, 'application/x-ndjson': Line },
       },
     },
@@ -405,8 +407,9 @@ export const dataOperations: readonly DataOperation[] = [
     answers: {
       200: {
         about:
-          'The leased records, which may be none. An NDJSON response has one record per line and reports `full` in ' +
-          'the `Naru-Full` header.',
+          'The leased records. The list can be empty. An NDJSON response has one record per line, and its ' +
+          '`Naru-Full` header lists the partitions that have reached their limit of unacknowledged and dead ' +
+          'records.',
         content: { 'application/json': QueueReceiveResponseSchema, 'application/x-ndjson': Line },
       },
     },

@@ -59,8 +59,8 @@ export const delayedDeliveryParameters: readonly QueryParameter[] = [
     name: 'scheduleId',
     about:
       'Id for a single delayed record. Sending the same id again replaces the record if it is still waiting. ' +
-      `After delivery the id is rejected for one day, or until ${limits.SCHEDULED_ENDED_MAX} more named records ` +
-      'have been delivered.',
+      'After delivery, the id cannot be reused for one day. It becomes reusable sooner if ' +
+      `${limits.SCHEDULED_ENDED_MAX} more records with a \`scheduleId\` are delivered.`,
     shape: z.string().regex(/^[A-Za-z0-9._-]{1,249}$/),
   },
 ]
@@ -109,8 +109,8 @@ export const recordFieldParameters: readonly QueryParameter[] = [
   {
     name: 'format',
     about:
-      'Meaning of each line in an `application/x-ndjson` body: a record value, or a complete record with key and ' +
-      'headers.',
+      'Selects how each line of an `application/x-ndjson` body is interpreted: as a record value, or as a ' +
+      'complete record with key and headers.',
     shape: z.enum(['value', 'record']).default('value'),
   },
   {
@@ -165,10 +165,10 @@ export const partitionProduceHeaders: readonly QueryParameter[] = [
 const isolation: QueryParameter = {
   name: 'isolation',
   about:
-    'Isolation level. `committed` stops at the first record of an open transaction and reports this in `heldBy` ' +
-    'or the `Naru-Held-By` header. A transaction that has just committed can become visible in its partitions at ' +
-    'slightly different times. `uncommitted` also returns records of open and aborted transactions; aborted ' +
-    'records are not retained by compaction or the archive.',
+    'Isolation level. With `committed`, reading stops before the first record of an open transaction, and ' +
+    'the response then has a `heldBy` field or a `Naru-Held-By` header. A commit can become visible in one ' +
+    'partition slightly earlier than in another. With `uncommitted`, the response also includes records of ' +
+    'open and aborted transactions. Compaction and archiving remove aborted records.',
   shape: z.enum(['committed', 'uncommitted']).default('committed'),
 }
 
@@ -195,8 +195,8 @@ export const fetchRangeParameters: readonly QueryParameter[] = [
   {
     name: 'clamp',
     about:
-      'If the start position is out of range, continue at the nearest record instead of failing. `resets` or the ' +
-      '`Naru-Resets` header reports the new position.',
+      'If the start position is out of range, continue at the nearest record instead of failing. The response ' +
+      'reports the new position in its `resets` field or `Naru-Resets` header.',
     shape: z.boolean().default(false),
   },
   {
@@ -214,9 +214,10 @@ export const fetchRangeParameters: readonly QueryParameter[] = [
   {
     name: 'replica',
     about:
-      'Replica to read from. `nearest` prefers a replica on the receiving broker or in its rack, which may lag ' +
-      'behind the leader; `caughtUp` then refers to that replica. `servedBy` or the `Naru-Served-By` header ' +
-      'identifies its broker.',
+      'Replica to read from. `nearest` prefers a replica on the broker that receives the request, or in the ' +
+      'same rack. That replica may lag behind the leader, so `caughtUp` in the response means only that the ' +
+      'end of that replica was reached. The `servedBy` field or the `Naru-Served-By` header identifies the ' +
+      'broker that was read.',
     shape: z.enum(['leader', 'nearest']).default('leader'),
   },
   isolation,
@@ -335,8 +336,8 @@ export const groupPollParameters: readonly QueryParameter[] = [
   {
     name: 'transaction',
     about:
-      'Id of the transaction that consumes the records. The poll continues after the offsets pending in that ' +
-      'transaction. Cannot be combined with `commit`.',
+      'Id of the transaction that consumes the records. The poll starts at the offsets that were added to that ' +
+      'transaction but are not committed yet. Cannot be combined with `commit`.',
     shape: z.string(),
   },
   ...recordFetchParameters.filter(({ name }) => ['limit', 'maxBytes', 'wait', 'isolation', 'format'].includes(name)),

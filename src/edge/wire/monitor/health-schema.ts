@@ -23,7 +23,10 @@ const findingFields = {
       offset: z
         .int()
         .optional()
-        .describe('For corrupt records: the next readable offset in the first listed partition.'),
+        .describe(
+          'If the finding reports corrupt records, the first readable offset after them. It refers to the first ' +
+            'partition listed in `partitions`.',
+        ),
       group: z.string().optional().describe('Name of the affected consumer group.'),
       queue: z.string().optional().describe('Name of the affected queue on the topic.'),
       transaction: z
@@ -50,8 +53,8 @@ const FindingSchema = z
       .array(z.int())
       .optional()
       .describe(
-        'For findings about partition replication: IDs of the brokers whose replicas are out of sync, or that can ' +
-          'lead an offline partition once they are running.',
+        'For an under-replicated partition, the IDs of the brokers whose replicas are out of sync. For an ' +
+          'offline partition, the IDs of the brokers that can become its leader once they are running.',
       ),
   })
   .openapi('Finding')
@@ -63,8 +66,8 @@ const CauseSchema = z
     scope: z
       .enum(['cluster', 'topic', 'group', 'queue', 'transaction'])
       .describe(
-        '`cluster` for problems with brokers or replication. The other values mark application problems, such as ' +
-          'dead records in a queue.',
+        'Scope of the problem. `cluster` indicates a problem with brokers or replication. The other values ' +
+          'indicate application problems, such as dead records in a queue.',
       ),
     related: z
       .array(FindingSchema)

@@ -17,8 +17,8 @@ const PROBLEM_BY_REASON: Readonly<Record<AccessRefusalReason, readonly [ProblemC
   ],
   'would-lock-out': [
     'access-would-lock-out',
-    'This change would leave no key with the `access` permission. Use a key that has this permission, and keep ' +
-      'at least one such key.',
+    'This change would leave no key with the `access` permission. At least one such key must remain, so that ' +
+      'access can still be managed. Make the change with such a key.',
   ],
   'level-too-low': [
     'operation-conflict',

@@ -32,8 +32,8 @@ const GrantSchema = z
   })
   .openapi('Grant', {
     description:
-      'A set of actions and the resources they are allowed on. Any action on a topic or group implies `describe` ' +
-      'on it.',
+      'A set of actions and the resources they are allowed on. Granting any action on a topic or group also ' +
+      'grants the `describe` action on it.',
     example: { actions: ['read', 'write'], topics: ['orders', 'logs.*'] },
   })
 

@@ -155,7 +155,9 @@ export const ProduceResponseSchema = z
 export const ProducedLineSchema = z
   .union([
     PartitionResultSchema.extend({
-      firstRecord: z.int().describe('Zero-based index in the upload of the first record of this result.'),
+      firstRecord: z
+        .int()
+        .describe('Position of the first record that this result covers, counted from 0 at the start of the upload.'),
     }),
     z.object({
       done: z.literal(true).describe('Marks the last line of a successful upload.'),
@@ -258,8 +260,9 @@ export const FetchResponseSchema = z
     caughtUp: z
       .boolean()
       .describe(
-        'True if the response reaches the end of the readable records, or the position in `until`. If a ' +
-          'partition has `heldBy`, more records exist but are not readable yet.',
+        'True if the response reaches the end of the readable records, or the end position given in the `until` ' +
+          'parameter. It can be true while an open transaction blocks later records; the `heldBy` field of the ' +
+          'partition is then set.',
       ),
     partitions: z
       .array(
@@ -277,8 +280,8 @@ export const FetchResponseSchema = z
             .literal('transaction')
             .optional()
             .describe(
-              'Present if an open transaction blocks the partition. Records from its first offset onward become ' +
-                'readable when it ends.',
+              'Present if an open transaction blocks the partition. Consumers cannot read past the first record of ' +
+                'that transaction until it commits or aborts.',
             ),
           problem: ProblemSchema.optional(),
         }),

@@ -18,17 +18,17 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       ' to append only at an expected offset, or the `Producer-*` headers to detect duplicates by sequence ' +
       'number.',
     produceBatches:
-      'Appends record batches that the client has encoded in the binary storage format. The broker validates them' +
-      ' and stores them as sent. Batches fetched from a topic can contain broker-only metadata, so copy topics ' +
-      'with the JSON operations instead.',
+      'Appends record batches that the client has encoded in the binary storage format. The broker validates ' +
+      'them and stores them as sent. Do not use this operation to copy a topic, because fetched batches can ' +
+      'contain metadata that only a broker may write. Fetch and produce JSON records instead.',
     createProducer:
       'Issues a producer id and epoch. A producer that sends them with consecutive sequence numbers can retry ' +
       'requests without creating duplicates. Sequence numbers start at 0 in each partition.',
     fetch:
-      'Returns records from all partitions of a topic, with a cursor that marks the position after them. Pass the' +
-      ' cursor in the next request to continue. The broker does not store this position; use a consumer group if ' +
-      'it should.\n\nSet `wait` for long polling. With `Accept: application/x-ndjson`, the response has one line per' +
-      ' record and the cursor is in the `Naru-Cursor` header.',
+      'Returns records from all partitions of a topic, with a cursor that marks the position after them. Pass ' +
+      'the cursor in the next request to continue. The broker does not store this position. To have the broker ' +
+      'store it, use a consumer group.\n\nSet `wait` for long polling. With `Accept: application/x-ndjson`, ' +
+      'the response has one line per record and the cursor is in the `Naru-Cursor` header.',
     fetchPartition:
       'Returns records from one partition in offset order. It works like fetching from a topic, except that ' +
       '`from` can also be a plain offset.',
@@ -98,9 +98,10 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Deletes a group and its committed offsets. The group must have no members and no offsets pending in a ' +
       'transaction.',
     joinGroup:
-      'Adds a member under a name that the client chooses, and creates the group if necessary. The response has ' +
-      'the current assignment of the member, which can be empty until other members release partitions. Repeating' +
-      ' the request is safe, and a changed request replaces the subscription.',
+      'Adds a member under a name that the client chooses, and creates the group if necessary. The response ' +
+      'has the current assignment of the member, which can be empty until other members release partitions. ' +
+      'Repeating the request is safe. Joining again with different topics replaces the subscription of the ' +
+      'member.',
     leaveGroup:
       'Removes a member and reassigns its partitions to the other members. The partitions of a static member stay' +
       ' reserved until its session times out.',
@@ -119,12 +120,13 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'their partition. After `attemptsMax` failures, a record goes to `{group}.dead` instead. The group must ' +
       'subscribe to its retry topic. Repeating the request does not create duplicates.',
     putPlan:
-      'Submits the partition assignment of a group that uses `assignor: leader`. The leader member receives the ' +
-      'members, partitions and epoch in the `plan` field of a join, heartbeat or poll response. If the plan is ' +
-      'invalid, the broker uses the sticky strategy.',
+      'Submits the partition assignment of a group that uses `assignor: leader`. The group leader computes the ' +
+      'assignment from the members, partitions and epoch that it receives in the `plan` field of a join, ' +
+      'heartbeat or poll response. If the submitted assignment is invalid, the broker assigns the partitions ' +
+      'itself with the sticky strategy.',
     getGroupOffsets:
-      'Returns the committed offset and lag of each partition, including offsets that are pending in a ' +
-      'transaction, and the committed offsets as one cursor.',
+      'Returns the committed offset and lag of the group for each partition, and any offsets that are pending ' +
+      'in a transaction. The response also has a cursor that encodes all the committed offsets.',
     putGroupOffsets:
       'Sets committed offsets from a list or a cursor. Offsets can move forward or backward. While the group has ' +
       'members, the request must name a member and can include only partitions assigned to it.',
@@ -215,8 +217,9 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Returns the transactions that have not completed, oldest first. Use it to find a transaction that blocks ' +
       'consumers. Set `state` to list recently committed or aborted transactions.',
     getTransaction:
-      'Returns the state of a transaction and the partitions and groups that it includes. The owner uses the full' +
-      ' id. The short id from the transaction list requires the `monitor` permission.',
+      'Returns the state of a transaction and the partitions and groups that it includes. The client that ' +
+      'opened the transaction passes the full id that it received. A caller with the `monitor` permission can ' +
+      'instead pass the short id shown by `GET /v1/transactions`.',
     putTransactionOffsets:
       'Adds consumed offsets to an open transaction. They are committed for the group if the transaction commits,' +
       ' and discarded if it aborts. This provides exactly-once processing from one topic to another.',
@@ -225,8 +228,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       ' If the response is lost, repeat the request to find out the outcome.',
     abortTransaction:
       'Aborts a transaction. Consumers with committed isolation never see its records, and its offsets are ' +
-      'discarded. The request is idempotent. A caller with the `operate` permission can use the short id from the' +
-      ' transaction list.',
+      "discarded. The request is idempotent. A caller with the `operate` permission can abort another client's " +
+      'transaction by passing the short id shown by `GET /v1/transactions`.',
 
     // Access
     whoAmI:
@@ -280,8 +283,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Returns recent throughput, latency and resource statistics from the memory of each broker. A broker starts' +
       ' recording the series of a topic or group when they are first requested. The example is shortened.',
     listEvents:
-      'Returns structured log events from the last 1,000 that a broker keeps in memory. Poll with `after` to ' +
-      'follow the log.',
+      'Returns recent structured log events. Each broker keeps its last 1,000 events in memory. To follow the ' +
+      'log, repeat the request with `after` set to the id of the last event.',
     getSettings:
       'Returns every server setting of a broker with its effective value and source, and the version of the ' +
       'executable. Secrets are not included. The example is shortened.',
@@ -298,8 +301,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Makes a broker a voter in the Raft quorum that stores the cluster metadata. The broker must be running and' +
       ' caught up. The request is idempotent.',
     removeVoter:
-      'Removes a broker from the Raft quorum that stores the cluster metadata. If a live broker is not a voter, ' +
-      'it can be promoted in its place. The request is idempotent.',
+      'Removes a broker from the Raft quorum that stores the cluster metadata. Another live broker that is not ' +
+      'yet a voter can be promoted to replace it. The request is idempotent.',
     upgradeCluster:
       'Activates the features and storage formats of a newer level after a rolling upgrade. Every registered ' +
       'broker must support the level. The level cannot be lowered, and older versions cannot run in the cluster ' +
@@ -316,9 +319,11 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     movePartitionLeader: 'Makes another in-sync replica the leader of a partition. No data is copied or lost.',
     recoverPartition:
       'Performs an unclean leader election for a partition that has no leader. Acknowledged records that the ' +
-      'chosen replica does not have are lost. Use it only if no in-sync replica can be restarted. From feature level 6 on, ' +
-      'you can also name the current leader of an under-replicated partition, if it waits for a replica that is lost or ' +
-      'if a replica refuses to follow it. Replicas copy the committed records that they discard to their `set-aside` folder.',
+      'chosen replica does not have are lost. Use it only if no in-sync replica can be restarted. At feature ' +
+      'level 6 or higher, you can also choose the current leader of an under-replicated partition, which makes ' +
+      'its log authoritative. Do this if the leader is waiting for a lost replica, or if a follower refuses to ' +
+      'replicate from it. A replica that must truncate committed records first saves a copy of them in its ' +
+      '`set-aside` directory.',
     balanceCluster:
       'Returns leadership to the preferred replicas, or moves replicas so that the brokers have similar numbers ' +
       'of them. The controller also balances leaders automatically. Use `dryRun` to preview the moves.',
@@ -326,8 +331,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Moves partition leadership away from a broker, for example before maintenance. With `replicas: true`, its ' +
       'data also moves to other brokers. Follow the progress with `GET /v1/brokers/{broker}`.',
     undrainBroker:
-      'Allows a drained broker to lead partitions and receive replicas again, and stops the moves that the drain ' +
-      'has in progress.',
+      'Allows a drained broker to lead partitions and receive replicas again. Moves that the drain started and ' +
+      'that are still in progress are stopped.',
     forgetBroker:
       'Unregisters a stopped broker that has no replicas and is not a voter.' +
       ' If the broker is gone permanently with its data, set ' +
@@ -341,12 +346,14 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Reports for each broker whether it can use the archive storage, and how much data is waiting to be ' +
       'uploaded.',
     verifyTopic:
-      'Each replica of the partition reads its log from disk, verifies the checksums and repairs corrupt batches using ' +
-      'other replicas. The reads are not throttled. One request verifies up to 256 MiB per replica. Repeat it with ' +
-      '`from` set to `nextOffset` until that is null. Archived segments are not included.',
+      'Each replica of the partition reads its log from disk, verifies the checksums and repairs corrupt ' +
+      'batches using other replicas. The reads are not throttled. One request verifies up to 256 MiB per ' +
+      'replica. To continue, repeat the request with `from` set to the returned `nextOffset`, until ' +
+      '`nextOffset` is null. Archived segments are not included.',
     verifyArchive:
       'Downloads archived objects of a partition and verifies their checksums. One request checks a limited ' +
-      'number of objects. Repeat it with `from` set to `nextOffset` until that is null.',
+      'number of objects. To continue, repeat the request with `from` set to the returned `nextOffset`, until ' +
+      '`nextOffset` is null.',
     restoreArchive:
       'Restores topics and consumer group offsets from the archive into an empty cluster. The restore runs in the' +
       ' background; repeat the request until `state` is `done`. API keys, queues, schedules and transactions are ' +

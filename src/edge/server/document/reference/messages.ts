@@ -104,8 +104,8 @@ export function clientMessageDocs(): MessageDocsByName {
     release: {
       summary: 'Release revoked partitions',
       description:
-        'Confirms that the member has stopped processing its revoked partitions. It is not needed if all records ' +
-        'sent from them are committed.',
+        'Confirms that the member has stopped processing its revoked partitions. The member can omit this ' +
+        'message if it has committed every record that it received from those partitions.',
       example: { op: 'release', id: '7', sub: 'billing' },
     },
     unsubscribe: {
@@ -118,8 +118,9 @@ export function clientMessageDocs(): MessageDocsByName {
     receive: {
       summary: 'Receive records from a queue',
       description:
-        'Opens a queue subscription. The broker responds with `ok` and sends `delivery` messages while fewer than ' +
-        '`credit` records are unacknowledged. If the connection ends, their deliveries count as failed.',
+        'Opens a queue subscription. The broker responds with `ok` and sends `delivery` messages while fewer ' +
+        'than `credit` records are unacknowledged. If the connection closes, each unacknowledged record counts ' +
+        'as a failed delivery attempt.',
       example: { op: 'receive', id: 'jobs', topic: 'emails', queue: 'send', credit: 10 },
     },
     ack: {
@@ -262,8 +263,8 @@ export function brokerMessageDocs(): MessageDocsByName {
     error: {
       summary: 'Report an error',
       description:
-        'With `id`, a client message failed. With only `sub`, the subscription has ended or is paused. The problem ' +
-        'has the same format as an HTTP error.',
+        'If the error has an `id` field, the client message with that id failed. If it has only a `sub` field, ' +
+        'that subscription has ended or is paused. The problem has the same format as an HTTP error.',
       example: {
         op: 'error',
         id: 'orders',

@@ -37,7 +37,7 @@ export function responseHeaderDescriptions(): Readonly<Record<string, Readonly<R
   }
   const fetched = {
     ...position,
-    'Naru-Held-By': 'Set to `transaction` if an open transaction blocks a partition.',
+    'Naru-Held-By': 'Has the value `transaction` if reading stopped at the first record of an open transaction.',
     'Naru-Served-By': 'Ids of the brokers whose replicas were read, with `replica=nearest`.',
     'Naru-Resets': 'JSON list of the positions that the broker moved because the requested offset was unavailable.',
   }
