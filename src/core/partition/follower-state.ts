@@ -246,8 +246,9 @@ export class FollowerState {
   }
 
   /**
-   * Stops replication instead of truncating committed records. Every eligible replica has all records below the high
-   * watermark, so this leader was elected uncleanly or has lost data, and this replica may have the last copy.
+   * Stops replication because following this leader would truncate committed records. A cleanly elected leader has all
+   * records below the high watermark, so this one was elected uncleanly or has lost data. This replica may have the
+   * last copy of the records.
    */
   #stop(offset: number, highWatermark: number): void {
     const { log, events } = this.#context

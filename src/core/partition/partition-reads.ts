@@ -228,7 +228,9 @@ export abstract class PartitionReads {
     return read instanceof Promise ? read.then(shown) : shown(read)
   }
 
-  /** Like `read`, but lends the bytes to `use`. Does not call `use` if there is no data. */
+  /**
+   * Like `read`, but passes the bytes to `use`, which must not retain them. Does not call `use` if there is no data.
+   */
   lend(
     from: number,
     bytesMax: number,

@@ -297,7 +297,8 @@ export class Partition extends PartitionReads implements LogListener {
     })
     this.#isRaising = false
     if (outcome === 'trimmed') this.#onChange(this.isLeading ? 'appended' : 'synced')
-    // A higher start offset may have arrived during the trim and will not be reported again.
+    // Check the start offsets again. Another replica may have reported a higher one during the trim, and will not
+    // report it a second time.
     if (outcome === 'trimmed') this.#advanceHighWatermark()
   }
 

@@ -1,9 +1,10 @@
-// Stores the producer snapshots of one partition. It keeps the newest two, and also the newest synced one if the log no
-// longer has all the batches that it covers. A snapshot is written in slices after its batches are durable.
+// Stores the producer state snapshots of one partition. It keeps the two newest snapshots. If records have been deleted
+// from the log, it also keeps the newest synced snapshot. A snapshot is written in slices, after the batches that it
+// covers are durable.
 //
-// A snapshot is not synced while the log can rebuild it. It is synced before the log below it is deleted, and then
-// becomes the only source of that state. It is therefore stored twice, as `<offset>.producers` and
-// `<offset>.producers.copy`, so that one flipped bit cannot lose the producer state.
+// A snapshot need not be synced as long as it can be rebuilt from the log. It is synced before the records that it
+// covers are deleted, because it then becomes the only source of their producer state. A synced snapshot is therefore
+// stored twice, as `<offset>.producers` and `<offset>.producers.copy`, so that one flipped bit cannot lose that state.
 
 import type { Log, LogContext } from '../log/index.ts'
 import { DiskError, type DiskFile } from '../ports/index.ts'

@@ -29,7 +29,9 @@ export class DeadLetterWriter {
   readonly #coordinator: FeedCoordinator
   readonly #context: DeadLetterWriterContext
   readonly #copier: RecordCopier
-  /** Queues with a copy in progress. The value is true if more records have died since it started. */
+  /**
+   * Queues whose dead records are being copied. The value is true if more records became dead after the copy started.
+   */
   readonly #copying = new Map<string, boolean>()
 
   constructor(coordinator: FeedCoordinator, context: DeadLetterWriterContext) {

@@ -35,8 +35,8 @@ export class OfflineMetadata {
   }
 
   /**
-   * Visits the records of the snapshot and the entire log. The commit index is not stored, so any entry may have been
-   * acknowledged.
+   * Visits the records of the snapshot and of the entire log. No entry is skipped as uncommitted, because the commit
+   * index is not stored on disk.
    */
   async read(visit: (record: StoredRecord) => void): Promise<void> {
     const store = this.#store
@@ -55,9 +55,9 @@ export class OfflineMetadata {
   }
 
   /**
-   * Atomically replaces the metadata with `records` and makes this replica the only voter. The new state is a snapshot
-   * beyond the end of the log, so the next start discards the log, as it does after a crash during the installation of
-   * a snapshot.
+   * Atomically replaces the metadata with `records` and makes this replica the only voter. The new state is written as
+   * a snapshot whose index is beyond the end of the log. The next start then discards the log, just as it does after an
+   * interrupted snapshot installation.
    */
   async replaceAsSoleVoter(records: Iterable<StoredRecord>): Promise<void> {
     const store = this.#store

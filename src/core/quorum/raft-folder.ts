@@ -5,14 +5,16 @@
 //   vote                term and vote, in two copies
 //   <offset>.snapshot   the two newest snapshots
 //
-// A replica may participate only if it still has everything that it acknowledged, or a majority could lose committed
-// entries. Opening therefore throws `StartRefused`, with advice for the operator, if the log is corrupt below its
-// durable end, the vote is lost, or the log does not continue its snapshot. Data above the durable end was never
-// acknowledged, and core/log has truncated or rewritten it.
+// A replica may participate only if it still has everything that it acknowledged. Otherwise a majority could lose
+// committed entries. Opening therefore throws `StartRefused`, with advice for the operator, if synced log data is
+// corrupt, the vote is lost, or there is a gap between the snapshot and the log. Unsynced data was never acknowledged,
+// and core/log truncates or rewrites it during recovery.
 //
 // Writes are serialized because a truncation waits for the disk. An append without truncation goes to the log
-// immediately. The log reaches back to the older snapshot, so a corrupt newest snapshot loses nothing and a slightly
-// lagging follower receives entries instead of a snapshot.
+// immediately.
+//
+// The log retains all entries after the older of the two snapshots. A corrupt newest snapshot therefore loses nothing,
+// and a slightly lagging follower receives entries instead of a snapshot.
 
 import { assert } from '../base/index.ts'
 import { Log, type LogConfig, type LogListener, type LogContext } from '../log/index.ts'
@@ -341,7 +343,7 @@ export class RaftFolder implements RaftStore, LogListener {
 
   // --- snapshots -----------------------------------------------------------------------------------------------------
 
-  /** Visits the records of the newest snapshot, and resolves with the index at which the log continues it. */
+  /** Visits the records of the newest snapshot, and resolves to the index of the first log entry after it. */
   async readSnapshot(visit: (record: StoredRecord) => void): Promise<number> {
     const head = await this.#snapshots.read(visit)
     return head === null ? FIRST_RAFT_INDEX : head.index + 1
@@ -416,7 +418,8 @@ export class RaftFolder implements RaftStore, LogListener {
       unreadable = await this.#scanFrom(coveredEnd)
       if (unreadable < 0) {
         await this.#log.trim(coveredEnd)
-        // After an unreadable sector, the rest of its segment counts as corrupt.
+        // Check for corruption again after the trim. If a sector was unreadable, the rest of its segment also counts as
+        // corrupt.
         unreadable = this.#log.damage?.offset ?? -1
       }
     }

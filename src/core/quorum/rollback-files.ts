@@ -1,13 +1,14 @@
-// Two small files in the metadata folder reveal a rollback of a data folder:
+// Detects that a data folder was rolled back to an older copy, using two small files in the metadata folder:
 //
-// - `origin` contains its own file system id. A copy has another id, so a mismatch shows that the folder was copied or
-//   restored file by file. Each start replaces the file, so a backup unpacked over the folder also causes a mismatch.
-// - `witness` contains the last committed entry that each other voter has reported as stored. This reveals that voter's
-//   rollback to a block-level snapshot, which preserves file ids. It is written from feature level 6 on.
+// - `origin` stores the id that the file system assigned to that file. A copy of the file gets a different id, so a
+//   mismatch shows that the folder was copied or restored file by file. Each start replaces the file, so a backup
+//   unpacked over the folder also causes a mismatch.
+// - `witness` stores, for each other voter, the last committed entry that the voter reported having on disk. If that
+//   voter later lacks the entry, its folder was rolled back. This also detects block-level snapshots, which preserve
+//   file ids. The file is written from feature level 6 on.
 //
-// Each file is one line of JSON followed by a line with its CRC-32. Both are only evidence: an absent or corrupt file
-// proves nothing, and a failed write is ignored. Only `origin` is synced, once per start. Older versions ignore the
-// files.
+// Each file is one line of JSON followed by a line with its CRC-32. Detection is best effort: an absent or corrupt file
+// is ignored, and so is a failed write. Only `origin` is synced, once per start. Older versions ignore the files.
 
 import type { LogContext } from '../log/index.ts'
 import { DiskError } from '../ports/index.ts'

@@ -232,7 +232,7 @@ export class RaftDriver implements RaftStoreListener {
 
   /** Reports that the storage has a snapshot up to `index`. */
   snapshotMade(index: number): void {
-    // A recreated state machine may not have applied that far yet.
+    // If the Raft state machine was recreated after a full disk, it may not have applied the log up to `index` yet.
     if (this.#raft !== null && index <= this.#raft.appliedIndex) this.#raft.snapshotMade(index)
   }
 
@@ -338,8 +338,8 @@ export class RaftDriver implements RaftStoreListener {
 
   #send(message: RaftMessage): void {
     const { peers, codec } = this.#dependencies
-    // The channel delivers in order, so a rolled-back voter receives the evidence before it can act on the election
-    // message.
+    // Send the `witness` message first. The channel delivers in order, so a voter learns that its data folder was
+    // rolled back before it handles the election message.
     if (ELECTION_KINDS.has(message.kind)) this.#sendWitness(message.to)
     const sent = peers.send(nodeIdOf(message.to), 'control', 'raft', [encodeRaftMessage(message, codec)])
     if (!sent && message.kind === 'append') this.#raft?.unreachable(message.to)

@@ -3,9 +3,9 @@
 //
 //   snapshot │ storage … durable │ tail: submitted for writing … submitted │ not yet submitted
 //
-// A truncation removes entries from the tail or hides durable ones. An in-flight write no longer counts for truncated
-// entries when it completes, even if a later write contains the same entry again. Counting it would acknowledge an
-// entry that an intervening write has overwritten.
+// A truncation removes entries from the tail or hides durable ones. If an entry is truncated while it is being written,
+// the completion of that write does not mark it as durable. This holds even if the same entry is appended again later,
+// because another write may have overwritten it on disk in between.
 
 import { assert } from '../base/index.ts'
 import type { RaftStorage, SnapshotHead } from './driver/storage.ts'

@@ -9,7 +9,10 @@ import type { TopicId } from '../base/index.ts'
 import type { IdempotencyKeyState, PartitionStatus } from '../partition/index.ts'
 import type { FetchStart, FetchUntil, FetchRefusal, ProduceRefusal } from '../contracts/index.ts'
 
-/** A batch's position in its pipe. The leader accepts the batches of one pipe in order of `number`, without gaps. */
+/**
+ * Identifies a forwarded batch within its pipe, which is the ordered stream of one request's batches for one partition.
+ * The leader accepts the batches of a pipe in order of `number`, without gaps.
+ */
 export interface PipePosition {
   readonly id: number
   readonly number: number
@@ -103,7 +106,7 @@ export interface CommandReply {
 /** A request item sent to a partition leader or coordinator. */
 export type PeerRequestItem =
   | AppendItem
-  /** Ends a pipe. No more batches follow in it. */
+  /** Ends a pipe, because its request has no more batches to forward to the leader. */
   | { readonly kind: 'end-pipe'; readonly pipe: number }
   | OpenFetchItem
   /** Grants a streaming fetch credit for this many more bytes. */

@@ -447,8 +447,8 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
   }
 
   /**
-   * Grants consumed bytes as credit. A batch can exceed the maximum of one grant, so several grants may be needed to
-   * resume the stream.
+   * Lets the leader send as many more bytes as the reader has consumed. One grant has a maximum size that a batch can
+   * exceed, so several grants may be needed to resume the stream.
    */
   #grant(): void {
     while (this.#readBytes >= limits.PLACE_CREDIT_BYTES_MAX / 2) {

@@ -17,11 +17,14 @@ export interface ArchiveTier {
   readonly mayAdjoin: boolean
   /** Waits a limited time for the list of archived parts. Resolves to whether it is loaded. */
   known(): Promise<boolean>
-  /** Lends complete batches, starting with the one that contains `from`, which is below the local log. */
+  /**
+   * Passes complete archived batches to `use`, starting with the one that contains `from`. `from` must be below the
+   * start of the local log.
+   */
   lend(from: number, bytesMax: number, use: BorrowedBytesCallback<Uint8Array>): Promise<PartitionReadResult>
   /** Finds the first offset at or after a time. `local` is the result for the local log. Null if the lookup failed. */
   offsetAtTime(ms: number, local: number): Promise<number | null>
-  /** Estimates the offset of the first of the last `count` records below the local log. */
+  /** Estimates the offset that lies `count` records before the start of the local log. */
   offsetOfLast(count: number): number
   /** Estimates the stored bytes between two offsets. */
   bytesBetween(from: number, to: number): number

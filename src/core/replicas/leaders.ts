@@ -48,7 +48,10 @@ export function checkLeaderOfTopic(
   }
 }
 
-/** Returns the leader named in a routing error, null if it names none, or undefined if there is no error. */
+/**
+ * Returns the leader that a routing error refers to. Returns null if the error has no leader, and undefined if there is
+ * no error.
+ */
 function leaderIn(refusal: RoutingRefusal | null): number | null | undefined {
   if (refusal === null) return undefined
   return refusal.kind === 'not-leader' ? (refusal.leader?.nodeId ?? null) : null

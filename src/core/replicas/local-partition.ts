@@ -104,8 +104,8 @@ export class LocalPartition {
   }
 
   /**
-   * Whether this replica replaces a corrupt one and has not yet caught up with the leader. The metadata may still list
-   * it as in sync because of its predecessor, but it must not become the leader.
+   * Whether this replica replaces a corrupt one and has not yet caught up with the leader. It must not become the
+   * leader, even if the metadata still lists this broker in the ISR from before the replacement.
    */
   get isRebuilding(): boolean {
     if (this.#isRebuilding && this.live.following?.hasAllCommitted === true) this.#isRebuilding = false
@@ -130,11 +130,14 @@ export class LocalPartition {
     released?.resolve()
     if (this.isClosed) return
     if (released !== null || change === null) (this.replica ?? this.followed)?.moved()
-    // A follower stops fetching while it is corrupt.
+    // A follower stops fetching while its log is corrupt, so restart fetching now that the repair has ended.
     if (change === null) this.#listener.onTruncated(this)
   }
 
-  /** Whether this is the last eligible replica, so that no other is guaranteed to have its records. */
+  /**
+   * Whether this is the only replica left in the ISR or ELR, so that no other replica is guaranteed to have its
+   * records.
+   */
   get isLastCopy(): boolean {
     return this.image !== null && isLastEligibleReplica(this.image, this.#context.nodeId)
   }
@@ -222,8 +225,8 @@ export class LocalPartition {
   }
 
   /**
-   * Whether this corrupt follower may be rebuilt from the leader. It may not while the metadata lists it as eligible,
-   * because it could hold the only copy of some records.
+   * Whether this corrupt follower may be discarded and copied again from the leader. This is not allowed while it is in
+   * the ISR or ELR, because it could hold the only copy of some records.
    */
   canBeRebuilt(nodeId: number): boolean {
     const { image, live } = this
@@ -278,7 +281,7 @@ export class LocalPartition {
   }
 
   /**
-   * Passes the repair state and `isLastCopy` on to the replica that serves reads. If another replica has the records,
+   * Copies the repair state and `isLastCopy` to the replica that serves reads. If another replica has the records,
    * readers that reach a corrupt batch wait for a failover.
    */
   #updateReaderState(): void {

@@ -20,7 +20,10 @@ export interface OpenPartitionCounts {
 interface PendingPartitions {
   readonly topic: string
   readonly asked: number
-  /** Number of the topic's partitions that precede this command's, including those pending from earlier commands. */
+  /**
+   * Number of partitions that the topic has before this command, including those that earlier commands are still
+   * creating.
+   */
   readonly openBefore: number
 }
 

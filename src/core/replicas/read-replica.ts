@@ -22,7 +22,9 @@ export abstract class ReadableReplica implements PartitionReader {
   readonly servedBy: number
   readonly waitList = new WaitList()
   protected readonly live: Partition
-  /** Whether this is the last eligible replica. See `LocalPartition.isLastCopy`. */
+  /**
+   * Whether this is the only replica that is guaranteed to have all committed records. See `LocalPartition.isLastCopy`.
+   */
   isLastCopy = true
   /** Set while readers should wait for a repair. Resolves when the repair ends or the wait times out. */
   repairing: Promise<void> | null = null
@@ -172,8 +174,9 @@ export abstract class ReadableReplica implements PartitionReader {
   }
 
   /**
-   * The offset of corrupt data at which readers must wait for a repair or failover instead of skipping it. Infinite if
-   * the log is intact or no other copy exists, in which case readers get an error and may skip the corrupt range.
+   * The offset of corrupt data at which readers must wait for a repair or a failover. It is infinite if the log is
+   * intact. It is also infinite if no other replica can supply the data: readers then get an error and may skip the
+   * corrupt range.
    */
   get #blockedFromOffset(): number {
     return this.damage !== null && (!this.isLastCopy || this.repairing !== null) ? this.damage.offset : Infinity
@@ -192,8 +195,8 @@ export abstract class ReadableReplica implements PartitionReader {
   }
 
   /**
-   * Hides a corruption error if the reader should wait, or if the replica has ended and its files may have been
-   * deleted.
+   * Turns a corruption error into an empty read if the reader should wait for a repair or a failover. Does the same if
+   * the replica has stopped serving, because its files may have been deleted.
    */
   #hideTransientError(lending: PartitionReadResult): PartitionReadResult {
     if (lending.kind !== 'damaged') return lending

@@ -5,10 +5,11 @@
 import { type ChecksummedFileContext, readChecksummedFile, writeChecksummedFile } from './checksummed-file.ts'
 
 /**
- * The result of comparing the data folder with the controller's record of this broker:
- * - `current`: the last registered process stopped cleanly on this folder, so no acknowledged record is missing.
- * - `unproven`: it did not stop cleanly. A crash cannot be distinguished from a snapshot taken while it was running.
- * - `rolled-back`: it never ran on this folder, which is therefore an older copy.
+ * The result of checking the data folder against the last process that this broker registered with the controller:
+ * - `current`: that process stopped cleanly on this folder, so no acknowledged record is missing.
+ * - `unproven`: that process ran on this folder but did not stop cleanly. It may have crashed, or the folder may be a
+ *   disk snapshot taken while it was running.
+ * - `rolled-back`: that process never ran on this folder, so the folder is an older copy.
  */
 export type DataFolderState = 'current' | 'unproven' | 'rolled-back'
 

@@ -44,7 +44,8 @@ export interface FollowerFeedContext {
   /** Sends a message to the follower. Returns false if it was not sent. */
   send(follower: number, message: ReplicaMessage): boolean
   /**
-   * Called when a follower outside the ISR, or any follower of a leader that is comparing logs, reports its position.
+   * Called when a follower outside the ISR reports its position. While the leader is still comparing its log with those
+   * of its followers, it is called for every follower.
    */
   onBehind(held: LocalPartition): void
 }
@@ -219,7 +220,10 @@ export class FollowerFeed {
     this.#reportProgress(entry, place)
   }
 
-  /** Records the follower's sync progress. Only records that were sent after a validated position count. */
+  /**
+   * Updates the offset up to which the follower has synced. The report is ignored unless the follower's position was
+   * validated and the leader has sent the records up to that offset.
+   */
   #recordSynced(synced: ReplicaFetchEntry): void {
     const entry = this.#entries.get(partitionKeyOf(synced))
     if (entry === undefined || entry.needsValidation || !canServeFollower(entry, this.#follower)) return
@@ -403,8 +407,8 @@ export class FollowerFeed {
     if (!canServeFollower(entry, this.#follower)) return { topicId, partition, kind: 'refused' }
     if (!entry.needsValidation) return null
     const verdict = validateFollowerPosition(entry)
-    // No follower is truncated until the leader has compared logs, because it may have the records that the leader
-    // lacks.
+    // Do not make a diverged follower truncate while the leader is still comparing logs. The follower may have
+    // committed records that the leader lacks.
     if (verdict.kind === 'diverged' && entry.held.isComparingLogs) {
       this.#reportProgress(entry, entry.position, entry.position.lastEpoch)
       return { topicId, partition, kind: 'refused' }
@@ -452,7 +456,7 @@ export class FollowerFeed {
       pieces.push(read.bytes)
       left -= read.bytes.length
       end = read.nextOffset
-      // The next batch is probably as large, so reading it would be wasted I/O.
+      // Stop if another read of the same size would exceed the limit, because its data could not be sent.
       if (left < read.bytes.length) break
     }
     const answer = this.#buildEntry(entry, next, end, pieces, includesOffsets)

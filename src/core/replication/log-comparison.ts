@@ -1,8 +1,11 @@
 // Decides whether a newly elected leader whose log may lack committed records can start to serve.
 //
-// Every member of the ISR and the ELR (an "eligible" replica) had all committed records. If at most one data folder was
-// rolled back, then either this replica or any other eligible one still has them, and the log with the higher (last
-// leader epoch, end offset) is the one to keep. Followers report both values in their fetch requests.
+// A replica is eligible if it is in the ISR or among the eligible leader replicas (ELR). Every eligible replica once
+// had all committed records. Assuming that at most one data folder was rolled back, it is enough to compare this log
+// with that of one other eligible replica: at least one of the two still has those records.
+//
+// The log with the higher last leader epoch wins, and the end offset breaks a tie. Followers report both values in
+// their fetch requests.
 
 import { isBugInjected } from '../base/index.ts'
 import { type ClusterImage, isEligibleReplica, type PartitionImage, RECOVERY_LEVEL } from '../cluster/index.ts'
@@ -14,7 +17,10 @@ export type LogComparisonResult =
   | { readonly kind: 'lead' }
   /** The follower has a better log. It joins the ISR and becomes the leader. */
   | { readonly kind: 'hand-over'; readonly nodeId: number }
-  /** `required` lists the brokers that are awaited without a time limit. It is empty during the limited wait. */
+  /**
+   * The leader must wait for more followers to report their logs. `required` lists the brokers for which it waits
+   * indefinitely, and is empty if the wait has a time limit.
+   */
   | { readonly kind: 'wait'; readonly required: readonly number[] }
 
 interface Candidate extends DivergentEnd {

@@ -30,8 +30,8 @@ export function nextCronOccurrences(times: CronEvaluator, rule: CronRule, afterM
 }
 
 /**
- * Whether the stored next occurrence was computed with a clock that ran ahead and therefore skips future occurrences.
- * Differences below a minute are ignored, because each small clock correction would otherwise fire an occurrence twice.
+ * Whether the schedule's stored next occurrence is too late, because it was computed with a clock that ran ahead.
+ * Occurrences within the next minute are ignored, because a small clock correction could otherwise make one fire twice.
  */
 export function skipsFutureOccurrence(
   times: CronEvaluator,
@@ -43,8 +43,11 @@ export function skipsFutureOccurrence(
 }
 
 /**
- * Returns the occurrences between `dueAt` and `nowMs` that produce a record, and the next occurrence. With `missed:
- * all`, each one does. Otherwise only the latest does, unless it is missed and `missed` is `skip`.
+ * Returns the occurrences between `dueAt` and `nowMs` that must produce a record, and the next occurrence. The `missed`
+ * policy selects them:
+ * - `all`: every occurrence.
+ * - `once`: only the latest occurrence.
+ * - `skip`: only the latest occurrence, and only if it is recent enough not to count as missed.
  */
 export function dueCronOccurrences(
   times: CronEvaluator,

@@ -140,7 +140,8 @@ export class CronSchedules {
   }
 
   /**
-   * Fires all due occurrences and then returns the schedule. They must use the old definition, whatever change follows.
+   * Fires all due occurrences and then returns the schedule. Call this before changing a schedule, so that occurrences
+   * that are already due use the old definition.
    */
   async #catchUp(name: string): Promise<{ cron: CronScheduleRecord } | CronsRefusal> {
     for (;;) {

@@ -197,8 +197,8 @@ export class ScheduleService {
     const refused = replies.find(({ kind }) => kind !== 'scheduled')
     if (refused === undefined) return { kind: 'kept-scheduled', places }
     const isOpen = replies.some(({ kind }) => kind === 'unknown-outcome')
-    // Roll back a partly stored request, for example after the disk filled up. Replaced records cannot be restored, so
-    // in that case the new ones stay and the outcome is unknown.
+    // Roll back a partly stored request, for example after the disk filled up. If the request replaced earlier records,
+    // those cannot be restored. The new records then stay, and the outcome is reported as unknown.
     const hasReplaced = replies.some((reply) => reply.kind === 'scheduled' && reply.hasReplaced)
     const areWaiting = !hasReplaced && places.every((place) => coordinator.machine.isWaiting(place))
     const isUndone = areWaiting && (await coordinator.submit({ kind: 'drop', topicId, places })).kind === 'done'
@@ -231,7 +231,8 @@ export class ScheduleService {
   /** Cancels a scheduled record, which is then never delivered. The call is idempotent. */
   async cancel(topicId: TopicId, name: ScheduledRecordRef): Promise<{ kind: 'cancelled' } | SchedulesRefusal> {
     if ('place' in name) {
-      // Look up the record first, because the position may belong to another topic or to a record that has an id.
+      // Validate the client's log position first. It may refer to a record of another topic, or to a record that must
+      // be addressed by its id.
       const found = await this.find(topicId, name)
       if (!('place' in found)) {
         const isCancelled = found.kind === 'scheduled-ended' && found.ended?.isCancelled === true

@@ -59,7 +59,10 @@ export class ScheduledRecordReader {
     return values
   }
 
-  /** Copies the next requested records from this batch, for as long as their positions ascend within it. */
+  /**
+   * Copies the next records listed in `positions` from `batch` to `values`. Stops at a position that is outside the
+   * batch or out of order.
+   */
   #take(batch: Uint8Array, positions: readonly number[], values: (Uint8Array | null)[]): undefined {
     const reader = this.#reader
     if (!reader.open(batch, 0, this.#codec)) return

@@ -1,8 +1,9 @@
-// Delivers scheduled records to one partition exactly once, one batch at a time.
+// Delivers scheduled records to one partition exactly once, one batch at a time. Each batch takes three steps:
 //
-//   bind    Commit the records, the partition and the batch's sequence number in `__schedules`.
-//   append  Send the batch with that sequence number, retrying until the partition has committed it.
-//   mark    Record the delivery. The next batch is bound with the same sync.
+// 1. Bind: commit the list of records, the target partition and the batch's sequence number to `__schedules`.
+// 2. Append: send the batch with that sequence number, and retry until the partition has committed it.
+// 3. Mark: store in `__schedules` that the batch was delivered. This write shares a disk sync with step 1 of the next
+//    batch.
 //
 // The partition detects duplicates by sequence number, so any broker can safely resend a batch at any time. See
 // README.md.
@@ -23,7 +24,10 @@ import type { TopicRoute } from '../replicas/index.ts'
 import { type ScheduledBatchOutcome, classifyAppendResult } from './batch-outcome.ts'
 import type { ScheduledDeliveryHost } from './delivery-host.ts'
 
-/** Maximum number of records per batch. The last record may exceed the byte limit below. */
+/**
+ * Maximum number of records per batch. A batch also ends once it reaches the byte limit, which its last record may
+ * exceed.
+ */
 const BATCH_RECORDS = 1_000
 const BATCH_BYTES = limits.BATCH_BYTES_MAX / 4
 /** Initial backoff after a failure. It doubles with each consecutive failure. */
@@ -43,9 +47,9 @@ export class ScheduledPartitionDelivery {
   readonly #host: ScheduledDeliveryHost
   readonly #name: DeliveryTargetId
   readonly #listener: PartitionDeliveryListener
-  /** Positions of the due records that are not bound yet, in delivery order. */
+  /** Log positions of the due records that are not yet assigned to a batch, in delivery order. */
   readonly #queue = new Deque<number>()
-  /** Cached record data by position. It is cleared while the partition is stuck. */
+  /** The data of the scheduled records, cached by log position. The cache is cleared while delivery keeps failing. */
   readonly #values = new Map<number, Uint8Array>()
   readonly #record = new RecordSpans()
   /** The batch that was most recently marked as delivered. */
@@ -76,7 +80,7 @@ export class ScheduledPartitionDelivery {
     if (!this.isStuck) this.#values.set(place, value)
   }
 
-  /** Starts delivering until the queue is empty, including any batch that was bound earlier. */
+  /** Starts delivering the queued records, beginning with any unconfirmed batch from an earlier attempt. */
   run(): void {
     if (this.#isRunning) return
     this.#isRunning = true
@@ -99,7 +103,8 @@ export class ScheduledPartitionDelivery {
         await this.#backOff()
         continue
       }
-      // The batch is still bound, so its confirmation was rejected. Back off before resending it.
+      // This batch was already delivered, but the command that confirms the delivery was rejected. Back off before
+      // resending it.
       if (this.#isMarked(target)) await this.#backOff()
       const batch = await this.#buildBatch(target)
       if (batch === null) {
@@ -117,7 +122,10 @@ export class ScheduledPartitionDelivery {
 
   // --- bind ----------------------------------------------------------------------------------------------------------
 
-  /** Binds the next batch. Returns `nothing` if all records are delivered, or `again` if it must be retried. */
+  /**
+   * Commits the assignment of the next batch to this partition. Returns `nothing` if all records are delivered, or
+   * `again` if the call must be retried.
+   */
   async #bind(): Promise<DeliveryTargetRecord | 'nothing' | 'again'> {
     const host = this.#host
     let freshProducerId: number | null = null
@@ -183,7 +191,10 @@ export class ScheduledPartitionDelivery {
     return places.length
   }
 
-  /** Removes positions from the queue and evicts their cached data, unless they are bound. */
+  /**
+   * Removes records from the front of the queue. Their cached data is evicted, except for those listed in `bound`,
+   * which are about to be sent.
+   */
   #shift(places: readonly number[], bound: ReadonlySet<number> = new Set()): void {
     for (const place of places) {
       this.#queue.shift()
@@ -203,8 +214,8 @@ export class ScheduledPartitionDelivery {
   // --- append --------------------------------------------------------------------------------------------------------
 
   /**
-   * Builds the batch for a binding, which is identical on every broker. Returns null if a record is currently
-   * unreadable.
+   * Builds the batch from the records and sequence number stored in `__schedules`, so that every broker builds the same
+   * batch. Returns null if a record is currently unreadable.
    */
   async #buildBatch({ places, producerId, producerEpoch, sequence }: DeliveryTargetRecord): Promise<Uint8Array | null> {
     const { producePath, events } = this.#host
@@ -259,8 +270,9 @@ export class ScheduledPartitionDelivery {
   // --- mark ----------------------------------------------------------------------------------------------------------
 
   /**
-   * Records the delivery without waiting for the commit. If the command fails, the batch stays bound and is resent as a
-   * harmless duplicate. The next binding follows it in the log.
+   * Submits the command that marks a batch as delivered, without waiting for its commit. If the command fails, the
+   * batch is resent and the partition discards it as a duplicate. The command for the next batch follows this one in
+   * the log.
    */
   #mark(target: DeliveryTargetRecord, baseOffset: number | null): void {
     const { places, producerEpoch, sequence } = target
@@ -303,8 +315,9 @@ export class ScheduledPartitionDelivery {
   }
 
   /**
-   * Returns the records to be routed to another partition. It then backs off, because they are routed here again until
-   * this broker also learns of the retirement.
+   * Handles a target partition that is being retired: releases its records, so that they can be routed to another
+   * partition. It then backs off, because the records are routed here again until this broker's metadata shows the
+   * retirement.
    */
   async #retire({ places }: DeliveryTargetRecord): Promise<void> {
     const host = this.#host

@@ -28,7 +28,7 @@ export class ScheduledTopicDelivery implements Expirable, PartitionDeliveryListe
   readonly #topic: TopicSchedule
   /** The delivery of each target partition. */
   readonly #targets = new Map<number, ScheduledPartitionDelivery>()
-  /** Positions taken from the wheel that could not be routed because the topic was deleted. */
+  /** Log positions of due records that could not be routed to a partition because the topic was deleted. */
   readonly #unrouted: number[] = []
   readonly #record = new RecordSpans()
   #timer: TimerHandle | null = null

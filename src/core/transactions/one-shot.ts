@@ -1,10 +1,10 @@
 // Runs a one-shot transaction, which atomically writes records to several partitions and commits group offsets in a
-// single request. The records are built first, so that one decision begins the transaction with all its partitions.
-// They are then appended concurrently, and the transaction commits if all appends succeed. A transaction without
-// records only stores that other work was done under its key.
+// single request. The records are built first, so that one command can begin the transaction with all its partitions.
+// The records are then appended concurrently, and the transaction commits if all appends succeed. A transaction may
+// have no records. It then only stores its idempotency key, to show that the caller's other work was done.
 //
 // No step waits for another broker beyond the request timeout. A transaction that is not committed by then is aborted,
-// even if its coordinator responds later, and at the latest by its own timeout.
+// even if its coordinator responds later. If the abort is lost, the transaction's own timeout ends it.
 
 import type { ProduceOutcome, ProduceSession } from '../produce/index.ts'
 import type { ProduceRefusal, TransactionHandle, TransactionsRefusal } from '../contracts/index.ts'
@@ -138,8 +138,8 @@ async function append<Besides>(
 }
 
 /**
- * Repeats a call with an unknown outcome for as long as the transaction may be open. The client has stopped waiting,
- * but its retries and readers are still blocked.
+ * Repeats a coordinator call whose outcome is unknown, for as long as the transaction may be open. The client has
+ * stopped waiting, but an open transaction would still block consumers and the client's retries.
  */
 async function retryUntilOutcomeKnown(
   { timers }: TransactionService,

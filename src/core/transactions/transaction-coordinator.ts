@@ -172,8 +172,9 @@ export class TransactionCoordinator {
   }
 
   /**
-   * Fast path that checks whether the participants are already in the committed state. A concurrent decision is safe:
-   * records that arrive after the marker are rejected, and earlier ones share the transaction's outcome.
+   * Whether the committed state already lists these partitions and groups in the open transaction, so that no command
+   * is needed. It is safe if the transaction ends concurrently: records that arrive after its marker are rejected, and
+   * earlier records share its outcome.
    */
   #hasJoined(id: TransactionId, partitions: readonly TransactionPartition[], groups: readonly string[]): boolean {
     const known = this.#view?.get(String(id.producerId))
@@ -319,9 +320,9 @@ export class TransactionCoordinator {
   }
 
   /**
-   * Retries an internal command until it is stored, for example while the disk is full or too few replicas are in sync.
-   * No client would retry it, and a name cannot begin another transaction until `complete` is stored. A later
-   * coordinator derives the same work from the state.
+   * Submits an internal command and retries until it is stored, for example while the disk is full or too few replicas
+   * are in sync. No client would retry it, and a transaction name cannot be reused until its `complete` command is
+   * stored. If leadership moves, the next coordinator derives the same command from the stored state.
    */
   #submitWithRetry(command: TransactionCommand): void {
     const { timers } = this.#context

@@ -208,9 +208,12 @@ export class TransactionService {
   }
 
   /**
-   * Sends a command to its local or remote coordinator. Retries for a while if there is no coordinator or the reply was
-   * lost: a retry sees the earlier result, and a transaction that was begun twice times out. A `begin` with a key is
-   * retried only if it has a runner, because it would otherwise wait for its own first attempt.
+   * Sends a command to its local or remote coordinator. Retries for a limited time if there is no coordinator or the
+   * reply was lost. Retries are safe: a repeated command sees the earlier result, and if `begin` runs twice, the unused
+   * transaction times out.
+   *
+   * A `begin` with an idempotency key is retried only if it sets `runner`. Without that field, the coordinator cannot
+   * recognize the retry and would make it wait for the first attempt's transaction.
    */
   async #callCoordinator<Command extends TransactionPeerCommand>(
     command: Command,

@@ -15,7 +15,8 @@ export interface DiskSpaceSettings {
   readonly hard: WatermarkSetting
   readonly critical: WatermarkSetting
   /**
-   * Minimum for every watermark, except on a small volume. Set it to two segments, which rolling and compaction need.
+   * Lower bound in bytes for every free-space watermark, except on a small volume. Set it to the size of two segments,
+   * which segment rolling and compaction need.
    */
   readonly floorBytes: number
 }

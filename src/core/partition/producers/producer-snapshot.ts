@@ -62,8 +62,9 @@ export function captureProducerState(state: ProducerState, epoch: number): Produ
 }
 
 /**
- * Derives the state as of `offset` from a later state, for a replica whose log starts there. Entries that have expired
- * since are omitted. A replica that replays the log from `offset` would expire them too, so both reach the same state.
+ * Derives the producer state at `offset` from a later state, for a replica whose log starts at `offset`. Entries that
+ * have expired in the meantime are missing from the result. This is safe, because the replica would expire them anyway
+ * as it replays the log.
  */
 export function captureProducerStateBelow(state: ProducerState, offset: number, epoch: number): ProducerStateCapture {
   const producers: ProducerEntry[] = []

@@ -45,7 +45,8 @@ export class ProducerState {
     const count = lastOffsetDeltaOf(bytes, at) + 1
     this.nextOffset = baseOffset + count
     const appendedAt = appendedAtOf(bytes, at)
-    // Expire on every batch, so that a snapshot cannot restore state that compaction has already removed by age.
+    // Expire old entries on every batch. Otherwise a snapshot could retain producer state whose batches compaction has
+    // already removed because of their age.
     this.expire(appendedAt - expiryMs)
     this.transactions.expire(appendedAt - Math.max(expiryMs, limits.TRANSACTION_MS_MAX))
     this.transactions.apply(bytes, at)

@@ -175,7 +175,7 @@ export type QueueReply =
    */
   | { readonly kind: 'dead-settled'; readonly count: number; readonly uncopied: number; readonly isMore: boolean }
   | { readonly kind: 'deleted' }
-  /** Only part of the queue was removed, so the command must be resubmitted. */
+  /** Only part of the queue's state was deleted, so the command must be submitted again. */
   | { readonly kind: 'deleting' }
   | { readonly kind: 'described'; readonly view: QueueView }
   | { readonly kind: 'listed'; readonly views: readonly QueueView[] }

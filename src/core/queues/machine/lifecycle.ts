@@ -7,7 +7,7 @@ import type { QueueState } from './queue.ts'
 import type { QueueSettingsRecord, QueueRecord } from './records.ts'
 import { DEFAULT_QUEUE_SETTINGS } from './settings.ts'
 
-/** Maximum number of blocks that one decision removes. */
+/** Maximum number of blocks of unacknowledged-record state that one decision deletes. */
 const REMOVED_PER_DECISION = 4_000
 
 export function decidePutQueue(
@@ -19,7 +19,8 @@ export function decidePutQueue(
   const { topicId, queue: name, settings, starts, deadLetterIfNew: deadLetter } = put
   const { record } = queue
   if (record !== null) {
-    // The order cannot change, because the keys of records that were already read are not stored.
+    // The `order` setting cannot change, because the queue has not stored the keys of the records that it has already
+    // read.
     const { order } = record.settings
     if ((settings.order ?? order) !== order)
       return rejectQueueCommand({ kind: 'queue-differs', queue: name, setting: 'order' })

@@ -42,10 +42,10 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   readonly #queues = new Map<string, QueueState>()
   /** Queues in which records became ready since the last call to `takeWoken`. */
   readonly #woken = new Set<string>()
-  /** Queues in which records died since the last call to `takeDied`. */
+  /** Queues in which records were marked as dead since the last call to `takeDied`. */
   readonly #died = new Map<string, QueueName>()
 
-  /** The queues that `takeProgressed` returns next, by queue key. */
+  /** The `deleteDone` queues that have changed since the last call to `takeProgressed`, by queue key. */
   readonly #progressed = new Map<string, QueueName>()
 
   constructor(options: QueueMachineOptions) {
@@ -74,7 +74,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     return woken
   }
 
-  /** Returns the queues in which records have died since the last call, with their keys. */
+  /** Returns the queues in which records were marked as dead since the last call, each with its queue key. */
   takeDied(): readonly (readonly [string, QueueName])[] {
     if (this.#died.size === 0) return []
     const died = [...this.#died]

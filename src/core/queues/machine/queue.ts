@@ -26,7 +26,7 @@ export class QueueState {
   readonly partitions = new Map<number, QueuePartition>()
   /** Null until the queue has read a keyed record with key order enabled. */
   keyOrder: KeyOrderIndex | null = null
-  /** For each timer, the blocks that contain a lease or backoff that it ends. */
+  /** Maps each timer to the offset blocks with a lease or retry backoff that ends when the timer fires. */
   readonly timers = new Map<string, Set<QueueOffsetBlock>>()
 
   constructor({ topicId, queue }: QueueName) {

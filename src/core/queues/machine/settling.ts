@@ -76,7 +76,7 @@ interface Failure {
   readonly reason: string | null
   /** A unique name that, together with the delay, forms the name of the backoff timer. */
   readonly timer: string
-  /** A name unique to this decision, which groups the records that die in it. */
+  /** A name for the group of records that this decision marks as dead. It must be unique to the decision. */
   readonly death: string
 }
 

@@ -1,6 +1,9 @@
-// Collects per-offset changes to a queue's unacknowledged records in copies of its blocks, and turns them into the
-// records of one decision. A decision must fit in one batch, so the caller checks `isFull` before each change and
-// leaves the rest to the next decision.
+// Collects changes to the state of a queue's unacknowledged records without modifying the queue. The state is stored in
+// blocks of consecutive offsets. This class edits copies of those blocks and returns them as the log records of one
+// decision.
+//
+// A decision must fit in one batch, so the caller checks `isFull` before each change and leaves the rest to the next
+// decision.
 
 import type { QueueState } from './queue.ts'
 import {

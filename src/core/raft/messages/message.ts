@@ -28,7 +28,10 @@ export type RaftMessageBody =
     }
   /** The follower's log durably matches the leader's up to `matchIndex`. */
   | { readonly kind: 'append-reply'; readonly matchIndex: number }
-  /** The entry at `prevIndex` did not match. The logs can match at most up to the hint. */
+  /**
+   * Rejects an append because the entry at `prevIndex` did not match. `hintIndex` is the highest index at which the two
+   * logs may still match.
+   */
   | {
       readonly kind: 'append-refused'
       readonly prevIndex: number
@@ -45,14 +48,15 @@ export type RaftMessageBody =
   /** Notifies the receiver that its term is stale. The envelope carries the newer term. */
   | { readonly kind: 'newer-term' }
   /**
-   * Requests the log for a replica that may not campaign or cannot win. `mending` means that it lost acknowledged
-   * entries.
+   * Asks the leader to replicate its log to the sender, which may not campaign or cannot win an election. `mending`
+   * means that the sender lost entries that it had acknowledged.
    */
   | { readonly kind: 'follow'; readonly lastIndex: number; readonly mending: boolean }
   | { readonly kind: 'leader-hint'; readonly leader: ReplicaId | null }
   /**
-   * Exchanged between voters from feature level 6 on, with term 0. `stored` is the last committed entry that the sender
-   * stores. `seen` is the last such entry that the receiver reported to the sender.
+   * Lets voters detect that a data folder was rolled back. Sent with term 0, from feature level 6 on. `stored` is the
+   * last committed entry on the sender's disk. `seen` is the latest `stored` value that the sender got from the
+   * receiver.
    */
   | { readonly kind: 'witness'; readonly stored: RaftLogPosition; readonly seen: RaftLogPosition }
 

@@ -300,7 +300,7 @@ export class Raft {
    */
   validateMessage(message: RaftMessage): string | null {
     const { kind, term, from } = message
-    // A new replica accepts any term. For any other, missed elections cannot explain a gap this large.
+    // Reject a term that is further ahead than missed elections could explain. A new replica (term 0) accepts any term.
     if (this.term > 0 && term > this.term + TERM_JUMP_MAX) return 'the term is out of range'
     const isOfLeader = kind === 'append' || kind === 'heartbeat' || kind === 'install'
     if (isOfLeader && term === this.term && this.#leader !== null && this.#leader !== from)
@@ -619,9 +619,9 @@ export class Raft {
   }
 
   #onHeartbeat(message: RaftMessageOf<'heartbeat'>): void {
-    // The leader caps `commit` at the index that this replica acknowledged, possibly in an earlier process. After a
-    // rollback the log may be shorter or contain other entries, so commit only entries that this process has compared
-    // with the leader's.
+    // `commit` can cover entries that this replica acknowledged before a restart. If its data folder was rolled back
+    // since then, those entries may be missing or different. Therefore commit only the entries that this process has
+    // matched against the leader's log.
     const { lastIndex } = this.#log
     if (message.commit > lastIndex && !this.abstaining) this.suspectRollback('leader')
     this.#log.commitTo(Math.min(message.commit, this.#matchedIndex))

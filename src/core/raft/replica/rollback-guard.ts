@@ -52,7 +52,10 @@ export class RollbackGuard {
     this.termMax = Math.max(this.termMax, term)
   }
 
-  /** Records that another replica leads or has a newer log. A sole voter then knows that its voter set is outdated. */
+  /**
+   * Called when another replica turns out to be the leader or to have a newer log. If this replica lists itself as the
+   * sole voter, its voter set must be outdated.
+   */
   noteUnknownVoter(): void {
     this.#hasUnknownVoters = true
   }

@@ -25,7 +25,9 @@ export interface CancelScheduledCommand {
   readonly place: number
 }
 
-/** Binds records to a target partition. After this they can no longer be cancelled or replaced. */
+/**
+ * Assigns scheduled records to a target partition for delivery. After this they can no longer be cancelled or replaced.
+ */
 export interface BindToPartitionCommand extends DeliveryTargetId {
   readonly kind: 'hand-over'
   /** The positions of the records in delivery order. Records that were cancelled in the meantime are skipped. */
@@ -37,7 +39,7 @@ export interface BindToPartitionCommand extends DeliveryTargetId {
   readonly freshProducerId: number | null
 }
 
-/** Confirms that the most recently bound records are committed in the target partition. */
+/** Confirms that the target partition has committed the batch of scheduled records that was last assigned to it. */
 export interface ConfirmDeliveryCommand
   extends DeliveryTargetId, Pick<DeliveryTargetRecord, 'producerEpoch' | 'sequence'> {
   readonly kind: 'handed-over'
@@ -90,13 +92,13 @@ export type ScheduleCommand =
   | BindToPartitionCommand
   | ConfirmDeliveryCommand
   /**
-   * Assigns new sequence numbers to the bound records, because the partition has expired the producer's state and does
-   * not contain them.
+   * Gives the unconfirmed batch of a target partition a new producer sequence. Used if the partition has expired the
+   * producer's state and has not appended the batch.
    */
   | ({ readonly kind: 'renumber' } & DeliveryTargetId)
   /**
-   * Unbinds the records so that they go to another partition, because the target no longer accepts records and does not
-   * contain them.
+   * Releases the records assigned to a target partition, so that they can be delivered to another one. Used if the
+   * target no longer accepts records and has not appended them.
    */
   | ({ readonly kind: 'take-back' } & DeliveryTargetId)
   /** Discards the scheduled records of a deleted topic. */
@@ -106,7 +108,7 @@ export type ScheduleCommand =
   | CronCommand
   /** Read barrier that replies once all applied records are committed. */
   | { readonly kind: 'settle' }
-  /** Removes the outcomes whose retention has expired. */
+  /** Removes the stored outcomes of delivered and cancelled records once their retention period has passed. */
   | { readonly kind: 'forget' }
 
 export type ScheduleRefusal =

@@ -28,7 +28,10 @@ export interface DueWheelChunk extends PackedTimesChunk {
  */
 const SLOT_MS = [2 ** 12, 2 ** 18, 2 ** 24] as const
 const SLOTS = 64
-/** For each level, how long before its first entry is due a slot cascades. */
+/**
+ * For each level of the wheel, how early a slot's entries move to the next finer level, measured from its earliest due
+ * time.
+ */
 const CASCADE_LEAD_MS = [1_000, 30_000, 60_000] as const
 /** Entries due within this time go directly to the heap. */
 const HEAP_HORIZON_MS = 2_000
@@ -40,7 +43,7 @@ export class DueWheel {
   #nowMs: number
   readonly #isWanted: (place: number) => boolean
   readonly #near = new DueHeap()
-  /** Entries that were taken, as alternating due times and positions. */
+  /** The entries that `take` has returned, stored as alternating due times and log positions. */
   readonly #taken = new Deque<number>()
   /** The slots of each level, keyed by start time divided by slot length. */
   readonly #levels: readonly Map<number, PackedDueTimes>[] = SLOT_MS.map(() => new Map<number, PackedDueTimes>())
@@ -142,8 +145,8 @@ export class DueWheel {
   }
 
   /**
-   * Snapshots all pending entries, and possibly stale ones, for another wheel's `addPiece`. Each iteration step takes
-   * about a millisecond.
+   * Returns a snapshot of the wheel as chunks, which `addPiece` loads into another wheel. It includes all pending
+   * entries and may include stale ones. Each iteration step takes about a millisecond.
    */
   capture(): Iterable<DueWheelChunk> {
     const slots = this.#levels.flatMap((level, i) =>
@@ -189,8 +192,8 @@ export class DueWheel {
   }
 
   /**
-   * Cascades the slots that are due soon. Returns false if it is not finished, in which case no entries may be taken
-   * yet.
+   * Moves the entries of slots that are due soon to the next finer level. Returns false if work remains, in which case
+   * no entries may be taken yet.
    */
   #cascade(nowMs: number): boolean {
     let left = ENTRIES_PER_STEP
@@ -219,14 +222,18 @@ interface CapturedSlot {
   readonly times: PackedDueTimes
 }
 
-/** Encodes captured slots and loose entries as chunks. `others` holds alternating due times and positions. */
+/**
+ * Encodes a snapshot of the wheel as chunks. `others` holds the entries that are in no slot, as alternating due times
+ * and log positions.
+ */
 function* capturedPieces(slots: readonly CapturedSlot[], others: readonly number[]): Iterable<DueWheelChunk> {
   for (const { level, slot, times } of slots) {
     const { earliestMs } = times
     for (const piece of times.pieces()) yield { level, slot, earliestMs, ...piece }
   }
   for (let from = 0; from < others.length; from += ENTRIES_PER_STEP * 2) {
-    // A wheel whose current time is in the distant past puts every entry in its coarsest level.
+    // Use a temporary wheel to encode these entries. Its current time is in the distant past, so it puts them all in
+    // its coarsest level.
     const some = new DueWheel(Number.NEGATIVE_INFINITY, () => true)
     const end = Math.min(from + ENTRIES_PER_STEP * 2, others.length)
     for (let i = from; i < end; i += 2) some.add(others[i], others[i + 1])

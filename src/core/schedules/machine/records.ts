@@ -68,15 +68,17 @@ export interface ScheduledOutcomeRecord {
 }
 
 /**
- * The delivery state of one target partition, to which the state machine writes as an idempotent producer. The batch in
- * `places` starts at `sequence` in `producerEpoch`, and the next batch continues after it.
+ * The delivery state of one target partition. Scheduled records are written to it by an idempotent producer.
+ *
+ * `places` lists the records of the current batch, which is sent with `producerEpoch` and the base sequence `sequence`.
+ * The next batch continues that sequence.
  */
 export interface DeliveryTargetRecord extends DeliveryTargetId {
   readonly kind: 'target'
   readonly producerId: number
   readonly producerEpoch: number
   readonly sequence: number
-  /** Positions of the bound records whose delivery is not confirmed. Empty if all are delivered. */
+  /** Log positions of the records that are assigned to this partition but not yet confirmed as delivered. */
   readonly places: readonly number[]
 }
 
@@ -227,7 +229,7 @@ export const scheduleRecordCodec = {
   },
 }
 
-/** Presents a chunk of scheduled records to the log encoder as individual records. */
+/** Adapts a chunk of scheduled records, so that the log encoder can write each of them as a separate log record. */
 class ScheduledRun implements StoredRecordRun {
   readonly count: number
   readonly bytes: number

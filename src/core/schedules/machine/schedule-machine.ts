@@ -46,9 +46,9 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   readonly #nowMs: number
   readonly #topics = new Map<TopicId, TopicSchedule>()
   readonly #waiting = new PositionBitset()
-  /** Positions of records that are bound to a partition but not confirmed as delivered. */
+  /** Log positions of the records that are assigned to a target partition but not yet confirmed as delivered. */
   readonly #bound = new Set<number>()
-  /** Retained outcomes by position, oldest first. */
+  /** The outcomes of delivered and cancelled records, keyed by the record's log position, oldest first. */
   readonly #ended = new Map<number, ScheduledOutcomeRecord>()
   /** Topics that received new records since the last call to `takeWoken`. */
   readonly #woken = new Set<TopicSchedule>()
@@ -73,7 +73,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     return this.#topics.get(topicId) ?? null
   }
 
-  /** Whether the record at this position is pending and not bound to a partition. */
+  /** Whether the scheduled record at this log position is pending and not yet assigned to a target partition. */
   isWaiting(place: number): boolean {
     return this.#waiting.has(place) && !this.#bound.has(place)
   }
@@ -98,7 +98,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
    */
   positionOfId(topicId: TopicId, id: string): number | undefined {
     const place = this.#topics.get(topicId)?.ids.get(id)
-    // A record that was rolled back with its request leaves a stale id entry.
+    // If a failed request was rolled back, the ids of its records remain in the index. Ignore such stale entries.
     return place === undefined || this.#waiting.has(place) || this.#ended.has(place) ? place : undefined
   }
 
@@ -353,7 +353,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     }
   }
 
-  /** Returns the target's state if a batch is bound to it, or otherwise null. */
+  /** Returns the delivery state of a target partition if it has an unconfirmed batch, and null otherwise. */
   #boundTo({ topicId, partition }: DeliveryTargetId): DeliveryTargetRecord | null {
     const target = this.#topics.get(topicId)?.targets.get(partition)
     return target === undefined || target.places.length === 0 ? null : target
@@ -373,7 +373,10 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
 
   // --- outcomes ------------------------------------------------------------------------------------------------------
 
-  /** Returns tombstones for the oldest outcomes if `added` new ones would exceed the limit. */
+  /**
+   * Returns tombstones that evict the oldest retained outcomes, if storing `added` more outcomes would exceed the
+   * limit.
+   */
   #evictOldestOutcomes(added: number): ScheduleRecord[] {
     const count = this.#ended.size + added - limits.SCHEDULED_ENDED_MAX
     if (count <= 0) return []

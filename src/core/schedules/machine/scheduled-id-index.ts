@@ -1,5 +1,5 @@
-// Maps client-assigned ids of scheduled records to their log positions. A snapshot needs no copy, because changes made
-// during it record the previous value.
+// Maps the client-assigned ids of scheduled records to their log positions. Taking a snapshot does not copy the map.
+// Instead, each change made while the snapshot is being read saves the entry's previous value.
 
 export type ScheduledIdEntry = readonly [id: string, place: number]
 

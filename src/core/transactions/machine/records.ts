@@ -23,8 +23,9 @@ import {
 export type TransactionState = 'open' | 'committing' | 'aborting' | 'committed' | 'aborted'
 
 /**
- * The broker that runs a one-shot transaction, and the next metadata epoch when it began. Only this broker can commit
- * the transaction, so it is aborted if the broker is fenced or restarts at that epoch or later.
+ * Identifies the broker that runs a one-shot (single-request) transaction. `epoch` is the next metadata epoch at the
+ * time the transaction began. No other broker can commit the transaction, so it is aborted if this broker is fenced or
+ * restarts in `epoch` or later.
  */
 export interface TransactionRunner {
   readonly nodeId: number

@@ -248,8 +248,8 @@ export class TransactionMachine implements StateMachine<
   }
 
   /**
-   * Finds the transaction with this name. One that was begun without an owner is taken over by the first principal that
-   * uses the name.
+   * Finds the transaction with this name and owner. If there is none, falls back to a transaction of the same name that
+   * has no owner, which the calling principal then takes over.
    */
   #named(name: string, owner: string | undefined): TransactionStateRecord | null {
     const producerId = this.#byName.get(nameKey(name, owner)) ?? this.#byName.get(nameKey(name, undefined))
@@ -437,8 +437,8 @@ function nextTransaction(
 }
 
 /**
- * Schedules the next timeout check. Checks are periodic, because timers restart with each new coordinator while the
- * deadline does not.
+ * Schedules the next check of a transaction's deadline. It uses periodic checks instead of one long timer, because
+ * timers restart with their full duration on a new coordinator and would fire late.
  */
 function timeOut(
   { producerId, producerEpoch }: TransactionStateRecord,

@@ -133,7 +133,8 @@ export class WriteAheadJournal {
   }
 
   /**
-   * Returns true if the active half can hold an entry with `items` plus its final entry. Allocates space if necessary.
+   * Returns true if the active half of the journal has space for an entry with `items`, in addition to its reserved
+   * last block. Allocates disk space if necessary.
    */
   ensureSpace(items: readonly JournalItem[]): boolean {
     const end = this.#position + maxJournalEntryBytes(items) + JOURNAL_BLOCK_BYTES

@@ -181,8 +181,9 @@ export class JournaledDisk implements Disk {
   }
 
   /**
-   * Journals file deletions in the background. Deleted files with journal entries stay open and keep their disk space.
-   * This cannot wait for the next append, because a full volume accepts none until that space is freed.
+   * Writes file deletions to the journal in the background. Until then, a deleted file with journal entries stays open
+   * and keeps its disk space. Waiting for the next regular append is not enough, because a full volume accepts no
+   * appends until that space is freed.
    */
   async #journalDeletions(): Promise<void> {
     if (this.#isJournalingDeletions) return
@@ -255,8 +256,8 @@ export class JournaledDisk implements Disk {
   }
 
   /**
-   * Returns the current items once the journal has space for them, or null if they can never fit. Returns synchronously
-   * if space is already available.
+   * Waits until the journal has space for the file changes that `itemsNow` returns, and returns those changes. Returns
+   * null if they can never fit. Returns synchronously if space is already available.
    */
   #reserveSpace(itemsNow: () => JournalItem[]): JournalItem[] | null | Promise<JournalItem[] | null> {
     const journal = this.#journal!

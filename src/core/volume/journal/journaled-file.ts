@@ -22,9 +22,12 @@ export class JournaledFileState {
   handles = 0
   isRemoved = false
   /**
-   * True if the file may go through the journal: this process has tracked all of its unsynced changes, and after a
-   * crash its path cannot refer to an older file that a replay would corrupt. This holds once it is created or synced
-   * in a settled folder.
+   * True if the file can be made durable through the journal. This has two conditions:
+   * - This process has tracked all unsynced changes to the file.
+   * - A crash cannot bring back an older file at the same path, which a journal replay would corrupt.
+   *
+   * Both hold once the file is created or synced in a folder that has no unsynced deletion or rename of a journaled
+   * file.
    */
   isJournalable = false
   #ranges: FileByteRange[] = []

@@ -63,7 +63,7 @@ export class JournaledRanges {
     for (const half of this.#halves) half.delete(path)
   }
 
-  /** Clears a half whose entries will no longer be replayed. */
+  /** Clears the tracked file ranges of a journal half whose entries will no longer be replayed. */
   release(half: JournalHalf): void {
     this.#halves[half].clear()
   }
