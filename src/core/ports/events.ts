@@ -36,13 +36,13 @@ export const EVENTS = {
   stopping: info('The broker received a shutdown signal and is transferring its partition leaderships.', 'signal'),
   stopped: info('The broker flushed all data to disk and is exiting.'),
   halt: error(
-    'The broker exited after a fatal error, because continuing could acknowledge records that are not stored. ' +
-      'Restart it, and include this log line in a bug report.',
+    'The broker exited after a fatal error. If it had kept running, it might have acknowledged records without ' +
+      'storing them. Restart the broker, and include this log line in a bug report.',
     'why error',
   ),
   'unclean-start': warn(
-    'The host crashed or lost power while the broker was running. The broker verifies each log from its last ' +
-      'fsync onward.',
+    'The host crashed or lost power while the broker was running. The broker checks the data written to each ' +
+      'partition log since the last fsync, because that data may be incomplete.',
     'why',
   ),
   'data-folder-tightened': info(
@@ -55,8 +55,9 @@ export const EVENTS = {
     'refused why',
   ),
   'clock-jumped': warn(
-    'The system clock jumped forward or backward by `byMs`. Record timestamps ignore the jump until the clock ' +
-      'has been stable for `believedInMs`.',
+    'The system clock jumped forward or backward. The `byMs` field gives the size of the jump in milliseconds. ' +
+      'The broker does not use the new time for record timestamps until the clock has stayed stable for a waiting ' +
+      'period, whose length is in the `believedInMs` field.',
     'byMs believedInMs',
   ),
   'clock-followed': info(
@@ -74,8 +75,8 @@ export const EVENTS = {
     'requestId error',
   ),
   'traces-lost': warn(
-    'The collector at --otlp-endpoint is unreachable or rejects traces, so they are dropped. Logged once per ' +
-      'outage.',
+    'The broker is dropping trace spans because the OpenTelemetry collector set in --otlp-endpoint is ' +
+      'unreachable or rejects them. This event is logged once per outage.',
     'collector why',
   ),
   'push-failed': error(
@@ -117,12 +118,14 @@ export const EVENTS = {
   ),
   'cluster-joining': info('The data directory was empty, and this broker is joining an existing cluster.', 'clusterId'),
   'seed-ignored': warn(
-    'A seed belongs to another cluster. This broker ignores it and connects to the brokers that it already knows.',
+    'A broker listed in --seeds belongs to a different cluster. This broker ignores that address and connects ' +
+      'to the known members of its own cluster.',
     'seed why',
   ),
   'replacement-required': error(
-    'This broker ID is registered with another data directory, so this broker waits. If that directory is lost, run ' +
-      'the command in the event. Otherwise restart the broker with that directory or with another --node-id.',
+    'This broker cannot join yet, because the cluster has its node id registered with a different data ' +
+      'directory. If the original directory is lost, run the command given in the `command` field. Otherwise, ' +
+      'restart the broker with the original directory, or with an unused --node-id.',
     'nodeId command',
   ),
   'join-waiting': warn(
@@ -130,16 +133,16 @@ export const EVENTS = {
     'seed why',
   ),
   'join-refused': error(
-    'The seed broker rejected the request to join its cluster. Fix the problem described in `why`. This broker ' +
-      'keeps retrying.',
+    'This broker asked to join a cluster, and the seed broker rejected the request. The `why` field describes ' +
+      'the problem to fix. This broker keeps retrying.',
     'seed why',
   ),
   'peer-up': info('A connection to another broker was established.', 'nodeId'),
   'peer-down': info('The connection to another broker closed.', 'nodeId why'),
   'peer-not-reached': warn('Another broker is unreachable. This broker keeps retrying.', 'who reason'),
   'peer-refused': error(
-    'The handshake with another broker was rejected. `reason` names the mismatch in cluster secret, address or ' +
-      'version.',
+    'The connection handshake with another broker failed because the cluster secret, address or version did not ' +
+      'match. The `reason` field says which.',
     'who reason',
   ),
   'peer-twice': error(
@@ -147,7 +150,8 @@ export const EVENTS = {
     'who reason',
   ),
   'peer-handshake-refused': warn(
-    'Connections to /v1/peer failed to authenticate with the cluster secret. One line summarizes `count` attempts.',
+    'Incoming connections to the broker-to-broker endpoint /v1/peer failed to authenticate with the cluster ' +
+      'secret. Repeated failures are combined into one log line, and the `count` field gives their number.',
     'from reason why count',
   ),
   'peer-message-refused': error(
@@ -186,14 +190,16 @@ export const EVENTS = {
     'why',
   ),
   'metadata-rolled-back': warn(
-    'The data directory is a copy or was restored to an earlier state. The broker does not vote until a controller has updated its ' +
-      'metadata or all other voters are reachable, so start the other brokers. If the folder was only moved after its last use and ' +
-      'another voter cannot be started, stop the broker and delete metadata/origin. If the other brokers are lost, run ' +
-      'naru cluster recover-quorum.',
+    'The data directory was copied or restored from a backup, so its cluster metadata may be outdated. Start ' +
+      'the other brokers: this broker does not vote in Raft elections until it has caught up with a controller or ' +
+      'can reach all other voters. If you only moved the directory and another voter cannot be started, skip this ' +
+      'check by stopping the broker and deleting the file metadata/origin. If the other brokers are permanently ' +
+      'lost, run `naru cluster recover-quorum`.',
     'evidence lastIndex',
   ),
   'metadata-caught-up': info(
-    'A broker whose data directory was copied or rolled back has the current metadata and may vote again.',
+    'This broker, which started from a copied or restored data directory, has caught up with the cluster ' +
+      'metadata. It can vote in Raft elections again.',
     'lastIndex',
   ),
   'voters-changed': info('A broker was added to or removed from the voters of the metadata quorum.', 'nodeId change'),
@@ -227,7 +233,8 @@ export const EVENTS = {
 
   // --- Disk and write-ahead journal ---
   'disk-space': warn(
-    'Free disk space is low, or too low to accept new records. See the runbooks disk-low and disk-refusing.',
+    'Free disk space is running low. If it is below the minimum, the broker also rejects new records. See the ' +
+      'runbook `disk-low`, or `disk-refusing` if records are being rejected.',
     'from to freeBytes totalBytes',
   ),
   'disk-space-back': info('Free disk space is back to normal.', 'from to freeBytes totalBytes'),
@@ -241,37 +248,43 @@ export const EVENTS = {
     'files bytes',
   ),
   'journal-damaged': error(
-    'The write-ahead journal lost entries that had been fsynced. The broker verifies the affected logs in ' +
-      'full. Check the disk.',
+    'Entries that had been fsynced to the write-ahead journal are missing. The broker verifies the whole of ' +
+      'each affected partition log. Check the disk.',
     'missingEntries readableEntries files',
   ),
 
   // --- Partition logs ---
   'log-damaged': error(
-    'Stored records from `offset` up to `nextReadableOffset` are corrupt (checksum mismatch). See the runbook ' +
-      'damaged.',
+    'Records in a partition log failed their checksum. The `offset` field gives the first corrupt offset, and ' +
+      '`nextReadableOffset` gives the first intact offset after it. See the runbook `damaged`.',
     'path offset nextReadableOffset detail',
   ),
   'log-repaired': warn(
-    'Corrupt batches were replaced with intact copies from the broker in `source`. Check the disk.',
+    'The broker repaired corrupt batches in a partition log by copying them from another replica. The `source` ' +
+      'field identifies the broker that supplied the copy. Check the disk.',
     'topic partition path offset endOffset bytes source',
   ),
   'log-repair-failed': warn(
-    'Corrupt batches could not be repaired yet. The broker keeps retrying. Start the brokers in `unreachable`, if any.',
+    'The broker has not yet been able to repair corrupt batches in a partition log by copying them from another ' +
+      'replica. It keeps retrying. The `unreachable` field lists any brokers that it could not contact. Start ' +
+      'those brokers, because they may have an intact copy.',
     'topic partition offset unreachable',
   ),
   'scrub-completed': info('The background scrub verified every local replica.', 'replicas bytes corruptReplicas ms'),
   'log-offline': error(
-    'A partition log could not be opened, so this broker does not serve the partition. See the runbook damaged.',
+    'A partition log could not be opened, so this broker does not serve the partition. See the runbook `damaged`.',
     'path detail',
   ),
   'log-tail-cut': warn(
-    'Recovery truncated an incomplete write at the end of a partition log. If `droppedBatches` is above 0, intact ' +
-      'batches followed the invalid bytes, and the broker first checks whether another replica has them.',
+    'During crash recovery, the broker truncated an incomplete write at the end of a partition log. The ' +
+      '`droppedBatches` field counts the valid batches that followed the incomplete write and were removed with ' +
+      'it. If there were any, the broker checks whether another replica has them before it serves the partition ' +
+      'as leader.',
     'folder endOffset droppedBatches droppedBytes why',
   ),
   'log-tail-kept': info(
-    'Recovery found intact records after the last fsync of a partition log and retained them.',
+    'During crash recovery, the broker found records that were written to a partition log after its last known ' +
+      'fsync. They were intact, so the broker kept them.',
     'folder fromOffset endOffset',
   ),
   'log-mark-lost': error(
@@ -293,8 +306,9 @@ export const EVENTS = {
     'folder endOffset',
   ),
   'log-clock-ahead': warn(
-    'A partition log has timestamps that are `aheadMs` ahead of the system clock. New timestamps continue ' +
-      'from the latest one, and no records expire early.',
+    'A partition log contains timestamps that are in the future according to the system clock. The `aheadMs` ' +
+      'field gives the difference in milliseconds. Timestamps of new records continue from the latest timestamp ' +
+      'in the log, so that they never decrease. No records expire early as a result.',
     'folder aheadMs',
   ),
   'log-compacted': info(
@@ -312,8 +326,8 @@ export const EVENTS = {
     'topicId openCount why',
   ),
   'stray-topic-folder': warn(
-    'A topic directory does not belong to any topic in the cluster. The broker moved it to `folder`. Inspect ' +
-      'it, and delete it if you do not need it.',
+    'The broker found a topic directory on its disk that does not belong to any topic in the cluster, and moved ' +
+      'it to the path given in the `folder` field. Inspect the directory, and delete it if you do not need it.',
     'folder',
   ),
   'folder-not-removed': error(
@@ -333,29 +347,32 @@ export const EVENTS = {
     'topicId partition why',
   ),
   'data-folder-rolled-back': warn(
-    'The data directory of this broker is older than the one it last ran on, for example a restored backup. The ' +
-      'broker catches up from the other replicas. Partitions without another replica have lost their newest records.',
+    'The broker started with an outdated copy of its data directory, for example one restored from a backup. It ' +
+      'fetches the missing records from other replicas. If a partition has no other replica, the records written ' +
+      'after the copy was made are lost.',
     'nodeId',
   ),
   'leader-waits': warn(
-    'This broker was elected partition leader after an unclean stop or a restore, and is waiting for replicas ' +
-      'that may have a longer log. Start the brokers listed in `waitsFor`. If they are lost, run `naru cluster ' +
-      'recover` for this broker.',
+    'This broker was elected leader of a partition after a crash or a restore from backup, so its log may be ' +
+      'incomplete. It does not serve the partition until it has compared its log with other replicas. Start the ' +
+      'brokers listed in the `waitsFor` field. If they are permanently lost, run `naru cluster recover` to make ' +
+      'this broker lead with the records that it has.',
     'topic partition from waitsFor',
   ),
   'leader-lacks-records': warn(
-    'After an unclean stop or a restore, a follower has a longer log than this broker, which was elected ' +
-      'partition leader. Leadership moves to that follower.',
+    'This broker was elected leader of a partition after a crash or a restore from backup, and found that a ' +
+      'follower has a longer log. Leadership moves to that follower so that no records are lost.',
     'topic partition from longest',
   ),
   'committed-records-set-aside': warn(
-    'An operator accepted the loss of committed records that the partition leader does not have. This replica ' +
-      'copied them to the file `path` in its data directory before truncating its log. The broker never deletes that file.',
+    'This replica had committed records that the partition leader lacks, and an operator accepted their loss. ' +
+      'Before truncating its log, the replica saved those records to a file in its data directory. The `path` ' +
+      'field names the file. The broker never deletes it.',
     'folder from highWatermark path',
   ),
   'transaction-end-lost': warn(
-    'A partition lost a transaction marker in a power loss or an unclean leader election. The commit or abort ' +
-      'marker has been written again.',
+    'The commit or abort marker of a transaction was lost from a partition, because of a power loss or an ' +
+      'unclean leader election. The broker has written the marker again.',
     'topicId partition producerId producerEpoch fate',
   ),
   'leader-lacks-committed-records': error(
@@ -364,13 +381,14 @@ export const EVENTS = {
     'folder offset highWatermark',
   ),
   'partition-recovered': warn(
-    'An operator forced an unclean leader election. Acknowledged records from offset `lostFrom` onward may be ' +
-      'lost and must be produced again.',
+    'An operator forced an unclean leader election, so acknowledged records may have been lost. The `lostFrom` ' +
+      'field gives the first offset that may be affected. Produce the lost records again.',
     'topic partition lostFrom',
   ),
   'partition-stale-epoch': error(
-    'The partition log has a newer leader epoch than the cluster metadata, so this broker does not serve the ' +
-      'partition. Either recent metadata was lost or the directory is a copy.',
+    'The log of a partition contains a higher leader epoch than the cluster metadata has for that partition, so ' +
+      'this broker does not serve it. Either recent changes to the cluster metadata were lost, or the partition ' +
+      'directory was copied from elsewhere.',
     'folder leaderEpoch latestEpoch',
   ),
   'place-failed': error(
@@ -379,16 +397,19 @@ export const EVENTS = {
     'error',
   ),
   'producer-state-unreadable': error(
-    'The producer state of a partition could not be read. The partition rejects writes until a retry succeeds.',
+    'The broker could not read the producer state of a partition, which it needs to detect duplicate writes. It ' +
+      'keeps trying to read the state, and rejects writes to the partition until it succeeds.',
     'folder why',
   ),
   'producer-state-lost': error(
-    'A partition lost the producer state for its older records. If a producer retries one of those records, it ' +
-      'is stored as a duplicate.',
+    'A partition lost the producer state (sequence numbers and idempotency keys) for its older records. If a ' +
+      'producer sends one of those records again, the broker cannot detect the duplicate and stores it a second ' +
+      'time.',
     'path fromOffset startOffset',
   ),
   'producer-snapshot-unwritable': warn(
-    'A producer state snapshot could not be written. The next start replays more of the partition log.',
+    'The broker could not write a snapshot of the producer state of a partition. At its next start, it must ' +
+      'replay more of the partition log to rebuild that state.',
     'path why',
   ),
   'producer-snapshot-unreadable': warn(
@@ -398,36 +419,39 @@ export const EVENTS = {
 
   // --- Groups, queues, schedules and transactions ---
   'groups-unreadable': error(
-    'A partition of __groups is unreadable, so the consumer groups stored in it are offline. See the runbook ' +
-      'damaged.',
+    'The broker cannot read a partition of the internal topic __groups, so the consumer groups stored in that ' +
+      'partition are offline. See the runbook `damaged`.',
     'topic partition why',
   ),
   'machine-snapshot-unreadable': warn(
-    'A snapshot of the scheduler state is corrupt or incomplete. The broker replays the entire log instead.',
+    'A snapshot of the scheduler, which tracks delayed records and recurring schedules, is corrupt or ' +
+      "incomplete. The broker rebuilds the scheduler's state by replaying its entire log instead.",
     'path',
   ),
   'machine-snapshot-failed': warn(
-    'A snapshot of the scheduler state could not be written. A failover of delayed-record delivery to this ' +
-      'broker will take longer.',
+    'The broker could not write a snapshot of the scheduler, which tracks delayed records. If this broker takes ' +
+      "over their delivery after a failover, it must replay more of the scheduler's log, so delivery resumes " +
+      'later.',
     'folder why',
   ),
   'queues-unreadable': error(
-    'A partition of __queues is unreadable, so the queues stored in it are offline. See the runbook damaged.',
+    'The broker cannot read a partition of the internal topic __queues, so the queues stored in that partition ' +
+      'are offline. See the runbook `damaged`.',
     'topic partition why',
   ),
   'transactions-unreadable': error(
-    'A partition of __transactions is unreadable, so the transactions stored in it are offline. See the ' +
-      'runbook damaged.',
+    'The broker cannot read a partition of the internal topic __transactions, so the transactions stored in ' +
+      'that partition are offline. See the runbook `damaged`.',
     'topic partition why',
   ),
   'schedules-unreadable': error(
-    'A partition of __schedules is unreadable, so the delayed records and schedules stored in it are offline. ' +
-      'See the runbook damaged.',
+    'The broker cannot read a partition of the internal topic __schedules, so the delayed records and schedules ' +
+      'stored in that partition are offline. See the runbook `damaged`.',
     'topic partition why',
   ),
   'archive-unreadable': error(
     'The archive metadata of some partitions is unreadable, so their archived records are unavailable. See the ' +
-      'runbook damaged.',
+      'runbook `damaged`.',
     'topic partition why',
   ),
   'dead-letters-failed': error(
@@ -436,7 +460,8 @@ export const EVENTS = {
     'queue why',
   ),
   'dead-letter-refused': warn(
-    'The dead-letter topic rejected a record. The record remains in the queue in the dead state.',
+    'A queue could not copy a failed record to its dead-letter topic, because that topic rejected the record. ' +
+      'The record stays in the queue, marked as dead.',
     'topic partition offset why',
   ),
   'dead-letter-gone': warn(
@@ -457,12 +482,12 @@ export const EVENTS = {
     'schedule topic',
   ),
   'schedule-refused': warn(
-    'A recurring schedule was due, but its topic rejected the record. The topic was recreated with ' +
-      'incompatible settings.',
+    'A recurring schedule was due, but its target topic rejected the record, because the topic has been ' +
+      'recreated with settings that do not allow that record.',
     'schedule topic why',
   ),
   'scheduled-unreadable': error(
-    'A delayed record is due but could not be read. The broker retries later. See the runbook damaged.',
+    'A delayed record is due but could not be read. The broker retries later. See the runbook `damaged`.',
     'topicId place',
   ),
 
@@ -473,8 +498,8 @@ export const EVENTS = {
     'archive code why',
   ),
   'archive-not-ours': error(
-    'Archiving is suspended because the archive location belongs to another cluster or its contents were ' +
-      'deleted. Give each cluster its own location.',
+    'The broker has stopped archiving, because the archive location belongs to another cluster or the contents ' +
+      'of the location were deleted. Configure a separate archive location for each cluster.',
     'archive why owner',
   ),
   'archive-damaged': error(

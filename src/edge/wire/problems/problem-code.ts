@@ -18,7 +18,7 @@ export const problemCodes = {
     title: 'Malformed request',
     retryable: false,
     explanation: 'The broker cannot parse the body, a header or a parameter.',
-    remedy: 'Correct the syntax at the position given in `detail`.',
+    remedy: 'Correct the syntax error. The `detail` field of the error gives its position.',
   },
   'unknown-parameter': {
     status: 400,
@@ -126,8 +126,10 @@ export const problemCodes = {
     status: 404,
     title: 'Scheduled record not found',
     retryable: false,
-    explanation: 'The topic has no scheduled record with this id.',
-    remedy: 'Check the id. The outcome of a delivered or cancelled record is retained for at most one day.',
+    explanation: 'The topic has no delayed record with this id.',
+    remedy:
+      'Check the id. After a delayed record is delivered or cancelled, the broker remembers its id for at most ' +
+      'one day.',
   },
   'unknown-transaction': {
     status: 404,
@@ -162,7 +164,7 @@ export const problemCodes = {
     title: 'Requested media type not available',
     retryable: false,
     explanation: 'The operation cannot respond in any media type listed in the `Accept` header.',
-    remedy: 'Accept one of the media types listed in `detail`.',
+    remedy: 'Change the `Accept` header to one of the media types listed in the `detail` field of the error.',
   },
   'upload-stalled': {
     status: 408,
@@ -176,9 +178,9 @@ export const problemCodes = {
     title: 'Cannot change the voters',
     retryable: true,
     explanation:
-      'The controller quorum cannot make this change now, for example because another change is in progress or the ' +
-      'broker has not caught up.',
-    remedy: 'Resolve the cause given in `detail`, then retry.',
+      'The set of Raft voters cannot be changed right now, for example because another change is in progress, or ' +
+      'because the broker to be added has not caught up with the metadata log.',
+    remedy: 'Resolve the cause given in the `detail` field of the error, then retry.',
   },
   'upgrade-conflict': {
     status: 409,
@@ -192,29 +194,37 @@ export const problemCodes = {
     title: 'Archive operation not possible',
     retryable: false,
     explanation:
-      'No archive storage is configured, or the archive or the cluster is not in the state that the operation ' +
-      'requires.',
-    remedy: 'Resolve the cause given in `detail`. To configure storage, start the broker with `--archive`.',
+      'The archive operation cannot run, either because no archive storage is configured or because a ' +
+      'precondition is not met. For example, a restore requires an empty cluster.',
+    remedy:
+      'Resolve the cause given in the `detail` field of the error. To configure archive storage, start the broker ' +
+      'with `--archive`.',
   },
   'operation-conflict': {
     status: 409,
     title: 'Operation conflicts with the cluster state',
     retryable: true,
-    explanation: 'The current state of the brokers, the replicas or the feature level does not allow the operation.',
-    remedy: 'Resolve the cause given in `detail`, then retry.',
+    explanation:
+      'The requested cluster operation is not possible in the current state of the brokers or replicas, or at the ' +
+      'current feature level.',
+    remedy: 'Resolve the cause given in the `detail` field of the error, then retry.',
   },
   'access-would-lock-out': {
     status: 409,
     title: 'Change would lock out all administrators',
     retryable: false,
-    explanation: 'After this change, no API key would have the `access` permission.',
+    explanation:
+      'The broker rejected the change because it would leave no API key with the `access` permission, which is ' +
+      'needed to manage keys.',
     remedy: 'Make the change with a key that has the `access` permission, and keep at least one such key.',
   },
   'topic-exists': {
     status: 409,
     title: 'Topic already exists with different settings',
     retryable: false,
-    explanation: 'A topic with this name exists, and its settings differ from the request. `differences` lists them.',
+    explanation:
+      'A topic with this name already exists, with settings that differ from those in the request. The ' +
+      '`differences` field of the error lists the settings that differ.',
     remedy: 'Send the existing settings, or change them with `PATCH /v1/topics/{topic}`.',
   },
   'partition-retiring': {
@@ -238,7 +248,10 @@ export const problemCodes = {
     explanation:
       'The request has an outdated producer epoch or member generation. A newer instance took over, or the member ' +
       'was removed from its group.',
-    remedy: 'A group member should join again, unless `replaced` is true. A replaced member or producer should stop.',
+    remedy:
+      'If the error has `replaced: true`, another process has taken over this group member, and this process ' +
+      'should stop. Any other fenced group member should join its group again. A producer that has been replaced ' +
+      'by a newer instance should stop.',
   },
   'not-held': {
     status: 409,
@@ -261,7 +274,8 @@ export const problemCodes = {
     title: 'Lease is no longer valid',
     retryable: false,
     explanation:
-      'The lease of a receipt has expired, or its record was already settled. `lost` lists the affected receipts.',
+      'A receipt in the request is no longer valid, because the lease on its queue record has expired or the ' +
+      'delivery has already been completed. The `lost` field of the error lists the invalid receipts.',
     remedy: 'Do not retry with these receipts. Records that were not acknowledged are redelivered with new receipts.',
   },
   'queue-differs': {
@@ -269,58 +283,67 @@ export const problemCodes = {
     title: 'Queue settings conflict',
     retryable: false,
     explanation:
-      'The request changes a setting that is fixed at creation, or one that must be equal for all queues of the ' +
-      'topic.',
-    remedy: 'Send the existing value, or delete the queue and create it again.',
+      'The request tries to change a queue setting that cannot be changed after the queue is created, or a ' +
+      'setting that must have the same value for all queues of the topic.',
+    remedy: 'Send the current value of the setting, or delete the queue and create it again.',
   },
   'group-differs': {
     status: 409,
     title: 'Group settings conflict',
     retryable: false,
     explanation:
-      'The join request has settings that differ from those of the current members. `differences` lists them.',
+      'The request to join a consumer group has settings that differ from those of the current members. The ' +
+      '`differences` field of the error lists those settings.',
     remedy: 'Join with the same settings, or stop all members before you change them.',
   },
   'group-not-empty': {
     status: 409,
     title: 'Group still has members',
     retryable: false,
-    explanation: 'The operation requires that the group has no members, or none that subscribe to the topic.',
+    explanation:
+      'The consumer group still has active members. Depending on the operation, the group must have no members at ' +
+      'all, or no members that subscribe to the affected topic.',
     remedy: 'Stop or remove the members, then retry.',
   },
   'not-leader-member': {
     status: 409,
     title: 'Member is not the group leader',
     retryable: false,
-    explanation: 'Only the leader member of a group with client-side assignment can submit an assignment plan.',
-    remedy: 'Submit the plan from the member named in `leader`.',
+    explanation:
+      'In a consumer group with client-side assignment, only the member that is the group leader can submit a ' +
+      'partition assignment plan.',
+    remedy: 'Submit the plan from the group leader, which is named in the `leader` field of the error.',
   },
   'stale-plan': {
     status: 409,
     title: 'Assignment plan is outdated',
     retryable: false,
-    explanation: 'The members or partitions of the group changed after the plan was computed.',
-    remedy: 'Compute a new plan for `currentEpoch`.',
+    explanation:
+      'A client submitted a partition assignment plan for a consumer group, but the members or partitions of the ' +
+      'group have changed since the plan was computed.',
+    remedy: 'Compute a new plan for the current group epoch, which is in the `currentEpoch` field of the error.',
   },
   'transaction-ended': {
     status: 409,
     title: 'Transaction has already ended',
     retryable: false,
     explanation: 'The transaction was already committed or aborted, so the request cannot be applied to it.',
-    remedy: 'Check `state` and `endedBy`. If it was aborted, repeat the work in a new transaction.',
+    remedy:
+      'The `state` field of the error gives the outcome, and `endedBy` says what ended the transaction. If the ' +
+      'transaction was aborted, repeat the work in a new one.',
   },
   'already-delivered': {
     status: 409,
     title: 'Scheduled record was already delivered',
     retryable: false,
-    explanation: 'The record has been delivered or is being delivered, so it cannot be changed or cancelled.',
+    explanation: 'The delayed record has been delivered or is being delivered, so it cannot be changed or cancelled.',
     remedy: 'Schedule a new record if you need another delivery.',
   },
   'already-cancelled': {
     status: 409,
     title: 'Scheduled record was already cancelled',
     retryable: false,
-    explanation: 'The record with this id was cancelled. The id stays reserved for at most one day.',
+    explanation: 'A delayed record with this id was cancelled, and the id cannot be reused for up to one day.',
     remedy: 'Schedule a new record with a different id.',
   },
   gap: {
@@ -328,30 +351,35 @@ export const problemCodes = {
     title: 'Out-of-order sequence number',
     retryable: true,
     explanation: 'An idempotent producer sent a sequence number higher than the one that the partition expects.',
-    remedy: 'Send the missing records first, starting at `expectedSeq`.',
+    remedy:
+      'Send the missing records first, starting at the sequence number given in the `expectedSeq` field of the ' +
+      'error.',
   },
   'unknown-producer': {
     status: 409,
     title: 'Unknown producer id',
     retryable: false,
     explanation:
-      'The cluster did not issue this producer id and epoch, the producer state has expired, or the first sequence ' +
-      'number in a partition was not 0.',
+      'The broker does not recognize this idempotent producer. There are three possible causes: the cluster never ' +
+      'issued this producer id and epoch, the state stored for the producer has expired, or its first write to a ' +
+      'partition did not use sequence number 0.',
     remedy: 'Get a new id from `POST /v1/producers` and start again at sequence 0.',
   },
   'below-log-start': {
     status: 410,
     title: 'Offset is below the log start offset',
     retryable: false,
-    explanation: 'The records at this offset were deleted by retention or on request.',
-    remedy: 'Resume from `logStartOffset`. Increase the retention if consumers need more time.',
+    explanation: 'The records at the requested offset have been deleted, by retention or by an explicit trim request.',
+    remedy:
+      'Resume from the first available offset, which is in the `logStartOffset` field of the error. Increase the ' +
+      'retention if consumers need more time.',
   },
   'transaction-expired': {
     status: 410,
     title: 'Transaction outcome is no longer available',
     retryable: false,
     explanation: 'The transaction ended too long ago for the coordinator to report its outcome.',
-    remedy: 'Read the topics to find out whether its records were committed.',
+    remedy: 'To find out whether the transaction committed, look for its records in the topics that it wrote to.',
   },
   'topic-recreated': {
     status: 410,
@@ -368,14 +396,19 @@ export const problemCodes = {
       'The log was truncated after the cursor was issued, so some records that the client read have been lost or ' +
       'replaced.',
     remedy:
-      'Resume from the `cursor` in the error, and discard results derived from offsets at or after `nearestOffset`.',
+      'Resume from the position in the `cursor` field of the error. The `nearestOffset` field gives the first ' +
+      'affected offset: discard any results that you computed from records at or after it.',
   },
   'offset-mismatch': {
     status: 412,
     title: 'Expected offset does not match',
     retryable: false,
-    explanation: 'A conditional produce request expected a different next offset. No records were appended.',
-    remedy: 'Read the new records, then retry with `nextOffset`.',
+    explanation:
+      'A conditional produce request specified the offset at which to append, but the next offset of the ' +
+      'partition is different. No records were appended.',
+    remedy:
+      'Read the records that were appended in the meantime. Then retry, expecting the offset given in the ' +
+      '`nextOffset` field of the error.',
   },
   'body-too-large': {
     status: 413,
@@ -388,8 +421,10 @@ export const problemCodes = {
     status: 413,
     title: 'Record too large',
     retryable: false,
-    explanation: 'A record or one of its parts exceeds a size limit.',
-    remedy: 'Send a smaller record. If it exceeds the limit of the topic, you can raise that setting.',
+    explanation: 'A record, or a part of it such as its key or headers, exceeds a size limit.',
+    remedy:
+      'Send a smaller record. If the record exceeds the topic setting `recordBytesMax`, you can raise that ' +
+      'setting instead.',
   },
   'unsupported-media-type': {
     status: 415,
@@ -411,9 +446,9 @@ export const problemCodes = {
     title: 'Validation failed',
     retryable: false,
     explanation:
-      'The request is well-formed, but a value is missing or not allowed. For a body, `errors` has a JSON Pointer ' +
-      'to each such value.',
-    remedy: 'Correct the values named in `detail`.',
+      'The request is well-formed, but a value is missing or not allowed. If the problem is in the request body, ' +
+      'the `errors` field of the response locates each invalid value with a JSON Pointer.',
+    remedy: 'Correct the values named in the `detail` field.',
   },
   unsupported: {
     status: 422,
@@ -436,9 +471,12 @@ export const problemCodes = {
     title: 'Invalid assignment plan',
     retryable: false,
     explanation:
-      'The plan does not assign every partition exactly once to a member that subscribes to its topic. The broker ' +
-      'used the sticky strategy instead.',
-    remedy: 'Correct the assignor. `fault` identifies the first error.',
+      'A client submitted an invalid partition assignment plan for a consumer group. A plan must assign each ' +
+      'partition to exactly one member, and that member must subscribe to the topic of the partition. The broker ' +
+      'ignored the plan and used its built-in sticky assignor.',
+    remedy:
+      'Correct the assignor in the client. The `fault` field of the error describes the first problem in the ' +
+      'plan.',
   },
   'key-required': {
     status: 422,
@@ -451,8 +489,10 @@ export const problemCodes = {
     status: 422,
     title: 'Invalid record batch',
     retryable: false,
-    explanation: 'A binary record batch failed validation, for example its checksum or length is wrong.',
-    remedy: 'Correct the encoder. `batch` and `fault` identify the batch and the failed check.',
+    explanation: 'A binary record batch failed validation, for example because its checksum or length is wrong.',
+    remedy:
+      'Correct the code that encodes the batch. In the error, the `batch` field identifies the invalid batch and ' +
+      '`fault` names the check that failed.',
   },
   'key-conflict': {
     status: 422,
@@ -472,8 +512,10 @@ export const problemCodes = {
     status: 429,
     title: 'Quota exceeded',
     retryable: true,
-    explanation: 'The principal has exceeded its quota for requests, bytes or waiting requests on this broker.',
-    remedy: 'Wait for the time in `Retry-After`, or ask an administrator to raise the quota.',
+    explanation:
+      'The API key or token has exceeded one of its quotas on this broker: requests per second, bytes per second, ' +
+      'or concurrent long polls and streams.',
+    remedy: 'Wait for the time given in the `Retry-After` header, or ask an administrator to raise the quota.',
   },
   damaged: {
     status: 500,
@@ -481,15 +523,17 @@ export const problemCodes = {
     retryable: false,
     explanation: 'Stored records failed their checksum and cannot be read.',
     remedy:
-      'To skip the corrupt records, fetch from `nextReadableOffset`. Check `naru health` and the disk of the ' +
-      'broker.',
+      'To skip the corrupt records, fetch from the offset in the `nextReadableOffset` field of the error. Run ' +
+      '`naru health`, and check the disk of the broker.',
   },
   internal: {
     status: 500,
     title: 'Internal broker error',
     retryable: true,
     explanation: 'The broker encountered an unexpected error.',
-    remedy: 'Check `outcome` before you retry. If the error persists, report it with the output of `naru debug`.',
+    remedy:
+      'Before you retry, check the `outcome` field of the error to see whether the request took effect. If the ' +
+      'error persists, report it with the output of `naru debug`.',
   },
   'archive-unavailable': {
     status: 503,
@@ -502,7 +546,7 @@ export const problemCodes = {
     status: 503,
     title: 'Token issuer unreachable',
     retryable: true,
-    explanation: 'The broker cannot fetch the public keys that it needs to verify the token.',
+    explanation: 'The broker cannot verify the JWT, because it cannot fetch the public keys of the token issuer.',
     remedy: 'Retry later. Check that the broker can reach the issuer.',
   },
   busy: {
@@ -532,14 +576,20 @@ export const problemCodes = {
     retryable: true,
     explanation:
       'Another broker coordinates this group, queue, schedule or transaction, or the coordinator is changing.',
-    remedy: 'Retry. If the error has a `leader`, you can send the request to that broker.',
+    remedy:
+      'Retry. If the error has a `leader` field, it identifies the coordinator, and you can send the request ' +
+      'directly to that broker.',
   },
   'partition-offline': {
     status: 503,
     title: 'Partition is offline',
     retryable: true,
-    explanation: 'The broker took an internal partition offline because it cannot apply one of its records.',
-    remedy: 'Check `naru health` and the broker log. If a newer version wrote the record, upgrade the broker.',
+    explanation:
+      'The broker took a partition of an internal topic offline, because it could not apply a record in that ' +
+      'partition to its coordinator state.',
+    remedy:
+      'Run `naru health` and check the broker log. If a newer version of Naru wrote the record, upgrade the ' +
+      'broker.',
   },
   'no-leader': {
     status: 503,
@@ -554,10 +604,12 @@ export const problemCodes = {
     status: 503,
     title: 'Offsets are pending in a transaction',
     retryable: true,
-    explanation: 'An open transaction includes an offset of this group, so the committed offset is not final yet.',
+    explanation:
+      'An open transaction contains an offset commit for this consumer group, so the position of the group is ' +
+      'unknown until that transaction ends.',
     remedy:
-      'Retry after the transaction ends. A restarted consumer can join with `takeOver` to abort its previous ' +
-      'transaction.',
+      'Retry after the transaction ends. If a consumer left the transaction open before it restarted, it can ' +
+      'abort the transaction by joining the group with `takeOver: true`.',
   },
   'transaction-pending': {
     status: 503,
@@ -570,8 +622,10 @@ export const problemCodes = {
     status: 503,
     title: 'Dead-letter copies are pending',
     retryable: true,
-    explanation: 'Some dead records have not been copied to the dead-letter topic yet.',
-    remedy: 'Retry shortly, or set `deadLetter` to null on the queue to skip the copies.',
+    explanation:
+      'The request must wait until the dead records of the queue have been copied to its dead-letter topic, and ' +
+      'some copies have not been written yet.',
+    remedy: 'Retry shortly. To proceed without the copies, set the `deadLetter` setting of the queue to null.',
   },
   'not-in-time': {
     status: 503,
@@ -586,7 +640,9 @@ export const problemCodes = {
     title: 'Not enough disk space',
     retryable: true,
     explanation: 'Free disk space is below the minimum, so the broker rejects writes. Reads still work.',
-    remedy: 'Free disk space, enlarge the volume or reduce retention. Writes resume automatically.',
+    remedy:
+      'Delete files from the disk, enlarge the volume or reduce retention. Writes resume automatically when ' +
+      'enough space is available.',
   },
   loading: {
     status: 503,
