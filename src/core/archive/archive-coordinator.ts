@@ -44,7 +44,10 @@ export class ArchiveCoordinator implements Expirable {
   readonly #coordinator: Coordinator<ArchiveCommand, ArchiveRecord, ArchiveReply, null>
   /** The most recently loaded state machine. */
   #machine: ArchiveMachine | null = null
-  /** Objects that were deleted once but are still tracked, because an abandoned upload may recreate them. */
+  /**
+   * Objects that this coordinator has already deleted from the storage. They stay tracked, because an abandoned upload
+   * may still complete and recreate them.
+   */
   readonly #removed = new Set<string>()
   #sweeping: Promise<void> = Promise.resolve()
 
@@ -75,7 +78,9 @@ export class ArchiveCoordinator implements Expirable {
     return this.#machine?.deadCount ?? 0
   }
 
-  /** Returns the start offsets of partitions that begin in the middle of an object. */
+  /**
+   * Returns the archive start offset of each partition whose start offset falls in the middle of an archived object.
+   */
   starts(): Iterable<ArchivedStartOffset> {
     return this.#machine?.starts() ?? []
   }
@@ -131,7 +136,8 @@ export class ArchiveCoordinator implements Expirable {
         this.#removed.add(object)
         if (isLast) gone.push(object)
       }
-      // If the archive disk was unmounted, every deletion succeeds in the empty mount point, so check ownership again.
+      // Check again that this cluster owns the storage. If the archive disk was unmounted, the deletions ran against
+      // the empty mount point and reported success, although the objects still exist.
       if (gone.length === 0 || !(await this.#context.isStillOurs())) return
       const forgotten = await this.submit({ kind: 'forget-dead', objects: gone })
       if (forgotten.kind !== 'dead-forgotten') return

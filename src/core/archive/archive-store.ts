@@ -24,14 +24,17 @@ const CALL_TIMEOUT_MS = 60_000
 const READ_ATTEMPTS_MAX = 4
 const READ_RETRY_DELAY_MS = 100
 /**
- * A recorded error expires after this time if other calls succeed. An operation that is still needed is retried within
- * a minute, which renews its error.
+ * A recorded storage error is cleared after this time if other calls succeed. An operation that keeps failing is
+ * retried within a minute, so its error is recorded again before it expires.
  */
 const ERROR_EXPIRY_MS = 150_000
 
 type Operation = 'put' | 'get' | 'delete' | 'list'
 const OPERATIONS: readonly Operation[] = ['put', 'get', 'delete', 'list']
-/** Errors are tracked per kind of operation, because a full storage still serves reads and may accept small objects. */
+/**
+ * The kinds of storage operation for which errors are tracked separately. One kind can fail while others succeed: a
+ * full storage rejects large uploads, but still serves reads and may accept small objects.
+ */
 type OperationCategory = Operation | 'upload' | 'check'
 const RESULTS = ['ok', 'failed'] as const
 

@@ -127,9 +127,9 @@ export class ArchivedLog implements ArchiveTier {
   }
 
   /**
-   * Sends the current start offset to the coordinator before a part that begins at `baseOffset` is added. The
-   * coordinator starts an empty archive at the base offset of the upload, but some of those records may have been
-   * trimmed since they were read.
+   * Prevents a new part that begins at `baseOffset` from restoring trimmed records. If the archive is empty, the
+   * coordinator takes `baseOffset` as its start offset. If the partition was trimmed past `baseOffset` during the
+   * upload, this method therefore commits the higher start offset first. Resolves to false if that commit fails.
    */
   async preserveStartOffset(baseOffset: number): Promise<boolean> {
     return this.#startOffset <= baseOffset || this.#commitStartOffset(this.#startOffset)
@@ -173,8 +173,8 @@ export class ArchivedLog implements ArchiveTier {
   }
 
   /**
-   * Passes complete batches to `use` as borrowed bytes, starting with the batch that contains `from`. `from` must be
-   * below the local log start.
+   * Reads archived batches, starting with the batch that contains offset `from`, and passes them to `use`. The bytes
+   * are valid only during that call. `from` must be below the start offset of the local log.
    */
   async lend(from: number, bytesMax: number, use: BorrowedBytesCallback<Uint8Array>): Promise<PartitionReadResult> {
     if (!(await this.known()) || this.#context.parts === null) return UNAVAILABLE

@@ -1,10 +1,11 @@
 // Implements `broker.archive`, which copies sealed segments of topics with `archive: copy` to external storage and
 // serves reads from it.
 //
-// The `__archive` topic stores the archive metadata of each partition. This broker coordinates part of it and queries
-// other coordinators for the partitions that it leads. Leaders upload and read objects, and coordinators delete them. A
-// broker without storage still leads and coordinates, but it never deletes unarchived records and rejects reads that
-// need the storage.
+// The `__archive` topic stores the archive metadata of each partition. The leader of each `__archive` partition is the
+// coordinator of the metadata in it. Partition leaders upload and read objects, and coordinators delete them.
+//
+// A broker without archive storage can still be a leader or a coordinator. It never deletes unarchived records, and it
+// rejects reads that need the storage.
 
 import { Budget, forEachTimeSliced, isInternalName, type TopicId } from '../base/index.ts'
 import { archivedPartitionKey, type ArchivedPartitionId } from './machine/names.ts'
@@ -46,8 +47,11 @@ export interface ArchiveStorageOptions {
 }
 
 /**
- * `refused` and `unavailable` reflect the latest storage error. `foreign` and `emptied` mean that the storage responds
- * but is not the one that this cluster wrote to.
+ * The states of the archive storage, besides `ok`:
+ * - `refused`: the storage rejects requests.
+ * - `unavailable`: requests fail for another reason.
+ * - `foreign`: another cluster owns the storage.
+ * - `emptied`: the object that names the owning cluster has disappeared from the storage.
  */
 const ARCHIVE_STATES = ['ok', 'refused', 'unavailable', 'foreign', 'emptied'] as const
 export type ArchiveState = (typeof ARCHIVE_STATES)[number]
@@ -84,8 +88,8 @@ export interface ArchiveServiceOptions extends CoordinatorRegistryContext {
 }
 
 /**
- * Maximum number of partitions that load their archive metadata concurrently. The limit matters because the replies are
- * sent together.
+ * Maximum number of partitions that load their archive metadata concurrently. This limits the amount of metadata that
+ * coordinators send to this broker at once.
  */
 const CONCURRENT_LOADS_MAX = 8
 /** How long a restore request waits before it returns the current progress. The restore continues in the background. */

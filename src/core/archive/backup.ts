@@ -19,7 +19,10 @@ export const CLUSTER_METADATA_OBJECT_NAME = 'cluster'
 export const LAST_SEEN_OBJECT_NAME = 'seen'
 export const GROUP_OFFSETS_OBJECT_PREFIX = 'groups/'
 export const START_OFFSETS_OBJECT_PREFIX = 'starts/'
-/** Backup interval. It allows time for a tick and the writes, so that every change is archived within a minute. */
+/**
+ * Interval between metadata backups. It is ten seconds short of a minute, which leaves time for the timer and the
+ * writes, so that every change reaches the archive within a minute.
+ */
 const BACKUP_INTERVAL_MS = 50_000
 const TICK_MS = 2_000
 const CREATE_RETRY_MS = 10_000
@@ -92,7 +95,7 @@ export class MetadataBackup implements Expirable {
     if (image.topicNamed(ARCHIVE_TOPIC) === null) return this.#startArchiving()
     const isDue = timers.nowMs() >= this.#dueMs
     if (isDue) this.#dueMs = timers.nowMs() + BACKUP_INTERVAL_MS
-    // Every new partition allocates an epoch, so a changed `nextEpoch` reveals new partitions.
+    // Back up immediately if a partition may have been created. Creating a partition always increases `nextEpoch`.
     const isUrgent = isController() && image.nextEpoch !== this.#image?.nextEpoch
     if (!(isDue || isUrgent) || !(await isStillOurs())) return
     if (isDue) await this.#writePositions()

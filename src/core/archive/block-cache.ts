@@ -11,8 +11,8 @@ import type { ArchiveStore } from './archive-store.ts'
 /** Number of blocks to prefetch for a sequential reader. */
 const READ_AHEAD_BLOCKS = 4
 /**
- * If a block takes longer than this to load, reads of it fail until it arrives. Waiting readers would otherwise hold
- * response memory that all other requests share.
+ * If a block takes longer than this to load, reads of that block fail until it arrives. Each waiting reader reserves
+ * memory for its response, so a long wait would leave too little memory for other requests.
  */
 const BLOCK_LOAD_TIMEOUT_MS = 10_000
 
@@ -30,8 +30,8 @@ export class BlockCache {
   /** Cached blocks by object name and start position, least recently used first. */
   readonly #blocks = new Map<string, Block>()
   /**
-   * Byte budget for in-flight blocks. It is half of the limit, so that loaded blocks are not evicted before they are
-   * read.
+   * Limits the bytes of blocks that are still loading to half of the cache size. The other half holds loaded blocks, so
+   * that they are not evicted before they are read.
    */
   readonly #loading: Budget
   #loadedBytes = 0
@@ -94,7 +94,10 @@ export class BlockCache {
     return known
   }
 
-  /** Loads a block once `taken` resolves, which means that its bytes are reserved in `#loading`. */
+  /**
+   * Loads a block from the storage. The load starts when the promise `taken` resolves, which signals that memory for
+   * the block has been reserved.
+   */
   #load(object: string, start: number, end: number, taken: Promise<unknown>): Promise<Uint8Array> {
     const key = keyOf(object, start)
     const reading = taken.then(() => this.#store.readAll(object, start, end))

@@ -24,7 +24,7 @@ interface Link {
 export function findContiguousParts(found: readonly ListedArchivePart[]): ArchivedPart[] {
   const parts = found.flatMap(({ part }) => (part === null ? [] : [part]))
   parts.sort((a, b) => a.baseOffset - b.baseOffset)
-  /** For each end offset, the chain with the lowest start offset. */
+  /** Maps each end offset to the longest sequence of contiguous parts that ends at that offset. */
   const ends = new Map<number, Link>()
   let last: Link | null = null
   for (const part of parts) {
@@ -40,9 +40,10 @@ export function findContiguousParts(found: readonly ListedArchivePart[]): Archiv
 }
 
 /**
- * Classifies the objects outside the chain. `spare` objects duplicate records in the chain and can be deleted. `cutOff`
- * objects are separated from the chain by a corrupt or missing object. They are unreachable, but may be the only
- * remaining copy of their records.
+ * Classifies the listed objects that are not in `chain`, the contiguous parts that form the archive:
+ * - `spare` objects duplicate records of the chain and can be deleted.
+ * - `cutOff` objects are separated from the chain by a corrupt or missing object. Readers cannot reach them, but they
+ *   may hold the only remaining copy of their records.
  */
 export function classifyUnchainedObjects(
   found: readonly ListedArchivePart[],

@@ -29,8 +29,8 @@ export type ArchivedPartReadResult =
   | { readonly kind: 'archive-unavailable' }
 
 /**
- * The byte range of the selected batches, `below` if all batches end below the requested offset, or `bad` if they are
- * corrupt.
+ * The result of selecting batches from a block. It is the byte range of the selected batches, or `below` if every batch
+ * ends below the requested offset, or `bad` if a batch is corrupt.
  */
 type BatchSelection = { readonly start: number; readonly end: number; readonly nextOffset: number } | 'below' | 'bad'
 
@@ -97,7 +97,10 @@ export class ArchivedPartReader {
     return kind === 'archive-unavailable' ? null : found
   }
 
-  /** Calls `run`, and retries once with the caches cleared if it resolves to null, which signals corruption. */
+  /**
+   * Runs the read `run` on an archived object. If `run` resolves to null, it found corruption, so the object is evicted
+   * from the caches and the read is retried once.
+   */
   async #readWithRetry(
     name: ArchivedPartitionId,
     part: ArchivedPart,
@@ -116,8 +119,8 @@ export class ArchivedPartReader {
       }
     } catch (error) {
       if (!(error instanceof ArchiveError)) throw error
-      // If the `owner` object is missing too, the disk may be unmounted. Readers must then wait instead of skipping
-      // records.
+      // A missing object counts as corruption only if the storage still has its `owner` object. Otherwise the disk may
+      // just be unmounted, and readers must wait instead of skipping records.
       if (error.code !== 'not-found' || !(await this.#hasStorage())) return { kind: 'archive-unavailable' }
       why = error.message
     }

@@ -1,4 +1,5 @@
-// Checks for the replies to the commands in `peer-commands.ts`.
+// Field validators for the replies that an archive coordinator sends to other brokers. `peer-commands.ts` defines the
+// commands.
 
 import type { ReplyChecks } from '../coordinator/index.ts'
 import { messageChecks } from '../remote/index.ts'

@@ -59,7 +59,10 @@ const STORAGE_TRIES = 6
 const STORAGE_RETRY_DELAY_MS = 500
 const SKIPPED_OBJECTS_MAX = 100
 const SKIP_ADVICE = 'To restore without it, pass --accept-data-loss'
-/** Matches the backup objects under `groups/` and `starts/`. Other objects there were not written by a cluster. */
+/**
+ * Matches the names of the backup objects under `groups/` and `starts/`. An object with any other name under these
+ * prefixes was not written by a broker.
+ */
 const LINES_OBJECT = /^(groups|starts)\/\d+$/
 /** A producer id that is never assigned to a real producer. */
 const NO_PRODUCER = 0
@@ -155,8 +158,8 @@ export class ArchiveRestore {
   /** The archive end offset of each partition. */
   readonly #ends = new Map<string, number>()
   /**
-   * For each topic, the highest partition with objects plus one. Partitions may have been added after the last metadata
-   * backup.
+   * The minimum partition count of each topic, derived from the highest partition that has archived objects. It can
+   * exceed the count in the metadata backup if partitions were added after that backup.
    */
   readonly #partitionCounts = new Map<TopicId, number>()
   #epoch = 1
@@ -211,7 +214,8 @@ export class ArchiveRestore {
     const known = new Map(lost.topics.map((topic) => [topic.name, topic]))
     for (const { id, name } of image().topics()) {
       const topic = known.get(name)
-      // Topics created by an interrupted restore are allowed.
+      // The cluster must be empty, except for internal topics and topics that an interrupted restore has already
+      // created.
       if (isInternalName(name) || (topic !== undefined && (topic.id === id || !keepsId(topic)))) continue
       throw topicExistsError(name)
     }
@@ -372,8 +376,9 @@ export class ArchiveRestore {
   }
 
   /**
-   * Returns the result of `read`, or the storage's error if only this object is unreadable. Rejects if the storage as a
-   * whole is failing, so that an outage or expired credentials never make `acceptDataLoss` skip intact objects.
+   * Reads one object by calling `read`. If only this object is unreadable, returns the error instead of throwing it.
+   * Rejects if the entire storage is failing, for example after an outage or expired credentials, because
+   * `acceptDataLoss` would otherwise skip intact objects.
    */
   async #readObject<T>(name: string, read: () => Promise<T>): Promise<T | ArchiveError> {
     const { store } = this.#context
@@ -392,7 +397,8 @@ export class ArchiveRestore {
     const first = await this.#retry(`read ${name}`, read).catch(keepError)
     if (!(first instanceof ArchiveError)) return first
     if (!(await isStorageUp())) throw first
-    // The storage may have recovered just before the probe, or may fail again just after it.
+    // The storage is up, but it may have been down during the first read. Read once more, and if that fails too, check
+    // that the storage is still up.
     const second = await read().catch(keepError)
     if (second instanceof ArchiveError && !(await isStorageUp())) throw first
     return second
@@ -433,13 +439,14 @@ export class ArchiveRestore {
       return this.#retryUntil('created', () => submit(command))
     }
     this.progress.topics++
-    // Restore group offsets for partitions without archived records too. Otherwise groups could skip the next records
-    // produced.
+    // Record the end offset of every partition, even one without archived records, so that its group offsets are
+    // restored too. Otherwise a group could skip the next records produced.
     for (const [partition, begin] of begins.entries()) {
       if (!removed.includes(partition)) this.#ends.set(archivedPartitionKey({ topicId: id, partition }), begin)
     }
     if (image().topicById(id) !== null) return
-    // The topic was archived under the lost cluster's defaults, which may differ from this cluster's.
+    // Make the `archive` setting explicit. The topic may have relied on the lost cluster's default, which can differ
+    // from this cluster's default.
     const archived = { ...config, archive: config.archive ?? (config.cleanup === 'compact' ? 'off' : 'copy') }
     const restored = { ...topic, partitionCount, config: archived, begins, epochAtLeast: this.#epoch }
     await this.#retryUntil('created', async () => {
@@ -474,7 +481,8 @@ export class ArchiveRestore {
       const offsets = positions
         .slice(at, at + limits.COMMIT_OFFSETS_MAX)
         .map(({ topicId, partition, nextOffset }) => ({ topicId, partition, nextOffset }))
-      // Each chunk uses a distinct transaction, even if the restore is being repeated.
+      // Commit each chunk of offsets in its own transaction. The counter gives it a new producer epoch, even if the
+      // restore is being repeated.
       const of = { producerId: NO_PRODUCER, producerEpoch: this.#commits++ }
       const transaction = { ...of, coordinator: 0 }
       await this.#retryUntil('held', () => groups.hold({ group, member: null, generation: null, offsets, transaction }))
@@ -515,8 +523,8 @@ function topicExistsError(topic: string): RestoreError {
 }
 
 /**
- * Whether a topic is restored with its original id. Only archived topics are, because the old offsets of other topics
- * would refer to new records.
+ * Whether a topic is restored with its original id, which is the case only for archived topics. Any other topic
+ * restarts empty, so under its old id, offsets that clients have saved would point to different records.
  */
 function keepsId({ config }: LostTopic): boolean {
   return config.archive !== undefined

@@ -9,7 +9,9 @@ import type { Replica } from '../replicas/index.ts'
 import type { ArchivedReplica } from './archive-retention.ts'
 
 export interface UnarchivedBacklog {
-  /** Counts offsets, so transaction markers and aborted records are included. */
+  /**
+   * Number of unarchived records. It is computed from offsets, so it includes transaction markers and aborted records.
+   */
   readonly records: number
   /** Age of the oldest unarchived record, or 0 if there is none. */
   readonly oldestMs: number

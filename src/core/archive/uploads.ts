@@ -29,9 +29,9 @@ const CONCURRENT_UPLOADS_MAX = 2
 /** Bytes to process between yields to the event loop. */
 const STEP_BYTES = 1024 * 1024
 /**
- * The broker counts as busy above this many produced bytes per second. Uploads are then throttled to
- * `BUSY_UPLOAD_BYTES` per second until the backlog reaches `BACKLOG_BYTES`. The threshold is low because small requests
- * can load a broker with few bytes.
+ * The produce rate, in bytes per second, above which the broker counts as busy. A busy broker throttles uploads to
+ * `BUSY_UPLOAD_BYTES` per second, unless the upload backlog has reached `BACKLOG_BYTES`. The threshold is low because
+ * many small requests can keep a broker busy with few bytes.
  */
 const BUSY_BYTES = 256 * 1024
 const BUSY_UPLOAD_BYTES = 8 * 1024 * 1024
@@ -170,7 +170,8 @@ export class ArchiveUploader implements Expirable {
     const letterBytes = new Uint8Array(8)
     random.fill(letterBytes)
     const { bytes, part } = builder.finish(`${leaderEpoch}-${toBase32Letters(letterBytes)}`)
-    // Unthrottled uploads do not accumulate delay. Otherwise a large backlog could later stall uploads for hours.
+    // Compute the earliest start of the next throttled upload. Delays add up only while the broker is busy. Otherwise,
+    // uploading a large backlog at full speed would build up hours of delay for later uploads.
     const fromMs = Math.max(this.#isBusy ? this.#pacedMs : 0, timers.nowMs())
     this.#pacedMs = fromMs + (bytes.length / BUSY_UPLOAD_BYTES) * 1_000
     const { baseOffset, attempt } = part
@@ -251,8 +252,8 @@ export class ArchiveUploader implements Expirable {
 }
 
 /**
- * Whether an unarchived sealed segment can be archived in full. Uploading only up to an open transaction inside a
- * segment would create many small objects.
+ * Whether the replica has a sealed segment that is not archived yet and can be uploaded completely. A segment with an
+ * open transaction has to wait, because uploading it piece by piece would create many small objects.
  */
 function isDue(replica: Replica, archive: ArchiveTier): boolean {
   return archive.isKnown && !replica.isRemoved && replica.archivableEnd > nextOffsetOf(replica, archive)

@@ -10,7 +10,9 @@ export class Budget {
   readonly name: string
   readonly limit: number
   readonly #waiting = new Deque<BudgetWaiter>()
-  /** The single caller that already holds an amount and is waiting for more. */
+  /**
+   * The caller that is waiting to increase an amount that it already holds. At most one caller may wait in this way.
+   */
   #growing: BudgetWaiter | null = null
   #used = 0
 
@@ -37,7 +39,10 @@ export class Budget {
     return true
   }
 
-  /** Like `tryTake`, for a caller that already holds `held`. It has priority over waiters that hold nothing. */
+  /**
+   * Acquires a further `amount` without waiting, for a caller that has already acquired `held`. Returns false on
+   * failure. Unlike `tryTake`, it takes priority over waiting callers that hold nothing.
+   */
   tryGrow(held: number, amount: number): boolean {
     if (this.#growing !== null || !this.#fits(amount, held)) return false
     this.#used += amount
@@ -64,8 +69,9 @@ export class Budget {
   }
 
   /**
-   * Waits for an additional amount, ahead of waiters that hold nothing. Returns null if another caller is already
-   * waiting to grow. Several such callers could deadlock, so all but one must release their amounts.
+   * Waits for a further `amount`, for a caller that has already acquired `held`. It takes priority over waiting callers
+   * that hold nothing. Returns null if another caller is already waiting in this way, because the two could deadlock.
+   * The caller must then release the amount that it holds.
    */
   waitToGrow(held: number, amount: number): BudgetWaiter | null {
     if (this.#growing !== null) return null

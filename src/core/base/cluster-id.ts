@@ -11,8 +11,8 @@ function parseClusterId(clusterId: string): { readonly formed: string; readonly 
 }
 
 /**
- * Returns the cluster id to use after a quorum recovery. `randomLetters` distinguish two data folders of one cluster
- * that were recovered separately.
+ * Returns the new cluster id to use after a quorum recovery. The id includes `randomLetters`, so that two brokers of
+ * the same cluster that are recovered separately get different ids.
  */
 export function recoveredClusterId(clusterId: string, randomLetters: string): string {
   const { formed, recoveries } = parseClusterId(clusterId)

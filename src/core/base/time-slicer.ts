@@ -3,8 +3,8 @@
 // event loop.
 
 /**
- * Length of a time slice, short enough not to delay requests noticeably. An event-loop step exceeds it by the last
- * piece of work and any code that follows.
+ * Length of a time slice, short enough not to delay requests noticeably. The event loop can be blocked slightly longer,
+ * because the time is checked only between pieces of work.
  */
 const SLICE_MS = 2
 

@@ -34,7 +34,10 @@ class Wheel<Item> {
   readonly heads: Head<Item>[] = []
   /** A lower bound on the deadlines in each slot. Cancelling an item does not raise it. */
   readonly earliestMs = new Float64Array(SLOTS).fill(Number.POSITIVE_INFINITY)
-  /** `low` and `high` form a bitmap of slots that may be occupied. A bit is cleared when its slot is found empty. */
+  /**
+   * `low` and `high` are the two halves of a 64-bit bitmap with one bit per slot. A set bit means that the slot may
+   * contain items. The bit is cleared only when a search finds the slot empty.
+   */
   low = 0
   high = 0
 

@@ -10,8 +10,12 @@ export interface TransactionId {
 }
 
 /**
- * The cause of a transaction's end: its producer, a successor that took over its name or consumed partitions, its
- * timeout, an operator, or the loss of the broker that ran it.
+ * The cause of a transaction's end:
+ * - `holder`: its own producer ended it.
+ * - `successor`: another client took over its name or the partitions that it consumed.
+ * - `time-out`: its timeout expired.
+ * - `operator`: an operator ended it.
+ * - `broker-gone`: the broker that ran it was lost.
  */
 export type TransactionEndCause = 'holder' | 'successor' | 'time-out' | 'operator' | 'broker-gone'
 

@@ -37,7 +37,7 @@ export interface CorruptPartition {
   readonly nextReadableOffset: number
   /** True if no other broker has a replica that can replace this one. */
   readonly isLastCopy: boolean
-  /** Whether another replica may have the corrupt batches intact. */
+  /** Whether another replica may have intact copies of the corrupt batches. */
   readonly isRepairable: boolean
 }
 
@@ -199,8 +199,8 @@ export class Broker {
   }
 
   /**
-   * True if remote partitions are read and written individually through their leaders. If false, entire requests are
-   * forwarded.
+   * Whether this broker can split a request by partition and send each part to that partition's leader. If false, it
+   * can only forward the entire request to one broker.
    */
   get spansBrokers(): boolean {
     return this.#parts.routes.forwardsPerPartition

@@ -153,7 +153,10 @@ export interface BrokerComponents {
 const OFFSETS_RETENTION_MS = 7 * 24 * 60 * 60_000
 const TRACKED_GROUPS_MAX = 100
 const METADATA_SNAPSHOT_BYTES = 16 << 20
-/** Replaying this many bytes of the log takes about a third of a second. */
+/**
+ * Default log growth between two snapshots of a `__schedules` partition. Replaying this many bytes takes about a third
+ * of a second.
+ */
 const SCHEDULE_SNAPSHOT_BYTES = 32 << 20
 
 export async function startBrokerComponents(options: BrokerOptions): Promise<BrokerComponents> {
@@ -410,8 +413,8 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   })
 
   /**
-   * Creates a topic for copied records. It is never compacted, regardless of the defaults, because every copy must be
-   * retained and copies can have duplicate keys or no key.
+   * Creates a topic that receives copies of failed records, such as a dead-letter topic. It is never compacted,
+   * regardless of the defaults, because every copy must be retained and copies can have duplicate keys or no key.
    */
   const createTopicOfCopies = (name: string): Promise<unknown> =>
     topicCommands.submit({ kind: 'create-topic', name, config: { cleanup: 'delete' } })

@@ -11,7 +11,7 @@ import type { Clock, Events } from '../ports/index.ts'
 
 /** Maximum deviation of a reading from its expected value. */
 const JUMP_TOLERANCE_MS = 1_000
-/** After a jump, the wall clock is accepted once its new offset has been stable for this long. */
+/** After the wall clock jumps, its new time is accepted once it has run for this long without another jump. */
 const JUMP_ACCEPT_AFTER_MS = 30_000
 /** How often the accepted offset is updated to track gradual clock adjustments. */
 const DRIFT_UPDATE_INTERVAL_MS = 10_000
@@ -19,10 +19,13 @@ const DRIFT_UPDATE_INTERVAL_MS = 10_000
 export class SteadyClock implements Clock {
   readonly #clock: Clock
   readonly #events: Events
-  /** The last accepted offset of wall time from monotonic time. The next field is the time of acceptance. */
+  /** The last accepted difference between the wall clock and the monotonic clock. */
   #offsetMs: number
   #offsetAcceptedAtMs: number
-  /** The offset after a clock jump, and when it was first seen. Null if the wall clock is currently accepted. */
+  /**
+   * The unconfirmed clock jump, or null if there is none. `course` is the new difference between the wall clock and the
+   * monotonic clock, and `sinceMs` is the time at which it was first observed.
+   */
   #jump: { course: number; sinceMs: number } | null = null
 
   constructor(clock: Clock, events: Events) {

@@ -153,8 +153,8 @@ function decideMode(access: AccessImage, command: SetAccess, now: number): Acces
   if (command.isFirst === true && access.mode !== null) {
     return { records: [], reply: { ...reply, mode: access.mode, anonymous: access.anonymous } }
   }
-  // To require authentication, the caller must have the `access` permission, and some credential must keep it
-  // indefinitely.
+  // Switching to `required` must not lock everyone out. The caller needs the `access` permission, and either the admin
+  // key file or a key that never expires must have that permission too.
   const isLasting = by === ADMIN_PRINCIPAL || lastAdminKeyExpiry(access, now) === Infinity
   const isProven =
     isLasting && by !== ANONYMOUS_PRINCIPAL && isClusterActionAllowed(grantsOf(access, by, now) ?? [], 'access')
@@ -174,9 +174,9 @@ function canChangeAccess(access: AccessImage, by: string, now: number): boolean 
 }
 
 /**
- * Whether the change would shorten the time during which some key has the `access` permission. This keeps a
- * non-expiring key with that permission. The admin key file is exempt, because it is not in the metadata and always
- * works.
+ * Whether a key change risks locking all administrators out. That is the case if the last key with the `access`
+ * permission would be removed or would expire sooner. Changes made with the admin key file are always allowed, because
+ * that key is not stored in the metadata and keeps working.
  */
 function wouldLockOut(access: AccessImage, by: string, change: KeyPutRecord | KeyRemovedRecord, now: number): boolean {
   if (access.mode !== 'required' || by === ADMIN_PRINCIPAL) return false

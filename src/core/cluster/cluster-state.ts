@@ -33,8 +33,8 @@ import {
 import type { TopicConfigPatch } from './topic-config.ts'
 
 /**
- * Limits on the age and number of retained topic deletions. A topic folder that is found after its deletion has expired
- * is set aside instead of removed.
+ * Limits on how long and how many topic deletions the metadata remembers. If a broker finds the folder of a topic whose
+ * deletion is no longer remembered, it moves the folder aside instead of deleting it.
  */
 const DELETION_RETENTION_MS = 30 * 24 * 60 * 60_000
 const RETAINED_DELETIONS_MAX = 10_000
@@ -45,11 +45,12 @@ export class ClusterState {
   #topicByName: PersistentMap<TopicImage>
   /** Deletions by topic id. */
   #deletions: PersistentMap<TopicDeletion>
-  /** The same deletions in expiry order, oldest first. */
+  /** The retained topic deletions in the order in which they expire, oldest first. */
   readonly #deletionsInOrder = new Deque<TopicDeletion>()
   #deletedAtByName: PersistentMap<number>
   /**
-   * The end of the allocated producer ids per prefix. Like `#brokers`, this map is small and is copied on each change.
+   * Maps each producer id prefix to the end (exclusive) of its allocated ids. The map is small, so it is copied on each
+   * change.
    */
   #producerIdEnds: ReadonlyMap<number, number> = new Map()
   #brokers: ReadonlyMap<number, BrokerImage> = new Map()

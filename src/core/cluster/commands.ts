@@ -104,7 +104,10 @@ export interface RegisterBroker {
   directoryId: string
   rack: string | null
   address: string
-  /** Whether the broker has all metadata. Only the controller can know this when it registers. */
+  /**
+   * Whether the broker has applied all committed metadata. Only the controller sets this, in its own registration,
+   * because no other broker can be sure of it.
+   */
   isCaughtUp: boolean
   /** Lower bound for the broker epoch. The broker's logs may contain leader epochs below this value. */
   epochAtLeast: number
@@ -130,7 +133,10 @@ export interface BrokerHeartbeat {
 }
 
 export interface CorruptReplica extends PartitionName {
-  /** The replica is partly readable, so it stays if no other replica is eligible. From feature level 6 on. */
+  /**
+   * If set, the replica is still partly readable, and the controller keeps it if no other replica is eligible to lead.
+   * Requires feature level 6.
+   */
   readonly keepIfLast?: boolean
 }
 
@@ -151,7 +157,9 @@ export interface AutoBalanceLeaders {
   kind: 'balance-by-itself'
 }
 
-/** Sent by a timer of the controller: returns leadership to the broker for the partitions that prefer it. */
+/**
+ * Sent by a controller timer to make a broker the leader again of the partitions for which it is the preferred leader.
+ */
 export interface RestoreLeaders {
   kind: 'restore-leaders'
   nodeId: number
@@ -254,8 +262,8 @@ export type BrokerReply =
   | { kind: 'level-too-low'; nodeId: number; knows: number; level: number }
   | { kind: 'level-raised'; level: number; was: number }
   /**
-   * The level is below the current one or above the controller's newest, or the brokers in `unable` are not known to
-   * support it.
+   * The feature level was not raised. The requested `level` is below the current level (`was`) or above the highest
+   * that the controller supports (`newest`), or the brokers listed in `unable` have not reported support for it.
    */
   | { kind: 'level-refused'; level: number; was: number; newest: number; unable: readonly BrokerFeatureLevel[] }
   /** Contains the current partition state. The next command must use its partition epoch. */

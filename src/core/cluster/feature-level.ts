@@ -37,8 +37,9 @@ export function requiredFeatureLevel(record: ClusterRecord): number {
 }
 
 /**
- * Raises the feature level. `able` lists the levels that the brokers have reported. If a registered broker is not known
- * to support the level, or has registered again since its report, nothing changes and the reply lists those brokers.
+ * Raises the feature level if every registered broker supports it. `able` lists the levels that the brokers have
+ * reported. A report from before a broker's latest registration does not count. If support is missing, nothing changes
+ * and the reply lists the brokers concerned.
  */
 export function decideRaiseFeatureLevel(
   image: ClusterImage,

@@ -20,22 +20,25 @@ export interface PartitionImage {
   readonly replicasWanted?: number
   /** The members of `replicas` that have not caught up yet. */
   readonly adding: readonly number[]
-  /** The members of `replicas` that a reassignment removes once all others are in sync. Level 2. */
+  /** The replicas that a reassignment will remove once all other replicas are in sync. Requires feature level 2. */
   readonly removing: readonly number[]
   /** The replicas that have every committed record and that the leader waits for. */
   readonly isr: readonly number[]
   /**
-   * Eligible leader replicas: they left the ISR while it was below the minimum, so they have every committed record and
-   * may be elected if `isr` is empty. Level 2.
+   * Eligible leader replicas (ELR). They left the ISR while it was below its minimum size, so they have every committed
+   * record and may be elected if `isr` is empty. Requires feature level 2.
    */
   readonly elr: readonly number[]
   /**
    * Null if the partition is offline. It stays offline until a member of `isr`, or of `elr` if `isr` is empty, is live.
    */
   readonly leader: number | null
-  /** The last leader of a partition whose `isr` is empty. An operator may elect it again. Level 2. */
+  /** The last leader of a partition whose `isr` is empty. An operator may elect it again. Requires feature level 2. */
   readonly lastKnownLeader: number | null
-  /** The leader epoch at which an operator last accepted the loss of records that the leader lacks. Level 6. */
+  /**
+   * The leader epoch at which an operator last accepted data loss, allowing the leader to continue without records that
+   * other replicas may have. Requires feature level 6.
+   */
   readonly lossAcceptedEpoch?: number
   readonly leaderEpoch: number
   /** Increases with every change to the partition's replicas, ISR or leader. */
@@ -53,7 +56,10 @@ export interface BrokerImage {
   readonly nodeId: number
   /** Identifies the broker process. It changes at each start. */
   readonly incarnationId: string
-  /** The previously registered incarnation, which the broker uses to detect a rolled-back folder. Level 6. */
+  /**
+   * The `incarnationId` of the broker's previous registration. The broker uses it to detect that its data folder was
+   * rolled back. Requires feature level 6.
+   */
   readonly previousIncarnationId?: string
   /** Identifies the broker's data folder. */
   readonly directoryId: string
@@ -138,12 +144,14 @@ export class ClusterImage {
     return this.#parts.producerIdEnds
   }
 
-  /** Whether the id was ever allocated in this history of the metadata. */
+  /** Whether this image records the producer id as allocated. */
   isProducerId(producerId: number): boolean {
     return producerId > 0 && producerId < (this.producerIdEnds.get(prefixOfProducerId(producerId)) ?? 0)
   }
 
-  /** The next broker, leader or partition epoch: higher than every one before. */
+  /**
+   * The next epoch to assign. Broker, leader and partition epochs share this counter, so it is higher than all of them.
+   */
   get nextEpoch(): number {
     return this.#parts.nextEpoch
   }

@@ -82,14 +82,14 @@ export interface ForgetBroker {
   nodeId: number
   isLost: boolean
   /**
-   * Removes the broker even if it has the last eligible replica of a partition. That partition restarts empty if it has
-   * no other replica, and otherwise stays offline until it is recovered.
+   * Removes the broker even if it has the last replica of a partition that is eligible to lead. If such a partition has
+   * no other replica, it restarts empty. Otherwise it stays offline until an operator elects one of the other replicas.
    */
   acceptDataLoss: boolean
   /**
-   * Set if the broker will return under the same id with an empty data folder, so its assignments are kept. Requires
-   * `isLost`. Below `RECOVERY_LEVEL` it is ignored: the broker is removed, and replica growth restores the replication
-   * factor.
+   * Set if the broker will return under the same node id with an empty data folder, so that its replica assignments are
+   * kept. Requires `isLost`. Below feature level 6 the flag is ignored: the broker is removed, and the controller later
+   * adds replicas to restore the replication factor.
    */
   isReplaced?: boolean
 }

@@ -15,7 +15,10 @@ import type { TopicConfigPatch } from './topic-config.ts'
 /** The highest feature level that this version supports. See feature-level.ts. */
 export const NEWEST_FEATURE_LEVEL = 6
 
-/** The level of the formats that detect rolled-back data folders, recover a lost quorum and repair corrupt batches. */
+/**
+ * The feature level that enables detection of rolled-back data folders, recovery of a lost quorum and repair of corrupt
+ * batches.
+ */
 export const RECOVERY_LEVEL = 6
 
 /** The feature level that enables transactions, whose batches, markers and snapshots older versions cannot read. */
@@ -41,7 +44,10 @@ export const TTL_LEVEL = 5
 /** The feature level that lets a broker forward scheduled records to a coordinator on another broker. */
 export const REMOTE_SCHEDULING_LEVEL = 5
 
-/** The feature level that binds a resource issued to a principal, such as a producer id, to that principal. */
+/**
+ * The feature level from which a resource such as a producer id can be used only by the principal to which it was
+ * issued.
+ */
 export const PRINCIPAL_BINDING_LEVEL = 5
 
 /** The feature level at which a group stores the time when it started consuming. */
@@ -53,7 +59,10 @@ export const TRANSACTION_RUNNER_LEVEL = 5
 /** The feature level at which a poll cursor includes the start of its batch. */
 export const CURSOR_SPANS_LEVEL = 5
 
-/** The feature level that counts a producer id's consecutive transactions with the same outcome. */
+/**
+ * The feature level from which the transaction coordinator stores how many consecutive transactions of a producer id
+ * had the same outcome.
+ */
 export const OUTCOME_STREAK_LEVEL = 5
 
 /** The feature level that allows a batch to carry headers shared by all of its records. */
@@ -128,11 +137,17 @@ export interface TopicDeleted {
 
 export interface ProducerIdsAllocated {
   kind: 'producer-ids-allocated'
-  /** The end (exclusive) of the allocated ids with this prefix, or of the unprefixed ids if it has no prefix. */
+  /**
+   * The first producer id that is not allocated yet. It applies to the ids with the same prefix as this value, or to
+   * the ids without a prefix if this value has none.
+   */
   nextProducerId: number
 }
 
-/** Assigns replicas to a topic's new partitions, from `first` on. It follows their creation in the same batch. */
+/**
+ * Assigns replicas to a topic's new partitions, starting at partition number `first`. This record follows the record
+ * that creates those partitions, in the same batch.
+ */
 export interface PartitionsPlaced {
   kind: 'partitions-placed'
   id: TopicId
@@ -173,7 +188,7 @@ export interface ReplicasChanged {
   id: TopicId
   partition: number
   replicas: readonly number[]
-  /** If absent, the previous value stays. */
+  /** The replica count that an operator chose for this partition. If absent, the partition keeps its previous value. */
   replicasWanted?: number
   adding: readonly number[]
   removing: readonly number[]
@@ -181,7 +196,10 @@ export interface ReplicasChanged {
   elr: readonly number[]
   leader: number | null
   lastKnownLeader: number | null
-  /** See `PartitionImage`. From feature level 6 on. If absent, the previous value stays. */
+  /**
+   * The leader epoch at which an operator last accepted data loss. If absent, the partition keeps its previous value.
+   * Requires feature level 6.
+   */
   lossAcceptedEpoch?: number
   leaderEpoch: number
   partitionEpoch: number

@@ -11,7 +11,8 @@ import type { ClusterRecord } from './records.ts'
 /** Yields the snapshot records. The image is immutable, so the caller may iterate across event-loop ticks. */
 export function* clusterSnapshotRecords(image: ClusterImage): Iterable<ClusterRecord> {
   const { featureLevel } = image
-  // The level comes first, so that an older version reports it as the reason that it cannot read the snapshot.
+  // Write the feature level first. An older version then rejects the snapshot with an error about the level, instead of
+  // an error about an unknown record.
   if (featureLevel > 0) yield { kind: 'feature-level-raised', level: featureLevel, raisedAt: 0 }
   yield* accessSnapshotRecords(image.access)
   for (const nextProducerId of image.producerIdEnds.values()) yield { kind: 'producer-ids-allocated', nextProducerId }

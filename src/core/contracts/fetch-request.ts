@@ -46,7 +46,10 @@ export type FetchStart =
 export type FetchUntil =
   | { kind: 'latest' }
   | { kind: 'time'; ms: number }
-  /** A time in the future. It limits the records returned, but does not end a waiting fetch. */
+  /**
+   * An end time that is still in the future. Records appended at or after it are not returned, but a waiting fetch does
+   * not end merely because that time has passed.
+   */
   | { kind: 'future'; ms: number }
   | { kind: 'cursor'; entries: readonly CursorEntry[] }
 
@@ -73,8 +76,8 @@ export interface FetchPosition extends ReadMode {
   reader: PartitionReader
   offset: number
   /**
-   * The offset and epoch that the client had reached before this fetch. The replica may not have that record yet. See
-   * `lastReadEpoch`.
+   * The offset and leader epoch from the client's cursor at the start of this fetch. `lastReadEpoch` falls back to this
+   * epoch if the replica does not have the client's last record yet.
    */
   readBefore: Pick<CursorEntry, 'offset' | 'epoch'> | null
   /** The exclusive end offset, or infinity if there is none. */
@@ -88,9 +91,9 @@ export interface FetchPosition extends ReadMode {
 }
 
 /**
- * Returns the leader epoch of the last record read, for use in a cursor, or null if it is unknown. If the log is later
- * truncated below that record, the epoch's end offset changes and the cursor is rejected. A lagging replica or a
- * deposed leader must therefore not substitute its own epoch.
+ * Returns the leader epoch of the last record read, or null if it is unknown. The epoch is stored in the client's
+ * cursor, so that a later fetch can detect that the log was truncated below that record. A replica that lacks the
+ * record must therefore return the epoch from the incoming cursor, never its own latest epoch.
  */
 export function lastReadEpoch({
   reader: place,

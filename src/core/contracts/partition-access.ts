@@ -74,8 +74,8 @@ export interface PartitionReader {
 }
 
 /**
- * The result of appending a batch. `kept` means appended and acknowledged as requested. `appended` means that the
- * commit is still pending.
+ * The result of appending a batch. With kind `kept`, the batch is appended and already has the durability that `acks`
+ * requires. With kind `appended`, it is appended but not committed yet.
  */
 export type PartitionAppendResult =
   | AppendSuccess

@@ -1,7 +1,9 @@
-// Schedules lagging readers on the event loop. If their data is in memory, their promises resolve immediately and they
-// would block the loop. They are therefore queued, and each runs in its own tick. While producers are appending, all
-// readers also pause after a time slice, because an append needs several ticks to be synced and acknowledged and should
-// not wait for a reader in each one.
+// Schedules readers that have a backlog, so that they do not block the event loop. If a reader's data is in memory, its
+// promises resolve immediately and it would never yield. Such readers are therefore queued, and each runs in its own
+// event-loop tick.
+//
+// While producers are appending, all readers also pause after each time slice. An append needs several ticks to be
+// synced and acknowledged, and running a reader in each of those ticks would delay it.
 
 import type { Clock } from '../ports/index.ts'
 import type { GroupCommit } from '../volume/index.ts'
@@ -9,14 +11,14 @@ import type { GroupCommit } from '../volume/index.ts'
 /** Controls how much time readers yield to producers. */
 export interface ReaderPacing {
   /**
-   * The time slice that all readers share between pauses. The last reader may overrun it. 0 allows one step of one
-   * reader.
+   * How long readers may run between two pauses. All readers share this time, and the last one may overrun it. If it is
+   * 0, a single reader runs a single step.
    */
   readonly workMs: number
   readonly restMs: number
   /**
-   * Readers also pause for this long after an append, because another append is likely. They resume directly after that
-   * append.
+   * How long after an append producers still count as active. During this time, paused readers wait for the next append
+   * and resume directly after it.
    */
   readonly quietMs: number
 }
@@ -73,8 +75,8 @@ export class ReaderScheduler {
   }
 
   /**
-   * Calls `run` directly after the next append is acknowledged, when the following one is furthest away, or after
-   * `quietMs` without an append.
+   * Calls `run` directly after the next append is acknowledged, because a reader is then least likely to delay another
+   * append. If no append arrives within `quietMs`, calls `run` at that time.
    */
   #afterAppend(quietMs: number, run: () => void): void {
     if (quietMs === 0) return run()

@@ -11,8 +11,8 @@ import { CATCH_UP_READER_PACING, ReaderScheduler } from './reader-scheduler.ts'
 export type WakeReason = 'advanced' | 'deadline' | 'cancelled' | 'closing'
 
 /**
- * The work that one turn of the event loop may start, in partitions: a woken read checks each of its partitions and
- * lists them in its response. The response itself costs about as much as `WAKE_COST` partitions.
+ * Limits how many waiting fetches are woken per event-loop tick. Waking a fetch costs one unit for each partition that
+ * it reads, plus `WAKE_COST` units for building its response.
  */
 const WAKE_BUDGET_PER_TICK = 512
 const WAKE_COST = 15
@@ -20,7 +20,10 @@ const WAKE_COST = 15
 /** The waiters of one replica. */
 export class WaitList {
   readonly waiters = new Set<FetchWaiter>()
-  /** Counts wake-ups. A reader that saw a lower count has missed one and should not wait. */
+  /**
+   * Number of times that this list has been woken. If it has changed since a reader last checked for data, the reader
+   * has missed a wake-up and must check again instead of waiting.
+   */
   wakeCount = 0
 }
 
@@ -47,7 +50,10 @@ export class FetchWaiter implements Expirable {
     for (const waitList of this.#waitLists) waitList.waiters.add(this)
   }
 
-  /** Removes the waiter from all wait lists and cancels its timer. `settle` resolves it separately. */
+  /**
+   * Removes the waiter from all wait lists and cancels its timer. Does not resolve the waiter's promise; call `settle`
+   * for that.
+   */
   leave(timers: Timers): void {
     for (const waitList of this.#waitLists) waitList.waiters.delete(this)
     if (this.#timer !== null) timers.cancel(this.#timer)

@@ -1,5 +1,5 @@
-// Detects whether the previous process may have lost unsynced writes. It has not if it shut down cleanly, or if the
-// host has not rebooted since, because the page cache survives a process crash.
+// Detects whether the previous broker process may have lost unsynced writes. Writes can be lost only if the process did
+// not shut down cleanly and the host has rebooted since, because the page cache survives a process crash.
 //
 // While a cluster broker runs, the file `running` contains the host's boot id, which changes at each reboot.
 //
@@ -41,8 +41,9 @@ export class CleanShutdownMarker {
   }
 
   /**
-   * Durably writes the marker file. Call it before acknowledging any write, but only after the controller has learned
-   * how the previous process ended. If this process exits earlier, the next one must still report that.
+   * Durably writes the marker file for this process. Call it before acknowledging any write. Do not call it until the
+   * controller knows whether the previous shutdown was clean: it overwrites the previous marker, so a crash at that
+   * point would lose this information.
    */
   async begin(): Promise<void> {
     const file = this.#disk.open(PATH, 'create')

@@ -46,7 +46,7 @@ export class BrokerFailureDetector {
     for (const { nodeId } of this.#context.metadata.image.liveBrokers()) this.checkBroker(nodeId)
   }
 
-  /** Probes a broker after its link broke. Does nothing unless that broker or the local one is the controller. */
+  /** Probes a broker after the connection to it broke. Does nothing unless one of the two brokers is the controller. */
   checkBroker(nodeId: number): void {
     if (nodeId === this.#context.nodeId || this.#probing.has(nodeId) || !this.#shouldProbe(nodeId)) return
     this.#probing.add(nodeId)
@@ -54,10 +54,12 @@ export class BrokerFailureDetector {
   }
 
   /**
-   * Returns true if the controller should fence an unreachable broker before it registers this restarted one, which
-   * then retries. The last replicas to leave an ISR form the ELR, and after a crash a leader waits for another ELR
-   * member. If all brokers crashed and only some return, the absent ones must therefore leave first. The delay is at
-   * most one session.
+   * Returns true if the controller should postpone the registration of a restarted broker until the unreachable brokers
+   * are fenced. The restarted broker retries, and waits at most one session timeout.
+   *
+   * The order matters if all brokers crashed and only some return. The last replicas to leave an ISR form the ELR, and
+   * a leader that has crashed waits for another ELR member. If the unreachable brokers left the ISR last, the leader
+   * would wait for a broker that is down.
    */
   defersRegistration(
     { nodeId, incarnationId }: { readonly nodeId: number; readonly incarnationId: string },
@@ -70,7 +72,8 @@ export class BrokerFailureDetector {
     if (known.isFenced || known.incarnationId === incarnationId) return false
     const isAbsent = (id: number): boolean => id !== nodeId && id !== ownId && !connected.has(id)
     if (![...image.liveBrokers()].some((broker) => isAbsent(broker.nodeId))) return false
-    // Extends the session of the previous incarnation, which would otherwise expire together with the absent broker's.
+    // Renew the session of the restarted broker's previous process. Otherwise it would expire at the same time as the
+    // session of the unreachable broker, which must be fenced first.
     const { brokerEpoch } = known
     void metadata.decide({ kind: 'broker-heartbeat', nodeId, brokerEpoch, isCaughtUp: false, isStopping: false })
     return true

@@ -18,13 +18,18 @@ import type { MetadataService } from './metadata.ts'
 import type { Timers } from '../timers/index.ts'
 
 /**
- * When the level is raised automatically. With `lone`, only a broker that forms a cluster or is its only member raises
- * it, at startup. `auto` also raises it once all brokers have supported it for `AUTO_UPGRADE_DELAY_MS`. `hold` never
- * does.
+ * The policy for raising the feature level automatically:
+ * - `lone`: a broker raises it at startup if it forms a new cluster or is the only member of its cluster.
+ * - `auto`: like `lone`, and the controller also raises it once all brokers have supported the new level for
+ *   `AUTO_UPGRADE_DELAY_MS`.
+ * - `hold`: the level is never raised automatically.
  */
 export type FeatureUpgradePolicy = 'lone' | 'auto' | 'hold'
 
-/** With `auto`, every registered broker must have been able to read the level for this long. */
+/**
+ * How long every registered broker must have supported a feature level before the `auto` policy raises the cluster to
+ * it.
+ */
 const AUTO_UPGRADE_DELAY_MS = 60 * 60_000
 
 interface LevelReport extends BrokerFeatureLevel {
@@ -83,8 +88,8 @@ export class FeatureLevelManager {
   }
 
   /**
-   * Whether a broker that has just registered should raise the level: it formed the cluster (even if others have just
-   * joined), or it is the only registered broker.
+   * Whether a broker that has just registered should raise the feature level. It should if it formed the cluster, even
+   * if other brokers have joined since, or if it is the only registered broker.
    */
   shouldRaiseAtStartup(image: ClusterImage, nodeId: number, forms: boolean): boolean {
     if (this.#policy === 'hold' || image.featureLevel >= NEWEST_FEATURE_LEVEL) return false

@@ -13,11 +13,14 @@ import type { Clock } from '../ports/index.ts'
 export const FORMATION_LISTEN_MS = 750
 const PROBE_INTERVAL_MS = 250
 
-/** The result of probing one address. `member` and `empty` require that the broker there proved the cluster secret. */
+/**
+ * The result of probing one address. The kinds `member` and `empty` are returned only if the broker at that address
+ * proved that it knows the cluster secret.
+ */
 export type SeedStatus =
   | { readonly kind: 'member'; readonly clusterId: string }
   | { readonly kind: 'empty'; readonly processId: string; readonly hasSameSeeds: boolean }
-  /** The broker did not respond or rejected the probe. It may have a cluster. */
+  /** The broker did not respond or rejected the probe, so it is unknown whether it belongs to a cluster. */
   | { readonly kind: 'unavailable' }
 
 export type Formation = { readonly kind: 'form' } | { readonly kind: 'join'; readonly clusterId: string }
@@ -28,13 +31,19 @@ export interface FormationOptions {
   readonly processId: string
   /** The addresses from `--seeds` or `--join`. Empty for a first broker that has neither. */
   readonly seeds: readonly string[]
-  /** False with `--join`: the broker only ever joins a cluster of its seeds. */
+  /**
+   * Whether this broker may form a new cluster. False if it was started with `--join`, in which case it can only join
+   * the cluster of its seeds.
+   */
   readonly mayForm: boolean
   /** Resolves within a bounded time. A rejection ends the search. */
   probe(address: string): Promise<SeedStatus>
   /** Returns the addresses of the cluster members that have contacted this broker since it started. */
   callers(): readonly string[]
-  /** Reports, in every round, a seed that responded but prevents a decision. */
+  /**
+   * Called for a seed that responded but prevents this broker from joining or forming a cluster. The call is repeated
+   * in every round of probes.
+   */
   onBlocked(address: string, why: string): void
 }
 
@@ -67,7 +76,10 @@ function isMember([, status]: Probed[number]): boolean {
   return status.kind === 'member'
 }
 
-/** Returns null if no address has a cluster, or if they have different clusters. */
+/**
+ * Returns the id of the cluster to which the probed brokers belong. Returns null if none belongs to a cluster, or if
+ * they belong to different clusters.
+ */
 function soleClusterId(probed: Probed, options: FormationOptions): string | null {
   const members = probed.flatMap(([address, status]) => (status.kind === 'member' ? [{ address, ...status }] : []))
   if (members.length === 0) return null
@@ -82,8 +94,8 @@ function soleClusterId(probed: Probed, options: FormationOptions): string | null
 }
 
 /**
- * Whether every seed is a distinct empty broker with the same list, and the first one is this broker. True without
- * seeds.
+ * Whether this broker should form the cluster. All seeds must be distinct brokers with empty data folders and identical
+ * seed lists, and this broker must be the first seed. A broker without seeds also qualifies.
  */
 function isFounder(probed: Probed, options: FormationOptions): boolean {
   const addressOfProcess = new Map<string, string>()

@@ -52,8 +52,8 @@ const LOCAL_APPLY_TIMEOUT_MS = 2_000
 const NOT_CONTROLLER = { kind: 'refused', why: 'not-controller' } as const
 
 /**
- * The refusal to remove a broker that is a voter. It would still count towards every majority, so its vote must be
- * removed first.
+ * Builds the error for an attempt to remove a broker that is still a Raft voter. The operator must remove it from the
+ * voters first, because it would otherwise still count towards the quorum size.
  */
 const voterRefusal = (nodeId: number): ControllerResponse => ({
   kind: 'decided',
@@ -162,8 +162,8 @@ export class CommandForwarder implements PeerListener {
   }
 
   /**
-   * Completes the matching requests with `unknown-outcome`. They may have been decided, but a response is no longer
-   * expected.
+   * Fails the pending requests that match the predicate with `unknown-outcome`. The controller may have executed them,
+   * but its response can no longer arrive.
    */
   #abandonRequests(of: (request: PendingRequest) => boolean): void {
     for (const request of [...this.#pending.values()]) if (of(request)) request.settle({ kind: 'unknown-outcome' })
@@ -175,7 +175,8 @@ export class CommandForwarder implements PeerListener {
   async #waitForLocalImage(command: ControllerCommand, end: number): Promise<boolean> {
     const reached = this.#deps.metadata.reached(end).then(() => true)
     const isApplied = (await this.#withTimeout(LOCAL_APPLY_TIMEOUT_MS, reached)) === true
-    // An updated image is enough. Opening the files of many partitions takes longer, and requests to them wait for it.
+    // Succeed as soon as the metadata image is updated, even if the local replicas are still opening. Opening many
+    // partitions is slow, and requests to those partitions wait until they are open.
     if (isApplied || this.#deps.metadata.holds(end)) return true
     // A stopping broker serves no more reads, so in-flight commands can return their result.
     return this.#isClosed || NEEDS_READ_YOUR_WRITES[command.kind] !== true
@@ -232,8 +233,8 @@ export class CommandForwarder implements PeerListener {
 }
 
 /**
- * Rejects a command that a peer sends on behalf of another broker or data folder. Clears `isCaughtUp` in a
- * registration, because only the controller can claim it.
+ * Throws if a peer sends a command on behalf of another broker or data folder. In a registration, it also resets
+ * `isCaughtUp` to false, because only the controller's own registration may set that flag.
  */
 function validateSender(from: Peer, command: ControllerCommand): ControllerCommand {
   const { kind } = command

@@ -131,9 +131,9 @@ export class ClusterMember {
   }
 
   /**
-   * Registers this process with the controller, retrying until the local image includes the registration. With older
-   * metadata, the broker would mistake valid partition folders for strays. Any leadership that it resumes gets a new
-   * epoch.
+   * Registers this process with the controller, and retries until the local metadata image includes the registration.
+   * With an older image, the broker could mistake valid partition folders for leftovers of deleted partitions. Each
+   * partition that the broker leads again gets a new leader epoch.
    */
   async register(): Promise<void> {
     const { cluster, events, timers } = this.#deps

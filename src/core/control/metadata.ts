@@ -137,8 +137,9 @@ export class MetadataService {
   }
 
   /**
-   * The reason that this broker cannot apply the committed metadata, or null. During startup it fails the start. Later
-   * it halts the process, because the broker would otherwise keep leading with stale metadata.
+   * The error that prevents this broker from applying the committed metadata, or null if there is none. During startup,
+   * such an error aborts the start. After startup, it halts the process, because the broker would otherwise keep
+   * leading partitions with stale metadata.
    */
   get unreadable(): StartRefused | null {
     return this.#unreadable
@@ -281,8 +282,8 @@ export class MetadataService {
   }
 
   /**
-   * Calls `onDeciding` if this broker has become the controller. No listener is set while the runtime opens, so the
-   * first call follows the next commit, which is the broker's own registration.
+   * Calls `onDeciding` if this broker has become the controller. The callback is not set yet while the metadata log is
+   * opening. An election during that time is reported after the next commit, which is the broker's own registration.
    */
   #notifyIfElected(): void {
     const { onDeciding } = this
@@ -313,7 +314,8 @@ export class MetadataService {
 }
 
 /**
- * Converts a stored record error into a startup error with advice for the operator. Returns null for any other error.
+ * Converts an error about an unreadable metadata record into a startup error with advice for the operator. Returns null
+ * for any other error.
  */
 function toStartupError(error: unknown): StartRefused | null {
   if (!(error instanceof StoredRecordError)) return null

@@ -6,7 +6,10 @@ import type { CommandForwarder } from './forwarding.ts'
 import type { MetadataReply } from './metadata.ts'
 
 const IDS_PER_BLOCK = 1_000
-/** The epoch of an id that is not bound to a principal. The HTTP layer uses other epochs to identify an owner. */
+/**
+ * The producer epoch of a producer id that no principal owns. For an owned id, the HTTP layer uses the epoch to
+ * identify the owner.
+ */
 const UNOWNED_PRODUCER_EPOCH = 0
 
 export type ProducerIdResult = { producerId: number; producerEpoch: number } | MetadataReply
@@ -49,10 +52,12 @@ export class ProducerIdAllocator {
   }
 
   /**
-   * Checks whether the cluster has issued this id, so that a client cannot write under a future producer's id. If the
-   * local image does not contain it, another broker may have just allocated it, so the image is first brought up to
-   * date. Unissued ids of this broker's own block are rejected. Other brokers' blocks are accepted in full, because
-   * their progress is unknown.
+   * Checks whether the cluster has issued this producer id, so that a client cannot use an id that a later producer
+   * will receive. If the local metadata image lacks the id, the image is first brought up to date, because another
+   * broker may have just allocated it.
+   *
+   * Brokers issue ids from preallocated blocks. Ids in this broker's block are accepted only once they are issued. All
+   * ids in another broker's block are accepted, because this broker cannot know which of them are issued.
    */
   checkIssued(producerId: number): ProducerIdStatus | Promise<ProducerIdStatus> {
     if (producerId >= this.#nextId && producerId < this.#endId) return 'not-granted'

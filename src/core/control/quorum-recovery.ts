@@ -1,9 +1,9 @@
 // Turns the data folder of a stopped broker into a single-broker cluster after a majority of the voters is permanently
 // lost.
 //
-// The cluster id changes first, so the broker can no longer talk to the old members by the time it could act without
-// them. The metadata is replaced last, in one atomic step. After an interruption, the folder is therefore either fully
-// recovered, or waits for voters that reject it until the recovery is run again.
+// The cluster id is changed first, so that the broker is cut off from the old members before it can act without them.
+// The metadata is replaced last, in one atomic step. If the recovery is interrupted between these steps, the broker
+// waits for the old voters, which reject its new cluster id. The operator must then run the recovery again.
 
 import { recoveredClusterId, topicIdFromRandomBytes } from '../base/index.ts'
 import {
@@ -82,7 +82,8 @@ export async function recoverQuorum(options: QuorumRecoveryOptions): Promise<Quo
 }
 
 async function loadMachine(metadata: OfflineMetadata, nodeId: number, random: Random): Promise<ClusterMachine> {
-  // The machine only applies records, so it never uses the defaults or draws an id.
+  // This state machine only applies records and decides no commands, so the topic defaults and id generators below are
+  // never used.
   const machine = new ClusterMachine({
     nodeId,
     defaults: { partitions: 1, replicationFactor: 1, config: {} },

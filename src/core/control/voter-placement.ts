@@ -16,7 +16,11 @@ export interface VoterChange {
   readonly nodeId: number
 }
 
-/** Three voters in three racks are preferred to five of which three share a rack. */
+/**
+ * Returns the number of voters that the cluster should have: one, three or five. It prefers the largest count that
+ * survives the loss of any rack. For example, three voters in three racks are better than five voters with three in one
+ * rack.
+ */
 export function targetVoterCount(brokers: readonly VoterCandidate[]): number {
   const counts = [5, 3].filter((count) => count <= brokers.length)
   return counts.find((count) => rackWithMajority(extend([], brokers, count)) === null) ?? counts[0] ?? 1
@@ -65,7 +69,8 @@ export function nextVoterChange(
       voters.length === 3 && rackWithMajority(voters) === null && rackWithMajority(extended) !== null
     return extended.length === nextOddCount && !losesRackTolerance ? add : null
   }
-  // A move passes through an even number of voters, so it starts only while all of them are up.
+  // Moving a voter to another rack temporarily makes the number of voters even, so start a move only if all voters are
+  // up.
   const fullestRack = Math.max(...voters.map((voter) => countInRack(voters, voter)))
   return voters.every(({ isFenced }) => !isFenced) && countInRack(voters, next) + 1 < fullestRack ? add : null
 }

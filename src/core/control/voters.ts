@@ -82,7 +82,8 @@ export class VoterManager {
     if (this.#isGrowing) return
     this.#isGrowing = true
     try {
-      // Without a pause between the steps, the quorum has an even size for as short a time as possible.
+      // Apply consecutive voter changes without a pause, to minimize the time during which the number of voters is
+      // even.
       for (let change = this.#nextChange(); change !== null; change = this.#nextChange()) {
         const answer = await this.#change(change, () => {})
         if (answer.kind !== 'decided' || answer.reply.kind !== 'voters') return

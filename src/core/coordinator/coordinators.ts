@@ -101,8 +101,9 @@ export class CoordinatorRegistry<C extends ClosableCoordinator> {
   }
 
   /**
-   * Returns the local coordinator for a name, or an error. Returns null if the internal topic does not exist and
-   * `createIfMissing` is false, in which case the name cannot exist.
+   * Returns the local coordinator that is responsible for `name`, such as a group name, or an error. Returns null if
+   * the internal topic does not exist and `createIfMissing` is false. In that case nothing has been stored under any
+   * name.
    */
   async of(name: string, createIfMissing: boolean): Promise<C | CoordinatorRefusal | null> {
     if (this.#isClosing) return { kind: 'closing' }
@@ -147,8 +148,8 @@ export class CoordinatorRegistry<C extends ClosableCoordinator> {
   }
 
   /**
-   * Returns the error that identifies the name's remote coordinator. Returns null if this broker is the coordinator or
-   * the topic does not exist.
+   * Returns a `not-coordinator` error that identifies the broker responsible for `name`. Returns null if this broker is
+   * responsible or the internal topic does not exist.
    */
   remoteCoordinator(name: string): NotCoordinatorRefusal | null {
     const partition = this.partitionOf(name)

@@ -4,13 +4,13 @@
 //   <20-digit next offset>.machine    a complete snapshot (with the suffix .new while it is being written)
 //
 // A snapshot file consists of batches. Their headers hold the next offset, the leader epoch of the preceding record and
-// the time of the snapshot. The file is ignored if the log now has a different record at that position or a batch is
-// corrupt. The last batch holds one record without a key. Snapshots are not synced, because they can be rebuilt from
-// the log.
+// the time of the snapshot. The last batch holds one record without a key, which marks the end. The file is ignored if
+// a batch is corrupt, or if the log now has a different record before the next offset. Snapshots are not synced,
+// because they can be rebuilt from the log.
 //
-// An old snapshot is also ignored if the log has grown since. Compaction eventually removes tombstones, so a key
-// deleted after the snapshot would otherwise survive forever. Snapshots are therefore renewed before they reach that
-// age.
+// A snapshot is also ignored if it is older than half of `deleteRetentionMs` and the log has grown since. Compaction
+// may have removed tombstones written after the snapshot, so loading it could restore deleted keys. Snapshots are
+// renewed before they reach that age.
 
 import { limits, TimeSlicer } from '../base/index.ts'
 import type { StoredRecord } from '../machine/index.ts'
@@ -108,7 +108,8 @@ export class StateSnapshotStore {
     try {
       const file = disk.open(path, 'create')
       await this.#write(file, nextOffset, records).finally(() => file.close())
-      // The replica's role has ended, and its successor now owns the partition's snapshots.
+      // The broker's role for this partition changed during the write. Do not publish the file, because a new replica
+      // object now manages the snapshots.
       if (this.#replica.hasEnded) return 'saved'
       disk.rename(path, `${folder}/${name}`)
     } catch (error) {

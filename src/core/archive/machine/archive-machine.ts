@@ -43,7 +43,7 @@ export interface ArchivedStartOffset extends ArchivedPartitionId {
 /** The archive state of one partition. */
 interface ArchivedLog {
   readonly name: ArchivedPartitionId
-  /** Null if the log record has not been written yet or has been removed. */
+  /** The partition's `log/` record in `__archive`. Null if that record has not been written yet or has been removed. */
   record: ArchivedLogRecord | null
   /** The archived parts in offset order. */
   readonly parts: ArchivedPart[]
@@ -52,7 +52,10 @@ interface ArchivedLog {
 export class ArchiveMachine implements StateMachine<ArchiveCommand, ArchiveRecord, ArchiveReply, null> {
   readonly #topics: ArchiveTopicLookup
   readonly #logs = new Map<string, ArchivedLog>()
-  /** Maps each object awaiting deletion to the time until which an abandoned upload may recreate it. */
+  /**
+   * The objects awaiting deletion, by name. Each value is the latest time at which an abandoned upload could still
+   * complete and recreate the object.
+   */
   readonly #dead = new Map<string, number>()
 
   constructor(topics: ArchiveTopicLookup) {
@@ -79,7 +82,7 @@ export class ArchiveMachine implements StateMachine<ArchiveCommand, ArchiveRecor
       case 'refresh':
         return this.#decideRefresh(now)
       case 'read-dead': {
-        // Objects that can no longer be recreated sort first.
+        // Sort by `until`, so that the objects that no abandoned upload can recreate any more are listed first.
         const objects = Array.from(this.#dead, ([object, until]) => ({ object, until }))
         objects.sort((a, b) => a.until - b.until)
         return replyOnly({ kind: 'dead-read', objects: objects.slice(0, DEAD_OBJECTS_PER_REPLY_MAX) })
@@ -234,7 +237,10 @@ export class ArchiveMachine implements StateMachine<ArchiveCommand, ArchiveRecor
     }
   }
 
-  /** Returns null, because callers query this state machine with `read-archive` instead of a view. */
+  /**
+   * Always returns null. This state machine publishes no view of its state; callers send `read-archive` commands
+   * instead.
+   */
   view(): null {
     return null
   }

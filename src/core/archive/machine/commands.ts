@@ -25,8 +25,9 @@ export type ArchivedLogCommand =
    */
   | (LeaderCommandFields & { readonly kind: 'raise-archive'; readonly startOffset: number })
   /**
-   * Imports the objects of a lost cluster before the partition has a leader. `parts` continue the known parts, and
-   * `dead` lists unreferenced objects. The command is idempotent.
+   * Registers the archived objects of a lost cluster during a restore, before the partition has a leader. `parts` are
+   * appended to the parts that are already registered. `dead` lists unreferenced objects to delete. The command is
+   * idempotent.
    */
   | (ArchivedPartitionId & {
       readonly kind: 'adopt-parts'
@@ -36,7 +37,10 @@ export type ArchivedLogCommand =
 
 export type ArchiveCommand =
   | ArchivedLogCommand
-  /** Removes a limited number of parts of deleted topics and removed partitions, and abandons expired uploads. */
+  /**
+   * Periodic cleanup. Removes a limited number of archived parts whose topic or partition no longer exists, and
+   * abandons uploads that have timed out.
+   */
   | { readonly kind: 'refresh' }
   /** Lists a limited number of objects awaiting deletion. */
   | { readonly kind: 'read-dead' }

@@ -55,8 +55,8 @@ export interface ArchivedLogRecord extends ArchivedPartitionId {
 }
 
 /**
- * Marks an object for deletion. It is deleted immediately and again after `until`, because an abandoned upload may
- * complete until then.
+ * Marks an archived object for deletion. The coordinator deletes the object immediately and once more after the time
+ * `until`, because an abandoned upload may recreate it until then.
  */
 export interface DeadObjectRecord {
   readonly kind: 'dead'

@@ -2,8 +2,11 @@
 // order, and the response is sent once the outcome is known.
 //
 // The sender has already validated the records. This side verifies the frame and the checksum, so that the stored bytes
-// are the bytes that the sender built. The batches of one pipe are accepted in sequence and within one leader epoch.
-// After one batch is rejected, all later batches of the pipe are rejected too, so a request never leaves a gap.
+// are the bytes that the sender built.
+//
+// A pipe is an ordered stream of batches from one produce request. Its batches are accepted only in sequence and within
+// one leader epoch. After one batch is rejected, all later batches of the pipe are rejected too, so a request never
+// leaves a gap.
 
 import { Budget, limits } from '../../base/index.ts'
 import type { CommitOutcome, CommitWaiter } from '../../partition/index.ts'
@@ -99,7 +102,10 @@ export class RemoteAppendHandler {
     return pipe !== undefined && place!.number < pipe.nextNumber
   }
 
-  /** Finds or creates the batch's pipe. Returns null if the batch is out of order or the pipe cannot be used. */
+  /**
+   * Finds or creates the state of the ordered stream (pipe) to which the batch belongs. Returns null if the batch is
+   * out of order, the pipe has failed, the leader epoch has changed or the sender has too many pipes.
+   */
   #pipeOf(from: number, { pipe: place }: AppendItem, { leaderEpoch }: Replica): Pipe | null {
     if (place === null) return { nextNumber: 0, leaderEpoch, isBroken: false, tail: null }
     let pipes = this.#pipes.get(from)
@@ -197,7 +203,7 @@ class ForwardedAppend implements CommitWaiter {
     if (appended.kind !== 'appended' && appended.kind !== 'duplicate') {
       pipe.isBroken = true
       const refusal = appendResultToRefusal(appended, route.topic, replica.partition)
-      // The error reveals log state, which must be durable before the error is sent.
+      // The error can depend on earlier batches that are not durable yet, so wait for their outcome before sending it.
       replica.settled().then(() => this.#refuse(refusal), this.#context.onFailure)
       return
     }

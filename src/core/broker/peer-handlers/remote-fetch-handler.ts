@@ -37,7 +37,10 @@ export class RemoteFetchHandler {
   #seekGeneration = 0
   #reportedOffsets: ReportedOffsets = { startOffset: -1, highWatermark: -1 }
   #isPumping = false
-  /** Counts the calls of `#pump`, so that a running loop can detect a new call. */
+  /**
+   * Counts the calls of `#pump`. The running send loop compares the count to detect that it was called again and must
+   * check for more data.
+   */
   #pumpRequestCount = 0
   /** Set after a read error. The fetch resumes only after a seek. */
   #isStopped = false
@@ -132,8 +135,8 @@ export class RemoteFetchHandler {
       const { waitList: room } = this.#replica
       for (let isMore = true; isMore;) {
         const before = this.#creditBytes
-        // A wake-up between the read and the wait would be lost, so compare the counters and read again if they
-        // changed.
+        // A wake-up or a `#pump` call that arrives during the read would be missed. Remember both counters, and read
+        // again if either has changed.
         const wakesSeen = room.wakeCount
         const goesSeen = this.#pumpRequestCount
         isMore = (await this.#sendSome()) || room.wakeCount !== wakesSeen || this.#pumpRequestCount !== goesSeen

@@ -22,8 +22,8 @@ export const BROKER_SESSION_TIMEOUT_MS = 3_000
 /** The highest epoch. Batches store the leader epoch in 32 bits. */
 const EPOCH_MAX = 0xffff_ffff
 /**
- * Maximum amount by which one registration may advance the epoch counter. It exceeds any realistic number of missed
- * elections.
+ * Maximum amount by which a registering broker may advance the cluster's epoch counter. A broker's logs can contain
+ * epochs that the metadata lacks, but a larger gap indicates a corrupt value.
  */
 const EPOCH_JUMP_MAX = 1_000_000
 
@@ -53,7 +53,8 @@ export function decideRegisterBroker(image: ClusterImage, command: RegisterBroke
     return { records: [], reply: { kind: 'epoch-out-of-bounds', epochAtLeast: command.epochAtLeast, epochMax } }
   }
   const lost = unsyncedReplicas(image, command)
-  // The elections caused by lost replicas and those caused by the registration need distinct epochs.
+  // The `replicas-lost` record, if any, uses the next epoch for its leader elections, so the registration takes a later
+  // one.
   const brokerEpoch = Math.max(image.nextEpoch + lost.length, command.epochAtLeast)
   const isFenced = !isCaughtUp
   const previous = known !== null && level >= RECOVERY_LEVEL ? { previousIncarnationId: known.incarnationId } : null
@@ -96,8 +97,9 @@ export function decideHeartbeat(image: ClusterImage, command: BrokerHeartbeat): 
 }
 
 /**
- * Returns a record that marks the broker's `flush: os` replicas as lost after an unclean shutdown, because they may
- * lack acknowledged records. A partition with no other replica continues with the data that remains.
+ * Handles a registration after an unclean shutdown, in which replicas of topics with `flush: os` may have lost
+ * acknowledged records. Returns a record that marks those replicas as lost. A partition's only replica is not marked,
+ * and continues with the data that it still has.
  */
 function unsyncedReplicas(image: ClusterImage, { nodeId, uncleanFlush }: RegisterBroker): readonly ClusterRecord[] {
   if (uncleanFlush === undefined || image.featureLevel < REPLICATION_FEATURE_LEVEL) return []
@@ -118,7 +120,8 @@ function lostReplicas(image: ClusterImage, { nodeId, damaged = [] }: BrokerHeart
   const partitions = damaged.flatMap(({ topicId, partition, keepIfLast }) => {
     const known = image.topicById(topicId)?.partitions.find((one) => one.partition === partition)
     if (known === undefined || !isEligibleReplica(known, nodeId)) return []
-    // Several replicas may report corruption at the same time, each assuming that the others remain.
+    // Keep the last eligible replica if it is still partly readable. Several replicas may report corruption at the same
+    // time, and removing all of them would take the partition offline.
     return keepIfLast === true && isLastEligibleReplica(known, nodeId) ? [] : [{ topicId, partition }]
   })
   if (partitions.length === 0) return []

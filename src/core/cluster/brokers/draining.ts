@@ -122,9 +122,9 @@ export function decideForgetBroker(image: ClusterImage, command: ForgetBroker): 
 }
 
 /**
- * Frees the broker's node id for another data folder. The broker keeps its assignments, but none of its replicas is in
- * sync or eligible any more. It loses any partition that was moving away from it or for which it had the last eligible
- * replica.
+ * Frees the broker's node id, so that a broker with a new data folder can register under it. The node id stays assigned
+ * to its partitions, but is removed from their ISR and ELR. The assignment is dropped too if the partition was being
+ * moved off this broker, or if no other replica is eligible to lead.
  */
 function decideVacate(image: ClusterImage, { nodeId, rack, address }: BrokerImage): OperatorDecision {
   const records: ClusterRecord[] = []

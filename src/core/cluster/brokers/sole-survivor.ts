@@ -7,7 +7,8 @@ import { isEligibleReplica } from '../placement/in-sync.ts'
 import type { ClusterRecord } from '../records.ts'
 
 /**
- * Skips the epochs that the lost brokers may have used without the survivor, because clients' cursors can contain them.
+ * Number of epochs to skip in a quorum recovery. The lost brokers may have used epochs that the surviving broker never
+ * saw. Those must not be reused, because clients' cursors can contain them.
  */
 const EPOCH_GAP = 100_000
 
@@ -37,8 +38,9 @@ export function describeSurvival(image: ClusterImage, survivor: number): TopicSu
 }
 
 /**
- * Topics keep their replication factor, so brokers that join later receive replicas. The records are applied, never
- * logged.
+ * Yields the metadata records that make `survivor` the only broker. Topics keep their replication factor, so brokers
+ * that join later receive replicas. The records are applied directly to the state and are never appended to the
+ * metadata log.
  */
 export function* soleSurvivorRecords(image: ClusterImage, survivor: number): Iterable<ClusterRecord> {
   const epoch = image.nextEpoch + EPOCH_GAP

@@ -45,7 +45,10 @@ export function decideAlterPartition(image: ClusterImage, command: AlterPartitio
   }
 }
 
-/** A replica that joins the in-sync set is no longer `adding`, and so raises the minimum in the same change. */
+/**
+ * Returns the minimum ISR size that applies once `isr` takes effect. The minimum is capped by the number of replicas
+ * that are not in `adding`, so it can rise when a new replica joins the ISR.
+ */
 function minInSyncAfter(
   topic: Parameters<typeof minInSyncReplicas>[0],
   partition: PartitionImage,

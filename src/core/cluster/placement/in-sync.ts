@@ -24,10 +24,11 @@ export interface ElectionContext {
 }
 
 /**
- * Returns the ISR size required to advance the high watermark and to acknowledge `acks=all`: the topic's setting,
- * capped by the number of assigned replicas that have caught up at least once. The leader and the controller must agree
- * on it, or a replica that lacks records could be elected from `elr`. It therefore depends only on metadata, never on a
- * broker's defaults.
+ * Returns the ISR size required to advance the high watermark and to acknowledge `acks=all`. It is the topic's setting,
+ * capped by the number of assigned replicas that have caught up at least once.
+ *
+ * The result depends only on metadata, never on a broker's defaults. If the leader and the controller used different
+ * values, the controller could elect a replica from the ELR that lacks committed records.
  */
 export function minInSyncReplicas(topic: Pick<TopicImage, 'config'>, partition: PartitionImage): number {
   const wanted = topic.config.minInSyncReplicas ?? TOPIC_SETTINGS.minInSyncReplicas.default
@@ -80,8 +81,8 @@ export function markReplicaLost(
 }
 
 /**
- * Returns the partition with a new ISR. Its members leave `adding`. If it is below the minimum, former members move to
- * the ELR. The leader is unchanged; see `electLeader`.
+ * Returns the partition with `isr` as its new ISR. Replicas in the new ISR are removed from `adding`. If the new ISR is
+ * below the minimum size, the replicas that left it move to the ELR. The leader is unchanged; see `electLeader`.
  */
 export function withIsr(
   partition: PartitionImage,

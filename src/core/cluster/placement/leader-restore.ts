@@ -1,8 +1,8 @@
-// Returns leadership to a broker that has come back or has been given new replicas.
+// Returns leadership to a preferred leader that has restarted or has been given new replicas.
 //
-// Each broker has its own timer. It starts when the broker is unfenced, undrained or made a preferred leader, and it
-// stops when the broker leads every partition that prefers it. A leader that an operator moved is therefore left alone
-// while the cluster is stable.
+// Each broker has its own timer. The timer starts when the broker is unfenced, stops draining or becomes a preferred
+// leader. It stops once the broker leads every partition for which it is the preferred leader. No timer runs in a
+// stable cluster, so a leader that an operator has moved is not moved back.
 
 import type { Decision, TimerChange } from '../../machine/index.ts'
 import type { BrokerReply, ClusterCommand, RestoreLeaders } from '../commands.ts'
@@ -23,7 +23,10 @@ export function restoreLeadersTimer(nodeId: number, afterMs = RESTORE_DELAY_MS):
   return { timer: `restore-leaders/${nodeId}`, afterMs, command: { kind: 'restore-leaders', nodeId } }
 }
 
-/** Makes the broker the leader of each partition whose first replica it holds, if that replica is in sync. */
+/**
+ * Makes the broker the leader of each partition for which it is the preferred leader (the first replica) and is in
+ * sync.
+ */
 export function decideRestoreLeaders(
   image: ClusterImage,
   { nodeId }: RestoreLeaders,

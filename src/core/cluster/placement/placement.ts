@@ -9,8 +9,8 @@ export interface BrokerLocation {
 }
 
 /**
- * Whether new replicas may be placed on the broker. Draining only its leaderships must not reduce the number of
- * replicas.
+ * Whether new replicas may be placed on the broker. A broker that is drained only of its leaderships still accepts
+ * replicas, because partitions could otherwise end up with too few.
  */
 export function acceptsReplicas({ drains }: BrokerImage): boolean {
   return drains !== 'replicas'
@@ -33,9 +33,11 @@ export function interleaveByRack(sites: Iterable<BrokerLocation>): readonly Brok
 }
 
 /**
- * Returns the replicas of one partition, leader first. Starts with `kept` and adds brokers from the ring until there
- * are `factor` or none is left. `turn` is a running partition index: each increment shifts the leader by one, and each
- * full cycle also shifts the followers.
+ * Chooses the replicas of one partition, leader first. Starts with the brokers in `kept` and adds brokers from `ring`
+ * until there are `factor` replicas or no broker is left.
+ *
+ * The caller increments `turn` for each partition. This rotates the leader through `ring`. After each full rotation,
+ * the followers shift by one more position.
  */
 export function placeReplicas(
   ring: readonly BrokerLocation[],

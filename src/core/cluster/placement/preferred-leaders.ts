@@ -1,6 +1,6 @@
-// Gives a broker that receives new replicas its share of the preferred leaderships. The preferred leader is the first
-// replica of a partition. If new replicas were always appended, a broker that joins or replaces another would never
-// lead anything.
+// Makes a broker that receives new replicas the preferred leader of a fair share of those partitions. The preferred
+// leader is the first entry in a partition's replica list. If new replicas were always appended to that list, a new or
+// replacement broker would never lead a partition.
 
 import type { ClusterImage } from '../image.ts'
 
@@ -9,7 +9,10 @@ export class PreferredLeaders {
   readonly #candidates: ReadonlySet<number>
   /** Preferred leaderships per broker, over all partitions. */
   readonly #totals = new Map<number, number>()
-  /** The same count over the partitions visited so far. Keeping it even spreads the leaders within each topic too. */
+  /**
+   * Preferred leaderships per broker, counting only the partitions visited so far. Balancing this count also spreads
+   * the leaders within each topic.
+   */
   readonly #visited = new Map<number, number>()
   readonly #fairShare: number
 
@@ -24,7 +27,10 @@ export class PreferredLeaders {
     this.#fairShare = partitions / Math.max(1, undrained.length)
   }
 
-  /** Counts a partition whose replicas stay as they are. Call either this or `order` for every partition, in order. */
+  /**
+   * Counts the preferred leader of a partition that gets no new replicas. The caller must visit every partition in
+   * order, and call either this method or `order` for each.
+   */
   keep(replicas: readonly number[]): void {
     add(this.#visited, replicas[0], 1)
   }

@@ -59,8 +59,8 @@ export function decideReassign(
   if (unknown.length > 0) return refuseOperation('unknown-broker', { nodeIds: unknown })
   const fenced = target.filter((nodeId) => !known.replicas.includes(nodeId) && image.broker(nodeId)?.isFenced !== false)
   if (fenced.length > 0) return refuseOperation('fenced-broker', { nodeIds: fenced })
-  // Record the lower replica count, or replica growth would restore the topic's replication factor when the next broker
-  // returns.
+  // If the operator chose fewer replicas than the topic's replication factor, store that count in the partition.
+  // Otherwise the controller would add replicas again when the next broker returns.
   const isFewer = known.replicasWanted !== undefined || target.length < topic.replicationFactor
   const wanted = { ...known, ...(isFewer && { replicasWanted: target.length }) }
   return partitionChangeDecision(topic, known, startReassignment(image, topic, wanted, target))
@@ -119,7 +119,8 @@ export function decideRecoverPartition(
   const { topic, known } = found
   const epoch = image.nextEpoch
   const accepted = image.featureLevel >= RECOVERY_LEVEL ? { lossAcceptedEpoch: epoch } : null
-  // The leader may be waiting for an absent replica, or a replica may refuse to follow it because it lacks records.
+  // Recovery is also allowed for the current leader if the ISR is incomplete. That leader may be waiting for an absent
+  // replica, or may lack records that a follower has. Accepting the data loss unblocks it.
   if (accepted !== null && known.leader === nodeId && known.isr.length < known.replicas.length) {
     return partitionChangeDecision(topic, known, {
       ...known,

@@ -43,7 +43,7 @@ export function decideBalanceReplicas(image: ClusterImage, { isDryRun }: Balance
 
 interface Load {
   replicas: number
-  /** The number of those replicas that are preferred leaders. */
+  /** The number of partitions for which this broker is the preferred leader. */
   preferredLeaders: number
 }
 
@@ -68,9 +68,10 @@ function countLoads(image: ClusterImage, sites: readonly BrokerLocation[]): Map<
 }
 
 /**
- * Returns the move that improves the balance most, or null if none does. Moving a preferred leader counts double if
- * preferred leaders are unbalanced too, and half otherwise. A replica never moves to a rack that has more of the
- * partition's other replicas than its current rack.
+ * Returns the replica move for this partition that improves the balance most, or null if no move improves it.
+ *
+ * The gain of moving a preferred leader is doubled if preferred leaders are unbalanced too, and halved otherwise. A
+ * replica never moves to a rack that holds more of the partition's other replicas than its current rack does.
  */
 function findBestMove(
   image: ClusterImage,

@@ -16,8 +16,8 @@ export function mayBeArchived(patch: TopicConfigPatch, config: Pick<TopicConfig,
 }
 
 /**
- * Validates the archive settings in `given` against the resulting cleanup policy. `isKnown` is whether the feature
- * level supports archiving.
+ * Validates the archive settings in the requested change `given`. Archiving requires the `delete` cleanup policy.
+ * `isKnown` must be true if the cluster's feature level supports archiving.
  */
 export function validateArchiveSettings(
   given: TopicConfigPatch,

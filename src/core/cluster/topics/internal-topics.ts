@@ -16,8 +16,8 @@ const REPLICATION_FACTOR = 3
 const MIB = 1024 * 1024
 
 /**
- * These settings override the broker's defaults. Loading reads the entire log and only closed segments are compacted,
- * so small segments keep the log and the load short.
+ * The settings of internal topics, which override the broker's defaults. Segments are small because only closed
+ * segments are compacted, and a coordinator must read the entire log when it loads.
  */
 const CONFIG: TopicConfigPatch = {
   cleanup: 'compact',

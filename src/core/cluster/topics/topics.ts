@@ -120,7 +120,8 @@ export function decideAlterTopic(image: ClusterImage, command: AlterTopic, defau
   }
   if (errors.length > 0) return refused({ kind: 'invalid-topic', errors })
   if (cleared.includes('archive') && topic.config.archive !== undefined) {
-    // Keep an explicit value, because `mayBeArchived` uses it to decide whether to look for archived data.
+    // If the request resets `archive`, store its effective value instead of removing the setting. `mayBeArchived`
+    // relies on the stored setting to detect that the topic may have archived data.
     config.archive = isArchived(resolveTopicConfig(config, defaults.config).config) ? 'copy' : 'off'
   }
   const altered = { ...topic, config, replicationFactor }
@@ -210,9 +211,10 @@ export function applyReplicaAssignment(topic: TopicImage, record: PartitionsPlac
 }
 
 /**
- * Assigns the partitions from `first` on, or returns null if no broker is live. Below feature level 2, topics are
- * distributed round-robin over the live brokers and one broker leads all partitions of a topic, because requests are
- * forwarded without being split.
+ * Assigns replicas to the topic's partitions, starting at partition number `first`. Returns null if no broker is live.
+ *
+ * Below feature level 2, one broker leads all partitions of a topic, because a request cannot be split between leaders.
+ * Topics are distributed round-robin over the live brokers.
  */
 function placePartitions(
   image: ClusterImage,
@@ -302,7 +304,8 @@ function validateArchiveChange(
 ): InvalidField[] {
   const { config } = resolveTopicConfig(patch, defaults.config)
   const { archive } = patch
-  // An existing archive setting also prevents enabling compaction.
+  // If the request changes `cleanup`, validate the topic's existing `archive` setting too, so that compaction cannot be
+  // enabled on an archived topic.
   const requested = given.cleanup === undefined || archive === undefined ? given : { ...given, archive }
   return validateArchiveSettings(requested, config, featureLevel >= ARCHIVE_LEVEL)
 }
