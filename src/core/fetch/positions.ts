@@ -101,8 +101,8 @@ export function resolvePartitionPosition(
 }
 
 /**
- * Resolves the position in a remote partition. If its leader is unavailable and the start is known without it, a
- * multi-partition fetch fails only for this partition.
+ * Resolves the fetch position in a partition that another broker leads. If that leader is unavailable but the request
+ * already specifies the start offset, only this partition fails, and a multi-partition fetch continues with the others.
  */
 async function resolveRemotePosition(
   topic: TopicImage,
@@ -169,7 +169,8 @@ export function resolveReplicaPosition(
 ): FetchPosition | FetchRefusal | Promise<FetchPosition | FetchRefusal> {
   const { start, until } = request
   if (replica.isCommitUnknown && needsCommitted(request)) return { kind: 'loading' }
-  // The end offset would be clamped to the high watermark, which would end the fetch early.
+  // The replica does not know the end of the committed log yet. Resolving `until` now would cap it at a stale high
+  // watermark, and the fetch would end too early.
   if (replica.isEndUnknown && until !== null && !hasOffsetFor(topic, replica.partition, until))
     return { kind: 'loading' }
   if (replica.startOffsetLoad !== null && needsStart(topic, replica, request)) {
@@ -250,7 +251,8 @@ function buildPosition(
   const offset = refusal === null ? asked : (nearestReadableOffset(refusal, asked) ?? asked)
   const jump =
     refusal === null ? null : { topic: topic.name, partition: replica.partition, from: asked, to: offset, refusal }
-  // The end includes all acknowledged records. If an open transaction blocks some of them, the fetch waits.
+  // Resolve `until` against the high watermark, so that the fetch covers all acknowledged records. If an open
+  // transaction hides some of them, the fetch waits for it to end.
   const untilOffset = untilOf(topic, replica, request.until, { found: found.until, end: replica.highWatermark })
   const untilMs = untilOffset === Infinity && request.until?.kind === 'future' ? request.until.ms : Infinity
   const { start } = request
@@ -332,7 +334,8 @@ function untilOf(
     case 'time':
       return Math.min(found, end)
     case 'future':
-      // Batches with a future timestamp may already exist if a clock ran ahead.
+      // The end time is in the future, but a batch with that timestamp may already exist if a clock ran ahead. If so,
+      // the fetch ends at that batch.
       return found < end ? found : Infinity
     case 'cursor':
       return entryFor(topic, replica.partition, until.entries)?.offset ?? end
@@ -367,7 +370,10 @@ function validateStartOffset(
   return null
 }
 
-/** Returns the requested topics that were recreated: those missing from a cursor that contains unknown topic ids. */
+/**
+ * Returns the requested topics that were deleted and recreated since the cursor was issued. If the cursor contains a
+ * topic id that no requested topic has, every requested topic that is missing from the cursor counts as recreated.
+ */
 function recreatedTopics(routes: readonly TopicRoute[], start: FetchStart): string[] {
   if (start.kind !== 'cursor') return []
   const requested = new Set<TopicId>(routes.map((route) => route.topic.id))

@@ -104,9 +104,10 @@ export class FetchSession {
   }
 
   /**
-   * Whether the end of the data may be reported to the client. This requires a lease, because another broker may have
-   * become the leader. Nearest-replica reads are exempt and report that replica's view. A bounded read is not at its
-   * end while an open transaction blocks records below the bound.
+   * Whether the response may tell the client that it has reached the end of the data. All partitions must be caught up,
+   * and no open transaction may hide records below the requested end offset. The broker also needs a valid leader
+   * lease, because a new leader could have more records. Reads from the nearest replica need no lease, because they are
+   * allowed to be stale.
    */
   get isAtEnd(): boolean {
     if (!this.isCaughtUp || this.positions.some(isBlockedByTransaction)) return false
@@ -126,8 +127,8 @@ export class FetchSession {
   }
 
   /**
-   * Adds positions for new partitions and removes those of retired ones. Only this method, which `availableBytes` also
-   * calls, removes positions.
+   * Adds positions for new partitions and removes the positions of retired partitions. No other code removes positions,
+   * but note that `availableBytes` calls this method.
    */
   refreshPartitions(): void {
     const remaining = this.positions.filter((position) => !this.#isDropped(position))
@@ -379,8 +380,8 @@ export class FetchSession {
   }
 
   /**
-   * Whether the partition is retired and can be dropped without an error, as it can for readers of an entire topic or
-   * an assignment.
+   * Whether the position belongs to a retired partition and can be removed without reporting an error. This applies
+   * only to sessions that read an entire topic or a group member's assignment.
    */
   #isDropped({ reader: place }: FetchPosition): boolean {
     return place.isRetired && (this.#picksUpNew || this.#extraWaitList !== null)
@@ -411,8 +412,8 @@ export class FetchSession {
 }
 
 /**
- * Selects the first partition from a hash of the offsets. A paging client opens a new session per page, so with a fixed
- * first partition a busy one would starve the others.
+ * Chooses the partition to read first by hashing the current offsets. A paging client opens a new session for each
+ * page. If every session started with the same partition, a busy partition could fill every page and starve the others.
  */
 function firstPartitionIndex(positions: readonly FetchPosition[]): number {
   let sum = 0

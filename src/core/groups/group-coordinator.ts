@@ -34,7 +34,7 @@ export interface GroupCoordinatorContext {
   /** Returns the number of groups across all coordinators of this broker, which is subject to a limit. */
   readonly groupCount: () => number
   readonly offsetsRetentionMs: number
-  /** Whether all brokers support the record field that stores when a group began. */
+  /** Whether the cluster's feature level allows `begunAt`, the group's start time, to be stored in group records. */
   readonly knowsBegun: () => boolean
   readonly notCoordinator: (partition: number) => NotCoordinatorRefusal
   readonly hasLease: () => boolean
@@ -157,8 +157,8 @@ export class GroupCoordinator implements Expirable {
   }
 
   /**
-   * Watches for a change from the given membership, and for the resolution of any `undecided` partition. The caller
-   * must end the watcher.
+   * Creates a watcher that is woken when the member's status differs from `told`, or when the pending transactional
+   * offset of a partition in `undecided` is resolved. The caller must end the watcher.
    */
   watch(told: Membership, undecided: readonly UndecidedPartition[] = []): MembershipWatcher {
     const watcher = new MembershipWatcher(told, undecided, (ended) => this.#forget(ended))

@@ -17,7 +17,7 @@ import type { TimedUnreadPosition, GroupUnreadPosition } from '../fetch/index.ts
 const IDLE_EVICTION_MS = 10 * 60_000
 /** Maximum number of per-topic lag series, because a group can commit in any number of topics. */
 const TOPIC_LAGS_MAX = 500
-/** Maximum number of remote partitions queried per measurement. The next constant limits the concurrency. */
+/** Maximum number of partitions on other brokers that one lag measurement queries. */
 const REMOTE_LOOKUPS_MAX = 1_000
 const CONCURRENT_LOOKUPS_MAX = 64
 /** Maximum number of lagging group partitions for which the age of the lag is reported. */
@@ -93,7 +93,7 @@ export class GroupLagTracker {
     return this.#totalRecords
   }
 
-  /** Number of pairs of a tracked group and a topic that the last measurement omitted from `lags`. */
+  /** Number of per-topic lag series that the last measurement omitted from `lags` because of `TOPIC_LAGS_MAX`. */
   get untrackedLags(): number {
     return this.#untrackedLags
   }

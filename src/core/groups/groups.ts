@@ -474,16 +474,16 @@ export class GroupService {
   }
 
   /**
-   * Returns the topic's name if another broker leads any of its partitions and this broker cannot read remotely.
-   * Otherwise returns null.
+   * Returns the topic's name if this broker cannot read the topic, and null otherwise. A topic is unreadable if another
+   * broker leads one of its partitions and fetching from other brokers is not enabled.
    */
   #unreadableRemoteTopic(topicId: TopicId | undefined): string | null {
     return topicId === undefined || this.#routes.forwardsPerPartition ? null : this.#routes.remoteTopicName(topicId)
   }
 
   /**
-   * Whether the feature level allows transactional offsets. If this is false although a transaction exists, the local
-   * metadata is stale.
+   * Whether the feature level in the local metadata allows transactional offsets. If a transactional request arrives
+   * while this is false, the local metadata is stale.
    */
   get #supportsTransactions(): boolean {
     return this.#routes.image.featureLevel >= TRANSACTIONS_LEVEL

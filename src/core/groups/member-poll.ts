@@ -77,16 +77,17 @@ export class MemberPoll {
   }
 
   /**
-   * Whether the membership has changed since the poll started. If so, the response has no records and reports the
-   * result of `end`.
+   * Whether the membership has changed since the poll started. If so, the response must contain no records, only the
+   * new membership that `end` returns.
    */
   get isChanged(): boolean {
     return this.#watcher.isChanged
   }
 
   /**
-   * Ends the poll before the records up to the session's positions are sent, and resolves to the membership. With
-   * at-most-once delivery, it commits those positions first. If it returns an error, no records may be sent.
+   * Ends the poll and resolves to the current membership. Call it just before sending the records that were read. With
+   * at-most-once delivery, it first commits the offsets after those records. If it returns an error, no records may be
+   * sent.
    */
   async prepareToSend(): Promise<MembershipResult> {
     const refusal = this.membership.settings.delivery === 'at-most-once' ? await this.#claimSent() : null

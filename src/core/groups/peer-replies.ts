@@ -1,4 +1,5 @@
-// Checks for the replies to the commands in `peer-commands.ts`. An error reply repeats values that the client sent.
+// Field validators for the replies that a group coordinator sends to other brokers. `peer-commands.ts` defines the
+// commands. An error reply can repeat values that the client sent.
 
 import type { ReplyChecks } from '../coordinator/index.ts'
 import { messageChecks } from '../remote/index.ts'

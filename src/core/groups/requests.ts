@@ -20,8 +20,8 @@ export type GroupsRefusal =
   | GroupRefusal
   | CoordinatorRefusal
   /**
-   * Another broker leads the topic, and this broker cannot read it for a member. A join is rejected without any effect.
-   * A poll returns this error after its commit if leadership has moved since the join.
+   * Another broker leads the topic, and this broker cannot fetch from it for the member. A join that gets this error
+   * has no effect. A poll gets it if leadership has moved since the join; the poll's offsets are still committed.
    */
   | { kind: 'held-elsewhere'; group: string; topic: string }
   /** The member uses `from: none`, and an assigned partition has no committed offset to start from. */
@@ -63,7 +63,10 @@ export interface GroupPartitionPosition {
   readonly committedAt: number | null
   /** An offset that replaces the committed one if its transaction commits. */
   readonly pending: PendingOffset | null
-  /** Null, like `highWatermark`, if another broker leads the partition and the value is currently unavailable. */
+  /**
+   * The partition's log start offset. This field and `highWatermark` are null if another broker leads the partition and
+   * its offsets are currently unavailable.
+   */
   readonly logStartOffset: number | null
   readonly highWatermark: number | null
   /** Number of records between the committed offset and the high watermark, or null if either is unknown. */

@@ -22,9 +22,11 @@ export class PendingOffsetResolver {
   }
 
   /**
-   * Aborts the transaction unless it belongs to the waiting member, because the partition's previous owner is unlikely
-   * to end it soon. If the transaction has already completed, discards its offsets: they arrived late at a group that
-   * was created or deleted in the meantime, and nothing else would settle them.
+   * Resolves a transaction whose pending offsets block a member. If the transaction belongs to the partition's previous
+   * owner (`isOwn` is false), it is aborted, because that owner is unlikely to end it soon.
+   *
+   * If the transaction has already completed, its pending offsets are discarded. Such offsets arrived late, at a group
+   * that was created or deleted in the meantime, and would otherwise stay pending forever.
    */
   async forceResolution(group: string, transaction: GroupTransaction, isOwn: boolean): Promise<void> {
     const name = `${group}/${transaction.producerId}/${transaction.producerEpoch}/${isOwn}`

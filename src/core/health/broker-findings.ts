@@ -68,7 +68,8 @@ function corruptionFindings(broker: Broker): Finding[] {
   const { nodeId } = broker.identity
   const topics = Map.groupBy(broker.corruptPartitions(), ({ topic }) => topic)
   return [...topics].slice(0, FINDINGS_PER_CODE_MAX).map(([topic, all]) => {
-    // The advice applies to the first partition, so one that needs the operator comes first.
+    // List the partitions that cannot be repaired automatically first, because the finding's advice refers to the first
+    // partition.
     const damaged = all.toSorted((a, b) => Number(a.isRepairable) - Number(b.isRepairable))
     const partitions = damaged.map(({ partition }) => partition)
     const [{ offset, nextReadableOffset, isLastCopy, isRepairable }] = damaged

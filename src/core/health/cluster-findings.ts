@@ -86,8 +86,8 @@ async function partitionFindings(broker: Broker, image: ClusterImage): Promise<F
 }
 
 /**
- * Returns the brokers whose replicas the partitions are waiting for: those eligible to lead an offline partition, and
- * those that are out of sync otherwise.
+ * Returns the brokers that the partitions need in order to become healthy. For an offline partition, these are the
+ * brokers eligible to lead it. For any other partition, they are the brokers whose replicas are out of sync.
  */
 function awaitedBrokers(partitions: readonly PartitionImage[]): number[] {
   const brokers = new Set<number>()

@@ -1,4 +1,5 @@
-// Findings about a placement that tolerates fewer failures than the cluster's size and racks suggest.
+// Health findings for voters and replicas that are placed so that the cluster tolerates fewer failures than its brokers
+// and racks would allow.
 
 import { type ClusterImage, minInSyncReplicas } from '../cluster/index.ts'
 import { rackWithMajority, targetVoterCount } from '../control/index.ts'
@@ -18,7 +19,7 @@ export async function collectQuorumFindings(
     const what = `The metadata quorum has ${count}, but a cluster of ${brokers.length} brokers should have ${target}`
     findings.push({ code: 'voter-count-mismatch', subject: {}, what })
   }
-  // A cluster in a single rack is not meant to survive its loss.
+  // Skip the rack checks if all brokers are in one rack, because no placement could survive the loss of that rack.
   if (new Set(brokers.map(({ rack }) => rack)).size < 2) return findings
   const voters = brokers.filter(({ nodeId }) => voterIds.includes(nodeId))
   const rack = rackWithMajority(voters)
@@ -30,7 +31,10 @@ export async function collectQuorumFindings(
   return [...findings, ...(await replicaRackFindings(broker, image))]
 }
 
-/** Reports partitions with several replicas in one rack and too few elsewhere. A low replication factor alone is the operator's choice. */
+/**
+ * Reports partitions that would fall below their minimum ISR size if one rack were lost. Only racks that hold several
+ * replicas of the partition count, so a low replication factor alone is not reported.
+ */
 async function replicaRackFindings(broker: Pick<Broker, 'inSlices'>, image: ClusterImage): Promise<Finding[]> {
   const findings: Finding[] = []
   await broker.inSlices(image.topics(), (topic) => {

@@ -99,9 +99,10 @@ export function validateBatchContinuity(
 }
 
 /**
- * Finds the next intact batch after the corrupt one at `track`, or returns null. Its epoch must not be older, and its
- * base offset must be in (track.offset, offsetMax). A payload can contain bytes that look like a batch, so a candidate
- * must be followed by another batch or by the end of the file.
+ * Finds the first intact batch after the corrupt batch at the scan position `track`, or returns null. A candidate must
+ * not have a lower leader epoch than `track`, and its base offset must be above `track.offset` and below `offsetMax`.
+ * It must also be followed by another batch or by the end of the file, because a record payload can contain bytes that
+ * look like a batch.
  */
 export async function findNextValidBatch(
   file: BatchFile,

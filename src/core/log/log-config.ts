@@ -17,9 +17,9 @@ export interface LogConfig {
    */
   readonly flush: 'group' | 'os'
   /**
-   * If true, each sync also covers the recovery checkpoint of the previous sync. After a power loss, recovery then
-   * truncates at most the latest writes and treats earlier invalid bytes as corruption. This costs one more file sync
-   * per round.
+   * If true, each sync of the log also syncs the recovery checkpoint that was written after the previous sync. After a
+   * power loss, recovery can then truncate only the latest writes, and reports any earlier invalid bytes as corruption.
+   * This costs one additional file sync each time.
    */
   readonly syncsCheckpoint?: boolean
 }

@@ -250,8 +250,8 @@ export class Log implements CompactableLog, RepairableLog {
   }
 
   /**
-   * Resolves once the callers of all running scans have had the chance to check `damage`. They must check it because a
-   * scan skips corrupt batches.
+   * Resolves one event-loop tick after all running scans have finished. A scan silently skips corrupt batches, so its
+   * caller checks `damage` afterwards. The extra tick leaves time for that check.
    */
   async scansFinished(): Promise<void> {
     await Promise.allSettled(this.#scans)
@@ -264,9 +264,9 @@ export class Log implements CompactableLog, RepairableLog {
   }
 
   /**
-   * Returns the largest known epoch that is at most `epoch`, with its end offset. Returns null if `epoch` is above that
-   * of the last batch. A newer leader that has not appended yet then responds to the follower with `latestEpoch` and
-   * `endOffset`.
+   * Returns the largest known leader epoch that is at most `epoch`, with its end offset. Returns null if `epoch` is
+   * above the epoch of the last batch. This can happen on a new leader that has not appended yet, which should then
+   * send `latestEpoch` and `endOffset` to the follower.
    */
   endOffsetOfEpoch(epoch: number): { epoch: number; endOffset: number } | null {
     return this.#epochs.endOf(epoch, this.endOffset)
@@ -286,9 +286,9 @@ export class Log implements CompactableLog, RepairableLog {
   }
 
   /**
-   * Returns the offset to which a follower should truncate, based on one leader response. `leader` is the leader's
-   * largest epoch that is at most the requested one, with its end offset. The follower truncates and repeats the
-   * request until the result equals its log end offset.
+   * Returns the offset to which a follower should truncate its log. The follower has sent its latest epoch to the
+   * leader. `leader` is the response: the leader's largest epoch that does not exceed it, and the end offset of that
+   * epoch. The follower truncates and repeats the request until the result equals its log end offset.
    */
   agreedEnd(leader: { epoch: number; endOffset: number }): number {
     const own = this.endOffsetOfEpoch(leader.epoch)
@@ -355,7 +355,8 @@ export class Log implements CompactableLog, RepairableLog {
       if (this.#config.cleanup !== 'compact') {
         await this.#raiseStart(Math.min(await this.#retentionStart(), deletableBelow))
       }
-      // Move past the last sealed segment, so that it becomes eligible for compaction.
+      // Move the log's end position to a new segment. The recovery checkpoint then no longer points into the last
+      // sealed segment, so that segment can be compacted.
       if (this.#config.cleanup !== 'delete' && this.#tail.isSettled && writer.active === null)
         this.#tail.startNewSegment()
       const { isBusy } = this.#tail
@@ -378,7 +379,8 @@ export class Log implements CompactableLog, RepairableLog {
     return this.#exclusive.run(async () => {
       const isOurs = group.every((segment) => this.segments.list.includes(segment)) && end <= this.swappableEnd
       if (this.#isClosed || !isOurs) return false
-      // Overwrite both slots. After a crash, an older checkpoint could point to a position that the new segment lacks.
+      // Overwrite both slots of the recovery checkpoint. Otherwise recovery could use the older slot, whose byte
+      // position may not exist in the compacted segment.
       await this.#context.commits.syncNow([this.#checkpoint.writeBothSlots(this.#checkpointFields())], [])
       await swapSegments(this.folder, group, end, fresh, this.#context, () => {
         this.#tail.writer.replace(group, fresh)
@@ -469,7 +471,8 @@ export class Log implements CompactableLog, RepairableLog {
 
   async #raiseStart(offset: number): Promise<void> {
     if (offset <= this.#startOffset) return
-    // With `flush: 'os'`, the start offset could otherwise pass the synced end and make the checkpoint inconsistent.
+    // Wait until the log is synced up to `offset`. With `flush: 'os'`, the checkpoint could otherwise record a start
+    // offset above its synced end offset.
     await this.#tail.settled(offset)
     const removesAllRecords = offset === this.endOffset && this.#tail.isSettled
     this.#startOffset = offset

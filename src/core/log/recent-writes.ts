@@ -112,7 +112,10 @@ export class SegmentTailCache {
     this.#pieces = []
   }
 
-  /** Removes an evicted entry, which is either the first one or already released. Called by `RecentWritesCache`. */
+  /**
+   * Removes an entry that `RecentWritesCache` has evicted. Eviction is oldest first, so the entry is either this
+   * segment's first entry or has already been removed.
+   */
   dropFirst(piece: CacheEntry): void {
     if (this.#pieces[0] === piece) this.#pieces.shift()
   }

@@ -129,7 +129,10 @@ export class RecoveryCheckpoint {
     return this.writeBothSlots(fields)
   }
 
-  /** True if nothing was written since `create`. The directory entries on the file's path may then not be durable. */
+  /**
+   * True if the checkpoint has not been updated since `create`. In that case, the directory entries of the file and its
+   * parent folders may not be durable yet.
+   */
   get isFresh(): boolean {
     return this.#sequence <= 2
   }

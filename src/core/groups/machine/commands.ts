@@ -72,9 +72,10 @@ export interface UndecidedPartition {
 }
 
 /**
- * The position from which an assigned partition is read. `nextOffset` is null if the group has never committed there.
- * In that case `from: none` rejects the read, while `earliest` and `latest` start at the first record, because `latest`
- * already commits a topic's end offsets on first subscription.
+ * The position from which an assigned partition is read. `nextOffset` is null if the group has no committed offset in
+ * the partition. In that case, a group with `from: none` gets an error, and other groups start at the first record.
+ * This includes `from: latest`: such a group commits the end offsets when it first subscribes, so a partition without
+ * an offset was created later.
  */
 export interface AssignedPosition {
   readonly topicId: TopicId
@@ -139,13 +140,13 @@ export interface HeartbeatCommand extends CallerIdentity {
   /** The member's generation, or null to skip the check. */
   generation: number | null
   /**
-   * The partitions of that generation's assignment that the member still owns, whether or not it has started reading
-   * them. Revoked partitions that are not listed count as released. Null if the member does not report ownership.
+   * The assigned partitions that the member still owns, even if it has not started reading them. A revoked partition
+   * counts as released once it is missing from this list. Null if the member does not report ownership.
    */
   owned: Assignment | null
   /**
-   * Maximum time for which the response may be parked. The session is extended by this time, and `touch` restarts it if
-   * the response is sent earlier.
+   * How long the broker may delay its response while waiting for a change. The member's session is extended by this
+   * time. If the response is sent earlier, a `touch` command restarts the session timer.
    */
   waitMs: number
 }
@@ -200,8 +201,8 @@ export interface CommitOffsetsCommand extends CallerIdentity {
   generation: number | null
   offsets: readonly OffsetCommit[]
   /**
-   * If given, the offsets stay pending until this transaction is settled, and it may replace them with higher ones.
-   * Otherwise they are committed immediately.
+   * The transaction in which to commit. If given, the offsets stay pending until the transaction ends, and a later
+   * commit in the same transaction may raise them. Otherwise they are committed immediately.
    */
   transaction?: GroupTransaction
 }

@@ -38,7 +38,7 @@ export interface GroupMachineOptions {
   groupCount: () => number
   /** How long offsets are retained after the last member left and the last commit was made. */
   offsetsRetentionMs: number
-  /** Whether all brokers can read `begunAt` of a group. */
+  /** Whether the cluster's feature level allows `begunAt`, the group's start time, to be stored in group records. */
   knowsBegun: () => boolean
   /** Simulator only: a bug to inject and a lower size limit for drafts. */
   planted?: { mistake?: InjectedGroupBug; draftBytesMax?: number }
@@ -68,7 +68,7 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
     }
   }
 
-  /** Whether the same transaction still has a pending offset in the partition. */
+  /** Whether `transaction` still has a pending offset for the group in the given partition. */
   isUndecided(group: string, { topicId, partition, transaction }: UndecidedPartition): boolean {
     const pending = this.#groups.get(group)?.pending.get(topicId, partition) ?? null
     return pending !== null && isPendingInTransaction(pending, transaction)

@@ -83,8 +83,9 @@ export interface GroupView {
   /** The time at which the group became empty, or null while it has members. */
   readonly emptySince: number | null
   /**
-   * The time at which the group was created or an operator last set its offsets. The group may reread records after
-   * that, and a record that fails again counts as a new failure. Absent if unknown.
+   * The time at which the group was created or an operator last set its offsets. Absent if unknown. After an offset
+   * reset, the group may process the same records again. This time distinguishes a new failure of such a record from a
+   * failure before the reset.
    */
   readonly begunAt?: number
 }

@@ -47,8 +47,8 @@ export class LogTail implements GroupCommitMember {
   readonly #synced: LogPoint
   #durableEnd: number
   /**
-   * State of a rejection after a full disk. The rejection waits for the sync of the truncated file: `due`, then
-   * `syncing`.
+   * Progress of rejecting the unwritten batches after the disk filled up. They may be rejected only after the truncated
+   * segment file is synced. `due` means that this sync has not started, and `syncing` that it is running.
    */
   #refusal: 'none' | 'due' | 'syncing' = 'none'
   #isCheckpointDue = false
@@ -207,7 +207,8 @@ export class LogTail implements GroupCommitMember {
     this.#context.events.warn('log-no-space', { folder: this.#folder, endOffset: this.writer.written.end })
     this.#context.space?.noteNoSpace()
     this.#refusal = 'due'
-    // Overwrite any `closed` checkpoint. Recovery would trust it although the file has been modified since.
+    // Rewrite the recovery checkpoint before truncating. If it still had the state `closed` (clean shutdown), recovery
+    // would not verify the modified file.
     this.#writeCheckpoint()
     this.writer.truncatePartialBatch()
   }

@@ -112,8 +112,9 @@ export class SegmentWriter {
   }
 
   /**
-   * Writes the already indexed batch at `first`, together with following batches that need no copying: large ones, and
-   * those adjacent in memory, as in a response from the leader. Returns the index of the last batch written.
+   * Writes `batches[first]`, which is already indexed, without copying it. The same write includes the following
+   * batches as long as each is large or directly follows its predecessor in memory, as in a fetch response from the
+   * leader. Returns the index of the last batch written.
    */
   #writeDirect(batches: readonly Uint8Array[], first: number, config: LogConfig): number {
     const parts = [batches[first]]
@@ -246,9 +247,9 @@ export class SegmentWriter {
   }
 
   /**
-   * Adds written batches to the recent-writes cache. A log that has filled the cache without being read stops caching
-   * until its next read. Further entries would only evict those of other logs, and long-lived buffers cost more to
-   * garbage-collect than short-lived ones.
+   * Adds written batches to the recent-writes cache. If this log has written more than the cache holds since it was
+   * last read, caching stops until its next read. Caching unread data would only evict the entries of other logs and
+   * make garbage collection more expensive.
    */
   #cacheRecent(segment: Segment, parts: readonly Uint8Array[], isOwned: boolean): void {
     const recent = this.#recent

@@ -24,7 +24,8 @@ interface Gap {
   last: number
   readonly epoch: number
   /**
-   * Append time of the last batch in the gap, so that age-based rules never treat the gap as older than its batches.
+   * Append time of the last removed batch. The empty batch that replaces the removed ones gets this time, so that it
+   * never appears older than any of them.
    */
   appendedAt: number
 }

@@ -72,15 +72,15 @@ export interface CompactionPlan {
   /** The end offset of a sealed segment. All records below it are durable and will not be truncated. */
   readonly upTo: number
   /**
-   * Tombstones from this offset on are retained, because another replica may have the deleted records but not the
-   * tombstones.
+   * Tombstones at or above this offset are retained. Another replica may not have received them yet, and would
+   * otherwise keep the deleted records forever.
    */
   readonly stableEnd: number
   readonly nowMs: number
   readonly deleteRetentionMs: number
-  /** Batches appended before this time may lose their producer id and idempotency key. */
+  /** Compaction may remove the producer id and idempotency key from batches that were appended before this time. */
   readonly identityFromMs: number
-  /** A marker may be removed if it was appended before this time and is below `markersEnd`. */
+  /** A transaction marker may be removed if it was appended before this time and its offset is below `markersEnd`. */
   readonly markersFromMs: number
   readonly markersEnd: number
   /** Returns true if a batch below `upTo` belongs to an aborted transaction. */
@@ -202,8 +202,8 @@ export class Compaction {
   }
 
   /**
-   * Adds the keys of a batch to the offset map. Returns false if the map is full, which leaves the batch to the next
-   * pass. Keys that were already added are harmless.
+   * Adds the keys of a batch to the offset map. Returns false if the map fills up, in which case the next pass
+   * processes the batch. Any of its keys that were already added can safely stay in the map.
    */
   async #addKeys(bytes: Uint8Array, at: number): Promise<boolean> {
     if (isControlBatch(bytes, at) || recordCountOf(bytes, at) === 0 || this.#plan.isAborted(bytes, at)) return true
@@ -239,7 +239,7 @@ export class Compaction {
     const { folder } = this.#log
     const first = group[0].segment
     const oldBytes = group.reduce((bytes, { segment }) => bytes + segment.bytes, 0)
-    // Leave the same amount of space again for concurrent appends.
+    // Require twice the size of the old segments: half for the compacted copy, and half for concurrent appends.
     if (disk.space().freeBytes < oldBytes * 2) throw new CompactionAborted('no-space')
     const fresh = new Segment(disk, codec, folder, first.base, 0)
     fresh.setPath(compactingPath(folder, first.base))
@@ -298,8 +298,8 @@ export class Compaction {
       const horizon = sieve.deleteHorizon
       const isSet = horizon !== null && !isDeleteHorizonTooFar(horizon, nowMs, deleteRetentionMs)
       if (!isSet) this.#horizonToSet = newHorizon
-      // A marker past its horizon is waiting for the log's append time to advance. The appends that advance it trigger
-      // the next compaction.
+      // A transaction marker can be past its delete horizon and still not be removable until newer batches are
+      // appended. Do not schedule a compaction for it, because those appends will trigger one.
       const isWaiting = !isRemovable && isSet && horizon <= nowMs
       if (!isWaiting) this.#nextHorizon = Math.min(this.#nextHorizon, isSet ? horizon : newHorizon)
     }

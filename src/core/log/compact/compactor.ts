@@ -38,8 +38,8 @@ export interface CompactionOptions {
   /** Every replica has synced all records below this offset. Omit it if there are no other replicas. */
   readonly stableEnd?: number
   /**
-   * Markers from this offset on are retained, because a producer snapshot may still list their transactions as open.
-   * Omit it if there is no snapshot.
+   * Transaction markers at or above this offset are retained, because a producer state snapshot may still list their
+   * transactions as open. Omit this field if there is no snapshot.
    */
   readonly markersEnd?: number
   /** How long producer ids and idempotency keys are retained. */
@@ -205,7 +205,10 @@ export class Compactor implements CompactionTarget {
     this.#checkpoint.write(fields)
   }
 
-  /** Reads the offset, so that the log reader diagnoses and reports the corruption. */
+  /**
+   * Reports that the batch at `offset` is unreadable. It does so by reading the batch through the log reader, which
+   * detects and records the corruption.
+   */
   async noteUnreadable(offset: number): Promise<void> {
     await this.#reader.read(offset, offset + 1, 1)
   }

@@ -9,8 +9,8 @@ import { assert } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 
 /**
- * Words per slot: four for the key and two for the offset plus one (0 marks an empty slot). They are adjacent for cache
- * locality.
+ * Number of 32-bit words per hash table slot. Four hold the key. Two hold the offset plus one, so that 0 marks an empty
+ * slot. Key and offset are stored together for cache locality.
  */
 const WORDS_PER_SLOT = 6
 const TWO_32 = 0x1_0000_0000

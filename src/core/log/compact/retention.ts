@@ -24,9 +24,11 @@ interface RetainedLog {
 }
 
 /**
- * Returns the new log start offset, or the current one if nothing can be deleted. `sealed` must be in order. `active`
- * is deleted only by age and only entirely, so an idle log becomes empty when its last record expires. `lastAppendedAt`
- * is called for as few segments as possible. If it returns NaN (unknown), the segment does not expire by age.
+ * Returns the log start offset after retention, or the current start offset if nothing can be deleted. `sealed` must be
+ * in offset order. The active segment is deleted only when all of its records have expired, which leaves the log empty.
+ *
+ * `lastAppendedAt` is called for as few segments as possible. If it returns NaN (unknown), that segment does not expire
+ * by age.
  */
 export async function computeRetentionStartOffset<S extends { readonly bytes: number }>(
   sealed: readonly SealedSegment<S>[],

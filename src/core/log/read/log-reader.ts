@@ -46,7 +46,10 @@ export class LogReader {
   readonly #source: ReadSource
   readonly #context: ReadContext
   readonly #positions = new ReadPositionCache()
-  /** Set by `#parse` when it needs more data: the number of bytes required from `#reachedPosition`. */
+  /**
+   * The number of bytes that the next read must fetch, starting at `#reachedPosition`. `#parse` sets it when the buffer
+   * does not contain the requested batches.
+   */
   #wanted = 0
   #reachedPosition = 0
   #reachedOffset = 0
@@ -405,9 +408,12 @@ export class LogReader {
   }
 
   /**
-   * Extracts the requested batches from the first `count` bytes of `bytes`, which start with the batch at `offset` and
-   * at `position` in the segment. If they are not present, returns null and sets `#reachedPosition`, `#reachedOffset`
-   * and `#wanted` (0 means corrupt data). A null `codec` skips the body checksums.
+   * Extracts the requested batches from the first `count` bytes of `bytes`. The buffer starts with the batch that has
+   * base offset `offset` and is stored at `position` in the segment. If `codec` is null, body checksums are not
+   * verified.
+   *
+   * Returns null if the buffer does not contain the requested batches. `#reachedPosition` and `#reachedOffset` then
+   * show where parsing stopped. `#wanted` is the number of bytes to read from there, or 0 if the data is corrupt.
    */
   #parse(
     bytes: Uint8Array,

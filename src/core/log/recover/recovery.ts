@@ -171,12 +171,13 @@ class Recovery {
   async #recoverFromCheckpoint(fields: RecoveryCheckpointFields, areEpochsGood: boolean): Promise<RecoveredLogState> {
     this.#dropBelow(fields.startOffset)
     this.#epochs.truncateFrom(fields.durableEnd)
-    // A crash can tear the entry of an epoch after the checkpoint. Recovering the tail restores that entry.
+    // Rebuild the leader epoch cache only if it disagrees with the checkpoint. A torn entry for an epoch that starts
+    // after the checkpoint needs no rebuild, because recovering the tail restores it.
     if (this.#epochs.latest !== fields.latestEpoch) {
       this.#context.events.warn('log-epochs-rebuilt', { folder: this.#folder, wasWhole: areEpochsGood })
       await rebuildEpochs(this.#epochs, this.#segments, fields, this.#context.codec)
-      // An empty log has no batches of its latest epoch, but the data that replaces them is still identified by that
-      // epoch.
+      // If the log is empty, the rebuild finds no batch of the checkpoint's latest epoch. Add that epoch explicitly,
+      // because it still identifies the records that precede the log start.
       if (this.#epochs.latest < fields.latestEpoch)
         this.#epochs.note(fields.latestEpoch, Math.max(fields.durableEnd - 1, 0))
     }
@@ -211,9 +212,9 @@ class Recovery {
   }
 
   /**
-   * Makes the end of the log durable. After a crash, the files may end at the checkpoint only in the page cache, so the
-   * truncation is repeated and synced. The checkpoint is synced too, so that a later recovery treats invalid bytes
-   * before it as corruption instead of truncating them.
+   * Makes the end of the log durable. The previous process may have truncated the last segment without syncing it, so
+   * the truncation is repeated and synced. The checkpoint is synced too. A later recovery then reports invalid bytes
+   * before the checkpoint as corruption instead of truncating them.
    */
   async #syncEnd(fields: RecoveryCheckpointFields): Promise<void> {
     const { last } = this.#segments
@@ -323,7 +324,8 @@ class Recovery {
       if (other !== segment) droppedBatches += await countBatches(other, { ...end, position: 0 }, other.bytes, codec)
     }
     const droppedBytes = segment.bytes - end.position
-    // A torn write rarely has its full length. A full-length batch with a bad checksum may have been synced.
+    // A torn write usually leaves a batch shorter than its declared length. A full-length batch with a bad checksum may
+    // instead have been synced and corrupted later.
     const hasFullLength = end.fault?.kind === 'stamp' || end.fault?.kind === 'body'
     if (
       droppedBatches > 0 ||

@@ -9,8 +9,8 @@ import { movePointToNewSegment } from '../log-point.ts'
 import type { SegmentSet } from '../segment-set.ts'
 
 /**
- * Syncs `fields`, a checkpoint in the state `truncating`, deletes all data outside its range, and then clears that
- * state.
+ * Performs the truncation described by `fields`, a recovery checkpoint in the state `truncating`. Syncs the checkpoint,
+ * deletes all data outside its offset range, and then clears the `truncating` state.
  */
 export async function finishTruncation(
   segments: SegmentSet,

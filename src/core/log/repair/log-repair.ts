@@ -21,7 +21,10 @@ export interface RepairableLog {
   readonly writtenEnd: number
   readonly swappableEnd: number
   readonly isCompacted: boolean
-  /** Changes with each truncation and when the log closes, which invalidates positions. NaN during a truncation. */
+  /**
+   * A counter that changes when the log is truncated or closed. Byte positions obtained under an earlier value are
+   * invalid. It is NaN while a truncation is in progress.
+   */
   readonly generation: number
   epochAt(offset: number): number
   noteDamage(damage: LogCorruption): void

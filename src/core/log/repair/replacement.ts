@@ -20,11 +20,14 @@ import {
 } from '../../record/index.ts'
 import type { CorruptRange } from './segment-scan.ts'
 
-/** A larger range is repaired in several steps, which is only possible in a log that was never compacted. */
+/**
+ * Maximum number of bytes to repair in one step. A larger corrupt range takes several steps, which is possible only in
+ * a log that was never compacted.
+ */
 const STEP_BYTES = 8 * 1024 * 1024
 /** Positions in the sparse index are 32 bits. */
 const SEGMENT_BYTES_MAX = 0xffff_ffff
-/** The header fields from `bodyCrc` to `batchBytes`. */
+/** The byte range in a batch header that covers the fields from `bodyCrc` to `batchBytes`. */
 const BODY_STAMP = [24, 32] as const
 
 /** Another replica of the same log. Its responses are not trusted. */
@@ -44,9 +47,15 @@ export interface SourceBatches {
 export interface RepairTarget {
   readonly range: CorruptRange
   readonly isCompacted: boolean
-  /** Whether the range ends a sealed segment that may grow, so that a truncated or deleted file can be restored. */
+  /**
+   * Whether the repair may write past the end of the file, which restores a truncated or deleted file. True if the
+   * corrupt range is at the end of a sealed segment.
+   */
   readonly mayExtend: boolean
-  /** The offset after the range, or the range's last offset if the log ends there. */
+  /**
+   * The offset at which the leader epochs of the two replicas are compared. It is the first offset after the corrupt
+   * range, or the last offset of the range if the log ends there.
+   */
   readonly anchorOffset: number
   epochAt(offset: number): number
 }
@@ -78,8 +87,9 @@ export async function fetchReplacement(
         return null
       const epoch = leaderEpochOf(bytes, at)
       if (epoch !== target.epochAt(offset)) return null
-      // An epoch cache that was rebuilt around the range misses epochs that begin inside it. Two logs that agree on the
-      // epoch at the anchor agree on everything before it.
+      // The local epoch cache can lack epochs that begin inside the corrupt range, if it was rebuilt after the
+      // corruption. So also require that either this batch or the source's batch at `anchorOffset` has the local epoch
+      // at that offset. Two logs with the same epoch at an offset are identical up to that offset.
       if (epoch !== anchorEpoch && fetched.anchorEpoch !== anchorEpoch) return null
       isOriginal &&= recordCountOf(bytes, at) === lastOffsetDeltaOf(bytes, at) + 1
       offset = lastOffsetOf(bytes, at) + 1
@@ -97,7 +107,10 @@ export async function fetchReplacement(
   return (await matchesLocalHeader(target, bytes)) ? { bytes, endOffset: offset } : null
 }
 
-/** If the header of the first corrupt batch survived, it holds the checksum that the replacement must have. */
+/**
+ * Checks the replacement against the local header of the first corrupt batch, including the checksum in that header.
+ * Returns true if they match, or if the local header is corrupt too and cannot be compared.
+ */
 async function matchesLocalHeader({ range, isCompacted }: RepairTarget, bytes: Uint8Array): Promise<boolean> {
   const header = new Uint8Array(BATCH_HEADER_BYTES)
   const count = await range.segment.readCold(header, range.position)

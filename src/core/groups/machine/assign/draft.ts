@@ -19,7 +19,8 @@ import { rangeAssignment } from './range.ts'
 import { type AssignorMember, stickyAssignment } from './sticky.ts'
 
 /**
- * Size limit of a draft, at which it takes about 10 ms to compute. A draft that changes a single member may exceed it.
+ * Maximum total size of the member records that one decision changes. A decision of this size takes about 10 ms to
+ * compute. A decision that changes only one member may exceed the limit.
  */
 export const GROUP_DRAFT_BYTES_MAX = limits.BATCH_BYTES_MAX / 16
 
@@ -97,8 +98,9 @@ export class GroupDraft {
   }
 
   /**
-   * Computes a target for every member with the group's assignor. With the `leader` assignor, members keep their still
-   * valid partitions until the plan arrives.
+   * Computes every member's target assignment with the group's assignor. With the `leader` assignor, a group member
+   * computes the assignment instead. Until it submits that plan, members keep those of their partitions that are still
+   * valid.
    */
   computeTargets(): void {
     if (this.group.settings.assignor === 'leader') this.#prune()

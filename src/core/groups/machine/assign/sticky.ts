@@ -89,7 +89,8 @@ class StickyAssignor {
   assignUnowned(): void {
     this.#topics.forEach(({ owners, subscribers }, t) => {
       const order = [...subscribers].sort((a, b) => this.#loads[a] - this.#loads[b])
-      // Fill members level by level. Those with at most `level` partitions are at the front of `order`.
+      // Give each unowned partition to a least loaded subscriber. `level` is the lowest load, and the members with that
+      // load are at the front of `order`.
       let next = 0
       let level = this.#loads[order[0]]
       for (let slot = 0; slot < owners.length; slot++) {
@@ -108,8 +109,8 @@ class StickyAssignor {
       const byLoad = this.#members.map((_, member) => member).sort((a, b) => this.#loads[b] - this.#loads[a])
       const least = this.#loads[byLoad.at(-1)!] ?? 0
       const visited = new Uint8Array(this.#members.length)
-      // Skip members reachable from one that cannot be relieved. They have no higher load and reach no additional
-      // members.
+      // Try to move partitions away from each member, most loaded first. Members visited by a failed search are
+      // skipped: they have no higher load and can reach no other members, so their search would fail too.
       if (!byLoad.some((member) => visited[member] === 0 && this.#relieve(member, least, visited))) return
     }
   }
@@ -141,8 +142,9 @@ class StickyAssignor {
   }
 
   /**
-   * Moves surplus partitions from `from` along the shortest chain to the least loaded reachable member. Returns false
-   * if no move improves the balance.
+   * Moves partitions away from the member `from` to the least loaded member that it can reach. A partition can move
+   * between two subscribers of its topic, and the shortest chain of such moves is used. Returns false if no move
+   * improves the balance.
    */
   #relieve(from: number, least: number, visited: Uint8Array): boolean {
     const topicCount = this.#topics.length
@@ -179,8 +181,9 @@ class StickyAssignor {
   }
 
   /**
-   * Moves up to `count` partitions, highest first. Prefers those that `to` owned previously, then those that `from` did
-   * not own previously.
+   * Moves up to `count` partitions of the topic with index `t` from member `from` to member `to`, highest partition
+   * number first. To preserve earlier assignments, it first picks partitions that `to` owned before the rebalance, and
+   * then partitions that `from` did not own before.
    */
   #move(t: number, from: number, to: number, count: number): void {
     const { owners, previous } = this.#topics[t]

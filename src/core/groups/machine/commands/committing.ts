@@ -37,9 +37,9 @@ const PENDING_RECHECK_INTERVAL_MS = 60_000
 const encoder = new TextEncoder()
 
 /**
- * Validates a commit and returns its records, or an error that rejects the entire commit. `member` is null for an
- * operator's commit to an empty group. A partition with an offset pending in any transaction other than `transaction`
- * is rejected, because its position is undecided.
+ * Validates an offset commit and returns its records, or an error that rejects the entire commit. `member` is null if
+ * an operator commits for a group without members. The commit is rejected if another transaction has a pending offset
+ * in one of its partitions.
  */
 export function validateOffsetCommit(
   group: ConsumerGroupState,
@@ -58,7 +58,8 @@ export function validateOffsetCommit(
   for (const { topicId, partition, nextOffset, leaderEpoch = null, metadata = null, from = null } of offsets) {
     const refusal = member === null ? null : validateOwnership(group, member, topicId, partition, generation, context)
     if (refusal !== null && !(NARU_PLANTS && context.mistake === 'commit-without-fencing')) return refusal
-    // A record with any other number would be unreadable at the next load.
+    // Reject offsets and epochs that are not non-negative integers. If one were stored, the coordinator could not
+    // decode the record at its next load.
     if (!isOffset(nextOffset) || (leaderEpoch !== null && !isOffset(leaderEpoch))) {
       return { kind: 'invalid-offset', topicId, partition, nextOffset, leaderEpoch }
     }
@@ -124,8 +125,8 @@ function validateOwnership(
     }
     return { kind: 'foreign-topic', group: group.name, topicId }
   }
-  // A generation below `since` means that the member lost and regained the partition, so another member may have read
-  // it in between.
+  // `since` is the generation at which the member acquired the partition. A commit with an older generation is fenced,
+  // because another member may have owned the partition in between.
   return generation !== null && generation < since ? fencedMemberRefusal(member.record, generation) : null
 }
 
@@ -184,8 +185,8 @@ function decideOperatorCommit(
 }
 
 /**
- * Decides an at-most-once claim. If a committed offset is already past the start of the claim, another poll has sent
- * those records.
+ * Commits offsets before their records are sent, for at-most-once delivery. The command is rejected if the committed
+ * offset is already past the first of those records, because another poll has then sent them.
  */
 export function decideClaim(
   group: ConsumerGroupState,
@@ -208,7 +209,10 @@ export function decideClaim(
   return { records, reply: { kind: 'claimed' }, timers: renewSessionTimers(member.record, 0, true) }
 }
 
-/** The end offsets that `from: latest` commits in one decision, for as many complete topics as fit in one commit. */
+/**
+ * The initial offsets that one decision commits for a group with `from: latest`. They are the end offsets of as many
+ * topics as fit in one commit. A topic is never split between decisions.
+ */
 export interface PinnedEndOffsets {
   readonly records: readonly CommittedOffsetRecord[]
   /** Whether further topics remain for another decision. */

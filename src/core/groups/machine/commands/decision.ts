@@ -27,7 +27,7 @@ export interface GroupDecisionContext extends GroupDraftOptions {
   groupCount: () => number
   /** How long the offsets of a group without members are retained. */
   offsetsRetentionMs: number
-  /** Whether all brokers can read `begunAt`. */
+  /** Whether the cluster's feature level allows `begunAt`, the group's start time, to be stored in group records. */
   knowsBegun: () => boolean
 }
 
@@ -44,7 +44,10 @@ export function rejectGroupCommand(refusal: GroupRefusal): GroupDecision {
   return { records: [], reply: refusal }
 }
 
-/** Returns the `begunAt` field for a group that starts now, or no field if the feature level does not support it. */
+/**
+ * Returns `{ begunAt: now }`, which records the start time of a group. Returns an empty object if the feature level
+ * does not support that field.
+ */
 export function begunAtField(now: number, { knowsBegun }: GroupDecisionContext): Pick<GroupStateRecord, 'begunAt'> {
   return knowsBegun() ? { begunAt: now } : {}
 }
@@ -98,8 +101,9 @@ export function fencedMemberRefusal(
 }
 
 /**
- * Whether a member has released its revoked partitions. This requires that `generation` is current or null, and that
- * `owned` contains none of them.
+ * Whether a member has released all partitions that are being revoked from it. `owned` lists the partitions that the
+ * member reports owning, and must contain none of the revoked ones. `generation` must be the member's current
+ * generation or null.
  */
 export function hasReleasedRevoked(
   { record }: GroupMemberState,

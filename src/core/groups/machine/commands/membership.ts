@@ -103,8 +103,8 @@ function hasUncommittedRecords(
 type Expiry = Extract<GroupCommand, { kind: 'session-expired' | 'poll-expired' | 'rebalance-expired' }>
 
 /**
- * Removes a member whose timeout has expired. Many members may expire together, so the rebalance is deferred and runs
- * once: a group record whose epoch has no targets schedules a refresh.
+ * Removes a member whose timeout has expired. The rebalance is left to a later `refresh` command, so that it runs only
+ * once if many members expire together. Applying the new group record schedules that refresh.
  */
 export function decideMemberExpiry(
   group: ConsumerGroupState,

@@ -111,8 +111,8 @@ export function decideSettleOffsets(
 }
 
 /**
- * Returns tombstones for at most two of the oldest settled transactions. Each decision adds only one, so their number
- * stays bounded.
+ * Returns tombstones for up to two of the group's oldest settled transactions, if they have expired or the group
+ * remembers too many. Each decision adds at most one settled transaction, so removing two keeps the total bounded.
  */
 function expireSettled({ name: group, settled }: ConsumerGroupState, but: number, now: number): GroupRecord[] {
   const records: GroupRecord[] = []

@@ -21,8 +21,8 @@ import {
 import { isPendingInTransaction, describeUndecidedPartition } from './pending.ts'
 
 /**
- * With more commits than this, completing a revocation may not fit in the same decision. A cursor has fewer entries
- * than this.
+ * A poll that commits more offsets than this does not also complete a revocation, because both might not fit in one
+ * batch. A poll that commits by cursor always stays below this limit.
  */
 const COMMITS_WITH_REVOCATION_MAX = 500
 

@@ -43,7 +43,7 @@ export interface GroupStateRecord {
   /** How long the group leader may take to submit a plan. */
   readonly planMs: number
   readonly emptySince: number | null
-  /** See `GroupView.begunAt`. Stored from feature level 5. */
+  /** The time at which the group was created or an operator last set its offsets. Stored from feature level 5 on. */
   readonly begunAt?: number
 }
 
@@ -54,7 +54,10 @@ export interface MemberStateRecord {
   readonly member: string
   readonly topics: readonly string[]
   readonly static: string | null
-  /** The principal that joined the member, stored from feature level 4. Absent if principals are not distinguished. */
+  /**
+   * The principal that sent the member's join request. Stored from feature level 4 on. Absent if the broker does not
+   * distinguish principals.
+   */
   readonly owner?: string
   readonly sessionMs: number
   readonly pollMs: number
