@@ -80,7 +80,9 @@ export class BrokerSelector {
     if (url !== null && url !== this.url) this.#hintedUrl = url
   }
 
-  /** Switches to the leader that a rejection points to. Returns false if the error has no usable leader hint. */
+  /**
+   * Switches to the leader named in a broker's error response. Returns false if the error has no usable leader hint.
+   */
   followLeaderHint(error: unknown): boolean {
     const named = error instanceof NaruError ? leaderHintUrl(error.problem?.['leader']) : null
     if (named === null || named === this.url || this.usableLeaderUrl(named) === null) return false

@@ -420,7 +420,10 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
     return error
   }
 
-  /** Called when a feed connects. Until a record arrives, `cursor` is the resume position for the next connection. */
+  /**
+   * Called when a connection to the broker opens. Until a record arrives, `cursor` is the position at which the next
+   * connection would resume.
+   */
   #opened(cursor: string | null): void {
     if (!this.#isOpen) {
       this.#connections++

@@ -3,13 +3,16 @@
 // request timeout.
 
 const TICK_INTERVAL_MS = 1_000
-/** Number of silent ticks after which a health check is sent, and after which the broker is considered hung. */
+/**
+ * The number of timer ticks without broker activity after which a health check is sent. After `HUNG_AFTER_TICKS` such
+ * ticks, the broker counts as hung.
+ */
 const PROBE_AFTER_TICKS = 2
 const HUNG_AFTER_TICKS = 5
 
 /**
- * Detects a hung broker. It counts timer ticks instead of elapsed time, because after a long event-loop stall, timers
- * run before pending responses are handled.
+ * Detects a hung broker. It counts timer ticks instead of elapsed time. After a long event-loop stall, timers run
+ * before pending responses are handled, so elapsed time would make a healthy broker appear hung.
  */
 export class BrokerHangDetector {
   readonly #url: string

@@ -78,7 +78,10 @@ export interface GroupOptions {
 /** One uninterrupted assignment of a partition to this member. */
 interface PartitionAssignment {
   readonly place: GroupPartition
-  /** Batches with a lower stamp belong to an earlier assignment or were discarded. */
+  /**
+   * The stamp (a counter that increases with each assignment) from which batches of this partition are valid. A batch
+   * with a lower stamp belongs to an earlier assignment or was discarded.
+   */
   since: number
   isRevoked: boolean
   /** The offset after the last processed, uncommitted record, or -1 if there is none. */
@@ -86,8 +89,8 @@ interface PartitionAssignment {
 }
 
 /**
- * Group member state shared by the feed, which reports assignments and sends commits, and the consumer loop, which
- * reports processed records.
+ * The state of a group member. The connection to the broker updates its assignments and sends its commits, and the
+ * consumer loop marks its records as processed.
  */
 export class Membership {
   readonly group: string
@@ -104,7 +107,7 @@ export class Membership {
   /** The assignments that have processed but uncommitted records. */
   #uncommittedAssignments: PartitionAssignment[] = []
   #stamp = 0
-  /** Whether this member is registered in the group. Set by the feed. */
+  /** Whether this member is registered in the group. The code that runs the broker connection sets it. */
   isJoined = false
   /**
    * The latest generation received over HTTP. Null if the member has not joined, or has since joined over another
@@ -148,7 +151,10 @@ export class Membership {
     return this.#options.member !== undefined
   }
 
-  /** The stamp to attach to newly received records. */
+  /**
+   * The current assignment counter. Newly received records are tagged with it, so that records from an earlier
+   * partition assignment can be dropped.
+   */
   get stamp(): number {
     return this.#stamp
   }
@@ -161,8 +167,8 @@ export class Membership {
   // --- called by the feed ---
 
   /**
-   * Adds newly assigned partitions under a new stamp, which distinguishes their records from those of earlier
-   * assignments.
+   * Adds newly assigned partitions and increments the assignment counter (the stamp). The counter distinguishes their
+   * records from records received under earlier assignments.
    */
   assigned(partitions: readonly GroupPartition[]): void {
     if (partitions.length === 0) return
@@ -237,8 +243,8 @@ export class Membership {
   // --- called by the consumer loop ---
 
   /**
-   * Whether the record should be delivered to the application. If not, its batch is committed by offsets instead of by
-   * its cursor.
+   * Returns whether the record should be delivered to the application. If a record is skipped, the member commits
+   * explicit per-partition offsets, because the batch's cursor would also commit the skipped record.
    */
   shouldDeliver({ topic, partition }: GroupPartition, stamp: number): boolean {
     if (this.isAtMostOnce) return true
@@ -275,8 +281,8 @@ export class Membership {
   }
 
   /**
-   * Marks this batch and all earlier ones as processed. If records were skipped because of a rebalance, the batch has
-   * an older stamp and is committed by offsets.
+   * Marks this batch and all earlier ones as processed. If a rebalance caused records to be skipped, the member commits
+   * explicit per-partition offsets instead of the batch's cursor.
    */
   markBatchProcessed({ cursor, records }: RecordBatch, stamp: number): void {
     if (this.isTransactional) return
@@ -290,8 +296,8 @@ export class Membership {
   }
 
   /**
-   * Advances the cursor to commit without delivering records. Called if all received records are processed and no
-   * others precede the cursor.
+   * Sets the cursor for the next commit although no records were delivered, for example because a filter excluded them.
+   * Call it only if every record before the cursor is processed or filtered out.
    */
   advanceCursor(cursor: string): void {
     if (this.isAtMostOnce || cursor === '') return

@@ -41,7 +41,10 @@ export interface Reset {
 export type BetweenRecordsCallback = () => void | Promise<void>
 
 export type PrefetchItem =
-  /** `stamp` identifies the partition assignment under which the batch was received. See `Membership`. */
+  /**
+   * `stamp` is the value of the member's assignment counter when the batch arrived. `Membership` uses it to drop
+   * batches from an earlier partition assignment.
+   */
   | { kind: 'batch'; batch: RecordBatch; bytes: number; stamp: number }
   | { kind: 'reset'; reset: Reset }
   | { kind: 'interlude'; run: BetweenRecordsCallback }
@@ -52,12 +55,18 @@ export interface PrefetchLimits {
   readonly bytes: number
 }
 
-/** Buffers items between the feed, which adds them, and the consumer loop, which takes one at a time. */
+/**
+ * Buffers received items, such as record batches. The broker connection adds them, and the consumer loop takes one at a
+ * time.
+ */
 export class PrefetchBuffer {
   readonly bounds: PrefetchLimits
   /** The cursor at which the next connection resumes. Null means the configured start position. */
   cursor: string | null
-  /** Called with the size of each batch taken, so that the connection can renew that much credit. */
+  /**
+   * Called with the size of each batch that the consumer loop takes, so that the connection can grant the broker that
+   * much flow-control credit again.
+   */
   onTaken: ((records: number, bytes: number) => void) | null = null
   #records = 0
   #bytes = 0
@@ -94,7 +103,10 @@ export class PrefetchBuffer {
     }
   }
 
-  /** Adds an item. Does nothing after `end`, because a feed may keep running until its connection closes. */
+  /**
+   * Adds an item to the buffer. Does nothing after `end`, because items may keep arriving until the broker connection
+   * closes.
+   */
   push(item: PrefetchItem): void {
     if (this.#end !== null) return
     if (item.kind === 'batch') {
@@ -109,8 +121,8 @@ export class PrefetchBuffer {
   }
 
   /**
-   * Advances the resume cursor. A partial response has an empty cursor, so the next connection resumes before that
-   * response.
+   * Advances the cursor at which the next connection resumes. An empty cursor means that the rest of a response is
+   * still to come. It is ignored, so a new connection would read that entire response again.
    */
   #advanceCursor(cursor: string): void {
     if (cursor !== '') this.cursor = cursor

@@ -1,5 +1,6 @@
-// Parses broker messages with a user-supplied parser for record values. Each value is replaced by an index while
-// `JSON.parse` reads the rest, so that the user's parser receives the value exactly as stored.
+// Parses broker messages with a user-supplied parser for record values. The text of each value is cut out and replaced
+// by an array index, and `JSON.parse` reads the remaining message. The user's parser therefore receives each value
+// exactly as stored.
 
 import {
   createJsonWordView,

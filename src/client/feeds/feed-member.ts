@@ -9,7 +9,7 @@ import { NaruError } from '../naru-error.ts'
 import { bufferBatch, type FeedContext, bufferResets } from './feed.ts'
 
 const POLL_WAIT_S = 20
-/** Maximum attempts per request before the feed restarts. */
+/** Maximum number of attempts per request. After that, the consumer reconnects. */
 const ATTEMPTS_MAX = 5
 /** How long a closing consumer waits for the current record to be processed. */
 const LEAVE_TIMEOUT_MS = 30_000
@@ -61,8 +61,8 @@ export async function runHttpMemberFeed(context: FeedContext, signal: AbortSigna
 }
 
 /**
- * Whether the error means that the member was removed from the group. It must not send a leave, which could remove
- * another consumer that has taken its name.
+ * Returns whether the error means that the member was removed from the group. A removed member must not send a leave
+ * request, because that could remove another consumer that now uses the same member name.
  */
 export function isMemberRemoved(error: unknown): boolean {
   return error instanceof NaruError && error.code === 'fenced'
@@ -101,7 +101,7 @@ function urlOf({ group, member }: Membership): string {
   return `/v1/groups/${encodeURIComponent(group)}/members/${encodeURIComponent(member)}`
 }
 
-/** One HTTP membership session, from the join until the feed ends. */
+/** One session of a group member over HTTP, from joining the group until the consumer closes or has to reconnect. */
 class HttpMemberSession {
   readonly #context: FeedContext
   readonly #membership: Membership
@@ -143,8 +143,8 @@ class HttpMemberSession {
     const takeOver = hasExplicitName ? { takeOver: true } : null
     this.#membership.latestGeneration = null
     const body = { topics, from, ...(tags === null ? null : { tags }), ...settings, ...takeOver }
-    // Await the response even when closing. A join that arrived after the leave would register a member without a
-    // process.
+    // Wait for the join response even if the consumer is closing. Otherwise the join could reach the broker after the
+    // leave request and register a member that no process is running.
     return this.#request<MemberStatus>({ method: 'put', path: this.#path, body }, new AbortController().signal)
   }
 
@@ -213,7 +213,10 @@ class HttpMemberSession {
     return this.#request({ method: 'put', path: '/offsets', body }, signal)
   }
 
-  /** Applies an assignment. The next poll confirms to the coordinator that all other partitions were released. */
+  /**
+   * Applies the partition assignment from the coordinator. The next poll confirms that this member has released the
+   * partitions that are no longer assigned to it.
+   */
   async #applyAssignment(status: MemberStatus): Promise<void> {
     this.#addAssigned(status)
     const assigned = new Set(flattenPartitions(status.assignment).map(keyOf))
@@ -226,8 +229,8 @@ class HttpMemberSession {
   }
 
   /**
-   * Adds newly assigned partitions. Includes partitions that were revoked before their assignment was reported, because
-   * their records may already have arrived.
+   * Adds newly assigned partitions to the member. A partition can be assigned and revoked again before the member sees
+   * the assignment. Such partitions are added too, because their records may already have arrived.
    */
   #addAssigned({ assignment, revoke = [] }: MemberStatus): void {
     const held = new Set(this.#membership.assignedPartitions.map(keyOf))

@@ -23,7 +23,10 @@ export async function pollOnce(context: FeedContext, signal: AbortSignal): Promi
   bufferResponse(context, answer.data)
 }
 
-/** Sends one fetch. `clamp` skips past deleted records, as the other transports do. */
+/**
+ * Sends one fetch request. Its `clamp` parameter makes the broker skip deleted offsets instead of returning an error,
+ * as it does for WebSockets and event streams.
+ */
 async function fetchRecords(context: FeedContext, signal: AbortSignal): Promise<BrokerResponse<Fetched>> {
   const { brokers, topics, partition, tags, isolation, inbox, requestTimeoutMs } = context
   const query = {
@@ -64,8 +67,8 @@ function bufferResponse(context: FeedContext, { records, cursor, caughtUp, parti
     const topic = records[start].topic ?? context.topics[0]
     let end = start + 1
     while (end < records.length && (records[end].topic ?? topic) === topic) end++
-    // The cursor covers the entire response. Earlier batches carry the previous cursor, so a consumer that stops
-    // partway rereads the response.
+    // The new cursor points past the entire response, so only the last batch carries it. Earlier batches carry the
+    // previous cursor, so a consumer that stops partway reads the response again.
     const isLast = end === records.length
     const part = {
       topic,

@@ -153,8 +153,9 @@ class WebSocketSession {
   }
 
   /**
-   * Converts an error message to an exception. A rejected member operation may belong to an earlier generation, so it
-   * is retryable: the member rejoins and receives its assignment.
+   * Converts an error message from the broker to an exception. If the broker rejected a group operation, the error is
+   * retryable, because the operation may belong to an earlier generation. The member then rejoins and receives its
+   * current assignment.
    */
   #failureOf(id: string | undefined, problem: unknown): Error {
     const failure = failureOf(problem)
@@ -163,7 +164,10 @@ class WebSocketSession {
       : new Error(`${id}: ${failure.message}`)
   }
 
-  /** Subscribes from the end of the prefetch buffer, or joins the group. */
+  /**
+   * Sends the subscribe message. A group member joins its group, and any other consumer resumes after the last buffered
+   * record.
+   */
   #subscribe(): void {
     const { topics, partition, tags, isolation, inbox } = this.#context
     const filter = { ...(partition === null ? null : { partition }), ...(tags === null ? null : { tags }) }

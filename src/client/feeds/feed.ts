@@ -8,7 +8,10 @@ import type { Membership } from '../consumer/membership.ts'
 import { toConsumedRecord } from '../consumer/consumed-record.ts'
 import { UnreadableValue } from '../consumer/value-parser.ts'
 
-/** The consumer's state and callbacks that a feed uses. */
+/**
+ * The consumer's state and callbacks that a transport (WebSocket, server-sent events or long polling) needs in order to
+ * receive records.
+ */
 export interface FeedContext {
   readonly brokers: BrokerSelector
   readonly inbox: PrefetchBuffer
@@ -64,7 +67,8 @@ export function bufferBatch({ inbox, membership }: FeedContext, received: Receiv
   }
   if (badAt > 0) {
     const records = received.records.slice(0, badAt).map((record) => toConsumedRecord(record, topic))
-    // A partial batch has no cursor. A group member commits it by offsets, and other consumers resume before the batch.
+    // A batch that was cut short by a parse error has no cursor of its own. A group member commits explicit offsets for
+    // it. A consumer without a group resumes from the cursor before the batch.
     const before = membership === null ? (inbox.cursor ?? '') : ''
     inbox.push({ kind: 'batch', batch: { topic, records, cursor: before, caughtUp: false }, bytes, stamp })
   }
@@ -72,8 +76,8 @@ export function bufferBatch({ inbox, membership }: FeedContext, received: Receiv
 }
 
 /**
- * Adds the offset resets of a response to the prefetch buffer. They precede its records, so they carry the previous
- * cursor.
+ * Adds a response's offset resets (ranges that the broker skipped) to the prefetch buffer. The consumer handles them
+ * before the response's records, so they carry the cursor from before the response.
  */
 export function bufferResets({ inbox }: FeedContext, resets: Fetched['resets'] = [], cursor: string): void {
   for (const reset of resets) inbox.push({ kind: 'reset', reset: { ...reset, cursor } })

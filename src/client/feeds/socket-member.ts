@@ -60,7 +60,10 @@ export class WebSocketGroupMember {
     this.#commit()
   }
 
-  /** Handles a position update from the broker, which may have skipped filtered records after the processed ones. */
+  /**
+   * Handles a message in which the broker reports a new read position without records. The position can be past the
+   * last processed record if the broker's filter skipped later records.
+   */
   onPosition(cursor: string, { isPaused, isIdle }: PrefetchBuffer): void {
     if (isPaused) this.#signalProgress()
     else if (isIdle) this.#membership.advanceCursor(cursor)
@@ -100,7 +103,10 @@ export class WebSocketGroupMember {
     this.#signalProgress()
   }
 
-  /** Sends zero credit to signal that the member is processing records or deliberately paused. */
+  /**
+   * Sends a credit message that grants nothing. It only shows the broker that the member is active, because it is
+   * processing records or is deliberately paused.
+   */
   #signalProgress(): void {
     this.#send({ op: 'credit', sub: this.#sub, records: 0, bytes: 0 })
   }

@@ -220,7 +220,8 @@ export class RecordEncoder {
     if (this.#used + bytes <= this.#memory.length) return
     const wider = new Uint8Array(Math.max(this.#used + bytes, this.#memory.length * 2))
     wider.set(this.#memory.subarray(0, this.#used))
-    // Existing spans keep their offsets in the new buffer.
+    // The buffer was replaced by a larger copy. Fields that are already encoded keep their offsets and only need to
+    // point to the new buffer.
     if (this.spans.key === this.#memory) this.spans.key = wider
     if (this.spans.value === this.#memory) this.spans.value = wider
     this.#memory = wider

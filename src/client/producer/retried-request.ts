@@ -46,7 +46,8 @@ export async function sendWithRetries<Data>(
       brokers.markFailed(url)
     } else {
       if (answer.problem.outcome !== 'none') isUncertain = true
-      // The broker may reject a request before checking its id, so the outcome of an earlier attempt remains unknown.
+      // The broker may reject a retry before it checks for a duplicate request id. A rejection therefore does not prove
+      // that an earlier attempt was not applied.
       if (!answer.problem.retryable) throw NaruError.of(answer.problem, isUncertain ? 'unknown' : 'none')
     }
     const waitMs = backoff.next(answer.kind === 'refused' ? answer.retryAfterMs : 0)

@@ -142,8 +142,8 @@ export class PartitionSendQueue {
   }
 
   /**
-   * Sends queued batches. The broker deduplicates only the last few batches, so no batch is sent more than
-   * `inFlightMax` ahead of the oldest unsettled one.
+   * Sends queued batches. The broker detects duplicates only among a producer's last few batches. At most `inFlightMax`
+   * batches, counted from the oldest one without an outcome, may therefore be sent.
    */
   #pump(): void {
     const inFlightMax = this.#isIdentityConfirmed && this.#identity !== null ? this.#context.settings.inFlightMax : 1
@@ -263,8 +263,8 @@ export class PartitionSendQueue {
   }
 
   /**
-   * Handles a sequence gap or an invalid producer id. A gap proves that the batch was not appended. So does an invalid
-   * id, unless an earlier attempt had an unknown outcome.
+   * Handles a batch that the broker rejected for a sequence gap or an invalid producer id. A gap proves that the batch
+   * was not appended. An invalid id proves this only if no earlier attempt to send the batch had an unknown outcome.
    */
   async #outOfSequence(batch: PendingBatch, problem: Problem): Promise<AttemptResult> {
     const before = this.#inFlight[this.#inFlight.indexOf(batch) - 1]

@@ -117,7 +117,8 @@ export class Worker {
         const free = this.#concurrency - this.#working.size
         if (free === 0) {
           await Promise.race(this.#working)
-          // Jobs acknowledged by one response finish together. Yield so that a single request replaces all of them.
+          // Jobs that one response acknowledges finish at the same time. Yield to the event loop until all have
+          // finished, so that one receive request can fetch new jobs for all the free slots.
           await new Promise((resolve) => setTimeout(resolve))
           continue
         }
@@ -171,7 +172,8 @@ export class Worker {
 
   async #nack(receipt: string, error: unknown): Promise<void> {
     const reason = thrownMessage(error).slice(0, REASON_CHARS_MAX)
-    // Remove unpaired surrogates, which truncation here or in the original message may have left.
+    // Remove unpaired UTF-16 surrogates from the reason. They can come from the original error message or from
+    // truncating it.
     const body = { receipts: [receipt], reason: reason.replace(/\p{Surrogate}/gu, '') }
     await this.#calls.settle('nack', body, this.#giveUpPredicate()).catch(() => {})
   }
@@ -217,7 +219,7 @@ export class Worker {
     const body = { receipts, leaseMs: this.#leaseMs }
     const untilMs = Date.now() + this.#leaseMs
     const lost = await this.#calls.settle('extend', body, () => Date.now() >= untilMs).catch(() => null)
-    // No broker responded, so the local lease timers will expire.
+    // No broker responded to the lease extension. Each lease will be marked as lost when its local timer expires.
     if (lost === null) return
     for (const receipt of receipts) {
       const lease = this.#leases.get(receipt)

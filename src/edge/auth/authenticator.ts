@@ -220,8 +220,8 @@ export class RequestAuthenticator {
   }
 
   /**
-   * Returns the hashes of a principal's valid secrets, newest first. Anonymous callers get an empty secret, because
-   * forging it gains nothing.
+   * Returns the hashes of a principal's valid secrets, newest first. The anonymous principal has an empty secret,
+   * because any client may act as that principal anyway.
    */
   #hashesOf({ keys }: AccessImage, principal: string, nowMs: number): readonly string[] {
     if (parseTokenIdentity(principal) !== null)
@@ -368,8 +368,9 @@ export class RequestAuthenticator {
         trustEpoch = this.#trustEpoch
         judged = evaluate(access, source.nowMs())
       }
-      // Two cases need no lease. The admin key is not in the metadata log, so the cluster cannot have revoked it. And
-      // if no key exists, no client can have enabled authentication.
+      // A broker that has lost its cluster lease may miss key revocations, so it normally rejects callers. There are
+      // two exceptions. The admin key is not in the metadata log, so the cluster cannot revoke it. And if the cluster
+      // is open and has no keys, no client can have enabled authentication.
       const isOpen = judged.isFree && access.keys.size === 0 && this.#adminKey === null
       const isUpToDate = isOpen || principal === ADMIN_PRINCIPAL || source.member.hasLease
       return isUpToDate || (NARU_PLANTS && isBugInjected('allow-without-lease')) ? judged : OUT_OF_CONTACT
@@ -415,8 +416,8 @@ function apiKeyPermissions({ mode, keys }: AccessImage, { id, hash }: ParsedApiK
 }
 
 /**
- * The permissions of a caller while the broker has no lease: none, because the key may have been revoked in the
- * meantime.
+ * The permissions of a caller while this broker is out of contact with the controller. It has none, because its key may
+ * have been revoked in the meantime.
  */
 const OUT_OF_CONTACT: CallerPermissions = {
   grants: [],

@@ -21,7 +21,10 @@ import { isSameHash } from './key-text.ts'
 import { type ResourceOwner, Problem } from '../wire/index.ts'
 import type { PrincipalQuota } from './quotas.ts'
 
-/** How far a producer may raise its granted epoch. The epoch proves ownership, so most values must stay invalid. */
+/**
+ * Maximum amount by which a producer may raise the epoch that it was issued. The epoch is derived from the caller's
+ * secret and proves ownership of the producer id, so a wide range would make a valid epoch easy to guess.
+ */
 const EPOCH_BUMPS_MAX = 1_000
 
 /** A snapshot of a caller's permissions and credential status. */
@@ -48,7 +51,10 @@ export interface AuthenticatedIdentity {
   readonly principal: string
   /** The serialized identity that is sent to other brokers. See identity.ts. */
   readonly identity: string
-  /** Returns the hashes of the caller's valid secrets, newest first. Empty if callers are not distinguished. */
+  /**
+   * Returns the hashes of the caller's valid secrets, newest first. Empty if the cluster does not distinguish between
+   * clients.
+   */
   secrets(): readonly string[]
 }
 
@@ -99,7 +105,10 @@ export class Caller implements ResourceOwner {
     return this.isAnonymous ? '' : this.principal
   }
 
-  /** Returns the owner to record for group members that this caller adds. Empty if callers are not distinguished. */
+  /**
+   * Returns the owner field to store with a group member that this caller adds. The result is an empty object if the
+   * cluster does not distinguish between clients.
+   */
   memberOwnerAt(featureLevel: number): { readonly by?: string } {
     return featureLevel < MEMBER_OWNERSHIP_LEVEL || this.isAnonymous || this.#currentPermissions().isFree
       ? {}

@@ -1,8 +1,7 @@
-// Catches up with the controller's metadata before a request is rejected. This makes a key or grant created through
-// another broker valid here as soon as its creation is acknowledged.
-//
-// Unauthenticated clients can cause rejections cheaply, so concurrent ones share one controller request, and these
-// requests are rate-limited.
+// Catches up with the controller's metadata before a request is rejected as unauthorized. A key or grant created
+// through another broker is therefore valid here as soon as its creation is acknowledged. Any client can trigger a
+// catch-up by sending an invalid key, so concurrent catch-ups share one controller request, and controller requests are
+// rate-limited.
 
 import type { Clock } from '../../core/ports/index.ts'
 
@@ -30,7 +29,8 @@ export class AccessMetadataRefresher {
 
   async #requestCatchUp(): Promise<void> {
     await this.#wait(this.#requestedAtMs + REFRESH_INTERVAL_MS - this.#clock.monotonic()).over
-    // Later callers need a new request, because they may depend on changes newer than this response.
+    // Callers that arrive from now on must not share this request, because its response may predate metadata changes
+    // that they depend on.
     this.#next = null
     this.#requestedAtMs = this.#clock.monotonic()
     const timeout = this.#wait(REFRESH_TIMEOUT_MS)

@@ -1,5 +1,6 @@
-// Ownership proofs, derived from the hash of a principal's secret, which show that a resource was issued to that
-// principal (see wire/holder.ts). They can be short, because each guess costs a rejected request.
+// Ownership proofs show that a resource, such as a producer id or queue receipt, was issued to a given principal (see
+// wire/holder.ts). They are derived from the hash of the principal's secret. A proof can be short, because an attacker
+// must send a request to test each guess.
 
 import { createHmac } from 'node:crypto'
 import { toBase32Letters } from '../../core/base/index.ts'

@@ -148,8 +148,9 @@ export class QuotaRegistry {
   }
 
   /**
-   * Whether usage must be tracked. If access is open (`isFree`), only explicit rate limits or a key quota require it,
-   * and long-lived requests are otherwise bounded by the broker-wide limits.
+   * Returns whether the caller's usage must be tracked. If access is open (`isFree`), usage is tracked only if rate
+   * limits are configured or the API key has its own quota. Without tracking, only the broker-wide limits apply to
+   * long-lived requests.
    */
   needsTracking(own: Quota | undefined, isFree: boolean): boolean {
     return !isFree || own !== undefined || this.#hasDefaultRateLimit

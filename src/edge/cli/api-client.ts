@@ -184,8 +184,8 @@ function parseBaseUrl(server: string): string {
 }
 
 /**
- * The problem codes of a failed readiness probe, most preferred first. A broker that has not joined a cluster returns
- * `loading`.
+ * The problem codes of a failed readiness probe. If no broker is ready, the client prefers the broker whose code comes
+ * first in this list. A broker that has not joined a cluster returns `loading`.
  */
 const FALLBACK_ORDER = ['no-leader', 'shutting-down', 'loading']
 

@@ -11,8 +11,9 @@ const STANDARD_OUTPUT = 1
 const READER_CHECK_INTERVAL_MS = 200
 
 /**
- * True if standard output is a terminal. Uses the descriptor because accessing `process.stdout` makes it non-blocking,
- * after which `Bun.write` restarts from the beginning on a partial write to a pipe.
+ * True if standard output is a terminal. This checks the file descriptor and avoids `process.stdout`, because accessing
+ * that object makes the descriptor non-blocking. `Bun.write` would then repeat its output from the beginning after a
+ * partial write to a pipe.
  */
 export const isTerminal: boolean = isatty(STANDARD_OUTPUT)
 
@@ -130,7 +131,10 @@ const UNTRUNCATED_CHARS_MAX = 24
 /** Minimum width of a truncated column. */
 const TRUNCATED_CHARS_MIN = 12
 
-/** Matches a number with a fraction or a unit. A string of digits alone is treated as a name or a one-element list. */
+/**
+ * Matches table cells that contain a quantity: a number with a fraction or a unit. Digits alone do not match, because
+ * they may be a name or a list with one element.
+ */
 const QUANTITY_PATTERN = /^\d+(?:\.\d+|(?:\.\d+)? ?(?:[KMGT]iB|[Bsmhd%×]))$/
 
 function isQuantity(cell: TableCell): boolean {

@@ -16,7 +16,10 @@ import { descriptorLimit, maxOpenFilesFor, type EvictableFile, FileDescriptorCac
  */
 const SYNC_CONCURRENCY = 4
 const LARGE_FILE_BYTES = 16 * 1024 * 1024
-/** Maximum concurrent directory syncs. Each needs a descriptor, and one flush round may create thousands of files. */
+/**
+ * Maximum number of concurrent directory syncs. Each sync needs a file descriptor, and a single flush may create
+ * thousands of files.
+ */
 const FOLDER_SYNC_CONCURRENCY = 16
 
 /** Rejects symbolic links, which could point to any file on the host. The flag does not exist on Windows. */
@@ -142,7 +145,7 @@ export class HostDisk implements Disk {
    * broker stops.
    */
   async sync(files: readonly DiskFile[]): Promise<void> {
-    // Fast path: most rounds sync only the journal.
+    // Fast path for a single file, which is the most common case.
     if (files.length === 1) return syncOne(files[0])
     let next = 0
     const syncRest = async () => {

@@ -66,8 +66,8 @@ export class ResponseMemoryBudget {
   }
 
   /**
-   * Whether any response is being counted exactly. This is rare, and checking it is cheaper than computing a connection
-   * key.
+   * Whether any response currently has its bytes counted against a connection's limit. This is rare, and checking it
+   * first avoids the cost of looking up the client's address and port.
    */
   get hasCounted(): boolean {
     return this.#counted.used > 0
@@ -78,7 +78,10 @@ export class ResponseMemoryBudget {
     this.#latest = request
   }
 
-  /** Whether another request has arrived since this one, which implies that it completes in a later event-loop tick. */
+  /**
+   * Returns whether another request has arrived since `request`. If so, the response to `request` is being returned in
+   * a later event-loop tick than the one in which it arrived.
+   */
   isLate(request: Request): boolean {
     return this.#latest !== request
   }

@@ -1,9 +1,8 @@
-// Measures how long the event loop is blocked, and by which kind of task. A timer fires every 100 ms. Its delay is the
-// time for which other work blocked the loop or the process was not scheduled.
-//
-// Each callback labels its work by calling `beginTask`. While the timer is overdue the loop is never idle, so the time
-// between two such calls is the duration of one task. Callbacks that a task schedules inherit its kind. Tasks that
-// finish before the timer is due are not measured, which keeps the overhead low. Unlabelled work is attributed to the
+// Measures how long the event loop is blocked, and by which kind of task. A timer is due every 100 ms. If it fires
+// late, other work blocked the loop or the process was not scheduled. Each task reports its kind by calling
+// `beginTask`, and the callbacks that it schedules inherit that kind. While the timer is overdue the loop is never
+// idle, so the time between two `beginTask` calls is the duration of one task. Tasks that finish before the timer is
+// due are not measured, which keeps the overhead low. Work that does not call `beginTask` is attributed to the
 // preceding task.
 
 import type { Clock, Codec, Histogram, Meter } from '../../core/ports/index.ts'

@@ -260,8 +260,8 @@ class HistogramSeries implements Series, Histogram {
 }
 
 /**
- * In OpenMetrics, the counter `x_total` reserves the name `x`. If `x` is also an alias, both are written as `unknown`,
- * which is the only valid way to keep both series.
+ * Returns the OpenMetrics type of a metric. In OpenMetrics, a counter named `x_total` also reserves the name `x`. If
+ * `x` is also exported as a deprecated alias, both get the type `unknown`, which is the only valid way to export both.
  */
 function openMetricsType(name: string): string {
   const { type } = getMetricFamily(name)

@@ -126,8 +126,9 @@ export async function initializeAccessMode(
 }
 
 /**
- * Describes how to enable authentication, for an error message. If a key file is set, the operator must still choose,
- * because both open access and locking out existing clients would be surprising.
+ * Builds the part of a startup error that explains how to enable authentication. Even with an admin key file, the
+ * operator must choose the access mode explicitly. Neither default is safe: the cluster would stay open, or its
+ * existing clients would be locked out.
  */
 function explainHowToRequireKeys({ join }: Config, adminKey: ParsedApiKey | null): string {
   if (join.length > 0) {
@@ -144,7 +145,8 @@ function chooseInitialAccessMode(
   adminKey: ParsedApiKey | null,
 ): AccessMode | null {
   if (access !== 'auto') return access
-  // A joining broker does not change the mode, and the clients of a cluster that has topics have no keys yet.
+  // An admin key enables authentication automatically only for a new cluster. A joining broker must not change the
+  // cluster's mode. A cluster that already has topics also has clients, which have no keys yet.
   return adminKey !== null && join.length === 0 && image.topicCount === 0 ? 'required' : null
 }
 

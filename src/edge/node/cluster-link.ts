@@ -53,7 +53,10 @@ export interface ClusterLinkHooks extends Pick<PeerTransportOptions, 'directoryO
 }
 
 const RETRY_INTERVAL_MS = 500
-/** Maximum number of distinct wait reasons to log. An unauthenticated process at a seed address can choose them. */
+/**
+ * Maximum number of distinct reasons to log while waiting to join a cluster. The limit is needed because the reasons
+ * can come from any unauthenticated process at a seed address.
+ */
 const LOGGED_REASONS_MAX = 64
 
 /**
@@ -158,7 +161,10 @@ interface ClusterSearchOptions {
   readonly self: PeerIdentity & { readonly processId: string }
   readonly seeds: readonly string[]
   readonly mayForm: boolean
-  /** Whether responses may name seeds. A starting broker cannot authenticate its clients. */
+  /**
+   * Whether error responses to clients may include the seed addresses. This matters because a starting broker cannot
+   * authenticate its clients yet.
+   */
   readonly revealsSeeds: boolean
   readonly book: PeerAddressBook
   readonly events: Events
@@ -217,7 +223,8 @@ async function searchCluster(search: ClusterSearchOptions): Promise<Formation> {
   try {
     const { clock } = world
     const { processId } = self
-    // An address book without an identity is left by a crash during a join, and is evidence of a cluster too.
+    // A crash during a join can leave saved peer addresses but no identity file. Those addresses also show that a
+    // cluster already exists.
     const remembered = [...book.entries()].map(([, address]) => address)
     const callers = (): readonly string[] => [...new Set([...listener.callers, ...remembered])]
     const formation = await findCluster({ clock, processId, seeds, mayForm, probe, callers, onBlocked })
@@ -230,10 +237,16 @@ async function searchCluster(search: ClusterSearchOptions): Promise<Formation> {
   }
 }
 
-/** Why the broker at an address prevents a join: it requires a replacement, or it is silent or misconfigured. */
+/**
+ * Why a join is blocked. `replacement`: an operator must first run `naru cluster replace`. `seed`: a seed broker does
+ * not respond or is misconfigured.
+ */
 type JoinBlocker = 'replacement' | 'seed'
 
-/** Describes the wait for clients. It omits the reasons that seeds report, because those are not authenticated. */
+/**
+ * Builds the message that explains to clients why this broker has not joined a cluster yet. It omits the error texts
+ * that the seed brokers sent, because those are not authenticated.
+ */
 function explainBlockers(
   blockers: ReadonlyMap<string, JoinBlocker>,
   { self, revealsSeeds }: ClusterSearchOptions,
@@ -255,9 +268,10 @@ function explainBlockers(
 }
 
 /**
- * Throws `StartupError` if a seed reports another process with this data directory or node id. A seed of another
- * cluster stops the start only if `ignoresOtherClusters` is false, which means that the operator tried to add a used
- * directory to that cluster. A seed that does not respond is ignored.
+ * Checks this broker's identity with the seed brokers. Throws `StartupError` if a seed reports another process with
+ * this data directory or node id. If `ignoresOtherClusters` is false, it also throws if a seed belongs to another
+ * cluster, because the operator is then adding a used data directory to the wrong cluster. Seeds that do not respond
+ * are ignored.
  */
 async function checkSeeds(
   world: PeerDialDeps,

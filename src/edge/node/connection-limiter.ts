@@ -134,9 +134,10 @@ export class ConnectionLimiter {
   }
 
   /**
-   * Shuts down each connection that was silent at the previous check and is still silent. Returns the ports of newly
-   * silent connections. Connections are identified by remote port only, so if two clients use the same port, a silent
-   * connection may survive, but an admitted one is never closed.
+   * Shuts down each connection that has sent no request in two consecutive checks. Returns the remote ports of the
+   * connections that were found silent for the first time. Connections are identified by remote port only. If two
+   * clients use the same port, a silent connection may therefore survive, but a connection that has been admitted is
+   * never closed.
    */
   async #closeSilent(silentBefore: ReadonlySet<number>): Promise<ReadonlySet<number>> {
     const silent = new Set<number>()

@@ -4,7 +4,10 @@
 export interface PeerCloseReason {
   readonly code: number
   readonly reason: string
-  /** True if the reason comes from a peer that has proved the cluster secret. Otherwise the code may be forged. */
+  /**
+   * True if the peer that sent this close reason has proved that it has the cluster secret. Otherwise the close code
+   * may be forged.
+   */
   readonly isProven?: boolean
   /** True if this broker closed the socket because the peer belongs to another cluster. This field is never sent. */
   readonly isOtherCluster?: boolean
@@ -21,7 +24,9 @@ export const PeerCloseCode = {
   self: 4411,
   /** A newer connection replaced this one. */
   replaced: 4410,
-  /** The node id belongs to another data folder, whose broker is not connected. */
+  /**
+   * The node id is registered to a different data directory, and the broker that owns that directory is not connected.
+   */
   absent: 4412,
   /** The other side has an empty data folder and no cluster yet. */
   empty: 4404,

@@ -62,13 +62,16 @@ export class ClusterFormationListener implements PeerSocketOwner {
     return evicted === socket ? null : socket
   }
 
-  /** Stops reporting this broker as empty, including in the handshakes that are in progress. */
+  /** Stops reporting to peers that this broker has no cluster. This also applies to handshakes that are in progress. */
   close(): void {
     this.#isClosed = true
     for (const socket of [...this.#sockets.keys()]) socket.close(STARTING)
   }
 
-  /** Does nothing, because only introductions complete a handshake here and the dialer closes them. */
+  /**
+   * Does nothing. Before a cluster exists, peers connect only to exchange identities, and the connecting peer closes
+   * the socket afterwards.
+   */
   onEstablished(): void {}
 
   onMessage(): void {}

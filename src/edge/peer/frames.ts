@@ -12,7 +12,10 @@ import { PEER_MESSAGE_BYTES_MAX, type PeerSubject, peerSubjects } from '../../co
  * reason.
  */
 export const PEER_FRAME_BYTES_MAX = limits.SOCKET_FRAME_BYTES_MAX - 4 * 1024
-/** Maximum frame size for subjects that predate replication. Brokers of those versions reject larger frames. */
+/**
+ * Maximum frame size for the message types that existed before replication was added. Brokers of those older versions
+ * reject larger frames.
+ */
 const SMALL_FRAME_BYTES_MAX = 256 * 1024
 const LARGE_FRAME_SUBJECTS: ReadonlySet<PeerSubject> = new Set(['replication', 'place', 'request'])
 const HEADER_BYTES = 2

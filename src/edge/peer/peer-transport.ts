@@ -233,8 +233,8 @@ export class PeerTransport implements Peers, PeerSocketOwner {
     this.#accepted.delete(socket)
     if (from !== undefined) this.#provenHosts.add(from)
     if (lane === 'introduce') {
-      // A broker that has not joined cannot be dialled yet. Any other sender is evidently running, so connect without
-      // backoff.
+      // If the sender has not joined a cluster, it cannot be dialled yet. Otherwise its handshake shows that it is
+      // running, so connect to it without backoff.
       if (clusterId === null) return
       this.#retries.reset(retryKey(nodeId))
       return this.know(nodeId, address)
@@ -308,7 +308,8 @@ export class PeerTransport implements Peers, PeerSocketOwner {
     if (!link.remove(socket)) return
     if (wasUp) {
       this.#onDown(link, reason)
-      // Close the other channel too, because the sender treats its in-flight messages as lost.
+      // Close the peer's other channel too. The peer treats its in-flight messages on both channels as lost, so none of
+      // them may still arrive.
       link.close('the other connection to the peer was lost')
     }
     if (link.isEmpty && this.#links.get(link.peer.nodeId) === link) this.#links.delete(link.peer.nodeId)

@@ -184,8 +184,9 @@ export class PushGroupMember implements ActiveSubscription {
   }
 
   /**
-   * Time at which the member must poll again to stay in the group. Infinity if it cannot receive or has uncommitted
-   * records, because the client must then show progress.
+   * The time by which the broker must poll on the client's behalf to keep it in the group. Infinity if the client
+   * cannot receive records or has uncommitted ones. In those cases, the client itself must show progress to stay in the
+   * group.
    */
   get #nextPollAtMs(): number {
     return this.#canSend && !this.#assigned.hasUncommittedRecords
@@ -231,8 +232,8 @@ export class PushGroupMember implements ActiveSubscription {
         if (this.#context.monotonicMs() >= this.#nextPollAtMs) break
         await this.#waitForRecords(poll)
       } else if (this.#needsSeek || !this.#canSend) {
-        // The connection became unwritable or a commit moved the position during the read, so discard the step and
-        // reread it later.
+        // During the read, the connection became unwritable or a commit moved the read position. Discard the result and
+        // reset the reader.
         this.#resetReader(poll)
       } else if (step.kind === 'unit' && step.recordCount > 0) {
         if (this.#isAtMostOnce && this.#fits(step)) return this.#sendAtMostOnce(poll, step)
@@ -303,7 +304,7 @@ export class PushGroupMember implements ActiveSubscription {
   async #waitForRecords({ session }: MemberPoll): Promise<void> {
     this.#isIdle = true
     if (this.#owesPosition) this.beat()
-    // Check the positions first, so that only newer records wake the session.
+    // Check for available records before waiting, so that only records that arrive afterwards end the wait.
     session.ready()
     await session.wait(this.#nextPollAtMs)
     this.#isIdle = false

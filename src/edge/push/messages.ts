@@ -53,8 +53,8 @@ export function encodePositionMessage(sub: string, cursor: string): string {
 }
 
 /**
- * Encodes a queue delivery. `records` is a JSON array, and `full` lists the partitions whose window is full and that
- * deliver no new records.
+ * Encodes a queue delivery. `records` is a JSON array. `full` lists the partitions that deliver no new records because
+ * their window of unacknowledged records is full.
  */
 export function encodeDeliveryMessage(sub: string, records: string, full: readonly number[]): string {
   const fullField = full.length === 0 ? '' : `,"full":[${full.join()}]`

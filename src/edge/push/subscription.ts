@@ -114,7 +114,10 @@ export class Subscription implements ActiveSubscription, FeedMember {
 
   // --- Shared feed callbacks ---
 
-  /** Sends a step to the client. Returns false if it cannot be sent now and must be read again later. */
+  /**
+   * Sends the next read result, such as a chunk of records, to the client. Returns false if it cannot be sent now and
+   * must be read again later.
+   */
   offer(step: ChunkReaderStep): boolean {
     switch (step.kind) {
       case 'unit':
@@ -164,7 +167,10 @@ export class Subscription implements ActiveSubscription, FeedMember {
     }
   }
 
-  /** Reads and sends the next step, or joins a shared feed if the subscription has caught up. */
+  /**
+   * Reads the next records and sends them. If the subscription has caught up, it instead joins the feed that caught-up
+   * subscriptions share.
+   */
   async #readNextStep(reader: ChunkReader): Promise<void> {
     const next = reader.next()
     const step = next instanceof Promise ? await next : next

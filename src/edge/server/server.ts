@@ -137,7 +137,8 @@ export function startHttpServer(config: Config, listening: HttpListenOptions): H
     allowedOrigins: config.allowOrigins,
     scheme: certificates === null ? 'http' : 'https',
     needsCredential(headers) {
-      // A starting broker has not loaded the access mode yet, and only responds with 503.
+      // A starting broker has not loaded the cluster's access mode yet, so use its local settings. This is safe because
+      // it only responds with 503.
       if (gate === null) return config.adminKeyFile !== '' && config.access !== 'open'
       return gate.requiresCredentials || (!gate.isOpen && headers['authorization'] !== undefined)
     },

@@ -1,6 +1,7 @@
-// Converts an Idempotency-Key to the core's form: a hash of the topic, principal and key, so that principals never
-// share a key. A retry must have the same body, which the core checks with a rolling hash. `meaning` seeds that hash
-// with the body's interpretation, because the same bytes with another content type are a different body.
+// Converts an Idempotency-Key to a hash of the topic, principal and key, so that two principals never share a key. A
+// retry must have the same body, which the broker checks with a rolling hash of the body. That hash is seeded with
+// `meaning`, which describes how the body is parsed, because the same bytes with another content type count as a
+// different body.
 
 import type { ProduceRequest, IdempotencyKeyInfo } from '../../core/produce/index.ts'
 import type { Codec } from '../../core/ports/index.ts'

@@ -345,8 +345,8 @@ async function submitKeyCommand(
 ): Promise<Response> {
   const reply = await path.broker.member.changeAccess(command)
   if (reply.kind !== 'key' && reply.kind !== 'key-gone') return accessErrorResponse(reply)
-  // Always return a new secret, without waiting for the other brokers. They accept it immediately, because they refresh
-  // their metadata before they reject a key.
+  // If the response carries a new secret, return it without waiting for the other brokers to apply the change. They
+  // accept the secret immediately, because a broker refreshes its metadata before it rejects a key.
   const late = text === null ? await awaitPropagation(path, caller) : null
   if (late !== null) return late
   if (reply.kind === 'key-gone') return jsonResponse({ id: reply.id })

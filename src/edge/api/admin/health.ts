@@ -73,7 +73,8 @@ async function getHealth(path: ControlPathDeps, call: ControlCall): Promise<Resp
     const runs = [...versions].map(([broker, of]) => `broker ${broker} runs ${of}`)
     found.push({ code: 'mixed-versions', subject: {}, what: `The brokers run different versions: ${runs.join(', ')}` })
   }
-  // The findings in `found` are detected only during a health request, so their start time is unknown.
+  // `found` contains problems that were detected by this health request and not by the background checks, so the time
+  // at which they began is unknown.
   findings.push(...[...cluster, ...own, ...found].map(findingView))
   return jsonResponse(healthReport(findings, reportHeader, ({ subject }) => isVisibleToCaller(call, subject)))
 }

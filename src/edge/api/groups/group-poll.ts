@@ -53,7 +53,10 @@ const POLL_PARAMETERS = ['wait', 'limit', 'maxBytes', 'isolation', 'commit', 'ge
 const NO_COMMIT: readonly OffsetCommit[] = []
 const NO_BYTES = new Uint8Array(0)
 const EMPTY_POSITION_JSON = '"cursor":"","caughtUp":false,"partitions":[]'
-/** Base fetch request of a poll. The topics and start offsets come from the member's assignment instead. */
+/**
+ * Default fields of the fetch request that a poll runs. Its topics and start offsets are placeholders, because the
+ * member's assignment determines them.
+ */
 const BASE_FETCH_REQUEST: FetchRequest = {
   topics: [],
   partition: null,

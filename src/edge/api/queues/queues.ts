@@ -271,7 +271,8 @@ async function putQueue(path: ControlPathDeps, { address, caller, body }: Contro
   }
   const denied =
     (deadLetter === null ? null : await validateDeadLetterTopic(path, caller, deadLetter)) ??
-    // `deleteDone` trims the topic, so it requires the `alter` permission.
+    // The `deleteDone` setting deletes processed records from the topic, so enabling it requires the `alter` permission
+    // on the topic.
     (settings.deleteDone === true ? caller.topicsRefusal('alter', [topic]) : null)
   if (denied !== null) return problemResponse(denied)
   const own = `${topic}.${queue}.dead`

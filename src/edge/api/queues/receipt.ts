@@ -9,7 +9,10 @@ export const RECEIPT_PATTERN = new RegExp(
   `^(0|[1-9][0-9]{0,8})\\.(0|[1-9][0-9]{0,14})\\.([a-z2-7]{1,64})(?:\\.(${OWNERSHIP_PROOF_PATTERN}))?$`,
 )
 
-/** Returns the suffix shared by all receipts of a lease: the lease id and, if there is one, the holder's proof. */
+/**
+ * Returns the suffix that all receipts of one lease share. It contains the lease id and, if there is one, the ownership
+ * proof that binds the lease to its receiver.
+ */
 export function formatLeaseToken(lease: string, holder: ResourceOwner): string {
   const proof = holder.proofOf(leaseProofSubject(lease))
   return proof === '' ? lease : `${lease}.${proof}`
@@ -23,7 +26,7 @@ export function formatReceipt({ partition, offset, lease }: DeliveryReceipt): st
 /** Parses receipts and verifies that they were issued to `holder`. */
 export function parseReceipts(texts: readonly string[], holder: ResourceOwner): DeliveryReceipt[] | Problem {
   const receipts: DeliveryReceipt[] = []
-  // Most receipts in a request share one lease, so verify its proof only once.
+  // Most receipts in a request belong to the same lease, so verify that lease's ownership proof only once.
   let proven = ''
   for (const [i, text] of texts.entries()) {
     const parts = RECEIPT_PATTERN.exec(text)

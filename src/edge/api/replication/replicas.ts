@@ -394,8 +394,8 @@ type OperateResult = Awaited<ReturnType<ControlPathDeps['broker']['member']['ope
 type OperationRefusal = Extract<OperatorReply, { kind: 'operation-refused' }>
 
 /**
- * Converts an unsuccessful controller reply to an API error. A correct controller never returns the reply of a
- * different command, so such a reply is reported as an unknown outcome.
+ * Converts an unsuccessful controller reply to an API error. If the reply type does not match the submitted command,
+ * which indicates a controller bug, the outcome is reported as unknown.
  */
 function operatorReplyToProblem(reply: OperateResult): Problem {
   switch (reply.kind) {

@@ -224,7 +224,8 @@ async function putSchedule(path: ControlPathDeps, { address, caller, body }: Con
   // Validate the record first, because a rejected request must not create the topic.
   const unfit = validateScheduleRecord(broker, given)
   if (unfit !== null) return problemResponse(unfit)
-  // No client can receive an error at delivery time, so validate the record as if it were produced now.
+  // When the schedule fires, no client is present to receive an error. Validate the record now, with the same checks as
+  // a produce request.
   const session = await broker.openProduce({
     topic,
     partition: null,

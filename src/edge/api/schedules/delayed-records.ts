@@ -129,8 +129,8 @@ async function scheduleIdempotently(
 class DelayedRecordSink implements RecordSink {
   problem: Problem | null = null
   /**
-   * Set if a record's delivery time is in the past. The error does not apply to the retry of a request that was stored
-   * before that time.
+   * The error for a record whose delivery time is in the past, or null. It is ignored if this request is a retry and
+   * the original request stored the records before their delivery time.
    */
   pastTimeProblem: Problem | null = null
   readonly #session: DelayedProduceSession | DryRunScheduleSession

@@ -1,8 +1,8 @@
-// Handles the retry of a delayed produce request whose response was lost, if some of its records have since been
-// delivered or cancelled. The ids of those records derive from the Idempotency-Key and are rejected, which fails the
-// entire retry. The first request may have been stored only in part, however, because its batches are appended in order
-// and a broker can fail between two of them. All records up to the last finished one are therefore known to be stored.
-// The later records are scheduled again and replace any pending copies.
+// Handles the retry of a delayed produce request after some of its records have finished, that is, were delivered or
+// cancelled. Record ids derive from the Idempotency-Key, and the id of a finished record cannot be reused, so the
+// entire retry would be rejected. The retry cannot simply report success either, because a broker failure may have
+// interrupted the first request between two batches. Batches are appended in order, so all records up to the last
+// finished one were stored. The records after it are scheduled again and replace any pending copies.
 
 import type { Broker } from '../../../core/broker/index.ts'
 import {
@@ -19,8 +19,9 @@ interface PartRecord {
 }
 
 /**
- * `first` is the result of scheduling all records in the session. It is returned unchanged, unless it reports a
- * finished record whose id derives from `key`. In that case, schedules the records after the last finished one.
+ * Completes a retried request whose records were partly delivered or cancelled. `first` is the result of trying to
+ * schedule all its records. If `first` rejects an id derived from `key` as already delivered or cancelled, schedules
+ * the records after the last such record. Otherwise returns `first` unchanged.
  */
 export async function scheduleRemainingRecords(
   schedules: Broker['schedules'],
@@ -33,8 +34,8 @@ export async function scheduleRemainingRecords(
   if (endedIn(first) === null) return first
   let rest = records.parts.flatMap((part) => part.ids.map((_, i): PartRecord => ({ part, i })))
   for (;;) {
-    // A refusal has no effect and identifies the first finished record. Submitting in reverse order therefore finds the
-    // last one.
+    // A rejected request stores nothing, and its error identifies the first record that was already delivered or
+    // cancelled. Submit the records in reverse order to find the last such record.
     const backwards = await schedules.keep(topic.id, copyRecords(rest.toReversed()))
     const last = endedIn(backwards)
     if (last === null) return backwards

@@ -25,8 +25,8 @@ export interface StoredDelayedRecords {
 const RETRY_COPY_ID_PATTERN = /^~copy-[0-9a-f]{32}$/
 const GENERATED_ID_PATTERN = /^~([0-9a-z]{1,11})$/
 /**
- * An undelivered record is serialized as if it were in partition 0. The position fields, which end with this text, are
- * then removed.
+ * A scheduled record has no partition or offset yet. It is serialized with placeholder values for them, and the output
+ * up to and including this text is then discarded to remove the placeholders.
  */
 const POSITION_FIELDS_END = '"appendedAt":0,'
 const PAGE_TOKEN_PATTERN = /^(\d{1,15})\.(\d{1,15})$/
@@ -76,7 +76,8 @@ export function writeScheduledResponse(
       restEnd = out.length
     }
   }
-  // Each entry also wrote the opening of the next entry, so remove that after the last one.
+  // The loop writes the opening of the next JSON entry after each entry. Remove the surplus opening after the last
+  // entry.
   if (count > 0) out.length -= 1 + FIRST_ENTRY_PREFIX.length
   out.text(']}')
 }

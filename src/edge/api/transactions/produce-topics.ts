@@ -192,8 +192,8 @@ function checkPartitionLimit(sessions: readonly ProduceSession[], newTopicCount:
 }
 
 /**
- * Orders the topics to create with the most recently deleted first. A recently deleted topic is not recreated
- * automatically, so the request then fails before any topic is created.
+ * Sorts the topics to auto-create so that the most recently deleted comes first. The broker refuses to auto-create a
+ * recently deleted topic. Trying that topic first makes the request fail before it has created any other topic.
  */
 function orderForCreation({ image }: Broker, parts: ReadonlySet<Destination>): Destination[] {
   const deletedAt = ({ topic }: Destination): number => image.deletedAt(topic) ?? 0

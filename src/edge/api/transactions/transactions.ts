@@ -235,8 +235,9 @@ async function endTransaction(
 }
 
 /**
- * Parses a transaction id and authorizes the caller. The short id shown in lists has no token, so it requires a cluster
- * permission. The client that began the transaction has the full id.
+ * Parses a transaction id and authorizes the caller. The full id includes a token and is returned to the client that
+ * began the transaction. Transaction lists show a short id without the token, and using that id requires a cluster
+ * permission.
  */
 function authorizeTransactionId(
   action: 'monitor' | 'operate',

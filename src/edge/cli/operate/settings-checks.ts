@@ -38,8 +38,8 @@ export async function runSettingsChecks(file: string): Promise<{ checks: DoctorC
 }
 
 /**
- * Checks the permissions of a secret file. A broker rejects a world-readable file, except for its TLS key and the
- * cluster secret.
+ * Checks the permissions of a secret file. A broker refuses to use a secret file that is world-readable. The TLS key
+ * and the cluster secret are exempt from this rule.
  */
 function secretCheck(name: (typeof SECRET_FILES)[number], path: string): DoctorCheck {
   const read = readSecretFile(path)

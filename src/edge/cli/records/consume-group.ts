@@ -22,8 +22,8 @@ export interface GroupConsumeOptions {
 }
 
 /**
- * Long-poll durations: the first with `follow`, the second without it, while other members still have to release
- * partitions.
+ * Long-poll durations. `FOLLOW_WAIT` applies with `--follow`. `REBALANCE_WAIT` applies without `--follow`, while other
+ * members still have to release partitions to this one.
  */
 const FOLLOW_WAIT = '30s'
 const REBALANCE_WAIT = '1s'
@@ -103,9 +103,9 @@ class ConsumingMember {
   }
 
   /**
-   * Writes the lines and returns true if the reader consumed them. A reader such as `head` reads one block and stops,
-   * while its pipe still accepts writes. The last line is therefore written only after the earlier lines have been
-   * read. A reader that also reads the last line must have wanted the earlier ones.
+   * Writes the lines and returns true if the process that reads the pipe consumed them. A program such as `head` may
+   * read a whole block, use only its first lines and exit. The last line is therefore written separately, after the
+   * pipe has been drained. If the program reads that line too, it has consumed all earlier ones.
    */
   async #deliver(lines: Uint8Array): Promise<boolean> {
     const lastAt = this.#pipe === null ? 0 : lines.lastIndexOf(LINE_FEED, lines.length - 2) + 1
@@ -120,7 +120,8 @@ class ConsumingMember {
     if (lines.length === 0) return true
     if (!(await tryPrint(escapeRecordsForTerminal(lines)))) return false
     for (let delayMs = PIPE_CHECK_INTERVAL_MS; this.#pipe !== null && this.#pipe.unreadBytes > 0; delayMs *= 2) {
-      // The reader may have drained the pipe between the two checks.
+      // The process that reads the pipe may have read the remaining bytes just before it exited, so check the unread
+      // count again.
       if (this.#pipe.isReaderGone) return this.#pipe.unreadBytes === 0
       if (this.#signal.aborted) return false
       await Bun.sleep(Math.min(delayMs, PIPE_CHECK_INTERVAL_MS_MAX))

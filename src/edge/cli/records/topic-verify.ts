@@ -55,7 +55,8 @@ export async function verifyTopic(topic: string, options: TopicVerifyOptions): P
 }
 
 /**
- * Merges the results of two pages. A replica that missed one page is not fully verified, even if later pages succeed.
+ * Merges one replica's results from two consecutive pages of a paginated verification. If the replica could not be
+ * checked for one page, it counts as not fully verified, even if later pages succeed.
  */
 function merge(before: ReplicaResult | undefined, page: ReplicaResult): ReplicaResult {
   if (before === undefined) return page

@@ -14,7 +14,10 @@ const FOLDER_MODE = 0o700
 const LIST_PAGE_SIZE = 1_000
 /** Bytes written between syncs. If the logs share the disk, their syncs wait for at most this much archive data. */
 const WRITE_BYTES = 2 * 1024 * 1024
-/** Bytes per read call. This bounds request latency if the thread pool shares a core with the event loop. */
+/**
+ * Bytes per read call. Reads are kept small so that they do not delay requests if the thread pool shares a CPU core
+ * with the event loop.
+ */
 const READ_BYTES = 256 * 1024
 /** The directory for temporary files, which are never listed as objects. */
 const TEMP_FOLDER = '.unfinished'
@@ -80,7 +83,8 @@ export class FolderArchive implements Archive {
       // Also remove directories that are now empty. A concurrent upload recreates them.
       let folder = dirname(path)
       while (folder !== this.#root && (await removeIfEmpty(folder))) folder = dirname(folder)
-      // The caller drops its record of the object now, so the deletion must survive a power failure.
+      // Sync the directory so that the deletion survives a power failure. The caller stops tracking the object after
+      // this call and would never delete it again.
       await syncFolder(folder).catch(ignoreMissing)
     })
   }

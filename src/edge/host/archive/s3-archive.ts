@@ -70,7 +70,8 @@ export class S3Archive implements Archive {
   async read(name: string, start: number, end: number): Promise<Uint8Array> {
     try {
       const bytes = await this.#attempt(name, (client, key) => client.file(key).slice(start, end).arrayBuffer())
-      // The wrong bytes would fail their checksums, and readers would then skip intact records.
+      // Reject a response that is longer than the requested range. Its bytes would fail checksum validation, and
+      // readers would then skip intact records as corrupt.
       if (bytes.byteLength > end - start)
         throw new ArchiveError('unavailable', `the storage ignored the Range header for ${name}`)
       return new Uint8Array(bytes)

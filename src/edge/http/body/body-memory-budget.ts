@@ -12,8 +12,8 @@ import { Deadline, type DeadlineList } from './deadlines.ts'
 /** How long a request may wait for body memory. */
 const MEMORY_WAIT_MS = 2_000
 /**
- * Maximum size of a small body, however it is transferred. The limit is lowered if needed to fit `SMALL_BODIES_MIN` of
- * them.
+ * A request body up to this size counts as small and uses the reserved part of the memory budget. The threshold is
+ * lowered if that part could not hold `SMALL_BODIES_MIN` such bodies.
  */
 const SMALL_BODY_BYTES = 64 * 1024
 const SMALL_BODIES_MIN = 8
@@ -51,9 +51,10 @@ export class BodyMemoryBudget {
   }
 
   /**
-   * Acquires memory in arrival order, with priority for bodies that already hold some. Returns false on a timeout, or
-   * if another body is already waiting to grow. The caller must then release its reservation. A body larger than the
-   * entire budget is admitted on its own.
+   * Reserves memory for a request body. Requests are served in arrival order, but a body that already holds memory and
+   * needs more goes first. Returns false if the wait times out, or if another such body is already waiting. The caller
+   * must then release its reservation. A body larger than the entire budget is admitted when no other body holds
+   * memory.
    */
   acquire(budget: Budget, held: number, bytes: number): boolean | Promise<boolean> {
     if (held > 0 ? budget.tryGrow(held, bytes) : budget.tryTake(bytes)) return true

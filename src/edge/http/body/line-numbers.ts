@@ -4,7 +4,10 @@
 const ENTRIES_MAX = 4_096
 
 export class RecordLineMap {
-  /** The record index and line number at each point where their difference changes. */
+  /**
+   * The record index and line number of each record that follows a blank line. Only blank lines change the difference
+   * between the two.
+   */
   #drifts: { record: number; line: number }[] = []
 
   /** Whether the map uses too much memory, so the upload must wait for its pending records before it continues. */

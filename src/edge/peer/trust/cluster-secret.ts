@@ -7,7 +7,10 @@ import { isWorldAccessible, readSecretFile } from '../../host/index.ts'
 const SECRET_CHARS_MIN = 16
 const LINES_MAX = 2
 const WRAPPED_BASE64 = /^(?:(?:[A-Za-z\d+/]{64}|[A-Za-z\d+/]{76})\r?\n)+[A-Za-z\d+/=]{1,76}$/
-/** Minimum length of a secret that counts as random. It matches the output of `openssl rand -hex 16`. */
+/**
+ * Minimum length of a cluster secret that is assumed to be randomly generated. It equals the length of the output of
+ * `openssl rand -hex 16`.
+ */
 const RANDOM_SECRET_CHARS_MIN = 32
 const RANDOM_SECRET_DISTINCT_CHARS_MIN = 10
 
@@ -42,7 +45,8 @@ export class ClusterSecrets {
   reload(): boolean {
     const secrets = readSecrets(this.#path, this.#isExposed)
     const isSame = secrets.join('\n') === this.#secrets.join('\n')
-    // A mistake during a rotation must not turn the old and the new secret into a third one.
+    // Reject a reload in which several lines would be parsed as one new secret. During a rotation, that usually means
+    // that the old and new secrets were entered incorrectly.
     if (!isSame && secrets[0].includes('\n') && !isWrapped(secrets[0])) {
       throw new Error(
         `${this.#path} must contain one secret per line: at most ${LINES_MAX} secrets, each of at least ` +
@@ -63,7 +67,8 @@ function readSecrets(path: string, isExposed: boolean): readonly string[] {
       `${path} contains a secret of ${secrets[0].length} characters, but at least ${SECRET_CHARS_MIN} are required`,
     )
   }
-  // The last line of a wrapped secret may be too short to count as a secret of its own.
+  // If one base64 secret is wrapped over two lines, its last line may be too short to be secure. Do not accept that
+  // line as a separate secret.
   const usable = isExposed && isWrapped(file.text) ? secrets.filter(looksRandom) : secrets
   if (isExposed && (usable.length === 0 || !usable.every(looksRandom))) {
     throw new Error(
@@ -76,8 +81,8 @@ function readSecrets(path: string, isExposed: boolean): readonly string[] {
 
 /**
  * Parses the secret file. If it has one or two lines of at least the minimum length, each line is a secret. Any other
- * text is a single secret, including its line breaks. Earlier releases read two lines of wrapped base64 in both ways,
- * so both interpretations are accepted.
+ * text is a single secret, including its line breaks. Two lines of wrapped base64 are ambiguous: some earlier releases
+ * read them as one secret, and others as two. Both interpretations are accepted.
  */
 function parseSecrets(text: string): string[] {
   const lines = text.split(/\s*\n\s*/)

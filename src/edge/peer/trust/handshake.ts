@@ -69,7 +69,10 @@ export class DialerHandshake implements PeerHandshake {
   readonly hello: string
   readonly #self: PeerIdentity
   readonly #secrets: readonly string[]
-  /** The first secret, unless a version 1 acceptor has proved another. */
+  /**
+   * The cluster secret used in this handshake. It is the primary secret, unless the peer uses handshake version 1 and
+   * authenticated with another accepted secret.
+   */
   #secret: string
   readonly #lane: RequestedChannel
   #peer: PeerIdentity | null = null
@@ -153,7 +156,10 @@ export class DialerHandshake implements PeerHandshake {
 
 export interface AcceptorHandshakeDeps {
   readonly self: PeerIdentity
-  /** The accepted secrets. The first is used if this broker must send its proof first, as in version 1. */
+  /**
+   * The cluster secrets that this broker accepts. Handshake version 1 requires this broker to authenticate before the
+   * peer does, and it then uses the first secret in the list.
+   */
   readonly secrets: readonly string[]
   /** True if the connection crosses a network without TLS, and therefore requires frame encryption. */
   readonly isExposed: boolean
@@ -206,7 +212,7 @@ export class AcceptorHandshake implements PeerHandshake {
     const key = this.#exchange === null ? {} : { key: this.#exchange.publicKey }
     this.#challengeText = JSON.stringify({ kind: 'challenge', ...this.#deps.self, nonce: this.#nonce, ...key })
     this.#greeting = { hello, text }
-    // A version 1 broker reads a file of several lines as one secret.
+    // An older broker that uses handshake version 1 treats all lines of the secret file together as one secret.
     const { secrets } = this.#deps
     const oldSecret = secrets.find((one) => one.includes('\n')) ?? secrets[0]
     const proof = isCurrent ? null : computeProof(oldSecret, 'acceptor', text, this.#challengeText)

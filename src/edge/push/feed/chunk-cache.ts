@@ -10,7 +10,10 @@ const CACHE_BYTES_MAX = 8 * 1024 * 1024
 /** Maximum size of a cached chunk. A larger one would evict many others. */
 const CACHED_CHUNK_BYTES_MAX = 1024 * 1024
 
-/** The offset range by which a chunk advances one partition. `index` identifies the position in the fetch session. */
+/**
+ * The range of offsets in one partition that a cached message of records covers. `index` is the partition's index in
+ * the fetch session's list of positions.
+ */
 export interface PositionAdvance {
   readonly index: number
   readonly place: PartitionReader

@@ -40,7 +40,8 @@ export interface OffsetResetStep extends OffsetResetView {
 }
 
 /**
- * The final step of a reader. Either the topic was deleted, or an offset is unreadable and the reader may not skip it.
+ * The result that ends a subscription's reading. Either the topic was deleted, or an offset is unreadable and the
+ * reader is not allowed to skip it.
  */
 export interface UnreadableStep {
   readonly kind: 'gone'
@@ -49,7 +50,7 @@ export interface UnreadableStep {
 
 export type ChunkReaderStep = RecordChunk | OffsetResetStep | UnreadableStep
 
-/** A chunk that is being built. */
+/** A partly built message of JSON records for a subscriber. */
 interface ChunkDraft {
   /** The frame written so far. Its records start at `headBytes`. */
   out: ByteWriter
@@ -77,7 +78,7 @@ export class ChunkDraftPool {
     this.chunkBytesMax = chunkBytesMax
   }
 
-  /** Returns an empty draft, reusing a pooled output buffer if one is available. */
+  /** Returns an empty message to fill with records, reusing a pooled output buffer if one is available. */
   acquire(): ChunkDraft {
     const out = this.#freeBuffers.pop() ?? new ByteWriter(CHUNK_TARGET_BYTES)
     out.clear()
@@ -94,7 +95,7 @@ export class ChunkDraftPool {
     }
   }
 
-  /** Returns the output buffer of a finished draft to the pool. */
+  /** Returns the output buffer of a finished message to the pool. */
   release({ out }: ChunkDraft): void {
     if (this.#freeBuffers.length < POOLED_BUFFERS_MAX && out.bytes.length <= 2 * this.chunkBytesMax)
       this.#freeBuffers.push(out)
@@ -114,7 +115,10 @@ interface LargeBatch {
 export class ChunkReader {
   /** Identifies the partitions and the filter. Readers with the same key can share chunks. */
   readonly key: string
-  /** Name of the subscription for which frames are encoded. Frames for other subscriptions are derived from them. */
+  /**
+   * The subscription name that this reader writes into its WebSocket frames. Other subscriptions that receive the same
+   * records get a copy of the frame with their own name.
+   */
   readonly #sub: string
   readonly #drafts: ChunkDraftPool
   readonly #session: FetchSession
@@ -122,7 +126,7 @@ export class ChunkReader {
   /** If true, the reader skips unreadable offsets and continues at the nearest readable record. */
   readonly #skipsUnreadable: boolean
   readonly #unreportedJumps: OffsetJump[] = []
-  /** The offset of each position before the latest step. */
+  /** The read offset of each partition before the latest call to `next`. */
   #previousOffsets: number[] = []
   #cursor: string | null = null
   /** Cache key of the chunk being built, made from the reader's key and the start cursor. */
@@ -143,7 +147,7 @@ export class ChunkReader {
     this.#tags = tags
   }
 
-  /** The cursor after the latest step. */
+  /** The cursor after the records that the latest call to `next` read. */
   get cursor(): string {
     this.#cursor ??= fetchSessionCursor(this.#session)
     return this.#cursor
@@ -154,7 +158,9 @@ export class ChunkReader {
     return this.#session.isCaughtUp
   }
 
-  /** Returns the next step, or null if there is currently nothing to read. */
+  /**
+   * Returns the next chunk of records, offset reset or final error. Returns null if there is currently nothing to read.
+   */
   next(): ChunkReaderStep | null | Promise<ChunkReaderStep | null> {
     this.#session.refreshPartitions()
     this.#previousOffsets = this.#session.positions.map(({ offset }) => offset)
@@ -183,7 +189,7 @@ export class ChunkReader {
     this.#session.close()
   }
 
-  /** Creates another reader at the position before the latest step. */
+  /** Creates another reader that starts where this one was before the latest call to `next`. */
   fork(): ChunkReader {
     const session = this.#session.fork(this.#previousOffsets)
     return new ChunkReader(this.#drafts, session, this.#tags, {
@@ -306,7 +312,10 @@ export class ChunkReader {
     return unit
   }
 
-  /** Lists how far the chunk advanced each position, for the cache entry. */
+  /**
+   * Lists the range of offsets that the new chunk of records covers in each partition. The list is cached with the
+   * chunk.
+   */
   #listAdvances(): PositionAdvance[] {
     const moves: PositionAdvance[] = []
     for (const [index, { reader: place, offset: to }] of this.positions.entries()) {
@@ -333,8 +342,9 @@ export class ChunkReader {
 }
 
 /**
- * Returns true if the other reader is at the same offset in the partition of `mine`. Both lists have the same order
- * unless partitions were added, so `theirs` is tried first.
+ * Returns true if the other reader has the same offset as `mine` in the same partition. `theirs` is the other reader's
+ * position at the same list index. It is checked first, because both readers list their partitions in the same order
+ * unless partitions were added.
  */
 function isSamePosition(mine: FetchPosition, theirs: FetchPosition, all: readonly FetchPosition[]): boolean {
   const same = isSamePartition(mine.reader, theirs.reader)
@@ -348,7 +358,10 @@ function isSamePartition(mine: PartitionReader, theirs: PartitionReader): boolea
   return mine.topicId === theirs.topicId && mine.partition === theirs.partition
 }
 
-/** Returns true if an advance recorded by another session can be applied to this position. */
+/**
+ * Returns true if this read position can skip over the offset range of a cached chunk that another fetch session has
+ * read.
+ */
 function canApplyAdvance({ place: moved, from, to }: PositionAdvance, position: FetchPosition | undefined): boolean {
   if (position === undefined || position.offset !== from || position.problem !== null) return false
   const { reader: place } = position

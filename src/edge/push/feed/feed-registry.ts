@@ -30,8 +30,8 @@ export class SharedFeedRegistry {
         reader.close()
         return known
       }
-      // If both are at the end but their positions differ, the reader includes a newly added partition, so a new feed
-      // replaces this one.
+      // The existing shared feed and `reader` are at different positions. If the feed is still reading, wait for it. If
+      // it is also at the end of the log, `reader` must include a newly added partition, so replace the feed.
       if (!known.isAtEnd) return known.whenIdle()
     }
     const feed = new SharedFeed(reader, this.#yieldToEventLoop, (ended) => {

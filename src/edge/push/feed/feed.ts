@@ -7,8 +7,8 @@ import type { ChunkReaderStep, ChunkReader } from './chunk-reader.ts'
 
 export interface FeedMember {
   /**
-   * Delivers a step to the member. Returns false if the member cannot accept it now, in which case the member leaves
-   * the feed and reads independently.
+   * Delivers the next read result, such as a chunk of records, to the subscription. Returns false if the subscription
+   * cannot accept it now. The subscription then leaves the shared feed and reads independently.
    */
   offer(step: ChunkReaderStep): boolean
   continueWithOwnReader(reader: ChunkReader): void
@@ -98,7 +98,10 @@ export class SharedFeed {
     return wake
   }
 
-  /** Offers a step to every member, yielding to the event loop after each `OFFERS_PER_TICK` members. */
+  /**
+   * Offers a read result to every subscription of this feed, and yields to the event loop after each `OFFERS_PER_TICK`
+   * subscriptions.
+   */
   async #offer(step: ChunkReaderStep): Promise<void> {
     let offers = 0
     for (const member of this.#members) {

@@ -70,7 +70,7 @@ export class AssignedPartitions {
       if (known === undefined) assigned.push({ topic: topic.name, partition: place.partition, nextOffset: offset })
       const progress = known ?? createProgress(key, position)
       progress.position = position
-      // The client was already notified of this reset when the member first read past it.
+      // Do not report the skipped offsets twice. The client was notified when this member first read past them.
       if (known !== undefined && position.offset <= progress.sentOffset) position.jump = null
       position.offset = Math.max(position.offset, progress.sentOffset)
       this.#partitions.set(key, progress)

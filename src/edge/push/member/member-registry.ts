@@ -19,8 +19,9 @@ export class PushMemberRegistry {
   }
 
   /**
-   * Registers a member and returns the previous holder of its name, or null. Call it before the join, so that a
-   * previous holder that closes in the meantime does not leave the group under the shared name.
+   * Registers a socket's group member and returns the member that previously had its name, or null. Call this before
+   * joining the group. Otherwise the previous socket could close during the join and send a leave under the same name,
+   * which would remove the new member.
    */
   add(member: RegisteredMember): RegisteredMember | null {
     const name = memberKey(member)

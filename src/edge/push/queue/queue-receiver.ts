@@ -59,7 +59,10 @@ export class PushQueueReceiver implements ActiveSubscription {
   /** Unacknowledged records, keyed by receipt text. */
   readonly #unacknowledged = new Map<string, LeasedRecord>()
   #credit: number
-  /** Partitions whose window was full in the latest response from the queue, which is at most `RECEIVE_WAIT_MS` old. */
+  /**
+   * Partitions that deliver no new records because their window of unacknowledged records is full. The list comes from
+   * the queue's latest response, which is at most `RECEIVE_WAIT_MS` old.
+   */
   #fullPartitions: readonly number[] = []
   #isRunning = false
   #isClosed = false

@@ -292,7 +292,8 @@ const CLOSE_OBJECT = 0x7d
 
 /** Parses and validates one frame. Returns null if it is not a JSON object. */
 export function parseClientOp(text: string): ClientOp | InvalidClientOp | null {
-  // The substring may also occur in a value, which only costs an unnecessary scan.
+  // Check cheaply whether the frame may be a `produce` operation. If `"produce"` only occurs inside a value, the only
+  // cost is an unnecessary scan.
   const split = text.includes('"produce"') ? splitRecordsFromFrame(text) : null
   const head = split?.head ?? text
   const tooLarge = checkJsonSize(head)

@@ -129,8 +129,8 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
   }
 
   /**
-   * Ends a subscription and returns true if the caller no longer has permission for it. A subscription that opens
-   * asynchronously is checked once it is open, because `reauthorize` does not see it before then.
+   * Ends a subscription and returns true if the caller no longer has permission for it. This also runs when a
+   * subscription finishes opening, because `reauthorize` checks only subscriptions that are already open.
    */
   #endIfDenied(subscription: ActiveSubscription): boolean {
     const denied = authorizeClientOp(this.#caller.current, this.#openingOps.get(subscription)!)

@@ -119,7 +119,7 @@ export class AdmissionController {
     const isUncounted = caller === gate.unauthorizedCaller || caller.principal === ADMIN_PRINCIPAL
     if (quotas === null || isUncounted || requestInfo.headers[FORWARDED_HEADER] !== undefined) return { caller, denied }
     const { quota, isFree } = caller.permissions
-    // Check this before looking up the client address, which requires a system call.
+    // Check whether any quota applies before looking up the client address, because the lookup requires a system call.
     if (!quotas.needsTracking(quota, isFree)) return { caller, denied }
     const who = caller.isAnonymous ? `${caller.principal} ${clientAddressOf(requestInfo)}` : caller.principal
     const allowance = quotas.of(who, quota)

@@ -51,8 +51,8 @@ export class HostOriginGuard {
 
   /** Checks a request from another broker. Brokers never send an Origin header, so any request with one is rejected. */
   checkPeerRequest(request: Request, headers: RequestHeaderMap): Problem | null {
-    // Browsers send an Origin with every WebSocket request, and a peer must prove the cluster secret, so a peer may use
-    // any host name.
+    // A peer's WebSocket upgrade may use any Host header. It cannot come from a web page, because browsers always send
+    // an Origin with a WebSocket request. The peer must also authenticate with the cluster secret.
     const isUpgrade = headers['upgrade'] !== undefined && headers['origin'] === undefined
     if (isUpgrade && this.#hosts.classify(headers['host']) === 'foreign') return null
     return this.checkRequest(request, headers) ?? (headers['origin'] === undefined ? null : forbiddenOriginProblem())

@@ -1,10 +1,8 @@
-// Decides which requests another broker must handle, and tracks the forwarded requests in flight. At feature levels
-// with remote partition access, produce and fetch handlers contact the partition leaders directly, and only requests
-// about partition status and coordinator state are forwarded. At lower levels, produce and fetch requests are forwarded
-// too.
-//
-// The client receives the leader's response with a `Naru-Leader` header, so that it can connect there directly. A
-// request is forwarded at most once: a broker that receives a forwarded request and is not the leader returns an error.
+// Decides which requests another broker must handle, and tracks the forwarded requests in flight. At newer feature
+// levels, the local produce and fetch handlers contact the partition leaders directly. Only requests about partition
+// status and coordinator state are then forwarded. At older levels, produce and fetch requests are forwarded too. The
+// client receives the leader's response with a `Naru-Leader` header, so that it can connect there directly. A request
+// is forwarded at most once: a broker that receives a forwarded request and is not the leader returns an error.
 
 import type { Broker } from '../../../core/broker/index.ts'
 import type { Caller } from '../../auth/index.ts'

@@ -54,7 +54,10 @@ export abstract class LineBodyParser {
    */
   protected abstract prevalidate(bytes: Uint8Array, start: number, end: number): boolean
 
-  /** Parses one line, without its terminator. `prevalidate` is the result of `prevalidate` for the enclosing range. */
+  /**
+   * Parses one line, without its terminator. The last argument is true if the encoding of the line has already been
+   * validated together with its neighbouring lines.
+   */
   protected abstract readLine(start: number, end: number, prevalidate: boolean): BodyValidationError | null
 
   #readChunk(bytes: Uint8Array, at: number): void {

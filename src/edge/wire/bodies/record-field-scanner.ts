@@ -24,7 +24,7 @@ const COMMA = 0x2c
 const COLON = 0x3a
 const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
-/** Slot size in `NAMES`, which stores each field's quoted name. `NAME_BYTES` has their lengths. */
+/** Bytes reserved for each quoted field name in the `NAMES` table. `NAME_BYTES` has the actual length of each name. */
 const NAME_SLOT_BYTES = 16
 const NAMES = new Uint8Array(RECORD_FIELD_NAMES.length * NAME_SLOT_BYTES)
 const NAME_BYTES = new Int32Array(RECORD_FIELD_NAMES.length)
@@ -86,8 +86,8 @@ export class RecordFieldScanner {
   }
 
   /**
-   * Fast path for records that start with `{"key":"…","value":…`, or either field, without spaces. Returns the position
-   * after the matched fields, `at` if none match, or -1 on an error.
+   * Fast path for a record without spaces that starts with a `key` field, a `value` field, or both in that order.
+   * Returns the position after these fields, `at` if the record starts differently, or -1 on an error.
    */
   #scanCommonPrefix(at: number, end: number): number {
     const bytes = this.#bytes

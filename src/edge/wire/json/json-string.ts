@@ -7,7 +7,10 @@ import type { ByteWriter } from './byte-writer.ts'
 
 const QUOTE = 0x22
 const BACKSLASH = 0x5c
-/** Selects the high bit of each byte in a word, which flags a byte that ends a run of plain characters. */
+/**
+ * Bit mask for the high bit of each byte in a 32-bit word. The scan sets that bit to mark a byte that needs an escape
+ * or is not ASCII.
+ */
 const HIGH_BITS = 0x80808080
 const HEX = '0123456789abcdef'
 /** The letter after the backslash, for each byte that has a short escape. */

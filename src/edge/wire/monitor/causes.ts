@@ -6,7 +6,10 @@ import type { CauseView, FindingView } from './health-schema.ts'
 /** A newer broker may report codes that are not in this catalogue. */
 const kinds: Readonly<Record<string, FindingKind | undefined>> = FINDING_CATALOGUE
 
-/** Headlines for codes whose findings are merged if no other finding explains them. */
+/**
+ * Headlines by finding code. If findings with one of these codes have no known root cause, they are merged into one
+ * entry with this headline.
+ */
 const MERGED_HEADLINES: Readonly<Partial<Record<FindingCode, string>>> = {
   'partitions-offline': 'Several topics have partitions without a leader',
   'under-min-isr': 'Several topics have too few in-sync replicas to accept writes with acks=all',
@@ -52,8 +55,8 @@ function directCauses(finding: FindingView, findings: readonly FindingView[]): F
   const perBroker = waitingForBrokers.map((broker) =>
     findings.filter((other) => other.subject.broker === broker && stopsReplication(other, subject.topic)),
   )
-  // If one of the brokers has no finding that explains it, report this finding separately so that the broker is not
-  // overlooked.
+  // This finding involves several brokers. List it under their root causes only if each broker has one. Otherwise
+  // report it as a separate root cause, so that no broker is overlooked.
   return perBroker.every((causes) => causes.length > 0) ? perBroker.flat() : []
 }
 

@@ -221,7 +221,8 @@ export function negotiateFetchFormat(
   }
   if (accepted === 'lines') return format === 'record' ? 'records' : 'values'
   if (follow) return new Problem('not-acceptable', 'follow=true requires Accept: application/x-ndjson')
-  // An explicit `format=value` is the default and is accepted. Only `format=record` requires NDJSON.
+  // `format=value` is the default, so it is accepted with any response format. Only `format=record` requires an NDJSON
+  // response.
   if (format === 'record') {
     return new Problem('malformed', 'format=record requires Accept: application/x-ndjson', { parameter: 'format' })
   }

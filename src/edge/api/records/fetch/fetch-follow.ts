@@ -88,8 +88,8 @@ async function runFollowLoop(
     share.set(lines.queuedBytes)
     await allowance?.throttle('fetchBytes', lines.takeWrittenBytes(), () => lines.isClosed)
     if (session.isComplete) break
-    // Continue immediately only if data is already available. Looping without a wait would prevent data from other
-    // brokers from arriving.
+    // Skip the wait only if this read scanned data or more data is ready. A loop that never waits would block the event
+    // loop, so data from other brokers could not arrive.
     if (gathered.scannedBytes > 0 || session.ready() !== null) continue
     const wake = await session.wait(path.broker.monotonicMs() + path.heartbeatMs)
     if (wake === 'deadline') lines.writeHeartbeat()

@@ -12,16 +12,16 @@ import type { ResponseReservation } from '../../../http/index.ts'
 import type { ParsedFetchRequest } from './fetch-call.ts'
 
 /**
- * Multiplier for the estimated read size. Excess data is validated and discarded, so the margin is small, yet large
- * enough that a second read is rarely needed.
+ * Factor by which a read exceeds its estimated size, so that a second read is rarely needed. The margin is small,
+ * because excess data must be validated and is then discarded.
  */
 const READ_AHEAD_FACTOR = 1.125
 const READ_BYTES_MIN = 64 * 1024
 /** Maximum number of bytes to read and convert to JSON or NDJSON in one event-loop tick. */
 const READ_BYTES_MAX = 256 * 1024
 /**
- * Read size if a filter is set. It is larger because few batches may match. Decompressing those that do can end the
- * tick early.
+ * Bytes per read if the fetch has a filter. It is larger than for an unfiltered fetch, because few batches may match.
+ * If decompressing the matching batches takes too long, the builder yields to the event loop early.
  */
 const FILTERED_READ_BYTES = 1024 * 1024
 /**
@@ -223,7 +223,8 @@ export class FetchResponseBuilder {
       isStepFull ||
       written.largeBatch !== null ||
       this.#inflatedBytes + written.inflatedBytes >= TICK_INFLATED_BYTES_MAX
-    // Data after the pause is read again in the next step, so do not count it now.
+    // If writing paused in the middle of the data, the next step reads the remainder again. Count only the batches that
+    // were consumed.
     const stepBytes = isPaused ? consumedBatchBytes(bytes, written.nextOffset) : bytes.length
     this.#stepBytes = stepBytes
     this.#inflatedBytes += written.inflatedBytes

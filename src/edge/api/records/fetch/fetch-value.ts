@@ -34,8 +34,8 @@ export async function fetchRecordValue(path: DataPathDeps, address: RouteParams,
     topics: [topic],
     partition,
     start: { kind: 'offset', offset },
-    // Wait for the latest offset. A new leader that has not yet established its high watermark would miss an
-    // acknowledged record.
+    // Wait until the leader can report the latest offset. A newly elected leader may not have established its high
+    // watermark yet, and could otherwise report an acknowledged record as missing.
     until: { kind: 'latest' },
     clamp: false,
   })

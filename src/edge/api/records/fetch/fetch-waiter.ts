@@ -44,7 +44,8 @@ export class FetchWaiter {
     while (!this.hasEnded && !session.isComplete && session.availableBytes() < this.#bytesMin) {
       if (this.#hasStatusChange()) return
       this.#watch()
-      // A permission that was lost while the session was being opened or read had no wait to cancel.
+      // The caller may have lost its permission before this wait began, while the session was being opened or read. No
+      // wait could be cancelled then, so check now.
       if (this.denied !== null) {
         this.hasEnded = true
         return

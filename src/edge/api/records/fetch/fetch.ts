@@ -98,7 +98,8 @@ async function tryBuildFetchResponse(
     const refusal = refusalIfAllPartitionsFailed(session)
     if (refusal !== null) return problemResponse(refusalToProblem(refusal))
     const canKeepWaiting = !waiter.hasEnded && !gathering.isScanLimitReached && !session.isComplete
-    // Retry only if the read made progress or is caught up. Otherwise the same unproductive read would repeat.
+    // Wait and read again only if this read scanned some data or reached the end of the log. Otherwise the next read
+    // would also make no progress.
     if (canKeepWaiting && (gathering.scannedBytes > 0 || session.isCaughtUp)) {
       share.releaseBuffer()
       return null

@@ -327,7 +327,7 @@ function parseNonNegativeInteger(text: string, max: number): number {
 
 /**
  * Validates the Idempotency-Key and attaches it to `request`. `meaning` encodes every option that affects how the body
- * is interpreted, and a retry must match it.
+ * is parsed. A retry with the same key must use the same options.
  */
 function applyIdempotencyKey(
   request: ProduceRequest,

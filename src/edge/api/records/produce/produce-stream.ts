@@ -190,8 +190,8 @@ class ProduceStream {
       const outcome = await this.#session.finish()
       return { outcome, problem: this.#buildProblem(outcome, fault) }
     } finally {
-      // This has no effect after `finish`. The session must always end, because a retry with the same Idempotency-Key
-      // waits for it.
+      // Abandon the produce session unless it has already finished. It must always end, because a retry with the same
+      // Idempotency-Key waits for it.
       this.#session.abandon()
       share.end()
       unwatch()

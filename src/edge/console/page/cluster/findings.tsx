@@ -5,7 +5,10 @@ import type { Finding, HealthCause, HealthReport } from '../../../../../openapi/
 import { formatDuration } from '../parts/format.ts'
 import { buildRouteLink } from '../router.ts'
 
-/** Related findings with one of these codes are shown as a single line of topic names. */
+/**
+ * Health findings with these codes are not listed individually under their root cause. They are collapsed into one line
+ * that lists the affected topics.
+ */
 const TOPIC_LISTS: Readonly<Partial<Record<Finding['code'], string>>> = {
   'partitions-offline': 'Topics with offline partitions',
   'under-min-isr': 'Topics that reject writes with acks=all',
@@ -78,7 +81,7 @@ function Related({ findings }: { findings: readonly Finding[] }) {
 
 function TopicList({ label, findings }: { label: string; findings: readonly Finding[] }) {
   if (findings.length === 0) return null
-  // A finding without partitions represents all the topics that did not fit in the report.
+  // If the health report was truncated, one finding without a partition list stands for all the omitted topics.
   const isTruncated = findings.some(({ subject }) => subject.partitions === undefined)
   const sorted = findings
     .map(({ subject: { topic = '' }, what }) => ({ topic, what }))

@@ -37,8 +37,9 @@ function formatTimestamp(ms: number): string | number {
 }
 
 /**
- * Matches cells that could be evaluated as a formula, including full-width operators. It also matches a leading
- * apostrophe, so that a reader can always strip exactly one.
+ * Matches CSV cells that a spreadsheet could evaluate as a formula, including those that start with a full-width
+ * operator. Such cells are prefixed with an apostrophe. Cells that already start with an apostrophe match too, so that
+ * removing one leading apostrophe always restores the original text.
  */
 const FORMULA = /^(?:['\t\r\n]|\s*[=+\-@＝＋－＠])/
 const NUMBER = /^\s*[\d.]+(?:e[+-]?\d+)?\s*$/i
