@@ -94,7 +94,7 @@ export class ArchiveCoordinator implements Expirable {
     if (this.#coordinator.hasEnded) return
     this.#sweeping = this.#sweep()
       .catch((error: unknown) => {
-        // The store has already logged the error, and the next sweep retries.
+        // `ArchiveStore` has already logged this storage error, and the next sweep retries the deletion.
         if (!(error instanceof ArchiveError)) throw error
       })
       .finally(() => this.#scheduleSweep())

@@ -21,7 +21,7 @@ export interface ArchiveRetentionContext {
   archived(): Iterable<ArchivedReplica>
   /** Checks whether this cluster owns the storage. The result may be cached. */
   isOurs(): Promise<boolean>
-  /** Returns the result of the last completed ownership check. */
+  /** Returns whether this cluster owned the archive storage at the last completed check. */
   wasOurs(): boolean
 }
 
@@ -63,7 +63,7 @@ export class ArchiveRetentionTask implements Expirable {
     }
   }
 
-  /** Checks ownership, and falls back to the last known result if the storage is unavailable. */
+  /** Checks whether this cluster owns the archive storage. Uses the last known result if the storage is unavailable. */
   async #isOurs(): Promise<boolean> {
     try {
       return await this.#context.isOurs()

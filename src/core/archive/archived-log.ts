@@ -30,7 +30,10 @@ export interface ArchivedLogContext {
   /** Null if this broker has no archive storage and therefore cannot read archived records. */
   readonly parts: ArchivedPartReader | null
   readonly ask: (command: ArchivedLogCommand) => Promise<ArchivedLogReply | CoordinatorRefusal>
-  /** Waits for a free load slot and resolves to a function that releases it. */
+  /**
+   * Waits until the limit on concurrent metadata loads allows another load. Resolves to a function that the caller must
+   * call when its load ends.
+   */
   turn(): Promise<() => void>
 }
 
@@ -118,8 +121,8 @@ export class ArchivedLog implements ArchiveTier {
   }
 
   /**
-   * Deletes the archived records below `startOffset`. Resolves to true once the deletion also applies to all later
-   * leaders.
+   * Deletes the archived records below `startOffset`. Resolves to true once the deletion is committed, so that later
+   * leaders see it too.
    */
   async raiseStart(startOffset: number): Promise<boolean> {
     if (!(await this.known())) return false

@@ -106,8 +106,9 @@ export class MetadataBackup implements Expirable {
   }
 
   /**
-   * Claims the storage and creates `__archive` as soon as a topic is to be archived. Waiting for the first upload would
-   * leave topics and group offsets unarchived until a segment closes, which can take days.
+   * Takes ownership of the archive storage and creates `__archive` as soon as any topic has archiving enabled. The
+   * first upload happens only when a segment closes, which can take days. Waiting for it would leave topic metadata and
+   * group offsets without a backup until then.
    */
   async #startArchiving(): Promise<void> {
     const { timers, leadsArchivedPartition, isStillOurs, createArchiveTopic } = this.#context

@@ -21,7 +21,7 @@ export interface ArchiveOwnershipContext {
 }
 
 export class ArchiveOwnership {
-  /** Null if the latest check found that this cluster owns the storage. */
+  /** The reason why this cluster does not own the storage, or null if the latest check found that it does. */
   fault: 'foreign' | 'emptied' | null = null
   readonly #context: ArchiveOwnershipContext
   #knownUntilMs = 0
@@ -35,8 +35,8 @@ export class ArchiveOwnership {
     const { store, timers, clusterId, events, image } = this.#context
     if (timers.nowMs() < this.#knownUntilMs) return true
     let owner = await this.owner()
-    // A recovered cluster takes over the archive, which also stops the excluded members of the old cluster from writing
-    // to it.
+    // After a quorum recovery, the cluster takes over the archive under its new id. This also stops brokers that still
+    // have the old cluster id from writing to it.
     if (isRecoveryOf(clusterId, owner) || (owner === null && image().topicNamed(ARCHIVE_TOPIC) === null)) {
       await this.#write()
       owner = await this.owner()

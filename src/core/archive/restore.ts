@@ -47,9 +47,15 @@ import { classifyUnchainedObjects, findContiguousParts, type ListedArchivePart }
 import { readLineObject } from './line-objects.ts'
 import type { ArchiveOwnership } from './ownership.ts'
 
-/** A cluster counts as lost if it has not updated `seen` for this long. A live cluster updates it every minute. */
+/**
+ * The old cluster counts as lost if it has not updated the `seen` object in the archive for this long. A live cluster
+ * updates that object every minute.
+ */
 const CLUSTER_LIVENESS_TIMEOUT_MS = 3 * 60_000
-/** Added to the highest known epoch, because leaders may have used epochs that the backup does not include. */
+/**
+ * Safety margin added to the highest epoch in the backup, because the lost cluster may have used higher epochs after
+ * the backup was written.
+ */
 const EPOCH_SAFETY_MARGIN = 10_000
 const PARTS_PER_ADOPTION_MAX = 100
 const COMMAND_ATTEMPTS_MAX = 60

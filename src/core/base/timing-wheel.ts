@@ -131,7 +131,10 @@ export class TimingWheel<Item> {
     return wheel.earliestMs[wheel.firstSlot()]
   }
 
-  /** Returns the level of the lowest non-empty wheel, or -1. Its items expire before those on higher wheels. */
+  /**
+   * Returns the level of the lowest wheel that contains items, or -1 if all wheels are empty. The items on that wheel
+   * expire before those on higher wheels.
+   */
   #lowestLevel(): number {
     for (let level = 0; level < this.#wheels.length; level++) if (this.#wheels[level].firstSlot() >= 0) return level
     return -1

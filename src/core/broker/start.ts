@@ -112,7 +112,10 @@ export interface BrokerSettings {
   scrub?: ScrubSettings
   /** The object storage to which closed segments are copied. If absent, archiving is disabled. */
   archive?: ArchiveStorageOptions
-  /** Controls when the feature level is raised automatically. Defaults to `lone`. */
+  /**
+   * Controls when the feature level is raised automatically. The default, `lone`, raises it only if this broker forms
+   * the cluster or is its only member.
+   */
   raisePolicy?: FeatureUpgradePolicy
 }
 

@@ -246,8 +246,8 @@ export type TopicRefusal =
 export type BrokerReply =
   | { kind: 'registered'; brokerEpoch: number }
   /**
-   * The requested epoch is too high to result from elections. The value is corrupt and would exhaust the cluster's
-   * epochs.
+   * The broker requested a minimum epoch that is too high to result from leader elections. The value is treated as
+   * corrupt, because accepting it would use up the cluster's range of epochs.
    */
   | { kind: 'epoch-out-of-bounds'; epochAtLeast: number; epochMax: number }
   /** The node id belongs to another data folder. */
@@ -266,7 +266,10 @@ export type BrokerReply =
    * that the controller supports (`newest`), or the brokers listed in `unable` have not reported support for it.
    */
   | { kind: 'level-refused'; level: number; was: number; newest: number; unable: readonly BrokerFeatureLevel[] }
-  /** Contains the current partition state. The next command must use its partition epoch. */
+  /**
+   * The ISR change was accepted. The reply contains the new partition state, and the leader's next request must use its
+   * partition epoch.
+   */
   | { kind: 'partition-altered'; partition: PartitionImage }
   /** The partition has a different leader or epoch. The sender must wait for its own metadata to catch up. */
   | { kind: 'stale-partition' }

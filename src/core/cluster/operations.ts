@@ -141,7 +141,10 @@ export type OperatorReply =
    */
   | { kind: 'leaders-balanced' | 'replicas-balanced'; moves: readonly LeaderMove[]; left: number }
   | { kind: 'draining'; nodeId: number; drains: DrainMode }
-  /** `left` counts the partitions that still refer to the broker. Repeat the command until it is 0. */
+  /**
+   * The result of removing a broker. `left` counts the partitions that still refer to the broker, and the caller
+   * repeats the command until it is 0.
+   */
   | { kind: 'forgotten'; nodeId: number; left: number }
   | {
       kind: 'operation-refused'

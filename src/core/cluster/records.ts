@@ -56,7 +56,9 @@ export const GROUP_START_TIME_LEVEL = 5
 /** The feature level at which a single-request transaction records the broker that runs it. */
 export const TRANSACTION_RUNNER_LEVEL = 5
 
-/** The feature level at which a poll cursor includes the start of its batch. */
+/**
+ * The feature level from which the cursor of a group poll also contains the offsets at which that poll started reading.
+ */
 export const CURSOR_SPANS_LEVEL = 5
 
 /**
@@ -287,7 +289,7 @@ export interface BrokerUnfenced {
 
 export interface EpochsReserved {
   kind: 'epochs-drawn'
-  /** All lower epochs have been used. */
+  /** The next epoch to assign. All lower epochs have been used. */
   nextEpoch: number
 }
 
@@ -311,7 +313,10 @@ const isPositive: Check = (value) => Number.isSafeInteger(value) && Number(value
 const isPositiveIfAny: Check = (value) => value === undefined || isPositive(value)
 const isText: Check = (value) => typeof value === 'string'
 const isTextOrNull: Check = (value) => value === null || isText(value)
-/** The upper bound matters because applying the record creates every partition. Partition numbers fit in 16 bits. */
+/**
+ * Validates a partition count. It is bounded because applying the record allocates every partition, and partition
+ * numbers must fit in 16 bits.
+ */
 const isPartitionCount: Check = (value) => isPositive(value) && Number(value) <= LIFETIME_PARTITIONS_MAX
 const isNodes: Check = (value) => Array.isArray(value) && value.every(isPositive)
 const isNodeOrNull: Check = (value) => value === null || isPositive(value)

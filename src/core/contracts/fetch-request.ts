@@ -86,7 +86,10 @@ export interface FetchPosition extends ReadMode {
   readonly untilMs: number
   /** The error that stopped reads from this partition. Other partitions are unaffected. */
   problem: FetchRefusal | null
-  /** Set if the position was moved away from the requested offset. Cleared by `FetchSession.takeJumps`. */
+  /**
+   * Set if the requested offset was unreadable and the position was moved to the nearest readable one.
+   * `FetchSession.takeJumps` clears it.
+   */
   jump: OffsetJump | null
 }
 

@@ -49,7 +49,10 @@ export interface PartitionReader {
   timeoutRefusal(): FetchRefusal
   /** Whether `lend` can return the batch at this offset. For a remote partition, the batch must have arrived. */
   isAvailable(offset: number): boolean
-  /** Whether data may be in flight, in which case a reader at this offset is not necessarily at the end. */
+  /**
+   * Whether batches for this offset may still be arriving from another broker. If so, a reader at this offset has not
+   * necessarily reached the end of the partition.
+   */
   isPending(offset: number): boolean
   /** Returns the leader epoch of the record at `offset`, or a negative number if it is unknown. */
   epochAt(offset: number): number

@@ -81,7 +81,8 @@ export type FetchRefusal =
   /** The cursor refers to an earlier topic with the same name, which has been deleted. */
   | { kind: 'topic-recreated'; topic: string }
   /**
-   * Another leader truncated the log below this offset, so the log differs from the records that the cursor has read.
+   * A new leader truncated the log below the cursor's offset, so some records that the client has read are no longer in
+   * the log.
    */
   | { kind: 'diverged'; topic: string; partition: number; offset: number; nearestOffset: number }
   | { kind: 'below-start'; topic: string; partition: number; offset: number; logStartOffset: number }

@@ -13,7 +13,10 @@ import type { Timers } from '../timers/index.ts'
 /** Delay between probes. A process that is restarting on the same address also refuses connections briefly. */
 const PROBE_INTERVAL_MS = 100
 const CONSECUTIVE_REFUSALS = 2
-/** The first probes may reach a killed process whose sockets the operating system has not closed yet. */
+/**
+ * Maximum number of probes after a broken connection. Several are needed, because the sockets of a killed process can
+ * stay open briefly.
+ */
 const PROBES_MAX = 6
 
 export interface FailureDetectorDeps {
@@ -40,7 +43,8 @@ export class BrokerFailureDetector {
   }
 
   /**
-   * Checks all live brokers. Called when this broker becomes the controller, because it ignored earlier link failures.
+   * Probes all live brokers. Called when this broker becomes the controller, because until then it ignored broken
+   * connections to brokers other than the controller.
    */
   checkAllBrokers(): void {
     for (const { nodeId } of this.#context.metadata.image.liveBrokers()) this.checkBroker(nodeId)

@@ -119,7 +119,8 @@ export class FeatureLevelManager {
   #recordReport(nodeId: number, brokerEpoch: number, level: number): void {
     const known = this.#reports.get(nodeId)
     const isSame = known !== undefined && known.level === level
-    // A restart resets the `auto` delay only if the supported level has changed.
+    // When a broker restarts, the waiting time before an automatic upgrade starts again only if the broker now supports
+    // a different level.
     this.#reports.set(nodeId, { nodeId, brokerEpoch, level, sinceMs: isSame ? known.sinceMs : this.#timers.nowMs() })
   }
 }

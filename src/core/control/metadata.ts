@@ -174,7 +174,8 @@ export class MetadataService {
   }
 
   /**
-   * Calls `follow` for every later change of the image. Changes that arrive during a call are merged into the next one.
+   * Calls `follow` with each subsequent change to the metadata image. Changes that arrive while `follow` is running are
+   * combined and passed to the next call.
    */
   startFollowing(follow: (delta: ClusterDelta) => Promise<void>): void {
     this.#follow = follow

@@ -37,8 +37,8 @@ export interface BrokerRegistrationDeps {
 }
 
 /**
- * Heartbeat interval below feature level 2, which has no failover. It is well below the lease duration, so that a
- * leader has a lease when the cluster reaches level 2.
+ * Heartbeat interval below feature level 2, where leaders do not fail over. It is still well below the lease duration,
+ * so that leaders already hold a valid lease when the cluster is raised to level 2.
  */
 const LEGACY_HEARTBEAT_INTERVAL_MS = 1_000
 /** Several heartbeats fit in `BROKER_SESSION_TIMEOUT_MS`, so losing one is harmless. */

@@ -18,7 +18,7 @@ export async function replaceBroker(
   const behind = await member.catchUp()
   if (behind !== null) return behind
   const command = { kind: 'forget-broker', nodeId, isLost: true, isReplaced: true, acceptDataLoss } as const
-  // A dry run comes first, so that a rejected replacement does not cost the broker its vote.
+  // Check with a dry run first, so that the broker is not removed from the voters if the replacement would be rejected.
   const dryRun = decideForgetBroker(image(), command).reply
   if (dryRun.kind !== 'forgotten') return dryRun
   const vote = await member.changeVoters({ kind: 'remove-voter', nodeId })

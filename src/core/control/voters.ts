@@ -18,8 +18,8 @@ export class VoterManager {
   readonly #events: Events
   #isGrowing = false
   /**
-   * Brokers whose vote an operator removed, with their broker epoch at that time. They become candidates again after a
-   * restart.
+   * The brokers that an operator removed from the voters, each with its broker epoch at that time. Such a broker is not
+   * added back automatically until it restarts.
    */
   readonly #dismissed = new Map<number, number>()
   /** After an operator adds a voter, none is moved or removed automatically until the number of brokers changes. */

@@ -177,7 +177,8 @@ export class Coordinator<Command, Rec, Reply, View> {
   async close(): Promise<void> {
     const { clock } = this.#options
     this.#stopReason ??= 'closing'
-    // The timeout also covers loading, which waits for followers to commit the records found in the log.
+    // The timeout also applies if the coordinator is still loading, because loading waits until the existing log
+    // records are committed and so depends on the followers too.
     const cancel = clock.wakeAt(clock.monotonic() + CLOSE_TIMEOUT_MS, () => this.#stateLog.endLead())
     const runtime = await this.#opened
     await runtime?.close()

@@ -18,7 +18,10 @@ import {
 } from '../contracts/index.ts'
 import type { ReadableReplica, TopicRoute, TopicRoutes } from '../replicas/index.ts'
 
-/** The sources for partitions that other brokers lead: a remote fetch or a local follower replica. */
+/**
+ * The two ways to read a partition that another broker leads: by fetching from that broker, or from a local follower
+ * replica.
+ */
 export interface RemoteReadSources {
   readonly reads: RemoteFetchManager
   readonly routes: Pick<TopicRoutes, 'followerReplica'>
@@ -357,8 +360,8 @@ function validateStartOffset(
   epoch: number | null,
 ): FetchRefusal | null {
   const { partition, startOffset: logStartOffset, highWatermark, endOffset } = replica
-  // The cursor's last record had this epoch. If the epoch ends earlier in this log, the cursor has read a divergent
-  // log.
+  // `epoch` is the leader epoch of the last record that the client read. If that epoch ends before the client's offset
+  // in this log, the client has read records that were later truncated.
   const end = epoch === null ? null : replica.endOffsetOfEpoch(epoch)
   const knownEnd = replica.mayBeBehind ? Math.min(offset, highWatermark) : offset
   if (end !== null && end.endOffset < knownEnd) {

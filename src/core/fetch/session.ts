@@ -74,7 +74,10 @@ export class FetchSession {
   readonly #routes: TopicRoute[]
   /** An additional wait list, for events other than new records. */
   readonly #extraWaitList: WaitList | null
-  /** The sum of the wake counts of all wait lists at the last refresh. */
+  /**
+   * The total number of wake-ups on this session's wait lists at the last refresh. A different total means that a
+   * partition may have new data.
+   */
   #wakesSeen: number
   #roundRobinIndex = 0
   #cancelWait: (() => void) | null = null

@@ -61,7 +61,7 @@ const FINAL_REFRESH_REPLIES = new Set([
 
 export class GroupCoordinator implements Expirable {
   readonly #context: GroupCoordinatorContext
-  /** Watchers of parked requests, by group name. */
+  /** The watchers of waiting long polls and heartbeats, by group name. */
   readonly #watchers = new Map<string, Set<MembershipWatcher>>()
   readonly #coordinator: Coordinator<GroupCommand, GroupRecord, GroupReply, GroupsView>
   /** The most recently loaded state machine. */
@@ -152,7 +152,8 @@ export class GroupCoordinator implements Expirable {
     for (const committed of committedIn.values()) {
       for (const { partition } of partitions) if (!committed.has(partition)) lowest.add(partition, 0)
     }
-    // Confirm again, because the offsets just read may not be replicated yet.
+    // Confirm leadership again and wait for the commit, because the offsets that were just read may not be replicated
+    // yet.
     return (await this.#coordinator.confirmLeadership()) ?? { kind: 'needed', offsets: lowest.all(), queues: [] }
   }
 
@@ -232,7 +233,7 @@ export class GroupCoordinator implements Expirable {
 
   #onCommitted(view: GroupsView): void {
     const before = this.#view
-    // An offset commit does not create a new view, so it wakes no request.
+    // If the view is unchanged, as it is after an offset commit, no waiting request needs to be woken.
     if (view === before) return
     this.#view = view
     this.#context.traffic.recordViewChange(before, view)
@@ -266,7 +267,8 @@ export class GroupCoordinator implements Expirable {
 }
 
 /**
- * Tracks a parked request of a member and wakes it when the membership differs from the one that the request last saw.
+ * Watches a member on behalf of a waiting long poll or heartbeat, and wakes that request when the member's status
+ * changes.
  */
 export class MembershipWatcher {
   readonly waitList = new WaitList()

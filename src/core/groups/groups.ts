@@ -327,7 +327,10 @@ export class GroupService {
     return this.#hasLease()
   }
 
-  /** Restarts a member's session timer when its parked response is sent. Does not wait for the result. */
+  /**
+   * Restarts a member's session timer when the response to its long poll or waiting heartbeat is sent. Does not wait
+   * for the result.
+   */
   touch({ group, member: { member } }: Membership): void {
     void this.#request({ kind: 'touch', group, member }, 'touched')
   }
@@ -375,7 +378,10 @@ export class GroupService {
     return command.kind === 'hold' ? this.holdLocally(command) : this.settleLocally(command)
   }
 
-  /** Like `hold`, but only for locally coordinated groups. Also serves requests from other brokers. */
+  /**
+   * Adds offsets to a transaction for a group that this broker coordinates. Unlike `hold`, it never forwards the
+   * request. It also serves requests from other brokers.
+   */
   async holdLocally(request: TransactionalOffsetCommitRequest): Promise<{ kind: 'held' } | GroupsRefusal> {
     if (!this.#supportsTransactions) return { kind: 'coordinator-loading' }
     return this.#request({ ...request, kind: 'commit' }, 'held', request.member === null)

@@ -39,8 +39,8 @@ export async function collectClusterFindings(
 }
 
 /**
- * Returns one finding per topic and health state. Topics beyond `FINDINGS_PER_CODE_MAX` share one finding, whose subject is the
- * first of them.
+ * Returns one finding per topic and health state. If more than `FINDINGS_PER_CODE_MAX` topics are affected, the
+ * remaining topics share one finding, which names the first of them as its subject.
  */
 async function partitionFindings(broker: Broker, image: ClusterImage): Promise<Finding[]> {
   const found = new Map<Exclude<PartitionHealth, 'ok'>, Map<string, PartitionImage[]>>()

@@ -135,8 +135,9 @@ export class LeaderEpochCache {
   }
 
   /**
-   * Returns the largest known epoch that is at most `epoch`, with its end offset. If `epoch` precedes all known epochs,
-   * returns it with the start offset of the first one. Returns null if `epoch` is above the latest.
+   * Returns the largest known leader epoch that is at most `epoch`, with its end offset. If `epoch` is lower than all
+   * known epochs, returns `epoch` itself with the start offset of the first known epoch. Returns null if `epoch` is
+   * higher than all known epochs.
    */
   endOf(epoch: number, logEnd: number): { epoch: number; endOffset: number } | null {
     if (epoch > this.latest) return null

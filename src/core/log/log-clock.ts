@@ -16,7 +16,10 @@
 import { readU32, readU64, writeU32, writeU64 } from '../base/index.ts'
 import { type Clock, type Codec, type Disk, DiskError, type Events } from '../ports/index.ts'
 
-/** Minimum skew that is compensated. With less, batches reuse the latest timestamp until the wall clock catches up. */
+/**
+ * The log's clock runs ahead of the wall clock only if the latest append timestamp is at least this far in the future.
+ * For a smaller difference, new batches reuse that timestamp until the wall clock catches up.
+ */
 const AHEAD_MS_MIN = 60_000
 const NAME = 'ahead'
 const FILE_BYTES = 20
@@ -88,7 +91,10 @@ export class LogClock {
     }
   }
 
-  /** Loads the stored skew. Ignores it if it was recorded in the future or refers to batches that no longer exist. */
+  /**
+   * Loads the stored difference between this log's clock and the wall clock. Ignores it if its recording time is in the
+   * future or the batches that caused it no longer exist.
+   */
   #load(appendedAtMax: number): void {
     const { disk, codec, clock } = this.#context
     const bytes = new Uint8Array(FILE_BYTES)

@@ -119,7 +119,7 @@ export class ArchiveMachine implements StateMachine<ArchiveCommand, ArchiveRecor
   #decidePart(command: Extract<ArchiveCommand, { kind: 'add-part' }>): ArchiveDecision {
     const { topicId, partition, leaderEpoch, part } = command
     const { record, parts } = this.#logOf(command)
-    // This may be a retry after a lost reply.
+    // If this part was already added, the leader is retrying after a lost reply.
     if (parts.at(-1)?.attempt === part.attempt) return replyOnly({ kind: 'part-added' })
     const stale = rejectIfStaleLeader(record, leaderEpoch)
     if (stale !== null) return stale

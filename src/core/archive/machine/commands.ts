@@ -50,7 +50,7 @@ export type ArchiveCommand =
 export type ArchiveRefusal =
   /** A leader with a higher epoch has already written. */
   | { readonly kind: 'stale-leader'; readonly leaderEpoch: number }
-  /** The part would not begin at the end offset of the archive. */
+  /** The part was rejected because its base offset differs from the end offset of the archive. */
   | { readonly kind: 'not-next'; readonly nextOffset: number }
   /** The upload was abandoned, and its object will be deleted. */
   | { readonly kind: 'not-begun' }

@@ -1,5 +1,5 @@
-// Handles Idempotency-Key requests from other brokers: locks and unlocks a key, and reports the records that the
-// partitions led by this broker store under it.
+// Handles Idempotency-Key requests from other brokers. A request locks a key, unlocks it, or looks up the records that
+// were stored under it in the partitions that this broker leads.
 
 import { limits } from '../../base/index.ts'
 import { findStoredKeyParts, type IdempotencyKeyLocks } from '../../produce/index.ts'

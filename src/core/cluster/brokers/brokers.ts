@@ -29,7 +29,10 @@ const EPOCH_JUMP_MAX = 1_000_000
 
 type BrokerDecision = Decision<ClusterRecord, BrokerReply, ClusterCommand>
 
-/** The directory id of a replaced broker, until another data folder registers under its node id. */
+/**
+ * The placeholder directory id of a broker that is being replaced. It stays until a broker with a new data folder
+ * registers under the same node id.
+ */
 export const VACANT_DIRECTORY_ID = ''
 
 /** Whether any data folder may register under this broker's node id. */
@@ -90,7 +93,8 @@ export function decideHeartbeat(image: ClusterImage, command: BrokerHeartbeat): 
   if (!broker.isFenced) return { records: lost, reply: { kind: 'heard', isFenced: false }, timers }
   if (!isCaughtUp) return { records: lost, reply: { kind: 'heard', isFenced: true }, timers }
   return {
-    // Lost replicas are recorded first, because unfencing elects this broker for leaderless partitions.
+    // Record the lost replicas before unfencing the broker. Otherwise unfencing could elect one of those replicas as
+    // the leader of an offline partition.
     records: [...lost, { kind: 'broker-unfenced', nodeId, epoch: image.nextEpoch }],
     reply: { kind: 'heard', isFenced: false },
   }

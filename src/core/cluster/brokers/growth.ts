@@ -1,9 +1,10 @@
-// Adds replicas to partitions that are below their replication factor.
+// Adds replicas to partitions that are below their replication factor. The factor is a target, capped by the number of
+// live brokers. When brokers join or the factor rises, partitions receive new replicas, which are listed in `adding`
+// until they have caught up.
 //
-// The factor is a target, capped by the number of live brokers. When brokers join or the factor rises, partitions
-// receive new replicas, which are listed in `adding` until they have caught up. An operator's reassignment to fewer
-// replicas (`replicasWanted`) overrides the factor. This file never removes a replica. A replica that is being removed
-// does not count, but may be chosen to stay.
+// If an operator has reassigned a partition to fewer replicas, that count (`replicasWanted`) overrides the factor. This
+// code never removes a replica. A replica that a reassignment is removing does not count towards the factor, but it may
+// be kept to reach the factor.
 
 import type { Decision, TimerChange } from '../../machine/index.ts'
 import type { BrokerReply, ClusterCommand } from '../commands.ts'

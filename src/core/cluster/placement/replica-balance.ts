@@ -83,7 +83,7 @@ function findBestMove(
   let bestGain = 0
   for (const from of sites) {
     if (!replicas.includes(from.nodeId)) continue
-    // Replicas on drained and fenced brokers occupy their racks too.
+    // When counting replicas per rack, include those on drained and fenced brokers.
     const others = replicas.filter((nodeId) => nodeId !== from.nodeId).map((nodeId) => image.broker(nodeId))
     const usesOf = (rack: string | null): number => others.filter((other) => other?.rack === rack).length
     const most = loads.get(from.nodeId)!

@@ -253,7 +253,7 @@ function assignPartitions(image: ClusterImage, topic: TopicImage, first: number)
       const turn = image.topicCount + partition
       const leader = leaders[turn % leaders.length].nodeId
       const placed = ensureLiveReplica(placeReplicas(ring, topic.replicationFactor, turn, [leader]), ring, fenced)
-      // The first live replica becomes the leader, so drained brokers come last.
+      // Put drained brokers last in the replica list, because the first live replica becomes the leader.
       return [...placed.filter((nodeId) => mayLead.has(nodeId)), ...placed.filter((nodeId) => !mayLead.has(nodeId))]
     })
   const held = new Set(replicas.flat())

@@ -173,7 +173,10 @@ export interface PollCommand extends CallerIdentity {
   waitMs: number
 }
 
-/** Restarts a member's session timer after its parked response was sent or its client disconnected. */
+/**
+ * Restarts a member's session timer after a long poll or waiting heartbeat ends, because the response was sent or the
+ * client disconnected.
+ */
 export interface RenewSessionCommand {
   kind: 'touch'
   group: string
@@ -421,8 +424,8 @@ export type GroupRefusal =
    */
   | { kind: 'offsets-settled'; group: string; producerId: number; producerEpoch: number }
   /**
-   * Another consumer has already committed records that the transaction read. `nextOffset` is the group's current
-   * offset.
+   * The transactional commit was rejected, because another consumer has already committed past the offset at which the
+   * transaction started reading. `nextOffset` is the group's current offset.
    */
   | { kind: 'offsets-moved'; group: string; topicId: TopicId; partition: number; nextOffset: number }
   /**

@@ -85,7 +85,7 @@ export class SegmentWriter {
    * caller must call `truncatePartialBatch`.
    */
   write(batches: readonly Uint8Array[], gather: Uint8Array, config: LogConfig): void {
-    // A leader epoch must be synced no later than its first batch.
+    // Write new leader epoch entries now, so that an epoch becomes durable no later than its first batch.
     if (this.#epochs.isDirty) {
       this.#epochs.write()
       this.#isEpochsUnsynced = true

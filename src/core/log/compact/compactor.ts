@@ -214,8 +214,8 @@ export class Compactor implements CompactionTarget {
   }
 
   /**
-   * Returns true if `horizon` has passed, or if it was set by a clock that was ahead, in which case compaction resets
-   * it.
+   * Returns true if the tombstone delete horizon has passed. Also returns true if it is too far in the future, for
+   * example because the clock was ahead, so that a compaction runs and corrects it.
    */
   #isReached(horizon: number): boolean {
     const nowMs = this.#context.clock.now()

@@ -477,7 +477,8 @@ export class LogReader {
   ): LogReadResult {
     const end = Math.max(next ?? this.#source.endOffset, offset + 1)
     this.#source.noteDamage({ offset, nextReadableOffset: end, path, detail })
-    // Always advance the reader, even if the segments changed during the read.
+    // Always return a next readable offset above `from`, so that the reader makes progress even if the segments changed
+    // during the read.
     return { kind: 'damaged', offset: from, nextReadableOffset: Math.max(end, from + 1) }
   }
 

@@ -409,7 +409,8 @@ class Recovery {
       point.end = Math.max(end + 1, fields.durableEnd)
       this.#reportCorruption(end, point.end, path, 'the write-ahead journal lost writes to this log')
       point.segmentBase = last?.base ?? end
-      // Record one byte more than the file has, so that every later recovery sees that the end of the log is missing.
+      // Store a segment size in the checkpoint that is one byte larger than the file. Every later recovery then finds
+      // the file too short and detects that the end of the log is missing.
       point.segmentBytes = (last?.bytes ?? 0) + 1
     }
     return this.#finishFullCheck(startOffset, point)

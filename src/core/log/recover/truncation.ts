@@ -41,7 +41,8 @@ export async function finishTruncation(
   else epochs.truncateFrom(fields.durableEnd)
   files.push(epochs.writeUnlessDiskFull())
   await commits.syncNow(files, [folder])
-  // No batch may be appended until this is durable, because recovery from a `truncating` checkpoint would delete it.
+  // Leave the `truncating` state. This must be durable before the next append, because a recovery that finds that state
+  // deletes all batches after the checkpoint.
   fields.state = 'unsettled'
   movePointToNewSegment(fields, fields.durableEnd)
   await commits.syncNow([mark.writeBothSlots(fields)], [])

@@ -27,7 +27,7 @@ export const GROUP_DRAFT_BYTES_MAX = limits.BATCH_BYTES_MAX / 16
 /** Options shared by all drafts of a state machine. */
 export interface GroupDraftOptions {
   topics: GroupTopicLookup
-  /** Changes that would grow the draft beyond this size are deferred to a refresh. */
+  /** Size limit of the records that one decision changes. Further changes are left for a later `refresh` command. */
   draftBytesMax: number
   mistake: InjectedGroupBug | null
 }
@@ -149,7 +149,8 @@ export class GroupDraft {
     const records: GroupRecord[] = []
     for (const member of this.#removed) records.push({ kind: 'member-removed', group, member })
     for (const name of this.#changed.keys()) records.push(this.members.get(name)!)
-    // While changes are deferred, always write the group record, because applying it schedules the next refresh.
+    // If some changes were left for a later decision, write the group record even if it is unchanged. Applying it
+    // schedules the refresh that makes those changes.
     if (record === null || this.group.isCut || !isSameRecord(record, this.group)) records.push(this.group)
     return records
   }
@@ -238,7 +239,10 @@ export class GroupDraft {
     for (const { topicId, partition } of gained) held.delete(topicId, partition)
   }
 
-  /** Keeps the current leader while it is present. Otherwise appoints the present member that joined first. */
+  /**
+   * Chooses the group leader. The current leader stays unless it has left. Otherwise the active member that joined
+   * first becomes the leader.
+   */
   #appointLeader(): void {
     const { leader } = this.group
     if (leader !== null && this.members.get(leader)?.isAway === false) return

@@ -170,7 +170,7 @@ class StickyAssignor {
     const surplus = this.#loads[from] - this.#loads[best]
     if (surplus < 2) return false
     const isDirect = parents.get(best)!.member === from
-    // Move as many partitions as possible without either member crossing the mean load.
+    // Move as many partitions as possible, without taking the source below the mean load or the destination above it.
     const count = isDirect ? Math.max(1, Math.floor(surplus / (2 * this.#members.length))) : 1
     for (let to = best; to !== from;) {
       const { member, t } = parents.get(to)!

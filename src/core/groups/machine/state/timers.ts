@@ -1,5 +1,6 @@
-// The session, poll, rebalance, plan and offset retention timers of a group. Applying a record starts its timers, so
-// they all restart in full after a load. Heartbeats and polls reset timers without writing a record.
+// The session, poll, rebalance, plan and offset retention timers of a group. Applying a record starts its timers. When
+// a coordinator loads its log, every timer therefore restarts with its full duration. Heartbeats and polls reset timers
+// without writing a record.
 
 import type { TimerChange } from '../../../machine/index.ts'
 import type { GroupCommand } from '../commands.ts'
