@@ -128,10 +128,17 @@ test('every broker rejects redrive and delete with copies-pending while dead-let
       ['DELETE', '/dead'],
       ['DELETE', ''],
     ] as const
+    const deadline = Date.now() + WAIT_TIMEOUT_MS
     const answers = cluster.up.flatMap((id) =>
       asks.map(async ([method, path]) => {
-        const answer = await fetch(`${cluster.urlOf(id)}${queue}${path}`, { method })
-        return [answer.status, ((await answer.json()) as { code?: string }).code]
+        for (;;) {
+          const answer = await fetch(`${cluster.urlOf(id)}${queue}${path}`, { method })
+          const { code, outcome } = (await answer.json()) as { code?: string; outcome?: string }
+          // With one broker down, a stall of either survivor can cost the coordinator its lease for a moment.
+          const isTransient = code === 'not-coordinator' && outcome === 'none'
+          if (!isTransient || Date.now() > deadline) return [answer.status, code]
+          await Bun.sleep(100)
+        }
       }),
     )
     expect(await Promise.all(answers)).toEqual(answers.map(() => [503, 'copies-pending']))
