@@ -9,7 +9,7 @@ import { Glob } from 'bun'
 import { existsSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
-import { rotatingSample, ROTATION_SEED } from '../test/sim/seed-rotation.ts'
+import { rotatingSample, ROTATION_SEED } from '../test/sim/seeds.ts'
 
 const ROOT = join(import.meta.dir, '..')
 const BINARY = join(ROOT, 'dist/naru')

@@ -2,7 +2,7 @@
 // passes again. A failing test prints its seed. Set `NARU_TURN=N` to use the seed of another version.
 
 import fc from 'fast-check'
-import { ROTATION_SEED } from './sim/seed-rotation.ts'
+import { ROTATION_SEED } from './sim/seeds.ts'
 
 fc.configureGlobal({ seed: ROTATION_SEED })
 

@@ -23,7 +23,7 @@ import { hostCodec } from '../../src/edge/host/index.ts'
 import { startInProcessTarget } from '../conformance/target.ts'
 import { FUZZ_RUNS } from '../fast-check.ts'
 import { SimClock } from '../sim/clock.ts'
-import { ROTATION_SEED } from '../sim/seed-rotation.ts'
+import { ROTATION_SEED } from '../sim/seeds.ts'
 import { InputMutator } from './input-mutator.ts'
 import { type FakeSocket, PushRig } from './push/push-rig.ts'
 

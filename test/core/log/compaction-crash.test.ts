@@ -12,7 +12,7 @@ import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock, SimDeadlockError } from '../../sim/clock.ts'
 import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { rotatingSample } from '../../sim/seed-rotation.ts'
+import { rotatingSample } from '../../sim/seeds.ts'
 import { KeyedLogModel, readKeyedBatches, collectLatestValues } from './keyed-log-model.ts'
 import { openUnjournaledDisk, TEST_LOG_CONFIG, type TestDiskFactory, TEST_LOG_FOLDER, LogRig } from './log-rig.ts'
 

@@ -5,7 +5,7 @@ import type { CompactionOptions } from '../../../src/core/log/compact/compactor.
 import type { LogReadResult } from '../../../src/core/log/index.ts'
 import { keepAllUnsynced } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { rotatingSeeds } from '../../sim/seed-rotation.ts'
+import { rotatingSeeds } from '../../sim/seeds.ts'
 import {
   type KeyedBatchInput,
   type KeyedRecordInput,

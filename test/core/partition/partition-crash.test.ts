@@ -8,7 +8,7 @@ import { expect, test } from 'bun:test'
 import { SimDeadlockError } from '../../sim/clock.ts'
 import { keepAllUnsynced, loseAllUnsynced, type PowerLossPolicy, randomPowerLossPolicy } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { rotatingCrashPoints } from '../../sim/seed-rotation.ts'
+import { rotatingCrashPoints } from '../../sim/seeds.ts'
 import { createIdempotencyEntry, PartitionRig } from './partition-bench.ts'
 
 const HOUR_MS = 3_600_000

@@ -5,7 +5,7 @@ import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock, SimDeadlockError } from '../../sim/clock.ts'
 import { keepAllUnsynced, loseAllUnsynced, type DiskCall, randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { rotatingCrashPoints } from '../../sim/seed-rotation.ts'
+import { rotatingCrashPoints } from '../../sim/seeds.ts'
 import { FileHistory } from '../log/file-history.ts'
 
 /** Uses the smallest journal halves, so that even a short script switches between them often. */

@@ -6,7 +6,7 @@
 import { describe, expect, test } from 'bun:test'
 import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy } from '../disk.ts'
 import { SimRandom } from '../random.ts'
-import { rotatingCrashPoints, rotatingSeeds } from '../seed-rotation.ts'
+import { rotatingCrashPoints, rotatingSeeds } from '../seeds.ts'
 import { runCrashRecoverySim } from './crash-recovery.ts'
 
 const SEEDS =

@@ -21,7 +21,7 @@ import { buildFetchRequest, drainFetchSession, buildIdempotencyKey } from '../..
 import { GroupRig } from '../../core/groups/group-rig.ts'
 import { loseAllUnsynced, randomPowerLossPolicy } from '../disk.ts'
 import { SimRandom } from '../random.ts'
-import { rotatingSeeds } from '../seed-rotation.ts'
+import { rotatingSeeds } from '../seeds.ts'
 
 const FLIPS_PER_FILE_KIND = Number(process.env.NARU_FLIPS ?? 3)
 const TIMEOUT_MS = 60_000 + FLIPS_PER_FILE_KIND * 1_000

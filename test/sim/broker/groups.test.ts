@@ -8,7 +8,7 @@ import { addRecordsToSession, buildProduceRequest } from '../../support/broker-r
 import { GroupRig } from '../../core/groups/group-rig.ts'
 import { keepAllUnsynced, loseAllUnsynced, type PowerLossPolicy, randomPowerLossPolicy } from '../disk.ts'
 import { SimRandom } from '../random.ts'
-import { rotatingCrashPoints } from '../seed-rotation.ts'
+import { rotatingCrashPoints } from '../seeds.ts'
 
 /** Group names that map to three different partitions of `__groups`. */
 const GROUPS = ['a', 'b', 'c']

@@ -4,7 +4,7 @@
 
 import { describe, expect, test } from 'bun:test'
 import type { InjectedGroupBug } from '../../../src/core/groups/index.ts'
-import { rotatingSeeds } from '../seed-rotation.ts'
+import { rotatingSeeds } from '../seeds.ts'
 import { runGroupSim } from './run.ts'
 
 const SEEDS = Number(process.env['NARU_SIM_SEEDS'] ?? 80)

@@ -2,7 +2,7 @@
 // quorum --seeds 1..5000`. To trace one seed, pass `--seed 17`.
 
 import { expect, test } from 'bun:test'
-import { rotatingSeeds } from '../seed-rotation.ts'
+import { rotatingSeeds } from '../seeds.ts'
 import { type QuorumInjectedBug, runQuorumSim } from './quorum.ts'
 import { QUORUM_FAULT_KINDS } from './swarm.ts'
 

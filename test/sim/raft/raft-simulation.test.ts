@@ -4,7 +4,7 @@
 
 import { describe, expect, test } from 'bun:test'
 import { runRaftSim } from './run.ts'
-import { rotatingSeeds } from '../seed-rotation.ts'
+import { rotatingSeeds } from '../seeds.ts'
 import { RAFT_FAULT_KINDS, type RaftSimInjectedBug, RAFT_INJECTED_BUGS } from './swarm.ts'
 
 const SEEDS = Number(process.env['NARU_SIM_SEEDS'] ?? 120)
