@@ -1,15 +1,12 @@
-// All that CI runs, in the order of what fails cheapest: the static checks, the unit tests, then the executable is built and the
-// client's, conformance and end-to-end suites run against it. Output is shown for what failed.
+// Runs everything that CI runs, cheapest first: the static checks, the unit tests and simulations, and then the suites
+// that need the executable. It prints output only for failed steps. Seeds are fixed, so every run has the same tests.
 //
-//   scripts/test            everything, of the long suites every sixth one by turns
-//   scripts/test --all      these, too
-//   scripts/test --quick    without the executable
+//   scripts/test            everything
+//   scripts/test --quick    the static checks and the unit tests, without the simulations and the executable
 
 import { Glob } from 'bun'
-import { existsSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { basename, join } from 'node:path'
-import { rotatingSample, ROTATION_SEED } from '../test/sim/seeds.ts'
+import { join } from 'node:path'
 
 const ROOT = join(import.meta.dir, '..')
 const BINARY = join(ROOT, 'dist/naru')
@@ -34,20 +31,20 @@ const tool = (name: string) => join(ROOT, 'node_modules/.bin', name)
 const script = (name: string, ...args: string[]) => ['bun', join(ROOT, 'scripts', name), ...args]
 
 const STATIC: readonly Step[] = [
-  { name: 'types', command: ['bun', 'check', '--no-script'] },
-  { name: 'types of the core, which sees no platform', command: ['bun', 'check', '--no-script', '-p', 'src/core'] },
-  { name: 'types of the pages, which see a browser', command: ['bun', 'check', '--no-script', '-p', PAGE_FOLDER] },
+  { name: 'types', command: ['bun', 'check', '--no-script', '-p', 'src'] },
+  { name: 'types of the core, without platform APIs', command: ['bun', 'check', '--no-script', '-p', 'src/core'] },
+  { name: 'types of the browser pages', command: ['bun', 'check', '--no-script', '-p', PAGE_FOLDER] },
   { name: 'lint', command: [tool('oxlint'), '--type-aware'] },
-  // emitted documents are laid out by what emits them, prose by who writes it
+  // Generated documents and Markdown are not formatted.
   {
     name: 'format',
     command: ['bun', 'fmt', '--no-script', '--check', '--ignore-pattern=openapi/**', '--ignore-pattern=*.md'],
   },
   { name: 'layers', command: script('layers.ts') },
   { name: 'unused code', command: [tool('knip')] },
-  { name: 'openapi and asyncapi are what the shapes emit', command: script('openapi.ts', '--check') },
+  { name: 'OpenAPI and AsyncAPI documents are up to date', command: script('openapi.ts', '--check') },
   { name: 'docs/reference is up to date', command: script('reference.ts', '--check') },
-  { name: 'the client is what openapi generates', command: script('client.ts', '--check') },
+  { name: 'openapi/client is up to date', command: script('client.ts', '--check') },
   {
     name: 'openapi and asyncapi lint',
     command: [
@@ -62,74 +59,37 @@ const STATIC: readonly Step[] = [
   },
 ]
 
-/** Each file in a world of its own; files share the cores. */
-const TEST = ['bun', 'test', '--parallel=2', '--only-failures']
-/** Brokers under load and crash are slow where cores are few; each test says so itself, this is for the rest. */
-const TEST_MS_MAX = '--timeout=20000'
+const IS_QUICK = process.argv.includes('--quick')
+/** The default test timeout. Tests that need longer set their own. */
+const TEST = ['bun', 'test', '--only-failures', '--timeout=20000']
 
 const UNIT: Step = {
-  name: 'unit tests',
-  command: [...TEST, TEST_MS_MAX, ...testFolders(['core', 'edge', 'sim', 'tidy.test.ts'])],
+  name: IS_QUICK ? 'unit tests' : 'unit tests and simulations',
+  command: [...TEST, '--parallel=2', './test/core', './test/edge', './test/tidy.test.ts', ...(IS_QUICK ? [] : ['./test/sim'])],
 }
 const BUILDS: readonly Step[] = [
   { name: 'build', command: script('build.ts') },
-  { name: 'build of the client', command: script('build.ts', '--client') },
+  { name: 'client build', command: script('build.ts', '--client') },
 ]
-/** A part of what `scripts/nightly` runs for longer. */
+/** A short version of the run in `scripts/nightly`. */
 const PROPERTIES: Step = {
-  name: 'requests that the served document allows and forbids',
+  name: 'Schemathesis against the served OpenAPI document',
   command: [join(ROOT, 'scripts/properties'), '--seconds', '35'],
 }
-/**
- * Python or Go, by turns, and Python where there is no Go; `scripts/nightly` has these and five more. On a bare machine the generator is
- * installed or compiled first, which gives way to the tests beside it.
- */
-const GENERATORS = ['openapi-python-client', ...(Bun.which('go') === null ? [] : ['oapi-codegen'])]
-const GENERATOR = GENERATORS[ROTATION_SEED % GENERATORS.length]
+/** `scripts/nightly` runs six more generators. The first run installs the generator, so it has a low priority. */
 const GENERATED: Step = {
-  name: `a client that ${GENERATOR} generates from the served document`,
-  command: ['nice', join(ROOT, 'scripts/generated/run'), GENERATOR],
+  name: 'generated Python client',
+  command: ['nice', join(ROOT, 'scripts/generated/run'), 'openapi-python-client'],
 }
-/**
- * The suites that take most of the processor, 10 to 30 s each. To stay below ten minutes on two cores each version of the sources runs
- * every sixth one, by turns; scripts/nightly runs all.
- */
-const LONG_NAMES =
-  'admin-tasks archive-broker-crash archive-readers browser browser-access browser-origins cli cli-exit cluster ' +
-  'cluster-access cluster-failover cluster-views commands compaction console console-resilience corruption ' +
-  'cursors-over-failover dashboards delivery descriptors disk-freed doctor event-loop-latency groups-churn ' +
-  'groups-cli groups-replicated idle-connections jwt key-ownership metadata-record options peer-encryption ' +
-  'pictures push queue-topics queues-cluster queues-soak remote-partitions restore schedules-cluster ' +
-  'schedules-soak stale-metadata storage tables-wide transactions-failover unreadable-files upgrade'
-const LONG = LONG_NAMES.split(' ')
-/** These take minutes, or times of a machine that does nothing else: scripts/nightly runs each alone. */
-const ALONE = ['alerts', 'crowded']
 const BUILT: Step = {
-  name: 'client, compatibility, conformance and end to end, on the executable',
-  // Much of it is waiting, so there are more of them than cores.
-  command: [
-    'bun',
-    'test',
-    '--parallel=3',
-    '--only-failures',
-    TEST_MS_MAX,
-    ...testFolders(['client', 'compat', 'conformance']),
-    ...endToEnd(),
-  ],
+  name: 'client, compatibility, conformance and end-to-end tests',
+  // These tests mostly wait, so more of them run at once than there are cores.
+  command: [...TEST, '--parallel=4', ...testFiles('{client,compat,conformance,e2e}')],
   env: { NARU_BINARY: BINARY, NARU_CLIENT: CLIENT },
 }
 
-function testFolders(names: readonly string[]): string[] {
-  return names.filter((name) => existsSync(join(ROOT, 'test', name))).map((name) => `./test/${name}`)
-}
-
-function endToEnd(): string[] {
-  const taken = process.argv.includes('--all') ? LONG : rotatingSample(6, LONG.length).map((n) => LONG[n - 1])
-  const files = [...new Glob('./test/e2e/**/*.test.ts').scanSync(ROOT)].sort()
-  return files.filter((file) => {
-    const name = basename(file, '.test.ts')
-    return taken.includes(name) || ![...LONG, ...ALONE].includes(name)
-  })
+function testFiles(folders: string): string[] {
+  return [...new Glob(`./test/${folders}/**/*.test.ts`).scanSync(ROOT)].sort()
 }
 
 async function run({ name, command, env = {} }: Step): Promise<Outcome> {
@@ -155,10 +115,10 @@ async function run({ name, command, env = {} }: Step): Promise<Outcome> {
   return ok ? counted : { passed: counted.passed, failed: Math.max(counted.failed, 1) }
 }
 
-/** The files that took longest, by what the runner has written down of each. */
+/** Lists the slowest test files in the runner's JUnit report. */
 async function slowestOf(times: string): Promise<string> {
   const report = Bun.file(times)
-  if (!(await report.exists())) return 'not told'
+  if (!(await report.exists())) return 'unknown'
   const files = [...(await report.text()).matchAll(/^  <testsuite name="test\/([^"]+)\.test\.ts".* time="([\d.]+)"/gm)]
   await report.delete()
   const slowest = files.map(([, name, time]) => ({ name, s: Number(time) })).toSorted((a, b) => b.s - a.s)
@@ -172,7 +132,7 @@ function tailOf(output: string): string {
   return output.length <= SHOWN_CHARS_MAX ? output.trimEnd() : `…${output.slice(-SHOWN_CHARS_MAX).trimEnd()}`
 }
 
-/** From bun's closing lines, ` 12 pass` and ` 0 fail`. */
+/** Parses Bun's summary lines, such as ` 12 pass` and ` 0 fail`. */
 function countOf(output: string): Outcome | null {
   const plain = Bun.stripANSI(output)
   const passed = /^ *(\d+) pass$/m.exec(plain)
@@ -180,7 +140,7 @@ function countOf(output: string): Outcome | null {
   return passed === null || failed === null ? null : { passed: Number(passed[1]), failed: Number(failed[1]) }
 }
 
-/** Two at a time: each uses a core or more. */
+/** Runs two steps at a time, because each uses at least one core. */
 async function runAll(steps: readonly Step[]): Promise<Outcome[]> {
   const outcomes: Outcome[] = []
   const left = [...steps]
@@ -193,7 +153,7 @@ async function runAll(steps: readonly Step[]): Promise<Outcome[]> {
 
 const outcomes = await runAll(STATIC)
 outcomes.push(await run(UNIT))
-if (!process.argv.includes('--quick')) {
+if (!IS_QUICK) {
   const built = await runAll(BUILDS)
   outcomes.push(...built)
   if (built.every(({ failed }) => failed === 0)) outcomes.push(...(await runAll([BUILT, PROPERTIES, GENERATED])))

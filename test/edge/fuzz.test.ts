@@ -23,7 +23,7 @@ import { hostCodec } from '../../src/edge/host/index.ts'
 import { startInProcessTarget } from '../conformance/target.ts'
 import { FUZZ_RUNS } from '../fast-check.ts'
 import { SimClock } from '../sim/clock.ts'
-import { ROTATION_SEED } from '../sim/seeds.ts'
+import { TEST_SEED } from '../sim/seeds.ts'
 import { InputMutator } from './input-mutator.ts'
 import { type FakeSocket, PushRig } from './push/push-rig.ts'
 
@@ -112,7 +112,7 @@ async function fuzzWithMutations(
   good: readonly string[] | readonly Uint8Array[],
   take: (bytes: Buffer) => unknown,
 ): Promise<void> {
-  const mutants = new InputMutator(good, ROTATION_SEED)
+  const mutants = new InputMutator(good, TEST_SEED)
   Bun.gc(true)
   const before = process.memoryUsage().heapUsed
   for (let run = 0; run < FUZZ_RUNS; run++) {

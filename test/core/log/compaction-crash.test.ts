@@ -12,7 +12,7 @@ import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock, SimDeadlockError } from '../../sim/clock.ts'
 import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { rotatingSample } from '../../sim/seeds.ts'
+import { everyNth } from '../../sim/seeds.ts'
 import { KeyedLogModel, readKeyedBatches, collectLatestValues } from './keyed-log-model.ts'
 import { openUnjournaledDisk, TEST_LOG_CONFIG, type TestDiskFactory, TEST_LOG_FOLDER, LogRig } from './log-rig.ts'
 
@@ -168,7 +168,7 @@ function crashAtEachCall(port: TestDiskFactory, lies: SimDisk['lies'], seeds: nu
   }
   const whole = new CompactionCrashScenario(fresh(), 0, port)
   whole.run()
-  for (const dieAt of rotatingSample(stride, whole.calls)) {
+  for (const dieAt of everyNth(stride, whole.calls)) {
     const ways: [string, (disk: SimDisk) => SimDisk][] = [
       ['lost', (disk) => disk.powerLoss(loseAllUnsynced)],
       ['kept', (disk) => disk.powerLoss(keepAllUnsynced)],

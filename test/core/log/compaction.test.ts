@@ -5,7 +5,7 @@ import type { CompactionOptions } from '../../../src/core/log/compact/compactor.
 import type { LogReadResult } from '../../../src/core/log/index.ts'
 import { keepAllUnsynced } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { rotatingSeeds } from '../../sim/seeds.ts'
+import { testSeeds } from '../../sim/seeds.ts'
 import {
   type KeyedBatchInput,
   type KeyedRecordInput,
@@ -185,7 +185,7 @@ test('with retention enabled, compaction merges segments only if they span at mo
 const HISTORIES = Number(process.env.NARU_COMPACTION_LIVES ?? 4)
 
 test(`the compacted log matches the reference model in ${HISTORIES} random histories`, () => {
-  for (const seed of rotatingSeeds(HISTORIES)) {
+  for (const seed of testSeeds(HISTORIES)) {
     try {
       runRandomHistory(seed)
     } catch (error) {

@@ -10,7 +10,7 @@ import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock, SimDeadlockError } from '../../sim/clock.ts'
 import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { rotatingSample } from '../../sim/seeds.ts'
+import { everyNth } from '../../sim/seeds.ts'
 import { CrashModel } from './crash-model.ts'
 import { openUnjournaledDisk, TEST_LOG_CONFIG, type TestDiskFactory, LogRig } from './log-rig.ts'
 
@@ -149,7 +149,7 @@ function crashAtEachCall(port: TestDiskFactory, lies: SimDisk['lies'], seeds: nu
   }
   const whole = new LogCrashScenario(fresh(), 0, port)
   whole.run()
-  for (const dieAt of rotatingSample(stride, whole.calls)) {
+  for (const dieAt of everyNth(stride, whole.calls)) {
     const life = new LogCrashScenario(fresh(), dieAt, port)
     expect(life.runToDeath()).toBe(true)
     const { disk } = life.rig

@@ -8,7 +8,7 @@ import { expect, test } from 'bun:test'
 import { SimDeadlockError } from '../../sim/clock.ts'
 import { keepAllUnsynced, loseAllUnsynced, type PowerLossPolicy, randomPowerLossPolicy } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { rotatingCrashPoints } from '../../sim/seeds.ts'
+import { sampledCrashPoints } from '../../sim/seeds.ts'
 import { createIdempotencyEntry, PartitionRig } from './partition-bench.ts'
 
 const HOUR_MS = 3_600_000
@@ -127,6 +127,6 @@ test.each(outcomes)(
   (_, outcome) => {
     const { calls } = runUntilCrash(Number.POSITIVE_INFINITY)
     expect(calls).toBeGreaterThan(150)
-    for (const dieAt of rotatingCrashPoints(calls)) runUntilCrash(dieAt).check(outcome(dieAt))
+    for (const dieAt of sampledCrashPoints(calls)) runUntilCrash(dieAt).check(outcome(dieAt))
   },
 )

@@ -5,7 +5,7 @@ import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock, SimDeadlockError } from '../../sim/clock.ts'
 import { keepAllUnsynced, loseAllUnsynced, type DiskCall, randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
-import { rotatingCrashPoints } from '../../sim/seeds.ts'
+import { sampledCrashPoints } from '../../sim/seeds.ts'
 import { FileHistory } from '../log/file-history.ts'
 
 /** Uses the smallest journal halves, so that even a short script switches between them often. */
@@ -203,7 +203,7 @@ describe('JournaledDisk crash recovery', () => {
     'keeps durable data and exposes no unwritten data after a crash at any disk call (seed %d)',
     (seed) => {
       const steps = 50
-      for (const crashAt of rotatingCrashPoints(countDiskCalls(seed, steps))) {
+      for (const crashAt of sampledCrashPoints(countDiskCalls(seed, steps))) {
         const { script, disk } = runScriptUntilCrash(seed, steps, crashAt)
         const random = new SimRandom(crashAt, 'power')
         for (const outcome of [

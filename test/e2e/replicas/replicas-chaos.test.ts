@@ -2,6 +2,7 @@
 // results that every client observed.
 
 import { expect, test } from 'bun:test'
+import { TEST_SEED } from '../../sim/seeds.ts'
 import { runChaos } from '../chaos/run.ts'
 
 const FAULT_KINDS = ['kill', 'stop']
@@ -10,7 +11,7 @@ const PAUSE_MS_MAX = 200
 test('no acknowledged record is lost, duplicated or moved while brokers are killed and stopped', async () => {
   const { acknowledged } = await runChaos({
     rounds: 1,
-    seed: Math.floor(Math.random() * 2 ** 32),
+    seed: TEST_SEED + 1,
     brokers: 3,
     kinds: FAULT_KINDS,
     pauseMsMax: PAUSE_MS_MAX,

@@ -6,11 +6,11 @@
 import { describe, expect, test } from 'bun:test'
 import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy } from '../disk.ts'
 import { SimRandom } from '../random.ts'
-import { rotatingCrashPoints, rotatingSeeds } from '../seeds.ts'
+import { sampledCrashPoints, testSeeds } from '../seeds.ts'
 import { runCrashRecoverySim } from './crash-recovery.ts'
 
 const SEEDS =
-  process.env.NARU_BROKER_LIVES === undefined ? rotatingSeeds(40) : parseSeedRange(process.env.NARU_BROKER_LIVES)
+  process.env.NARU_BROKER_LIVES === undefined ? testSeeds(40) : parseSeedRange(process.env.NARU_BROKER_LIVES)
 const TIMEOUT_MS = 60_000 + SEEDS.length * 500
 const SHORT_RUN_OPTIONS = { lives: 3, steps: 8 }
 
@@ -58,7 +58,7 @@ describe.each([
     'recovers all acknowledged state for the crash outcome: %s',
     (_name, ending) => {
       expect(calls).toBeGreaterThan(200)
-      for (const dieAt of rotatingCrashPoints(calls)) {
+      for (const dieAt of sampledCrashPoints(calls)) {
         const { failure } = runCrashRecoverySim(seed, { ...short, dieAt, ending: ending(dieAt) })
         expect(failure === null ? null : `at call ${dieAt}: ${failure}`).toBeNull()
       }

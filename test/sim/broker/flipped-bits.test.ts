@@ -21,7 +21,7 @@ import { buildFetchRequest, drainFetchSession, buildIdempotencyKey } from '../..
 import { GroupRig } from '../../core/groups/group-rig.ts'
 import { loseAllUnsynced, randomPowerLossPolicy } from '../disk.ts'
 import { SimRandom } from '../random.ts'
-import { rotatingSeeds } from '../seeds.ts'
+import { testSeeds } from '../seeds.ts'
 
 const FLIPS_PER_FILE_KIND = Number(process.env.NARU_FLIPS ?? 3)
 const TIMEOUT_MS = 60_000 + FLIPS_PER_FILE_KIND * 1_000
@@ -262,7 +262,7 @@ type Corruptor = (rig: GroupRig, path: string, random: SimRandom) => string
 /** Corrupts a file of the given kind, starts the broker and checks its state. Repeats this `FLIPS_PER_FILE_KIND` times. */
 function corruptAndRestart(kind: FileKind, ending: ShutdownKind, harm: Corruptor, mayRefuse: boolean): void {
   const life = getBrokerHistory(ending)
-  const random = new SimRandom(rotatingSeeds(1)[0], `${kind} ${ending}`)
+  const random = new SimRandom(testSeeds(1)[0], `${kind} ${ending}`)
   const paths = life.rig.disk.paths().filter((path) => isOfKind(path, kind) && life.rig.disk.contentOf(path).length > 0)
   expect(paths.length).toBeGreaterThan(0)
   for (let flip = 0; flip < FLIPS_PER_FILE_KIND; flip++) {

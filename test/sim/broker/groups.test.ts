@@ -8,7 +8,7 @@ import { addRecordsToSession, buildProduceRequest } from '../../support/broker-r
 import { GroupRig } from '../../core/groups/group-rig.ts'
 import { keepAllUnsynced, loseAllUnsynced, type PowerLossPolicy, randomPowerLossPolicy } from '../disk.ts'
 import { SimRandom } from '../random.ts'
-import { rotatingCrashPoints } from '../seeds.ts'
+import { sampledCrashPoints } from '../seeds.ts'
 
 /** Group names that map to three different partitions of `__groups`. */
 const GROUPS = ['a', 'b', 'c']
@@ -127,7 +127,7 @@ describe.each([
       whole.rig.run(whole.live())
       const { calls } = whole.rig.disk
       expect(calls).toBeGreaterThan(100)
-      for (const at of rotatingCrashPoints(calls)) {
+      for (const at of sampledCrashPoints(calls)) {
         const life = new GroupCrashScenario(isJournaled)
         const outcomes = [loseAllUnsynced, keepAllUnsynced, randomPowerLossPolicy(new SimRandom(at, 'power')), null]
         life.end(at, outcomes[at % outcomes.length]!)

@@ -4,7 +4,7 @@
 
 import { describe, expect, test } from 'bun:test'
 import type { InjectedGroupBug } from '../../../src/core/groups/index.ts'
-import { rotatingSeeds } from '../seeds.ts'
+import { testSeeds } from '../seeds.ts'
 import { runGroupSim } from './run.ts'
 
 const SEEDS = Number(process.env['NARU_SIM_SEEDS'] ?? 80)
@@ -53,7 +53,7 @@ describe('consumer group simulation', () => {
       const failures: string[] = []
       const faults = new Set<string>()
       let commits = 0
-      for (const seed of rotatingSeeds(SEEDS)) {
+      for (const seed of testSeeds(SEEDS)) {
         const outcome = runGroupSim(seed)
         if (outcome.failure !== null) failures.push(`seed ${seed}: ${outcome.failure}`)
         for (const fault of outcome.faults.keys()) faults.add(fault)

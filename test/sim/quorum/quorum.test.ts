@@ -2,7 +2,7 @@
 // quorum --seeds 1..5000`. To trace one seed, pass `--seed 17`.
 
 import { expect, test } from 'bun:test'
-import { rotatingSeeds } from '../seeds.ts'
+import { testSeeds } from '../seeds.ts'
 import { type QuorumInjectedBug, runQuorumSim } from './quorum.ts'
 import { QUORUM_FAULT_KINDS } from './swarm.ts'
 
@@ -17,7 +17,7 @@ test(
     const faults = new Set<string>()
     let acknowledged = 0
     let elections = 0
-    for (const seed of rotatingSeeds(SEEDS)) {
+    for (const seed of testSeeds(SEEDS)) {
       const outcome = runQuorumSim(seed)
       if (outcome.failure !== null) failures.push(`${seed}: ${outcome.failure}`)
       for (const fault of outcome.faults.keys()) faults.add(fault)

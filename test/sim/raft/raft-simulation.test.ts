@@ -4,7 +4,7 @@
 
 import { describe, expect, test } from 'bun:test'
 import { runRaftSim } from './run.ts'
-import { rotatingSeeds } from '../seeds.ts'
+import { testSeeds } from '../seeds.ts'
 import { RAFT_FAULT_KINDS, type RaftSimInjectedBug, RAFT_INJECTED_BUGS } from './swarm.ts'
 
 const SEEDS = Number(process.env['NARU_SIM_SEEDS'] ?? 120)
@@ -57,7 +57,7 @@ describe('Raft cluster simulation', () => {
       const faults = new Set<string>()
       let elections = 0
       let acknowledged = 0
-      for (const seed of rotatingSeeds(SEEDS)) {
+      for (const seed of testSeeds(SEEDS)) {
         const outcome = runRaftSim(seed)
         if (outcome.failure !== null) failures.push(`seed ${seed}: ${outcome.failure}`)
         for (const [fault, count] of outcome.faults) if (count > 0) faults.add(fault)
