@@ -3,8 +3,8 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import type { Browser, Page } from 'playwright-core'
-import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
-import { startChromium } from '../../support/chromium.ts'
+import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
+import { startChromium } from '../support/chromium.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
 const TEST_TIMEOUT_MS = 300_000
